@@ -1,7 +1,8 @@
 """Generates the reference pages from the code. Run `python -m tests.reference` to rewrite them.
 
 The configuration page comes from the fields of `kubus.api.config` and their comments, the commands from click, and the
-bus methods from each role's messages. `test_reference` fails if a page is out of date.
+bus methods from each role's messages. The last section of the limitations page comes from
+`tests/differential/intended.yaml`. `test_reference` fails if a page is out of date.
 """
 
 import inspect
@@ -22,8 +23,10 @@ from kubus.bus.record import Request
 from kubus.cli.main import kubus
 from kubus.cluster.client import methods
 from kubus.cluster.up.checks import ROLES
+from tests.differential import intended
 
 DOCS = Path(__file__).resolve().parents[1] / "docs" / "reference"
+LIMITATIONS = next(DOCS.parent.glob("*/limitations.md"))
 
 CONFIGURATION = """\
 # Configuration
@@ -197,3 +200,4 @@ def pages() -> dict[str, str]:
 if __name__ == "__main__":
     for name, text in pages().items():
         (DOCS / name).write_text(text)
+    LIMITATIONS.write_text(intended.with_section(LIMITATIONS.read_text()))

@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.reference import DOCS, pages
+from tests.differential import intended
+from tests.reference import DOCS, LIMITATIONS, pages
 
 
 @pytest.mark.parametrize("name", ["configuration.md", "commands.md", "methods.md"])
@@ -14,3 +15,8 @@ def test_every_key_of_the_config_is_explained():
     rows = [line.strip("| ").split(" | ") for line in pages()["configuration.md"].splitlines() if line[:3] == "| `"]
     assert len(rows) > 100
     assert [row[0] for row in rows if len(row) < 4 and row[1] != "object"] == []
+
+
+def test_limitations_page_lists_the_intended_differences():
+    page = LIMITATIONS.read_text()
+    assert page == intended.with_section(page), "regenerate it: python -m tests.reference"
