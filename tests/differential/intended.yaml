@@ -17,6 +17,121 @@
   evidence: Feature gate `HostnameOverride`
   patterns: [hostnameOverride]
 
+- id: container-restart-rules
+  suite: api
+  reason: version
+  summary: Containers can set `restartPolicy` and `restartPolicyRules`.
+  evidence: Feature gate `ContainerRestartRules`
+  patterns: [restartPolicyRules, '[cC]ontainers(\.\d+\.|\[\d+]\.| = \[.*")restartPolicy\b']
+
+- id: env-files
+  suite: api
+  reason: version
+  summary: Environment variables can use `fileKeyRef`.
+  evidence: Feature gate `EnvFiles`
+  patterns: [fileKeyRef]
+
+- id: image-volumes
+  suite: api
+  reason: version
+  summary: Pods can have `image` volumes.
+  evidence: Feature gate `ImageVolume`
+  patterns: ['volumes(\.\d+\.|\[\d+]\.| = .*")image("?: \{|\.| = )']
+
+- id: resource-health
+  suite: api
+  reason: version
+  summary: Container statuses can have `allocatedResourcesStatus`.
+  evidence: Feature gate `ResourceHealthStatus`
+  patterns: [allocatedResourcesStatus]
+
+- id: pod-level-resize
+  suite: api
+  reason: version
+  summary: Pods with Pod-level resources can be resized.
+  evidence: Feature gate `InPlacePodLevelResourcesVerticalScaling`
+  patterns: [pod-level resources cannot be resized]
+
+- id: terminating-replicas
+  suite: api
+  reason: version
+  summary: Deployments and ReplicaSets have `status.terminatingReplicas`.
+  evidence: Feature gate `DeploymentReplicaSetTerminatingReplicas`
+  patterns: [terminatingReplicas]
+
+- id: suspended-job-resources
+  suite: api
+  reason: version
+  summary: The container resources of a suspended Job can be changed.
+  evidence: Feature gate `MutablePodResourcesForSuspendedJobs`
+  patterns: ['^a Job (?!create)\S+ spec.template.spec.\w*[cC]ontainers.0.resources']
+
+- id: autoscaler-tolerance
+  suite: api
+  reason: version
+  summary: The scaling rules of a HorizontalPodAutoscaler can set `tolerance`.
+  evidence: Feature gate `HPAConfigurableTolerance`
+  patterns: ['^. HorizontalPodAutoscaler .*\btolerance\b']
+
+- id: mutable-attach-limits
+  suite: api
+  reason: version
+  summary: The attach limit of a CSINode can change, and CSIDrivers and VolumeAttachments have the fields for it.
+  evidence: Feature gate `MutableCSINodeAllocatableCount`
+  patterns: [nodeAllocatableUpdatePeriodSeconds, errorCode, '^a CSINode (?!create)\S+ spec.drivers.0.allocatable.*immutable']
+
+- id: device-features
+  suite: api
+  reason: version
+  summary: DRA supports extended resources, device taints, partitionable devices, consumable capacity and binding conditions.
+  evidence: Feature gates `DRAExtendedResource`, `DRADeviceTaints`, `DRAPartitionableDevices`, `DRAConsumableCapacity` and `DRADeviceBindingConditions`
+  patterns:
+    - extendedResource
+    - '^. ResourceClaim\w* .*(tolerations|capacity|distinctAttribute|shareID|consumedCapacity|binding\w*Conditions|allocationTimestamp)'
+    - '^. ResourceSlice .*(taints|Counters|perDeviceNodeSelection|bind(ing|sTo)|allowMultiple|requestPolicy|devices\.\d+\.(node|allNodes))'
+
+- id: strict-addresses
+  suite: api
+  reason: version
+  summary: IP addresses with leading zeros, IPv4-mapped IPv6 addresses and CIDRs with host bits are rejected.
+  evidence: Feature gate `StrictIPCIDRValidation`
+  patterns: ['^[be] .*(010\.1\.2\.3|::ffff:10\.1\.2\.3|10\.1\.2\.3/16)"\]? =>']
+
+- id: relaxed-service-names
+  suite: api
+  reason: version
+  summary: The name of a Service can start with a digit.
+  evidence: Feature gate `RelaxedServiceNameValidation`
+  patterns: ['^a Service \S+ metadata.(name|generateName) = "\d']
+
+- id: service-account-columns
+  suite: api
+  reason: version
+  summary: "`kubectl get serviceaccounts` has no SECRETS column."
+  evidence: "`pkg/printers/internalversion/printers.go`"
+  patterns: ['^d ServiceAccount .*(columnDefinitions|cells)']
+
+- id: custom-resource-integer-ranges
+  suite: api
+  reason: version
+  summary: Custom resource fields with the format `int32` are checked against its range.
+  evidence: kubernetes/kubernetes pull request 136582
+  patterns: ['^b Widget .*with format int32']
+
+- id: node-port-range-in-dry-run
+  suite: api
+  reason: upstream-bug
+  summary: A dry run rejects a node port outside the configured range, as the real request does.
+  evidence: "`pkg/registry/core/service/portallocator/operation.go`"
+  patterns: ['^b Service .*provided port is not in the valid range']
+
+- id: api-server-panics
+  suite: api
+  reason: upstream-bug
+  summary: Requests that make a handler of kube-apiserver panic get a response.
+  evidence: kube-apiserver 1.34.3 logs a panic and closes the connection
+  patterns: ['\| \(599, ', '=> .*RemoteDisconnected']
+
 # Controllers and scheduler.
 
 # Node.
