@@ -14,6 +14,7 @@ fair_share                 limits that one client cannot use up
 config                     loading YAML into typed configuration
 release                    the version number, and which releases can open a data directory
 tls                        server TLS settings and certificate reloading
+http_server, http_client   HTTP for health checks, metrics, probes and the kubelet
 sending                    writing to a connection that may be closed
 failpoint                  named points for fault injection
 """

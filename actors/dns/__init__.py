@@ -1,7 +1,7 @@
 """The cluster DNS server, which runs on each node.
 
 actor                             the actor, with its informers and listeners
-sockets                           UDP and TCP servers; `metrics_page` serves /metrics
+sockets                           UDP and TCP servers
 query_handler                     handling of one query
 objects, records, cluster_cache   trimmed API objects, their DNS records, and the cache of encoded responses
 forwarder, servers, upstream      forwarding to upstream servers; `upstream_response` parses their responses

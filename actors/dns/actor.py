@@ -17,10 +17,9 @@ from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from kubus.actors.dns import metrics_page, objects, upstream
+from kubus.actors.dns import objects, upstream
 from kubus.actors.dns.cluster_cache import ClusterCache
 from kubus.actors.dns.forwarder import Forwarder
-from kubus.actors.dns.metrics_page import MetricsPage
 from kubus.actors.dns.query_handler import QueryHandler
 from kubus.actors.dns.records import Records
 from kubus.actors.dns.servers import NodeServers
@@ -30,8 +29,11 @@ from kubus.api.client import ApiClient
 from kubus.api.config import node_of_settings, of_settings
 from kubus.api.machine.resolver import node_dns
 from kubus.runtime.actor import Actor, Setup
+from kubus.runtime.http_server import PROMETHEUS_TEXT, Response, start_http_server
 from kubus.runtime.informer import Informer, Transform, Transformed
 
+METRICS_PORT = 9153  # where tools expect the metrics of kube-dns
+MAX_METRICS_CONNECTIONS = 16
 SYNC_TIMEOUT_S = 2.0  # wait for the informers; after this, external names are resolved without them
 RETRY_S = 2.0  # after failing to bind, for example because another program listens on 0.0.0.0:53
 UDP, TCP = socket.SOCK_DGRAM, socket.SOCK_STREAM
@@ -138,8 +140,11 @@ class DnsActor(Actor):
         await server.open()
 
     async def _serve_metrics(self, address: str) -> None:
-        own = await self._bind_with_retry(address, metrics_page.PORT, TCP)
-        await MetricsPage(own, lambda: generate_latest(self.metrics)).open()
+        listener = await self._bind_with_retry(address, METRICS_PORT, TCP)
+        await start_http_server(self._metrics_response, MAX_METRICS_CONNECTIONS, sock=listener)
+
+    def _metrics_response(self, path: str) -> Response | None:
+        return Response(200, generate_latest(self.metrics), PROMETHEUS_TEXT) if path == "/metrics" else None
 
     async def _wait_for_sync(self) -> None:
         """Wait briefly for the informers to sync. The kernel buffers queries meanwhile."""

@@ -20,10 +20,10 @@ from kubus.actors.kubelet.messages import (
     ProcessOutput,
 )
 from kubus.actors.kubelet.server.bus_requests import ContainerHandlers
-from kubus.actors.kubelet.server.request import Request
 from kubus.actors.kubelet.streaming.handlers import StreamHandlers
 from kubus.actors.kubelet.streaming.node_router import TEXT, NodeRouter
 from kubus.bus import Context, RemoteError
+from kubus.runtime.http_server import Request
 
 COMMAND_S = 600.0  # the time limit for a /run command
 STATUSES = {NOT_FOUND: 404, BAD_REQUEST: 400, NOT_RUNNING: 400, TIMEOUT: 504, UNSUPPORTED: 501}
@@ -79,7 +79,7 @@ class HttpHandlers:
         if request.method != "POST":
             return text_response(405, "405: Method Not Allowed")
         namespace, pod, *uid, container = words
-        command = " ".join(request.all_of("cmd")).split()
+        command = " ".join(request.query_values("cmd")).split()
         wanted = ExecRequest(namespace=namespace, pod=pod, container=container, uid="".join(uid), command=command)
         done = await self._serving.exec(wanted, self._context())
         said = done.stdout + done.stderr

@@ -16,8 +16,8 @@ from kubus.actors.kubelet.messages import NodeReply
 from kubus.actors.kubelet.server.access import AccessControl, ReviewFailedError, User, subresources_of, user_of, verb_of
 from kubus.actors.kubelet.server.handlers import HttpHandlers, text_response
 from kubus.actors.kubelet.server.port import serving_cert_paths
-from kubus.actors.kubelet.server.request import MalformedRequestError, Request, chunk, encode_response_head
 from kubus.runtime.fair_share import FairShare
+from kubus.runtime.http_server import MalformedRequestError, Request, encode_chunk, encode_response_head
 from kubus.runtime.sending import send, write
 from kubus.runtime.tls import ReloadingContext, server_context
 
@@ -218,9 +218,9 @@ async def _write_stream(
     async with _while_connected(writer), aclosing(cast(Any, pieces)) as items:
         async for data in items:
             if data:
-                await send(writer, chunk(data) if request.may_chunk else data)
+                await send(writer, encode_chunk(data) if request.may_chunk else data)
     if request.may_chunk:
-        await send(writer, chunk(b""))
+        await send(writer, encode_chunk(b""))
 
 
 @asynccontextmanager

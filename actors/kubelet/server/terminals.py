@@ -25,8 +25,8 @@ from kubus.actors.kubelet.messages import (
     ProcessOutput,
     Resize,
 )
-from kubus.actors.kubelet.server.request import Request, encode_response_head
 from kubus.bus import RemoteError
+from kubus.runtime.http_server import Request, encode_response_head
 from kubus.runtime.sending import write
 
 PROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
@@ -57,7 +57,7 @@ def parse_stream_request(request: Request) -> ExecStreamRequest | AttachRequest 
     )
     if kind == "attach":
         return AttachRequest(namespace, pod, container, stdin, stdout, stderr, "".join(uid))
-    command = request.all_of("command")
+    command = request.query_values("command")
     return ExecStreamRequest(namespace, pod, container, command, stdin, stdout, stderr, tty, "".join(uid))
 
 

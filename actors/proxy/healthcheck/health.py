@@ -8,16 +8,12 @@ Local` has a `healthCheckNodePort`, which returns 503 on nodes without a ready e
 import json
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any, NamedTuple
+from typing import Any
+
+from kubus.runtime.http_server import JSON, Response
 
 HEALTH_TIMEOUT_S = 60.0  # kube-proxy's default: twice its syncPeriod
 FAMILY = "IPv4"
-
-
-class HealthResponse(NamedTuple):
-    status: int
-    body: str
-    headers: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(slots=True)
@@ -39,14 +35,14 @@ class ProxyHealth:
     def is_healthy(self, now: float) -> bool:
         return self._waiting_since is None or now - self._waiting_since < HEALTH_TIMEOUT_S
 
-    def livez(self, now: float, wall_s: float) -> HealthResponse:
+    def livez(self, now: float, wall_s: float) -> Response:
         return self._answer(self.is_healthy(now), {}, now, wall_s)
 
-    def healthz(self, now: float, wall_s: float) -> HealthResponse:
+    def healthz(self, now: float, wall_s: float) -> Response:
         healthy = self.is_healthy(now) and self.node_eligible
         return self._answer(healthy, {"nodeEligible": self.node_eligible}, now, wall_s)
 
-    def _answer(self, fine: bool, more: dict[str, Any], now: float, wall_s: float) -> HealthResponse:
+    def _answer(self, fine: bool, more: dict[str, Any], now: float, wall_s: float) -> Response:
         healthy = self.is_healthy(now)
         updated = _time(self.updated_wall_s)
         body = {
@@ -56,10 +52,10 @@ class ProxyHealth:
             "healthy": healthy,
             "status": {FAMILY: {"lastUpdated": updated, "healthy": healthy}},
         }
-        return HealthResponse(200 if fine else 503, json.dumps(body, separators=(",", ":")))
+        return Response(200 if fine else 503, json.dumps(body, separators=(",", ":")).encode(), JSON)
 
 
-def service_answer(key: str, local_endpoints: int, proxy_is_healthy: bool) -> HealthResponse:
+def service_answer(key: str, local_endpoints: int, proxy_is_healthy: bool) -> Response:
     """Return the response of a Service's health check port."""
     namespace, _, name = key.partition("/")
     body = {
@@ -69,7 +65,7 @@ def service_answer(key: str, local_endpoints: int, proxy_is_healthy: bool) -> He
     }
     fine = local_endpoints > 0 and proxy_is_healthy
     weight = ("X-Load-Balancing-Endpoint-Weight", str(local_endpoints))
-    return HealthResponse(200 if fine else 503, json.dumps(body, indent="\t"), (weight,))
+    return Response(200 if fine else 503, json.dumps(body, indent="\t").encode(), JSON, (weight,))
 
 
 def health_check_port(service: dict[str, Any] | None) -> int:

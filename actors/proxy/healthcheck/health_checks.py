@@ -4,11 +4,12 @@ from collections.abc import Collection, Iterable
 from typing import Any
 
 from kubus.actors.proxy.endpoints import local_ready_addresses
-from kubus.actors.proxy.healthcheck.health import HealthResponse, ProxyHealth, health_check_port, service_answer
-from kubus.actors.proxy.healthcheck.health_server import Answers, HealthServers
+from kubus.actors.proxy.healthcheck.health import ProxyHealth, health_check_port, service_answer
+from kubus.actors.proxy.healthcheck.health_server import HealthServers
 from kubus.actors.proxy.nftables.family import IPV4, family_of
 from kubus.api.config import ProxyConfig
 from kubus.runtime.clock import Clock
+from kubus.runtime.http_server import PathHandler, Response
 
 EVERYWHERE = "0.0.0.0"  # like Kubernetes, serve Service health checks on all addresses
 PROXY = "the proxy"
@@ -19,7 +20,7 @@ class HealthChecks:
         self._clock = clock
         self._health = ProxyHealth()
         self._servers = HealthServers(log)
-        self._listeners: dict[str, tuple[str, int, Answers]] = {}
+        self._listeners: dict[str, tuple[str, int, PathHandler]] = {}
         self._local_endpoints: dict[str, int] = {}
         if config.healthz_bind_address:
             host, _, port = config.healthz_bind_address.rpartition(":")
@@ -64,14 +65,14 @@ class HealthChecks:
         if port != had:
             self._servers.want(self._listeners)
 
-    def _proxy_response(self, path: str) -> HealthResponse | None:
+    def _proxy_response(self, path: str) -> Response | None:
         now, wall_s = self._clock.monotonic(), self._clock.wall()
         if path == "/healthz":
             return self._health.healthz(now, wall_s)
         return self._health.livez(now, wall_s) if path == "/livez" else None
 
-    def _service_handler(self, key: str) -> Answers:
-        def answer(path: str) -> HealthResponse:
+    def _service_handler(self, key: str) -> PathHandler:
+        def answer(path: str) -> Response:
             """Respond on any path, because each load balancer chooses its own."""
             healthy = self._health.is_healthy(self._clock.monotonic())
             return service_answer(key, self._local_endpoints[key], healthy)

@@ -1,25 +1,17 @@
 """The HTTP listeners for health checks: one for the proxy and one for each Service with a health check node port.
 
-Any client can connect, so requests are limited in size and time, and each response closes its connection. A port that
-is in use is logged once and retried.
+A port that is in use is logged once and retried.
 """
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping
-from http import HTTPStatus
+from collections.abc import Mapping
 from typing import Any
 
-from kubus.actors.proxy.healthcheck.health import HealthResponse
-from kubus.runtime.fair_share import ConnectionLimit
-from kubus.runtime.sending import send
+from kubus.runtime.http_server import PathHandler, start_http_server
 
-MAX_HEAD_BYTES = 8192  # request headers; a longer request is aborted
-REQUEST_LIMIT_S = 5.0  # from connecting to the last byte of the response
-MAX_CONNECTIONS = 64  # per port; beyond this the client with the most connections loses its oldest
+MAX_CONNECTIONS = 64  # per port
 RETRY_S = 5.0  # after failing to bind a port
-
-Answers = Callable[[str], HealthResponse | None]  # returns the response for a path, or None for 404
 
 
 class HealthServers:
@@ -27,7 +19,7 @@ class HealthServers:
 
     def __init__(self, log: Any):
         self._log = log
-        self._wanted: Mapping[str, tuple[str, int, Answers]] = {}
+        self._wanted: Mapping[str, tuple[str, int, PathHandler]] = {}
         self._open: dict[str, tuple[str, int, asyncio.Server]] = {}
         self._refused: dict[str, str] = {}
         self._changed = asyncio.Event()
@@ -36,7 +28,7 @@ class HealthServers:
     def refused(self) -> list[str]:
         return sorted(self._refused.values())
 
-    def want(self, listeners: Mapping[str, tuple[str, int, Answers]]) -> None:
+    def want(self, listeners: Mapping[str, tuple[str, int, PathHandler]]) -> None:
         """Set the desired listeners, as (address, port, handler) by name."""
         self._wanted = listeners
         self._changed.set()
@@ -60,14 +52,13 @@ class HealthServers:
                 server.close()
                 del self._open[name]
         self._refused = {name: why for name, why in self._refused.items() if name in self._wanted}
-        for name, (host, port, answers) in list(self._wanted.items()):
+        for name, (host, port, handler) in list(self._wanted.items()):
             if name not in self._open:
-                await self._listen(name, host, port, answers)
+                await self._listen(name, host, port, handler)
 
-    async def _listen(self, name: str, host: str, port: int, answers: Answers) -> None:
-        port_server = _Port(answers)
+    async def _listen(self, name: str, host: str, port: int, handler: PathHandler) -> None:
         try:
-            server = await asyncio.start_server(port_server.serve, host, port, limit=MAX_HEAD_BYTES)
+            server = await start_http_server(handler, MAX_CONNECTIONS, host=host, port=port)
         except OSError as error:
             why = f"cannot serve health checks for {name} on {host}:{port}: {error.strerror or error}"
             if self._refused.get(name) != why:
@@ -76,43 +67,3 @@ class HealthServers:
             return
         self._refused.pop(name, None)
         self._open[name] = (host, port, server)
-
-
-class _Port:
-    """The request handler of one port."""
-
-    def __init__(self, answers: Answers):
-        self._answers = answers
-        self._connections = ConnectionLimit(MAX_CONNECTIONS)
-
-    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with self._connections.holding(writer):
-            try:
-                async with asyncio.timeout(REQUEST_LIMIT_S):
-                    await send(writer, self._answer(await reader.readuntil(b"\r\n\r\n")))
-            except (OSError, TimeoutError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
-                writer.transport.abort()  # the client disconnected, or its request is too long or too slow
-
-    def _answer(self, head: bytes) -> bytes:
-        words = head.split(b"\r\n", 1)[0].decode("latin-1").split(" ")
-        if len(words) != 3 or not words[2].startswith("HTTP/1."):
-            return _encoded(HealthResponse(400, "Bad Request"))
-        method, target, _ = words
-        if method not in ("GET", "HEAD"):
-            return _encoded(HealthResponse(405, "Method Not Allowed", (("Allow", "GET, HEAD"),)))
-        found = self._answers(target.partition("?")[0])
-        return _encoded(found or HealthResponse(404, "404 page not found"), with_body=method == "GET")
-
-
-def _encoded(answer: HealthResponse, with_body: bool = True) -> bytes:
-    body = answer.body.encode()
-    kind = "application/json" if answer.body.startswith("{") else "text/plain; charset=utf-8"
-    headers = (
-        ("Content-Type", kind),
-        ("X-Content-Type-Options", "nosniff"),
-        ("Content-Length", str(len(body))),
-        ("Connection", "close"),
-        *answer.headers,
-    )
-    lines = [f"HTTP/1.1 {answer.status} {HTTPStatus(answer.status).phrase}", *(f"{k}: {v}" for k, v in headers)]
-    return "\r\n".join(lines).encode() + b"\r\n\r\n" + (body if with_body else b"")

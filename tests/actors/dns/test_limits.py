@@ -11,11 +11,13 @@ import dns.message
 import pytest
 import uvloop
 
-from kubus.actors.dns import forwarder, metrics_page, sockets, upstream, wire
+from kubus.actors.dns import forwarder, sockets, upstream, wire
+from kubus.actors.dns.actor import MAX_METRICS_CONNECTIONS
 from kubus.actors.dns.forwarder import Forwarder, Servers
 from kubus.actors.dns.query_handler import QueryHandler
 from kubus.actors.dns.sockets import TcpServer, UdpServer, bind_socket
 from kubus.api.addresses import Address
+from kubus.runtime.http_server import Response, start_http_server
 from tests.actors.dns.objects import some_answers
 from tests.idle_connections import GREEDY, idle_connections, is_open, until_open
 
@@ -117,10 +119,12 @@ def test_a_client_at_its_limit_is_refused_only_for_the_unresponsive_upstream():
 def test_idle_connections_do_not_block_the_metrics_page():
     async def main():
         listener = bind_socket(HOST, 0, socket.SOCK_STREAM)
-        page, port = metrics_page.MetricsPage(listener, lambda: b"up 1\n"), listener.getsockname()[1]
-        await page.open()
+        port = listener.getsockname()[1]
+        page = await start_http_server(
+            {"/metrics": Response(200, b"up 1\n")}.get, MAX_METRICS_CONNECTIONS, sock=listener
+        )
         with idle_connections(port, 50) as idle:
-            await until_open(idle, metrics_page.MOST_CONNECTIONS)
+            await until_open(idle, MAX_METRICS_CONNECTIONS)
             reader, writer = await asyncio.open_connection(HOST, port)
             writer.write(b"GET /metrics HTTP/1.1\r\n\r\n")
             assert (await reader.read()).endswith(b"up 1\n")

@@ -8,13 +8,13 @@ import structlog
 
 from kubus.actors.proxy.healthcheck.health import (
     HEALTH_TIMEOUT_S,
-    HealthResponse,
     ProxyHealth,
     health_check_port,
     service_answer,
 )
-from kubus.actors.proxy.healthcheck.health_server import MAX_CONNECTIONS, MAX_HEAD_BYTES, HealthServers
+from kubus.actors.proxy.healthcheck.health_server import MAX_CONNECTIONS, HealthServers
 from kubus.actors.proxy.node import is_eligible, node_port_networks
+from kubus.runtime.http_server import MAX_HEAD_BYTES, Response
 from tests.actors.proxy.objects import service
 from tests.idle_connections import idle_connections, until_open
 from tests.ports import own_ports
@@ -97,7 +97,7 @@ async def asked(port: int, request: bytes) -> bytes:
 
 def test_health_ports_open_close_and_reject_invalid_requests():
     port, other, *_ = own_ports()
-    answers = {"/healthz": HealthResponse(200, '{"healthy":true}')}.get
+    answers = {"/healthz": Response(200, b'{"healthy":true}')}.get
 
     async def scenario():
         servers = HealthServers(structlog.get_logger())
@@ -108,6 +108,7 @@ def test_health_ports_open_close_and_reject_invalid_requests():
         assert (await ask(port, b"HEAD /healthz HTTP/1.0\r\n\r\n")).endswith(b"\r\n\r\n")
         assert b" 404 " in await ask(port, b"GET / HTTP/1.1\r\n\r\n")
         assert b" 405 " in await ask(port, b"POST /healthz HTTP/1.1\r\n\r\n")
+        assert b" 400 " in await ask(port, b"GET //[ HTTP/1.1\r\n\r\n")
         assert b" 400 " in await ask(port, b"\x16\x03\x01\r\n\r\n")
         assert await ask(port, b"GET /healthz HTTP/1.1\r\nX: " + b"x" * 3 * MAX_HEAD_BYTES) == b""
         servers.want({"web": ("127.0.0.1", other, answers)})
@@ -129,12 +130,12 @@ def test_port_in_use_is_reported_until_it_is_free():
             port = holder.getsockname()[1]
             servers = HealthServers(structlog.get_logger())
             running = asyncio.create_task(servers.run())
-            servers.want({"web": ("127.0.0.1", port, lambda path: HealthResponse(200, "ok"))})
+            servers.want({"web": ("127.0.0.1", port, lambda path: Response(200, b"ok"))})
             async with asyncio.timeout(10):
                 while not servers.refused:
                     await asyncio.sleep(0.01)
             assert f"127.0.0.1:{port}" in servers.refused[0]
-        servers.want({"web": ("127.0.0.1", port, lambda path: HealthResponse(200, "ok"))})
+        servers.want({"web": ("127.0.0.1", port, lambda path: Response(200, b"ok"))})
         assert (await asked(port, b"GET / HTTP/1.1\r\n\r\n")).endswith(b"ok")
         assert servers.refused == []
         running.cancel()
@@ -148,7 +149,7 @@ def test_idle_connections_do_not_block_health_checks():
     async def scenario():
         servers = HealthServers(structlog.get_logger())
         running = asyncio.create_task(servers.run())
-        servers.want({"web": ("127.0.0.1", port, lambda path: HealthResponse(200, "ok"))})
+        servers.want({"web": ("127.0.0.1", port, lambda path: Response(200, b"ok"))})
         assert b" 200 " in await asked(port, b"GET /healthz HTTP/1.1\r\n\r\n")
         with idle_connections(port, MAX_CONNECTIONS + 20) as idle:
             await until_open(idle, MAX_CONNECTIONS)

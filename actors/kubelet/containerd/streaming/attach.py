@@ -16,11 +16,18 @@ from kubus.actors.kubelet.streaming.process import OutputChunk, Stdio
 from kubus.api.spdy.connection import Role, SpdyError
 from kubus.api.spdy.session import Session, SessionEnded, SpdyStream
 from kubus.runtime.background import spawn
-from kubus.runtime.sending import send, write
+from kubus.runtime.http_client import RESPONSE_ERRORS, send_request
+from kubus.runtime.sending import send
 
 PROTOCOL = "v4.channel.k8s.io"
+UPGRADE_HEADERS = (
+    ("Connection", "Upgrade"),
+    ("Upgrade", "SPDY/3.1"),
+    ("X-Stream-Protocol-Version", PROTOCOL),
+    ("Content-Length", "0"),
+)
 UPGRADE_S = 10.0  # for connecting and upgrading
-MAX_ANSWER_BYTES = 16 * 1024  # limit on the upgrade response or error message
+MAX_ERROR_BYTES = 16 * 1024  # of an error response or of the error stream
 UNREAD_PIECES = 4  # buffered output chunks before backpressure applies
 READ_BYTES = 128 * 1024
 PART_S = 30.0  # for containerd to read the remaining input and close
@@ -141,7 +148,7 @@ class Attachment:
         failure.
         """
         said = b""
-        while self._errors is not None and (data := await self._errors.read()) and len(said) < MAX_ANSWER_BYTES:
+        while self._errors is not None and (data := await self._errors.read()) and len(said) < MAX_ERROR_BYTES:
             said += data
         failure = _failure(said)
         if failure:
@@ -191,17 +198,13 @@ async def _upgrade(url: str) -> Socket:
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port, limit=READ_BYTES)
     try:
-        write(
-            writer,
-            f"POST {parts.path} HTTP/1.1\r\nHost: {parts.netloc}\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"
-            f"X-Stream-Protocol-Version: {PROTOCOL}\r\nContent-Length: 0\r\n\r\n".encode(),
-        )
-        answer = await reader.readuntil(b"\r\n\r\n")
-        status = answer.split(b"\r\n", 1)[0].decode("latin-1")
-        if " 101 " not in f"{status} ":
-            said = (await reader.read(MAX_ANSWER_BYTES)).decode("utf-8", "replace").strip()
-            raise RuntimeRejectedError(f"containerd's streaming server refuses to attach: {status} {said}")
-    except (asyncio.IncompleteReadError, asyncio.LimitOverrunError) as error:
+        head = await send_request(reader, writer, "POST", url, UPGRADE_HEADERS)
+        if head.status != 101:
+            body = (await reader.read(MAX_ERROR_BYTES)).decode("utf-8", "replace").strip()
+            raise RuntimeRejectedError(
+                f"containerd's streaming server rejected the attach request: {head.status} {body}"
+            )
+    except RESPONSE_ERRORS as error:
         writer.close()
         raise RuntimeUnreachableError("containerd's streaming server sent an invalid HTTP response") from error
     except BaseException:
