@@ -68,6 +68,12 @@ def test_the_source_does_not_import_tests(trees):
     assert [path for path, tree in trees.items() if any(name.startswith("tests") for _, name in imports(tree))] == []
 
 
+def test_test_files_are_not_imported():
+    """Tests share code through fixtures and support modules."""
+    imports_test_file = re.compile(r"^ *(from|import) tests\b.*[. ](test|long)_\w+", re.M)
+    assert [path for path in (ROOT / "tests").rglob("*.py") if imports_test_file.search(path.read_text())] == []
+
+
 def test_every_package_in_actors_is_an_actor():
     packages = [path.parent for path in (ROOT / "actors").glob("*/__init__.py")]
     assert packages and [path.name for path in packages if not (path / "actor.py").exists()] == []

@@ -24,7 +24,7 @@ from kubus.bus import (
     keys,
     transport,
 )
-from tests.bus.test_request_reply import LIMIT_S, Add, Count, Counter, Echo, Text, run, until
+from tests.bus.echo_server import LIMIT_S, Add, Count, Counter, Echo, Text, run, until
 
 ANYWHERE = "tcp://0.0.0.0:*"
 TOO_SHORT_S = 0.3  # for a handshake that must not succeed

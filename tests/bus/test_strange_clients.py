@@ -9,7 +9,7 @@ from kubus.bus.connection import Connection
 from kubus.bus.frames import Kind
 from kubus.bus.record import encode
 from kubus.bus.transport import ZMQ
-from tests.bus.test_request_reply import LIMIT_S, Text, run, until
+from tests.bus.echo_server import LIMIT_S, Text, run, until
 
 
 class Wait(Request, frozen=True, array_like=True, gc=False):

@@ -4,7 +4,7 @@ import asyncio
 from typing import ClassVar
 
 from kubus.bus import DeadlineExceeded, ProtocolViolation, Record, RemoteError, Unavailable
-from tests.bus.test_request_reply import LIMIT_S, Add, Echo, Text, run, served, until
+from tests.bus.echo_server import LIMIT_S, Add, Echo, Text, run, served, until
 
 
 class Number(Record, frozen=True, array_like=True, gc=False):

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import Cluster, eventually
-from tests.e2e.test_streams import TOOLBOX, Terminal, background
+from tests.e2e.streams import TOOLBOX, Terminal, background
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(240)]
 

@@ -7,7 +7,7 @@ import pytest
 from kubus.cluster import exits
 from tests import traces
 from tests.cluster import REAL_CONFIG, SIMULATED_CONFIG, Cluster
-from tests.e2e.test_moved_data_dir import POD, sleepers
+from tests.e2e.sleeping_pod import POD, sleepers
 from tests.real_tier import need_real
 
 pytestmark = pytest.mark.timeout(240)

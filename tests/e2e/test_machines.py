@@ -11,6 +11,7 @@ import pytest
 from kubus.api.addresses import Address
 from tests.chaos.machines import Machines
 from tests.cluster import eventually
+from tests.e2e.machine_pods import PODS
 
 CONFIG = """
 name: two-machines
@@ -20,28 +21,6 @@ nodes:
   w1: {roles: [kubelet, proxy], address: 10.77.0.2}
 """
 DUAL_STACK = "network: {pod_cidr: '10.244.0.0/16,fd00:10:244::/56', service_cidr: '10.96.0.0/16,fd00:10:96::/112'}\n"
-PODS = """
-apiVersion: v1
-kind: Pod
-metadata: {{name: on-{node}, labels: {{app: web, node: {node}}}}}
-spec:
-  nodeName: {node}
-  terminationGracePeriodSeconds: 0
-  containers:
-    - name: c
-      image: kubus.local/toolbox
-      command: [sh, -c, "mkdir -p /www && echo {node} > /www/index.html && httpd -f -p 8080 -h /www"]
----
-apiVersion: v1
-kind: Service
-metadata: {{name: at-{node}}}
-spec:
-  type: NodePort
-  ipFamilyPolicy: PreferDualStack
-  selector: {{node: {node}}}
-  ports: [{{port: 80, targetPort: 8080}}]
----
-"""
 
 POLICIES = """
 apiVersion: networking.k8s.io/v1

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.actors.apiserver.resources.test_documents import DOCUMENTS
+from tests.actors.apiserver.resources.documents import DOCUMENTS
 from tests.cluster import Cluster, eventually
 
 pytestmark = pytest.mark.timeout(180)

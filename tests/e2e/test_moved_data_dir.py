@@ -2,28 +2,16 @@
 
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from kubus.api.machine.network import instance_id
 from kubus.cluster import exits
 from tests import traces
 from tests.cluster import Cluster, eventually
-from tests.processes import command_of, processes_of
+from tests.e2e.sleeping_pod import POD, sleepers
 from tests.real_tier import need_real
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(240)]
-
-POD = """
-apiVersion: v1
-kind: Pod
-metadata: {name: stays}
-spec:
-  terminationGracePeriodSeconds: 0
-  containers:
-    - {name: it, image: kubus.local/toolbox, command: [sleep, "100000"]}
-"""
 
 
 @pytest.fixture
@@ -42,11 +30,6 @@ def cluster() -> Iterator[Cluster]:
         left = traces.of_cluster(cluster.data_dir, cluster.namespace)
         cluster.forget()
         assert left == []
-
-
-def sleepers(data_dir: Path) -> list[int]:
-    """Return the pids of the pod's process, of the cluster that lives at a path."""
-    return [pid for pid in processes_of(instance_id(data_dir)) if command_of(pid) == "sleep 100000"]
 
 
 def test_a_copy_is_refused_and_a_moved_one_goes_on(cluster: Cluster):

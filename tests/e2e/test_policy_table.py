@@ -17,7 +17,7 @@ import pytest
 
 from kubus.runtime.system.network_namespace import enter
 from tests.actors.proxy.packets import Packet
-from tests.actors.proxy.test_policies import allowed_by_definition, pod, policy
+from tests.actors.proxy.policy_model import allowed_by_definition, pod, policy
 from tests.cluster import Cluster, eventually
 from tests.conformance.access import Api
 from tests.conftest import brought_up

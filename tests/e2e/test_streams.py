@@ -1,17 +1,12 @@
 """kubectl's streams on real containerd: exec, attach, cp, port-forward, proxy, debug; figures are printed."""
 
 import contextlib
-import fcntl
 import hashlib
 import json
 import os
-import pty
 import re
-import select
 import signal
-import struct
 import subprocess
-import termios
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -20,11 +15,11 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import Cluster, eventually
+from tests.e2e.streams import TOOLBOX, Terminal, background
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(240)]
 
 LEAVING_CLIENT = str(Path(__file__).with_name("leaving_client.py"))
-TOOLBOX = "kubus.local/toolbox:latest"
 SPACE = ("-n", "streams")
 BIG_BYTES = 100_000_000
 LINES = 1_000_000
@@ -78,19 +73,6 @@ def talk(real_cluster: Cluster) -> Iterator[Cluster]:
 
 def in_talk(*command: str) -> list[str]:
     return [*SPACE, "exec", "talk", "-c", "main", "--", *command]
-
-
-@contextlib.contextmanager
-def background(cluster: Cluster, *command: str, **options) -> Iterator[subprocess.Popen]:
-    process = subprocess.Popen(cluster.inside(list(command)), env=cluster.environment(), **options)
-    try:
-        yield process
-    finally:
-        process.kill()
-        process.wait()
-        for stream in (process.stdin, process.stdout):
-            if stream is not None:
-                stream.close()
 
 
 def processes(marker: str) -> list[Path]:
@@ -214,51 +196,6 @@ def test_a_client_copies_into_a_pod_by_sending_and_leaving(talk, protocol, farew
     digest = talk.run("python3", LEAVING_CLIENT, protocol, farewell).stdout.strip()
     said = lambda: talk.kubectl(*in_talk("sh", "-c", "cd /tmp/copied; cat $(seq 0 499) | sha256sum"))  # noqa: E731
     eventually(lambda: said().split()[0] == digest, "all files are there")
-
-
-class Terminal:
-    """A command on a pseudo terminal, as a person would run it."""
-
-    def __init__(self, cluster: Cluster, *command: str, rows: int, columns: int):
-        self._master, slave = pty.openpty()
-        self.resize(rows, columns)
-        self.process = subprocess.Popen(
-            cluster.inside(list(command)), env=cluster.environment(), stdin=slave, stdout=slave, stderr=slave,
-            start_new_session=True, preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
-        )  # fmt: skip
-        os.close(slave)
-        self.text = b""
-
-    def resize(self, rows: int, columns: int) -> None:
-        fcntl.ioctl(self._master, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
-
-    def type(self, text: bytes) -> None:
-        os.write(self._master, text)
-
-    def has_size(self, size: str) -> bool:
-        """Ask the shell that runs there for its size, which arrives by a way of its own."""
-        self.text = b""
-        self.type(b"stty size; echo do''ne\n")
-        self.until(b"done\r\n")
-        return f"{size}\r\n".encode() in self.text
-
-    def until(self, text: bytes, limit_s: float = 15.0) -> None:
-        deadline = time.monotonic() + limit_s
-        while text not in self.text:
-            left_s = deadline - time.monotonic()
-            assert left_s > 0, self.text
-            if select.select([self._master], [], [], left_s)[0]:
-                try:
-                    self.text += os.read(self._master, 4096)
-                except OSError:
-                    assert text in self.text, self.text
-
-    def close(self) -> int:
-        try:
-            return self.process.wait(15)
-        finally:
-            self.process.kill()
-            os.close(self._master)
 
 
 def test_a_terminal_its_sizes_and_ctrl_c(talk):

@@ -15,7 +15,7 @@ import orjson
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import COMPUTED
 from kubus.actors.apiserver.resources.schema import SCHEMAS
-from tests.actors.apiserver.resources.test_documents import DOCUMENTS
+from tests.actors.apiserver.resources.documents import DOCUMENTS
 
 SIZE_BYTES = 1_000_000
 LEVELS = 150  # of nesting: fewer than are refused unread

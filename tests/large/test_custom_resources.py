@@ -4,8 +4,7 @@ import asyncio
 from typing import Any
 
 from tests.actors.apiserver.api_harness import Api, serving
-from tests.actors.apiserver.customresources.definitions import cron_tab, definition, version
-from tests.actors.apiserver.customresources.test_serving import TABS, established
+from tests.actors.apiserver.customresources.definitions import TABS, cron_tab, definition, established, version
 from tests.large.bounds import API_SERVER_HELD_S
 from tests.stalls import watched
 

@@ -15,8 +15,7 @@ from kubus.actors.dns.forwarder import Forwarder
 from kubus.actors.dns.query_handler import QueryHandler
 from kubus.actors.dns.upstream_response import Reply, read_reply
 from kubus.api.addresses import Address
-from tests.actors.dns.objects import endpoint, endpoint_slice, external, service, some_answers, some_records
-from tests.actors.dns.test_query_handler import SERVERS
+from tests.actors.dns.objects import SERVERS, endpoint, endpoint_slice, external, service, some_answers, some_records
 from tests.large.bounds import NAMES_HELD_S
 from tests.stalls import measured, watched
 

@@ -19,7 +19,7 @@ from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
 from kubus.actors.kubelet.volumes import mounting
 from kubus.runtime.informer import Informer
 from tests.actors.kubelet.fake_api import FakeApi
-from tests.actors.kubelet.node.test_node_kubelet import World
+from tests.actors.kubelet.node.world import World
 from tests.large.accepted import accepted
 from tests.large.bounds import KUBELET_HELD_S
 from tests.large.objects import Place, places

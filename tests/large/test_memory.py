@@ -14,7 +14,7 @@ import pytest
 
 from kubus.actors.apiserver.request.call import Identity
 from tests.actors.apiserver.api_harness import ADMIN, Api, serving
-from tests.actors.apiserver.http.test_http_connection import CMS, Peer
+from tests.actors.apiserver.http.peer import CMS, Peer
 from tests.large.bounds import STAYS_BYTES
 
 ROUNDS, WARM = 20, 3

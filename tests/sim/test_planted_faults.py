@@ -13,8 +13,8 @@ from kubus.actors.state.raft import electing, following, leading
 from kubus.actors.state.raft.entries import Entries
 from kubus.actors.state.raft.node import Node
 from kubus.actors.state.raft.records import AppendEntriesResponse, RequestVoteResponse
+from tests.sim.raft_runs import CRASHING, lived_through
 from tests.sim.raft_world import Faults, World
-from tests.sim.test_raft import CRASHING, lived_through
 
 SEEDS = 80  # most faults show within three worlds, the shyest within fifty
 

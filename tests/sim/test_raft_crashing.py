@@ -6,8 +6,8 @@ Half of them carry one entry in a message, so that followers hold any part of wh
 import pytest
 
 from kubus.actors.state.raft import leading
+from tests.sim.raft_runs import CRASHING, SEEDS_A_TEST, lived_through
 from tests.sim.seeded_runs import seeds
-from tests.sim.test_raft import CRASHING, SEEDS_A_TEST, lived_through
 
 SEEDS_OFFSET = 100_000  # other worlds than those of the gentler faults
 

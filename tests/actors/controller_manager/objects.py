@@ -3,7 +3,7 @@
 import itertools
 from typing import Any
 
-from kubus.api.meta import rfc3339
+from kubus.api.meta import copied, rfc3339
 
 Object = dict[str, Any]
 
@@ -148,3 +148,12 @@ def node(name: str = "w1", *, ready: str | None = "True", spec: Object | None = 
         "spec": spec or {},
         "status": {"conditions": conditions},
     }
+
+
+def plain(obj):
+    """An object as a user would apply it."""
+    obj = copied(obj)
+    kept = {
+        name: obj["metadata"][name] for name in ("name", "namespace", "labels", "finalizers") if name in obj["metadata"]
+    }
+    return {**obj, "metadata": kept, "status": {}}

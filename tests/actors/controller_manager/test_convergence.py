@@ -12,22 +12,12 @@ from kubus.actors.controller_manager.objects.pods import condition, is_active, i
 from kubus.actors.controller_manager.workloads.deployment.controller import DeploymentController
 from kubus.actors.controller_manager.workloads.deployment.strategy import max_surge, min_available, replicas_of
 from kubus.actors.controller_manager.workloads.replicaset.controller import ReplicaSetController
-from kubus.api.meta import copied
-from tests.actors.controller_manager.objects import deployment, reference, replica_set, service, template
+from tests.actors.controller_manager.objects import deployment, plain, reference, replica_set, service, template
 from tests.actors.controller_manager.simulation import Simulation
 
 SEEDS = range(12)
 WORKLOADS = [DeploymentController, ReplicaSetController]
 FAULTS = {"conflict": 0.05, "lost_request": 0.05, "lost_answer": 0.05, "crash": 0.01}
-
-
-def plain(obj):
-    """An object as a user would apply it."""
-    obj = copied(obj)
-    kept = {
-        name: obj["metadata"][name] for name in ("name", "namespace", "labels", "finalizers") if name in obj["metadata"]
-    }
-    return {**obj, "metadata": kept, "status": {}}
 
 
 def active_pods(world, image=None):

@@ -4,7 +4,9 @@ from typing import Any
 
 from kubus.actors.dns import objects
 from kubus.actors.dns.cluster_cache import ClusterCache
+from kubus.actors.dns.forwarder import Servers
 from kubus.actors.dns.records import Records
+from kubus.api.addresses import Address
 
 Object = dict[str, Any]
 DOMAIN, OWN = "cluster.local", ("10.96.0.10", "fd00:10:96::a")
@@ -74,3 +76,6 @@ def some_records() -> Records:
 
 def some_answers() -> ClusterCache:
     return ClusterCache(some_records())
+
+
+SERVERS = Servers((Address("10.0.0.1", 53),), searches=(("corp", "test"),))

@@ -9,13 +9,12 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from kubus.actors.dns import wire
-from kubus.actors.dns.forwarder import Forwarder, Servers
+from kubus.actors.dns.forwarder import Forwarder
 from kubus.actors.dns.query_handler import QueryHandler
 from kubus.actors.dns.upstream_response import Reply, read_reply
 from kubus.api.addresses import Address
-from tests.actors.dns.objects import some_answers
+from tests.actors.dns.objects import SERVERS, some_answers
 
-SERVERS = Servers((Address("10.0.0.1", 53),), searches=(("corp", "test"),))
 WORDS = ["web", "db", "db-0", "shop", "svc", "pod", "cluster", "local", "in-addr", "ip6", "arpa", "_http", "_tcp", "_",
          "1-2-3-4", "fe80--1%eth0", "--", "10", "0", "f", "%", "corp", "test", "outside", "*"]  # fmt: skip
 labels = st.one_of(st.sampled_from(WORDS), st.binary(min_size=1, max_size=63).map(lambda raw: raw.decode("latin-1")))

@@ -14,9 +14,9 @@ from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.nftables.render import render_service
 from kubus.actors.proxy.nftables.transaction import partial
 from kubus.actors.proxy.node import render_node
-from tests.actors.proxy import test_policies as core
+from tests.actors.proxy import policy_model as core
+from tests.actors.proxy.network import CLUSTER_IP, NODE_IP, OUTSIDE_IP, POD_CIDR, TABLE, A, B, Net
 from tests.actors.proxy.objects import NODE, endpoint, endpoint_slice, service
-from tests.actors.proxy.test_real_rules import CLUSTER_IP, NODE_IP, OUTSIDE_IP, POD_CIDR, TABLE, A, B, Net
 
 pytestmark = pytest.mark.real
 

@@ -34,3 +34,14 @@ def pod(name: str, cpu: str = "", memory: str = "", namespace: str = "default", 
     on = more.pop("on", None)
     spec = {"containers": [container], "schedulerName": "default-scheduler"} | ({"nodeName": on} if on else {}) | more
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec, "status": status}
+
+
+def affinity(kind: str, app: str, key: str, weight: int = 0) -> Object:
+    term = {"labelSelector": {"matchLabels": {"app": app}}, "topologyKey": key}
+    if weight:
+        terms = [{"weight": weight, "podAffinityTerm": term}]
+        return {kind: {"preferredDuringSchedulingIgnoredDuringExecution": terms}}
+    return {kind: {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
+
+
+ZONES = tuple(node(f"{zone}{n}", labels={"zone": zone}) for zone in "ab" for n in range(2))

@@ -8,30 +8,11 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import get_condition
 from kubus.api.objects.attachments import ATTACHMENTS
 from tests.actors.control_plane import ControlPlane, control_plane, until
+from tests.actors.scheduler.api_objects import a_pod, bound_to, events
 from tests.actors.scheduler.objects import Object, node
 
 CLASSES = "priorityclasses.scheduling.k8s.io"
 pytestmark = pytest.mark.timeout(90)
-
-
-def a_pod(name: str, cpu: str, **spec) -> Object:
-    container = {"name": "main", "image": "busybox", "resources": {"requests": {"cpu": cpu}}}
-    metadata = {"name": name, "namespace": "default"}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [container], **spec}}
-
-
-async def bound_to(plane: ControlPlane, name: str) -> str:
-    return (await plane.api.get("pods", name, "default"))["spec"].get("nodeName", "")
-
-
-async def events(plane: ControlPlane, reason: str, about: str = "") -> list[str]:
-    """Return what was said for a reason, of one pod or of all."""
-    listed = (await plane.api.list("events", "default"))["items"]
-    return [
-        event["message"]
-        for event in listed
-        if event["reason"] == reason and about in ("", event["involvedObject"]["name"])
-    ]
 
 
 def test_pods_are_bound_and_events_are_recorded(tmp_path):

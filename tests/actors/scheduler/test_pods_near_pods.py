@@ -1,9 +1,8 @@
 """Tests for inter-Pod affinity and topology spread constraints."""
 
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements, signature
-from tests.actors.scheduler.objects import Object, node, pod
-from tests.actors.scheduler.test_core import Cluster
-from tests.actors.scheduler.test_scores import ZONES, affinity
+from tests.actors.scheduler.core_cluster import Cluster
+from tests.actors.scheduler.objects import ZONES, Object, affinity, node, pod
 
 
 def zone(decided: str) -> str:

@@ -10,8 +10,8 @@ from kubus.actors.scheduler.plan import fits_row
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements
 from kubus.actors.scheduler.preemption.preemption import MAX_PRIORITIES, NEVER, UNDER_WAY
 from tests.actors.scheduler import naive
+from tests.actors.scheduler.core_cluster import Cluster
 from tests.actors.scheduler.objects import Object, node, pod
-from tests.actors.scheduler.test_core import Cluster
 
 PREEMPTED = {"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler"}
 

@@ -17,7 +17,7 @@ from kubus.actors.scheduler.scores import (
     pod_topology_spread,
     taint_toleration,
 )
-from tests.actors.scheduler.objects import Object, node, pod
+from tests.actors.scheduler.objects import ZONES, Object, affinity, node, pod
 
 MI = 1024 * 1024
 
@@ -86,17 +86,6 @@ def test_image_locality_weighs_size_and_spread():
     # Half of the nodes have it: 500 MiB, less 23, of 977.
     assert scores(image_locality, arrays, pod("new", image="registry:5000/app")) == [48, 0]
     assert scores(image_locality, arrays, pod("new", image="registry:5000/app:v2")) == [0, 0]
-
-
-def affinity(kind: str, app: str, key: str, weight: int = 0) -> Object:
-    term = {"labelSelector": {"matchLabels": {"app": app}}, "topologyKey": key}
-    if weight:
-        terms = [{"weight": weight, "podAffinityTerm": term}]
-        return {kind: {"preferredDuringSchedulingIgnoredDuringExecution": terms}}
-    return {kind: {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
-
-
-ZONES = tuple(node(f"{zone}{n}", labels={"zone": zone}) for zone in "ab" for n in range(2))
 
 
 def test_preferred_pod_affinity_draws_to_the_domain_and_anti_affinity_away_from_it():

@@ -9,7 +9,7 @@ import pytest
 
 from tests.cluster import eventually
 from tests.conformance.access import Object
-from tests.conformance.control_plane.test_garbage import owners
+from tests.conformance.control_plane.workloads import owners
 from tests.conformance.pods import Space, container, pod
 
 pytestmark = pytest.mark.timeout(90)

@@ -6,7 +6,7 @@ import pytest
 
 from tests.cluster import eventually
 from tests.conformance.access import STRATEGIC, Object
-from tests.conformance.control_plane.test_garbage import has_pods, living, reference, template
+from tests.conformance.control_plane.workloads import has_pods, living, reference, template
 from tests.conformance.pods import Space, is_ready
 
 pytestmark = pytest.mark.timeout(90)

@@ -6,7 +6,7 @@ import pytest
 
 from tests.cluster import eventually
 from tests.conformance.access import STRATEGIC, Object
-from tests.conformance.control_plane.test_garbage import delete, living, owners
+from tests.conformance.control_plane.workloads import delete, living, owners
 from tests.conformance.pods import Space, condition_of, container, is_ready, pod
 
 pytestmark = pytest.mark.timeout(90)

@@ -8,7 +8,7 @@ import pytest
 
 from tests.cluster import eventually
 from tests.conformance.access import Object, Refused
-from tests.conformance.control_plane.test_garbage import DEPLOYMENTS, deployment
+from tests.conformance.control_plane.workloads import DEPLOYMENTS, deployment
 from tests.conformance.pods import Space
 
 pytestmark = pytest.mark.timeout(60)

@@ -11,7 +11,7 @@ import pytest
 
 from tests.cluster import eventually
 from tests.conformance.access import STRATEGIC, Api, Object, Refused
-from tests.conformance.control_plane.test_garbage import (
+from tests.conformance.control_plane.workloads import (
     CONTROLLERS,
     DEPLOYMENTS,
     REPLICA_SETS,

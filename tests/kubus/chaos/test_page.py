@@ -4,7 +4,7 @@ from html.parser import HTMLParser
 
 from kubus.chaos.observations import PROVED, STRUCK, UNDONE, Event
 from kubus.chaos.verdict import judge
-from tests.kubus.chaos.test_verdict import timeline
+from tests.kubus.chaos.timelines import timeline
 
 ODD = """true; : "</p><script src='http://app.example/x.js'></script><img src=x onerror=alert(1)> &amp;" """
 

@@ -8,8 +8,7 @@ from kubus.cluster.machine.disks import disks_of, is_remainder, left_in
 from kubus.cluster.purge.leftovers import Survey
 from kubus.cluster.purge.purge import Scope, plan
 from kubus.cluster.purge.removal import RemovalError, Verb, remove_tree
-from tests.kubus.cluster.test_cli import Kubus
-from tests.kubus.cluster.test_full_disk import unmount
+from tests.kubus.cluster.command_runner import Kubus, unmount
 
 DATA = "/var/lib/kubus"
 DISKS = [DATA, f"{DATA}/actors", f"{DATA}/nodes/w1/containerd/root"]

@@ -6,8 +6,8 @@ import subprocess
 import pytest
 
 from kubus.cluster import exits
-from tests.cluster import Cluster, eventually
-from tests.kubus.cluster.test_cli import Kubus
+from tests.cluster import Cluster
+from tests.kubus.cluster.command_runner import Kubus, unmount
 
 
 @pytest.fixture
@@ -22,11 +22,6 @@ def kubus(tmp_path):
         yield cluster
     finally:
         unmount(disk)
-
-
-def unmount(disk):
-    """Unmount the disk once the last process that uses it has exited."""
-    eventually(lambda: subprocess.run(["umount", disk], capture_output=True).returncode == 0, f"{disk} is free", 20)
 
 
 def fill(disk, left=0):

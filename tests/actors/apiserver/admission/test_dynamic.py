@@ -7,7 +7,7 @@ from unittest.mock import patch
 from kubus.actors.apiserver.admission import dynamic
 from kubus.actors.apiserver.request.offload import LARGE_BYTES
 from kubus.actors.apiserver.storage.cache.entry import Entry
-from tests.actors.apiserver.admission.plugins.test_policies import CMS, binding, install, policy
+from tests.actors.apiserver.admission.plugins.policy_objects import CMS, binding, install, policy
 from tests.actors.apiserver.api_harness import config_map, with_api
 
 NO = {"expression": "false", "message": "no"}

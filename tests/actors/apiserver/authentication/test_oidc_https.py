@@ -16,7 +16,7 @@ from kubus.actors.apiserver.authorization.webhook_authorizer import Decision, We
 from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig, OidcConfig
 from kubus.cluster.keys.pki import prepare
 from kubus.runtime.clock import SystemClock
-from tests.actors.apiserver.authentication.test_tokens import provider_key
+from tests.actors.apiserver.authentication.provider_keys import provider_key
 
 pytestmark = pytest.mark.real
 

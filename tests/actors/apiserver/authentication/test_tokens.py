@@ -2,12 +2,11 @@
 
 import asyncio
 import base64
-import functools
 
 import jwt
 import pytest
 import structlog
-from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from kubus.actors.apiserver.authentication.jwt_issuers import InvalidClaimsError, issuer_from_oidc
@@ -19,6 +18,7 @@ from kubus.api.meta import rfc3339
 from kubus.api.token_keys import public_of
 from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver.api_harness import pod, with_account, with_api
+from tests.actors.apiserver.authentication.provider_keys import provider_key
 
 ACCOUNT = "/api/v1/namespaces/default/serviceaccounts/default/token"
 SECRETS = "/api/v1/namespaces/kube-system/secrets"
@@ -188,11 +188,6 @@ async def test_legacy_token_is_valid_while_its_secret_contains_it(api):
 
 ISSUER = "https://issuer.example"
 CONFIG = OidcConfig(issuer_url=ISSUER, client_id="kubus", groups_claim="groups", groups_prefix="oidc:")
-
-
-@functools.cache
-def provider_key(name: str) -> rsa.RSAPrivateKey:
-    return rsa.generate_private_key(public_exponent=65537, key_size=2048)
 
 
 class Provider:

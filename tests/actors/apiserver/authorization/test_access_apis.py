@@ -4,8 +4,7 @@ import pytest
 
 from tests.actors.apiserver.api_harness import with_api
 from tests.actors.apiserver.certificates_of import request_pem, signing_request
-from tests.actors.apiserver.flowcontrol.test_api_fairness import flow_schema, priority_level
-from tests.actors.apiserver.flowcontrol.test_fairness import level, schema
+from tests.actors.apiserver.flowcontrol.objects import flow_schema, level, priority_level, schema
 
 STANDARD = {"create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"}
 PEM = request_pem("jane")

@@ -1,6 +1,9 @@
 """CustomResourceDefinitions for tests."""
 
+import asyncio
 from typing import Any
+
+from tests.actors.apiserver.api_harness import LIMIT_S, Api
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 CRON = {"type": "string", "pattern": r"^(\d+|\*)(/\d+)?(\s+(\d+|\*)(/\d+)?){4}$"}
@@ -51,3 +54,29 @@ def cron_tab(name: str = "one", api_version: str = "stable.example.com/v1", **sp
         "metadata": {"name": name},
         "spec": {"cron": "* * * * */5", **spec},
     }
+
+
+BASE = "/apis/stable.example.com/v1"
+TABS = f"{BASE}/namespaces/default/crontabs"
+
+
+async def established(api: Api, made: dict[str, Any]) -> dict[str, Any]:
+    """Create a definition, and return it once it is established."""
+    await api.must("POST", DEFINITIONS, made)
+    return await is_established(api, made["metadata"]["name"])
+
+
+async def is_established(api: Api, name: str) -> dict[str, Any]:
+    async with asyncio.timeout(LIMIT_S):
+        while True:
+            found = await api.must("GET", f"{DEFINITIONS}/{name}")
+            conditions = found["status"].get("conditions") or ()
+            if any(c["type"] == "Established" and c["status"] == "True" for c in conditions):
+                return found
+            await asyncio.sleep(0.01)
+
+
+async def is_gone(api: Api, path: str) -> None:
+    async with asyncio.timeout(LIMIT_S):
+        while (await api.get(path))[0] != 404:
+            await asyncio.sleep(0.01)

@@ -8,8 +8,7 @@ import orjson
 
 from kubus.actors.apiserver.admission.webhooks.errors import WebhookCallError
 from tests.actors.apiserver.api_harness import Api, with_api
-from tests.actors.apiserver.customresources.definitions import DEFINITIONS, definition, version
-from tests.actors.apiserver.customresources.test_serving import established, is_gone
+from tests.actors.apiserver.customresources.definitions import DEFINITIONS, definition, established, is_gone, version
 
 FIRST = "/apis/stable.example.com/v1/namespaces/default/crontabs"
 SECOND = "/apis/stable.example.com/v2/namespaces/default/crontabs"

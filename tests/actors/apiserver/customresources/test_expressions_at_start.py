@@ -6,8 +6,7 @@ import pytest
 
 from kubus.cel import self_check
 from tests.actors.apiserver.api_harness import serving
-from tests.actors.apiserver.customresources.definitions import definition, version
-from tests.actors.apiserver.customresources.test_serving import established
+from tests.actors.apiserver.customresources.definitions import definition, established, version
 
 RULED = {"type": "object", "properties": {"a": {"type": "integer"}}, "x-kubernetes-validations": [{"rule": "true"}]}
 

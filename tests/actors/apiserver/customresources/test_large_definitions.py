@@ -12,8 +12,7 @@ from kubus.actors.apiserver.customresources.definition import CustomResourceDefi
 from kubus.actors.apiserver.customresources.versions import Version
 from kubus.actors.apiserver.request.offload import LARGE_BYTES
 from tests.actors.apiserver.api_harness import with_api
-from tests.actors.apiserver.customresources.definitions import DEFINITIONS, cron_tab, definition, version
-from tests.actors.apiserver.customresources.test_serving import established
+from tests.actors.apiserver.customresources.definitions import DEFINITIONS, cron_tab, definition, established, version
 from tests.stalls import watched
 
 HELD_S = 0.25  # CPU time that the loop may be held for: a tenth of a second, and as much again on slow machines

@@ -16,8 +16,7 @@ from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, LargeRespo
 from tests.actors.apiserver import states
 from tests.actors.apiserver.api_harness import ADMIN, Api, serving
 from tests.actors.apiserver.customresources import many
-from tests.actors.apiserver.customresources.definitions import DEFINITIONS
-from tests.actors.apiserver.customresources.test_serving import is_established
+from tests.actors.apiserver.customresources.definitions import DEFINITIONS, is_established
 from tests.stalls import watched
 
 COUNT = 1_000

@@ -3,8 +3,7 @@
 from typing import Any
 
 from tests.actors.apiserver.api_harness import Api, with_api
-from tests.actors.apiserver.customresources.definitions import definition, version
-from tests.actors.apiserver.customresources.test_serving import established
+from tests.actors.apiserver.customresources.definitions import definition, established, version
 
 API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"

@@ -1,36 +1,21 @@
 """Tests for the lifecycle of custom resources through the API."""
 
 import asyncio
-from typing import Any
 
 from tests.actors.apiserver import states
-from tests.actors.apiserver.api_harness import LIMIT_S, Api, on_every_state, serving, with_api
-from tests.actors.apiserver.customresources.definitions import CRON, DEFINITIONS, cron_tab, definition, version
-
-BASE = "/apis/stable.example.com/v1"
-TABS = f"{BASE}/namespaces/default/crontabs"
-
-
-async def established(api: Api, made: dict[str, Any]) -> dict[str, Any]:
-    """Create a definition, and return it once it is established."""
-    await api.must("POST", DEFINITIONS, made)
-    return await is_established(api, made["metadata"]["name"])
-
-
-async def is_established(api: Api, name: str) -> dict[str, Any]:
-    async with asyncio.timeout(LIMIT_S):
-        while True:
-            found = await api.must("GET", f"{DEFINITIONS}/{name}")
-            conditions = found["status"].get("conditions") or ()
-            if any(c["type"] == "Established" and c["status"] == "True" for c in conditions):
-                return found
-            await asyncio.sleep(0.01)
-
-
-async def is_gone(api: Api, path: str) -> None:
-    async with asyncio.timeout(LIMIT_S):
-        while (await api.get(path))[0] != 404:
-            await asyncio.sleep(0.01)
+from tests.actors.apiserver.api_harness import Api, on_every_state, serving, with_api
+from tests.actors.apiserver.customresources.definitions import (
+    BASE,
+    CRON,
+    DEFINITIONS,
+    TABS,
+    cron_tab,
+    definition,
+    established,
+    is_established,
+    is_gone,
+    version,
+)
 
 
 @with_api()

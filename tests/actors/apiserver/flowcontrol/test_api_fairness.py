@@ -11,19 +11,11 @@ from kubus.actors.apiserver.flowcontrol.gate import FairnessCollector
 from kubus.actors.apiserver.request.call import AUTHENTICATED, ApiCall, Identity
 from kubus.actors.apiserver.resources.bootstrap.ensure import send_as_self
 from tests.actors.apiserver.api_harness import config_map, with_api
-from tests.actors.apiserver.flowcontrol.test_fairness import level, schema
+from tests.actors.apiserver.flowcontrol.objects import flow_schema, level, priority_level, schema
 
 GROUP = "/apis/flowcontrol.apiserver.k8s.io/v1"
 CMS = "/api/v1/namespaces/default/configmaps"
 ANN, BOB = Identity("ann", ("system:masters-not", AUTHENTICATED)), Identity("bob", (AUTHENTICATED,))
-
-
-def flow_schema(obj: dict) -> dict:
-    return {"kind": "FlowSchema", "apiVersion": "flowcontrol.apiserver.k8s.io/v1", **obj}
-
-
-def priority_level(obj: dict) -> dict:
-    return {"kind": "PriorityLevelConfiguration", "apiVersion": "flowcontrol.apiserver.k8s.io/v1", **obj}
 
 
 async def upkept(api) -> None:

@@ -10,6 +10,7 @@ from kubus.actors.apiserver.flowcontrol.fairness import Fairness, RequestRejecte
 from kubus.actors.apiserver.flowcontrol.queues import deal_hand
 from kubus.actors.apiserver.request.call import ANONYMOUS, AUTHENTICATED, MASTERS, Identity
 from kubus.actors.apiserver.request.request_info import parse
+from tests.actors.apiserver.flowcontrol.objects import level, schema
 
 ADMIN = Identity("admin", (MASTERS, AUTHENTICATED))
 CONTROLLERS = Identity("system:kube-controller-manager", (AUTHENTICATED,))
@@ -33,27 +34,6 @@ def started(seats: int = 600) -> Fairness:
         [*defaults.MANDATORY_LEVELS, *defaults.SUGGESTED_LEVELS],
     )
     return fairness
-
-
-def level(name: str, shares: int, lendable: int = 0, borrowing: int | None = None, queues: int = 0) -> dict:
-    limited = {"nominalConcurrencyShares": shares, "lendablePercent": lendable}
-    if borrowing is not None:
-        limited["borrowingLimitPercent"] = borrowing
-    queuing = {"queues": queues, "handSize": min(4, queues), "queueLengthLimit": 20}
-    limited["limitResponse"] = {"type": "Queue", "queuing": queuing} if queues else {"type": "Reject"}
-    return {"metadata": {"name": name}, "spec": {"type": "Limited", "limited": limited}}
-
-
-def schema(name: str, to: str, users: list[str], precedence: int = 500) -> dict:
-    subjects = [{"kind": "User", "user": {"name": one}} for one in users]
-    rule = {"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "clusterScope": True, "namespaces": ["*"]}
-    spec = {
-        "matchingPrecedence": precedence,
-        "priorityLevelConfiguration": {"name": to},
-        "distinguisherMethod": {"type": "ByUser"},
-        "rules": [{"subjects": subjects, "resourceRules": [rule]}],
-    }
-    return {"metadata": {"name": name}, "spec": spec}
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import pytest
 from kubus.actors.apiserver.http import compression
 from kubus.actors.apiserver.serializer import representation
 from tests.actors.apiserver.api_harness import config_map, with_api
-from tests.actors.apiserver.http.test_http_connection import CMS, Peer
+from tests.actors.apiserver.http.peer import CMS, Peer
 
 NAMES = [f"cm-{number}" for number in range(9)]
 

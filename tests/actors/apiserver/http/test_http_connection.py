@@ -5,71 +5,12 @@ import gc
 import weakref
 
 import pytest
-import structlog
 
 from kubus.actors.apiserver.flowcontrol.memory import Budget
 from kubus.actors.apiserver.http import connection as http_connection
-from kubus.actors.apiserver.http.connection import Connection
-from kubus.actors.apiserver.http.dispatch import HttpFront
 from kubus.actors.apiserver.request.call import MAX_BODY_BYTES
-from tests.actors.apiserver.api_harness import ADMIN, LIMIT_S, Api, config_map, serving
-
-CMS = "/api/v1/namespaces/default/configmaps"
-
-
-class Transport:
-    """What a transport is to a protocol. `identity` of the connection is set by the test."""
-
-    def __init__(self) -> None:
-        self.written = b""
-        self.closed = False
-        self.reading = True
-        self.wrote = asyncio.Event()
-
-    def write(self, data: bytes) -> None:
-        self.written += data
-        self.wrote.set()
-
-    def close(self) -> None:
-        self.closed = True
-        self.wrote.set()
-
-    abort = close
-
-    def is_closing(self) -> bool:
-        return self.closed
-
-    def pause_reading(self) -> None:
-        self.reading = False
-
-    def resume_reading(self) -> None:
-        self.reading = True
-
-    def get_extra_info(self, name: str) -> None:
-        return None
-
-
-class Peer:
-    """A client's end of an imagined connection to an API."""
-
-    def __init__(self, api: Api) -> None:
-        front = HttpFront(api.handler, api.server.authorizer, api.server.bearer, structlog.get_logger())
-        self.transport = Transport()
-        self.tasks: set = set()
-        self.connection = Connection(front, set(), self.tasks)
-        self.connection.connection_made(self.transport)
-        self.connection.identity = ADMIN
-
-    def send(self, text: str, body: bytes = b"") -> None:
-        self.connection.data_received(text.replace("\n", "\r\n").encode() + body)
-
-    async def receive(self, until: bytes = b"") -> bytes:
-        """What has been written when nothing more is being worked on, or when `until` is in it."""
-        async with asyncio.timeout(LIMIT_S):
-            while (until and until not in self.transport.written) or (not until and self.tasks):
-                await asyncio.sleep(0.001)
-        data, self.transport.written = self.transport.written, b""
-        return data
+from tests.actors.apiserver.api_harness import ADMIN, LIMIT_S, config_map, serving
+from tests.actors.apiserver.http.peer import CMS, Peer
 
 
 def over_http(test):

@@ -86,3 +86,9 @@ def causes(error: ApiError) -> dict[str, str]:
         before = found.get(field)
         found[field] = f"{before}; {cause['message']}" if before else cause["message"]
     return found
+
+
+def refusal(kind: str, old: dict, **changes: Any) -> dict[str, str]:
+    with pytest.raises(ApiError) as caught:
+        updated(kind, old, **changes)
+    return causes(caught.value)

@@ -2,7 +2,7 @@
 
 from kubus.actors.apiserver.request.call import ApiCall
 from tests.actors.apiserver.api_harness import ADMIN, with_api
-from tests.actors.apiserver.http.test_http_connection import Peer
+from tests.actors.apiserver.http.peer import Peer
 
 APPS = "/openapi/v3/apis/apps/v1"
 

@@ -1,25 +1,15 @@
 """Tests that typical manifests are accepted however they are sent, and that resending changes nothing."""
 
 import copy
-from pathlib import Path
 from typing import Any
 
-import yaml
-
 from kubus.actors.apiserver.resources.registry import REGISTRY
-from tests.actors.apiserver.api_harness import Api, with_api
+from tests.actors.apiserver.api_harness import with_api
+from tests.actors.apiserver.resources.documents import DOCUMENTS, path_of
 
-DOCUMENTS: list[dict[str, Any]] = list(yaml.safe_load_all(Path(__file__).with_name("documents.yaml").read_text()))
 ELSEWHERE = {"CertificateSigningRequest"}  # needs a key; test_api_certificates has it
 
 LOOKED_AFTER = {"CustomResourceDefinition", "APIService"}
-
-
-def path_of(api: Api, obj: dict[str, Any]) -> str:
-    resource = api.server.registry.by_kind(obj["apiVersion"], obj["kind"])
-    base = f"/apis/{resource.group}/{resource.version}" if resource.group else f"/api/{resource.version}"
-    where = f"/namespaces/{obj['metadata']['namespace']}" if resource.namespaced else ""
-    return f"{base}{where}/{resource.plural}"
 
 
 def test_every_stored_kind_has_a_document():

@@ -5,8 +5,7 @@ import pytest
 
 from kubus.actors.apiserver.resources.columns.table import to_table
 from kubus.api.objects.cron import cron_error
-from tests.actors.apiserver.resources.objects import UID, created, loaded, refused, resource, updated
-from tests.actors.apiserver.resources.test_update import refusal
+from tests.actors.apiserver.resources.objects import UID, created, loaded, refusal, refused, resource, updated
 
 TEMPLATE = "{metadata: {labels: {a: b}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}"
 ALWAYS = "{metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}"

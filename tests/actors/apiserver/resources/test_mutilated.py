@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.actors.apiserver.api_harness import Api, serving
-from tests.actors.apiserver.resources.test_documents import DOCUMENTS, path_of
+from tests.actors.apiserver.resources.documents import DOCUMENTS, path_of
 
 ROUNDS = 12  # of each object and seed
 WRONG: tuple[Any, ...] = (None, "", 0, -1, 1.5, True, [], {}, [None], {"": None}, [{}], "é" * 300, 2**40, "-", [[]])

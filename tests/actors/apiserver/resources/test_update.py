@@ -1,7 +1,5 @@
 """Tests for update rules, server-owned metadata and metadata.generation."""
 
-from typing import Any
-
 import pytest
 
 from kubus.actors.apiserver.resources.kinds.pods.pod import bind
@@ -9,13 +7,7 @@ from kubus.actors.apiserver.resources.kinds.scale import apply_scale, selector_t
 from kubus.actors.apiserver.resources.prepare import prepare_for_status_update
 from kubus.actors.apiserver.resources.validation.validation import validate_status
 from kubus.api.errors import ApiError
-from tests.actors.apiserver.resources.objects import NOW, UID, causes, created, loaded, resource, updated
-
-
-def refusal(kind: str, old: dict, **changes: Any) -> dict[str, str]:
-    with pytest.raises(ApiError) as caught:
-        updated(kind, old, **changes)
-    return causes(caught.value)
+from tests.actors.apiserver.resources.objects import NOW, UID, causes, created, loaded, refusal, resource, updated
 
 
 class TestMetadata:

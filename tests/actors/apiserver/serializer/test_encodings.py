@@ -13,8 +13,7 @@ from kubus.actors.apiserver.resources.resource import COMPUTED
 from kubus.actors.apiserver.serializer import encodings
 from kubus.actors.apiserver.serializer.protobuf import catalog, encode, wire
 from tests.actors.apiserver.api_harness import ADMIN, config_map, with_api
-from tests.actors.apiserver.customresources.definitions import definition
-from tests.actors.apiserver.customresources.test_serving import established
+from tests.actors.apiserver.customresources.definitions import definition, established
 
 PROTOBUF = "application/vnd.kubernetes.protobuf"
 METADATA_LIST = f"{PROTOBUF};as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"

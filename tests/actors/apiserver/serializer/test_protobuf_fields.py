@@ -14,7 +14,7 @@ from kubus.actors.apiserver.resources.schema.shapes import LeafShape, ListOf, Ma
 from kubus.actors.apiserver.serializer.decode import IGNORE, conform_object
 from kubus.actors.apiserver.serializer.protobuf import encode, wire
 from tests.actors.apiserver.api_harness import with_api
-from tests.actors.apiserver.resources.test_documents import DOCUMENTS, path_of
+from tests.actors.apiserver.resources.documents import DOCUMENTS, path_of
 
 FULL = {
     "string": "a", "bool": True, "int32": 7, "int64": -8, "double": 1.5, "bytes": "YQ==", "quantity": "5", "intstr": 9,

@@ -2,7 +2,6 @@
 
 import asyncio
 import base64
-import functools
 import os
 
 import orjson
@@ -19,27 +18,16 @@ from kubus.actors.apiserver.storage.encryption.configuration import parse_rules
 from kubus.actors.apiserver.storage.encryption.keyring import OWN_FILE, Keyring
 from kubus.actors.apiserver.storage.encryption.reencryption import rewrite
 from kubus.actors.apiserver.storage.stored import encode_stored
-from kubus.actors.state.messages import Put, Range, Txn
+from kubus.actors.state.messages import Put, Txn
 from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver import states
 from tests.actors.apiserver.api_harness import on_every_state, serving
+from tests.actors.apiserver.storage.encrypted_secrets import KEY, SECRET, SECRETS, configuration, in_loop, stored
 from tests.pages import examples
-
-SECRET = {"kind": "Secret", "apiVersion": "v1", "metadata": {"name": "one"}, "data": {"a": "Y29ycmVjdA=="}}
-SECRETS = "/api/v1/namespaces/default/secrets"
-KEY = b"/registry/secrets/default/one"
 
 
 def key(name: str, size: int = 32) -> dict:
     return {"name": name, "secret": base64.b64encode(bytes([len(name)]) * size).decode()}
-
-
-def configuration(*providers: dict, resources: tuple[str, ...] = ("secrets",)) -> dict:
-    return {
-        "apiVersion": "apiserver.config.k8s.io/v1",
-        "kind": "EncryptionConfiguration",
-        "resources": [{"resources": list(resources), "providers": list(providers)}],
-    }
 
 
 def keyring(folder, *providers: dict, resources: tuple[str, ...] = ("secrets",)) -> Keyring:
@@ -53,20 +41,6 @@ def write(folder, *providers: dict, resources: tuple[str, ...] = ("secrets",)) -
 
 AESCBC, AESGCM = {"aescbc": {"keys": [key("cbc")]}}, {"aesgcm": {"keys": [key("gcm", 16)]}}
 SECRETBOX, IDENTITY = {"secretbox": {"keys": [key("box")]}}, {"identity": {}}
-
-
-def in_loop(test):
-    """Run a test that is a coroutine."""
-
-    @functools.wraps(test)
-    def run(**fixtures):
-        asyncio.run(test(**fixtures))
-
-    return run
-
-
-async def stored(state, at: bytes = KEY) -> bytes:
-    return (await state.range(Range(at))).result.kvs[0].value
 
 
 async def message_of(answer) -> str:

@@ -19,7 +19,7 @@ from kubus.actors.apiserver.storage.encryption.reencryption import rewrite
 from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver import states
 from tests.actors.apiserver.api_harness import serving
-from tests.actors.apiserver.storage.test_encryption import KEY, SECRET, SECRETS, configuration, in_loop, stored
+from tests.actors.apiserver.storage.encrypted_secrets import KEY, SECRET, SECRETS, configuration, in_loop, stored
 
 PREFIX = b"k8s:enc:kms:v2:ours:"
 

@@ -5,17 +5,13 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
-from tests.actors.apiserver.api_harness import Api, config_map, pod, with_account, with_api
+from tests.actors.apiserver.api_harness import config_map, pod, with_account, with_api
 from tests.actors.apiserver.resources.objects import created
+from tests.actors.apiserver.verbs.apply_requests import APPLY, apply
 
 CMS = "/api/v1/namespaces/default/configmaps"
 PODS = "/api/v1/namespaces/default/pods"
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
-APPLY = "application/apply-patch+yaml"
-
-
-async def apply(api: Api, path: str, body: Any, query: str = "fieldManager=me", **options: Any) -> tuple[int, Any]:
-    return await api.call("PATCH", f"{path}?{query}", body, content_type=APPLY, **options)
 
 
 def deployment(name: str, **spec: Any) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """autoscaling/v1 and v2 are two views of one object, through every kind of write."""
 
 from tests.actors.apiserver.api_harness import with_api
-from tests.actors.apiserver.verbs.test_api_apply import apply
+from tests.actors.apiserver.verbs.apply_requests import apply
 
 V1 = "/apis/autoscaling/v1/namespaces/default/horizontalpodautoscalers"
 V2 = V1.replace("/v1/", "/v2/")

@@ -14,9 +14,8 @@ from kubus.actors.controller_manager.nodes.node_pools.scale_up import is_waiting
 from kubus.actors.controller_manager.nodes.node_pools.sizes import Member, reconcile
 from kubus.api.config import ClusterConfig, NodeConfig, PoolConfig
 from kubus.api.objects.node_pools import MACHINE, POOL
-from tests.actors.controller_manager.objects import node, pod
+from tests.actors.controller_manager.objects import node, plain, pod
 from tests.actors.controller_manager.simulation import Simulation
-from tests.actors.controller_manager.test_convergence import plain
 
 NODE = NodeConfig(roles=["kubelet"], runtime="simulated")
 

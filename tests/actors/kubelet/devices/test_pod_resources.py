@@ -14,8 +14,8 @@ from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.plugins.proto import dra_pb2
 from kubus.actors.kubelet.plugins.proto import pod_resources_pb2 as messages
 from kubus.runtime.clock import ManualClock
-from tests.actors.kubelet.devices import test_device_plugins as plugins
-from tests.actors.kubelet.devices import test_pod_claims as claims
+from tests.actors.kubelet.devices import claim_node as claims
+from tests.actors.kubelet.devices import plugin_node as plugins
 from tests.actors.kubelet.devices.device_plugin import RESOURCE, DevicePlugin, running
 from tests.actors.kubelet.plugins.grpc_server import serving
 

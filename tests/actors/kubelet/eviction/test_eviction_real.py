@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.actors.kubelet.test_kubelet_real import await_ready, events, pod, remove, run_pod, script
-from tests.actors.kubelet.test_kubelet_real import container as made_container
+from tests.actors.kubelet.real_pods import await_ready, events, pod, remove, run_pod, script
+from tests.actors.kubelet.real_pods import container as made_container
 from tests.cluster import REAL_CONFIG, Cluster, eventually
 from tests.conftest import brought_up
 from tests.real_tier import need_real

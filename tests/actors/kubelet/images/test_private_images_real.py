@@ -14,7 +14,7 @@ import pytest
 
 from kubus.actors.kubelet.containerd.images.archive import applets_of, build, toolbox_image
 from kubus.actors.kubelet.containerd.machine import find_busybox
-from tests.actors.kubelet.containerd.images.test_registry_real import (
+from tests.actors.kubelet.containerd.images.private_registry import (
     AUTH,
     CONFIG,
     LISTENING,

@@ -7,7 +7,7 @@ from kubus.actors.kubelet.node.machine import simulated_machine
 from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
 from kubus.runtime.virtual_time import run
-from tests.actors.kubelet.node.test_node_kubelet import World
+from tests.actors.kubelet.node.world import World
 from tests.actors.kubelet.sample_pods import pod
 from tests.large.bounds import KUBELET_HELD_S
 from tests.stalls import Stalls, rounds_watched

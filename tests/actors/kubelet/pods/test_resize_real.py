@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kubus.actors.kubelet.containerd.paths import containerd_paths
-from tests.actors.kubelet.test_kubelet_real import await_ready, container, pod, remove, run_pod, script, status
+from tests.actors.kubelet.real_pods import await_ready, container, pod, remove, run_pod, script, status
 from tests.cluster import Cluster, eventually
 from tests.traces import CGROUPS
 

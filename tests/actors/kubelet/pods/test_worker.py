@@ -17,7 +17,7 @@ from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
 from kubus.runtime.clock import ManualClock
-from tests.actors.kubelet.node.test_node_kubelet import World, scenario
+from tests.actors.kubelet.node.world import World, scenario
 from tests.actors.kubelet.sample_pods import container, pod
 
 FULL = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))

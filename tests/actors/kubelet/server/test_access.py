@@ -1,35 +1,12 @@
 """Tests for kubelet API authentication, authorization and result caching."""
 
 import asyncio
-from typing import Any
 
 import pytest
 
 from kubus.actors.kubelet.server.access import AccessControl, ReviewFailedError, User, subresources_of, user_of, verb_of
-from kubus.api.errors import ApiError
 from kubus.runtime.clock import ManualClock
-
-SCRAPER = {"username": "system:serviceaccount:m:scraper", "groups": ["system:serviceaccounts"]}
-
-
-class Api:
-    """A fake API server that accepts the tokens t1, t2 and so on, and allows configured requests."""
-
-    def __init__(self, *allowed: str) -> None:
-        self.allowed, self.asked, self.is_away = allowed, list[str](), False
-
-    async def create(self, resource: str, review: dict[str, Any]) -> dict[str, Any]:
-        if self.is_away:
-            raise ApiError(503, "ServiceUnavailable", "away")
-        spec = review["spec"]
-        if review["kind"] == "TokenReview":
-            self.asked.append(spec["token"])
-            known = spec["token"].startswith("t")
-            return {"status": {"authenticated": known, "user": SCRAPER if known else {}}}
-        asked = spec["resourceAttributes"]
-        assert (asked["resource"], asked["name"]) == ("nodes", "w1")
-        self.asked.append(f"{asked['verb']} {asked['subresource']}")
-        return {"status": {"allowed": asked["subresource"] in self.allowed}}
+from tests.actors.kubelet.server.fake_reviews import SCRAPER, Api
 
 
 def access(api: Api, clock: ManualClock | None = None) -> AccessControl:

@@ -22,7 +22,7 @@ from kubus.actors.kubelet.streaming.node_router import NodeRouter
 from kubus.api.config import ClusterConfig
 from kubus.cluster.keys.pki import prepare
 from kubus.runtime.clock import SystemClock
-from tests.actors.kubelet.server.test_access import Api
+from tests.actors.kubelet.server.fake_reviews import Api
 from tests.idle_connections import idle_connections, is_open, until_open
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]

@@ -7,7 +7,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from kubus.actors.kubelet.stats.counters import NodeCounters, container_type
 from kubus.actors.kubelet.stats.metrics import MetricsHandlers
-from tests.actors.kubelet.node.test_node_kubelet import World, scenario
+from tests.actors.kubelet.node.world import World, scenario
 from tests.actors.kubelet.sample_pods import container, pod
 
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.actors.kubelet.test_kubelet_real import await_ready, container, remove, run_pod, script
+from tests.actors.kubelet.real_pods import await_ready, container, remove, run_pod, script
 from tests.cluster import Cluster, eventually
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from kubus.api.objects.attachments import attachment_name
-from tests.actors.kubelet.test_kubelet_real import await_ready, container, pod, remove, run_in, run_pod
+from tests.actors.kubelet.real_pods import await_ready, container, pod, remove, run_in, run_pod
 from tests.actors.kubelet.volumes.csi.csi_driver import NAME
 from tests.cluster import Cluster, eventually
 

@@ -11,8 +11,8 @@ from kubus.actors.scheduler.claims.claim_binding import ClaimBinding
 from kubus.actors.scheduler.claims.volumes import VolumeView, selected_node
 from kubus.api.errors import ApiError, conflict
 from tests.actors.control_plane import control_plane, until
+from tests.actors.scheduler.api_objects import a_pod, bound_to, events
 from tests.actors.scheduler.objects import Object, node, pod
-from tests.actors.scheduler.test_actor import a_pod, bound_to, events
 
 DONE = {"pv.kubernetes.io/bind-completed": "yes"}
 SELECTED = "volume.kubernetes.io/selected-node"

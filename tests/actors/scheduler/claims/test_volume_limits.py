@@ -5,7 +5,7 @@ from typing import Any
 
 from kubus.actors.scheduler.cache.node_volumes import NodeVolumes, Volume
 from kubus.actors.scheduler.core import Bind, NotScheduled
-from tests.actors.scheduler.claims.test_volumes import Cluster, claim, storage_class, unbound
+from tests.actors.scheduler.claims.volume_cluster import Cluster, claim, storage_class, unbound
 from tests.actors.scheduler.objects import Object, node, pod
 
 DRIVER = "csi.example.com"

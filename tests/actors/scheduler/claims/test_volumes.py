@@ -3,14 +3,10 @@
 from typing import Any
 
 from kubus.actors.scheduler.claims.volumes import VolumeView
-from kubus.actors.scheduler.core import Bind, NotScheduled, SchedulerCore
+from kubus.actors.scheduler.core import Bind, NotScheduled
 from kubus.api.objects import local_volumes as local
+from tests.actors.scheduler.claims.volume_cluster import Cluster, claim, storage_class, unbound
 from tests.actors.scheduler.objects import Object, node, pod
-
-
-def claim(name: str = "data", **spec: Any) -> Object:
-    amount = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    return {"metadata": {"name": name, "namespace": "default"}, "spec": amount | spec}
 
 
 def volume(name: str, on: str = "", **spec: Any) -> Object:
@@ -21,38 +17,8 @@ def volume(name: str, on: str = "", **spec: Any) -> Object:
     return {"metadata": {"name": name}, "spec": made | spec, "status": {"phase": "Available"}}
 
 
-def storage_class(provisioner: str, mode: str = "WaitForFirstConsumer") -> Object:
-    return {"metadata": {"name": "local"}, "provisioner": provisioner, "volumeBindingMode": mode}
-
-
 def user(name: str = "p", **more: Any) -> Object:
     return pod(name, volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}], **more)
-
-
-class Cluster:
-    def __init__(self) -> None:
-        self.core = SchedulerCore(1)
-        for name in ("n1", "n2", "n3"):
-            self.core.node_changed(None, node(name), 0.0)
-
-    def learn(
-        self, *, claims: tuple[Object, ...] = (), volumes: tuple[Object, ...] = (), of: Object | None = None
-    ) -> None:
-        view: VolumeView = self.core.volumes
-        for item in claims:
-            view.claim_changed(f"default/{item['metadata']['name']}", item)
-        for item in volumes:
-            view.volume_changed(item["metadata"]["name"], item)
-        if of is not None:
-            view.class_changed("local", of)
-        self.core.volumes_changed(0.0)
-
-    def schedule(self, now_s: float = 0.0) -> str:
-        (decision,) = self.core.schedule(now_s, 10)
-        return decision.node if isinstance(decision, Bind) else decision.message.split(" preemption: ")[0]
-
-    def create(self, made: Object) -> None:
-        self.core.pod_changed(f"default/{made['metadata']['name']}", None, made, 0.0)
 
 
 def test_pod_without_claims_is_unchanged() -> None:
@@ -155,11 +121,6 @@ def test_shared_claim_blocks_no_pod() -> None:
 
 def delayed(**more: Any) -> Object:
     return storage_class("csi.example.com") | more
-
-
-def unbound(name: str = "data", **annotations: str) -> Object:
-    made = claim(name, storageClassName="local")
-    return made | {"metadata": made["metadata"] | {"annotations": annotations}}
 
 
 def test_claims_that_wait_for_their_consumer_are_bound_for_its_node_first() -> None:

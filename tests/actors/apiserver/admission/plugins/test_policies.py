@@ -7,50 +7,23 @@ import pytest
 from kubus.actors.apiserver.admission.policies.literals import rewrite_object_literals
 from kubus.actors.apiserver.admission.policies.status_controller import PolicyStatusController
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
+from tests.actors.apiserver.admission.plugins.policy_objects import (
+    CMS,
+    CONFIG_MAPS,
+    REGISTRATION,
+    binding,
+    install,
+    policy,
+)
 from tests.actors.apiserver.api_harness import config_map, pod, with_account, with_api
 
-REGISTRATION = "/apis/admissionregistration.k8s.io/v1"
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
-CMS = "/api/v1/namespaces/default/configmaps"
-CONFIG_MAPS = {
-    "apiGroups": [""],
-    "apiVersions": ["v1"],
-    "resources": ["configmaps"],
-    "operations": ["CREATE", "UPDATE"],
-}
 OF_DEPLOYMENTS = {
     "apiGroups": ["apps"],
     "apiVersions": ["v1"],
     "resources": ["deployments"],
     "operations": ["CREATE", "UPDATE"],
 }
-
-
-def policy(name: str = "p.example.com", *, kind: str = "Validating", rule: dict = CONFIG_MAPS, **spec: Any) -> dict:
-    return {
-        "apiVersion": "admissionregistration.k8s.io/v1",
-        "kind": f"{kind}AdmissionPolicy",
-        "metadata": {"name": name},
-        "spec": {"matchConstraints": {"resourceRules": [rule]}, **spec},
-    }
-
-
-def binding(name: str = "b", *, kind: str = "Validating", to: str = "p.example.com", **spec: Any) -> dict:
-    actions = {"validationActions": ["Deny"]} if kind == "Validating" else {}
-    return {
-        "apiVersion": "admissionregistration.k8s.io/v1",
-        "kind": f"{kind}AdmissionPolicyBinding",
-        "metadata": {"name": name},
-        "spec": {"policyName": to, **actions, **spec},
-    }
-
-
-async def install(api, *objects: dict) -> None:
-    for obj in objects:
-        plural = obj["kind"].lower()
-        plural = plural[:-1] + "ies" if plural.endswith("policy") else plural + "s"
-        await api.must("POST", f"{REGISTRATION}/{plural}", obj)
-    await api.server.barrier.fresh()
 
 
 def deployment(name: str, replicas: int, **labels: str) -> dict:

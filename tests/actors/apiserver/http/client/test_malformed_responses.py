@@ -17,7 +17,7 @@ from kubus.actors.apiserver.authorization.webhook_authorizer import WebhookError
 from kubus.actors.apiserver.customresources.webhook import Converter
 from kubus.api.errors import ApiError
 from kubus.runtime.clock import ManualClock
-from tests.actors.apiserver.authentication.test_tokens import provider_key
+from tests.actors.apiserver.authentication.provider_keys import provider_key
 
 ANYTHING = (None, True, 0, -1, 1.5, 1 << 70, "", "x", "AAAA", [], [None], [[]], {}, {"a": {"b": 1}}, [{"op": 1}])
 

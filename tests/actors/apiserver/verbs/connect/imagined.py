@@ -10,7 +10,7 @@ from websockets.protocol import Protocol, Side, State
 from kubus.actors.apiserver.http.connection import Connection
 from kubus.bus import BusError
 from tests.actors.apiserver.api_harness import ADMIN, LIMIT_S, Api
-from tests.actors.apiserver.http.test_http_connection import Peer
+from tests.actors.apiserver.http.peer import Peer
 
 
 class Transport:

@@ -11,7 +11,7 @@ import pytest
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.config.manifest import MAX_BYTES, InvalidManifestError, read_manifest
 from kubus.actors.kubelet.pods.config.static_pods import _read_manifest_file, is_mirror, mirror_of, with_mirror_identity
-from tests.actors.kubelet.node.test_node_kubelet import World, scenario
+from tests.actors.kubelet.node.world import World, scenario
 
 MANIFEST = {
     "apiVersion": "v1",

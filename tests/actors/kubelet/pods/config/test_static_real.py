@@ -6,9 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.actors.kubelet.test_kubelet_real import (
+from tests.actors.kubelet.real_pods import (
     IMAGE,
-    SLEEP,
     await_ready,
     container,
     events,
@@ -21,6 +20,7 @@ from tests.actors.kubelet.test_kubelet_real import (
     status,
 )
 from tests.cluster import REAL_CONFIG, Cluster, eventually
+from tests.conformance.pods import SLEEP
 from tests.conftest import brought_up
 from tests.real_tier import need_real
 

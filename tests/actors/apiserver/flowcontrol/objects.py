@@ -1,0 +1,30 @@
+"""Builders of FlowSchemas and PriorityLevelConfigurations."""
+
+
+def flow_schema(obj: dict) -> dict:
+    return {"kind": "FlowSchema", "apiVersion": "flowcontrol.apiserver.k8s.io/v1", **obj}
+
+
+def priority_level(obj: dict) -> dict:
+    return {"kind": "PriorityLevelConfiguration", "apiVersion": "flowcontrol.apiserver.k8s.io/v1", **obj}
+
+
+def level(name: str, shares: int, lendable: int = 0, borrowing: int | None = None, queues: int = 0) -> dict:
+    limited = {"nominalConcurrencyShares": shares, "lendablePercent": lendable}
+    if borrowing is not None:
+        limited["borrowingLimitPercent"] = borrowing
+    queuing = {"queues": queues, "handSize": min(4, queues), "queueLengthLimit": 20}
+    limited["limitResponse"] = {"type": "Queue", "queuing": queuing} if queues else {"type": "Reject"}
+    return {"metadata": {"name": name}, "spec": {"type": "Limited", "limited": limited}}
+
+
+def schema(name: str, to: str, users: list[str], precedence: int = 500) -> dict:
+    subjects = [{"kind": "User", "user": {"name": one}} for one in users]
+    rule = {"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "clusterScope": True, "namespaces": ["*"]}
+    spec = {
+        "matchingPrecedence": precedence,
+        "priorityLevelConfiguration": {"name": to},
+        "distinguisherMethod": {"type": "ByUser"},
+        "rules": [{"subjects": subjects, "resourceRules": [rule]}],
+    }
+    return {"metadata": {"name": name}, "spec": spec}

@@ -1,0 +1,98 @@
+"""A real image registry that requires a password."""
+
+import contextlib
+import http.client
+import re
+import shutil
+import subprocess
+from base64 import b64encode
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.actors.kubelet.containerd.registry import blobs_of
+from tests.cluster import eventually
+
+UP_LIMIT_S = 20.0
+USER, PASSWORD = "reader", "secret"
+HTPASSWD = (
+    "reader:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n"  # bcrypt, the only kind that it takes
+)
+MANIFEST = "application/vnd.oci.image.manifest.v1+json"
+CONFIG = """
+version: 0.1
+log: {{level: info}}
+storage: {{filesystem: {{rootdirectory: {folder}}}}}
+http: {{addr: "127.0.0.1:{port}"}}
+"""
+LISTENING = re.compile(r"listening on 127\.0\.0\.1:(\d+)")  # in its log
+AUTH = "auth: {{htpasswd: {{realm: test, path: {path}}}}}\n"
+
+
+@pytest.fixture(scope="module")
+def program(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """Return docker-registry: the machine's own, or one out of Debian's package, which is not installed for it."""
+    found = shutil.which("docker-registry")
+    if found:
+        return found
+    if shutil.which("apt-get") is None or shutil.which("dpkg") is None:
+        pytest.skip("docker-registry is not installed")
+    folder = tmp_path_factory.mktemp("docker-registry")
+    fetched = subprocess.run(
+        ["apt-get", "download", "-qq", "docker-registry"],
+        cwd=folder,
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+    packages = list(folder.glob("*.deb"))
+    if not packages:
+        pytest.skip(f"docker-registry can't be fetched: {fetched.stderr.strip()}")
+    subprocess.run(["dpkg", "-x", str(packages[0]), str(folder)], check=True, timeout=60)
+    return str(folder / "usr/bin/docker-registry")
+
+
+@contextlib.contextmanager
+def registry(program: str, folder: Path, *, password: bool) -> Iterator[int]:
+    """Run a registry; yields its port, which it is free to choose."""
+    text = CONFIG.format(folder=folder / "data", port=0)
+    if password:
+        (folder / "htpasswd").write_text(HTPASSWD)
+        text += AUTH.format(path=folder / "htpasswd")
+    (folder / "config.yml").write_text(text)
+    with (folder / "log").open("wb") as log:
+        process = subprocess.Popen([program, "serve", str(folder / "config.yml")], stdout=log, stderr=log)
+    try:
+        listening = eventually(
+            lambda: LISTENING.search((folder / "log").read_text()), "the registry listens", UP_LIMIT_S
+        )
+        yield int(listening[1])
+    finally:
+        process.terminate()
+        process.wait(10)
+
+
+def push(port: int, archive: bytes, repository: str, tag: str) -> str:
+    """Upload an image; returns its manifest's digest."""
+    blobs = blobs_of(archive)
+    digest = blobs.pop("manifest").decode()
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
+    headers = {"Authorization": "Basic " + b64encode(f"{USER}:{PASSWORD}".encode()).decode()}
+
+    def ask(method: str, path: str, body: bytes = b"", **more: str) -> str:
+        connection.request(method, path, body, headers | {name.replace("_", "-"): text for name, text in more.items()})
+        answer = connection.getresponse()
+        said = answer.read()
+        assert answer.status in (201, 202), (method, path, answer.status, said)
+        return answer.headers.get("Location", "")
+
+    for name, data in blobs.items():
+        if name != digest:
+            place = ask("POST", f"/v2/{repository}/blobs/uploads/")
+            path = place.partition(f"127.0.0.1:{port}")[2] or place
+            ask("PUT", f"{path}&digest={name}", data, Content_Type="application/octet-stream")
+    ask("PUT", f"/v2/{repository}/manifests/{tag}", blobs[digest], Content_Type=MANIFEST)
+    connection.close()
+    return digest

@@ -1,0 +1,174 @@
+"""A kubelet with a simulated runtime, a fake API server and virtual time."""
+
+import asyncio
+import contextlib
+import functools
+from collections.abc import AsyncIterator, Callable, Coroutine
+from pathlib import Path
+from typing import Any
+
+import structlog
+
+from kubus.actors.kubelet.node.machine import simulated_machine
+from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
+from kubus.actors.kubelet.node.shared import BY_NODE, SharedDependencies, node_of
+from kubus.api.client.events import EventBroadcaster
+from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig
+from kubus.runtime.background import LoopExceptionHandler
+from kubus.runtime.informer import Informer
+from kubus.runtime.virtual_time import VirtualClock, run
+from tests.actors.kubelet.fake_api import FakeApi, PersistentDriver
+from tests.actors.kubelet.sample_pods import pod
+
+RULE = "simulated.kubus.dev/"
+
+
+class World:
+    """One node, with an API server and a runtime that survive kubelet restarts."""
+
+    def __init__(self, data_dir: Path, config: KubeletConfig | None = None):
+        self.config = config or KubeletConfig()
+        self.data_dir = data_dir
+        self.api = FakeApi()
+        self.clock = VirtualClock(asyncio.get_running_loop())
+        self.driver = PersistentDriver(0.05, self.clock)
+        self.failures: list[BaseException] = []
+        self.worker_faults = 0  # the number of worker errors that the test expects
+        self.node: NodeKubelet | None = None
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._life = 0
+        self._controller = asyncio.ensure_future(self._give_pod_cidrs())
+        asyncio.get_running_loop().set_exception_handler(
+            LoopExceptionHandler(self.failures.append, structlog.get_logger())
+        )
+
+    async def start(self) -> None:
+        """Start a kubelet, as the actor does."""
+        shared = self.shared()
+        node = self.node = NodeKubelet("w1", self.driver, simulated_machine(110, {}, "192.0.2.1"), shared)
+        shared.pods.on_change(lambda key, old, new: node.pod_changed(key, old, new))
+        shared.nodes.on_change(lambda key, old, new: node.node_changed())
+        shared.spawn(shared.pods.run(), "pods")
+        shared.spawn(shared.nodes.run(), "nodes")
+        await node.start()
+        shared.spawn(self._first_look(node, shared.pods), "first look")
+
+    def shared(self) -> SharedDependencies:
+        """Return the shared dependencies for one kubelet process."""
+        source = self.api.source
+        log, spawn = structlog.get_logger(), functools.partial(self._spawn, self._life)
+        pods, nodes = (
+            Informer(source(name), name=name, log=log, clock=self.clock, in_slices=True) for name in ("pods", "nodes")
+        )
+        pods.add_index(BY_NODE, node_of)
+        return SharedDependencies(
+            cluster=ClusterConfig(nodes={}),
+            config=NodeConfig(roles=["kubelet"], runtime="simulated", kubelet=self.config),
+            data_dir=self.data_dir, owner="test", api=self.api, broadcaster=EventBroadcaster(self.api, self.clock),
+            status_writes=asyncio.Semaphore(8), heartbeats=asyncio.Semaphore(8), nodes=nodes, pods=pods, services=None,
+            spawn=spawn, clock=self.clock, log=log,
+        )  # fmt: skip
+
+    async def kill(self) -> None:
+        """Stop the kubelet abruptly, as a crash would."""
+        self._collect_faults()
+        self.node = None
+        self._life += 1
+        for task in list(self._tasks):
+            task.cancel()
+        if self._tasks:
+            await asyncio.wait(self._tasks)
+
+    def _collect_faults(self) -> None:
+        if self.node is not None and (faults := self.node.inspect()["worker_faults"]) != self.worker_faults:
+            self.failures.append(AssertionError(f"a pod could not be dealt with {faults} times"))
+
+    async def stop(self) -> None:
+        await self.kill()
+        self._controller.cancel()
+        await self.driver.close()
+
+    async def settle(self) -> None:
+        """Wait until the node is ready for pods."""
+        await self.until(lambda: "status" in self.api.objects.get("nodes", {}).get("w1", {}))
+
+    def create(
+        self, *containers: dict[str, Any], name: str = "p", rules: dict[str, str] | None = None, **spec: Any
+    ) -> None:
+        made = pod(*containers, **spec)
+        made["metadata"] = {"name": name, "namespace": "default"}
+        if rules:
+            made["metadata"]["annotations"] = {RULE + key: value for key, value in rules.items()}
+        self.api.put("pods", made)
+
+    def status(self, name: str = "p") -> dict[str, Any]:
+        return (self.api.pod(name) or {}).get("status") or {}
+
+    def ready(self, name: str = "p") -> bool:
+        conditions = {item["type"]: item["status"] for item in self.status(name).get("conditions") or ()}
+        return conditions.get("Ready") == "True"
+
+    def only(self, name: str = "p") -> dict[str, Any]:
+        return self.status(name)["containerStatuses"][0]
+
+    async def until(self, condition: Callable[[], Any], limit_s: float = 60.0) -> float:
+        """Wait in virtual time; return how long it took."""
+        begin = self.clock.monotonic()
+        while not condition():
+            assert self.clock.monotonic() - begin < limit_s, f"not within {limit_s} s: {self.api.objects.get('pods')}"
+            await asyncio.sleep(0.01)
+        return self.clock.monotonic() - begin
+
+    def _spawn(self, life: int, work: Coroutine[Any, Any, Any], name: str) -> "asyncio.Task[Any]":
+        """Run a task for the current kubelet. Tasks that timers of a killed kubelet request never start."""
+        task = asyncio.get_running_loop().create_task(work, name=name)
+        if life != self._life:
+            task.cancel()
+        self._tasks.add(task)
+        task.add_done_callback(self._ended)
+        return task
+
+    def _ended(self, task: "asyncio.Task[Any]") -> None:
+        self._tasks.discard(task)
+        if not task.cancelled() and task.exception() is not None:
+            self.failures.append(task.exception())
+
+    async def _first_look(self, node: NodeKubelet, pods: Informer) -> None:
+        await pods.synced()
+        node.pods.sync_all()
+
+    async def _give_pod_cidrs(self) -> None:
+        while True:
+            for node in list(self.api.objects.get("nodes", {}).values()):
+                if not node["spec"].get("podCIDR"):
+                    self.api.put("nodes", {**node, "spec": {**node["spec"], "podCIDR": "10.0.0.0/24"}})
+            await asyncio.sleep(0.01)
+
+
+def scenario(
+    tmp_path: Path,
+    play: Callable[[World], Coroutine[Any, Any, None]],
+    started: bool = True,
+    manifests: bool = False,
+    **config: Any,
+) -> None:
+    if manifests:
+        config["pod_manifests"] = str(tmp_path / "manifests")
+
+    @contextlib.asynccontextmanager
+    async def world() -> AsyncIterator[World]:
+        made = World(tmp_path, KubeletConfig(**config))
+        try:
+            if started:
+                await made.start()
+                await made.settle()
+            yield made
+        finally:
+            await made.stop()
+        assert made.failures == []
+
+    async def main() -> None:
+        async with world() as made:
+            await play(made)
+
+    run(main())

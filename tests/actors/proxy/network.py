@@ -1,0 +1,163 @@
+"""Network namespaces for a node, its Pods and an external client."""
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from kubus.actors.proxy.endpoints import Locality
+from kubus.actors.proxy.nftables.model import Ruleset
+from kubus.actors.proxy.nftables.render import render_service
+from kubus.actors.proxy.nftables.transaction import full, partial
+from tests.actors.proxy.objects import NODE, Object
+
+POD_CIDR, SERVICE_CIDR = "10.244.0.0/16", "10.96.0.0/16"
+TABLE = "kubus-0badcafe"
+A, B = "10.244.0.5", "10.244.0.6"
+CLUSTER_IP, NODE_IP, OUTSIDE_IP = "10.96.0.10", "192.0.2.1", "192.0.2.2"
+# Answers every connection with its own name and the client's address.
+SERVER = """
+import socket, sys
+listener = socket.create_server(("0.0.0.0", int(sys.argv[2])))
+print("ready", flush=True)
+while True:
+    connection, peer = listener.accept()
+    connection.sendall(f"{sys.argv[1]} {peer[0]}".encode())
+    connection.close()
+"""
+# Connects so many times and prints a JSON list of answers, or of the names of errors.
+CLIENT = """
+import json, socket, sys
+answers = []
+for _ in range(int(sys.argv[3])):
+    try:
+        with socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=2) as connection:
+            answers.append(connection.makefile().read())
+    except OSError as error:
+        answers.append(type(error).__name__)
+print(json.dumps(answers))
+"""
+# Keeps the addresses that a Service has here, until it may leave.
+ANNOUNCER = """
+import asyncio, json, sys, structlog
+from kubus.actors.proxy.load_balancer_ips import AnnouncedAddresses
+from kubus.actors.proxy.nftables.family import IPV4, IPV6
+announced = AnnouncedAddresses("0badcafe", "", structlog.get_logger(), (IPV4, IPV6))
+announced.put("default/web", json.loads(sys.argv[1]))
+announced.written()
+async def main():
+    keeping = asyncio.create_task(announced.keep())
+    if await asyncio.to_thread(sys.stdin.readline):
+        await announced.leave()
+asyncio.run(main())
+"""
+
+
+class Net:
+    """The namespaces, and what runs in them."""
+
+    def __init__(self) -> None:
+        self.prefix = f"kbp{os.getpid()}"
+        self.names = {name: f"{self.prefix}-{name}" for name in ("node", "a", "b", "outside")}
+        self.servers: list[subprocess.Popen[str]] = []
+        self.ruleset = Ruleset()
+
+    def ip(self, *arguments: str) -> None:
+        subprocess.run(("ip", *arguments), check=True, capture_output=True, text=True)
+
+    def inside(self, where: str, *command: str, text: str = "") -> str:
+        command = ("ip", "netns", "exec", self.names[where], *command)
+        done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def up(self) -> None:
+        for name in self.names.values():
+            self.ip("netns", "add", name)
+            self.ip("-n", name, "link", "set", "lo", "up")
+        node = self.names["node"]
+        self.ip("-n", node, "link", "add", "br0", "type", "bridge")
+        self.ip("-n", node, "addr", "add", "10.244.0.1/24", "dev", "br0")
+        self.ip("-n", node, "link", "set", "br0", "up")
+        for pod, address in (("a", A), ("b", B)):
+            self._join(pod, f"{address}/24", "10.244.0.1")
+            self.ip("-n", node, "link", "set", f"to-{pod}", "master", "br0")
+            self.ip("-n", node, "link", "set", f"to-{pod}", "type", "bridge_slave", "hairpin", "on")
+        self._join("outside", f"{OUTSIDE_IP}/24", NODE_IP)
+        self.ip("-n", node, "addr", "add", f"{NODE_IP}/24", "dev", "to-outside")
+        self.prepare_kernel()
+
+    def _join(self, name: str, address: str, gateway: str) -> None:
+        node, other = self.names["node"], self.names[name]
+        self.ip("-n", node, "link", "add", f"to-{name}", "type", "veth", "peer", "name", "eth0", "netns", other)
+        self.ip("-n", node, "link", "set", f"to-{name}", "up")
+        self.ip("-n", other, "addr", "add", address, "dev", "eth0")
+        self.ip("-n", other, "link", "set", "eth0", "up")
+        self.ip("-n", other, "route", "add", "default", "via", gateway)
+
+    def prepare_kernel(self) -> None:
+        """Run the proxy's own preparation as the proxy of this node would."""
+        code = (
+            "import asyncio, json; from kubus.actors.proxy import kernel\n"
+            "async def main():\n"
+            "    problems = await kernel.prepare()\n"
+            f"    routed = await kernel.ensure_route('{SERVICE_CIDR}', 'br0')\n"
+            f"    return problems, routed, kernel.has_route('{SERVICE_CIDR}', 'br0')\n"
+            "print(json.dumps(asyncio.run(main())))"
+        )
+        assert json.loads(self.inside("node", sys.executable, "-c", code)) == [[], True, True]
+
+    def down(self) -> None:
+        for server in self.servers:
+            server.kill()
+            server.wait()
+            assert server.stdout is not None
+            server.stdout.close()
+        for name in self.names.values():
+            subprocess.run(("ip", "netns", "del", name), check=False, capture_output=True)
+
+    def serve(self, pod: str, port: int = 8080) -> None:
+        command = ("ip", "netns", "exec", self.names[pod], sys.executable, "-c", SERVER, pod, str(port))
+        server = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+        self.servers.append(server)
+        assert server.stdout is not None
+        assert server.stdout.readline() == "ready\n"
+
+    def ask(self, where: str, ip: str, port: int = 80, times: int = 1) -> list[str]:
+        return json.loads(self.inside(where, sys.executable, "-c", CLIENT, ip, str(port), str(times)))
+
+    @contextmanager
+    def announcing(self, balancer: Object, in_order: bool = False) -> Iterator[None]:
+        """Have the node's proxy know of a Service whose address neighbours find at a machine."""
+        command = ("ip", "netns", "exec", self.names["node"], sys.executable, "-c", ANNOUNCER, json.dumps(balancer))
+        proxy = subprocess.Popen(command, stdin=subprocess.PIPE, text=True)
+        try:
+            yield
+        finally:
+            if in_order:
+                proxy.communicate("leave\n")
+            proxy.kill()
+            proxy.communicate()
+
+    def has(self, address: str) -> bool:
+        return address in self.inside("node", "ip", "address")
+
+    def nft(self, text: str) -> None:
+        self.inside("node", "nft", "-f", "-", text=text)
+
+    def write_all(self) -> None:
+        self.ruleset.forget_written()
+        difference = self.ruleset.difference()
+        self.nft(full(TABLE, POD_CIDR, SERVICE_CIDR, difference.added))
+        self.ruleset.written(difference)
+
+    def put(self, obj: Object | None, *slices: Object, name: str = "web") -> str:
+        """Render, write the difference and return its text."""
+        self.ruleset.put(f"default/{name}", render_service(obj, slices, Locality(NODE, POD_CIDR)))
+        difference = self.ruleset.difference()
+        text = partial(TABLE, difference)
+        self.nft(text)
+        self.ruleset.written(difference)
+        return text

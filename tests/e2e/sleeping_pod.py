@@ -1,0 +1,21 @@
+"""A Pod that sleeps, and a way to find its processes on the host."""
+
+from pathlib import Path
+
+from kubus.api.machine.network import instance_id
+from tests.processes import command_of, processes_of
+
+POD = """
+apiVersion: v1
+kind: Pod
+metadata: {name: stays}
+spec:
+  terminationGracePeriodSeconds: 0
+  containers:
+    - {name: it, image: kubus.local/toolbox, command: [sleep, "100000"]}
+"""
+
+
+def sleepers(data_dir: Path) -> list[int]:
+    """Return the pids of the pod's process, of the cluster that lives at a path."""
+    return [pid for pid in processes_of(instance_id(data_dir)) if command_of(pid) == "sleep 100000"]

@@ -1,0 +1,13 @@
+"""Seeded runs of the Raft simulation."""
+
+from tests.sim.raft_world import Faults, World
+from tests.sim.seeded_runs import run_seeded
+
+STEPS = 1500
+SEEDS_A_TEST = 50
+# Members die as soon as they have told what they wrote, and are soon back: what they promised must be there.
+CRASHING = Faults(crash_after_write=0.1, revive=0.2, suspect=0.03, cut=0.02, heal=0.05)
+
+
+def lived_through(seed: int, faults: Faults, size: int) -> World:
+    return run_seeded(World(seed, size, faults), seed, STEPS, check_every=50)
