@@ -16,16 +16,16 @@ from typing import Any
 from kubus.actors.controller_manager.control_loop.caches import Caches
 from kubus.actors.controller_manager.control_loop.controller import ControllerContext
 from kubus.actors.controller_manager.control_loop.metrics import ControllerMetrics
-from kubus.actors.controller_manager.controllers import Term
-from kubus.actors.controller_manager.nodes.node_pools.machines import Machines
-from kubus.actors.controller_manager.volumes.local_volumes.kubelets import Kubelets
+from kubus.actors.controller_manager.controllers import LeaderTerm
+from kubus.actors.controller_manager.nodes.node_pools.machines import MachineProvisioner
+from kubus.actors.controller_manager.volumes.local_volumes.kubelets import KubeletClient
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector
 from kubus.api.client.events import EventBroadcaster, EventRecorder
 from kubus.api.config import of_settings
 from kubus.runtime.actor import Actor, Setup
 
-LEASE = "kube-controller-manager"
+LEADER_LEASE_NAME = "kube-controller-manager"
 
 
 class ControllerManagerActor(Actor):
@@ -36,12 +36,12 @@ class ControllerManagerActor(Actor):
         self._measures = ControllerMetrics(self.metrics)
         self._broadcaster = EventBroadcaster(self._api, self.clock)
         self._recorders: dict[str, EventRecorder] = {}
-        self._term: Term | None = None
+        self._term: LeaderTerm | None = None
         self._election: asyncio.Task[Any] | None = None
         controllers = self._config.controllers
         self._elector = LeaderElector(
             self._api,
-            LEASE,
+            LEADER_LEASE_NAME,
             self.name,
             self.clock,
             self.log,
@@ -68,7 +68,7 @@ class ControllerManagerActor(Actor):
         return {"leader": self._elector.is_leader, **term}
 
     async def _lead(self) -> None:
-        self._term = Term(self._context())
+        self._term = LeaderTerm(self._context())
         try:
             await self._term.run()
         finally:
@@ -81,16 +81,16 @@ class ControllerManagerActor(Actor):
             clock=self.clock,
             log=self.log,
             fence=self._elector.fence,
-            recorder_of=self._recorder_of,
+            recorder_of=self._event_recorder_for,
             config=self._config,
             data_dir=self.setup.data_dir,
-            kubelets=Kubelets(self.client, self.setup.directory, self._config, self._api),
+            kubelets=KubeletClient(self.client, self.setup.directory, self._config, self._api),
             measures=self._measures,
             rng=random.SystemRandom(),
-            machines=Machines(self.client, self.setup.run_dir),
+            machines=MachineProvisioner(self.client, self.setup.run_dir),
         )
 
-    def _recorder_of(self, component: str) -> EventRecorder:
+    def _event_recorder_for(self, component: str) -> EventRecorder:
         if component not in self._recorders:
             self._recorders[component] = EventRecorder(self._broadcaster, component, "", self.clock)
         return self._recorders[component]

@@ -15,7 +15,12 @@ from kubus.actors.controller_manager.auth.tokens.bootstrap import TokenCleaner
 from kubus.actors.controller_manager.auth.tokens.service_account import ServiceAccountTokenController
 from kubus.actors.controller_manager.autoscaling.controller import HorizontalPodAutoscalerController
 from kubus.actors.controller_manager.control_loop.controller import Controller, ControllerContext
-from kubus.actors.controller_manager.control_loop.on_demand import OnDemand, Trigger, load, wait_for_trigger
+from kubus.actors.controller_manager.control_loop.on_demand import (
+    OnDemandController,
+    Trigger,
+    load_controller_class,
+    wait_for_trigger,
+)
 from kubus.actors.controller_manager.disruption.controller import DisruptionController, StaleDisruptionController
 from kubus.actors.controller_manager.endpoints.controller import (
     EndpointsController,
@@ -88,35 +93,35 @@ CONTROLLERS: tuple[type[Controller], ...] = (
 )
 
 # Controllers that few clusters need, started on first use.
-ON_DEMAND = (
-    OnDemand(
+ON_DEMAND_CONTROLLERS = (
+    OnDemandController(
         "kubus.actors.controller_manager.resource_claims.controller:ResourceClaimController",
         (
             Trigger("pods", lambda pod: bool(pod["spec"].get("resourceClaims"))),
             Trigger("resourceclaims.resource.k8s.io"),
         ),
     ),
-    OnDemand(
+    OnDemandController(
         "kubus.actors.controller_manager.resource_claims.device_taint_eviction:DeviceTaintEvictionController",
         (Trigger("resourceslices.resource.k8s.io"),),
     ),
-    OnDemand(
+    OnDemandController(
         "kubus.actors.controller_manager.volumes.attach_detach.controller:AttachDetachController",
         (Trigger("persistentvolumes", lambda volume: bool(volume["spec"].get("csi"))),),
     ),
-    OnDemand(
+    OnDemandController(
         "kubus.actors.controller_manager.volumes.local_volumes.controller:LocalVolumeController",
         (Trigger("persistentvolumeclaims"), Trigger("persistentvolumes")),
     ),
-    OnDemand(
+    OnDemandController(
         "kubus.actors.controller_manager.volumes.attributes_class:AttributesClassProtection",
         (Trigger("volumeattributesclasses.storage.k8s.io"),),
     ),
-    OnDemand(
+    OnDemandController(
         "kubus.actors.controller_manager.load_balancer.controller:ServiceController",
         (Trigger("services", has_load_balancer),),
     ),
-    OnDemand(
+    OnDemandController(
         "kubus.actors.controller_manager.nodes.node_pools.controller:NodePoolController",
         (Trigger("nodes", lambda node: MACHINE in (node["metadata"].get("finalizers") or ())),),
         is_configured=lambda config: bool(config.pools),
@@ -124,7 +129,7 @@ ON_DEMAND = (
 )
 
 
-class Term:
+class LeaderTerm:
     def __init__(self, context: ControllerContext):
         self._context = context
         self._caches = context.caches
@@ -136,13 +141,13 @@ class Term:
             group.create_task(self._caches.run(), name="caches")
             for controller in self._controllers:
                 group.create_task(controller.run(), name=controller.name)
-            for one in ON_DEMAND:
+            for one in ON_DEMAND_CONTROLLERS:
                 group.create_task(self._run_when_needed(one), name=one.target)
 
-    async def _run_when_needed(self, one: OnDemand) -> None:
+    async def _run_when_needed(self, one: OnDemandController) -> None:
         if not one.is_configured(self._context.config):
             await wait_for_trigger(one.triggers, self._caches)
-        controller = load(one.target)(self._context)
+        controller = load_controller_class(one.target)(self._context)
         self._controllers.append(controller)
         await controller.run()
 

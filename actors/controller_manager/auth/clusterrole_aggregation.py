@@ -16,7 +16,7 @@ from kubus.api.selectors import from_label_selector
 Object = dict[str, Any]
 
 CLUSTER_ROLES = "clusterroles.rbac.authorization.k8s.io"
-_AGGREGATING = "aggregating"
+_HAS_AGGREGATION_RULE_INDEX = "aggregating"
 
 
 def reconcile(role: Object, others: Iterable[Object]) -> list[Action]:
@@ -43,11 +43,13 @@ class ClusterRoleAggregationController(Controller):
     name = "clusterrole-aggregation"
     workers = 1
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.roles = self.watch(CLUSTER_ROLES, self._keys)
-        self.caches.index(self.roles, _AGGREGATING, lambda role: ("yes",) if "aggregationRule" in role else ())
+        self.caches.index(
+            self.roles, _HAS_AGGREGATION_RULE_INDEX, lambda role: ("yes",) if "aggregationRule" in role else ()
+        )
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         role = self.roles.get(key)
         if role is None or not role.get("aggregationRule") or is_terminating(role):
             return []
@@ -55,4 +57,4 @@ class ClusterRoleAggregationController(Controller):
 
     def _keys(self, key: str, old: Object | None, new: Object | None) -> set[str]:
         """Return all aggregated ClusterRoles, because any change may affect them and there are only a few."""
-        return {role["metadata"]["name"] for role in self.roles.by_index(_AGGREGATING, "yes")} | {key}
+        return {role["metadata"]["name"] for role in self.roles.by_index(_HAS_AGGREGATION_RULE_INDEX, "yes")} | {key}

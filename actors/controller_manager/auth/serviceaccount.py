@@ -15,8 +15,8 @@ from kubus.actors.controller_manager.objects.pods import is_terminating
 Object = dict[str, Any]
 
 DEFAULT_ACCOUNT = "default"
-ROOT_CA = "kube-root-ca.crt"
-_DESCRIPTION = (
+ROOT_CA_CONFIG_MAP = "kube-root-ca.crt"
+_ROOT_CA_DESCRIPTION = (
     "Contains a CA bundle that can be used to verify the kube-apiserver when using internal endpoints such as the "
     "internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of Kubernetes "
     "clusters."
@@ -43,9 +43,9 @@ def reconcile_root_ca(namespace: Object | None, published: Object | None, certif
     data = {"ca.crt": certificate}
     if published is None:
         metadata = {
-            "name": ROOT_CA,
+            "name": ROOT_CA_CONFIG_MAP,
             "namespace": namespace["metadata"]["name"],
-            "annotations": {"kubernetes.io/description": _DESCRIPTION},
+            "annotations": {"kubernetes.io/description": _ROOT_CA_DESCRIPTION},
         }
         obj = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
         return [Create("configmaps", obj)]
@@ -54,13 +54,13 @@ def reconcile_root_ca(namespace: Object | None, published: Object | None, certif
     return [Update("configmaps", {**published, "data": data})]
 
 
-class _PerNamespace(Controller):
+class _PerNamespaceController(Controller):
     """Base for controllers that maintain one object with a fixed name per Namespace. The key is the Namespace name."""
 
     resource = ""
     object_name = ""
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.namespaces = self.watch("namespaces", lambda key, old, new: (key,))
         self.objects = self.watch(
             self.resource,
@@ -72,21 +72,21 @@ class _PerNamespace(Controller):
         return self.namespaces.get(key), self.objects.get(f"{key}/{self.object_name}")
 
 
-class ServiceAccountController(_PerNamespace):
+class ServiceAccountController(_PerNamespaceController):
     name = "serviceaccount"
     resource, object_name = "serviceaccounts", DEFAULT_ACCOUNT
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         return reconcile_account(*self.current(key))
 
 
-class RootCaPublisher(_PerNamespace):
+class RootCaPublisher(_PerNamespaceController):
     name = "root-ca-certificate-publisher"
-    resource, object_name = "configmaps", ROOT_CA
+    resource, object_name = "configmaps", ROOT_CA_CONFIG_MAP
 
-    async def begin(self) -> None:
+    async def on_caches_synced(self) -> None:
         path = Path(self.context.data_dir) / "pki" / "ca.crt"
         self._certificate = path.read_text(encoding="ascii")
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         return reconcile_root_ca(*self.current(key), self._certificate)

@@ -13,9 +13,9 @@ from kubus.api.quantity import parse_quantity
 
 Object = dict[str, Any]
 
-DOWN_WINDOW_S = 300  # default stabilization window for scaling down
-MAX_S = 3600.0  # longest allowed window or period; older history is discarded
-DEFAULTS: Object = {
+SCALE_DOWN_WINDOW_S = 300  # default stabilization window for scaling down
+HISTORY_RETENTION_S = 3600.0  # longest allowed window or period; older history is discarded
+DEFAULT_BEHAVIOR: Object = {
     "scaleUp": {
         "stabilizationWindowSeconds": 0,
         "selectPolicy": "Max",
@@ -25,12 +25,12 @@ DEFAULTS: Object = {
         ],
     },
     "scaleDown": {
-        "stabilizationWindowSeconds": DOWN_WINDOW_S,
+        "stabilizationWindowSeconds": SCALE_DOWN_WINDOW_S,
         "selectPolicy": "Max",
         "policies": [{"type": "Percent", "value": 100, "periodSeconds": 15}],
     },
 }
-WITHIN = "DesiredWithinRange", "the desired count is within the acceptable range"
+WITHIN_RANGE_REASON = "DesiredWithinRange", "the desired count is within the acceptable range"
 
 
 class TimedValue(NamedTuple):
@@ -38,7 +38,7 @@ class TimedValue(NamedTuple):
     amount: int
 
 
-class Step(NamedTuple):
+class PendingScaleChange(NamedTuple):
     """A requested change of the replica count. It enters the history only after it has been observed."""
 
     at: float
@@ -46,26 +46,26 @@ class Step(NamedTuple):
     after: int
 
 
-class History(NamedTuple):
+class ScalingHistory(NamedTuple):
     """Past recommendations and replica count changes (negative for scaling down), oldest first."""
 
     recommended: tuple[TimedValue, ...] = ()
     changes: tuple[TimedValue, ...] = ()
-    asked: Step | None = None
+    asked: PendingScaleChange | None = None
 
-    def with_observed(self, current: int, now: float) -> "History":
+    def with_observed(self, current: int, now: float) -> "ScalingHistory":
         """Return the history updated with the observed replica count."""
         seen = self._replace(asked=None)
         if self.asked is not None and self.asked.after == current:
             change = TimedValue(self.asked.at, self.asked.after - self.asked.before)
-            seen = seen._replace(changes=(*_recent(self.changes, now), change))
+            seen = seen._replace(changes=(*_unexpired_entries(self.changes, now), change))
         return seen if seen.recommended else seen.with_recommendation(current, now)
 
-    def with_recommendation(self, count: int, now: float) -> "History":
-        return self._replace(recommended=(*_recent(self.recommended, now), TimedValue(now, count)))
+    def with_recommendation(self, count: int, now: float) -> "ScalingHistory":
+        return self._replace(recommended=(*_unexpired_entries(self.recommended, now), TimedValue(now, count)))
 
 
-class Range(NamedTuple):
+class ReplicaBounds(NamedTuple):
     least: int
     most: int
 
@@ -80,7 +80,7 @@ class ScaleDecision(NamedTuple):
 
 def behavior_of(autoscaler: Object, direction: str) -> Object:
     rules = (autoscaler["spec"].get("behavior") or {}).get(direction) or {}
-    return {**DEFAULTS[direction], **{name: value for name, value in rules.items() if value is not None}}
+    return {**DEFAULT_BEHAVIOR[direction], **{name: value for name, value in rules.items() if value is not None}}
 
 
 def tolerance_of(autoscaler: Object) -> Tolerance:
@@ -92,12 +92,12 @@ def tolerance_of(autoscaler: Object) -> Tolerance:
     )
 
 
-def stabilize(autoscaler: Object, history: History, current: int, wanted: int, now: float) -> ScaleDecision:
+def stabilize(autoscaler: Object, history: ScalingHistory, current: int, wanted: int, now: float) -> ScaleDecision:
     """Clamp the replica count between the lowest and highest recommendation in the stabilization windows."""
     up_s = behavior_of(autoscaler, "scaleUp")["stabilizationWindowSeconds"]
     down_s = behavior_of(autoscaler, "scaleDown")["stabilizationWindowSeconds"]
-    lowest = min([wanted, *_counts(history.recommended, now - up_s)])
-    highest = max([wanted, *_counts(history.recommended, now - down_s)])
+    lowest = min([wanted, *_amounts_since(history.recommended, now - up_s)])
+    highest = max([wanted, *_amounts_since(history.recommended, now - down_s)])
     replicas = min(max(current, lowest), highest)
     if replicas == wanted:
         return ScaleDecision(replicas, "ReadyForNewScale", "recommended size matches current size")
@@ -107,11 +107,11 @@ def stabilize(autoscaler: Object, history: History, current: int, wanted: int, n
 
 
 def apply_limits(
-    autoscaler: Object, history: History, bounds: Range, current: int, wanted: int, now: float
+    autoscaler: Object, history: ScalingHistory, bounds: ReplicaBounds, current: int, wanted: int, now: float
 ) -> ScaleDecision:
     """Limit a change of the replica count by the scaling policies, minReplicas and maxReplicas."""
     if wanted > current:
-        limit = max(current, _limit(behavior_of(autoscaler, "scaleUp"), history, current, now, 1))
+        limit = max(current, _policy_replica_limit(behavior_of(autoscaler, "scaleUp"), history, current, now, 1))
         if wanted > min(bounds.most, limit):
             if bounds.most > limit:
                 why = "the desired replica count is increasing faster than the maximum scale rate"
@@ -119,23 +119,23 @@ def apply_limits(
             why = "the desired replica count is more than the maximum replica count"
             return ScaleDecision(bounds.most, "TooManyReplicas", why)
     elif wanted < current:
-        limit = min(current, _limit(behavior_of(autoscaler, "scaleDown"), history, current, now, -1))
+        limit = min(current, _policy_replica_limit(behavior_of(autoscaler, "scaleDown"), history, current, now, -1))
         if wanted < max(bounds.least, limit):
             if bounds.least < limit:
                 why = "the desired replica count is decreasing faster than the maximum scale rate"
                 return ScaleDecision(limit, "ScaleDownLimit", why)
             why = "the desired replica count is less than the minimum replica count"
             return ScaleDecision(bounds.least, "TooFewReplicas", why)
-    return ScaleDecision(wanted, *WITHIN)
+    return ScaleDecision(wanted, *WITHIN_RANGE_REASON)
 
 
-def _limit(rules: Object, history: History, current: int, now: float, sign: int) -> int:
+def _policy_replica_limit(rules: Object, history: ScalingHistory, current: int, now: float, sign: int) -> int:
     """Return the replica count limit that the policies for one scaling direction currently allow."""
     if rules["selectPolicy"] == "Disabled":
         return current
     limits = []
     for policy in rules["policies"]:
-        before = current - sum(_counts(history.changes, now - policy["periodSeconds"]))
+        before = current - sum(_amounts_since(history.changes, now - policy["periodSeconds"]))
         if policy["type"] == "Pods":
             limits.append(before + sign * policy["value"])
         else:
@@ -145,9 +145,9 @@ def _limit(rules: Object, history: History, current: int, now: float, sign: int)
     return furthest(limits)
 
 
-def _counts(entries: Iterable[TimedValue], since: float) -> list[int]:
+def _amounts_since(entries: Iterable[TimedValue], since: float) -> list[int]:
     return [entry.amount for entry in entries if entry.at > since]
 
 
-def _recent(entries: Iterable[TimedValue], now: float) -> list[TimedValue]:
-    return [entry for entry in entries if entry.at > now - MAX_S]
+def _unexpired_entries(entries: Iterable[TimedValue], now: float) -> list[TimedValue]:
+    return [entry for entry in entries if entry.at > now - HISTORY_RETENTION_S]

@@ -11,7 +11,7 @@ from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import BY_NAMESPACE, index_by_namespace, namespace_of
 from kubus.actors.controller_manager.objects.pods import Pod
-from kubus.actors.controller_manager.objects.scales import Scales, ScaleUnavailableError
+from kubus.actors.controller_manager.objects.scales import ScaleReader, ScaleUnavailableError
 from kubus.api.errors import ApiError
 from kubus.api.selectors import Selector, SelectorError, parse_label_selector
 
@@ -23,16 +23,16 @@ AUTOSCALERS = "horizontalpodautoscalers.autoscaling/v2"
 class HorizontalPodAutoscalerController(Controller):
     name = component = "horizontal-pod-autoscaler"
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.autoscalers = self.cache(AUTOSCALERS)
         self.autoscalers.on_change(self._changed)
         self.pods = self.cache("pods")
         index_by_namespace(self.caches, self.pods)
-        self._scales = Scales(self.context.api)
+        self._scales = ScaleReader(self.context.api)
         self._histories: dict[str, Any] = {}
         self._selectors: dict[str, Selector] = {}
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         autoscaler = self.autoscalers.get(key)
         if autoscaler is None:
             return []
@@ -52,8 +52,8 @@ class HorizontalPodAutoscalerController(Controller):
         text = (scale.get("status") or {}).get("selector") or ""
         found = await self._read(autoscaler, namespace, text)
         pods = self._select(key, namespace, text)
-        target = reconcile.Target(resource, scale, pods, self._conflicting_autoscalers(key, pods))
-        history = self._histories.get(key, behavior.History())
+        target = reconcile.ScaleTarget(resource, scale, pods, self._conflicting_autoscalers(key, pods))
+        history = self._histories.get(key, behavior.ScalingHistory())
         decided = reconcile.reconcile(autoscaler, target, found, history, self.clock.wall(), failure)
         if self.autoscalers.get(key) is not None:
             self._histories[key] = decided.history
@@ -61,17 +61,17 @@ class HorizontalPodAutoscalerController(Controller):
 
     async def _read(self, autoscaler: Object, namespace: str, selector: str) -> list[Any]:
         """Return the value of each metric, or a MetricsUnavailableError instance for a metric that is unavailable."""
-        from kubus.actors.controller_manager.autoscaling.metrics import Metrics, MetricsUnavailableError
+        from kubus.actors.controller_manager.autoscaling.metrics import MetricsReader, MetricsUnavailableError
 
-        metrics = Metrics(self.context.api, self._scales.kinds)
+        metrics = MetricsReader(self.context.api, self._scales.kinds)
 
-        async def one(metric: Object) -> Any:
+        async def read_metric_or_error(metric: Object) -> Any:
             try:
                 return await metrics.read(metric, namespace, selector)
             except MetricsUnavailableError as error:
                 return error
 
-        return await asyncio.gather(*map(one, autoscaler["spec"].get("metrics") or ()))
+        return await asyncio.gather(*map(read_metric_or_error, autoscaler["spec"].get("metrics") or ()))
 
     def _select(self, key: str, namespace: str, text: str) -> list[Pod]:
         try:

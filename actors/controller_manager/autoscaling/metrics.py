@@ -10,19 +10,19 @@ from urllib.parse import quote, urlencode
 
 import msgspec
 
-from kubus.actors.controller_manager.objects.scales import Kinds, ScaleUnavailableError
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.scales import RestMapper, ScaleUnavailableError
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.errors import ApiError
 from kubus.api.quantity import BadQuantity
 from kubus.api.quantity import cpu_millis as milli
 from kubus.bus import BusError
 
-RESOURCES = "metrics.k8s.io"
+RESOURCE_METRICS_GROUP = "metrics.k8s.io"
 CUSTOM, EXTERNAL = "custom.metrics.k8s.io", "external.metrics.k8s.io"
 DEFAULT_WINDOW_S = 60.0  # for samples that do not specify their time window
 
-_UNITS_S = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6, "µs": 1e-6, "ns": 1e-9}
-_DURATION = re.compile(r"([0-9.]+)(h|ms|m|s|us|µs|ns)")
+_SECONDS_PER_UNIT = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6, "µs": 1e-6, "ns": 1e-9}
+_DURATION_PATTERN = re.compile(r"([0-9.]+)(h|ms|m|s|us|µs|ns)")
 
 Object = dict[str, Any]
 
@@ -40,13 +40,13 @@ class Sample(NamedTuple):
 Samples = dict[str, Sample]  # keyed by Pod name
 
 
-class Api(Protocol):
+class MetricsApiClient(Protocol):
     """The part of `kubus.api.client.ApiClient` that metrics need."""
 
     async def call(self, verb: str, path: str, query: str = "") -> Any: ...
 
 
-class _Container(msgspec.Struct):
+class _ContainerMetrics(msgspec.Struct):
     name: str
     usage: dict[str, str | int] = {}
 
@@ -57,32 +57,32 @@ class _Metadata(msgspec.Struct):
 
 class _PodMetrics(msgspec.Struct):
     metadata: _Metadata
-    containers: list[_Container]
+    containers: list[_ContainerMetrics]
     timestamp: str = ""
     window: str = ""
 
 
-class _Described(msgspec.Struct, frozen=True):
+class _DescribedObject(msgspec.Struct, frozen=True):
     name: str = ""
 
 
-class _Value(msgspec.Struct, rename="camel"):
+class _MetricValue(msgspec.Struct, rename="camel"):
     value: str | int
     timestamp: str = ""
     window_seconds: float | None = None
-    described_object: _Described = _Described()
+    described_object: _DescribedObject = _DescribedObject()
 
 
-class _Pods(msgspec.Struct):
+class _PodMetricsList(msgspec.Struct):
     items: list[_PodMetrics]
 
 
-class _Values(msgspec.Struct):
-    items: list[_Value]
+class _MetricValueList(msgspec.Struct):
+    items: list[_MetricValue]
 
 
-class Metrics:
-    def __init__(self, api: Api, kinds: Kinds):
+class MetricsReader:
+    def __init__(self, api: MetricsApiClient, kinds: RestMapper):
         self._api = api
         self._kinds = kinds
 
@@ -117,8 +117,8 @@ class Metrics:
         raise MetricsUnavailableError(f'unknown metric source type "{kind}"')
 
     async def _read_resource_metric(self, namespace: str, selector: str, resource: str, container: str) -> Samples:
-        path = f"/apis/{RESOURCES}/v1beta1/namespaces/{quote(namespace, safe='')}/pods"
-        found = await self._get(path, "resource", _Pods, labelSelector=selector)
+        path = f"/apis/{RESOURCE_METRICS_GROUP}/v1beta1/namespaces/{quote(namespace, safe='')}/pods"
+        found = await self._get(path, "resource", _PodMetricsList, labelSelector=selector)
         if not found.items:
             why = "no metrics returned from resource metrics API"
             raise MetricsUnavailableError(f"unable to get metrics for resource {resource}: {why}")
@@ -130,19 +130,22 @@ class Metrics:
                 raise MetricsUnavailableError(f"container {container} not present in metrics for pod {where}")
             if containers and all(resource in one.usage for one in containers):
                 value = sum(milli(one.usage[resource]) for one in containers)
-                samples[pod.metadata.name] = Sample(value, seconds_of(pod.timestamp), _seconds(pod.window))
+                samples[pod.metadata.name] = Sample(
+                    value, to_epoch_seconds(pod.timestamp), _parse_duration_s(pod.window)
+                )
         return samples
 
     async def _read_pods_metric(self, metric: Object, namespace: str, selector: str) -> Samples:
-        path = (
-            f"{await self._api_path()}/namespaces/{quote(namespace, safe='')}/pods/*/{quote(metric['name'], safe='')}"
-        )
+        base = await self._custom_metrics_api_path()
+        path = f"{base}/namespaces/{quote(namespace, safe='')}/pods/*/{quote(metric['name'], safe='')}"
         more = {"labelSelector": selector, "metricLabelSelector": selector_string(metric.get("selector"))}
-        found = await self._get(path, "custom", _Values, **more)
+        found = await self._get(path, "custom", _MetricValueList, **more)
         if not found.items:
             raise MetricsUnavailableError("no metrics returned from custom metrics API")
         return {
-            one.described_object.name: Sample(milli(one.value), seconds_of(one.timestamp), _window(one.window_seconds))
+            one.described_object.name: Sample(
+                milli(one.value), to_epoch_seconds(one.timestamp), _window_or_default(one.window_seconds)
+            )
             for one in found.items
         }
 
@@ -161,7 +164,9 @@ class Metrics:
                 f"{place}/{found.name}/{described}/{name}" if found.namespaced else f"{found.name}/{described}/{name}"
             )
         more = {"metricLabelSelector": selector_string(source["metric"].get("selector"))}
-        values = (await self._get(f"{await self._api_path()}/{path}", "custom", _Values, **more)).items
+        values = (
+            await self._get(f"{await self._custom_metrics_api_path()}/{path}", "custom", _MetricValueList, **more)
+        ).items
         if not values:
             raise MetricsUnavailableError("no metrics returned from custom metrics API")
         return milli(values[0].value)
@@ -169,12 +174,12 @@ class Metrics:
     async def _read_external_metric(self, metric: Object, namespace: str) -> int:
         place = f"namespaces/{quote(namespace, safe='')}/{quote(metric['name'], safe='')}"
         more = {"labelSelector": selector_string(metric.get("selector"))}
-        found = await self._get(f"/apis/{EXTERNAL}/v1beta1/{place}", "external", _Values, **more)
+        found = await self._get(f"/apis/{EXTERNAL}/v1beta1/{place}", "external", _MetricValueList, **more)
         if not found.items:
             raise MetricsUnavailableError("no metrics returned from external metrics API")
         return sum(milli(one.value) for one in found.items)
 
-    async def _api_path(self) -> str:
+    async def _custom_metrics_api_path(self) -> str:
         """Return the base path of the preferred version of the custom metrics API."""
         try:
             group = await self._api.call("GET", f"/apis/{CUSTOM}")
@@ -201,14 +206,14 @@ def selector_string(selector: Object | None) -> str:
     return ",".join(said)
 
 
-def _window(seconds: float | None) -> float:
+def _window_or_default(seconds: float | None) -> float:
     return DEFAULT_WINDOW_S if seconds is None else seconds
 
 
-def _seconds(duration: str) -> float:
+def _parse_duration_s(duration: str) -> float:
     """Convert a Go duration string to seconds."""
-    parts = _DURATION.findall(duration)
+    parts = _DURATION_PATTERN.findall(duration)
     try:
-        return sum(float(number) * _UNITS_S[unit] for number, unit in parts) if parts else DEFAULT_WINDOW_S
+        return sum(float(number) * _SECONDS_PER_UNIT[unit] for number, unit in parts) if parts else DEFAULT_WINDOW_S
     except ValueError:
         return DEFAULT_WINDOW_S

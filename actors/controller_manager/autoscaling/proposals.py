@@ -7,14 +7,14 @@ from decimal import Decimal
 from typing import Any, NamedTuple
 
 from kubus.actors.controller_manager.autoscaling.metrics import MetricsUnavailableError, Samples
-from kubus.actors.controller_manager.autoscaling.samples import Tolerance, group_pods, replicas_for, usage
+from kubus.actors.controller_manager.autoscaling.samples import Tolerance, average_usage, calculate_replicas, group_pods
 from kubus.actors.controller_manager.objects.pods import Pod, is_ready, phase
 from kubus.api.quantity import cpu_millis as milli
 from kubus.api.quantity import format_quantity
 
 Object = dict[str, Any]
 
-NO_PODS = "no pods returned by selector while calculating replica count"
+NO_PODS_MESSAGE = "no pods returned by selector while calculating replica count"
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class TargetState:
     now: float
 
 
-class Proposal(NamedTuple):
+class ReplicaProposal(NamedTuple):
     """The replica count proposed by one metric. `name` appears in messages, and `status` in `currentMetrics`."""
 
     replicas: int
@@ -36,7 +36,7 @@ class Proposal(NamedTuple):
     status: Object
 
 
-def propose(metric: Object, found: Samples | int, scaled: TargetState) -> Proposal:
+def propose_replicas(metric: Object, found: Samples | int, scaled: TargetState) -> ReplicaProposal:
     """Return the replica count that a metric proposes. Raises MetricsUnavailableError if it cannot be computed."""
     kind = metric["type"]
     part = kind[0].lower() + kind[1:]
@@ -48,10 +48,12 @@ def propose(metric: Object, found: Samples | int, scaled: TargetState) -> Propos
     else:
         replicas, current = _replicas_for_resource(source, found, scaled)
     kept = {name: source[name] for name in ("name", "container", "metric", "describedObject") if name in source}
-    return Proposal(replicas, _name(metric, source), {"type": kind, part: {**kept, "current": current}})
+    return ReplicaProposal(
+        replicas, _describe_metric(metric, source), {"type": kind, part: {**kept, "current": current}}
+    )
 
 
-def _name(metric: Object, source: Object) -> str:
+def _describe_metric(metric: Object, source: Object) -> str:
     match metric["type"]:
         case "Pods":
             return f"pods metric {source['metric']['name']}"
@@ -67,30 +69,36 @@ def _replicas_for_resource(source: Object, samples: Samples, scaled: TargetState
     resource, target = source["name"], source["target"]
     if target.get("averageValue") is not None:
         return _replicas_for_average(milli(target["averageValue"]), samples, scaled, resource)
-    _check_pods(scaled)
+    _require_pods(scaled)
     groups = group_pods(scaled.pods, samples, resource, scaled.now)
-    average = usage(groups.samples)
-    requests = {pod["metadata"]["name"]: request_of(pod, resource, source.get("container", "")) for pod in scaled.pods}
+    average = average_usage(groups.samples)
+    requests = {
+        pod["metadata"]["name"]: resource_request_milli(pod, resource, source.get("container", ""))
+        for pod in scaled.pods
+    }
     percent = target["averageUtilization"]
 
-    def ratio_of(samples: Samples) -> float:
+    def utilization_ratio(samples: Samples) -> float:
         return _utilization(samples, requests) / percent
 
-    def assumed(name: str) -> int:
+    def assumed_usage(name: str) -> int:
         return requests[name] * max(100, percent) // 100
 
-    replicas = replicas_for(groups, scaled.replicas, scaled.tolerance, ratio_of, assumed)
-    return replicas, {"averageUtilization": _utilization(groups.samples, requests), "averageValue": _text(average)}
+    replicas = calculate_replicas(groups, scaled.replicas, scaled.tolerance, utilization_ratio, assumed_usage)
+    return replicas, {
+        "averageUtilization": _utilization(groups.samples, requests),
+        "averageValue": _format_milli_quantity(average),
+    }
 
 
 def _replicas_for_average(wanted: int, samples: Samples, scaled: TargetState, resource: str) -> tuple[int, Object]:
-    _check_pods(scaled)
+    _require_pods(scaled)
     groups = group_pods(scaled.pods, samples, resource, scaled.now)
-    average = usage(groups.samples)
-    replicas = replicas_for(
-        groups, scaled.replicas, scaled.tolerance, lambda found: usage(found) / wanted, lambda name: wanted
+    average = average_usage(groups.samples)
+    replicas = calculate_replicas(
+        groups, scaled.replicas, scaled.tolerance, lambda found: average_usage(found) / wanted, lambda name: wanted
     )
-    return replicas, {"averageValue": _text(average)}
+    return replicas, {"averageValue": _format_milli_quantity(average)}
 
 
 def _replicas_for_value(target: Object, value: int, scaled: TargetState) -> tuple[int, Object]:
@@ -100,20 +108,20 @@ def _replicas_for_value(target: Object, value: int, scaled: TargetState) -> tupl
         running = max(scaled.running, 1)
         is_right = scaled.running > 0 and scaled.tolerance.covers(value / (wanted * running))
         replicas = scaled.running if is_right else math.ceil(value / wanted)
-        return replicas, {"averageValue": _text(math.ceil(value / running))}
+        return replicas, {"averageValue": _format_milli_quantity(math.ceil(value / running))}
     ratio = value / milli(target["value"])
     if not scaled.replicas:
         replicas = math.ceil(ratio)
     elif scaled.tolerance.covers(ratio):
         replicas = scaled.replicas
     else:
-        _check_pods(scaled)
+        _require_pods(scaled)
         ready = sum(phase(pod) == "Running" and is_ready(pod) for pod in scaled.pods)
         replicas = math.ceil(ratio * ready)
-    return replicas, {"value": _text(value)}
+    return replicas, {"value": _format_milli_quantity(value)}
 
 
-def request_of(pod: Pod, resource: str, container: str) -> int:
+def resource_request_milli(pod: Pod, resource: str, container: str) -> int:
     """Return a Pod's or container's resource request. Raises MetricsUnavailableError if a request is missing."""
     spec = pod["spec"]
     whole = ((spec.get("resources") or {}).get("requests") or {}).get(resource)
@@ -142,10 +150,10 @@ def _utilization(samples: Samples, requests: dict[str, int]) -> int:
     return sum(samples[name].value for name in known) * 100 // asked
 
 
-def _check_pods(scaled: TargetState) -> None:
+def _require_pods(scaled: TargetState) -> None:
     if not scaled.pods:
-        raise MetricsUnavailableError(NO_PODS)
+        raise MetricsUnavailableError(NO_PODS_MESSAGE)
 
 
-def _text(milli_amount: int) -> str:
+def _format_milli_quantity(milli_amount: int) -> str:
     return format_quantity(Decimal(milli_amount) / 1000)

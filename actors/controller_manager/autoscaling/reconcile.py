@@ -8,16 +8,16 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from kubus.actors.controller_manager.autoscaling.behavior import (
-    History,
-    Range,
-    Step,
+    PendingScaleChange,
+    ReplicaBounds,
+    ScalingHistory,
     apply_limits,
     stabilize,
     tolerance_of,
 )
 from kubus.actors.controller_manager.autoscaling.metrics import MetricsUnavailableError, Samples
-from kubus.actors.controller_manager.autoscaling.proposals import Proposal, TargetState, propose
-from kubus.actors.controller_manager.control_loop.actions import ERROR_MARK, Action, Emit, Failure, Update
+from kubus.actors.controller_manager.autoscaling.proposals import ReplicaProposal, TargetState, propose_replicas
+from kubus.actors.controller_manager.control_loop.actions import ERROR_PLACEHOLDER, Action, EmitEvent, Failure, Update
 from kubus.actors.controller_manager.objects.conditions import set_condition
 from kubus.actors.controller_manager.objects.pods import Pod
 from kubus.api.meta import copied, rfc3339
@@ -25,8 +25,8 @@ from kubus.api.meta import copied, rfc3339
 Object = dict[str, Any]
 
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling/v2"
-ABLE, ACTIVE, LIMITED = "AbleToScale", "ScalingActive", "ScalingLimited"
-_REASONS = {
+ABLE_TO_SCALE, SCALING_ACTIVE, SCALING_LIMITED = "AbleToScale", "ScalingActive", "ScalingLimited"
+_FAILURE_REASON_BY_METRIC_TYPE = {
     "Resource": "FailedGetResourceMetric",
     "ContainerResource": "FailedGetContainerResourceMetric",
     "Pods": "FailedGetPodsMetric",
@@ -43,7 +43,7 @@ class MetricFailure(NamedTuple):
     summary: str
 
 
-class Target(NamedTuple):
+class ScaleTarget(NamedTuple):
     """The scale target. `scale` is its Scale object, and `rivals` lists the HPAs that compete for its Pods."""
 
     resource: str
@@ -52,103 +52,118 @@ class Target(NamedTuple):
     rivals: Sequence[str] = ()
 
 
-class Decision(NamedTuple):
+class ReconcileResult(NamedTuple):
     actions: list[Action]
-    history: History
+    history: ScalingHistory
 
 
-class _Desired(NamedTuple):
+class _DesiredReplicas(NamedTuple):
     """A desired replica count and the user-facing reason for the change."""
 
     replicas: int
     reason: str = ""
 
 
-Found = Samples | int | MetricsUnavailableError  # a metric's value, or the error from reading it
+MetricResult = Samples | int | MetricsUnavailableError  # a metric's value, or the error from reading it
 
 
 def reconcile(
-    autoscaler: Object, target: Target, found: Sequence[Found], history: History, now: float, failure: Failure | None
-) -> Decision:
+    autoscaler: Object,
+    target: ScaleTarget,
+    found: Sequence[MetricResult],
+    history: ScalingHistory,
+    now: float,
+    failure: Failure | None,
+) -> ReconcileResult:
     """Return the actions and the updated history. `found` has one entry for each of the autoscaler's metrics."""
-    status = _status(autoscaler)
+    status = _copy_status(autoscaler)
     current = (target.scale.get("spec") or {}).get("replicas") or 0
     status |= {"currentReplicas": current, "desiredReplicas": current}
     if failure is not None and failure.verb == "update" and failure.resource == target.resource:
         why = f"the HPA controller was unable to update the target scale: {failure.message}"
-        set_condition(status, ABLE, "False", "FailedUpdateScale", why, now)
-        return Decision(_status_actions(autoscaler, status, []), history._replace(asked=None))
+        set_condition(status, ABLE_TO_SCALE, "False", "FailedUpdateScale", why, now)
+        return ReconcileResult(_status_actions(autoscaler, status, []), history._replace(asked=None))
     set_condition(
-        status, ABLE, "True", "SucceededGetScale", f"{_CONTROLLER} was able to get the target's current scale", now
+        status,
+        ABLE_TO_SCALE,
+        "True",
+        "SucceededGetScale",
+        f"{_CONTROLLER_DISPLAY_NAME} was able to get the target's current scale",
+        now,
     )
     history = history.with_observed(current, now)
     events: list[Action] = []
-    desired, history = _desired(autoscaler, target, found, history, status, events, now)
+    desired, history = _compute_desired_replicas(autoscaler, target, found, history, status, events, now)
     if desired.replicas == current:
-        return Decision(_status_actions(autoscaler, status, events), history)
-    why = f"{_CONTROLLER} was able to update the target scale to {desired.replicas}"
-    set_condition(status, ABLE, "True", "SucceededRescale", why, now)
+        return ReconcileResult(_status_actions(autoscaler, status, events), history)
+    why = f"{_CONTROLLER_DISPLAY_NAME} was able to update the target scale to {desired.replicas}"
+    set_condition(status, ABLE_TO_SCALE, "True", "SucceededRescale", why, now)
     status |= {"desiredReplicas": desired.replicas, "lastScaleTime": rfc3339(now)}
-    resized = _resize(autoscaler, target, desired)
-    return Decision(
+    resized = _build_scale_update(autoscaler, target, desired)
+    return ReconcileResult(
         [resized, *_status_actions(autoscaler, status, events)],
-        history._replace(asked=Step(now, current, desired.replicas)),
+        history._replace(asked=PendingScaleChange(now, current, desired.replicas)),
     )
 
 
-_CONTROLLER = "the HPA controller"
+_CONTROLLER_DISPLAY_NAME = "the HPA controller"
 
 
 def report_scale_error(autoscaler: Object, why: str, now: float) -> list[Action]:
     """Return the actions that report that the target's scale could not be read."""
-    status = _status(autoscaler)
-    message = f"{_CONTROLLER} was unable to get the target's current scale: {why}"
-    set_condition(status, ABLE, "False", "FailedGetScale", message, now)
-    return _status_actions(autoscaler, status, [Emit(autoscaler, "Warning", "FailedGetScale", why)])
+    status = _copy_status(autoscaler)
+    message = f"{_CONTROLLER_DISPLAY_NAME} was unable to get the target's current scale: {why}"
+    set_condition(status, ABLE_TO_SCALE, "False", "FailedGetScale", message, now)
+    return _status_actions(autoscaler, status, [EmitEvent(autoscaler, "Warning", "FailedGetScale", why)])
 
 
-def _desired(
+def _compute_desired_replicas(
     autoscaler: Object,
-    target: Target,
-    found: Sequence[Found],
-    history: History,
+    target: ScaleTarget,
+    found: Sequence[MetricResult],
+    history: ScalingHistory,
     status: Object,
     events: list[Action],
     now: float,
-) -> tuple[_Desired, History]:
+) -> tuple[_DesiredReplicas, ScalingHistory]:
     """Return the desired replica count and the new history. Updates `status` and `events` in place."""
     spec, current = autoscaler["spec"], status["currentReplicas"]
     least = spec.get("minReplicas")
-    bounds = Range(1 if least is None else least, spec["maxReplicas"])
+    bounds = ReplicaBounds(1 if least is None else least, spec["maxReplicas"])
     status.pop("currentMetrics", None)
     if not current and bounds.least:
         why = "scaling is disabled since the replica count of the target is zero"
-        set_condition(status, ACTIVE, "False", "ScalingDisabled", why, now)
-        return _Desired(current), history
+        set_condition(status, SCALING_ACTIVE, "False", "ScalingDisabled", why, now)
+        return _DesiredReplicas(current), history
     if current > bounds.most:
-        return _Desired(bounds.most, "Current number of replicas above Spec.MaxReplicas"), history
+        return _DesiredReplicas(bounds.most, "Current number of replicas above Spec.MaxReplicas"), history
     if current < bounds.least:
-        return _Desired(bounds.least, "Current number of replicas below Spec.MinReplicas"), history
+        return _DesiredReplicas(bounds.least, "Current number of replicas below Spec.MinReplicas"), history
     best = _best_proposal(autoscaler, target, found, status, events, now)
     if best is None:
-        return _Desired(current), history
+        return _DesiredReplicas(current), history
     steady = stabilize(autoscaler, history, current, best.replicas, now)
     history = history.with_recommendation(best.replicas, now)
-    set_condition(status, ABLE, "True", steady.reason, steady.message, now)
+    set_condition(status, ABLE_TO_SCALE, "True", steady.reason, steady.message, now)
     limit = apply_limits(autoscaler, history, bounds, current, steady.replicas, now)
     is_limited = "True" if limit.replicas != steady.replicas else "False"
-    set_condition(status, LIMITED, is_limited, limit.reason, limit.message, now)
+    set_condition(status, SCALING_LIMITED, is_limited, limit.reason, limit.message, now)
     reason = f"{best.name} above target" if best.replicas > current else "All metrics below target"
-    return _Desired(limit.replicas, reason), history
+    return _DesiredReplicas(limit.replicas, reason), history
 
 
 def _best_proposal(
-    autoscaler: Object, target: Target, found: Sequence[Found], status: Object, events: list[Action], now: float
-) -> Proposal | None:
+    autoscaler: Object,
+    target: ScaleTarget,
+    found: Sequence[MetricResult],
+    status: Object,
+    events: list[Action],
+    now: float,
+) -> ReplicaProposal | None:
     """Return the proposal with the most replicas, or None if the metrics do not allow scaling."""
     if refused := _selector_error(target):
-        events.append(Emit(autoscaler, "Warning", *refused))
-        set_condition(status, ACTIVE, "False", *refused, now)
+        events.append(EmitEvent(autoscaler, "Warning", *refused))
+        set_condition(status, SCALING_ACTIVE, "False", *refused, now)
         return None
     scaled = TargetState(
         status["currentReplicas"],
@@ -162,18 +177,18 @@ def _best_proposal(
         try:
             if isinstance(value, MetricsUnavailableError):
                 raise value
-            proposals.append(propose(metric, value, scaled))
+            proposals.append(propose_replicas(metric, value, scaled))
         except MetricsUnavailableError as error:
-            refusals.append(missing(metric, error))
+            refusals.append(describe_metric_failure(metric, error))
     if proposals:
         status["currentMetrics"] = [one.status for one in proposals]
-    events += [Emit(autoscaler, "Warning", one.reason, one.message) for one in refusals]
+    events += [EmitEvent(autoscaler, "Warning", one.reason, one.message) for one in refusals]
     best = max(proposals, key=lambda one: one.replicas, default=None)
     if best is None or (refusals and best.replicas < scaled.replicas):
         _report_missing_metrics(autoscaler, len(metrics), refusals, status, events, now)
         return None
     why = f"the HPA was able to successfully calculate a replica count from {best.name}"
-    set_condition(status, ACTIVE, "True", "ValidMetricFound", why, now)
+    set_condition(status, SCALING_ACTIVE, "True", "ValidMetricFound", why, now)
     return best
 
 
@@ -182,12 +197,12 @@ def _report_missing_metrics(
 ) -> None:
     first = refusals[0]
     message = f"the HPA was unable to compute the replica count: {first.message}"
-    set_condition(status, ACTIVE, "False", first.reason, message, now)
+    set_condition(status, SCALING_ACTIVE, "False", first.reason, message, now)
     why = f"invalid metrics ({len(refusals)} invalid out of {count}), first error is: {first.summary}"
-    events.append(Emit(autoscaler, "Warning", "FailedComputeMetricsReplicas", why))
+    events.append(EmitEvent(autoscaler, "Warning", "FailedComputeMetricsReplicas", why))
 
 
-def _selector_error(target: Target) -> tuple[str, str] | None:
+def _selector_error(target: ScaleTarget) -> tuple[str, str] | None:
     """Return (reason, message) if the target's selector is missing or ambiguous."""
     selector = (target.scale.get("status") or {}).get("selector") or ""
     if not selector:
@@ -198,18 +213,18 @@ def _selector_error(target: Target) -> tuple[str, str] | None:
     return None
 
 
-def _resize(autoscaler: Object, target: Target, desired: _Desired) -> Update:
+def _build_scale_update(autoscaler: Object, target: ScaleTarget, desired: _DesiredReplicas) -> Update:
     said = f"New size: {desired.replicas}; reason: {desired.reason}"
     return Update(
         target.resource,
         {**target.scale, "spec": {"replicas": desired.replicas}},
         subresource="scale",
-        done=Emit(autoscaler, "Normal", "SuccessfulRescale", said),
-        failed=Emit(autoscaler, "Warning", "FailedRescale", f"{said}; error: {ERROR_MARK}"),
+        done=EmitEvent(autoscaler, "Normal", "SuccessfulRescale", said),
+        failed=EmitEvent(autoscaler, "Warning", "FailedRescale", f"{said}; error: {ERROR_PLACEHOLDER}"),
     )
 
 
-def _status(autoscaler: Object) -> Object:
+def _copy_status(autoscaler: Object) -> Object:
     return copied(autoscaler.get("status") or {})
 
 
@@ -220,13 +235,13 @@ def _status_actions(autoscaler: Object, status: Object, events: list[Action]) ->
     return [*events, Update(AUTOSCALERS, {**autoscaler, "status": status}, subresource="status")]
 
 
-def missing(metric: Object, error: MetricsUnavailableError) -> MetricFailure:
+def describe_metric_failure(metric: Object, error: MetricsUnavailableError) -> MetricFailure:
     kind, message = metric["type"], str(error)
     if kind in ("Resource", "ContainerResource"):
-        source = _source(metric)
+        source = _metric_source(metric)
         which = "usage" if source["target"].get("averageUtilization") is None else "utilization"
         message = f"failed to get {source['name']} {which}: {message}"
-    reason = _REASONS.get(kind)
+    reason = _FAILURE_REASON_BY_METRIC_TYPE.get(kind)
     if reason is None:
         return MetricFailure("InvalidMetricSourceType", message, message)
     return MetricFailure(reason, message, f"failed to get {_metric_name(metric)} metric value: {message}")
@@ -235,15 +250,15 @@ def missing(metric: Object, error: MetricsUnavailableError) -> MetricFailure:
 def _metric_name(metric: Object) -> str:
     match metric["type"]:
         case "Resource":
-            return f"{_source(metric)['name']} resource"
+            return f"{_metric_source(metric)['name']} resource"
         case "ContainerResource":
-            return f"{_source(metric)['container']} container"
+            return f"{_metric_source(metric)['container']} container"
         case "External":
-            return f"{_source(metric)['metric']['name']} external"
+            return f"{_metric_source(metric)['metric']['name']} external"
     return str(metric["type"]).lower()
 
 
-def _source(metric: Object) -> Object:
+def _metric_source(metric: Object) -> Object:
     kind = metric["type"]
     found: Object = metric[kind[0].lower() + kind[1:]]
     return found

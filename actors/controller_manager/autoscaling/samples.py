@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from kubus.actors.controller_manager.autoscaling.metrics import MetricsUnavailableError, Sample, Samples
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_terminating, phase
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 
 CPU_INITIALIZATION_PERIOD_S = (
     300.0  # CPU initialization period, in which a Pod's CPU usage counts only while it is ready
@@ -30,15 +30,15 @@ class Tolerance:
 
 
 @dataclass(slots=True)
-class Groups:
+class PodGroups:
     ready: int = 0
     unready: list[str] = field(default_factory=list)
     missing: list[str] = field(default_factory=list)
     samples: Samples = field(default_factory=dict)  # samples of the ready Pods
 
 
-def group_pods(pods: Sequence[Pod], samples: Samples, resource: str, now: float) -> Groups:
-    found = Groups(samples=dict(samples))
+def group_pods(pods: Sequence[Pod], samples: Samples, resource: str, now: float) -> PodGroups:
+    found = PodGroups(samples=dict(samples))
     for pod in pods:
         name = pod["metadata"]["name"]
         if is_terminating(pod) or phase(pod) == "Failed":
@@ -55,8 +55,8 @@ def group_pods(pods: Sequence[Pod], samples: Samples, resource: str, now: float)
     return found
 
 
-def replicas_for(
-    groups: Groups,
+def calculate_replicas(
+    groups: PodGroups,
     current: int,
     tolerance: Tolerance,
     ratio_of: Callable[[Samples], float],
@@ -79,7 +79,7 @@ def replicas_for(
     return current if turned else wanted
 
 
-def usage(samples: Samples) -> int:
+def average_usage(samples: Samples) -> int:
     """Return the average of the samples. Raises MetricsUnavailableError if there are none."""
     if not samples:
         raise MetricsUnavailableError("did not receive metrics for targeted pods (pods might be unready)")
@@ -91,7 +91,7 @@ def _is_starting(pod: Pod, sample: Sample, now: float) -> bool:
     ready, started_at = condition(pod, "Ready"), (pod.get("status") or {}).get("startTime")
     if ready is None or not started_at:
         return True
-    started, since = seconds_of(started_at), seconds_of(ready.get("lastTransitionTime"))
+    started, since = to_epoch_seconds(started_at), to_epoch_seconds(ready.get("lastTransitionTime"))
     is_unready = ready.get("status") == "False"
     if started + CPU_INITIALIZATION_PERIOD_S > now:
         return is_unready or sample.at < since + sample.window_s

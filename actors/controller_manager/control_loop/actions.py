@@ -13,13 +13,13 @@ from typing import Any
 
 Object = dict[str, Any]
 
-NAME_MARK = "{name}"  # message placeholder for the name of the written object
-ERROR_MARK = "{error}"  # message placeholder for the error of a rejected write
+NAME_PLACEHOLDER = "{name}"  # message placeholder for the name of the written object
+ERROR_PLACEHOLDER = "{error}"  # message placeholder for the error of a rejected write
 
 
 @dataclass(frozen=True, slots=True)
-class Emit:
-    """An action that records an Event for the object `about`. The executor fills in `NAME_MARK` and `ERROR_MARK`."""
+class EmitEvent:
+    """An action that records an Event for the object `about`. The executor fills in the message's placeholders."""
 
     about: Object
     type: str  # Normal | Warning
@@ -33,8 +33,8 @@ class Create:
 
     resource: str
     obj: Object
-    done: Emit | None = None
-    failed: Emit | None = None
+    done: EmitEvent | None = None
+    failed: EmitEvent | None = None
     # Whether the key waits until the new object is in the cache. Set to False if the object belongs to another key.
     expected: bool = True
 
@@ -46,8 +46,8 @@ class Update:
     resource: str
     obj: Object
     subresource: str | None = None
-    done: Emit | None = None
-    failed: Emit | None = None
+    done: EmitEvent | None = None
+    failed: EmitEvent | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,8 +59,8 @@ class Patch:
     name: str
     patch: Object
     subresource: str | None = None
-    done: Emit | None = None
-    failed: Emit | None = None
+    done: EmitEvent | None = None
+    failed: EmitEvent | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,8 +74,8 @@ class Delete:
     resource_version: str | None = None
     grace_period_s: int | None = None
     propagation: str | None = None
-    done: Emit | None = None
-    failed: Emit | None = None
+    done: EmitEvent | None = None
+    failed: EmitEvent | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ class DeleteCollection:
 
 
 @dataclass(frozen=True, slots=True)
-class Confirm:
+class ConfirmExists:
     """An uncached read. Later actions run only if the object exists with this UID and is not being deleted."""
 
     resource: str
@@ -130,7 +130,7 @@ class RequeueAfter:
 
 
 Write = Create | Update | Patch | Delete
-Action = Emit | Write | DeleteCollection | Confirm | ConfirmAbsent | Batch | RequeueAfter
+Action = EmitEvent | Write | DeleteCollection | ConfirmExists | ConfirmAbsent | Batch | RequeueAfter
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,7 @@ _METADATA_FIELDS = (
 )
 
 
-class Sources(Protocol):
+class ListWatchProvider(Protocol):
     """The part of `kubus.api.client.ApiClient` that caches need."""
 
     def source(
@@ -39,7 +39,7 @@ class Sources(Protocol):
 
 
 class Caches:
-    def __init__(self, api: Sources, log: Any, clock: Clock):
+    def __init__(self, api: ListWatchProvider, log: Any, clock: Clock):
         self._api = api
         self._log = log
         self._clock = clock

@@ -1,11 +1,11 @@
 """The base class of all controllers, with the work queue, workers and retry logic.
 
-A subclass declares its watches and implements `decide` for one key. Only one worker processes a key at a time. A key
-waits until the caches reflect its own writes, and is requeued with backoff after a failure. `decide` sees consistent
-caches as long as it does not await between reads.
+A subclass declares its watches and implements `compute_actions` for one key. Only one worker processes a key at a time.
+A key waits until the caches reflect its own writes, and is requeued with backoff after a failure. `compute_actions`
+sees consistent caches as long as it does not await between reads.
 
-One malformed object must not stop all controllers. If `decide` raises one of `DATA_ERRORS` or exceeds its CPU limit,
-the error is logged and the key is retried. Other unexpected exceptions terminate the process.
+One malformed object must not stop all controllers. If `compute_actions` raises one of `DATA_ERRORS` or exceeds its CPU
+limit, the error is logged and the key is retried. Other unexpected exceptions terminate the process.
 """
 
 import asyncio
@@ -21,8 +21,8 @@ from kubus.actors.controller_manager.control_loop.caches import Caches
 from kubus.actors.controller_manager.control_loop.execute import Executor, Outcome, Recorder
 from kubus.actors.controller_manager.control_loop.expectations import Expectations
 from kubus.actors.controller_manager.control_loop.metrics import ControllerMetrics
-from kubus.actors.controller_manager.nodes.node_pools.machines import Machines
-from kubus.actors.controller_manager.volumes.local_volumes.kubelets import Kubelets
+from kubus.actors.controller_manager.nodes.node_pools.machines import MachineProvisioner
+from kubus.actors.controller_manager.volumes.local_volumes.kubelets import KubeletClient
 from kubus.api.client import ApiClient
 from kubus.api.client.election import NotLeader
 from kubus.api.config import ClusterConfig
@@ -34,19 +34,19 @@ from kubus.runtime.process.cpu_limit import CpuLimit, TookTooLong, each_turn
 from kubus.runtime.workqueue import WorkQueue
 
 # Keys that one controller processes concurrently. They overlap only while waiting for the API server.
-WORKERS = 8
+DEFAULT_WORKER_COUNT = 8
 
 # Maximum share of time that a controller spends on frequently changing keys. It avoids recounting a ReplicaSet for each
-# of 1,000 starting Pods. Decisions faster than QUICK_S are not throttled.
-DECIDING_SHARE = 0.1
-QUICK_S = 0.002
-LONGEST_PAUSE_S = 1.0
+# of 1,000 starting Pods. Decisions faster than THROTTLE_THRESHOLD_S are not throttled.
+MAX_RECONCILE_TIME_FRACTION = 0.1
+THROTTLE_THRESHOLD_S = 0.002
+MAX_THROTTLE_DELAY_S = 1.0
 
 # CPU time limit for a decision between two awaits. A decision that exceeds it is retried with backoff, so that it does
 # not block other keys or Lease renewal.
 DECISION_CPU_LIMIT_S = 1.0
 
-KeysOf = Callable[[str, Object | None, Object | None], Iterable[str]]
+ChangeToKeysMapper = Callable[[str, Object | None, Object | None], Iterable[str]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,10 +61,10 @@ class ControllerContext:
     recorder_of: Callable[[str], Recorder]  # takes a component name, such as "replicaset-controller"
     config: ClusterConfig
     data_dir: Path
-    kubelets: Kubelets
+    kubelets: KubeletClient
     measures: ControllerMetrics
     rng: random.Random
-    machines: Machines
+    machines: MachineProvisioner
 
 
 class Controller:
@@ -72,7 +72,7 @@ class Controller:
 
     name = ""
     component = ""  # source component of Events; defaults to "<name>-controller"
-    workers = WORKERS
+    workers = DEFAULT_WORKER_COUNT
     throttles_slow_keys = (
         False  # whether to throttle keys that are slow to reconcile, which coalesces bursts of similar changes
     )
@@ -103,14 +103,14 @@ class Controller:
             context.rng,
         )
         self._limit = CpuLimit(DECISION_CPU_LIMIT_S)
-        self.set_up()
+        self.register_watches()
         self._catch_up()
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         """Register the controller's informers by calling `watch` or `cache`."""
         raise NotImplementedError
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         """Return the actions for a key. `failure` is the error from the previous attempt, if any."""
         raise NotImplementedError
 
@@ -121,19 +121,19 @@ class Controller:
             self._informers.append(informer)
         return informer
 
-    def watch(self, resource: str, keys_of: KeysOf, *, field_selector: str = "") -> Informer:
+    def watch(self, resource: str, keys_of: ChangeToKeysMapper, *, field_selector: str = "") -> Informer:
         """Watch a resource and enqueue `keys_of(key, old, new)` for every change."""
         informer = self.cache(resource, field_selector=field_selector)
         self._watched_informers[resource] = informer
 
-        def changed(name: str, old: Object | None, new: Object | None) -> None:
+        def on_object_changed(name: str, old: Object | None, new: Object | None) -> None:
             for key in keys_of(name, old, new):
                 self.queue.add(key)
             for key in self.expectations.observe(resource, name, new):
                 self.queue.add(key)
 
-        informer.on_change(changed)
-        self._handlers.append((informer, changed))
+        informer.on_change(on_object_changed)
+        self._handlers.append((informer, on_object_changed))
         return informer
 
     def _catch_up(self) -> None:
@@ -152,7 +152,7 @@ class Controller:
         try:
             for informer in self._informers:
                 await informer.synced()
-            await self.begin()
+            await self.on_caches_synced()
             async with asyncio.TaskGroup() as group:
                 self._add_worker(group)
         finally:
@@ -160,7 +160,7 @@ class Controller:
             for timer in self._throttled.values():
                 timer.cancel()
 
-    async def begin(self) -> None:
+    async def on_caches_synced(self) -> None:
         """Initialize the controller after the caches have synced and before the first key is processed."""
 
     def _add_worker(self, group: asyncio.TaskGroup) -> None:
@@ -193,13 +193,13 @@ class Controller:
             return 0.0
         began, cpu_s, decided_s = self.clock.monotonic(), time.thread_time(), 0.0
         try:
-            actions = await each_turn(self._limit, self.decide(key, self._failures.get(key)))
+            actions = await each_turn(self._limit, self.compute_actions(key, self._failures.get(key)))
             decided_s = time.thread_time() - cpu_s  # CPU time, because elapsed time varies with machine load
             outcome = await self._executor.run(key, actions)
         except NotLeader:
             self.queue.add_rate_limited(key)
             return 0.0
-        except (ApiError, BusError) as error:  # a read in `decide` failed
+        except (ApiError, BusError) as error:  # a read in `compute_actions` failed
             self.log.info("API read failed during reconcile", key=key, error=str(error))
             outcome = Outcome(retry=True)
         except (TookTooLong, *DATA_ERRORS) as error:
@@ -236,4 +236,8 @@ class Controller:
 
 def throttle_delay_s(took_s: float, others: int) -> float:
     """Return how long to throttle a key whose decision took `took_s`, given the number of other throttled keys."""
-    return min(took_s / DECIDING_SHARE * (1 + others), LONGEST_PAUSE_S) if took_s > QUICK_S else 0.0
+    return (
+        min(took_s / MAX_RECONCILE_TIME_FRACTION * (1 + others), MAX_THROTTLE_DELAY_S)
+        if took_s > THROTTLE_THRESHOLD_S
+        else 0.0
+    )

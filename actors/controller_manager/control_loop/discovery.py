@@ -14,12 +14,12 @@ from kubus.api.errors import ApiError
 from kubus.api.objects.resource_lists import rows_of
 from kubus.bus import BusError
 
-AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+AGGREGATED_DISCOVERY_ACCEPT = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 
 Object = dict[str, Any]
 
 
-class Caller(Protocol):
+class DiscoveryClient(Protocol):
     """The part of `kubus.api.client.ApiClient` that discovery needs."""
 
     async def call(self, verb: str, path: str, query: str = "", *, accept: str = "application/json") -> Any: ...
@@ -49,17 +49,19 @@ class DiscoveryResult:
     failures: dict[str, str]
 
 
-async def discover(api: Caller) -> DiscoveryResult:
+async def discover(api: DiscoveryClient) -> DiscoveryResult:
     """Return the resources of all API groups. Raises ApiError or BusError if the group list cannot be read."""
-    documents = await asyncio.gather(*(api.call("GET", path, accept=AGGREGATED) for path in ("/api", "/apis")))
-    groups = [_versions_of(group) for document in documents for group in document["items"]]
+    documents = await asyncio.gather(
+        *(api.call("GET", path, accept=AGGREGATED_DISCOVERY_ACCEPT) for path in ("/api", "/apis"))
+    )
+    groups = [_versions_by_preference(group) for document in documents for group in document["items"]]
     untold = [name for group in groups for name, version in group.items() if version.get("freshness") == "Stale"]
-    read = dict(zip(untold, await asyncio.gather(*(_read(api, one) for one in untold)), strict=True))
+    read = dict(zip(untold, await asyncio.gather(*(_fetch_group_version(api, one) for one in untold)), strict=True))
     types = tuple(type_ for group in groups for type_ in _preferred_types(group, read))
     return DiscoveryResult(types, {name: answer for name, answer in read.items() if isinstance(answer, str)})
 
 
-def _versions_of(group: Object) -> dict[str, Object]:
+def _versions_by_preference(group: Object) -> dict[str, Object]:
     """Return a group's versions by their group version, the preferred one first."""
     name = (group.get("metadata") or {}).get("name", "")
     return {f"{name}/{one['version']}" if name else one["version"]: one for one in group["versions"]}
@@ -74,7 +76,7 @@ def _preferred_types(
     """
     found: dict[str, ResourceType] = {}
     for group_version, version in versions.items():
-        types = read[group_version] if group_version in read else _types_in(group_version, version)
+        types = read[group_version] if group_version in read else _parse_aggregated_version(group_version, version)
         if isinstance(types, str):
             break
         for type_ in types:
@@ -82,33 +84,37 @@ def _preferred_types(
     return found.values()
 
 
-def _types_in(group_version: str, version: Object) -> list[ResourceType]:
+def _parse_aggregated_version(group_version: str, version: Object) -> list[ResourceType]:
     """Return the resources of one version in an aggregated discovery document."""
     return [
-        _type(group_version, row["resource"], row["responseKind"]["kind"], row["scope"] == "Namespaced", row["verbs"])
+        _build_resource_type(
+            group_version, row["resource"], row["responseKind"]["kind"], row["scope"] == "Namespaced", row["verbs"]
+        )
         for row in version.get("resources") or ()
         if row.get("responseKind")
     ]
 
 
-async def _read(api: Caller, group_version: str) -> list[ResourceType] | str:
+async def _fetch_group_version(api: DiscoveryClient, group_version: str) -> list[ResourceType] | str:
     """Return the resources of a group version, or an error message. An extension API server may return anything."""
     path = f"/apis/{group_version}" if "/" in group_version else f"/api/{group_version}"
     try:
-        return types_of(group_version, await api.call("GET", path))
+        return parse_resource_list(group_version, await api.call("GET", path))
     except ApiError as error:
         return error.message
     except (BusError, ValueError) as error:
         return str(error)
 
 
-def types_of(group_version: str, resource_list: Any) -> list[ResourceType]:
+def parse_resource_list(group_version: str, resource_list: Any) -> list[ResourceType]:
     """Return the resources, without subresources, of an APIResourceList. Raises ValueError if it is malformed."""
     rows = (row for row in rows_of(resource_list) if "/" not in row.name)
-    return [_type(group_version, row.name, row.kind, row.namespaced, row.verbs or ()) for row in rows]
+    return [_build_resource_type(group_version, row.name, row.kind, row.namespaced, row.verbs or ()) for row in rows]
 
 
-def _type(group_version: str, plural: str, kind: str, namespaced: bool, verbs: Iterable[str]) -> ResourceType:
+def _build_resource_type(
+    group_version: str, plural: str, kind: str, namespaced: bool, verbs: Iterable[str]
+) -> ResourceType:
     group, _, version = group_version.rpartition("/")
     resource = f"{plural}.{group}" if group else plural
     if version != "v1":

@@ -15,16 +15,16 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from kubus.actors.controller_manager.control_loop.actions import (
-    ERROR_MARK,
-    NAME_MARK,
+    ERROR_PLACEHOLDER,
+    NAME_PLACEHOLDER,
     Action,
     Batch,
-    Confirm,
     ConfirmAbsent,
+    ConfirmExists,
     Create,
     Delete,
     DeleteCollection,
-    Emit,
+    EmitEvent,
     Failure,
     Object,
     Patch,
@@ -50,10 +50,10 @@ _SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"  # same as the API server: no v
 # Maximum in-flight writes per batch. More would only queue in the API server.
 CONCURRENT_WRITES = 32
 
-_CACHE_WAS_BEHIND = frozenset({"Conflict", "AlreadyExists", "NotFound"})
+_STALE_CACHE_REASONS = frozenset({"Conflict", "AlreadyExists", "NotFound"})
 
 
-class Api(Protocol):
+class ActionApiClient(Protocol):
     """The part of `kubus.api.client.ApiClient` that actions need."""
 
     async def get(self, resource: str, name: str, namespace: str | None = None) -> Object: ...
@@ -114,7 +114,7 @@ class Executor:
     cached  Returns the cached object for a resource and key, or None if it is missing or not watched.
     """
 
-    api: Api
+    api: ActionApiClient
     recorder: Recorder
     fence: Callable[[], None]
     clock: Clock
@@ -130,7 +130,7 @@ class Executor:
         for action in actions:
             if isinstance(action, RequeueAfter):
                 outcome.requeue_after_s = action.delay_s
-            elif not outcome.note(await self._run_action(key, action)) and not _is_tolerant(action):
+            elif not outcome.note(await self._run_action(key, action)) and not _is_failure_tolerant_batch(action):
                 break
         for action in actions:  # keep the timer even if an earlier action failed
             if isinstance(action, RequeueAfter):
@@ -140,13 +140,13 @@ class Executor:
     async def _run_action(self, key: str, action: Action) -> Outcome | None:
         """Run one action. Return None if it succeeded."""
         match action:
-            case Emit():
+            case EmitEvent():
                 self._emit(action)
                 return None
             case Batch():
                 return await self._batch(key, action)
-            case Confirm() | ConfirmAbsent():
-                return await self._confirm(key, action)
+            case ConfirmExists() | ConfirmAbsent():
+                return await self._run_confirm_action(key, action)
             case DeleteCollection():
                 return await self._delete_collection(key, action)
             case Create() | Update() | Patch() | Delete():
@@ -171,9 +171,11 @@ class Executor:
     async def _write(self, key: str, write: Write) -> Outcome | None:
         self.fence()
         if isinstance(write, Create):
-            write = Create(write.resource, self._with_name(write.obj), write.done, write.failed, write.expected)
+            write = Create(
+                write.resource, self._with_generated_name(write.obj), write.done, write.failed, write.expected
+            )
         name = _key_of_write(write)
-        self._expect_before(key, write, name)
+        self._expect_before_write(key, write, name)
         try:
             answer = await self._send(write)
         except ApiError as error:
@@ -181,7 +183,7 @@ class Executor:
             return self._handle_rejection(key, write, name, error)
         except BusError as error:
             return self._handle_no_response(key, write, name, error)
-        self._expect_after(key, write, name, answer)
+        self._expect_after_write(key, write, name, answer)
         if write.done is not None:
             self._emit(write.done, name=name.rpartition("/")[2])
         return None
@@ -226,7 +228,7 @@ class Executor:
             return Outcome(retry=True)
         return None
 
-    async def _confirm(self, key: str, action: Confirm | ConfirmAbsent) -> Outcome | None:
+    async def _run_confirm_action(self, key: str, action: ConfirmExists | ConfirmAbsent) -> Outcome | None:
         found: Object | None = None
         try:
             found = await self.api.get(action.resource, action.name, action.namespace)
@@ -247,11 +249,15 @@ class Executor:
             return None
         if _namespace_is_terminating(error):
             return Outcome()  # do not retry, because the namespace is being deleted
-        if error.reason in _CACHE_WAS_BEHIND:
+        if error.reason in _STALE_CACHE_REASONS:
             self.log.debug(
-                "write was based on a stale cache", key=key, resource=write.resource, name=name, reason=error.reason
+                "API write conflicted because the cache was stale; the key is requeued",
+                key=key,
+                resource=write.resource,
+                name=name,
+                reason=error.reason,
             )
-            self._expect_newer(key, write, name, error)
+            self._expect_cache_update(key, write, name, error)
             return Outcome(retry=True)
         verb = type(write).__name__.lower()
         self.log.warning("write rejected", key=key, verb=verb, resource=write.resource, error=error.message)
@@ -261,13 +267,19 @@ class Executor:
 
     def _handle_no_response(self, key: str, write: Write, name: str, error: BusError) -> Outcome:
         """Handle a write without a response. Wait for a created object to appear; other writes are safe to retry."""
-        self.log.info("write got no response", key=key, resource=write.resource, name=name, error=str(error))
+        self.log.info(
+            "API write got no response; its outcome is unknown",
+            key=key,
+            resource=write.resource,
+            name=name,
+            error=str(error),
+        )
         self.expectations.cancel(key, write.resource, name)
         if isinstance(write, Create) and write.resource in self.watched and self.cached(write.resource, name) is None:
             self.expectations.expect_creation(key, write.resource, name, self._deadline(UNKNOWN_OUTCOME_TIMEOUT_S))
         return Outcome(retry=True)
 
-    def _expect_before(self, key: str, write: Write, name: str) -> None:
+    def _expect_before_write(self, key: str, write: Write, name: str) -> None:
         """Record the expectation before sending the request, because the watch event may precede the response."""
         if write.resource not in self.watched:
             return
@@ -280,14 +292,14 @@ class Executor:
             if cached is not None and "deletionTimestamp" not in cached["metadata"]:
                 self.expectations.expect_deletion(key, write.resource, name, write.uid or "", expires)
 
-    def _expect_after(self, key: str, write: Write, name: str, answer: Object) -> None:
+    def _expect_after_write(self, key: str, write: Write, name: str, answer: Object) -> None:
         if isinstance(write, Update | Patch) and write.resource in self.watched and "metadata" in answer:
             cached = self.cached(write.resource, name)
             if cached is not None:
                 expires = self._deadline(EXPECTATION_TIMEOUT_S)
                 self.expectations.expect_revision(key, write.resource, name, answer, cached, expires)
 
-    def _expect_newer(self, key: str, write: Write, name: str, error: ApiError) -> None:
+    def _expect_cache_update(self, key: str, write: Write, name: str, error: ApiError) -> None:
         """Make the key wait briefly for a stale cache to catch up with the API server."""
         if write.resource not in self.watched:
             return
@@ -300,7 +312,7 @@ class Executor:
             if decided_upon.get("metadata", {}).get("resourceVersion"):
                 self.expectations.expect_change(key, write.resource, name, decided_upon, cached, expires)
 
-    def _with_name(self, obj: Object) -> Object:
+    def _with_generated_name(self, obj: Object) -> Object:
         """Return the object with a name, generated from `generateName` if it has none."""
         metadata = obj["metadata"]
         if metadata.get("name"):
@@ -309,15 +321,15 @@ class Executor:
         suffix = "".join(self.rng.choices(_SUFFIX_ALPHABET, k=SUFFIX_CHARS))
         return {**obj, "metadata": {**metadata, "name": prefix + suffix}}
 
-    def _emit(self, emit: Emit, name: str = "", error: str = "") -> None:
-        message = emit.message.replace(NAME_MARK, name).replace(ERROR_MARK, error)
+    def _emit(self, emit: EmitEvent, name: str = "", error: str = "") -> None:
+        message = emit.message.replace(NAME_PLACEHOLDER, name).replace(ERROR_PLACEHOLDER, error)
         self.recorder.event(emit.about, emit.type, emit.reason, message)
 
     def _deadline(self, seconds: float) -> float:
         return self.clock.monotonic() + seconds
 
 
-def _is_tolerant(action: Action) -> bool:
+def _is_failure_tolerant_batch(action: Action) -> bool:
     return isinstance(action, Batch) and action.tolerant
 
 

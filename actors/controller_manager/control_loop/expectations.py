@@ -4,8 +4,9 @@ A write's response can arrive before its watch event. A reconcile in between wou
 for example by creating a second Pod. Unlike client-go, which counts creations and deletions, Kubus waits for each
 object by name. It also waits for an update's resourceVersion, which avoids a write that would only conflict.
 
-Call `expect_*` around writes, `observe` for each cache change, and `pending` before a reconcile. An unmet expectation
-is dropped at `expires` (monotonic seconds), for example if the object was created and deleted during a watch gap.
+Call `expect_*` around writes, `observe` for each cache change, and `remaining_wait_s` before a reconcile. An unmet
+expectation is dropped at `expires` (monotonic seconds), for example if the object was created and deleted during a
+watch gap.
 """
 
 import enum
@@ -20,10 +21,10 @@ EXPECTATION_TIMEOUT_S = 60.0
 UNKNOWN_OUTCOME_TIMEOUT_S = 5.0
 
 Object = dict[str, Any]
-Item = tuple[str, str]  # (resource, "namespace/name")
+ObjectRef = tuple[str, str]  # (resource, "namespace/name")
 
 
-class _Kind(enum.Enum):
+class _ExpectationKind(enum.Enum):
     CREATION = enum.auto()  # the object appears in the cache
     DELETION = enum.auto()  # the object is deleted or terminating
     REVISION = enum.auto()  # the cached resourceVersion is at least this one
@@ -32,26 +33,26 @@ class _Kind(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class _Expectation:
-    kind: _Kind
+    kind: _ExpectationKind
     expires: float
     uid: str = ""
     version: str = ""
 
     def met_by(self, new: Object | None) -> bool:
-        if new is None or self.kind is _Kind.CREATION:
+        if new is None or self.kind is _ExpectationKind.CREATION:
             return True
         metadata = new["metadata"]
         if self.uid and metadata.get("uid") != self.uid:
             return True
         match self.kind:
-            case _Kind.DELETION:
+            case _ExpectationKind.DELETION:
                 return "deletionTimestamp" in metadata
-            case _Kind.CHANGE:
+            case _ExpectationKind.CHANGE:
                 return metadata.get("resourceVersion") != self.version
-        return _revision(metadata.get("resourceVersion")) >= _revision(self.version)
+        return _parse_resource_version(metadata.get("resourceVersion")) >= _parse_resource_version(self.version)
 
 
-def _revision(version: str | None) -> int:
+def _parse_resource_version(version: str | None) -> int:
     """Return a resourceVersion as the store's revision, so that two can be compared."""
     return int(version) if version and version.isdigit() else 0
 
@@ -60,24 +61,24 @@ class Expectations:
     """The objects that each key of one controller is waiting for."""
 
     def __init__(self) -> None:
-        self._by_key: dict[str, dict[Item, _Expectation]] = {}
-        self._waiting: dict[Item, set[str]] = {}
+        self._by_key: dict[str, dict[ObjectRef, _Expectation]] = {}
+        self._waiting: dict[ObjectRef, set[str]] = {}
 
     def expect_creation(self, key: str, resource: str, name: str, expires: float) -> None:
-        self._expect(key, (resource, name), _Expectation(_Kind.CREATION, expires))
+        self._add_expectation(key, (resource, name), _Expectation(_ExpectationKind.CREATION, expires))
 
     def expect_deletion(self, key: str, resource: str, name: str, uid: str, expires: float) -> None:
-        self._expect(key, (resource, name), _Expectation(_Kind.DELETION, expires, uid))
+        self._add_expectation(key, (resource, name), _Expectation(_ExpectationKind.DELETION, expires, uid))
 
     def expect_revision(
         self, key: str, resource: str, name: str, written: Object, cached: Object, expires: float
     ) -> None:
         """Make the key wait until the cached object is at least as new as `written`."""
-        self._expect_of(_Kind.REVISION, key, (resource, name), written, cached, expires)
+        self._expect_version(_ExpectationKind.REVISION, key, (resource, name), written, cached, expires)
 
     def expect_change(self, key: str, resource: str, name: str, stale: Object, cached: Object, expires: float) -> None:
         """Make the key wait until the cached object is newer than `stale`."""
-        self._expect_of(_Kind.CHANGE, key, (resource, name), stale, cached, expires)
+        self._expect_version(_ExpectationKind.CHANGE, key, (resource, name), stale, cached, expires)
 
     def cancel(self, key: str, resource: str, name: str) -> None:
         """Drop the expectation for a write that failed."""
@@ -104,18 +105,20 @@ class Expectations:
     def __len__(self) -> int:
         return sum(len(expectations) for expectations in self._by_key.values())
 
-    def _expect_of(self, kind: _Kind, key: str, item: Item, wanted: Object, cached: Object, expires: float) -> None:
+    def _expect_version(
+        self, kind: _ExpectationKind, key: str, item: ObjectRef, wanted: Object, cached: Object, expires: float
+    ) -> None:
         metadata = wanted["metadata"]
         version = metadata.get("resourceVersion", "")
         expectation = _Expectation(kind, expires, metadata.get("uid", ""), version)
         if not expectation.met_by(cached):
-            self._expect(key, item, expectation)
+            self._add_expectation(key, item, expectation)
 
-    def _expect(self, key: str, item: Item, expectation: _Expectation) -> None:
+    def _add_expectation(self, key: str, item: ObjectRef, expectation: _Expectation) -> None:
         self._by_key.setdefault(key, {})[item] = expectation
         self._waiting.setdefault(item, set()).add(key)
 
-    def _drop(self, key: str, item: Item) -> None:
+    def _drop(self, key: str, item: ObjectRef) -> None:
         expectations = self._by_key.get(key)
         if expectations is None or expectations.pop(item, None) is None:
             return

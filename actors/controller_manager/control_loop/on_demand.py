@@ -16,7 +16,7 @@ from kubus.api.config import ClusterConfig
 Object = dict[str, Any]
 
 
-def _any(obj: Object) -> bool:
+def _match_any_object(obj: Object) -> bool:
     return True
 
 
@@ -24,10 +24,10 @@ class Trigger(NamedTuple):
     """A condition that starts a controller. `of` receives full objects if they are cached, otherwise only metadata."""
 
     resource: str
-    of: Callable[[Object], bool] = _any
+    of: Callable[[Object], bool] = _match_any_object
 
 
-class OnDemand(NamedTuple):
+class OnDemandController(NamedTuple):
     target: str  # module:class
     triggers: tuple[Trigger, ...]
     # if true, start without waiting for a trigger
@@ -45,16 +45,16 @@ async def wait_for_trigger(triggers: tuple[Trigger, ...], caches: Caches) -> Non
 def _watch_trigger(caches: Caches, trigger: Trigger, seen: asyncio.Event) -> None:
     informer = caches.informer(trigger.resource, metadata_only=True)
 
-    def changed(key: str, old: Object | None, new: Object | None) -> None:
+    def on_object_changed(key: str, old: Object | None, new: Object | None) -> None:
         if new is not None and not seen.is_set() and trigger.of(new):
             seen.set()
 
-    informer.on_change(changed)
+    informer.on_change(on_object_changed)
     if any(map(trigger.of, informer.list())):
         seen.set()
 
 
-def load(target: str) -> type[Controller]:
+def load_controller_class(target: str) -> type[Controller]:
     module, _, name = target.partition(":")
     found: type[Controller] = getattr(importlib.import_module(module), name)
     return found

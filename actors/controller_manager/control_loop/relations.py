@@ -37,13 +37,13 @@ def namespace_of(obj: Object) -> str:
 
 def dependents(informer: Informer, owner: Object) -> list[Object]:
     """Return the objects that `owner` controls, sorted by name."""
-    return _by_name(informer.by_index(BY_CONTROLLER, owner["metadata"]["uid"]))
+    return _sorted_by_name(informer.by_index(BY_CONTROLLER, owner["metadata"]["uid"]))
 
 
-def candidates(informer: Informer, owner: Object) -> list[Object]:
+def owned_and_orphaned(informer: Informer, owner: Object) -> list[Object]:
     """Return the objects that `owner` controls, followed by the orphans in its namespace."""
     orphans = informer.by_index(BY_CONTROLLER, _orphan_index_value(namespace_of(owner)))
-    return dependents(informer, owner) + _by_name(orphans)
+    return dependents(informer, owner) + _sorted_by_name(orphans)
 
 
 def _controller_index_values(obj: Object) -> Iterable[str]:
@@ -55,11 +55,11 @@ def _orphan_index_value(namespace: str) -> str:
     return f"orphans of {namespace}"  # cannot collide with a UID
 
 
-def _by_name(found: list[Object]) -> list[Object]:
+def _sorted_by_name(found: list[Object]) -> list[Object]:
     return sorted(found, key=lambda obj: obj["metadata"]["name"])
 
 
-class Owners:
+class OwnerResolver:
     """A mapping from changed dependents to the affected owners of one kind."""
 
     def __init__(self, informer: Informer, group: str, kind: str, matches: Callable[[Object, Object], bool]):

@@ -10,7 +10,7 @@ from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import BY_NAMESPACE, index_by_namespace, namespace_of
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_ready, is_terminating
-from kubus.actors.controller_manager.objects.scales import Scales, ScaleUnavailableError
+from kubus.actors.controller_manager.objects.scales import ScaleReader, ScaleUnavailableError
 from kubus.api.meta import controller_of, key_of
 from kubus.api.objects.disruption import DISRUPTION_TARGET
 from kubus.api.selectors import matches
@@ -19,33 +19,37 @@ from kubus.runtime.informer import Informer
 Object = dict[str, Any]
 
 BUDGETS = "poddisruptionbudgets.policy"
-SIZED = ("replicasets.apps", "deployments.apps", "statefulsets.apps", "replicationcontrollers")
+SCALABLE_OWNER_RESOURCES = ("replicasets.apps", "deployments.apps", "statefulsets.apps", "replicationcontrollers")
 
 
 class DisruptionController(Controller):
     name = "disruption"
     throttles_slow_keys = True
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.budgets = self.watch(BUDGETS, lambda key, old, new: (key,))
-        self.pods = self.watch("pods", self._keys_of_pod)
-        self.owners: dict[str, Informer] = {resource: self.watch(resource, self._keys_of_owner) for resource in SIZED}
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
+        self.owners: dict[str, Informer] = {
+            resource: self.watch(resource, self._keys_affected_by_owner) for resource in SCALABLE_OWNER_RESOURCES
+        }
         index_by_namespace(self.caches, self.budgets)
         index_by_namespace(self.caches, self.pods)
-        self._scales = Scales(self.context.api)
+        self._scales = ScaleReader(self.context.api)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         from kubus.actors.controller_manager.disruption import reconcile, scale
 
         budget = self.budgets.get(key)
         if budget is None:
             return []
-        pods, size = self._pods_of(budget), scale.Scale()
-        if reconcile.counts_by_scale(budget):
+        pods, size = self._pods_of(budget), scale.ExpectedScale()
+        if reconcile.needs_owner_scale(budget):
             try:
-                size = await scale.scale_of(pods, lambda resource, name: self.owners[resource].get(name), self._scales)
+                size = await scale.sum_owner_replicas(
+                    pods, lambda resource, name: self.owners[resource].get(name), self._scales
+                )
             except ScaleUnavailableError as error:
-                return reconcile.failed(budget, str(error), self.clock.wall())
+                return reconcile.disallow_disruptions(budget, str(error), self.clock.wall())
         return reconcile.reconcile(budget, pods, size, self.clock.wall())
 
     def _pods_of(self, budget: Object) -> list[Pod]:
@@ -56,14 +60,14 @@ class DisruptionController(Controller):
             if matches(selector, pod["metadata"].get("labels"))
         ]
 
-    def _keys_of_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if not len(self.budgets) or (
             old is not None and new is not None and _relevant_fields(old) == _relevant_fields(new)
         ):
             return ()
         return {name for pod in (old, new) if pod is not None for name in self._matching_budgets(pod, pod["metadata"])}
 
-    def _keys_of_owner(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_owner(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         """Return the PDBs that match the owner's Pod template, unless the owner's replica count is unchanged."""
         if old is not None and new is not None and old["spec"].get("replicas") == new["spec"].get("replicas"):
             return ()
@@ -81,16 +85,16 @@ class StaleDisruptionController(Controller):
     name = "stale-disruption"
     workers = 1
 
-    def set_up(self) -> None:
-        self.pods = self.watch("pods", self._keys_of_pod)
+    def register_watches(self) -> None:
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         from kubus.actors.controller_manager.disruption.reconcile import reset_stale_condition
 
         pod = self.pods.get(key)
         return [] if pod is None else reset_stale_condition(pod, self.clock.wall())
 
-    def _keys_of_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         target = condition(new, DISRUPTION_TARGET) if new is not None and not is_terminating(new) else None
         return (key,) if target is not None and target.get("status") == "True" else ()
 

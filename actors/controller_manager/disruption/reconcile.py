@@ -7,11 +7,11 @@ Pod that still exists two minutes later is counted again.
 from collections.abc import Sequence
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Emit, Patch, RequeueAfter, Update
-from kubus.actors.controller_manager.disruption.scale import Scale
+from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Patch, RequeueAfter, Update
+from kubus.actors.controller_manager.disruption.scale import ExpectedScale
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_ready, is_terminal, is_terminating
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
-from kubus.actors.controller_manager.workloads.deployment.strategy import resolved
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
+from kubus.actors.controller_manager.workloads.deployment.strategy import resolve_int_or_percent
 from kubus.api.meta import copied, rfc3339
 from kubus.api.objects.disruption import DISRUPTION_TARGET, SYNC_FAILED, tell, tell_allowed
 
@@ -19,21 +19,21 @@ Object = dict[str, Any]
 
 BUDGETS = "poddisruptionbudgets.policy"
 DELETION_TIMEOUT_S = 120.0  # maximum time from eviction to deletion, as in Kubernetes
-STALE_TARGET_S = 120.0  # age at which a DisruptionTarget condition is reset, as in Kubernetes
+STALE_CONDITION_AGE_S = 120.0  # age at which a DisruptionTarget condition is reset, as in Kubernetes
 SCALE_POLL_S = 60.0  # poll interval for replica counts that are not cached
 
 
-def counts_by_scale(budget: Object) -> bool:
+def needs_owner_scale(budget: Object) -> bool:
     """Return whether the expected Pod count depends on the replica counts of the Pods' owners."""
     return not isinstance(budget["spec"].get("minAvailable"), int)
 
 
-def reconcile(budget: Object, pods: Sequence[Pod], scale: Scale, now: float) -> list[Action]:
+def reconcile(budget: Object, pods: Sequence[Pod], scale: ExpectedScale, now: float) -> list[Action]:
     """Return a status update if needed, and a requeue for the next timeout. `pods` are the Pods that the PDB
     selects.
     """
-    disrupted, events = _disrupted(budget, pods, now)
-    expected, desired = _expected(budget, pods, scale)
+    disrupted, events = _build_disrupted_pods(budget, pods, now)
+    expected, desired = _expected_pod_counts(budget, pods, scale)
     healthy = sum(
         is_ready(pod) and not is_terminating(pod) and pod["metadata"]["name"] not in disrupted for pod in pods
     )
@@ -47,27 +47,27 @@ def reconcile(budget: Object, pods: Sequence[Pod], scale: Scale, now: float) -> 
         **({"disruptedPods": disrupted} if disrupted else {}),
     }
     tell_allowed(status, now)
-    waits = [seconds_of(at) + DELETION_TIMEOUT_S - now for at in disrupted.values()]
+    waits = [to_epoch_seconds(at) + DELETION_TIMEOUT_S - now for at in disrupted.values()]
     waits += [SCALE_POLL_S] if scale.needs_polling else []
     again = [RequeueAfter(max(0.0, min(waits)))] if waits else []
     return [*_status_actions(budget, status, events + _selection_events(budget, pods, scale)), *again]
 
 
-def failed(budget: Object, why: str, now: float) -> list[Action]:
+def disallow_disruptions(budget: Object, why: str, now: float) -> list[Action]:
     """Return actions that disallow all disruptions because the expected Pod count cannot be determined."""
     status = copied(budget.get("status") or {}) | {"disruptionsAllowed": 0}
     tell(status, "False", SYNC_FAILED, why, now)
     said = f"Failed to calculate the number of expected pods: {why}"
-    event = Emit(budget, "Warning", "CalculateExpectedPodCountFailed", said)
+    event = EmitEvent(budget, "Warning", "CalculateExpectedPodCountFailed", said)
     return [*_status_actions(budget, status, [event]), RequeueAfter(SCALE_POLL_S)]
 
 
 def reset_stale_condition(pod: Pod, now: float) -> list[Action]:
     """Return a patch that resets a stale DisruptionTarget condition, or a requeue for when it becomes stale."""
     target = condition(pod, DISRUPTION_TARGET)
-    if target is None or not may_be_stale(pod):
+    if target is None or not has_expirable_disruption_condition(pod):
         return []
-    left_s = seconds_of(target.get("lastTransitionTime")) + STALE_TARGET_S - now
+    left_s = to_epoch_seconds(target.get("lastTransitionTime")) + STALE_CONDITION_AGE_S - now
     if left_s > 0:
         return [RequeueAfter(left_s)]
     metadata = pod["metadata"]
@@ -77,7 +77,7 @@ def reset_stale_condition(pod: Pod, now: float) -> list[Action]:
     return [Patch("pods", metadata["namespace"], metadata["name"], patch, subresource="status")]
 
 
-def may_be_stale(pod: Pod) -> bool:
+def has_expirable_disruption_condition(pod: Pod) -> bool:
     """Return whether the Pod's DisruptionTarget condition can expire. A condition set by the kubelet never does."""
     target = condition(pod, DISRUPTION_TARGET)
     if target is None or target.get("status") != "True" or target.get("reason") == "TerminationByKubelet":
@@ -85,17 +85,17 @@ def may_be_stale(pod: Pod) -> bool:
     return not is_terminating(pod) and not is_terminal(pod)
 
 
-def _expected(budget: Object, pods: Sequence[Pod], scale: Scale) -> tuple[int, int]:
+def _expected_pod_counts(budget: Object, pods: Sequence[Pod], scale: ExpectedScale) -> tuple[int, int]:
     """Return the expected number of Pods and the desired number of healthy Pods."""
     most, least = budget["spec"].get("maxUnavailable"), budget["spec"].get("minAvailable")
     if most is not None:
-        return scale.replicas, max(0, scale.replicas - resolved(most, scale.replicas, round_up=True))
+        return scale.replicas, max(0, scale.replicas - resolve_int_or_percent(most, scale.replicas, round_up=True))
     if isinstance(least, str):
-        return scale.replicas, resolved(least, scale.replicas, round_up=True)
+        return scale.replicas, resolve_int_or_percent(least, scale.replicas, round_up=True)
     return (0, 0) if least is None else (len(pods), least)
 
 
-def _disrupted(budget: Object, pods: Sequence[Pod], now: float) -> tuple[dict[str, str], list[Action]]:
+def _build_disrupted_pods(budget: Object, pods: Sequence[Pod], now: float) -> tuple[dict[str, str], list[Action]]:
     """Return the evicted Pods that await deletion, and Events for those that were not deleted in time."""
     noted = (budget.get("status") or {}).get("disruptedPods") or {}
     waiting: dict[str, str] = {}
@@ -103,28 +103,32 @@ def _disrupted(budget: Object, pods: Sequence[Pod], now: float) -> tuple[dict[st
     for pod in pods:
         metadata = pod["metadata"]
         at = noted.get(metadata["name"])
-        if at is None or is_terminating(pod) or seconds_of(metadata.get("creationTimestamp")) > seconds_of(at):
+        if (
+            at is None
+            or is_terminating(pod)
+            or to_epoch_seconds(metadata.get("creationTimestamp")) > to_epoch_seconds(at)
+        ):
             continue  # not evicted, already terminating, or a newer Pod with the same name
-        if seconds_of(at) + DELETION_TIMEOUT_S > now:
+        if to_epoch_seconds(at) + DELETION_TIMEOUT_S > now:
             waiting[metadata["name"]] = at
         else:
             who = f"{metadata['namespace']}/{budget['metadata']['name']}"
             said = f"Pod was expected by PDB {who} to be deleted but it wasn't"
-            events.append(Emit(pod, "Warning", "NotDeleted", said))
+            events.append(EmitEvent(pod, "Warning", "NotDeleted", said))
     return waiting, events
 
 
-def _selection_events(budget: Object, pods: Sequence[Pod], scale: Scale) -> list[Action]:
+def _selection_events(budget: Object, pods: Sequence[Pod], scale: ExpectedScale) -> list[Action]:
     remarks: list[Action] = []
     if not pods:
-        remarks.append(Emit(budget, "Normal", "NoPods", "No matching pods found"))
+        remarks.append(EmitEvent(budget, "Normal", "NoPods", "No matching pods found"))
     if scale.unmanaged:
         why = (
             "Pods selected by this PodDisruptionBudget were found to be unmanaged. As a result, the status of the PDB "
             "cannot be calculated correctly, which may result in undefined behavior. To account for these pods please "
             'set ".spec.minAvailable" field of the PDB to an integer value.'
         )
-        remarks.append(Emit(budget, "Warning", "UnmanagedPods", why))
+        remarks.append(EmitEvent(budget, "Warning", "UnmanagedPods", why))
     return remarks
 
 

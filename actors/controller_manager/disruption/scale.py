@@ -9,14 +9,14 @@ from typing import Any, NamedTuple
 
 from kubus.actors.controller_manager.control_loop.relations import namespace_of
 from kubus.actors.controller_manager.objects.pods import Pod
-from kubus.actors.controller_manager.objects.scales import Scales, ScaleUnavailableError
+from kubus.actors.controller_manager.objects.scales import ScaleReader, ScaleUnavailableError
 from kubus.api.errors import ApiError
 from kubus.api.meta import controller_of
 
 Object = dict[str, Any]
 
 # Maps (group, kind) to the resource for owners whose replica count is cached.
-CACHED = {
+CACHED_OWNER_RESOURCES = {
     ("apps", "ReplicaSet"): "replicasets.apps",
     ("apps", "Deployment"): "deployments.apps",
     ("apps", "StatefulSet"): "statefulsets.apps",
@@ -24,13 +24,15 @@ CACHED = {
 }
 
 
-class Scale(NamedTuple):
+class ExpectedScale(NamedTuple):
     replicas: int = 0
     unmanaged: tuple[str, ...] = ()  # Pods without a controller, which do not count as expected
     needs_polling: bool = False  # whether a replica count came from an uncached read and must be polled
 
 
-async def scale_of(pods: Sequence[Pod], cached: Callable[[str, str], Object | None], scales: Scales) -> Scale:
+async def sum_owner_replicas(
+    pods: Sequence[Pod], cached: Callable[[str, str], Object | None], scales: ScaleReader
+) -> ExpectedScale:
     """Sum the desired replicas of the Pods' owners. Raises ScaleUnavailableError if an owner has no scale."""
     found: dict[str, int] = {}
     seen: set[str] = set()
@@ -41,26 +43,26 @@ async def scale_of(pods: Sequence[Pod], cached: Callable[[str, str], Object | No
             unmanaged.append(pod["metadata"]["name"])
         elif owner["uid"] not in seen:
             seen.add(owner["uid"])
-            known = _in_cache(owner, namespace_of(pod), cached)
+            known = _get_cached_owner(owner, namespace_of(pod), cached)
             if known is None:
                 needs_polling, known = True, await _fetch_scale(owner, pod, scales)
             found[known["metadata"]["uid"]] = _replicas(known)
-    return Scale(sum(found.values()), tuple(unmanaged), needs_polling)
+    return ExpectedScale(sum(found.values()), tuple(unmanaged), needs_polling)
 
 
-def _in_cache(reference: Object, namespace: str, cached: Callable[[str, str], Object | None]) -> Object | None:
+def _get_cached_owner(reference: Object, namespace: str, cached: Callable[[str, str], Object | None]) -> Object | None:
     """Return the cached owner (the Deployment for a ReplicaSet that has one), or None if it is not cached."""
-    resource = CACHED.get((reference["apiVersion"].rpartition("/")[0], reference["kind"]))
+    resource = CACHED_OWNER_RESOURCES.get((reference["apiVersion"].rpartition("/")[0], reference["kind"]))
     found = cached(resource, f"{namespace}/{reference['name']}") if resource is not None else None
     if found is None or found["metadata"]["uid"] != reference["uid"]:
         return None
     above = controller_of(found)
     if above is None or above["kind"] != "Deployment":
         return found
-    return _in_cache(above, namespace, cached) or found
+    return _get_cached_owner(above, namespace, cached) or found
 
 
-async def _fetch_scale(owner: Object, pod: Pod, scales: Scales) -> Object:
+async def _fetch_scale(owner: Object, pod: Pod, scales: ScaleReader) -> Object:
     none = ScaleUnavailableError(f'found no controllers for pod "{pod["metadata"]["name"]}"')
     try:
         _, found = await scales.get(owner["apiVersion"], owner["kind"], namespace_of(pod), owner["name"])

@@ -39,28 +39,28 @@ def address_families(service: Object) -> list[str]:
     return [IPV6 if ":" in cluster_ip else IPV4]
 
 
-def address_of(pod: Pod, family: str) -> str | None:
+def pod_ip_of_family(pod: Pod, family: str) -> str | None:
     """Return the Pod's IP address of the given family, or None if it has none yet."""
     status = pod.get("status") or {}
     found = [entry.get("ip") for entry in status.get("podIPs") or ()] or [status.get("podIP")]
     for address in found:
-        if address and _family(address) == family:
+        if address and _ip_family(address) == family:
             return address
     return None
 
 
-def _family(address: str) -> str:
+def _ip_family(address: str) -> str:
     return IPV6 if ipaddress.ip_address(address).version == 6 else IPV4
 
 
-def conditions_of(pod: Pod, service: Object) -> dict[str, bool]:
+def endpoint_conditions(pod: Pod, service: Object) -> dict[str, bool]:
     """Return the `ready`, `serving` and `terminating` conditions of the Pod's endpoint."""
     serving, terminating = is_ready(pod), is_terminating(pod)
     ready = bool(service["spec"].get("publishNotReadyAddresses")) or (serving and not terminating)
     return {"ready": ready, "serving": serving, "terminating": terminating}
 
 
-def hints_of(endpoint: Object, distribution: str | None) -> Object:
+def routing_hints(endpoint: Object, distribution: str | None) -> Object:
     """Return the endpoint's routing hints for the Service's `trafficDistribution` (KEP-4444)."""
     hints: Object = {}
     if distribution in PREFER_SAME_ZONE and (zone := endpoint.get("zone")):
@@ -70,7 +70,7 @@ def hints_of(endpoint: Object, distribution: str | None) -> Object:
     return hints
 
 
-def may_serve(pod: Pod) -> bool:
+def can_be_endpoint(pod: Pod) -> bool:
     """Return whether the Pod can be an endpoint. Terminating Pods can until they have finished."""
     return not is_terminal(pod)
 
@@ -90,7 +90,7 @@ def host_name_of(pod: Pod, service: Object) -> str | None:
     return spec.get("hostname") if same else None
 
 
-def ports_of(pod: Pod, service: Object) -> Ports:
+def resolve_service_ports(pod: Pod, service: Object) -> Ports:
     """Return the Service's ports resolved for this Pod, omitting named ports that no container declares."""
     found = []
     for port in service["spec"].get("ports") or ():
@@ -105,14 +105,14 @@ def target_port(pod: Pod, target: int | str, protocol: str) -> int | None:
     """Resolve a targetPort to a number. Return None if no container declares a port with that name."""
     if isinstance(target, int):
         return target
-    for container in _containers(pod):
+    for container in _containers_and_sidecars(pod):
         for port in container.get("ports") or ():
             if port.get("name") == target and port.get("protocol", "TCP") == protocol:
                 return port["containerPort"]
     return None
 
 
-def _containers(pod: Pod) -> Iterable[Object]:
+def _containers_and_sidecars(pod: Pod) -> Iterable[Object]:
     """Yield the Pod's regular containers and sidecar containers."""
     yield from pod["spec"].get("containers") or ()
     for container in pod["spec"].get("initContainers") or ():

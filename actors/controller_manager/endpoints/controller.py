@@ -22,7 +22,7 @@ SERVICES = "services"
 _BY_LABEL = "label"
 _BY_SELECTOR = "selector"
 _BY_SERVICE = "service"
-_BY_MIRRORED = "mirrored"
+_BY_MIRRORED_ENDPOINTS = "mirrored"
 
 
 class _ServiceController(Controller):
@@ -30,28 +30,28 @@ class _ServiceController(Controller):
 
     throttles_slow_keys = True
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.services = self.watch(SERVICES, lambda key, old, new: (key,))
-        self.pods = self.watch("pods", self._keys_of_pod)
-        self.caches.index(self.services, _BY_SELECTOR, _term_of_service)
-        self.caches.index(self.pods, _BY_LABEL, _terms_of_pod)
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
+        self.caches.index(self.services, _BY_SELECTOR, _selector_index_values)
+        self.caches.index(self.pods, _BY_LABEL, _label_index_values)
 
     def selected(self, service: Object) -> list[Pod]:
         """Return the Pods that the Service selects, sorted by name."""
         selector = from_labels(service["spec"]["selector"])
-        (term,) = _term_of_service(service)
+        (term,) = _selector_index_values(service)
         found = self.pods.by_index(_BY_LABEL, term)
         matching = [pod for pod in found if selector.matches(pod["metadata"].get("labels"))]
         return sorted(matching, key=lambda pod: pod["metadata"]["name"])
 
-    def _keys_of_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if old is not None and new is not None and _relevant_fields(old) == _relevant_fields(new):
             return set()
-        return {key_of(service) for pod in (old, new) if pod is not None for service in self._services_of(pod)}
+        return {key_of(service) for pod in (old, new) if pod is not None for service in self._services_selecting(pod)}
 
-    def _services_of(self, pod: Pod) -> Iterable[Object]:
+    def _services_selecting(self, pod: Pod) -> Iterable[Object]:
         labels = pod["metadata"].get("labels") or {}
-        for term in _terms_of_pod(pod):
+        for term in _label_index_values(pod):
             for service in self.services.by_index(_BY_SELECTOR, term):
                 if from_labels(service["spec"]["selector"]).matches(labels):
                     yield service
@@ -60,13 +60,13 @@ class _ServiceController(Controller):
 class EndpointSliceController(_ServiceController):
     name = "endpoint-slice"
 
-    def set_up(self) -> None:
-        super().set_up()
+    def register_watches(self) -> None:
+        super().register_watches()
         self.nodes = self.cache("nodes")
-        self.slices = self.watch(slices.ENDPOINT_SLICES, _keys_of_slice)
-        self.caches.index(self.slices, _BY_SERVICE, lambda found: _keys_of_slice("", None, found))
+        self.slices = self.watch(slices.ENDPOINT_SLICES, _keys_affected_by_slice)
+        self.caches.index(self.slices, _BY_SERVICE, lambda found: _keys_affected_by_slice("", None, found))
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         service = self.services.get(key)
         if service is None or not selects_pods(service) or is_terminating(service):
             return []  # the garbage collector deletes the slices of a deleted Service
@@ -77,16 +77,20 @@ class EndpointSliceController(_ServiceController):
 class EndpointsController(_ServiceController):
     name = "endpoint"
 
-    def set_up(self) -> None:
-        super().set_up()
+    def register_watches(self) -> None:
+        super().register_watches()
         self.endpoints = self.watch(legacy.ENDPOINTS, lambda key, old, new: (key,))
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         service, current = self.services.get(key), self.endpoints.get(key)
         if service is None:
             labels = (current or {"metadata": {}})["metadata"].get("labels") or {}
             ours = current is not None and labels.get(legacy.MANAGED_BY_LABEL) == legacy.MANAGED_BY
-            return [legacy.remove(current)] if current is not None and ours and not is_terminating(current) else []
+            return (
+                [legacy.delete_endpoints(current)]
+                if current is not None and ours and not is_terminating(current)
+                else []
+            )
         if not selects_pods(service) or is_terminating(service):
             return []
         return legacy.reconcile(service, self.selected(service), current)
@@ -97,21 +101,21 @@ class EndpointSliceMirroringController(Controller):
 
     name = "endpoint-slice-mirroring"
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.services = self.watch(SERVICES, lambda key, old, new: (key,))
         self.endpoints = self.watch(legacy.ENDPOINTS, lambda key, old, new: (key,))
-        self.slices = self.watch(slices.ENDPOINT_SLICES, _keys_of_mirror)
-        self.caches.index(self.slices, _BY_MIRRORED, lambda found: _keys_of_mirror("", None, found))
+        self.slices = self.watch(slices.ENDPOINT_SLICES, _keys_affected_by_mirror)
+        self.caches.index(self.slices, _BY_MIRRORED_ENDPOINTS, lambda found: _keys_affected_by_mirror("", None, found))
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         endpoints, service = self.endpoints.get(key), self.services.get(key)
-        existing = self.slices.by_index(_BY_MIRRORED, key)
+        existing = self.slices.by_index(_BY_MIRRORED_ENDPOINTS, key)
         if endpoints is None or is_terminating(endpoints) or not mirror.is_mirrored(endpoints, service):
-            return [mirror.remove(found) for found in existing if not is_terminating(found)]
+            return [mirror.delete_slice(found) for found in existing if not is_terminating(found)]
         return mirror.reconcile(endpoints, existing)
 
 
-def _term_of_service(service: Object) -> tuple[str, ...]:
+def _selector_index_values(service: Object) -> tuple[str, ...]:
     """Return one label of the Service's selector as an index value."""
     if not selects_pods(service):
         return ()
@@ -119,17 +123,17 @@ def _term_of_service(service: Object) -> tuple[str, ...]:
     return (f"{namespace_of(service)}/{label}={value}",)
 
 
-def _terms_of_pod(pod: Pod) -> list[str]:
+def _label_index_values(pod: Pod) -> list[str]:
     labels = pod["metadata"].get("labels") or {}
     return [f"{namespace_of(pod)}/{label}={value}" for label, value in labels.items()]
 
 
-def _keys_of_slice(key: str, old: Object | None, new: Object | None) -> tuple[str, ...]:
+def _keys_affected_by_slice(key: str, old: Object | None, new: Object | None) -> tuple[str, ...]:
     """Return the key of the Service that a slice managed by the EndpointSlice controller belongs to."""
     return _services_of_slices((old, new), slices.MANAGED_BY)
 
 
-def _keys_of_mirror(key: str, old: Object | None, new: Object | None) -> tuple[str, ...]:
+def _keys_affected_by_mirror(key: str, old: Object | None, new: Object | None) -> tuple[str, ...]:
     """Return the key of the Endpoints, and the Service, that a mirrored slice belongs to."""
     return _services_of_slices((old, new), mirror.MANAGED_BY)
 

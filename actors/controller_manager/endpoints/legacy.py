@@ -7,18 +7,18 @@ and the object is then annotated as over capacity.
 from collections.abc import Iterable
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, Emit, Update
+from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, EmitEvent, Update
 from kubus.actors.controller_manager.endpoints.addresses import (
     HEADLESS_LABEL,
     IPV4,
     Ports,
     address_families,
-    address_of,
+    can_be_endpoint,
     host_name_of,
     is_headless,
-    may_serve,
+    pod_ip_of_family,
     port_objects,
-    ports_of,
+    resolve_service_ports,
     target_ref,
 )
 from kubus.actors.controller_manager.objects.pods import Pod, is_ready, is_terminating
@@ -27,7 +27,7 @@ Object = dict[str, Any]
 
 ENDPOINTS = "endpoints"
 MAX_ADDRESSES = 1000  # the Kubernetes limit for one Endpoints object
-OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
+OVER_CAPACITY_ANNOTATION = "endpoints.kubernetes.io/over-capacity"
 TRUNCATED = "truncated"
 MANAGED_BY_LABEL = "endpoints.kubernetes.io/managed-by"
 MANAGED_BY = "endpoint-controller"
@@ -35,55 +35,55 @@ MANAGED_BY = "endpoint-controller"
 
 def reconcile(service: Object, pods: Iterable[Pod], current: Object | None) -> list[Action]:
     """Return the write that makes the Endpoints object match `pods`, the Pods that the Service selects."""
-    subsets, truncated = _subsets(service, pods)
+    subsets, truncated = _build_subsets(service, pods)
     labels = {**(service["metadata"].get("labels") or {}), MANAGED_BY_LABEL: MANAGED_BY}
     labels.pop(HEADLESS_LABEL, None)
     if is_headless(service):
         labels[HEADLESS_LABEL] = ""
     annotations = dict((current or {"metadata": {}})["metadata"].get("annotations") or {})
-    annotations.pop(OVER_CAPACITY, None)
+    annotations.pop(OVER_CAPACITY_ANNOTATION, None)
     if truncated:
-        annotations[OVER_CAPACITY] = TRUNCATED
+        annotations[OVER_CAPACITY_ANNOTATION] = TRUNCATED
     if current is None:
-        return [_create(service, subsets, labels, annotations)]
+        return [_create_endpoints(service, subsets, labels, annotations)]
     metadata = current["metadata"]
     unchanged = (
-        _canonical(current.get("subsets") or []) == _canonical(subsets)
+        _normalize_subsets(current.get("subsets") or []) == _normalize_subsets(subsets)
         and (metadata.get("labels") or {}) == labels
         and (metadata.get("annotations") or {}) == annotations
     )
     if unchanged:
         return []
     wanted = {**current, "metadata": {**metadata, "labels": labels, "annotations": annotations}, "subsets": subsets}
-    return [Update(ENDPOINTS, wanted, failed=_failed(service, "FailedToUpdateEndpoint"))]
+    return [Update(ENDPOINTS, wanted, failed=_failure_event(service, "FailedToUpdateEndpoint"))]
 
 
-def remove(current: Object) -> Delete:
+def delete_endpoints(current: Object) -> Delete:
     """Return the action that deletes the Endpoints of a deleted Service."""
     metadata = current["metadata"]
     return Delete(ENDPOINTS, metadata["namespace"], metadata["name"], metadata["uid"])
 
 
-def _subsets(service: Object, pods: Iterable[Pod]) -> tuple[list[Object], bool]:
+def _build_subsets(service: Object, pods: Iterable[Pod]) -> tuple[list[Object], bool]:
     family = (address_families(service) or [IPV4])[0]
     publish_all = bool(service["spec"].get("publishNotReadyAddresses"))
     groups: dict[Ports, tuple[list[Object], list[Object]]] = {}
     addresses = []
     for pod in pods:
-        address = address_of(pod, family) if may_serve(pod) else None
+        address = pod_ip_of_family(pod, family) if can_be_endpoint(pod) else None
         if address is None or (is_terminating(pod) and not publish_all):
             continue
         ready = publish_all or is_ready(pod)
         addresses.append((not ready, address, pod))
     addresses.sort(key=lambda found: (found[0], found[1], found[2]["metadata"]["uid"]))
     for unready, address, pod in addresses[:MAX_ADDRESSES]:
-        group = groups.setdefault(ports_of(pod, service), ([], []))
-        group[unready].append(_address(service, pod, address))
-    subsets = [_subset(ports, *groups[ports]) for ports in sorted(groups) if ports or is_headless(service)]
+        group = groups.setdefault(resolve_service_ports(pod, service), ([], []))
+        group[unready].append(_build_endpoint_address(service, pod, address))
+    subsets = [_build_subset(ports, *groups[ports]) for ports in sorted(groups) if ports or is_headless(service)]
     return subsets, len(addresses) > MAX_ADDRESSES
 
 
-def _address(service: Object, pod: Pod, address: str) -> Object:
+def _build_endpoint_address(service: Object, pod: Pod, address: str) -> Object:
     entry: Object = {"ip": address, "targetRef": target_ref(pod)}
     if pod["spec"].get("nodeName"):
         entry["nodeName"] = pod["spec"]["nodeName"]
@@ -93,7 +93,7 @@ def _address(service: Object, pod: Pod, address: str) -> Object:
     return entry
 
 
-def _subset(ports: Ports, ready: list[Object], not_ready: list[Object]) -> Object:
+def _build_subset(ports: Ports, ready: list[Object], not_ready: list[Object]) -> Object:
     subset: Object = {}
     if ready:
         subset["addresses"] = ready
@@ -104,12 +104,14 @@ def _subset(ports: Ports, ready: list[Object], not_ready: list[Object]) -> Objec
     return subset
 
 
-def _canonical(subsets: list[Object]) -> list[Object]:
+def _normalize_subsets(subsets: list[Object]) -> list[Object]:
     """Return the subsets without the empty fields that the API server adds."""
     return [{name: value for name, value in subset.items() if value} for subset in subsets]
 
 
-def _create(service: Object, subsets: list[Object], labels: dict[str, str], annotations: dict[str, str]) -> Create:
+def _create_endpoints(
+    service: Object, subsets: list[Object], labels: dict[str, str], annotations: dict[str, str]
+) -> Create:
     metadata: Object = {
         "name": service["metadata"]["name"],
         "namespace": service["metadata"]["namespace"],
@@ -118,9 +120,9 @@ def _create(service: Object, subsets: list[Object], labels: dict[str, str], anno
     if annotations:
         metadata["annotations"] = annotations
     obj = {"apiVersion": "v1", "kind": "Endpoints", "metadata": metadata, "subsets": subsets}
-    return Create(ENDPOINTS, obj, failed=_failed(service, "FailedToCreateEndpoint"))
+    return Create(ENDPOINTS, obj, failed=_failure_event(service, "FailedToCreateEndpoint"))
 
 
-def _failed(service: Object, reason: str) -> Emit:
+def _failure_event(service: Object, reason: str) -> EmitEvent:
     name = f"{service['metadata']['namespace']}/{service['metadata']['name']}"
-    return Emit(service, "Warning", reason, f"Failed to update endpoint {name}: {{error}}")
+    return EmitEvent(service, "Warning", reason, f"Failed to update endpoint {name}: {{error}}")

@@ -8,14 +8,14 @@ import ipaddress
 from collections.abc import Sequence
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, Emit, Update
+from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, EmitEvent, Update
 from kubus.actors.controller_manager.endpoints.addresses import IPV4, IPV6, Ports, port_objects
 from kubus.actors.controller_manager.endpoints.slices import (
     ENDPOINT_SLICES,
     MANAGED_BY_LABEL,
     MAX_ENDPOINTS_PER_SLICE,
     SERVICE_NAME_LABEL,
-    TRIGGER_TIME,
+    TRIGGER_TIME_ANNOTATION,
 )
 from kubus.api.meta import owner_reference
 
@@ -24,11 +24,11 @@ Object = dict[str, Any]
 MANAGED_BY = "endpointslicemirroring-controller.k8s.io"
 SKIP_LABEL = "endpointslice.kubernetes.io/skip-mirror"
 LEADER_ANNOTATION = "control-plane.alpha.kubernetes.io/leader"  # marks Endpoints used as a legacy leader election lock
-LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
-_NOT_MIRRORED = (TRIGGER_TIME, LAST_APPLIED)
+LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
+_UNMIRRORED_ANNOTATIONS = (TRIGGER_TIME_ANNOTATION, LAST_APPLIED_ANNOTATION)
 MAX_ENDPOINTS_PER_SUBSET = 1000  # the Kubernetes default; further addresses are not mirrored
 
-Key = tuple[str, Ports]  # the address family and ports that the endpoints of a slice share
+SliceGroupKey = tuple[str, Ports]  # the address family and ports that the endpoints of a slice share
 
 
 def is_mirrored(endpoints: Object | None, service: Object | None) -> bool:
@@ -42,7 +42,7 @@ def is_mirrored(endpoints: Object | None, service: Object | None) -> bool:
 
 def reconcile(endpoints: Object, slices: Sequence[Object]) -> list[Action]:
     """Return the writes that make the mirrored `slices` match the Endpoints."""
-    by_key: dict[Key, list[Object]] = {}
+    by_key: dict[SliceGroupKey, list[Object]] = {}
     for found in sorted(slices, key=lambda one: one["metadata"]["name"]):
         by_key.setdefault((found["addressType"], _ports(found)), []).append(found)
     creations: list[Action] = []
@@ -50,29 +50,29 @@ def reconcile(endpoints: Object, slices: Sequence[Object]) -> list[Action]:
     for key, entries in _desired_endpoints(endpoints).items():
         existing = by_key.pop(key, [])
         for start in range(0, len(entries), MAX_ENDPOINTS_PER_SLICE):
-            made = _slice(endpoints, key, entries[start : start + MAX_ENDPOINTS_PER_SLICE])
+            made = _build_slice(endpoints, key, entries[start : start + MAX_ENDPOINTS_PER_SLICE])
             if not existing:
-                creations.append(Create(ENDPOINT_SLICES, made, failed=_failed(endpoints)))
+                creations.append(Create(ENDPOINT_SLICES, made, failed=_failure_event(endpoints)))
             elif not _is_up_to_date(found := existing.pop(0), made):
-                updates.append(Update(ENDPOINT_SLICES, _changed(found, made), failed=_failed(endpoints)))
+                updates.append(Update(ENDPOINT_SLICES, _updated_slice(found, made), failed=_failure_event(endpoints)))
         by_key[key] = existing
-    return [*creations, *updates, *(remove(found) for left in by_key.values() for found in left)]
+    return [*creations, *updates, *(delete_slice(found) for left in by_key.values() for found in left)]
 
 
-def remove(found: Object) -> Delete:
+def delete_slice(found: Object) -> Delete:
     metadata = found["metadata"]
     return Delete(ENDPOINT_SLICES, metadata["namespace"], metadata["name"], metadata["uid"])
 
 
-def _desired_endpoints(endpoints: Object) -> dict[Key, list[Object]]:
-    found: dict[Key, list[Object]] = {}
+def _desired_endpoints(endpoints: Object) -> dict[SliceGroupKey, list[Object]]:
+    found: dict[SliceGroupKey, list[Object]] = {}
     for subset in endpoints.get("subsets") or ():
         ports = _ports(subset)
         addresses = [(one, True) for one in subset.get("addresses") or ()]
         addresses += [(one, False) for one in subset.get("notReadyAddresses") or ()]
         for address, is_ready in addresses[:MAX_ENDPOINTS_PER_SUBSET]:
             family = IPV6 if ipaddress.ip_address(address["ip"]).version == 6 else IPV4
-            found.setdefault((family, ports), []).append(_endpoint(address, is_ready))
+            found.setdefault((family, ports), []).append(_build_endpoint(address, is_ready))
     return found
 
 
@@ -84,15 +84,15 @@ def _ports(of: Object) -> Ports:
     )
 
 
-def _endpoint(address: Object, is_ready: bool) -> Object:
+def _build_endpoint(address: Object, is_ready: bool) -> Object:
     entry: Object = {"addresses": [address["ip"]], "conditions": {"ready": is_ready}}
     return entry | {name: address[name] for name in ("hostname", "nodeName", "targetRef") if address.get(name)}
 
 
-def _slice(endpoints: Object, key: Key, entries: list[Object]) -> Object:
+def _build_slice(endpoints: Object, key: SliceGroupKey, entries: list[Object]) -> Object:
     metadata = endpoints["metadata"]
     labels = {**(metadata.get("labels") or {}), SERVICE_NAME_LABEL: metadata["name"], MANAGED_BY_LABEL: MANAGED_BY}
-    annotations = {k: v for k, v in (metadata.get("annotations") or {}).items() if k not in _NOT_MIRRORED}
+    annotations = {k: v for k, v in (metadata.get("annotations") or {}).items() if k not in _UNMIRRORED_ANNOTATIONS}
     owner = owner_reference({"apiVersion": "v1", "kind": "Endpoints", **endpoints})
     made: Object = {
         "generateName": f"{metadata['name']}-",
@@ -119,12 +119,12 @@ def _is_up_to_date(found: Object, made: Object) -> bool:
     return stored == made["endpoints"]
 
 
-def _changed(found: Object, made: Object) -> Object:
+def _updated_slice(found: Object, made: Object) -> Object:
     own = {name: made["metadata"].get(name) or {} for name in ("labels", "annotations")}
     return {**found, "metadata": {**found["metadata"], **own}, "endpoints": made["endpoints"]}
 
 
-def _failed(endpoints: Object) -> Emit:
+def _failure_event(endpoints: Object) -> EmitEvent:
     name = f"{endpoints['metadata']['namespace']}/{endpoints['metadata']['name']}"
     said = f"Error updating mirrored Endpoint Slices for Endpoints {name}: {{error}}"
-    return Emit(endpoints, "Warning", "FailedToUpdateEndpointSlices", said)
+    return EmitEvent(endpoints, "Warning", "FailedToUpdateEndpointSlices", said)

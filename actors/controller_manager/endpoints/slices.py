@@ -8,24 +8,24 @@ of the Service's size.
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, Emit, Update
+from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, EmitEvent, Update
 from kubus.actors.controller_manager.endpoints.addresses import (
     HEADLESS_LABEL,
     ZONE_LABEL,
     Ports,
     address_families,
-    address_of,
-    conditions_of,
-    hints_of,
+    can_be_endpoint,
+    endpoint_conditions,
     host_name_of,
     is_headless,
-    may_serve,
+    pod_ip_of_family,
     port_objects,
-    ports_of,
+    resolve_service_ports,
+    routing_hints,
     target_ref,
 )
 from kubus.actors.controller_manager.objects.pods import Pod, condition
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.meta import owner_reference, rfc3339
 
 Object = dict[str, Any]
@@ -34,17 +34,17 @@ ENDPOINT_SLICES = "endpointslices.discovery.k8s.io"
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 MANAGED_BY_LABEL = "endpointslice.kubernetes.io/managed-by"
 MANAGED_BY = "endpointslice-controller.k8s.io"
-TRIGGER_TIME = "endpoints.kubernetes.io/last-change-trigger-time"
+TRIGGER_TIME_ANNOTATION = "endpoints.kubernetes.io/last-change-trigger-time"
 
 MAX_ENDPOINTS_PER_SLICE = 100  # the Kubernetes default; slices are small because every node receives each change
 MAX_ENDPOINTS = 1000  # the API limit per slice
 
-NodeOf = Callable[[str], Object | None]
-Identity = tuple[str, str]  # (uid of the Pod, address)
+NodeLookup = Callable[[str], Object | None]
+EndpointIdentity = tuple[str, str]  # (uid of the Pod, address)
 
 
 def reconcile(
-    service: Object, pods: Iterable[Pod], slices: Sequence[Object], node_of: NodeOf, now: float
+    service: Object, pods: Iterable[Pod], slices: Sequence[Object], node_of: NodeLookup, now: float
 ) -> list[Action]:
     """Return the writes that make this controller's `slices` match `pods`.
 
@@ -63,21 +63,27 @@ def reconcile(
 
 
 def _endpoints_by_ports(
-    service: Object, pods: Iterable[Pod], family: str, node_of: NodeOf
-) -> dict[Ports, dict[Identity, Object]]:
-    found: dict[Ports, dict[Identity, Object]] = {}
+    service: Object, pods: Iterable[Pod], family: str, node_of: NodeLookup
+) -> dict[Ports, dict[EndpointIdentity, Object]]:
+    found: dict[Ports, dict[EndpointIdentity, Object]] = {}
     for pod in pods:
-        address = address_of(pod, family) if may_serve(pod) else None
+        address = pod_ip_of_family(pod, family) if can_be_endpoint(pod) else None
         if address is None:
             continue
         identity = (pod["metadata"]["uid"], address)
-        found.setdefault(ports_of(pod, service), {})[identity] = endpoint(pod, service, address, node_of)
+        found.setdefault(resolve_service_ports(pod, service), {})[identity] = build_endpoint(
+            pod, service, address, node_of
+        )
     return found
 
 
-def endpoint(pod: Pod, service: Object, address: str, node_of: NodeOf) -> Object:
+def build_endpoint(pod: Pod, service: Object, address: str, node_of: NodeLookup) -> Object:
     """Return one entry of a slice."""
-    entry: Object = {"addresses": [address], "conditions": conditions_of(pod, service), "targetRef": target_ref(pod)}
+    entry: Object = {
+        "addresses": [address],
+        "conditions": endpoint_conditions(pod, service),
+        "targetRef": target_ref(pod),
+    }
     node_name = pod["spec"].get("nodeName")
     if node_name:
         entry["nodeName"] = node_name
@@ -85,7 +91,7 @@ def endpoint(pod: Pod, service: Object, address: str, node_of: NodeOf) -> Object
         zone = (node["metadata"].get("labels") or {}).get(ZONE_LABEL) if node is not None else None
         if zone:
             entry["zone"] = zone
-    if entry["conditions"]["ready"] and (hints := hints_of(entry, service["spec"].get("trafficDistribution"))):
+    if entry["conditions"]["ready"] and (hints := routing_hints(entry, service["spec"].get("trafficDistribution"))):
         entry["hints"] = hints
     host_name = host_name_of(pod, service)
     if host_name:
@@ -96,7 +102,7 @@ def endpoint(pod: Pod, service: Object, address: str, node_of: NodeOf) -> Object
 def _reconcile_family(
     service: Object,
     family: str,
-    wanted: dict[Ports, dict[Identity, Object]],
+    wanted: dict[Ports, dict[EndpointIdentity, Object]],
     existing: Sequence[Object],
     pods: Sequence[Pod],
     now: float,
@@ -104,7 +110,7 @@ def _reconcile_family(
     by_ports: dict[Ports, list[Object]] = {}
     for found in existing:
         by_ports.setdefault(_ports_of_slice(found), []).append(found)
-    plan = _Plan(service, family)
+    plan = _SlicePlan(service, family)
     for ports, endpoints in wanted.items():
         plan.place(ports, dict(endpoints), by_ports.pop(ports, []))
     leftover = [found for slices in by_ports.values() for found in slices]
@@ -121,11 +127,11 @@ def _ports_of_slice(found: Object) -> Ports:
     )
 
 
-def _identity(entry: Object) -> Identity:
+def _endpoint_identity(entry: Object) -> EndpointIdentity:
     return (entry.get("targetRef") or {}).get("uid", ""), entry["addresses"][0]
 
 
-class _Plan:
+class _SlicePlan:
     """The desired EndpointSlices of one Service and address family."""
 
     def __init__(self, service: Object, family: str):
@@ -137,11 +143,11 @@ class _Plan:
         self._removed: list[Object] = []
         self.touched: set[str] = set()  # UIDs of Pods whose endpoint was added or changed
 
-    def place(self, ports: Ports, wanted: dict[Identity, Object], existing: list[Object]) -> None:
+    def place(self, ports: Ports, wanted: dict[EndpointIdentity, Object], existing: list[Object]) -> None:
         """Put all `wanted` endpoints with these ports into the existing slices and new ones."""
         rests: list[tuple[Object, list[Object], bool]] = []
         for found in existing:
-            entries, changed = self._still_wanted(found, wanted)
+            entries, changed = self._take_existing_endpoints(found, wanted)
             rests.append((found, entries, changed))
         waiting = list(wanted.values())
         self.touched.update(entry["targetRef"]["uid"] for entry in waiting)
@@ -161,11 +167,13 @@ class _Plan:
             self._new.append((waiting[:MAX_ENDPOINTS_PER_SLICE], ports))
             waiting = waiting[MAX_ENDPOINTS_PER_SLICE:]
 
-    def _still_wanted(self, found: Object, wanted: dict[Identity, Object]) -> tuple[list[Object], bool]:
+    def _take_existing_endpoints(
+        self, found: Object, wanted: dict[EndpointIdentity, Object]
+    ) -> tuple[list[Object], bool]:
         """Remove a slice's endpoints from `wanted`. Return their desired state and whether the slice changes."""
         entries, changed = [], False
         for entry in found.get("endpoints") or ():
-            new = wanted.pop(_identity(entry), None)
+            new = wanted.pop(_endpoint_identity(entry), None)
             if new is None:
                 changed = True
                 continue
@@ -200,9 +208,9 @@ class _Plan:
             return None
         metadata = {**found["metadata"], "labels": self._labels}
         annotations = dict(metadata.get("annotations") or {})
-        annotations.pop(TRIGGER_TIME, None)
+        annotations.pop(TRIGGER_TIME_ANNOTATION, None)
         if trigger_time:
-            annotations[TRIGGER_TIME] = trigger_time
+            annotations[TRIGGER_TIME_ANNOTATION] = trigger_time
         metadata["annotations"] = annotations
         return Update(
             ENDPOINT_SLICES,
@@ -226,12 +234,14 @@ class _Plan:
             "ports": port_objects(ports),
         }
         if trigger_time:
-            obj["metadata"]["annotations"] = {TRIGGER_TIME: trigger_time}
+            obj["metadata"]["annotations"] = {TRIGGER_TIME_ANNOTATION: trigger_time}
         return Create(ENDPOINT_SLICES, obj, failed=self._failed("FailedToUpdateEndpointSlices"))
 
-    def _failed(self, reason: str) -> Emit:
+    def _failed(self, reason: str) -> EmitEvent:
         name = f"{self._service['metadata']['namespace']}/{self._service['metadata']['name']}"
-        return Emit(self._service, "Warning", reason, f"Error updating Endpoint Slices for Service {name}: {{error}}")
+        return EmitEvent(
+            self._service, "Warning", reason, f"Error updating Endpoint Slices for Service {name}: {{error}}"
+        )
 
 
 def slice_labels(service: Object) -> dict[str, str]:
@@ -260,11 +270,13 @@ def _trigger_time(service: Object, touched: set[str], pods: Sequence[Pod], exist
     """Return the last-change-trigger-time: the earliest Pod change behind this update, or the Service's creation."""
     if not existing:
         return service["metadata"].get("creationTimestamp")
-    times = [_changed_at(pod) for pod in pods if pod["metadata"]["uid"] in touched]
+    times = [_pod_change_time(pod) for pod in pods if pod["metadata"]["uid"] in touched]
     known = [time for time in times if time]
     return rfc3339(min(known)) if known else None
 
 
-def _changed_at(pod: Pod) -> float:
+def _pod_change_time(pod: Pod) -> float:
     ready = condition(pod, "Ready") or {}
-    return seconds_of(ready.get("lastTransitionTime")) or seconds_of(pod["metadata"].get("creationTimestamp"))
+    return to_epoch_seconds(ready.get("lastTransitionTime")) or to_epoch_seconds(
+        pod["metadata"].get("creationTimestamp")
+    )

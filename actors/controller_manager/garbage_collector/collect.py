@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Delete, Patch
-from kubus.actors.controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, Item
+from kubus.actors.controller_manager.garbage_collector.graph import FOREGROUND_FINALIZER, ORPHAN_FINALIZER, GraphNode
 
 Object = dict[str, Any]
 
@@ -21,38 +21,38 @@ class OwnerState(enum.Enum):
     ABSENT = "absent"  # the API server confirmed that the owner does not exist
 
 
-def collect(item: Item, owners: Mapping[str, OwnerState], dependents: Sequence[Item]) -> list[Action]:
+def collect(item: GraphNode, owners: Mapping[str, OwnerState], dependents: Sequence[GraphNode]) -> list[Action]:
     """Return the garbage collection actions for an object. `owners` maps each owner's UID to its state."""
     if item.orphans_dependents:
         return orphan_dependents(item, dependents)
     if item.deletes_dependents:
-        return finish_foreground(item, dependents)
+        return finish_foreground_deletion(item, dependents)
     if item.is_deleting or not item.owners:
         return []
     states = [owners[reference["uid"]] for reference in item.owners]
     if OwnerState.KEEPS in states:
         useless = {uid for uid, state in owners.items() if state is not OwnerState.KEEPS}
-        return [_without_owners(item, useless)] if useless else []
+        return [_remove_owners_patch(item, useless)] if useless else []
     if OwnerState.WAITS in states and dependents:
         return _delete_in_foreground(item, dependents)
-    return [_delete(item, _policy(item))]
+    return [_delete(item, _propagation_policy(item))]
 
 
-def orphan_dependents(item: Item, dependents: Sequence[Item]) -> list[Action]:
+def orphan_dependents(item: GraphNode, dependents: Sequence[GraphNode]) -> list[Action]:
     """Return actions that remove the owner from all dependents and then remove its `orphan` finalizer."""
-    patches = tuple(_without_owners(dependent, {item.uid}) for dependent in dependents)
+    patches = tuple(_remove_owners_patch(dependent, {item.uid}) for dependent in dependents)
     released: list[Action] = [Batch(patches)] if patches else []
-    return [*released, _without_finalizer(item, ORPHAN)]
+    return [*released, _remove_finalizer_patch(item, ORPHAN_FINALIZER)]
 
 
-def finish_foreground(item: Item, dependents: Sequence[Item]) -> list[Action]:
+def finish_foreground_deletion(item: GraphNode, dependents: Sequence[GraphNode]) -> list[Action]:
     """Remove the foreground finalizer if no dependent blocks the owner. Each deleted dependent requeues the owner."""
     if any(item.is_blocked_by(dependent) for dependent in dependents):
         return []
-    return [_without_finalizer(item, FOREGROUND)]
+    return [_remove_finalizer_patch(item, FOREGROUND_FINALIZER)]
 
 
-def _delete_in_foreground(item: Item, dependents: Sequence[Item]) -> list[Action]:
+def _delete_in_foreground(item: GraphNode, dependents: Sequence[GraphNode]) -> list[Action]:
     """Delete an object after its dependents. Clear blockOwnerDeletion first if an ownership cycle could deadlock."""
     circle = any(dependent.deletes_dependents and item.is_blocked_by(dependent) for dependent in dependents)
     actions: list[Action] = []
@@ -63,14 +63,14 @@ def _delete_in_foreground(item: Item, dependents: Sequence[Item]) -> list[Action
     return [_delete(item, "Foreground")]
 
 
-def _policy(item: Item) -> str:
+def _propagation_policy(item: GraphNode) -> str:
     """Return the propagation policy that matches the object's existing finalizers."""
-    if ORPHAN in item.finalizers:
+    if ORPHAN_FINALIZER in item.finalizers:
         return "Orphan"
-    return "Foreground" if FOREGROUND in item.finalizers else "Background"
+    return "Foreground" if FOREGROUND_FINALIZER in item.finalizers else "Background"
 
 
-def _delete(item: Item, propagation: str) -> Delete:
+def _delete(item: GraphNode, propagation: str) -> Delete:
     """Return a deletion with a resourceVersion precondition, so that it fails if the owners have changed."""
     return Delete(
         item.resource,
@@ -82,14 +82,14 @@ def _delete(item: Item, propagation: str) -> Delete:
     )
 
 
-def _without_owners(item: Item, uids: set[str]) -> Patch:
+def _remove_owners_patch(item: GraphNode, uids: set[str]) -> Patch:
     return _patch(item, {"ownerReferences": [entry for entry in item.owners if entry["uid"] not in uids]})
 
 
-def _without_finalizer(item: Item, finalizer: str) -> Patch:
+def _remove_finalizer_patch(item: GraphNode, finalizer: str) -> Patch:
     return _patch(item, {"finalizers": [entry for entry in item.finalizers if entry != finalizer]})
 
 
-def _patch(item: Item, change: Object) -> Patch:
+def _patch(item: GraphNode, change: Object) -> Patch:
     metadata = {"uid": item.uid, "resourceVersion": item.resource_version, **change}
     return Patch(item.resource, item.namespace or None, item.name, {"metadata": metadata})

@@ -9,11 +9,11 @@ import contextlib
 from collections import OrderedDict
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Emit, Failure, RequeueAfter
+from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller, ControllerContext
 from kubus.actors.controller_manager.control_loop.discovery import ResourceType, discover
 from kubus.actors.controller_manager.garbage_collector.collect import OwnerState, collect
-from kubus.actors.controller_manager.garbage_collector.graph import Graph, Item, item_of
+from kubus.actors.controller_manager.garbage_collector.graph import GraphNode, OwnershipGraph, build_graph_node
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
 from kubus.runtime.informer import Informer
@@ -21,28 +21,30 @@ from kubus.runtime.informer import Informer
 Object = dict[str, Any]
 
 # Events are neither owners nor dependents, and watching them would cost more than all other resources combined.
-IGNORED = frozenset({"events", "events.events.k8s.io"})
+IGNORED_RESOURCES = frozenset({"events", "events.events.k8s.io"})
 NEEDED_VERBS = frozenset({"list", "watch", "delete", "patch"})
 
-DISCOVER_AGAIN_S = 1.0  # retry delay after failed discovery
-FILL_TIMEOUT_S = 30.0  # for the initial sync, so that a resource that cannot be listed does not block the others
-REDISCOVERY_S = 30.0  # interval for discovering new resources, as in Kubernetes
-DEFINITIONS = frozenset({"customresourcedefinitions.apiextensions.k8s.io", "apiservices.apiregistration.k8s.io"})
+DISCOVERY_RETRY_S = 1.0  # retry delay after failed discovery
+CACHE_SYNC_TIMEOUT_S = 30.0  # for the initial sync, so that a resource that cannot be listed does not block the others
+REDISCOVERY_INTERVAL_S = 30.0  # interval for discovering new resources, as in Kubernetes
+API_DEFINING_RESOURCES = frozenset(
+    {"customresourcedefinitions.apiextensions.k8s.io", "apiservices.apiregistration.k8s.io"}
+)
 # delay after a CRD or APIService change; they arrive in bursts and are served slightly later
-DEFINITIONS_SETTLE_S = 1.0
+REDISCOVERY_DEBOUNCE_S = 1.0
 # A dependent often reaches its cache before its owner does. Wait this long before querying the API server.
-OWNER_MAY_COME_S = 1.0
+OWNER_LOOKUP_DELAY_S = 1.0
 # Poll interval for owners that exist but are not in the graph. Their kind is not watched, so no event reports their
 # deletion.
-UNWATCHED_OWNER_S = 60.0
-ABSENT_REMEMBERED = 5_000  # size of the FIFO cache of deleted owners' UIDs, which are never reused
+UNWATCHED_OWNER_POLL_S = 60.0
+ABSENT_OWNER_CACHE_SIZE = 5_000  # size of the FIFO cache of deleted owners' UIDs, which are never reused
 
 
 class GarbageCollector(Controller):
     name = "garbage-collector"
 
     def __init__(self, context: ControllerContext):
-        self.graph = Graph()
+        self.graph = OwnershipGraph()
         self._types: dict[str, ResourceType] = {}
         self._kinds: dict[tuple[str, str], ResourceType] = {}
         self._absent: OrderedDict[str, None] = OrderedDict()
@@ -50,14 +52,14 @@ class GarbageCollector(Controller):
         self._definitions_changed = asyncio.Event()
         super().__init__(context)
 
-    def set_up(self) -> None:
-        """Do nothing, because the resources to watch are discovered later, in `begin`."""
+    def register_watches(self) -> None:
+        """Do nothing, because the resources to watch are discovered later, in `on_caches_synced`."""
 
-    async def begin(self) -> None:
+    async def on_caches_synced(self) -> None:
         while True:
             if await self._discover():
                 break
-            await asyncio.sleep(DISCOVER_AGAIN_S)
+            await asyncio.sleep(DISCOVERY_RETRY_S)
         self._synced = True
         for uid in self.graph.unsettled():
             self.queue.add(uid)
@@ -67,7 +69,7 @@ class GarbageCollector(Controller):
             group.create_task(super().run(), name="garbage collection")
             group.create_task(self._rediscover(), name="rediscovery")
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         item = self.graph.get(key)
         if item is None:
             return []
@@ -82,11 +84,11 @@ class GarbageCollector(Controller):
             unsure = unsure or not is_sure
         item = self.graph.get(key)  # the graph may have changed during the awaits
         if item is None or {reference["uid"] for reference in item.owners} != owners.keys():
-            return [RequeueAfter(OWNER_MAY_COME_S)] if item is not None else []
+            return [RequeueAfter(OWNER_LOOKUP_DELAY_S)] if item is not None else []
         actions = collect(item, owners, self.graph.dependents(key))
-        return [*actions, RequeueAfter(UNWATCHED_OWNER_S)] if unsure else actions
+        return [*actions, RequeueAfter(UNWATCHED_OWNER_POLL_S)] if unsure else actions
 
-    async def _owner_state(self, item: Item, reference: Object) -> tuple[OwnerState, bool]:
+    async def _owner_state(self, item: GraphNode, reference: Object) -> tuple[OwnerState, bool]:
         """Return the state of an owner, and whether that state can be trusted without polling."""
         uid = reference["uid"]
         owner = self.graph.get(uid)
@@ -101,11 +103,11 @@ class GarbageCollector(Controller):
         if type_.namespaced and not item.namespace:
             self._report_invalid_owner(item, reference)
             return OwnerState.KEEPS, True
-        if await self._is_absent(type_, item, reference):
+        if await self._is_owner_absent(type_, item, reference):
             return OwnerState.ABSENT, True
         return OwnerState.KEEPS, False
 
-    async def _is_absent(self, type_: ResourceType, item: Item, reference: Object) -> bool:
+    async def _is_owner_absent(self, type_: ResourceType, item: GraphNode, reference: Object) -> bool:
         namespace = item.namespace if type_.namespaced else None
         try:
             found = await self.context.api.get(type_.resource, reference["name"], namespace)
@@ -116,38 +118,38 @@ class GarbageCollector(Controller):
             if found["metadata"]["uid"] == reference["uid"]:
                 return False
         if self.graph.get(reference["uid"]) is None:  # if the UID exists elsewhere, only this reference is wrong
-            self._remember_absent(reference["uid"])
+            self._cache_absent_owner(reference["uid"])
         return True
 
-    def _report_invalid_owner(self, item: Item, reference: Object) -> None:
+    def _report_invalid_owner(self, item: GraphNode, reference: Object) -> None:
         about = {
             "apiVersion": item.api_version,
             "kind": item.kind,
             "metadata": {"name": item.name, "uid": item.uid},
         }
         what = f"ownerRef {reference['kind']}/{reference['name']} is namespaced and cannot own a cluster-scoped object"
-        self._emit(Emit(about, "Warning", "OwnerRefInvalidNamespace", what))
+        self._emit(EmitEvent(about, "Warning", "OwnerRefInvalidNamespace", what))
 
-    def _emit(self, emit: Emit) -> None:
+    def _emit(self, emit: EmitEvent) -> None:
         self.recorder.event(emit.about, emit.type, emit.reason, emit.message)
 
-    def _remember_absent(self, uid: str) -> None:
+    def _cache_absent_owner(self, uid: str) -> None:
         self._absent[uid] = None
-        if len(self._absent) > ABSENT_REMEMBERED:
+        if len(self._absent) > ABSENT_OWNER_CACHE_SIZE:
             self._absent.popitem(last=False)
 
     async def _rediscover(self) -> None:
         while True:
-            await self._time_to_discover()
+            await self._wait_for_next_discovery()
             if self._synced and await self._discover():
                 for uid in self.graph.unsettled():
-                    self.queue.add_after(uid, OWNER_MAY_COME_S)
+                    self.queue.add_after(uid, OWNER_LOOKUP_DELAY_S)
 
-    async def _time_to_discover(self) -> None:
+    async def _wait_for_next_discovery(self) -> None:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(REDISCOVERY_S):
+            async with asyncio.timeout(REDISCOVERY_INTERVAL_S):
                 await self._definitions_changed.wait()
-                await asyncio.sleep(DEFINITIONS_SETTLE_S)
+                await asyncio.sleep(REDISCOVERY_DEBOUNCE_S)
         self._definitions_changed.clear()
 
     async def _discover(self) -> bool:
@@ -158,7 +160,7 @@ class GarbageCollector(Controller):
             self.log.info("discovery failed", error=str(error))
             return False
         self._kinds |= {(type_.api_version.rpartition("/")[0], type_.kind): type_ for type_ in discovered.types}
-        wanted = {type_.resource: type_ for type_ in discovered.types if _is_collected(type_)}
+        wanted = {type_.resource: type_ for type_ in discovered.types if _supports_garbage_collection(type_)}
         if not discovered.failures:  # a group whose discovery failed may still exist
             for resource in self._types.keys() - wanted.keys():
                 self._forget(resource)
@@ -170,7 +172,7 @@ class GarbageCollector(Controller):
     async def _wait_for_sync(self, informers: list[Informer]) -> None:
         """Wait for the informers to sync, with a timeout. Continuing is safe because missing owners are looked up."""
         try:
-            async with asyncio.timeout(FILL_TIMEOUT_S):
+            async with asyncio.timeout(CACHE_SYNC_TIMEOUT_S):
                 for informer in informers:
                     await informer.synced()
         except TimeoutError:
@@ -181,30 +183,30 @@ class GarbageCollector(Controller):
         self._types[type_.resource] = type_
         informer = self.caches.informer(type_.resource, metadata_only=True)
 
-        def changed(name: str, old: Object | None, new: Object | None) -> None:
+        def on_object_changed(name: str, old: Object | None, new: Object | None) -> None:
             self._changed(type_, old, new)
             for key in self.expectations.observe(type_.resource, name, new):
                 self.queue.add(key)
 
         for found in informer.list():  # a shared cache may already contain objects
             self._changed(type_, None, found)
-        informer.on_change(changed)
+        informer.on_change(on_object_changed)
         self._watched_informers[type_.resource] = informer
         return informer
 
     def _changed(self, type_: ResourceType, old: Object | None, new: Object | None) -> None:
         worth: set[str] = set()
-        if type_.resource in DEFINITIONS and (old is None or new is None):
+        if type_.resource in API_DEFINING_RESOURCES and (old is None or new is None):
             self._definitions_changed.set()
         if old is not None and (new is None or old["metadata"]["uid"] != new["metadata"]["uid"]):
-            self._remember_absent(old["metadata"]["uid"])
+            self._cache_absent_owner(old["metadata"]["uid"])
             worth |= self.graph.remove(old["metadata"]["uid"])
         if new is not None:
             uid = new["metadata"]["uid"]
-            worth |= self.graph.put(item_of(type_.resource, type_.api_version, type_.kind, new))
+            worth |= self.graph.put(build_graph_node(type_.resource, type_.api_version, type_.kind, new))
             if self._synced and uid in worth and "deletionTimestamp" not in new["metadata"]:
                 worth.discard(uid)
-                self.queue.add_after(uid, OWNER_MAY_COME_S)
+                self.queue.add_after(uid, OWNER_LOOKUP_DELAY_S)
         if self._synced:
             for uid in worth:
                 self.queue.add(uid)
@@ -222,5 +224,5 @@ class GarbageCollector(Controller):
         return {**super().inspect(), "objects": len(self.graph), "resources": len(self._types)}
 
 
-def _is_collected(type_: ResourceType) -> bool:
-    return type_.name not in IGNORED and type_.verbs >= NEEDED_VERBS
+def _supports_garbage_collection(type_: ResourceType) -> bool:
+    return type_.name not in IGNORED_RESOURCES and type_.verbs >= NEEDED_VERBS

@@ -11,11 +11,11 @@ import msgspec
 
 Object = dict[str, Any]
 
-FOREGROUND = "foregroundDeletion"
-ORPHAN = "orphan"
+FOREGROUND_FINALIZER = "foregroundDeletion"
+ORPHAN_FINALIZER = "orphan"
 
 
-class Item(msgspec.Struct, frozen=True, eq=False, gc=False):
+class GraphNode(msgspec.Struct, frozen=True, eq=False, gc=False):
     """The fields of an object that garbage collection needs. Items form no reference cycles, so `gc=False` is safe."""
 
     resource: str
@@ -32,16 +32,16 @@ class Item(msgspec.Struct, frozen=True, eq=False, gc=False):
     @property
     def deletes_dependents(self) -> bool:
         """Return whether the object is in foreground deletion, waiting for its dependents."""
-        return self.is_deleting and FOREGROUND in self.finalizers
+        return self.is_deleting and FOREGROUND_FINALIZER in self.finalizers
 
     @property
     def orphans_dependents(self) -> bool:
-        return self.is_deleting and ORPHAN in self.finalizers
+        return self.is_deleting and ORPHAN_FINALIZER in self.finalizers
 
-    def is_blocked_by(self, dependent: "Item") -> bool:
+    def is_blocked_by(self, dependent: "GraphNode") -> bool:
         return any(ref["uid"] == self.uid and ref.get("blockOwnerDeletion") for ref in dependent.owners)
 
-    def is_owner_of(self, dependent: "Item", reference: Object) -> bool:
+    def is_owner_of(self, dependent: "GraphNode", reference: Object) -> bool:
         """Return whether the reference's group, kind, name and namespace match this object. A UID alone may be fake."""
         same_name = (self.api_version.rpartition("/")[0], self.kind, self.name) == (
             reference["apiVersion"].rpartition("/")[0],
@@ -51,9 +51,9 @@ class Item(msgspec.Struct, frozen=True, eq=False, gc=False):
         return same_name and self.namespace in ("", dependent.namespace)
 
 
-def item_of(resource: str, api_version: str, kind: str, obj: Object) -> Item:
+def build_graph_node(resource: str, api_version: str, kind: str, obj: Object) -> GraphNode:
     metadata = obj["metadata"]
-    return Item(
+    return GraphNode(
         resource=resource,
         api_version=api_version,
         kind=kind,
@@ -67,23 +67,23 @@ def item_of(resource: str, api_version: str, kind: str, obj: Object) -> Item:
     )
 
 
-class Graph:
+class OwnershipGraph:
     def __init__(self) -> None:
-        self._items: dict[str, Item] = {}
+        self._items: dict[str, GraphNode] = {}
         self._dependents: dict[str, set[str]] = {}
 
     def __len__(self) -> int:
         return len(self._items)
 
-    def get(self, uid: str) -> Item | None:
+    def get(self, uid: str) -> GraphNode | None:
         return self._items.get(uid)
 
-    def dependents(self, uid: str) -> list[Item]:
+    def dependents(self, uid: str) -> list[GraphNode]:
         """Return an owner's dependents in a stable order. The owner does not have to be in the graph."""
         found = [self._items[dependent] for dependent in self._dependents.get(uid, ())]
         return sorted(found, key=lambda item: (item.resource, item.namespace, item.name))
 
-    def put(self, item: Item) -> set[str]:
+    def put(self, item: GraphNode) -> set[str]:
         """Add or update an object and return the UIDs to reconcile."""
         old = self._items.get(item.uid)
         self._items[item.uid] = item
@@ -108,9 +108,9 @@ class Graph:
             return set()
         for reference in item.owners:
             self._unindex(reference["uid"], uid)
-        return self._dependents.get(uid, set()) | self._deleting_owners(item)
+        return self._dependents.get(uid, set()) | self._terminating_owner_uids(item)
 
-    def is_settled(self, item: Item) -> bool:
+    def is_settled(self, item: GraphNode) -> bool:
         """Return whether all owners of an object are in the graph and none is in foreground deletion."""
         return not item.owners or all(self._holds(item, reference) for reference in item.owners)
 
@@ -123,17 +123,17 @@ class Graph:
     def of_resource(self, resource: str) -> list[str]:
         return [item.uid for item in self._items.values() if item.resource == resource]
 
-    def _holds(self, item: Item, reference: Object) -> bool:
+    def _holds(self, item: GraphNode, reference: Object) -> bool:
         owner = self._items.get(reference["uid"])
         return owner is not None and owner.is_owner_of(item, reference) and not owner.deletes_dependents
 
-    def _reindex(self, old: Item | None, new: Item) -> set[str]:
+    def _reindex(self, old: GraphNode | None, new: GraphNode) -> set[str]:
         """Index an object under its current owners and return its previous owners that are terminating."""
         for reference in old.owners if old is not None else ():
             self._unindex(reference["uid"], new.uid)
         for reference in new.owners:
             self._dependents.setdefault(reference["uid"], set()).add(new.uid)
-        return self._deleting_owners(old) if old is not None else set()
+        return self._terminating_owner_uids(old) if old is not None else set()
 
     def _unindex(self, owner: str, uid: str) -> None:
         filed = self._dependents.get(owner)
@@ -142,6 +142,6 @@ class Graph:
             if not filed:
                 del self._dependents[owner]
 
-    def _deleting_owners(self, item: Item) -> set[str]:
-        owners: Iterable[Item | None] = (self._items.get(reference["uid"]) for reference in item.owners)
+    def _terminating_owner_uids(self, item: GraphNode) -> set[str]:
+        owners: Iterable[GraphNode | None] = (self._items.get(reference["uid"]) for reference in item.owners)
         return {owner.uid for owner in owners if owner is not None and owner.is_deleting}

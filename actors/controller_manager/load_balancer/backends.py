@@ -15,8 +15,8 @@ from kubus.api.load_balancer import ip_family
 
 Object = dict[str, Any]
 
-EXCLUDED = "node.kubernetes.io/exclude-from-external-load-balancers"  # a label
-LEAVING = "ToBeDeletedByClusterAutoscaler"  # a taint
+EXCLUDE_NODE_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"  # a label
+AUTOSCALER_DELETION_TAINT = "ToBeDeletedByClusterAutoscaler"  # a taint
 MAX_ADDRESSES = 16  # node addresses per Service and IP family; each addition or removal costs a write
 
 
@@ -32,11 +32,16 @@ class Backend(NamedTuple):
         return self.ipv6 if family == "IPv6" else self.address
 
 
-def backend_of(node: Object | None) -> Backend | None:
+def backend_for_node(node: Object | None) -> Backend | None:
     """Return the node as a load balancer backend, or None if it is not eligible."""
-    if node is None or is_terminating(node) or not is_ready(node) or EXCLUDED in (node["metadata"].get("labels") or {}):
+    if (
+        node is None
+        or is_terminating(node)
+        or not is_ready(node)
+        or EXCLUDE_NODE_LABEL in (node["metadata"].get("labels") or {})
+    ):
         return None
-    if any(taint.get("key") == LEAVING for taint in node["spec"].get("taints") or ()):
+    if any(taint.get("key") == AUTOSCALER_DELETION_TAINT for taint in node["spec"].get("taints") or ()):
         return None
     ips = internal_ips(node)
     address = next((ip for ip in ips if ip_family(ip) == "IPv4" and not ip.startswith("127.")), "")
@@ -71,7 +76,9 @@ def nodes_with_endpoints(slices: Iterable[Object]) -> set[str]:
     }
 
 
-def candidates(backends: Mapping[str, Backend], wanted: Collection[str] | None, present: Collection[str]) -> list[str]:
+def eligible_addresses(
+    backends: Mapping[str, Backend], wanted: Collection[str] | None, present: Collection[str]
+) -> list[str]:
     """Return the sorted addresses of the nodes that can serve a Service.
 
     wanted   restricts the result to these nodes if any of them is eligible; None means no restriction
@@ -84,7 +91,7 @@ def candidates(backends: Mapping[str, Backend], wanted: Collection[str] | None, 
     return sorted(near or usable.intersection(present) or usable)
 
 
-def free_backends(
+def backends_with_free_ports(
     backends: Mapping[str, Backend], ports: Collection[Port], taken: Collection[str]
 ) -> dict[str, Backend]:
     """Return the backends on which the ports are free. `taken` names the nodes where a Pod uses one as a hostPort."""
@@ -105,7 +112,7 @@ def can_add_address(present: Collection[str], families: Iterable[str], backend: 
     return any(backend.at(family) and counts[family] < MAX_ADDRESSES for family in families)
 
 
-def choose_announcer(addresses: list[str], service: str, present: str) -> str:
+def choose_announcing_node(addresses: list[str], service: str, present: str) -> str:
     """Return the node address that announces the Service's IP. Keep the current one, or else choose by hash."""
     if present in addresses:
         return present

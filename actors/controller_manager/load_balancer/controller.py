@@ -13,38 +13,38 @@ from kubus.actors.controller_manager.endpoints.slices import ENDPOINT_SLICES, SE
 from kubus.actors.controller_manager.load_balancer.backends import (
     Backend,
     addresses_of_same_node,
-    backend_of,
+    backend_for_node,
     backends_for_family,
+    backends_with_free_ports,
     can_add_address,
-    candidates,
-    choose_announcer,
-    free_backends,
+    choose_announcing_node,
+    eligible_addresses,
     internal_ips,
     limit_addresses,
     nodes_with_endpoints,
 )
 from kubus.actors.controller_manager.load_balancer.node_ports import (
-    NodePorts,
+    NodePortAllocator,
     Port,
+    cluster_reserved_ports,
     host_ports,
-    needed_ports,
-    ports_of,
+    service_ports,
 )
 from kubus.actors.controller_manager.load_balancer.pool import (
     AddressPool,
     AddressUnavailableError,
     families_of,
-    served_families,
+    supported_ip_families,
 )
 from kubus.actors.controller_manager.load_balancer.reconcile import (
     SERVICES,
     LoadBalancerAddresses,
-    addresses_of,
-    ensure,
-    hand_over,
+    ingress_ips,
     ingress_of,
-    refused,
-    release,
+    publish_addresses,
+    report_sync_failure,
+    unpublish_addresses,
+    yield_to_other_controller,
 )
 from kubus.actors.controller_manager.objects.pods import is_active, is_terminating
 from kubus.api.load_balancer import (
@@ -61,32 +61,32 @@ from kubus.api.selectors import from_labels
 Object = dict[str, Any]
 
 _BY_TYPE = "type"
-_BY_NAMED_SERVICE = "named service"
+_BY_SERVICE_NAME = "named service"
 _BY_HOST_PORT = "host port"
 
 
 class ServiceController(Controller):
     name = "service"
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self._config = self.context.config.load_balancer
         self._pool = AddressPool(self._config.addresses)
-        self._ports = NodePorts(needed_ports(self.context.config))
+        self._ports = NodePortAllocator(cluster_reserved_ports(self.context.config))
         self._allocator = self._pool if self._config.addresses else self._ports
         self._waiting: set[str] = set()
         self._backends: dict[str, Backend] = {}
         self._given: dict[str, tuple[tuple[str, ...], ...]] = {}  # per Service, its previous and its assigned addresses
-        self.services = self.watch(SERVICES, _keys_of_service)
+        self.services = self.watch(SERVICES, _keys_affected_by_service)
         self.caches.index(self.services, _BY_TYPE, lambda service: [service["spec"].get("type", "")])
-        self.nodes = self.watch("nodes", self._keys_of_node)
-        self.slices = self.watch(ENDPOINT_SLICES, self._keys_of_slice)
-        self.caches.index(self.slices, _BY_NAMED_SERVICE, lambda found: [_service_of(found)])
-        self.pods = self.watch("pods", self._keys_of_pod)
-        self.caches.index(self.pods, _BY_HOST_PORT, lambda pod: map(str, _taken_by(pod)))
+        self.nodes = self.watch("nodes", self._keys_affected_by_node)
+        self.slices = self.watch(ENDPOINT_SLICES, self._keys_affected_by_slice)
+        self.caches.index(self.slices, _BY_SERVICE_NAME, lambda found: [_service_key_of_slice(found)])
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
+        self.caches.index(self.pods, _BY_HOST_PORT, lambda pod: map(str, _occupied_host_ports(pod)))
 
-    async def begin(self) -> None:
+    async def on_caches_synced(self) -> None:
         for service in self.services.by_index(_BY_TYPE, LOAD_BALANCER):
-            if self._is_wanted(service) and (present := addresses_of(service)):
+            if self._is_wanted(service) and (present := ingress_ips(service)):
                 try:
                     self._hold(key_of(service), service, present)
                 except AddressUnavailableError as error:
@@ -98,9 +98,9 @@ class ServiceController(Controller):
         if self._config.addresses:
             self._pool.hold(key, present)
         else:
-            self._ports.take(key, ports_of(service))
+            self._ports.take(key, service_ports(service))
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         had = self._allocator.held(key)
         actions = self._reconcile_service(key, self.services.get(key))
         if had - self._allocator.held(key):
@@ -117,7 +117,11 @@ class ServiceController(Controller):
         ):
             self._waiting.discard(key)
             if service is not None and is_ours(service):
-                return hand_over(service) if self._is_managed_externally(key, service) else release(service)
+                return (
+                    yield_to_other_controller(service)
+                    if self._is_managed_externally(key, service)
+                    else unpublish_addresses(service)
+                )
             self._allocator.release(key)  # the addresses no longer receive traffic
             self._given.pop(key, None)
             return []
@@ -130,13 +134,13 @@ class ServiceController(Controller):
         except AddressUnavailableError as error:
             self._waiting.add(key)
             taken = self._ensure(key, service, LoadBalancerAddresses((), BY_NOBODY)) if is_ours(service) else []
-            return [*taken, *refused(service, str(error))]
+            return [*taken, *report_sync_failure(service, str(error))]
         self._waiting.discard(key)
         return self._ensure(key, service, answering)
 
     def _ensure(self, key: str, service: Object, answering: LoadBalancerAddresses) -> list[Action]:
-        self._given[key] = (tuple(addresses_of(service)), answering.addresses)
-        return ensure(service, answering)
+        self._given[key] = (tuple(ingress_ips(service)), answering.addresses)
+        return publish_addresses(service, answering)
 
     def _is_managed_externally(self, key: str, service: Object) -> bool:
         """Return whether another controller, such as MetalLB, assigned the Service's address.
@@ -144,12 +148,12 @@ class ServiceController(Controller):
         This controller then yields, so that the two do not overwrite each other forever. An address outside the pool or
         the nodes counts as external, unless this controller assigned it earlier and has not replaced it since.
         """
-        present = tuple(addresses_of(service))
-        if not ingress_of(service) or (present and all(map(self._is_own, present))):
+        present = tuple(ingress_ips(service))
+        if not ingress_of(service) or (present and all(map(self._is_managed_address, present))):
             return False
         return not is_ours(service) or present not in self._given.get(key, (present,))
 
-    def _is_own(self, address: str) -> bool:
+    def _is_managed_address(self, address: str) -> bool:
         if self._config.addresses:
             return address in self._pool
         known = any(address in (backend.address, backend.ipv6) for backend in self._backends.values())
@@ -161,26 +165,31 @@ class ServiceController(Controller):
         return is_served and spec.get("type") == LOAD_BALANCER
 
     def _assign_pool_addresses(self, key: str, service: Object) -> LoadBalancerAddresses:
-        families = served_families(service, self._pool.families)
-        addresses = self._pool.take(key, families, service["spec"].get("loadBalancerIP") or "", addresses_of(service))
+        families = supported_ip_families(service, self._pool.families)
+        addresses = self._pool.take(key, families, service["spec"].get("loadBalancerIP") or "", ingress_ips(service))
         by = announcer(service)
-        nodes = candidates(self._backends, self._local_endpoint_nodes(service), {by})
-        return LoadBalancerAddresses(addresses, choose_announcer(nodes, key, by) if nodes else by or BY_NOBODY)
+        nodes = eligible_addresses(self._backends, self._local_endpoint_nodes(service), {by})
+        return LoadBalancerAddresses(addresses, choose_announcing_node(nodes, key, by) if nodes else by or BY_NOBODY)
 
     def _assign_node_addresses(self, key: str, service: Object) -> LoadBalancerAddresses:
         """Return the node addresses for the Service, skipping nodes where an unrelated Pod uses one of its ports."""
-        ports, present, asked = ports_of(service), addresses_of(service), service["spec"].get("loadBalancerIP") or ""
+        ports, present, asked = (
+            service_ports(service),
+            ingress_ips(service),
+            service["spec"].get("loadBalancerIP") or "",
+        )
         self._ports.take(key, ports)
         if not self._backends and present and asked in ("", *present):
             return LoadBalancerAddresses(
                 tuple(present), BY_NODES
             )  # no node is Ready, or the control plane is partitioned
         free, near = (
-            free_backends(self._backends, ports, self._nodes_with_port_conflict(service, ports)),
+            backends_with_free_ports(self._backends, ports, self._nodes_with_port_conflict(service, ports)),
             self._local_endpoint_nodes(service),
         )
         found = {
-            family: candidates(backends_for_family(free, family), near, present) for family in families_of(service)
+            family: eligible_addresses(backends_for_family(free, family), near, present)
+            for family in families_of(service)
         }
         if asked:
             its = addresses_of_same_node(self._backends, asked)
@@ -188,7 +197,7 @@ class ServiceController(Controller):
         if not any(found.values()):
             which = f"node at {asked}" if asked else "Ready node"
             raise AddressUnavailableError(f"no {which} has {', '.join(map(str, sorted(ports)))} free")
-        served = served_families(service, [family for family, addresses in found.items() if addresses])
+        served = supported_ip_families(service, [family for family, addresses in found.items() if addresses])
         return LoadBalancerAddresses(
             tuple(each for family in served for each in limit_addresses(found[family], present)), BY_NODES
         )
@@ -207,48 +216,48 @@ class ServiceController(Controller):
         """Return the nodes with a ready endpoint if `externalTrafficPolicy` is Local, otherwise None."""
         if service["spec"].get("externalTrafficPolicy") != "Local":
             return None
-        return nodes_with_endpoints(self.slices.by_index(_BY_NAMED_SERVICE, key_of(service)))
+        return nodes_with_endpoints(self.slices.by_index(_BY_SERVICE_NAME, key_of(service)))
 
-    def _keys_of_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        before, backend = self._backends.pop(key, None), backend_of(new)
+    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+        before, backend = self._backends.pop(key, None), backend_for_node(new)
         if backend is not None:
             self._backends[key] = backend
         if before == backend:
             return []
         served = self.services.by_index(_BY_TYPE, LOAD_BALANCER)
-        return [key_of(service) for service in served if self._is_affected(service, before, backend)]
+        return [key_of(service) for service in served if self._is_affected_by_node_change(service, before, backend)]
 
-    def _is_affected(self, service: Object, before: Backend | None, now: Backend | None) -> bool:
+    def _is_affected_by_node_change(self, service: Object, before: Backend | None, now: Backend | None) -> bool:
         """Return whether a node change can affect the Service's addresses. In a large cluster, most cannot."""
         if self._local_endpoint_nodes(service) is not None:
             return True
         if self._config.addresses:
             by = announcer(service)
             return not by or (before is not None and before.address == by)
-        present = addresses_of(service)
+        present = ingress_ips(service)
         had = before is not None and not {before.address, before.ipv6}.isdisjoint(present)
         return had or (now is not None and can_add_address(present, families_of(service), now))
 
-    def _keys_of_slice(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_slice(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         found = new or old
-        service = self.services.get(_service_of(found)) if found is not None else None
+        service = self.services.get(_service_key_of_slice(found)) if found is not None else None
         return [key_of(service)] if service is not None and self._local_endpoint_nodes(service) is not None else []
 
-    def _keys_of_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        changed = _taken_by(old) ^ _taken_by(new)
+    def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+        changed = _occupied_host_ports(old) ^ _occupied_host_ports(new)
         return {holder for port in changed if (holder := self._ports.holder(port))}
 
 
-def _keys_of_service(key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+def _keys_affected_by_service(key: str, old: Object | None, new: Object | None) -> Iterable[str]:
     found = [service for service in (old, new) if service is not None]
     return [key] if any(map(has_load_balancer, found)) else []
 
 
-def _service_of(endpoint_slice: Object) -> str:
+def _service_key_of_slice(endpoint_slice: Object) -> str:
     metadata = endpoint_slice["metadata"]
     return f"{metadata['namespace']}/{(metadata.get('labels') or {}).get(SERVICE_NAME_LABEL, '')}"
 
 
-def _taken_by(pod: Object | None) -> frozenset[Port]:
+def _occupied_host_ports(pod: Object | None) -> frozenset[Port]:
     """Return the host ports that an active Pod occupies on its node."""
     return host_ports(pod) if pod is not None and pod["spec"].get("nodeName") and is_active(pod) else frozenset()

@@ -29,10 +29,10 @@ class Port(NamedTuple):
 
 
 # Ports that a Service must never take, because that would cut off administrators or Pods on other machines.
-NEEDED = {Port("TCP", 22): "SSH", Port("UDP", 4789): "the pod network"}
+RESERVED_PORTS = {Port("TCP", 22): "SSH", Port("UDP", 4789): "the pod network"}
 
 
-class NodePorts:
+class NodePortAllocator:
     def __init__(self, needed: dict[Port, str]):
         self._needed = needed
         self._holders: dict[Port, str] = {}
@@ -61,7 +61,7 @@ class NodePorts:
             del self._holders[port]
 
 
-def ports_of(service: Object) -> frozenset[Port]:
+def service_ports(service: Object) -> frozenset[Port]:
     return frozenset(Port(port.get("protocol") or "TCP", port["port"]) for port in service["spec"].get("ports") or ())
 
 
@@ -75,10 +75,10 @@ def host_ports(pod: Object) -> frozenset[Port]:
     )
 
 
-def needed_ports(config: ClusterConfig) -> dict[Port, str]:
+def cluster_reserved_ports(config: ClusterConfig) -> dict[Port, str]:
     """Return the ports that the machines and the cluster's actors use on node addresses, each with its purpose."""
     found = {Port("TCP", port): what for port, what in _actor_ports(config)}
-    return found | NEEDED
+    return found | RESERVED_PORTS
 
 
 def _actor_ports(config: ClusterConfig) -> Iterable[tuple[int, str]]:

@@ -12,7 +12,10 @@ from typing import Any
 
 from kubus.api.load_balancer import address_range, ip_family
 
-UNUSUAL = (0, 255)  # last bytes that some devices treat as network or broadcast addresses; assigned only on request
+AVOIDED_LAST_OCTETS = (
+    0,
+    255,
+)  # last bytes that some devices treat as network or broadcast addresses; assigned only on request
 Object = dict[str, Any]
 
 
@@ -25,7 +28,7 @@ class AddressPool:
 
     def __init__(self, ranges: Sequence[str]):
         texts = {family: [text for text in ranges if ip_family(text) == family] for family in ("IPv4", "IPv6")}
-        self._of_family = {family: _Addresses(family, found) for family, found in texts.items() if found}
+        self._of_family = {family: _SingleFamilyPool(family, found) for family, found in texts.items() if found}
 
     def __contains__(self, address: str) -> bool:
         return any(address in found for found in self._of_family.values())
@@ -77,7 +80,7 @@ class AddressPool:
             found.release(service)
 
 
-class _Addresses:
+class _SingleFamilyPool:
     """The pool addresses of one IP family."""
 
     def __init__(self, family: str, ranges: Sequence[str]):
@@ -128,7 +131,7 @@ class _Addresses:
             index = (self._next + step) % count
             number = self._at(index)
             address = str(self._read(number))
-            if address not in self._holders and number & 0xFF not in UNUSUAL:
+            if address not in self._holders and number & 0xFF not in AVOIDED_LAST_OCTETS:
                 self._next = index + 1  # delays reuse of released addresses, which may still be in ARP caches
                 return address
         taken = len(self._holders)
@@ -149,7 +152,7 @@ def families_of(service: Object) -> list[str]:
     return service["spec"].get("ipFamilies") or ["IPv4"]
 
 
-def served_families(service: Object, known: Collection[str]) -> list[str]:
+def supported_ip_families(service: Object, known: Collection[str]) -> list[str]:
     """Return the Service's IP families that are in `known`.
 
     Raises AddressUnavailableError if there are none, or if one is missing and the policy is RequireDualStack.

@@ -6,7 +6,7 @@ addresses while it has the standard Kubernetes cleanup finalizer.
 
 from typing import Any, NamedTuple
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Emit, Patch
+from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Patch
 from kubus.api.load_balancer import ANNOUNCED_BY, is_ours
 
 Object = dict[str, Any]
@@ -22,11 +22,11 @@ class LoadBalancerAddresses(NamedTuple):
     announced_by: str  # value of the ANNOUNCED_BY annotation
 
 
-def addresses_of(service: Object) -> list[str]:
+def ingress_ips(service: Object) -> list[str]:
     return [point["ip"] for point in ingress_of(service) if point.get("ip")]
 
 
-def ensure(service: Object, answering: LoadBalancerAddresses) -> list[Action]:
+def publish_addresses(service: Object, answering: LoadBalancerAddresses) -> list[Action]:
     """Return the patch that publishes the Service's addresses, or [] if they are up to date."""
     metadata = service["metadata"]
     finalizers = metadata.get("finalizers") or []
@@ -35,24 +35,24 @@ def ensure(service: Object, answering: LoadBalancerAddresses) -> list[Action]:
     if points == ingress_of(service) and annotation == answering.announced_by and FINALIZER in finalizers:
         return []
     is_news = bool(points) and points != ingress_of(service)
-    told = Emit(service, "Normal", "EnsuredLoadBalancer", "Ensured load balancer") if is_news else None
+    told = EmitEvent(service, "Normal", "EnsuredLoadBalancer", "Ensured load balancer") if is_news else None
     return [_patch(service, [*_other_finalizers(service), FINALIZER], answering.announced_by, points, told)]
 
 
-def release(service: Object) -> list[Action]:
+def unpublish_addresses(service: Object) -> list[Action]:
     """Return the patch that removes this controller's addresses, annotation and finalizer from the Service."""
-    told = Emit(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
+    told = EmitEvent(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
     return [_patch(service, _other_finalizers(service), None, [], told)]
 
 
-def hand_over(service: Object) -> list[Action]:
+def yield_to_other_controller(service: Object) -> list[Action]:
     """Return the patch that hands the Service over to another controller that has assigned it an address."""
     return [_patch(service, _other_finalizers(service), None, ingress_of(service), None)] if is_ours(service) else []
 
 
-def refused(service: Object, why: str) -> list[Action]:
+def report_sync_failure(service: Object, why: str) -> list[Action]:
     message = f"Error syncing load balancer: failed to ensure load balancer: {why}"
-    return [Emit(service, "Warning", "SyncLoadBalancerFailed", message)]
+    return [EmitEvent(service, "Warning", "SyncLoadBalancerFailed", message)]
 
 
 def _other_finalizers(service: Object) -> list[str]:
@@ -60,7 +60,9 @@ def _other_finalizers(service: Object) -> list[str]:
     return [name for name in service["metadata"].get("finalizers") or () if name != FINALIZER]
 
 
-def _patch(service: Object, finalizers: list[str], by: str | None, points: list[Object], told: Emit | None) -> Patch:
+def _patch(
+    service: Object, finalizers: list[str], by: str | None, points: list[Object], told: EmitEvent | None
+) -> Patch:
     metadata = service["metadata"]
     patch = {
         "metadata": {

@@ -14,7 +14,7 @@ from kubus.api.errors import ApiError
 Object = dict[str, Any]
 
 # Maximum objects listed per resource in one reconcile. Later reconciles handle the rest.
-PAGE = 500
+LIST_PAGE_SIZE = 500
 # Concurrent list requests, so that an empty Namespace does not need one sequential round trip per resource.
 CONCURRENT_LISTS = 8
 
@@ -23,13 +23,13 @@ class NamespaceController(Controller):
     name = "namespace"
     workers = 4
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.namespaces = self.watch(NAMESPACES, lambda key, old, new: (key,))
         self.pods = self.cache("pods")
         self.pods.on_change(self._on_pod)
         self._lists = asyncio.Semaphore(CONCURRENT_LISTS)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         cached = self.namespaces.get(key)
         if cached is None or not needs_cleanup(cached):
             return []
@@ -42,7 +42,7 @@ class NamespaceController(Controller):
         ):
             return []
         discovered = await discover(self.context.api)
-        content = await self._content(key, discovered.types)
+        content = await self._list_remaining_objects(key, discovered.types)
         return reconcile(namespace, content, discovered.failures, failure, self.clock.wall())
 
     async def _get_uncached(self, name: str) -> Object | None:
@@ -53,7 +53,9 @@ class NamespaceController(Controller):
                 return None
             raise
 
-    async def _content(self, namespace: str, types: Iterable[ResourceType]) -> dict[ResourceType, list[Object]]:
+    async def _list_remaining_objects(
+        self, namespace: str, types: Iterable[ResourceType]
+    ) -> dict[ResourceType, list[Object]]:
         emptied = [type_ for type_ in types if type_.namespaced and {"list", "delete"} <= type_.verbs]
         lists = await asyncio.gather(*(self._list(namespace, type_) for type_ in emptied))
         return dict(zip(emptied, lists, strict=True))
@@ -61,7 +63,7 @@ class NamespaceController(Controller):
     async def _list(self, namespace: str, type_: ResourceType) -> list[Object]:
         async with self._lists:
             try:
-                found = await self.context.api.list(type_.resource, namespace, limit=PAGE)
+                found = await self.context.api.list(type_.resource, namespace, limit=LIST_PAGE_SIZE)
             except ApiError as error:
                 if error.reason == "NotFound":
                     return []  # the resource is no longer served

@@ -29,11 +29,11 @@ FINALIZER = "kubernetes"
 PODS = "pods"
 
 # Most objects are gone when the delete request returns, so check again soon.
-RECHECK_S = 0.1
+RECHECK_DELAY_S = 0.1
 # Poll interval for objects that wait for a kubelet or finalizers. Pod deletions also trigger a reconcile.
 WAIT_FOR_FINALIZERS_S = 2.0
 
-Content = Mapping[ResourceType, Sequence[Object]]
+ObjectsByResource = Mapping[ResourceType, Sequence[Object]]
 
 
 def needs_cleanup(namespace: Object) -> bool:
@@ -42,7 +42,7 @@ def needs_cleanup(namespace: Object) -> bool:
 
 
 def reconcile(
-    namespace: Object, content: Content, failures: Mapping[str, str], failure: Failure | None, now: float
+    namespace: Object, content: ObjectsByResource, failures: Mapping[str, str], failure: Failure | None, now: float
 ) -> list[Action]:
     """Return the actions for the next step of a Namespace deletion.
 
@@ -60,7 +60,7 @@ def reconcile(
     name = namespace["metadata"]["name"]
     pods = {type_: items for type_, items in left.items() if type_.resource == PODS}
     deletions = [action for type_, items in (pods or left).items() for action in _delete_all(name, type_, items)]
-    wait_s = RECHECK_S if deletions else WAIT_FOR_FINALIZERS_S
+    wait_s = RECHECK_DELAY_S if deletions else WAIT_FOR_FINALIZERS_S
     return [*actions, *deletions, RequeueAfter(wait_s)]
 
 
@@ -84,38 +84,38 @@ def _finalize(namespace: Object) -> Update:
 
 
 def observed_status(
-    namespace: Object, left: Content, failures: Mapping[str, str], failure: Failure | None, now: float
+    namespace: Object, left: ObjectsByResource, failures: Mapping[str, str], failure: Failure | None, now: float
 ) -> Object:
     """Return a Namespace status whose conditions explain what blocks the deletion."""
     status = copied(namespace.get("status") or {})
     status["phase"] = "Terminating"
     conditions = (
-        _discovery(failures),
-        ("NamespaceDeletionGroupVersionParsingFailure", "False", "ParsedGroupVersions", _PARSED),
-        _deletion(failure),
-        _remaining(left),
-        _finalizers(left),
+        _discovery_failure_condition(failures),
+        ("NamespaceDeletionGroupVersionParsingFailure", "False", "ParsedGroupVersions", _PARSING_SUCCEEDED_CONDITION),
+        _deletion_failure_condition(failure),
+        _content_remaining_condition(left),
+        _finalizers_remaining_condition(left),
     )
     for type_, value, reason, message in conditions:
         set_condition(status, type_, value, reason, message, now)
     return status
 
 
-_PARSED = "All legacy kube types successfully parsed"
-_NOT_COMPLETE = "unable to retrieve the complete list of server APIs"
+_PARSING_SUCCEEDED_CONDITION = "All legacy kube types successfully parsed"
+_INCOMPLETE_DISCOVERY_MESSAGE = "unable to retrieve the complete list of server APIs"
 _Condition = tuple[str, str, str, str]
 
 
-def _discovery(failures: Mapping[str, str]) -> _Condition:
+def _discovery_failure_condition(failures: Mapping[str, str]) -> _Condition:
     type_ = "NamespaceDeletionDiscoveryFailure"
     if not failures:
         return type_, "False", "ResourcesDiscovered", "All resources successfully discovered"
     said = ", ".join(f"{group_version}: {why}" for group_version, why in sorted(failures.items()))
-    message = f"Discovery failed for some groups, {len(failures)} failing: {_NOT_COMPLETE}: {said}"
+    message = f"Discovery failed for some groups, {len(failures)} failing: {_INCOMPLETE_DISCOVERY_MESSAGE}: {said}"
     return type_, "True", "DiscoveryFailed", message
 
 
-def _deletion(failure: Failure | None) -> _Condition:
+def _deletion_failure_condition(failure: Failure | None) -> _Condition:
     type_ = "NamespaceDeletionContentFailure"
     if failure is None or failure.verb != "delete":
         return type_, "False", "ContentDeleted", "All content successfully deleted, may be waiting on finalization"
@@ -123,7 +123,7 @@ def _deletion(failure: Failure | None) -> _Condition:
     return type_, "True", "ContentDeletionFailed", message
 
 
-def _remaining(left: Content) -> _Condition:
+def _content_remaining_condition(left: ObjectsByResource) -> _Condition:
     type_ = "NamespaceContentRemaining"
     if not left:
         return type_, "False", "ContentRemoved", "All content successfully removed"
@@ -131,7 +131,7 @@ def _remaining(left: Content) -> _Condition:
     return type_, "True", "SomeResourcesRemain", f"Some resources are remaining: {', '.join(said)}"
 
 
-def _finalizers(left: Content) -> _Condition:
+def _finalizers_remaining_condition(left: ObjectsByResource) -> _Condition:
     type_ = "NamespaceFinalizersRemaining"
     counts = Counter(
         finalizer

@@ -8,7 +8,7 @@ import ipaddress
 from collections.abc import Sequence
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Emit, Failure, Patch
+from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Failure, Patch
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.objects.pods import is_terminating
 
@@ -53,14 +53,14 @@ class SubnetPool:
         """Return the Node's subnet, a free one if it has none yet. Raises PoolExhaustedError."""
         held = self._taken.get(node)
         if held:
-            return self._subnet(min(held))
+            return self._subnet_at_index(min(held))
         for step in range(self._count):
             index = (self._next + step) % self._count
             if index not in self._owners:
                 self._next = (index + 1) % self._count
                 self._owners[index] = {node}
                 self._taken[node] = {index}
-                return self._subnet(index)
+                return self._subnet_at_index(index)
         raise PoolExhaustedError(f"all {self._count} subnets of {self._network} are taken")
 
     def release(self, node: str) -> bool:
@@ -87,12 +87,12 @@ class SubnetPool:
         last = min((int(network.broadcast_address) - base) // self._size, self._count - 1)
         return set(range(first, last + 1))
 
-    def _subnet(self, index: int) -> str:
+    def _subnet_at_index(self, index: int) -> str:
         address = self._network.network_address + index * self._size
         return f"{address}/{self._prefix_length}"
 
 
-def occupy(node: Object, pools: Sequence[SubnetPool]) -> bool:
+def reserve_existing_subnets(node: Object, pools: Sequence[SubnetPool]) -> bool:
     """Reserve a Node's existing subnets. Return False if one is outside its pool or overlaps another Node's."""
     held = zip(pools, subnets_of(node), strict=False)  # a Node created before dual-stack was enabled has only one
     return all([pool.occupy(node["metadata"]["name"], subnet) for pool, subnet in held])
@@ -107,7 +107,7 @@ def reconcile(node: Object, *pools: SubnetPool) -> list[Action]:
     """Return the write that gives a Node a subnet of each pool. Raises PoolExhaustedError."""
     metadata = node["metadata"]
     if subnets_of(node):
-        occupy(node, pools)
+        reserve_existing_subnets(node, pools)
         return []
     if is_terminating(node):
         return []
@@ -122,20 +122,20 @@ def reconcile(node: Object, *pools: SubnetPool) -> list[Action]:
 class NodeIpamController(Controller):
     name = "node-ipam"
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         network = self.context.config.network
         lengths = (network.node_cidr_mask, network.node_cidr_mask_ipv6)
         self._pools = [SubnetPool(*each) for each in zip(network.pod_cidrs, lengths, strict=False)]
         self._waiting: set[str] = set()
         self.nodes = self.watch("nodes", self._keys)
 
-    async def begin(self) -> None:
+    async def on_caches_synced(self) -> None:
         for node in self.nodes.list():
-            if not occupy(node, self._pools):
+            if not reserve_existing_subnets(node, self._pools):
                 said = "a node's pod CIDR is outside the pod network or overlaps another node's"
                 self.log.warning(said, podCIDR=", ".join(subnets_of(node)))
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         node = self.nodes.get(key)
         if node is None:
             return []
@@ -143,7 +143,7 @@ class NodeIpamController(Controller):
             actions = reconcile(node, *self._pools)
         except PoolExhaustedError:
             self._waiting.add(key)
-            return [Emit(node, "Normal", "CIDRNotAvailable", f"Node {key} status is now: CIDRNotAvailable")]
+            return [EmitEvent(node, "Normal", "CIDRNotAvailable", f"Node {key} status is now: CIDRNotAvailable")]
         self._waiting.discard(key)
         return actions
 

@@ -20,51 +20,51 @@ from kubus.actors.controller_manager.control_loop.actions import (
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import BY_NODE, index_by_node
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_terminal, is_terminating
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.meta import key_of
 from kubus.api.objects.disruption import disruption_target
 
 Object = dict[str, Any]
 
-QUARANTINE_S = 40.0  # delay before the Pods of a missing Node are deleted, as in Kubernetes
+MISSING_NODE_GRACE_S = 40.0  # delay before the Pods of a missing Node are deleted, as in Kubernetes
 TERMINATED_THRESHOLD = 12_500  # finished Pods kept for their logs and status; the oldest are deleted first
-BATCH = 500  # finished Pods removed in one reconcile
+DELETE_BATCH_SIZE = 500  # finished Pods removed in one reconcile
 
-OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
+OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
 
-TERMINATED = "finished pods"  # queue key for the threshold check; Pod keys never contain a space
+TERMINATED_PODS_KEY = "finished pods"  # queue key for the threshold check; Pod keys never contain a space
 
 
 def reconcile(pod: Pod, node: Object | None, missing_for_s: float, now: float) -> list[Action]:
     """Return actions that delete a Pod whose Node is gone or out of service, or that is terminating unscheduled."""
     name = pod["spec"].get("nodeName")
     if not name:
-        return [_remove(pod)] if is_terminating(pod) else []
+        return [_force_delete_pod(pod)] if is_terminating(pod) else []
     if node is not None:
         is_lost = is_terminating(pod) and is_out_of_service(node)
-        return [*_fail(pod), _remove(pod)] if is_lost else []
-    if missing_for_s < QUARANTINE_S:
-        return [RequeueAfter(QUARANTINE_S - missing_for_s)]
+        return [*_mark_pod_failed(pod), _force_delete_pod(pod)] if is_lost else []
+    if missing_for_s < MISSING_NODE_GRACE_S:
+        return [RequeueAfter(MISSING_NODE_GRACE_S - missing_for_s)]
     gone = disruption_target(pod, "DeletionByPodGC", "PodGC: node no longer exists", now)
-    return [ConfirmAbsent("nodes", None, name), *_fail(pod, gone), _remove(pod)]
+    return [ConfirmAbsent("nodes", None, name), *_mark_pod_failed(pod, gone), _force_delete_pod(pod)]
 
 
 def is_out_of_service(node: Object) -> bool:
-    is_tainted = any(taint["key"] == OUT_OF_SERVICE for taint in node["spec"].get("taints") or ())
+    is_tainted = any(taint["key"] == OUT_OF_SERVICE_TAINT for taint in node["spec"].get("taints") or ())
     return is_tainted and (condition(node, "Ready") or {}).get("status") != "True"
 
 
-def surplus(finished: Iterable[Pod], threshold: int) -> list[Action]:
+def delete_excess_terminated_pods(finished: Iterable[Pod], threshold: int) -> list[Action]:
     """Return the removal of the oldest finished Pods beyond the threshold."""
     by_age = sorted(
         finished,
-        key=lambda pod: (seconds_of(pod["metadata"].get("creationTimestamp")), pod["metadata"]["name"]),
+        key=lambda pod: (to_epoch_seconds(pod["metadata"].get("creationTimestamp")), pod["metadata"]["name"]),
     )
-    excess = by_age[: max(min(len(by_age) - threshold, BATCH), 0)]
-    return [Batch(tuple(_remove(pod) for pod in excess), tolerant=True)] if excess else []
+    excess = by_age[: max(min(len(by_age) - threshold, DELETE_BATCH_SIZE), 0)]
+    return [Batch(tuple(_force_delete_pod(pod) for pod in excess), tolerant=True)] if excess else []
 
 
-def _fail(pod: Pod, conditions: Object | None = None) -> list[Action]:
+def _mark_pod_failed(pod: Pod, conditions: Object | None = None) -> list[Action]:
     """Set an unfinished Pod's phase to Failed, so that controllers waiting for it notice."""
     if is_terminal(pod):
         return []
@@ -76,7 +76,7 @@ def _fail(pod: Pod, conditions: Object | None = None) -> list[Action]:
     return [Patch("pods", metadata["namespace"], metadata["name"], patch, subresource="status")]
 
 
-def _remove(pod: Pod) -> Delete:
+def _force_delete_pod(pod: Pod) -> Delete:
     metadata = pod["metadata"]
     return Delete("pods", metadata["namespace"], metadata["name"], metadata["uid"], grace_period_s=0)
 
@@ -85,22 +85,24 @@ class PodGcController(Controller):
     name = "pod-garbage-collector"
     workers = 4
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self._missing_since: dict[str, float] = {}
         self._finished: set[str] = set()
-        self.nodes = self.watch("nodes", self._keys_of_node)
-        self.pods = self.watch("pods", self._keys_of_pod)
+        self.nodes = self.watch("nodes", self._keys_affected_by_node)
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
         index_by_node(self.caches, self.pods)
 
-    async def begin(self) -> None:
+    async def on_caches_synced(self) -> None:
         for pod in self.pods.list():
-            for key in self._keys_of_pod(key_of(pod), None, pod):
+            for key in self._keys_affected_by_pod(key_of(pod), None, pod):
                 self.queue.add(key)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
-        if key == TERMINATED:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
+        if key == TERMINATED_PODS_KEY:
             found = [pod for name in self._finished if (pod := self.pods.get(name)) is not None]
-            return surplus([pod for pod in found if not is_terminating(pod)], TERMINATED_THRESHOLD)
+            return delete_excess_terminated_pods(
+                [pod for pod in found if not is_terminating(pod)], TERMINATED_THRESHOLD
+            )
         pod = self.pods.get(key)
         if pod is None:
             return []
@@ -112,7 +114,7 @@ class PodGcController(Controller):
             missing_for_s = monotonic - self._missing_since.setdefault(name, monotonic)
         return reconcile(pod, node, missing_for_s, self.clock.wall())
 
-    def _keys_of_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         if new is None:
             self._missing_since[key] = self.clock.monotonic()
         else:
@@ -121,13 +123,13 @@ class PodGcController(Controller):
                 return ()
         return [key_of(pod) for pod in self.pods.by_index(BY_NODE, key)]
 
-    def _keys_of_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if new is None or not is_terminal(new):
             self._finished.discard(key)
         else:
             self._finished.add(key)
         if len(self._finished) > TERMINATED_THRESHOLD:
-            self.queue.add(TERMINATED)
+            self.queue.add(TERMINATED_PODS_KEY)
         if new is None:
             return ()
         name = new["spec"].get("nodeName")

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Confirm, Patch
+from kubus.actors.controller_manager.control_loop.actions import Action, ConfirmExists, Patch
 from kubus.actors.controller_manager.objects.pods import is_terminating
 from kubus.api.meta import controller_of, owner_reference
 
@@ -32,7 +32,7 @@ class ClaimedObjects:
     actions: list[Action]
 
 
-def claim(
+def claim_objects(
     owner_resource: str,
     owner: Object,
     resource: str,
@@ -57,9 +57,9 @@ def claim(
     actions: list[Action] = []
     if adopt:
         metadata = owner["metadata"]
-        actions.append(Confirm(owner_resource, metadata.get("namespace"), metadata["name"], uid))
+        actions.append(ConfirmExists(owner_resource, metadata.get("namespace"), metadata["name"], uid))
         actions += [_adopt(owner, resource, obj) for obj in adopt]
-    actions += [without_owners(resource, obj, {uid}) for obj in release]
+    actions += [remove_owners_patch(resource, obj, {uid}) for obj in release]
     return ClaimedObjects(owned + adopt, actions)
 
 
@@ -68,7 +68,7 @@ def _adopt(owner: Object, resource: str, obj: Object) -> Patch:
     return _patch_references(resource, obj, references)
 
 
-def without_owners(resource: str, obj: Object, uids: set[str]) -> Patch:
+def remove_owners_patch(resource: str, obj: Object, uids: set[str]) -> Patch:
     """Return a patch that removes the owner references with these UIDs."""
     references = [entry for entry in obj["metadata"].get("ownerReferences") or () if entry.get("uid") not in uids]
     return _patch_references(resource, obj, references)

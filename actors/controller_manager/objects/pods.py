@@ -5,7 +5,7 @@
 
 from typing import Any
 
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.meta import get_condition
 
 Pod = dict[str, Any]
@@ -48,7 +48,7 @@ def available_at(pod: Pod, min_ready_s: int) -> float:
         return NEVER
     if min_ready_s == 0:
         return 0.0
-    since = seconds_of(ready.get("lastTransitionTime"), NEVER)
+    since = to_epoch_seconds(ready.get("lastTransitionTime"), NEVER)
     return since + min_ready_s
 
 
@@ -61,10 +61,10 @@ def ready_since(pod: Pod) -> float:
     ready = condition(pod, "Ready")
     if ready is None or ready.get("status") != "True":
         return 0.0
-    return seconds_of(ready.get("lastTransitionTime"))
+    return to_epoch_seconds(ready.get("lastTransitionTime"))
 
 
-def restarts(pod: Pod) -> int:
+def max_container_restarts(pod: Pod) -> int:
     """Return the greatest restart count among the Pod's containers."""
     status = pod.get("status") or {}
     counts = [entry.get("restartCount", 0) for entry in status.get("containerStatuses") or ()]

@@ -18,7 +18,7 @@ class ScaleUnavailableError(Exception):
     """The kind does not exist or has no scale subresource. The message is shown to users."""
 
 
-class Kind(NamedTuple):
+class ResourceMapping(NamedTuple):
     """The resource that serves a kind. `name` is plural[.group], and `resource` has the `ApiClient` format."""
 
     name: str
@@ -27,7 +27,7 @@ class Kind(NamedTuple):
     has_scale: bool
 
 
-class Api(Protocol):
+class ScaleApiClient(Protocol):
     """The part of `kubus.api.client.ApiClient` that scales need."""
 
     async def call(self, verb: str, path: str, query: str = "") -> Any: ...
@@ -37,14 +37,14 @@ class Api(Protocol):
     ) -> Object: ...
 
 
-class Kinds:
+class RestMapper:
     """A cached mapping from kinds to API resources."""
 
-    def __init__(self, api: Api):
+    def __init__(self, api: ScaleApiClient):
         self._api = api
-        self._known: dict[tuple[str, str], Kind] = {}
+        self._known: dict[tuple[str, str], ResourceMapping] = {}
 
-    async def of(self, api_version: str, kind: str) -> Kind:
+    async def of(self, api_version: str, kind: str) -> ResourceMapping:
         """Return the resource for a kind. Raises ScaleUnavailableError for an unknown kind, ApiError or BusError."""
         known = self._known.get((api_version, kind))
         if known is None:
@@ -57,7 +57,7 @@ class Kinds:
     def forget(self, api_version: str, kind: str) -> None:
         self._known.pop((api_version, kind), None)
 
-    async def _discover(self, api_version: str, kind: str) -> Kind:
+    async def _discover(self, api_version: str, kind: str) -> ResourceMapping:
         group, _, version = api_version.rpartition("/")
         no_match = ScaleUnavailableError(f'no matches for kind "{kind}" in version "{api_version}"')
         try:
@@ -71,13 +71,13 @@ class Kinds:
             raise no_match
         name = f"{row.name}.{group}" if group else row.name
         has_scale = any(other.name == f"{row.name}/scale" for other in rows)
-        return Kind(name, f"{name}/{version}" if group else name, row.namespaced, has_scale)
+        return ResourceMapping(name, f"{name}/{version}" if group else name, row.namespaced, has_scale)
 
 
-class Scales:
-    def __init__(self, api: Api):
+class ScaleReader:
+    def __init__(self, api: ScaleApiClient):
         self._api = api
-        self.kinds = Kinds(api)
+        self.kinds = RestMapper(api)
 
     async def get(self, api_version: str, kind: str, namespace: str, name: str) -> tuple[str, Object]:
         """Return (resource, Scale) of an object. Raises ScaleUnavailableError, ApiError (NotFound too), BusError."""

@@ -3,7 +3,7 @@
 from kubus.api.meta import parse_time
 
 
-def seconds_of(timestamp: str | None, default: float = 0.0) -> float:
+def to_epoch_seconds(timestamp: str | None, default: float = 0.0) -> float:
     """Return an API timestamp as seconds since the epoch, or `default` if it is missing or invalid."""
     if not timestamp:
         return default

@@ -9,7 +9,7 @@ from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action, ConfirmAbsent, Delete, Patch, Update
 from kubus.actors.controller_manager.objects.pods import Pod, is_terminating
-from kubus.actors.controller_manager.resource_claims.pods import CLAIMS, is_done
+from kubus.actors.controller_manager.resource_claims.pods import CLAIMS, is_pod_finished
 from kubus.api.meta import controller_of
 
 Object = dict[str, Any]
@@ -21,34 +21,36 @@ def reconcile_claim(claim: Object, pod_of: Callable[[str], Pod | None]) -> list[
     """Return the next actions for a ResourceClaim. `pod_of` looks up a Pod by name in the claim's namespace."""
     status = claim.get("status") or {}
     reserved = status.get("reservedFor") or []
-    gone = [one for one in reserved if one.get("resource") == "pods" and _is_gone(one, pod_of(one["name"]))]
+    gone = [one for one in reserved if one.get("resource") == "pods" and _is_consumer_gone(one, pod_of(one["name"]))]
     left = [one for one in reserved if one not in gone]
     finalizers = claim["metadata"].get("finalizers") or []
     if gone:
         namespace = claim["metadata"]["namespace"]
         sure = [ConfirmAbsent("pods", namespace, one["name"], one["uid"]) for one in gone if not pod_of(one["name"])]
-        return [*sure, _with_status(claim, left, frees=not left and FINALIZER in finalizers)]
+        return [*sure, _build_status_update(claim, left, frees=not left and FINALIZER in finalizers)]
     if is_terminating(claim):
         if reserved or FINALIZER not in finalizers:
             return []
         return [
-            _with_status(claim, left, frees=True) if status.get("allocation") else _remove_finalizer(claim, finalizers)
+            _build_status_update(claim, left, frees=True)
+            if status.get("allocation")
+            else _remove_finalizer(claim, finalizers)
         ]
     owner = controller_of(claim)
     if reserved or owner is None or owner["kind"] != "Pod" or owner["apiVersion"] != "v1":
         return []
     pod = pod_of(owner["name"])
-    if pod is None or (pod["metadata"]["uid"] == owner["uid"] and not is_done(pod)):
+    if pod is None or (pod["metadata"]["uid"] == owner["uid"] and not is_pod_finished(pod)):
         return []  # if the Pod was deleted, the garbage collector deletes the claim
     metadata = claim["metadata"]
     return [Delete(CLAIMS, metadata["namespace"], metadata["name"], metadata["uid"])]
 
 
-def _is_gone(consumer: Object, pod: Pod | None) -> bool:
-    return pod is None or pod["metadata"]["uid"] != consumer["uid"] or is_done(pod)
+def _is_consumer_gone(consumer: Object, pod: Pod | None) -> bool:
+    return pod is None or pod["metadata"]["uid"] != consumer["uid"] or is_pod_finished(pod)
 
 
-def _with_status(claim: Object, reserved: list[Object], frees: bool) -> Update:
+def _build_status_update(claim: Object, reserved: list[Object], frees: bool) -> Update:
     """Return a status update conditional on the resourceVersion, as the scheduler may be adding a reservation."""
     status = {name: value for name, value in claim["status"].items() if name != "reservedFor"}
     if frees:

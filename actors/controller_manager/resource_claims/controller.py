@@ -26,43 +26,43 @@ class ResourceClaimController(Controller):
     name = "resourceclaim"
     component = "resource_claim"
 
-    def set_up(self) -> None:
-        self.pods = self.watch("pods", self._keys_of_pod)
-        self.claims = self.watch(CLAIMS, self._keys_of_claim)
-        self.templates = self.watch(TEMPLATES, self._keys_of_template)
+    def register_watches(self) -> None:
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
+        self.claims = self.watch(CLAIMS, self._keys_affected_by_claim)
+        self.templates = self.watch(TEMPLATES, self._keys_affected_by_template)
         index_by_controller(self.caches, self.claims)
-        self.caches.index(self.pods, BY_CLAIM, lambda pod: _within(pod, claim_names(pod).values()))
-        self.caches.index(self.pods, BY_TEMPLATE, lambda pod: _within(pod, _templates_of(pod)))
+        self.caches.index(self.pods, BY_CLAIM, lambda pod: _namespaced_keys(pod, claim_names(pod).values()))
+        self.caches.index(self.pods, BY_TEMPLATE, lambda pod: _namespaced_keys(pod, _claim_template_names(pod)))
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         if key.startswith(CLAIM):
             claim = self.claims.get(key.removeprefix(CLAIM))
             if claim is None:
                 return []
             return reconcile_claim(claim, lambda name: self.pods.get(f"{namespace_of(claim)}/{name}"))
         pod = self.pods.get(key.removeprefix(POD))
-        return [] if pod is None or not requests_devices(pod) else self._decide_pod(pod)
+        return [] if pod is None or not requests_devices(pod) else self._actions_for_pod(pod)
 
-    def _decide_pod(self, pod: Object) -> list[Action]:
+    def _actions_for_pod(self, pod: Object) -> list[Action]:
         namespace = namespace_of(pod)
         named = [self.claims.get(f"{namespace}/{name}") for name in claim_names(pod).values()]
         owned = self.claims.by_index(BY_CONTROLLER, pod["metadata"]["uid"])
-        templates = [self.templates.get(f"{namespace}/{name}") for name in _templates_of(pod)]
-        return reconcile_pod(pod, _by_name([*named, *owned]), _by_name(templates))
+        templates = [self.templates.get(f"{namespace}/{name}") for name in _claim_template_names(pod)]
+        return reconcile_pod(pod, _index_by_name([*named, *owned]), _index_by_name(templates))
 
-    def _keys_of_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         pod = new or old
         if pod is None or not requests_devices(pod):
             return ()
         names = {name for one in (old, new) if one is not None for name in claim_names(one).values()}
         return [POD + key, *(f"{CLAIM}{namespace_of(pod)}/{name}" for name in sorted(names))]
 
-    def _keys_of_claim(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_claim(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         keys = [CLAIM + key, *self._pods(BY_CLAIM, key)]
         owner = controller_of(new or old or {"metadata": {}})
         return [*keys, f"{POD}{key.partition('/')[0]}/{owner['name']}"] if owner is not None else keys
 
-    def _keys_of_template(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_template(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         return self._pods(BY_TEMPLATE, key) if new is not None else ()
 
     def _pods(self, index: str, value: str) -> list[str]:
@@ -70,14 +70,14 @@ class ResourceClaimController(Controller):
         return [f"{POD}{namespace_of(pod)}/{pod['metadata']['name']}" for pod in found]
 
 
-def _within(pod: Object, names: Iterable[str]) -> list[str]:
+def _namespaced_keys(pod: Object, names: Iterable[str]) -> list[str]:
     return [f"{namespace_of(pod)}/{name}" for name in names]
 
 
-def _templates_of(pod: Object) -> list[str]:
+def _claim_template_names(pod: Object) -> list[str]:
     asked = pod["spec"].get("resourceClaims") or ()
     return [one["resourceClaimTemplateName"] for one in asked if one.get("resourceClaimTemplateName")]
 
 
-def _by_name(found: Iterable[Object | None]) -> dict[str, Object]:
+def _index_by_name(found: Iterable[Object | None]) -> dict[str, Object]:
     return {one["metadata"]["name"]: one for one in found if one is not None}

@@ -7,7 +7,14 @@ duplicate.
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import ERROR_MARK, Action, Create, Emit, Patch, Update
+from kubus.actors.controller_manager.control_loop.actions import (
+    ERROR_PLACEHOLDER,
+    Action,
+    Create,
+    EmitEvent,
+    Patch,
+    Update,
+)
 from kubus.actors.controller_manager.objects.pods import Pod, is_terminal, is_terminating
 from kubus.api.meta import is_controlled_by, owner_reference
 
@@ -16,12 +23,12 @@ Object = dict[str, Any]
 CLAIMS = "resourceclaims.resource.k8s.io"
 TEMPLATES = "resourceclaimtemplates.resource.k8s.io"
 POD_CLAIM_ANNOTATION = "resource.kubernetes.io/pod-claim-name"
-EXTENDED = "<extended-resources>"  # cannot collide with a valid claim name
+EXTENDED_RESOURCES_CLAIM_NAME = "<extended-resources>"  # cannot collide with a valid claim name
 MAX_RESERVATIONS = 256  # the API's limit
-LONGEST_PREFIX = 57  # of a generated name, leaving space for the five-character suffix
+MAX_NAME_PREFIX_LENGTH = 57  # of a generated name, leaving space for the five-character suffix
 
 
-def is_done(pod: Pod) -> bool:
+def is_pod_finished(pod: Pod) -> bool:
     """Return whether no container of the Pod will run again."""
     return is_terminal(pod) or (is_terminating(pod) and not pod["spec"].get("nodeName"))
 
@@ -37,7 +44,9 @@ def claim_names(pod: Pod) -> dict[str, str]:
     """
     status = pod.get("status") or {}
     names = {one["name"]: one.get("resourceClaimName") or "" for one in status.get("resourceClaimStatuses") or ()}
-    names[EXTENDED] = (status.get("extendedResourceClaimStatus") or {}).get("resourceClaimName") or ""
+    names[EXTENDED_RESOURCES_CLAIM_NAME] = (status.get("extendedResourceClaimStatus") or {}).get(
+        "resourceClaimName"
+    ) or ""
     for one in pod["spec"].get("resourceClaims") or ():
         if one.get("resourceClaimName"):
             names[one["name"]] = one["resourceClaimName"]
@@ -52,19 +61,19 @@ def reconcile_pod(pod: Pod, claims: Mapping[str, Object], templates: Mapping[str
     made: list[Action] = []
     for asked in pod["spec"].get("resourceClaims") or ():
         template, name = asked.get("resourceClaimTemplateName"), asked["name"]
-        if not template or _is_for(claims.get(names.get(name, "")), pod):
+        if not template or _is_owned_by_pod(claims.get(names.get(name, "")), pod):
             continue
         if (found := _find_generated_claim(pod, name, claims.values())) is not None:
             names[name] = found["metadata"]["name"]
         elif template in templates:
-            made.append(_create(pod, name, templates[template]))
+            made.append(_create_claim(pod, name, templates[template]))
         else:
             why = f'PodResourceClaim {name}: resource claim template "{template}": not found'
-            made.append(Emit(pod, "Warning", "FailedResourceClaimCreation", why))
+            made.append(EmitEvent(pod, "Warning", "FailedResourceClaimCreation", why))
     return [*made, *_record_claim_names(pod, names), *_reserve_claims(pod, names.values(), claims)]
 
 
-def _is_for(claim: Object | None, pod: Pod) -> bool:
+def _is_owned_by_pod(claim: Object | None, pod: Pod) -> bool:
     return claim is not None and is_controlled_by(claim, pod)
 
 
@@ -74,10 +83,10 @@ def _find_generated_claim(pod: Pod, name: str, claims: Iterable[Object]) -> Obje
     return min(own, key=lambda claim: claim["metadata"]["name"], default=None)
 
 
-def _create(pod: Pod, name: str, template: Object) -> Create:
+def _create_claim(pod: Pod, name: str, template: Object) -> Create:
     given = template["spec"].get("metadata") or {}
     metadata: Object = {
-        "generateName": _prefix(pod["metadata"]["name"], name),
+        "generateName": _generate_name_prefix(pod["metadata"]["name"], name),
         "namespace": pod["metadata"]["namespace"],
         "annotations": {**(given.get("annotations") or {}), POD_CLAIM_ANNOTATION: name},
         "ownerReferences": [owner_reference({"apiVersion": "v1", "kind": "Pod", **pod})],
@@ -85,16 +94,16 @@ def _create(pod: Pod, name: str, template: Object) -> Create:
     if given.get("labels"):
         metadata["labels"] = given["labels"]
     claim = {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": metadata}
-    failed = Emit(pod, "Warning", "FailedResourceClaimCreation", f"PodResourceClaim {name}: {ERROR_MARK}")
+    failed = EmitEvent(pod, "Warning", "FailedResourceClaimCreation", f"PodResourceClaim {name}: {ERROR_PLACEHOLDER}")
     return Create(CLAIMS, {**claim, "spec": template["spec"]["spec"]}, failed=failed)
 
 
-def _prefix(pod: str, name: str) -> str:
+def _generate_name_prefix(pod: str, name: str) -> str:
     """Return a generateName prefix from the Pod and claim names, truncating both proportionally if necessary."""
     whole = f"{pod}-{name}-"
-    if len(whole) <= LONGEST_PREFIX:
+    if len(whole) <= MAX_NAME_PREFIX_LENGTH:
         return whole
-    return f"{pod[: len(pod) * LONGEST_PREFIX // len(whole)]}-{name[: len(name) * LONGEST_PREFIX // len(whole)]}"
+    return "-".join(part[: len(part) * MAX_NAME_PREFIX_LENGTH // len(whole)] for part in (pod, name))
 
 
 def _record_claim_names(pod: Pod, names: Mapping[str, str]) -> list[Action]:

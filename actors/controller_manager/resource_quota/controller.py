@@ -5,42 +5,105 @@ the quota's resourceVersion, so the update conflicts and is retried. A recount t
 """
 
 import asyncio
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter
+from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter, Update
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.discovery import discover
 from kubus.actors.controller_manager.control_loop.relations import namespace_of
-from kubus.actors.controller_manager.resource_quota.reconcile import counted_resources, may_release_quota, reconcile
 from kubus.api.errors import ApiError
+from kubus.api.objects.quota.amounts import Amounts, amounts, written
+from kubus.api.objects.quota.usage import group_resource_of, total
 from kubus.runtime.informer import Informer
 
 Object = dict[str, Any]
+_TERMINAL_PHASES = frozenset({"Failed", "Succeeded"})
+
+
+def counted_resources(quota: Object) -> set[str]:
+    """Return the resources that a quota counts, as plural[.group]."""
+    return {group_resource_of(name) for name in (quota.get("spec") or {}).get("hard") or {}} - {""}
+
+
+def reconcile(quota: Object, content: Mapping[str, Sequence[Object]], now: float) -> list[Action]:
+    """Return the update that corrects the quota's status. `content` has all objects of each counted, served resource.
+
+    As in Kubernetes, a quota name that matches no resource gets no `used` entry.
+    """
+    used: Amounts = {}
+    for resource, objs in content.items():
+        used |= total(quota, resource, objs, now)
+    hard = (quota.get("spec") or {}).get("hard") or {}
+    status = quota.get("status") or {}
+    if _quantities_equal(status.get("hard"), hard) and _quantities_equal(status.get("used"), written(used)):
+        return []
+    wanted = {"hard": hard, "used": written(used)}
+    return [Update("resourcequotas", {**quota, "status": wanted}, subresource="status")]
+
+
+def _quantities_equal(one: Mapping[str, str] | None, other: Mapping[str, str]) -> bool:
+    left, right = amounts(one), amounts(other)
+    return left.keys() == right.keys() and all(left[name].value == right[name].value for name in left)
+
+
+def may_release_quota(resource: str, old: Object | None, new: Object | None) -> bool:
+    """Return whether an object change may lower quota usage. Admission has already counted any increase."""
+    if old is None:
+        return False
+    if new is None:
+        return True
+    if resource == "pods":
+        return (
+            _is_pod_terminal(new)
+            and not _is_pod_terminal(old)
+            or _pod_resource_fields(new) != _pod_resource_fields(old)
+        )
+    if resource == "services":
+        before, after = old.get("spec") or {}, new.get("spec") or {}
+        return before.get("type") != after.get("type") or len(before.get("ports") or ()) > len(after.get("ports") or ())
+    if resource == "persistentvolumeclaims":
+        return _pvc_resource_fields(old) != _pvc_resource_fields(new)
+    return False
+
+
+def _is_pod_terminal(pod: Object) -> bool:
+    return (pod.get("status") or {}).get("phase") in _TERMINAL_PHASES
+
+
+def _pod_resource_fields(pod: Object) -> list[Any]:
+    spec = pod.get("spec") or {}
+    return [spec.get("resources"), *(one.get("resources") for one in spec.get("containers") or ())]
+
+
+def _pvc_resource_fields(claim: Object) -> tuple[Any, Any]:
+    return (claim.get("spec") or {}).get("resources"), (claim.get("status") or {}).get("allocatedResources")
+
 
 QUOTAS = "resourcequotas"
-DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
-BY_COUNTED = "by counted resource"
+CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
+BY_COUNTED_RESOURCE = "by counted resource"
 RESYNC_S = 300.0  # full recount interval, as in Kubernetes; catches changes that produced no watch event
 # Delay that merges a burst of deletions into one recount.
-GATHER_S = 0.2
-DEFINITION_SETTLES_S = 1.0  # time for a CRD change to take effect in the API server
+RECOUNT_DEBOUNCE_S = 0.2
+CRD_RECOUNT_DELAY_S = 1.0  # time for a CRD change to take effect in the API server
 # Resources whose updates can also release quota. Other controllers already cache them in full.
-_FULLY_CACHED = ("pods", "services", "persistentvolumeclaims")
+_FULLY_CACHED_RESOURCES = ("pods", "services", "persistentvolumeclaims")
 
 
 class ResourceQuotaController(Controller):
     name = "resourcequota"
     workers = 4
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self._followed: dict[str, Informer] = {}
-        self.quotas = self.watch(QUOTAS, self._keys_of_quota)
-        self.caches.index(self.quotas, BY_COUNTED, counted_resources)
-        self.caches.informer(DEFINITIONS, metadata_only=True).on_change(self._definition_changed)
-        for resource in _FULLY_CACHED:
+        self.quotas = self.watch(QUOTAS, self._keys_affected_by_quota)
+        self.caches.index(self.quotas, BY_COUNTED_RESOURCE, counted_resources)
+        self.caches.informer(CRD_RESOURCE, metadata_only=True).on_change(self._on_crd_changed)
+        for resource in _FULLY_CACHED_RESOURCES:
             self._follow(resource, self.cache(resource))
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         cached = self.quotas.get(key)
         if cached is None:
             return []
@@ -49,7 +112,7 @@ class ResourceQuotaController(Controller):
         if quota is None:
             return []
         wanted = counted_resources(quota)
-        served = {resource: resource for resource in wanted if resource in _FULLY_CACHED}
+        served = {resource: resource for resource in wanted if resource in _FULLY_CACHED_RESOURCES}
         if len(served) < len(wanted):
             discovered = await discover(self.context.api)
             served |= {type_.name: type_.resource for type_ in discovered.types if type_.name in wanted}
@@ -81,23 +144,23 @@ class ResourceQuotaController(Controller):
     def _follow(self, name: str, informer: Informer) -> None:
         self._followed[name] = informer
 
-        def changed(key: str, old: Object | None, new: Object | None) -> None:
+        def on_object_changed(key: str, old: Object | None, new: Object | None) -> None:
             if may_release_quota(name, old, new):
-                self._count_soon(namespace_of(new or old or {}))
+                self._schedule_recount(namespace_of(new or old or {}))
 
-        informer.on_change(changed)
+        informer.on_change(on_object_changed)
 
-    def _definition_changed(self, name: str, old: Object | None, new: Object | None) -> None:
-        for quota in self.quotas.by_index(BY_COUNTED, name):
+    def _on_crd_changed(self, name: str, old: Object | None, new: Object | None) -> None:
+        for quota in self.quotas.by_index(BY_COUNTED_RESOURCE, name):
             metadata = quota["metadata"]
-            self.queue.add_after(f"{metadata['namespace']}/{metadata['name']}", DEFINITION_SETTLES_S)
+            self.queue.add_after(f"{metadata['namespace']}/{metadata['name']}", CRD_RECOUNT_DELAY_S)
 
-    def _count_soon(self, namespace: str) -> None:
+    def _schedule_recount(self, namespace: str) -> None:
         for quota in self.quotas.list():
             if quota["metadata"]["namespace"] == namespace:
-                self.queue.add_after(f"{namespace}/{quota['metadata']['name']}", GATHER_S)
+                self.queue.add_after(f"{namespace}/{quota['metadata']['name']}", RECOUNT_DEBOUNCE_S)
 
-    def _keys_of_quota(self, key: str, old: Object | None, new: Object | None) -> tuple[str, ...]:
+    def _keys_affected_by_quota(self, key: str, old: Object | None, new: Object | None) -> tuple[str, ...]:
         """Enqueue a quota that is new or has a changed spec or invalid status. Ignore usage updates by admission."""
         if new is None:
             return ()

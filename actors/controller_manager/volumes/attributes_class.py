@@ -8,14 +8,14 @@ from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.volumes.persistent_volume.protection import reconcile_finalizer
 from kubus.actors.controller_manager.volumes.persistent_volume.storage import CLAIMS, VOLUMES
 
-CLASSES = "volumeattributesclasses.storage.k8s.io"
+ATTRIBUTES_CLASSES = "volumeattributesclasses.storage.k8s.io"
 FINALIZER = "kubernetes.io/vac-protection"
-BY_ATTRIBUTES = "attributes class"
+BY_ATTRIBUTES_CLASS = "attributes class"
 
 Object = dict[str, Any]
 
 
-def classes_of(obj: Object | None) -> set[str]:
+def attributes_class_names(obj: Object | None) -> set[str]:
     """Return the desired, current and target VolumeAttributesClass names of a claim or volume."""
     if obj is None:
         return set()
@@ -32,18 +32,18 @@ class AttributesClassProtection(Controller):
     name = "volumeattributesclass-protection"
     workers = 2
 
-    def set_up(self) -> None:
-        self.classes = self.watch(CLASSES, lambda key, old, new: (key,))
-        self.users = [self.watch(resource, self._keys_of_user) for resource in (CLAIMS, VOLUMES)]
+    def register_watches(self) -> None:
+        self.classes = self.watch(ATTRIBUTES_CLASSES, lambda key, old, new: (key,))
+        self.users = [self.watch(resource, self._keys_affected_by_pv_or_pvc) for resource in (CLAIMS, VOLUMES)]
         for informer in self.users:
-            self.caches.index(informer, BY_ATTRIBUTES, classes_of)
+            self.caches.index(informer, BY_ATTRIBUTES_CLASS, attributes_class_names)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         found = self.classes.get(key)
         if found is None:
             return []
-        in_use = any(informer.by_index(BY_ATTRIBUTES, key) for informer in self.users)
-        return reconcile_finalizer(CLASSES, found, FINALIZER, in_use)
+        in_use = any(informer.by_index(BY_ATTRIBUTES_CLASS, key) for informer in self.users)
+        return reconcile_finalizer(ATTRIBUTES_CLASSES, found, FINALIZER, in_use)
 
-    def _keys_of_user(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        return classes_of(old) - classes_of(new)
+    def _keys_affected_by_pv_or_pvc(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+        return attributes_class_names(old) - attributes_class_names(new)

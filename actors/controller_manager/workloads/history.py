@@ -19,8 +19,8 @@ CONTROLLER_REVISIONS = "controllerrevisions.apps"
 REVISION_LABEL = "controller-revision-hash"  # Pod label that names the revision the Pod was created from
 HASH_LABEL = "controller.kubernetes.io/hash"
 PREFIX_LIMIT_CHARS = 223  # maximum length of the owner's name in a revision name, as in Kubernetes
-DEFAULT_LIMIT = 10  # number of old revisions to keep
-_NOT_COPIED = frozenset({"kubectl.kubernetes.io/last-applied-configuration"})
+DEFAULT_HISTORY_LIMIT = 10  # number of old revisions to keep
+_ANNOTATIONS_NOT_COPIED = frozenset({"kubectl.kubernetes.io/last-applied-configuration"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,8 +43,8 @@ def template_of(revision: Object) -> Object:
 
 def next_revision(owner: Object, revisions: Sequence[Object], named: Object | None) -> NextRevision:
     """Return the revision for the owner's template. `named` is any existing object with the name `revision_name`."""
-    data = _data(owner)
-    known = sorted(revisions, key=_age)
+    data = _revision_data(owner)
+    known = sorted(revisions, key=_oldest_first_sort_key)
     number = known[-1]["revision"] + 1 if known else 1
     same = [found for found in known if found.get("data") == data]
     if not same:
@@ -58,14 +58,14 @@ def next_revision(owner: Object, revisions: Sequence[Object], named: Object | No
 
 def revision_name(owner: Object) -> str:
     """Return the name for a new revision of the owner's current template."""
-    return f"{owner['metadata']['name'][:PREFIX_LIMIT_CHARS]}-{_hash(owner)}"
+    return f"{owner['metadata']['name'][:PREFIX_LIMIT_CHARS]}-{_current_template_hash(owner)}"
 
 
-def surplus(owner: Object, revisions: Iterable[Object], live: Collection[str]) -> list[Action]:
+def prune_revisions(owner: Object, revisions: Iterable[Object], live: Collection[str]) -> list[Action]:
     """Return deletions for old revisions beyond the history limit. Revisions named in `live` are in use and kept."""
     limit = owner["spec"].get("revisionHistoryLimit")
-    old = sorted((found for found in revisions if found["metadata"]["name"] not in live), key=_age)
-    gone = old[: max(0, len(old) - (DEFAULT_LIMIT if limit is None else limit))]
+    old = sorted((found for found in revisions if found["metadata"]["name"] not in live), key=_oldest_first_sort_key)
+    gone = old[: max(0, len(old) - (DEFAULT_HISTORY_LIMIT if limit is None else limit))]
     return [
         Delete(
             CONTROLLER_REVISIONS, found["metadata"]["namespace"], found["metadata"]["name"], found["metadata"]["uid"]
@@ -75,20 +75,20 @@ def surplus(owner: Object, revisions: Iterable[Object], live: Collection[str]) -
     ]
 
 
-def _data(owner: Object) -> Object:
+def _revision_data(owner: Object) -> Object:
     """Return the revision's data, a strategic merge patch that clients apply to restore the template."""
     return {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
 
 
-def _hash(owner: Object) -> str:
+def _current_template_hash(owner: Object) -> str:
     return template_hash(owner["spec"]["template"], (owner.get("status") or {}).get("collisionCount") or 0)
 
 
 def _new_revision(owner: Object, data: Object, number: int) -> Object:
     metadata = owner["metadata"]
     labels = (owner["spec"]["template"].get("metadata") or {}).get("labels") or {}
-    annotations = {k: v for k, v in (metadata.get("annotations") or {}).items() if k not in _NOT_COPIED}
-    digest = _hash(owner)
+    annotations = {k: v for k, v in (metadata.get("annotations") or {}).items() if k not in _ANNOTATIONS_NOT_COPIED}
+    digest = _current_template_hash(owner)
     return {
         "apiVersion": "apps/v1",
         "kind": "ControllerRevision",
@@ -104,6 +104,6 @@ def _new_revision(owner: Object, data: Object, number: int) -> Object:
     }
 
 
-def _age(revision: Object) -> tuple[Any, ...]:
+def _oldest_first_sort_key(revision: Object) -> tuple[Any, ...]:
     metadata = revision["metadata"]
     return revision.get("revision") or 0, metadata.get("creationTimestamp") or "", metadata["name"]

@@ -6,7 +6,7 @@ from typing import Any
 from kubus.actors.controller_manager.control_loop.actions import Action, Delete, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.objects.pods import condition, is_terminating
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.completion import TERMINAL_CONDITIONS
 from kubus.actors.controller_manager.workloads.job.reconcile import JOBS
 
@@ -21,7 +21,7 @@ def reconcile(job: Object, now: float) -> list[Action]:
     ]
     if ttl_s is None or not ends or is_terminating(job):
         return []
-    left_s = seconds_of(ends[0].get("lastTransitionTime"), now) + ttl_s - now
+    left_s = to_epoch_seconds(ends[0].get("lastTransitionTime"), now) + ttl_s - now
     if left_s > 0:
         return [RequeueAfter(left_s)]
     metadata = job["metadata"]
@@ -37,12 +37,12 @@ def reconcile(job: Object, now: float) -> list[Action]:
 class TtlAfterFinishedController(Controller):
     name = "ttl-after-finished"
 
-    def set_up(self) -> None:
-        self.jobs = self.watch(JOBS, self._keys_of_job)
+    def register_watches(self) -> None:
+        self.jobs = self.watch(JOBS, self._keys_affected_by_job)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         job = self.jobs.get(key)
         return [] if job is None else reconcile(job, self.clock.wall())
 
-    def _keys_of_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         return (key,) if new is not None and new["spec"].get("ttlSecondsAfterFinished") is not None else ()

@@ -195,7 +195,7 @@ class Simulation:
     async def begin(self) -> None:
         self.start()
         for controller in self.controllers:
-            await controller.begin()
+            await controller.on_caches_synced()
 
     def run(self, limit: int = 20_000) -> None:
         """Step until nothing is left to do. A failure names the seed and the step."""

@@ -5,18 +5,30 @@ from typing import Any
 
 import pytest
 
-from kubus.actors.controller_manager.autoscaling.behavior import History, Range, TimedValue, apply_limits, stabilize
+from kubus.actors.controller_manager.autoscaling.behavior import (
+    ReplicaBounds,
+    ScalingHistory,
+    TimedValue,
+    apply_limits,
+    stabilize,
+)
 from kubus.actors.controller_manager.autoscaling.controller import HorizontalPodAutoscalerController
 from kubus.actors.controller_manager.autoscaling.metrics import (
-    Metrics,
+    MetricsReader,
     MetricsUnavailableError,
     Sample,
     selector_string,
 )
-from kubus.actors.controller_manager.autoscaling.reconcile import Decision, Found, Target, reconcile, report_scale_error
-from kubus.actors.controller_manager.control_loop.actions import Action, Emit, Failure, RequeueAfter, Update
+from kubus.actors.controller_manager.autoscaling.reconcile import (
+    MetricResult,
+    ReconcileResult,
+    ScaleTarget,
+    reconcile,
+    report_scale_error,
+)
+from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Failure, RequeueAfter, Update
 from kubus.actors.controller_manager.objects.pods import is_ready
-from kubus.actors.controller_manager.objects.scales import Kinds
+from kubus.actors.controller_manager.objects.scales import RestMapper
 from kubus.actors.controller_manager.workloads.replicaset.controller import ReplicaSetController
 from kubus.api.config import ClusterConfig, ControllerConfig
 from kubus.api.errors import ApiError, not_found
@@ -47,15 +59,17 @@ def running(name: str, *, cpu: str = "100m", age_s: float = 3600, ready: bool = 
     return found
 
 
-def decide(found: Object, pods: list[Object], *values: Found, replicas: int | None = None, **more: Any) -> Decision:
+def decide(
+    found: Object, pods: list[Object], *values: MetricResult, replicas: int | None = None, **more: Any
+) -> ReconcileResult:
     replicas = len(pods) if replicas is None else replicas
     scale = {"metadata": metadata("web"), "spec": {"replicas": replicas}}
     scale["status"] = {"replicas": replicas, "selector": more.pop("selector", "app=web")}
-    target = Target(REPLICA_SETS, scale, pods, more.pop("rivals", ()))
-    return reconcile(found, target, values, more.pop("history", History()), NOW, more.pop("failure", None))
+    target = ScaleTarget(REPLICA_SETS, scale, pods, more.pop("rivals", ()))
+    return reconcile(found, target, values, more.pop("history", ScalingHistory()), NOW, more.pop("failure", None))
 
 
-def size(decision: Decision) -> int | None:
+def size(decision: ReconcileResult) -> int | None:
     sizes = [
         one.obj["spec"]["replicas"]
         for one in decision.actions
@@ -69,7 +83,7 @@ def status_of(actions: list[Action]) -> Object:
     return update.obj["status"]
 
 
-def told(decision: Decision, kind: str) -> tuple[str, str]:
+def told(decision: ReconcileResult, kind: str) -> tuple[str, str]:
     found = get_condition(status_of(decision.actions)["conditions"], kind)
     return found["status"], found["reason"]
 
@@ -100,7 +114,7 @@ def test_replicas_follow_load_outside_tolerance(loads, wanted):
 
 
 def test_scale_down_waits_for_stabilization_window():
-    past = History((TimedValue(NOW - 400, 8), TimedValue(NOW - 200, 3), TimedValue(NOW - 10, 2)))
+    past = ScalingHistory((TimedValue(NOW - 400, 8), TimedValue(NOW - 200, 3), TimedValue(NOW - 10, 2)))
     pods = [running(name) for name in "abcdef"]
     decision = decide(autoscaler(), pods, using(**dict.fromkeys("abcdef", 5)), history=past)
     assert (size(decision), told(decision, "AbleToScale")) == (3, ("True", "SucceededRescale"))
@@ -112,7 +126,7 @@ def test_starting_and_unmeasured_pods_are_estimated_conservatively():
     old, new = [running("a"), running("b")], running("new", age_s=20, ready=False)
     assert size(decide(autoscaler(), [*old, new], using(a=90, b=90, new=900))) == 4  # 180 of 300
     assert size(decide(autoscaler(), [*old, running("silent")], using(a=90, b=90))) == 4
-    steady = History((TimedValue(NOW - 400, 3),))
+    steady = ScalingHistory((TimedValue(NOW - 400, 3),))
     assert size(decide(autoscaler(), [*old, running("silent")], using(a=10, b=10), history=steady)) is None
     gone = running("gone", deleting=True)
     assert size(decide(autoscaler(), [*old, gone], using(a=100, b=100, gone=0), replicas=2)) == 4
@@ -131,10 +145,10 @@ def test_highest_proposal_wins_and_missing_metric_blocks_scale_down():
     assert size(decision) == 5
     assert status_of(decision.actions)["currentMetrics"][1]["external"]["current"] == {"averageValue": "22500m"}
     assert size(decide(found, pods, using(a=100, b=100), MetricsUnavailableError("none"))) == 4
-    steady = History((TimedValue(NOW - 400, 2),))
+    steady = ScalingHistory((TimedValue(NOW - 400, 2),))
     decision = decide(found, pods, using(a=1, b=1), MetricsUnavailableError("none"), history=steady)
     assert (size(decision), told(decision, "ScalingActive")) == (None, ("False", "FailedGetExternalMetric"))
-    events = [one for one in decision.actions if isinstance(one, Emit)]
+    events = [one for one in decision.actions if isinstance(one, EmitEvent)]
     first = "failed to get queue external metric value: none"
     assert events[-1].message == f"invalid metrics (1 invalid out of 2), first error is: {first}"
 
@@ -145,7 +159,7 @@ def test_missing_metric_is_reported_with_upstream_message():
     decision = decide(autoscaler(), [bare], using(a=10))
     why = "failed to get cpu utilization: missing request for cpu in container main of Pod a"
     summary = f"invalid metrics (1 invalid out of 1), first error is: failed to get cpu resource metric value: {why}"
-    assert [one.message for one in decision.actions if isinstance(one, Emit)] == [why, summary]
+    assert [one.message for one in decision.actions if isinstance(one, EmitEvent)] == [why, summary]
     found = get_condition(status_of(decision.actions)["conditions"], "ScalingActive")
     assert found["message"] == f"the HPA was unable to compute the replica count: {why}"
 
@@ -243,14 +257,16 @@ SHARE = {"type": "Percent", "value": 50, "periodSeconds": 60}
 def test_policies_limit_each_step(select, current, wanted, changes, allowed):
     rules = {"policies": [RATE, SHARE], "selectPolicy": select}
     found = autoscaler(behavior={"scaleUp": rules, "scaleDown": rules})
-    assert apply_limits(found, History((), changes), Range(1, 35), current, wanted, NOW).replicas == allowed
+    assert (
+        apply_limits(found, ScalingHistory((), changes), ReplicaBounds(1, 35), current, wanted, NOW).replicas == allowed
+    )
 
 
 def test_stabilization_applies_in_both_directions():
     found = autoscaler(
         behavior={"scaleUp": {"stabilizationWindowSeconds": 60}, "scaleDown": {"stabilizationWindowSeconds": 0}}
     )
-    past = History((TimedValue(NOW - 90, 1), TimedValue(NOW - 30, 4)))
+    past = ScalingHistory((TimedValue(NOW - 90, 1), TimedValue(NOW - 30, 4)))
     up = stabilize(found, past, 3, 9, NOW)
     assert (up.replicas, up.reason) == (4, "ScaleUpStabilized")
     assert stabilize(found, past, 3, 1, NOW).replicas == 1
@@ -274,7 +290,7 @@ class Served:
 
 
 def read(api: Served, wanted: Object) -> Any:
-    return asyncio.run(Metrics(api, Kinds(api)).read(wanted, "default", "app=web"))
+    return asyncio.run(MetricsReader(api, RestMapper(api)).read(wanted, "default", "app=web"))
 
 
 def test_custom_and_external_metrics_are_parsed():
@@ -322,7 +338,7 @@ def test_sync_period_follows_config(controllers, period_s):
 
     async def decided() -> list[Action]:
         await simulation.begin()
-        return await simulation.controllers[0].decide("default/web", None)
+        return await simulation.controllers[0].compute_actions("default/web", None)
 
     assert asyncio.run(decided())[-1] == RequeueAfter(period_s)
 

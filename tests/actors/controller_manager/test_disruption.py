@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from kubus.actors.controller_manager.control_loop.actions import Emit, Patch, RequeueAfter, Update
+from kubus.actors.controller_manager.control_loop.actions import EmitEvent, Patch, RequeueAfter, Update
 from kubus.actors.controller_manager.disruption.controller import DisruptionController, StaleDisruptionController
-from kubus.actors.controller_manager.disruption.reconcile import failed, reconcile, reset_stale_condition
-from kubus.actors.controller_manager.disruption.scale import Scale, scale_of
-from kubus.actors.controller_manager.objects.scales import Scales, ScaleUnavailableError
+from kubus.actors.controller_manager.disruption.reconcile import disallow_disruptions, reconcile, reset_stale_condition
+from kubus.actors.controller_manager.disruption.scale import ExpectedScale, sum_owner_replicas
+from kubus.actors.controller_manager.objects.scales import ScaleReader, ScaleUnavailableError
 from kubus.api.meta import get_condition, rfc3339
 from tests.actors.controller_manager.objects import NOW, Object, deployment, metadata, pod, replica_set, template
 from tests.actors.controller_manager.simulation import Simulation
@@ -48,7 +48,7 @@ def status_of(actions) -> Object:
     ],
 )
 def test_status_resolves_counts_and_percentages(spec, ready, others, scale, expected, desired, allowed):
-    status = status_of(reconcile(budget(**spec), pods(ready, others), Scale(scale), NOW))
+    status = status_of(reconcile(budget(**spec), pods(ready, others), ExpectedScale(scale), NOW))
     assert (status["expectedPods"], status["desiredHealthy"], status["disruptionsAllowed"]) == (
         expected,
         desired,
@@ -62,39 +62,41 @@ def test_status_resolves_counts_and_percentages(spec, ready, others, scale, expe
 
 def test_unchanged_budget_causes_no_write():
     found = budget(minAvailable=1)
-    found["status"] = status_of(reconcile(found, [], Scale(), NOW))
-    assert reconcile(found, [], Scale(), NOW + 60) == []
+    found["status"] = status_of(reconcile(found, [], ExpectedScale(), NOW))
+    assert reconcile(found, [], ExpectedScale(), NOW + 60) == []
 
 
 def test_evicted_pod_counts_as_disrupted_for_two_minutes():
     found = budget({"disruptedPods": {"web-0": rfc3339(NOW - 30), "gone": rfc3339(NOW)}}, minAvailable=1)
-    actions = reconcile(found, pods(2), Scale(), NOW)
+    actions = reconcile(found, pods(2), ExpectedScale(), NOW)
     status = status_of(actions)
     assert (status["currentHealthy"], status["disruptedPods"]) == (1, {"web-0": rfc3339(NOW - 30)})
     assert actions[-1] == RequeueAfter(90)
-    late = reconcile(found, pods(2), Scale(), NOW + 100)
+    late = reconcile(found, pods(2), ExpectedScale(), NOW + 100)
     assert status_of(late)["currentHealthy"] == 2 and "disruptedPods" not in status_of(late)
-    (event,) = (action for action in late if isinstance(action, Emit))
+    (event,) = (action for action in late if isinstance(action, EmitEvent))
     assert (event.reason, "default/web" in event.message) == ("NotDeleted", True)
 
 
 def test_recreated_pod_is_not_counted_as_disrupted():
     found = budget({"disruptedPods": {"web-0": rfc3339(NOW - 30)}}, minAvailable=1)
     new = pod("web-0", age_s=10)
-    assert status_of(reconcile(found, [new], Scale(), NOW))["currentHealthy"] == 1
+    assert status_of(reconcile(found, [new], ExpectedScale(), NOW))["currentHealthy"] == 1
     leaving = pod("web-0", deleting=True)
-    status = status_of(reconcile(found, [leaving], Scale(), NOW))
+    status = status_of(reconcile(found, [leaving], ExpectedScale(), NOW))
     assert (status["currentHealthy"], "disruptedPods" in status) == (0, False)
 
 
 def test_unknown_expected_count_disallows_disruptions():
     found = budget({"disruptionsAllowed": 2, "expectedPods": 3}, maxUnavailable=1)
-    status = status_of(failed(found, "jobs.batch does not implement the scale subresource", NOW))
+    status = status_of(disallow_disruptions(found, "jobs.batch does not implement the scale subresource", NOW))
     assert (status["disruptionsAllowed"], status["expectedPods"]) == (0, 3)
     told = get_condition(status["conditions"], "DisruptionAllowed")
     assert (told["reason"], "scale subresource" in told["message"]) == ("SyncFailed", True)
     assert [
-        a for a in failed(found | {"status": status}, told["message"], NOW) if not isinstance(a, RequeueAfter)
+        a
+        for a in disallow_disruptions(found | {"status": status}, told["message"], NOW)
+        if not isinstance(a, RequeueAfter)
     ] == []
 
 
@@ -110,16 +112,16 @@ def test_each_owner_counts_once_and_a_replica_set_as_its_deployment():
             found = caches.get(resource, [])
             return next((one for one in found if one["metadata"]["name"] == key.partition("/")[2]), None)
 
-        scales = Scales(simulation.world)
+        scales = ScaleReader(simulation.world)
         covered = [pod("a", owner=old), pod("b", owner=new), pod("c", owner=new), pod("d", owner=other), pod("e")]
-        assert await scale_of(covered, cached, scales) == Scale(8, ("e",))
+        assert await sum_owner_replicas(covered, cached, scales) == ExpectedScale(8, ("e",))
         job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata("j")}
         with pytest.raises(ScaleUnavailableError, match=r"jobs.batch does not implement the scale subresource"):
-            await scale_of([pod("f", owner=job)], cached, scales)
+            await sum_owner_replicas([pod("f", owner=job)], cached, scales)
         with pytest.raises(ScaleUnavailableError, match="found no controllers for pod"):
-            await scale_of([pod("g", owner=replica_set("unknown", 1))], cached, scales)
+            await sum_owner_replicas([pod("g", owner=replica_set("unknown", 1))], cached, scales)
         made = simulation.world.put("replicasets.apps", replica_set("late", 6))
-        assert await scale_of([pod("h", owner=made)], cached, scales) == Scale(6, (), True)
+        assert await sum_owner_replicas([pod("h", owner=made)], cached, scales) == ExpectedScale(6, (), True)
 
     asyncio.run(run())
 

@@ -30,7 +30,7 @@ def stored(actions, existing=()):
 def test_a_subset_becomes_a_slice():
     address = {"ip": "10.0.0.1", "hostname": "a", "nodeName": "w1", "targetRef": {"kind": "Pod", "name": "a"}}
     one = {"addresses": [address], "notReadyAddresses": [{"ip": "10.0.0.2"}], "ports": [PORT]}
-    annotations = {"mine": "x", mirror.LAST_APPLIED: "{}"}
+    annotations = {"mine": "x", mirror.LAST_APPLIED_ANNOTATION: "{}"}
     (create,) = mirror.reconcile(endpoints_of(one, labels={"team": "x"}, annotations=annotations), [])
     made = create.obj
     assert (made["addressType"], made["ports"]) == ("IPv4", [PORT])

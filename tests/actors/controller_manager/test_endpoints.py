@@ -2,7 +2,7 @@ import pytest
 
 from kubus.actors.controller_manager.control_loop.actions import Create, Delete, Update
 from kubus.actors.controller_manager.endpoints import legacy, slices
-from kubus.actors.controller_manager.endpoints.addresses import ports_of
+from kubus.actors.controller_manager.endpoints.addresses import resolve_service_ports
 from kubus.api.meta import rfc3339
 from tests.actors.controller_manager.objects import NOW, Object, metadata, node, pod, service
 
@@ -91,7 +91,7 @@ def test_named_ports_may_differ_between_pods():
         return pod(name, ip=ip, spec={"containers": [{"name": "c", "ports": ports}]})
 
     old, new = serving("old", 8080, "10.0.0.1"), serving("new", 9090, "10.0.0.2")
-    assert ports_of(old, found) == (("http", "TCP", 8080, ""),)
+    assert resolve_service_ports(old, found) == (("http", "TCP", 8080, ""),)
     made = {create.obj["ports"][0]["port"]: create.obj["endpoints"] for create in decide(found, [old, new])}
     assert {number: entry[0]["addresses"] for number, entry in made.items()} == {8080: ["10.0.0.1"], 9090: ["10.0.0.2"]}
 
@@ -101,7 +101,9 @@ def test_a_named_port_of_a_sidecar_counts_and_an_unknown_one_is_left_out():
         ports=[{"name": "a", "port": 1, "targetPort": "metrics"}, {"name": "b", "port": 2, "targetPort": "no"}]
     )
     sidecar = {"name": "s", "restartPolicy": "Always", "ports": [{"name": "metrics", "containerPort": 9000}]}
-    assert ports_of(pod("a", spec={"containers": [], "initContainers": [sidecar]}), found) == (("a", "TCP", 9000, ""),)
+    assert resolve_service_ports(pod("a", spec={"containers": [], "initContainers": [sidecar]}), found) == (
+        ("a", "TCP", 9000, ""),
+    )
 
 
 def test_at_most_a_hundred_endpoints_in_a_slice():
@@ -166,7 +168,7 @@ def test_headless_services_without_ports_have_host_names():
 def test_the_trigger_time_is_when_the_pod_changed():
     held = stored(decide(service(), pods_of(1)))
     (update,) = decide(service(), [*pods_of(1), pod("new", ip="10.0.0.9", ready_for_s=3)], held)
-    assert update.obj["metadata"]["annotations"][slices.TRIGGER_TIME] == rfc3339(NOW - 3)
+    assert update.obj["metadata"]["annotations"][slices.TRIGGER_TIME_ANNOTATION] == rfc3339(NOW - 3)
 
 
 def test_slices_of_a_family_that_the_service_lost_are_deleted():

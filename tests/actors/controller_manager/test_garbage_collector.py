@@ -1,7 +1,7 @@
 from kubus.actors.controller_manager.auth.clusterrole_aggregation import reconcile as aggregate
 from kubus.actors.controller_manager.control_loop.actions import Batch, Delete, Patch
 from kubus.actors.controller_manager.garbage_collector.collect import OwnerState, collect
-from kubus.actors.controller_manager.garbage_collector.graph import Graph, Item, item_of
+from kubus.actors.controller_manager.garbage_collector.graph import GraphNode, OwnershipGraph, build_graph_node
 from tests.actors.controller_manager.objects import metadata
 
 FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"
@@ -11,13 +11,13 @@ def reference(uid, block=True, name=None, kind="Owner"):
     return {"apiVersion": "v1", "kind": kind, "name": name or uid, "uid": uid, "blockOwnerDeletion": block}
 
 
-def item(uid, *owners, deleting=False, finalizers=(), kind="Owner", namespace="default") -> Item:
+def item(uid, *owners, deleting=False, finalizers=(), kind="Owner", namespace="default") -> GraphNode:
     references = tuple(reference(owner) if isinstance(owner, str) else owner for owner in owners)
-    return Item("owners", "v1", kind, namespace, uid, uid, "7", references, tuple(finalizers), deleting)
+    return GraphNode("owners", "v1", kind, namespace, uid, uid, "7", references, tuple(finalizers), deleting)
 
 
 def graph_of(*items):
-    graph = Graph()
+    graph = OwnershipGraph()
     for found in items:
         graph.put(found)
     return graph
@@ -66,7 +66,7 @@ def test_reference_with_wrong_name_or_kind_is_not_an_owner():
 
 def test_graph_reads_only_metadata():
     meta = metadata("a", ownerReferences=[reference("o")], finalizers=["x"], deletionTimestamp="now")
-    found = item_of("pods", "v1", "Pod", {"metadata": meta})
+    found = build_graph_node("pods", "v1", "Pod", {"metadata": meta})
     assert (found.resource, found.name, found.is_deleting, found.finalizers) == ("pods", "a", True, ("x",))
 
 

@@ -12,9 +12,9 @@ from kubus.actors.controller_manager.control_loop.actions import (
     RequeueAfter,
     Update,
 )
-from kubus.actors.controller_manager.control_loop.discovery import ResourceType, discover, types_of
+from kubus.actors.controller_manager.control_loop.discovery import ResourceType, discover, parse_resource_list
 from kubus.actors.controller_manager.namespace.reconcile import (
-    RECHECK_S,
+    RECHECK_DELAY_S,
     WAIT_FOR_FINALIZERS_S,
     needs_cleanup,
     reconcile,
@@ -64,7 +64,7 @@ def test_pods_are_deleted_first():
     update, delete, again = reconcile(namespace(), content, {}, None, NOW)
     assert isinstance(update, Update)
     assert delete == DeleteCollection("pods", "web")
-    assert again == RequeueAfter(RECHECK_S)
+    assert again == RequeueAfter(RECHECK_DELAY_S)
     *_, wait = waiting = reconcile(
         namespace(), {CONFIG_MAPS: [thing("c")], PODS: [pod("p", deleting=True)]}, {}, None, NOW
     )
@@ -128,11 +128,11 @@ def test_the_status_is_written_once():
 def test_discovery_reads_resources_and_not_subresources():
     entry = {"kind": "Widget", "namespaced": True, "verbs": ["get"]}
     listed = {"resources": [{"name": "widgets", **entry}, {"name": "widgets/status", **entry}]}
-    assert types_of("example.com/v1beta1", listed) == [
+    assert parse_resource_list("example.com/v1beta1", listed) == [
         ResourceType("widgets.example.com/v1beta1", "example.com/v1beta1", "Widget", True, frozenset({"get"}))
     ]
-    assert types_of("v1", listed)[0].resource == "widgets"
-    assert types_of("apps/v1", listed)[0].resource == "widgets.apps"
+    assert parse_resource_list("v1", listed)[0].resource == "widgets"
+    assert parse_resource_list("apps/v1", listed)[0].resource == "widgets.apps"
 
 
 def test_discovery_takes_two_requests_however_many_groups_there_are():

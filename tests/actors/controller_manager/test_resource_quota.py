@@ -6,8 +6,13 @@ from typing import cast
 import pytest
 
 from kubus.actors.controller_manager.control_loop.actions import Update
-from kubus.actors.controller_manager.resource_quota.controller import DEFINITIONS, ResourceQuotaController
-from kubus.actors.controller_manager.resource_quota.reconcile import counted_resources, may_release_quota, reconcile
+from kubus.actors.controller_manager.resource_quota.controller import (
+    CRD_RESOURCE,
+    ResourceQuotaController,
+    counted_resources,
+    may_release_quota,
+    reconcile,
+)
 from tests.actors.controller_manager.objects import NOW, metadata
 from tests.actors.controller_manager.simulation import SimulatedQueue, Simulation
 
@@ -66,8 +71,8 @@ def test_crd_change_triggers_recount():
             simulation.world.put("resourcequotas", made | {"metadata": {"name": name, "namespace": "default"}})
             simulation.caches.found["resourcequotas"].learn()
         queue.ready.clear()  # both were counted as they came
-        simulation.world.put(DEFINITIONS, {"metadata": {"name": "widgets.example.com"}})
-        simulation.caches.found[DEFINITIONS].learn()
+        simulation.world.put(CRD_RESOURCE, {"metadata": {"name": "widgets.example.com"}})
+        simulation.caches.found[CRD_RESOURCE].learn()
         return list(queue.timers)
 
     assert asyncio.run(run()) == ["default/one"]

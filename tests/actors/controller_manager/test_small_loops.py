@@ -11,12 +11,12 @@ import pytest
 from kubus.actors.controller_manager.auth.certificates.approver import ApprovingController
 from kubus.actors.controller_manager.auth.certificates.cleaner import CleaningController
 from kubus.actors.controller_manager.auth.certificates.signer_controller import SigningController
-from kubus.actors.controller_manager.auth.certificates.signers import API_CLIENT, KUBELET_CLIENT
+from kubus.actors.controller_manager.auth.certificates.signers import API_CLIENT_SIGNER, KUBELET_CLIENT_SIGNER
 from kubus.actors.controller_manager.auth.clusterrole_aggregation import ClusterRoleAggregationController
 from kubus.actors.controller_manager.auth.serviceaccount import RootCaPublisher, ServiceAccountController
 from kubus.actors.controller_manager.auth.tokens.bootstrap import TokenCleaner
 from kubus.actors.controller_manager.auth.tokens.service_account import (
-    ACCOUNT_NAME,
+    ACCOUNT_NAME_ANNOTATION,
     SECRET_TYPE,
     ServiceAccountTokenController,
 )
@@ -110,7 +110,7 @@ def expired_token(world: World) -> None:
 def kubelets_that_join(world: World) -> None:
     for number in (1, 2):
         pem = request_pem(f"system:node:w{number}", ("system:nodes",))
-        world.put(CSRS, signing_request(f"w{number}", KUBELET_CLIENT, pem, username="system:bootstrap:abcdef"))
+        world.put(CSRS, signing_request(f"w{number}", KUBELET_CLIENT_SIGNER, pem, username="system:bootstrap:abcdef"))
 
 
 def is_signed(csr: Object) -> bool:
@@ -119,13 +119,13 @@ def is_signed(csr: Object) -> bool:
 
 def approved_and_unreadable(world: World) -> None:
     approved = {"type": "Approved", "status": "True", "lastUpdateTime": rfc3339(world.clock.wall())}
-    world.put(CSRS, signing_request("odd", API_CLIENT, b"no request") | {"status": {"conditions": [approved]}})
+    world.put(CSRS, signing_request("odd", API_CLIENT_SIGNER, b"no request") | {"status": {"conditions": [approved]}})
 
 
 def accounts_with_tokens(world: World) -> None:
     world.put("serviceaccounts", {"metadata": {"name": "robot", "namespace": "default"}})
     for name in ("robot", "gone"):
-        metadata = {"name": name, "namespace": "default", "annotations": {ACCOUNT_NAME: name}}
+        metadata = {"name": name, "namespace": "default", "annotations": {ACCOUNT_NAME_ANNOTATION: name}}
         world.put("secrets", {"metadata": metadata, "type": SECRET_TYPE})
 
 

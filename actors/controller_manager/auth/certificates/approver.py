@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from kubus.actors.controller_manager.auth.certificates.signers import (
-    KUBELET_SERVING,
+    KUBELET_SERVING_SIGNER,
     NODE_PREFIX,
     RESOURCE,
     MalformedRequestError,
@@ -18,8 +18,8 @@ from kubus.actors.controller_manager.auth.certificates.signers import (
     common_name,
     has_condition,
     is_kubelet_client,
+    parse_certificate_request,
     rejection_reason,
-    request_of,
 )
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, Update
 from kubus.actors.controller_manager.control_loop.controller import Controller
@@ -31,11 +31,11 @@ from kubus.api.meta import rfc3339
 from kubus.api.names import dns_subdomain
 
 Object = dict[str, Any]
-REVIEWS = "subjectaccessreviews.authorization.k8s.io"
+SUBJECT_ACCESS_REVIEWS = "subjectaccessreviews.authorization.k8s.io"
 NODE_CLIENT, SELF_NODE_CLIENT = "nodeclient", "selfnodeclient"
-SERVING = "serving"
+SERVING_CERT_PERMISSION = "serving"
 _APPROVAL_MESSAGES = {
-    SERVING: "Auto approving kubelet serving certificate: its names match the cluster config.",
+    SERVING_CERT_PERMISSION: "Auto approving kubelet serving certificate: its names match the cluster config.",
     SELF_NODE_CLIENT: "Auto approving self kubelet client certificate after SubjectAccessReview.",
     NODE_CLIENT: "Auto approving kubelet client certificate after SubjectAccessReview.",
 }
@@ -45,20 +45,20 @@ def approving_permissions(csr: Object) -> list[str]:
     """Return the permissions, any one of which allows approving the CSR, or [] if it cannot be auto-approved."""
     if has_condition(csr, ("Approved", "Denied", "Failed")) or not is_kubelet_client(csr):
         return []
-    is_own = common_name(request_of(csr)) == csr["spec"].get("username")
+    is_own = common_name(parse_certificate_request(csr)) == csr["spec"].get("username")
     return [SELF_NODE_CLIENT, NODE_CLIENT] if is_own else [NODE_CLIENT]
 
 
 def is_own_serving_request(csr: Object, config: ClusterConfig) -> bool:
     """Return whether a kubelet requests a serving certificate that contains only the names of its own machine."""
-    if csr["spec"].get("signerName") != KUBELET_SERVING or has_condition(csr, ("Approved", "Denied", "Failed")):
+    if csr["spec"].get("signerName") != KUBELET_SERVING_SIGNER or has_condition(csr, ("Approved", "Denied", "Failed")):
         return False
     try:
         if rejection_reason(csr):
             return False
     except MalformedRequestError:
         return False
-    request = request_of(csr)
+    request = parse_certificate_request(csr)
     node = common_name(request).removeprefix(NODE_PREFIX)
     if common_name(request) != csr["spec"].get("username") or node not in config.nodes:
         return False
@@ -66,7 +66,7 @@ def is_own_serving_request(csr: Object, config: ClusterConfig) -> bool:
     return names <= set(kubelet_names(config, beside(config, node)))
 
 
-def review_of(csr: Object, permission: str) -> Object:
+def build_access_review(csr: Object, permission: str) -> Object:
     """Return a SubjectAccessReview that checks if the requester may create certificatesigningrequests/PERMISSION."""
     spec = csr["spec"]
     subject = {
@@ -108,25 +108,25 @@ class ApprovingController(Controller):
     name = "csrapproving"
     workers = 2
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.requests = self.watch(RESOURCE, lambda key, old, new: (key,))
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         csr = self.requests.get(key)
         if csr is None:
             return []
-        if is_own_serving_request(csr, await self._with_joined(csr)):
-            return approve(csr, SERVING, self.clock.wall())
+        if is_own_serving_request(csr, await self._config_with_joined_node(csr)):
+            return approve(csr, SERVING_CERT_PERMISSION, self.clock.wall())
         for permission in approving_permissions(csr):
-            answer = await self.context.api.create(REVIEWS, review_of(csr, permission))
+            answer = await self.context.api.create(SUBJECT_ACCESS_REVIEWS, build_access_review(csr, permission))
             if (answer.get("status") or {}).get("allowed"):
                 return approve(csr, permission, self.clock.wall())
         return []
 
-    async def _with_joined(self, csr: Object) -> ClusterConfig:
+    async def _config_with_joined_node(self, csr: Object) -> ClusterConfig:
         """Return the cluster config, extended with the requesting node if that node joined later."""
         config, node = self.context.config, csr["spec"].get("username", "").removeprefix(NODE_PREFIX)
-        if csr["spec"].get("signerName") != KUBELET_SERVING or node in config.nodes or dns_subdomain(node):
+        if csr["spec"].get("signerName") != KUBELET_SERVING_SIGNER or node in config.nodes or dns_subdomain(node):
             return config
         try:
             secret = await self.context.api.get("secrets", secret_name(node), NAMESPACE)

@@ -16,12 +16,12 @@ from kubus.api.meta import parse_time
 
 Object = dict[str, Any]
 
-ENDED_S = 3600.0  # retention after approval, denial or failure
-PENDING_S = 24 * 3600.0
-LATE_S = 1.0  # margin so that the deadline has passed when the timer fires
+FINISHED_RETENTION_S = 3600.0  # retention after approval, denial or failure
+PENDING_RETENTION_S = 24 * 3600.0
+TIMER_MARGIN_S = 1.0  # margin so that the deadline has passed when the timer fires
 
 
-def due_at(csr: Object) -> float:
+def deletion_time(csr: Object) -> float:
     """Return when the CertificateSigningRequest should be deleted, in seconds since the epoch."""
     status = csr.get("status") or {}
     created = parse_time(csr["metadata"]["creationTimestamp"])
@@ -30,19 +30,19 @@ def due_at(csr: Object) -> float:
         for one in status.get("conditions") or ()
         if one.get("type") in ("Denied", "Failed") or (one.get("type") == "Approved" and status.get("certificate"))
     ]
-    due = min(ends) + ENDED_S if ends else created + PENDING_S
-    return min(due, _expiry(status.get("certificate") or ""))
+    due = min(ends) + FINISHED_RETENTION_S if ends else created + PENDING_RETENTION_S
+    return min(due, _certificate_expiry(status.get("certificate") or ""))
 
 
 def reconcile(csr: Object, now_s: float) -> list[Action]:
-    wait_s = due_at(csr) - now_s
+    wait_s = deletion_time(csr) - now_s
     if wait_s > 0:
-        return [RequeueAfter(wait_s + LATE_S)]
+        return [RequeueAfter(wait_s + TIMER_MARGIN_S)]
     metadata = csr["metadata"]
     return [Delete(RESOURCE, None, metadata["name"], metadata["uid"])]
 
 
-def _expiry(certificate: str) -> float:
+def _certificate_expiry(certificate: str) -> float:
     """Return the certificate's expiry time, or infinity if the certificate is missing or invalid."""
     try:
         pem = base64.b64decode(certificate)
@@ -55,9 +55,9 @@ class CleaningController(Controller):
     name = "csrcleaner"
     workers = 1
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.requests = self.watch(RESOURCE, lambda key, old, new: (key,))
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         csr = self.requests.get(key)
         return [] if csr is None else reconcile(csr, self.clock.wall())

@@ -1,19 +1,97 @@
-"""The csrsigning controller, which signs approved requests for the built-in signers or marks them as failed."""
+"""The csrsigning controller, which signs approved requests for the built-in signers or marks them as failed.
 
+A certificate contains only the request's subject, public key, subject alternative names and usages. It is valid for the
+requested duration, but for at most one year and never longer than the cluster's CA certificate.
+"""
+
+import base64
+import datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
-from kubus.actors.controller_manager.auth.certificates.issue import CertificateAuthority
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric.types import (
+    CertificateIssuerPrivateKeyTypes,
+    CertificatePublicKeyTypes,
+)
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
 from kubus.actors.controller_manager.auth.certificates.signers import (
     RESOURCE,
     SIGNERS,
     MalformedRequestError,
+    alternative_names,
     has_condition,
+    parse_certificate_request,
     rejection_reason,
 )
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, Update
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.api.meta import rfc3339
+
+MAX_LIFETIME_S = 365 * 24 * 3600  # Kubernetes' --cluster-signing-duration
+MIN_LIFETIME_S = 600
+BACKDATE_S = 300  # tolerates clients whose clock is behind
+
+_EXTENDED_KEY_USAGES = {"client auth": ExtendedKeyUsageOID.CLIENT_AUTH, "server auth": ExtendedKeyUsageOID.SERVER_AUTH}
+
+
+class CertificateAuthority:
+    def __init__(self, certificate_pem: bytes, key_pem: bytes) -> None:
+        self._certificate = x509.load_pem_x509_certificate(certificate_pem)
+        self._key = cast(CertificateIssuerPrivateKeyTypes, serialization.load_pem_private_key(key_pem, password=None))
+
+    @classmethod
+    def of_files(cls, directory: Path) -> "CertificateAuthority":
+        return cls((directory / "ca.crt").read_bytes(), (directory / "ca.key").read_bytes())
+
+    def issue(self, csr: dict[str, Any], now_s: float) -> str:
+        """Return a base64-encoded PEM certificate for the request. Raises MalformedRequestError if it is malformed."""
+        spec, request = csr["spec"], parse_certificate_request(csr)
+        usages = set(spec.get("usages") or ())
+        now = datetime.datetime.fromtimestamp(int(now_s), datetime.UTC)
+        start = max(now - datetime.timedelta(seconds=BACKDATE_S), self._certificate.not_valid_before_utc)
+        end = min(now + datetime.timedelta(seconds=_lifetime_s(spec)), self._certificate.not_valid_after_utc)
+        builder = (
+            x509.CertificateBuilder()
+            .subject_name(request.subject)
+            .issuer_name(self._certificate.subject)
+            .public_key(cast(CertificatePublicKeyTypes, request.public_key()))
+            .serial_number(x509.random_serial_number())
+            .not_valid_before(start)
+            .not_valid_after(end)
+            .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+            .add_extension(
+                x509.ExtendedKeyUsage([_EXTENDED_KEY_USAGES[u] for u in sorted(usages & _EXTENDED_KEY_USAGES.keys())]),
+                False,
+            )
+            .add_extension(self._key_identifier(), critical=False)
+        )
+        if usages & {"digital signature", "key encipherment"}:  # OpenSSL rejects an empty key usage extension
+            builder = builder.add_extension(_key_usage(usages), critical=True)
+        names = alternative_names(request)
+        if names:
+            builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
+        certificate = builder.sign(self._key, hashes.SHA256())
+        return base64.b64encode(certificate.public_bytes(serialization.Encoding.PEM)).decode()
+
+    def _key_identifier(self) -> x509.AuthorityKeyIdentifier:
+        return x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
+
+
+def _lifetime_s(spec: dict[str, Any]) -> int:
+    wanted = spec.get("expirationSeconds")
+    return MAX_LIFETIME_S if wanted is None else max(MIN_LIFETIME_S, min(MAX_LIFETIME_S, wanted))
+
+
+def _key_usage(usages: set[str]) -> x509.KeyUsage:
+    return x509.KeyUsage(
+        digital_signature="digital signature" in usages, key_encipherment="key encipherment" in usages,
+        content_commitment=False, data_encipherment=False, key_agreement=False, key_cert_sign=False, crl_sign=False,
+        encipher_only=False, decipher_only=False,
+    )  # fmt: skip
+
 
 Object = dict[str, Any]
 
@@ -49,12 +127,12 @@ class SigningController(Controller):
     name = "csrsigning"
     workers = 2
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.requests = self.watch(RESOURCE, lambda key, old, new: (key,))
 
-    async def begin(self) -> None:
+    async def on_caches_synced(self) -> None:
         self._authority = CertificateAuthority.of_files(Path(self.context.data_dir) / "pki")
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         csr = self.requests.get(key)
         return [] if csr is None else reconcile(csr, self._authority, self.clock.wall())

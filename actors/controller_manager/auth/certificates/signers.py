@@ -15,10 +15,10 @@ from cryptography.x509.oid import ExtensionOID, NameOID
 Object = dict[str, Any]
 
 RESOURCE = "certificatesigningrequests.certificates.k8s.io"
-API_CLIENT = "kubernetes.io/kube-apiserver-client"
-KUBELET_CLIENT = "kubernetes.io/kube-apiserver-client-kubelet"
-KUBELET_SERVING = "kubernetes.io/kubelet-serving"
-SIGNERS = frozenset((API_CLIENT, KUBELET_CLIENT, KUBELET_SERVING))
+API_CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
+KUBELET_CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client-kubelet"
+KUBELET_SERVING_SIGNER = "kubernetes.io/kubelet-serving"
+SIGNERS = frozenset((API_CLIENT_SIGNER, KUBELET_CLIENT_SIGNER, KUBELET_SERVING_SIGNER))
 
 NODES, NODE_PREFIX = "system:nodes", "system:node:"
 _ENCIPHER, _SIGN, _CLIENT, _SERVER = "key encipherment", "digital signature", "client auth", "server auth"
@@ -28,7 +28,7 @@ class MalformedRequestError(Exception):
     """`spec.request` is not a PEM-encoded PKCS#10 certificate request."""
 
 
-def request_of(csr: Object) -> x509.CertificateSigningRequest:
+def parse_certificate_request(csr: Object) -> x509.CertificateSigningRequest:
     """Parse `spec.request` of a CertificateSigningRequest. Raises MalformedRequestError if it is malformed."""
     try:
         return x509.load_pem_x509_csr(base64.b64decode(csr["spec"].get("request") or "", validate=True))
@@ -38,15 +38,15 @@ def request_of(csr: Object) -> x509.CertificateSigningRequest:
 
 def rejection_reason(csr: Object) -> str:
     """Return why the signer rejects the request, or "" if it is valid. Raises MalformedRequestError."""
-    spec, request = csr["spec"], request_of(csr)
+    spec, request = csr["spec"], parse_certificate_request(csr)
     usages = frozenset(spec.get("usages") or ())
     if not request.is_signature_valid:
         return "the request's signature does not match its public key"
-    if spec["signerName"] == API_CLIENT:
+    if spec["signerName"] == API_CLIENT_SIGNER:
         return _client_request_error(request, usages)
     if why := _node_subject_error(request):
         return why
-    if spec["signerName"] == KUBELET_CLIENT:
+    if spec["signerName"] == KUBELET_CLIENT_SIGNER:
         if usages not in ({_SIGN, _CLIENT}, {_SIGN, _CLIENT, _ENCIPHER}):
             return "usages did not match [digital signature, client auth] with or without key encipherment"
         return "alternative names are not allowed" if alternative_names(request) else ""
@@ -55,7 +55,7 @@ def rejection_reason(csr: Object) -> str:
 
 def is_kubelet_client(csr: Object) -> bool:
     """Return whether this is a valid request for a kubelet client certificate."""
-    if csr["spec"].get("signerName") != KUBELET_CLIENT:
+    if csr["spec"].get("signerName") != KUBELET_CLIENT_SIGNER:
         return False
     try:
         return not rejection_reason(csr)
@@ -64,7 +64,7 @@ def is_kubelet_client(csr: Object) -> bool:
 
 
 def common_name(request: x509.CertificateSigningRequest) -> str:
-    return next(iter(_names(request, NameOID.COMMON_NAME)), "")
+    return next(iter(_subject_attribute_values(request, NameOID.COMMON_NAME)), "")
 
 
 def alternative_names(request: x509.CertificateSigningRequest) -> list[x509.GeneralName]:
@@ -82,7 +82,7 @@ def _client_request_error(request: x509.CertificateSigningRequest, usages: froze
 
 
 def _node_subject_error(request: x509.CertificateSigningRequest) -> str:
-    if _names(request, NameOID.ORGANIZATION_NAME) != [NODES]:
+    if _subject_attribute_values(request, NameOID.ORGANIZATION_NAME) != [NODES]:
         return f"the only organization must be {NODES}"
     name = common_name(request)
     if not name.startswith(NODE_PREFIX) or name == NODE_PREFIX:
@@ -111,7 +111,7 @@ def _ca_request_error(request: x509.CertificateSigningRequest) -> str:
     return "CA certificates are not issued by this signer" if is_authority else ""
 
 
-def _names(request: x509.CertificateSigningRequest, kind: x509.ObjectIdentifier) -> list[str]:
+def _subject_attribute_values(request: x509.CertificateSigningRequest, kind: x509.ObjectIdentifier) -> list[str]:
     return [str(attribute.value) for attribute in request.subject.get_attributes_for_oid(kind)]
 
 

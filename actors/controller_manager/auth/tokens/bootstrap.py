@@ -15,7 +15,7 @@ from kubus.api.meta import parse_time
 Object = dict[str, Any]
 NAMESPACE = "kube-system"
 SECRET_TYPE = "bootstrap.kubernetes.io/token"
-LATE_S = 1.0
+TIMER_MARGIN_S = 1.0
 
 
 def reconcile(secret: Object, now_s: float) -> list[Action]:
@@ -24,7 +24,7 @@ def reconcile(secret: Object, now_s: float) -> list[Action]:
     if expires is None:
         return []
     if expires > now_s:
-        return [RequeueAfter(expires - now_s + LATE_S)]
+        return [RequeueAfter(expires - now_s + TIMER_MARGIN_S)]
     metadata = secret["metadata"]
     return [
         Delete("secrets", metadata["namespace"], metadata["name"], metadata["uid"], metadata.get("resourceVersion"))
@@ -45,13 +45,13 @@ class TokenCleaner(Controller):
     name = "tokencleaner"
     workers = 1
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.secrets = self.watch(
             "secrets",
             lambda key, old, new: (key,) if key.startswith(f"{NAMESPACE}/") else (),
             field_selector=f"type={SECRET_TYPE}",
         )
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         secret = self.secrets.get(key)
         return [] if secret is None else reconcile(secret, self.clock.wall())

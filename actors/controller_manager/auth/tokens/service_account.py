@@ -15,24 +15,24 @@ from kubus.actors.controller_manager.objects.pods import is_terminating
 from kubus.api.token_keys import TokenKeys
 
 Object = dict[str, Any]
-Sign = Callable[[Object], str]  # claims -> token
+TokenSigner = Callable[[Object], str]  # claims -> token
 
 SECRET_TYPE = "kubernetes.io/service-account-token"
-ACCOUNT_NAME = "kubernetes.io/service-account.name"
-ACCOUNT_UID = "kubernetes.io/service-account.uid"
+ACCOUNT_NAME_ANNOTATION = "kubernetes.io/service-account.name"
+ACCOUNT_UID_ANNOTATION = "kubernetes.io/service-account.uid"
 ISSUER = "kubernetes/serviceaccount"
-CLAIM = "kubernetes.io/serviceaccount/"
+JWT_CLAIM_PREFIX = "kubernetes.io/serviceaccount/"
 _BY_ACCOUNT = "by-account"
 
 
-def reconcile(secret: Object, account: Object | None, authority: bytes, sign: Sign) -> list[Action]:
+def reconcile(secret: Object, account: Object | None, authority: bytes, sign: TokenSigner) -> list[Action]:
     """Return the actions that populate a token Secret, or delete it if its ServiceAccount is gone."""
     metadata = secret["metadata"]
     annotations = metadata.get("annotations") or {}
-    name = annotations.get(ACCOUNT_NAME, "")
+    name = annotations.get(ACCOUNT_NAME_ANNOTATION, "")
     if is_terminating(secret) or not name:
         return []
-    wanted_uid = annotations.get(ACCOUNT_UID, "")
+    wanted_uid = annotations.get(ACCOUNT_UID_ANNOTATION, "")
     if account is None or (wanted_uid and wanted_uid != account["metadata"]["uid"]):
         gone = ConfirmAbsent("serviceaccounts", metadata["namespace"], name, wanted_uid or None)
         return [gone, Delete("secrets", metadata["namespace"], metadata["name"], metadata["uid"])]
@@ -41,28 +41,28 @@ def reconcile(secret: Object, account: Object | None, authority: bytes, sign: Si
     data["ca.crt"] = base64.b64encode(authority).decode()
     data["namespace"] = base64.b64encode(metadata["namespace"].encode()).decode()
     if not data.get("token"):
-        data["token"] = base64.b64encode(sign(claims_of(secret, name, uid)).encode()).decode()
+        data["token"] = base64.b64encode(sign(build_jwt_claims(secret, name, uid)).encode()).decode()
     if data == secret.get("data") and wanted_uid == uid:
         return []
-    marked = {**metadata, "annotations": {**annotations, ACCOUNT_UID: uid}}
+    marked = {**metadata, "annotations": {**annotations, ACCOUNT_UID_ANNOTATION: uid}}
     return [Update("secrets", {**secret, "metadata": marked, "data": data})]
 
 
-def claims_of(secret: Object, account: str, uid: str) -> Object:
+def build_jwt_claims(secret: Object, account: str, uid: str) -> Object:
     namespace = secret["metadata"]["namespace"]
     return {
         "iss": ISSUER,
-        CLAIM + "namespace": namespace,
-        CLAIM + "secret.name": secret["metadata"]["name"],
-        CLAIM + "service-account.name": account,
-        CLAIM + "service-account.uid": uid,
+        JWT_CLAIM_PREFIX + "namespace": namespace,
+        JWT_CLAIM_PREFIX + "secret.name": secret["metadata"]["name"],
+        JWT_CLAIM_PREFIX + "service-account.name": account,
+        JWT_CLAIM_PREFIX + "service-account.uid": uid,
         "sub": f"system:serviceaccount:{namespace}:{account}",
     }
 
 
-def account_of(secret: Object) -> str:
+def service_account_key(secret: Object) -> str:
     """Return the cache key of the ServiceAccount that the Secret refers to."""
-    name = (secret["metadata"].get("annotations") or {}).get(ACCOUNT_NAME, "")
+    name = (secret["metadata"].get("annotations") or {}).get(ACCOUNT_NAME_ANNOTATION, "")
     return f"{secret['metadata']['namespace']}/{name}"
 
 
@@ -70,22 +70,22 @@ class ServiceAccountTokenController(Controller):
     name = "serviceaccount-token"
     workers = 2
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.secrets = self.watch("secrets", lambda key, old, new: (key,), field_selector=f"type={SECRET_TYPE}")
-        self.caches.index(self.secrets, _BY_ACCOUNT, lambda secret: (account_of(secret),))
-        self.accounts = self.watch("serviceaccounts", self._secrets_of)
+        self.caches.index(self.secrets, _BY_ACCOUNT, lambda secret: (service_account_key(secret),))
+        self.accounts = self.watch("serviceaccounts", self._keys_affected_by_account)
 
-    async def begin(self) -> None:
+    async def on_caches_synced(self) -> None:
         self._pki = Path(self.context.data_dir) / "pki"
         self._authority = (self._pki / "ca.crt").read_bytes()
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         secret = self.secrets.get(key)
         if secret is None:
             return []
-        return reconcile(secret, self.accounts.get(account_of(secret)), self._authority, self._sign)
+        return reconcile(secret, self.accounts.get(service_account_key(secret)), self._authority, self._sign)
 
-    def _secrets_of(self, key: str, old: Object | None, new: Object | None) -> list[str]:
+    def _keys_affected_by_account(self, key: str, old: Object | None, new: Object | None) -> list[str]:
         if old is not None and new is not None and old["metadata"]["uid"] == new["metadata"]["uid"]:
             return []
         return [

@@ -12,9 +12,9 @@ from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import BY_NODE, index_by_node, namespace_of
 from kubus.actors.controller_manager.endpoints.addresses import ZONE_LABEL
 from kubus.actors.controller_manager.nodes.node_lifecycle import health, taints
-from kubus.actors.controller_manager.nodes.node_lifecycle.heartbeats import Heartbeats
-from kubus.actors.controller_manager.nodes.node_lifecycle.taints import Eviction
-from kubus.actors.controller_manager.nodes.node_lifecycle.zones import Zones, ZoneState
+from kubus.actors.controller_manager.nodes.node_lifecycle.health import HeartbeatTracker
+from kubus.actors.controller_manager.nodes.node_lifecycle.taints import EvictionDecision
+from kubus.actors.controller_manager.nodes.node_lifecycle.zones import ZoneHealthTracker, ZoneState
 from kubus.actors.controller_manager.objects.pods import condition
 
 Object = dict[str, Any]
@@ -24,15 +24,15 @@ NODE_LEASE_NAMESPACE = "kube-node-lease"
 REGION_LABEL = "topology.kubernetes.io/region"
 
 # Recheck delay after marking Pods as not ready, because some writes may have conflicted.
-MARK_AGAIN_S = 1.0
+POD_READINESS_RECHECK_S = 1.0
 
 
 class NodeLifecycleController(Controller):
     name = "node-lifecycle"
 
-    def set_up(self) -> None:
-        self._heartbeats = Heartbeats()
-        self._zones = Zones()
+    def register_watches(self) -> None:
+        self._heartbeats = HeartbeatTracker()
+        self._zones = ZoneHealthTracker()
         self._zone_states: dict[str, ZoneState] = {}
         self._all_lost = False
         self._marked: dict[str, str] = {}  # Node -> the NotReady transition for which its Pods were marked
@@ -41,32 +41,32 @@ class NodeLifecycleController(Controller):
         self.pods = self.cache("pods")
         index_by_node(self.caches, self.pods)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         node = self.nodes.get(key)
         if node is None:
             return []
         monotonic, now = self.clock.monotonic(), self.clock.wall()
         grace_s = health.grace_period_s(node, self.context.config.controllers.node_monitor_grace_period_s)
-        actions = health.check(node, self._heartbeats.silence_s(key, monotonic), grace_s, now)
+        actions = health.check_heartbeat(node, self._heartbeats.silence_s(key, monotonic), grace_s, now)
         if any(not isinstance(action, RequeueAfter) for action in actions):
             return actions  # the status update triggers another reconcile, which sets the taints
-        eviction, wait_s = self._eviction(node, monotonic)
+        eviction, wait_s = self._eviction_decision(node, monotonic)
         tainting = taints.reconcile(node, eviction, now)
         waits = [action.delay_s for action in actions if isinstance(action, RequeueAfter)]
         waits += [wait_s] if wait_s is not None else []
-        marking = self._mark_pods(key, node, now)
-        waits += [MARK_AGAIN_S] if marking else []
+        marking = self._mark_pods_not_ready(key, node, now)
+        waits += [POD_READINESS_RECHECK_S] if marking else []
         return [*marking, *tainting, *([RequeueAfter(min(waits))] if waits else [])]
 
-    def _eviction(self, node: Object, monotonic: float) -> tuple[Eviction, float | None]:
+    def _eviction_decision(self, node: Object, monotonic: float) -> tuple[EvictionDecision, float | None]:
         if self._zones.all_lost:
-            return Eviction.SUSPENDED, None
-        if not taints.wants_eviction(node):
-            return Eviction.NOT_YET, None
+            return EvictionDecision.SUSPENDED, None
+        if not taints.needs_no_execute_taint(node):
+            return EvictionDecision.NOT_YET, None
         wait_s = self._zones.take_eviction_slot(node["metadata"]["name"], monotonic)
-        return (Eviction.NOW, None) if wait_s == 0.0 else (Eviction.NOT_YET, wait_s)
+        return (EvictionDecision.NOW, None) if wait_s == 0.0 else (EvictionDecision.NOT_YET, wait_s)
 
-    def _mark_pods(self, key: str, node: Object, now: float) -> list[Action]:
+    def _mark_pods_not_ready(self, key: str, node: Object, now: float) -> list[Action]:
         """Mark a Node's Pods as not ready, once per transition of the Node to not ready."""
         if health.ready_status(node) in (None, "True"):
             self._marked.pop(key, None)
@@ -74,7 +74,7 @@ class NodeLifecycleController(Controller):
         transition = str((condition(node, "Ready") or {}).get("lastTransitionTime"))
         if self._marked.get(key) == transition:
             return []
-        marks = health.mark_pods(self.pods.by_index(BY_NODE, key), now)
+        marks = health.mark_pods_not_ready(self.pods.by_index(BY_NODE, key), now)
         if not marks:
             self._marked[key] = transition
             return [health.not_ready_event(node)]

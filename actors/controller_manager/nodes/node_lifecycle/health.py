@@ -1,13 +1,49 @@
-"""Updates the conditions of a Node that has missed its heartbeats, and the Ready condition of its Pods."""
+"""Tracks Node heartbeats, and updates the conditions of a Node that has missed them and of that Node's Pods.
+
+A heartbeat is any change of the Lease's renewTime or the Ready condition's lastHeartbeatTime. It is timed with the
+controller's monotonic clock. The timestamps themselves are ignored, because the Node's clock may be wrong.
+"""
 
 from collections.abc import Iterable
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Emit, Patch, RequeueAfter, Update
+from kubus.actors.controller_manager.control_loop.actions import Action, Batch, EmitEvent, Patch, RequeueAfter, Update
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_ready, is_terminal
 from kubus.api.meta import copied, rfc3339
 
 Object = dict[str, Any]
+
+
+class HeartbeatTracker:
+    def __init__(self) -> None:
+        self._last_values: dict[tuple[str, str], str] = {}
+        self._last_seen: dict[str, float] = {}
+
+    def note_lease(self, node: str, lease: Object, now: float) -> None:
+        self._note(node, "lease", str((lease.get("spec") or {}).get("renewTime")), now)
+
+    def note_node(self, node: str, obj: Object, now: float) -> None:
+        ready = condition(obj, "Ready") or {}
+        self._note(node, "status", str(ready.get("lastHeartbeatTime")), now)
+
+    def silence_s(self, node: str, now: float) -> float:
+        """Return the seconds since the Node's last heartbeat. The first call for an unknown Node returns 0."""
+        return now - self._last_seen.setdefault(node, now)
+
+    def reset_all(self, now: float) -> None:
+        """Reset the timers of all Nodes after a period in which no heartbeats could be received."""
+        self._last_seen = dict.fromkeys(self._last_seen, now)
+
+    def forget(self, node: str) -> None:
+        self._last_seen.pop(node, None)
+        self._last_values.pop((node, "lease"), None)
+        self._last_values.pop((node, "status"), None)
+
+    def _note(self, node: str, kind: str, sign: str, now: float) -> None:
+        if self._last_values.get((node, kind)) != sign:
+            self._last_values[(node, kind)] = sign
+            self._last_seen[node] = now
+
 
 NODES = "nodes"
 
@@ -15,7 +51,7 @@ NODES = "nodes"
 STARTUP_GRACE_S = 60.0
 
 # The conditions that only the kubelet can report.
-KUBELETS_CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
+KUBELET_CONDITION_TYPES = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 
 
 def ready_status(node: Object) -> str | None:
@@ -28,19 +64,19 @@ def grace_period_s(node: Object, configured_s: float) -> float:
     return configured_s if ready_status(node) is not None else max(configured_s, STARTUP_GRACE_S)
 
 
-def check(node: Object, silence_s: float, grace_s: float, now: float) -> list[Action]:
+def check_heartbeat(node: Object, silence_s: float, grace_s: float, now: float) -> list[Action]:
     """Return a status update if the Node's grace period has expired, or a requeue for when it will."""
     if silence_s < grace_s:
         return [RequeueAfter(grace_s - silence_s)]
     conditions = copied((node.get("status") or {}).get("conditions") or [])
-    changed = [_set_unknown(conditions, type_, node, now) for type_ in KUBELETS_CONDITIONS]
+    changed = [_set_condition_unknown(conditions, type_, node, now) for type_ in KUBELET_CONDITION_TYPES]
     if not any(changed):
         return []
     status = {**(node.get("status") or {}), "conditions": conditions}
     return [Update(NODES, {**node, "status": status}, subresource="status")]
 
 
-def _set_unknown(conditions: list[Object], type_: str, node: Object, now: float) -> bool:
+def _set_condition_unknown(conditions: list[Object], type_: str, node: Object, now: float) -> bool:
     for entry in conditions:
         if entry["type"] != type_:
             continue
@@ -66,18 +102,18 @@ def _set_unknown(conditions: list[Object], type_: str, node: Object, now: float)
     return True
 
 
-def not_ready_event(node: Object) -> Emit:
+def not_ready_event(node: Object) -> EmitEvent:
     name = node["metadata"]["name"]
-    return Emit(node, "Normal", "NodeNotReady", f"Node {name} status is now: NodeNotReady")
+    return EmitEvent(node, "Normal", "NodeNotReady", f"Node {name} status is now: NodeNotReady")
 
 
-def mark_pods(pods: Iterable[Pod], now: float) -> list[Action]:
+def mark_pods_not_ready(pods: Iterable[Pod], now: float) -> list[Action]:
     """Return the patches that set Ready=False on the Pods of a Node that is not ready."""
-    marks = tuple(_mark(pod, now) for pod in pods if is_ready(pod) and not is_terminal(pod))
+    marks = tuple(_pod_not_ready_patch(pod, now) for pod in pods if is_ready(pod) and not is_terminal(pod))
     return [Batch(marks, tolerant=True)] if marks else []
 
 
-def _mark(pod: Pod, now: float) -> Patch:
+def _pod_not_ready_patch(pod: Pod, now: float) -> Patch:
     metadata = pod["metadata"]
     conditions = [
         {**entry, "status": "False", "lastTransitionTime": rfc3339(now)} if entry["type"] == "Ready" else entry
@@ -87,5 +123,5 @@ def _mark(pod: Pod, now: float) -> Patch:
         "metadata": {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]},
         "status": {"conditions": conditions},
     }
-    event = Emit(pod, "Warning", "NodeNotReady", "Node is not ready")
+    event = EmitEvent(pod, "Warning", "NodeNotReady", "Node is not ready")
     return Patch("pods", metadata["namespace"], metadata["name"], patch, subresource="status", done=event)

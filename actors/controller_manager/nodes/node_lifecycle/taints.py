@@ -18,7 +18,7 @@ UNREACHABLE = "node.kubernetes.io/unreachable"
 UNSCHEDULABLE = "node.kubernetes.io/unschedulable"
 
 # (condition, status) -> taint
-_NO_SCHEDULE = {
+_NO_SCHEDULE_TAINT_BY_CONDITION = {
     ("Ready", "False"): NOT_READY,
     ("Ready", "Unknown"): UNREACHABLE,
     ("MemoryPressure", "True"): "node.kubernetes.io/memory-pressure",
@@ -26,14 +26,14 @@ _NO_SCHEDULE = {
     ("PIDPressure", "True"): "node.kubernetes.io/pid-pressure",
     ("NetworkUnavailable", "True"): "node.kubernetes.io/network-unavailable",
 }
-_NO_EXECUTE = {"False": NOT_READY, "Unknown": UNREACHABLE}
+_NO_EXECUTE_TAINT_BY_READY_STATUS = {"False": NOT_READY, "Unknown": UNREACHABLE}
 _MANAGED_TAINTS = frozenset(
-    {(key, "NoSchedule") for key in (*_NO_SCHEDULE.values(), UNSCHEDULABLE)}
-    | {(key, "NoExecute") for key in _NO_EXECUTE.values()}
+    {(key, "NoSchedule") for key in (*_NO_SCHEDULE_TAINT_BY_CONDITION.values(), UNSCHEDULABLE)}
+    | {(key, "NoExecute") for key in _NO_EXECUTE_TAINT_BY_READY_STATUS.values()}
 )
 
 
-class Eviction(enum.Enum):
+class EvictionDecision(enum.Enum):
     """Whether a Node may get a NoExecute taint."""
 
     NOW = "now"
@@ -41,18 +41,22 @@ class Eviction(enum.Enum):
     SUSPENDED = "suspended"  # evictions are suspended, so also remove an existing one
 
 
-def wants_eviction(node: Object) -> bool:
+def needs_no_execute_taint(node: Object) -> bool:
     """Return whether the Node's Ready condition requires a NoExecute taint that it does not have yet."""
-    key = _NO_EXECUTE.get((condition(node, "Ready") or {}).get("status", ""))
+    key = _NO_EXECUTE_TAINT_BY_READY_STATUS.get((condition(node, "Ready") or {}).get("status", ""))
     return key is not None and all((taint["key"], taint["effect"]) != (key, "NoExecute") for taint in _taints(node))
 
 
-def reconcile(node: Object, eviction: Eviction, now: float) -> list[Action]:
+def reconcile(node: Object, eviction: EvictionDecision, now: float) -> list[Action]:
     """Return the patch that makes a Node's taints match its conditions."""
     current = _taints(node)
     wanted = _desired_taints(node, current, eviction)
-    kept = [taint for taint in current if _identity(taint) not in _MANAGED_TAINTS or _identity(taint) in wanted]
-    present = {_identity(taint) for taint in kept}
+    kept = [
+        taint
+        for taint in current
+        if _taint_key_and_effect(taint) not in _MANAGED_TAINTS or _taint_key_and_effect(taint) in wanted
+    ]
+    present = {_taint_key_and_effect(taint) for taint in kept}
     added = [_new_taint(identity, current, now) for identity in sorted(wanted - present)]
     if not added and len(kept) == len(current):
         return []
@@ -64,15 +68,21 @@ def reconcile(node: Object, eviction: Eviction, now: float) -> list[Action]:
     return [Patch(NODES, None, metadata["name"], patch)]
 
 
-def _desired_taints(node: Object, current: list[Object], eviction: Eviction) -> set[tuple[str, str]]:
+def _desired_taints(node: Object, current: list[Object], eviction: EvictionDecision) -> set[tuple[str, str]]:
     conditions = (node.get("status") or {}).get("conditions") or ()
-    keys = [_NO_SCHEDULE.get((entry["type"], entry["status"])) for entry in conditions]
+    keys = [_NO_SCHEDULE_TAINT_BY_CONDITION.get((entry["type"], entry["status"])) for entry in conditions]
     wanted = {(key, "NoSchedule") for key in keys if key is not None}
     if node["spec"].get("unschedulable"):
         wanted.add((UNSCHEDULABLE, "NoSchedule"))
-    no_execute = _NO_EXECUTE.get((condition(node, "Ready") or {}).get("status", ""))
-    evicting = any(_identity(taint) in _MANAGED_TAINTS and taint["effect"] == "NoExecute" for taint in current)
-    if no_execute is not None and eviction is not Eviction.SUSPENDED and (eviction is Eviction.NOW or evicting):
+    no_execute = _NO_EXECUTE_TAINT_BY_READY_STATUS.get((condition(node, "Ready") or {}).get("status", ""))
+    evicting = any(
+        _taint_key_and_effect(taint) in _MANAGED_TAINTS and taint["effect"] == "NoExecute" for taint in current
+    )
+    if (
+        no_execute is not None
+        and eviction is not EvictionDecision.SUSPENDED
+        and (eviction is EvictionDecision.NOW or evicting)
+    ):
         wanted.add((no_execute, "NoExecute"))
     return wanted
 
@@ -82,14 +92,18 @@ def _new_taint(identity: tuple[str, str], current: list[Object], now: float) -> 
     taint: Object = {"key": key, "effect": effect}
     if effect == "NoExecute":
         # Keep timeAdded when switching between not-ready and unreachable, so that tolerations do not restart.
-        times = [old["timeAdded"] for old in current if _identity(old) in _MANAGED_TAINTS and old.get("timeAdded")]
+        times = [
+            old["timeAdded"]
+            for old in current
+            if _taint_key_and_effect(old) in _MANAGED_TAINTS and old.get("timeAdded")
+        ]
         taint["timeAdded"] = min(times, default=rfc3339(now))
     else:
         taint["timeAdded"] = rfc3339(now)
     return taint
 
 
-def _identity(taint: Object) -> tuple[str, str]:
+def _taint_key_and_effect(taint: Object) -> tuple[str, str]:
     return taint["key"], taint["effect"]
 
 

@@ -11,7 +11,7 @@ EVICTIONS_PER_S = 0.1  # Nodes per second in a healthy zone, or in a fully faile
 LARGE_ZONE_NODES = 50  # in a partial outage, larger zones evict slowly and smaller zones stop
 EVICTIONS_PER_S_IN_OUTAGE = 0.01
 UNHEALTHY_FRACTION = 0.55  # a partial outage needs at least this fraction of Nodes not ready
-UNHEALTHY_NODES = 2  # and more than this number of them
+UNHEALTHY_NODE_THRESHOLD = 2  # and more than this number of them
 
 
 class ZoneState(enum.Enum):
@@ -31,7 +31,7 @@ class _Zone:
         total = self.ready + self.not_ready
         if self.not_ready and not self.ready:
             return ZoneState.FULL
-        if self.not_ready > UNHEALTHY_NODES and self.not_ready >= UNHEALTHY_FRACTION * total:
+        if self.not_ready > UNHEALTHY_NODE_THRESHOLD and self.not_ready >= UNHEALTHY_FRACTION * total:
             return ZoneState.PARTIAL
         return ZoneState.NORMAL
 
@@ -43,7 +43,7 @@ class _Zone:
         return EVICTIONS_PER_S_IN_OUTAGE if large else 0.0
 
 
-class Zones:
+class ZoneHealthTracker:
     """The numbers of ready and not-ready Nodes per zone, updated incrementally."""
 
     def __init__(self) -> None:

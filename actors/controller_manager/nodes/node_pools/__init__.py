@@ -7,9 +7,9 @@
    happens only while more than half of all Nodes are Ready, because the controller itself may be partitioned.
 4. The finalizer keeps a deleted Node until its Pods are evicted and its machine is removed. A Node that is not Ready
    is not drained.
-5. For a pool with bounds, `demand` computes how many Nodes the pending Pods need (`scale_up`) and which Nodes are
+5. For a pool with bounds, `demand` computes how many Nodes the pending Pods need and which Nodes are
    idle (`scale_down`).
-6. `local_data` stops a hook from destroying a machine that holds the only copy of a volume.
+6. `controller` stops a hook from destroying a machine that holds the only copy of a volume.
 
 All durable state is in the Node objects, so a new leader can continue from them.
 """

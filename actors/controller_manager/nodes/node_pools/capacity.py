@@ -17,7 +17,7 @@ from kubus.api.selectors import matches
 Object = dict[str, Any]
 
 TEMPORARY_TAINT_PREFIX = "node.kubernetes.io/"  # prefix of temporary taints that follow a Node's conditions
-HOSTNAME = "kubernetes.io/hostname"
+HOSTNAME_LABEL = "kubernetes.io/hostname"
 
 
 class NodeCapacity:
@@ -36,7 +36,7 @@ class NodeCapacity:
 
     def take(self, pod: Pod) -> bool:
         """Reserve capacity for the Pod if it is allowed on the Node and fits, and return whether it did."""
-        if not self._admits(pod) or self._conflicts(pod):
+        if not self._matches_labels_and_taints(pod) or self._conflicts(pod):
             return False
         needs = requests_of(pod)
         if any(amount > self.free.get(name, amount) for name, amount in needs.items()):
@@ -47,8 +47,8 @@ class NodeCapacity:
     def _conflicts(self, pod: Pod) -> bool:
         return (
             not self._ports.isdisjoint(_host_ports(pod))
-            or any(_selects(owner, term, pod) for owner, term in self._repelling)
-            or any(_selects(pod, term, other) for term in _node_anti_affinity(pod) for other in self._pods)
+            or any(_term_selects_pod(owner, term, pod) for owner, term in self._repelling)
+            or any(_term_selects_pod(pod, term, other) for term in _node_anti_affinity(pod) for other in self._pods)
         )
 
     def _fill(self, pod: Pod) -> None:
@@ -59,7 +59,7 @@ class NodeCapacity:
             if name in self.free:
                 self.free[name] -= amount
 
-    def _admits(self, pod: Pod) -> bool:
+    def _matches_labels_and_taints(self, pod: Pod) -> bool:
         tolerations = pod["spec"].get("tolerations") or ()
         taints = [
             taint
@@ -71,21 +71,23 @@ class NodeCapacity:
         )
 
 
-def is_predictable(pod: Pod) -> bool:
+def has_supported_affinity(pod: Pod) -> bool:
     """Return whether the capacity estimate covers all of the Pod's required inter-Pod affinity rules."""
-    return not _required(pod, "podAffinity") and _required(pod, "podAntiAffinity") == _node_anti_affinity(pod)
+    return not _required_affinity_terms(pod, "podAffinity") and _required_affinity_terms(
+        pod, "podAntiAffinity"
+    ) == _node_anti_affinity(pod)
 
 
-def _required(pod: Pod, kind: str) -> list[Object]:
+def _required_affinity_terms(pod: Pod, kind: str) -> list[Object]:
     affinity = (pod["spec"].get("affinity") or {}).get(kind) or {}
     return affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or []
 
 
 def _node_anti_affinity(pod: Pod) -> list[Object]:
-    return [term for term in _required(pod, "podAntiAffinity") if term["topologyKey"] == HOSTNAME]
+    return [term for term in _required_affinity_terms(pod, "podAntiAffinity") if term["topologyKey"] == HOSTNAME_LABEL]
 
 
-def _selects(owner: Pod, term: Object, other: Pod) -> bool:
+def _term_selects_pod(owner: Pod, term: Object, other: Pod) -> bool:
     """Return whether a term of `owner` applies to another Pod. A namespaceSelector counts as all namespaces."""
     namespaces = term.get("namespaces") or [owner["metadata"]["namespace"]]
     is_in_scope = term.get("namespaceSelector") is not None or other["metadata"]["namespace"] in namespaces

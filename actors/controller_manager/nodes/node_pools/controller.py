@@ -3,32 +3,57 @@
 One queue key covers the sizes of all pools. Each Node has its own key, so a slow machine does not delay the others.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Emit, Failure, RequeueAfter
+from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import BY_NODE, index_by_node
 from kubus.actors.controller_manager.nodes.node_lifecycle.health import ready_status
-from kubus.actors.controller_manager.nodes.node_pools import local_data, machine_lifecycle, sizes
-from kubus.actors.controller_manager.nodes.node_pools.demand import Demand
-from kubus.actors.controller_manager.nodes.node_pools.machine_lifecycle import Step
-from kubus.actors.controller_manager.nodes.node_pools.machines import MachineError, is_by_hook
+from kubus.actors.controller_manager.nodes.node_pools import machine_lifecycle, sizes
+from kubus.actors.controller_manager.nodes.node_pools.demand import PoolDemand, needs_new_node
+from kubus.actors.controller_manager.nodes.node_pools.machine_lifecycle import MachineStep
+from kubus.actors.controller_manager.nodes.node_pools.machines import MachineError, is_managed_by_hook
 from kubus.actors.controller_manager.nodes.node_pools.replacement import NotReadyTimers
-from kubus.actors.controller_manager.nodes.node_pools.scale_up import is_waiting
-from kubus.actors.controller_manager.nodes.node_pools.sizes import NODES, Member
+from kubus.actors.controller_manager.nodes.node_pools.sizes import NODES, PoolMember
 from kubus.actors.controller_manager.objects.pods import Pod, is_terminating
 from kubus.api.config import PoolConfig
 from kubus.api.errors import ApiError
 from kubus.api.objects.drain import eviction_of
 from kubus.api.objects.node_pools import SUPERVISOR, made_by, pool_of
-from kubus.api.objects.node_volumes import DISCARD_VOLUMES
+from kubus.api.objects.node_volumes import DISCARD_VOLUMES, describe, node_selector_of, volumes_only_on
 
 Object = dict[str, Any]
 
-SIZES = "sizes of pools"  # queue key; Node names never contain a space
-WAITING = "waiting for a node"  # index of the Pods that need a new Node
-SCAN_S = 10.0  # interval between checks for idle Nodes, as in the cluster autoscaler
+
+def claims_with_local_data(volumes: Collection[Object]) -> frozenset[str]:
+    """Return the keys of the PVCs whose data is stored on an existing machine. A new Node cannot mount them."""
+    claims = (volume["spec"].get("claimRef") for volume in volumes if node_selector_of(volume) is not None)
+    return frozenset(f"{claim['namespace']}/{claim['name']}" for claim in claims if claim)
+
+
+def machine_removal_blocker(node: Object, nodes: Collection[Object], volumes: Collection[Object]) -> str:
+    """Return a message if the Node's machine holds the only copy of a PersistentVolume, otherwise "".
+
+    A pool's hook command destroys a machine together with its disks. Such a Node is therefore never removed as idle and
+    is the last choice when a pool shrinks. It keeps its machine until the volumes are deleted or an annotation accepts
+    their loss.
+    """
+    metadata = node["metadata"]
+    if (metadata.get("annotations") or {}).get(DISCARD_VOLUMES) == "true":
+        return ""
+    held = volumes_only_on(node, [other for other in nodes if not is_terminating(other)], volumes)
+    if not held:
+        return ""
+    return (
+        f"The machine is not removed, because it holds the data of {describe(held)}. Delete these volumes, or accept "
+        f"their loss: kubectl annotate node {metadata['name']} {DISCARD_VOLUMES}=true"
+    )
+
+
+POOL_SIZES_KEY = "sizes of pools"  # queue key; Node names never contain a space
+PENDING_PODS_INDEX = "waiting for a node"  # index of the Pods that need a new Node
+IDLE_SCAN_INTERVAL_S = 10.0  # interval between checks for idle Nodes, as in the cluster autoscaler
 DRAIN_POLL_S = 0.5  # poll interval while a Node is drained
 RETRY_S = 10.0  # retry delay after a machine could not be created or removed
 TOO_MANY_REQUESTS = 429  # status of an eviction that a PodDisruptionBudget blocks
@@ -37,29 +62,31 @@ TOO_MANY_REQUESTS = 429  # status of an eviction that a PodDisruptionBudget bloc
 class NodePoolController(Controller):
     name = "node-pools"
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self._pools = self.context.config.pools
         self._absences = NotReadyTimers()
         self._idle_since: dict[str, float] = {}
         self._confirmed: set[str] = set()  # Nodes whose machine this leader has requested
         self._volumes = self.cache("persistentvolumes")
-        self.nodes = self.watch(NODES, self._keys_of_node)
-        self.pods = self.watch("pods", self._keys_of_pod) if self._has_bounds else self.cache("pods")
+        self.nodes = self.watch(NODES, self._keys_affected_by_node)
+        self.pods = self.watch("pods", self._keys_affected_by_pod) if self._has_autoscaled_pool else self.cache("pods")
         self._budgets = self.cache("poddisruptionbudgets.policy")
         index_by_node(self.caches, self.pods)
-        self.caches.index(self.pods, WAITING, lambda pod: (WAITING,) if is_waiting(pod) else ())
+        self.caches.index(
+            self.pods, PENDING_PODS_INDEX, lambda pod: (PENDING_PODS_INDEX,) if needs_new_node(pod) else ()
+        )
 
     @property
-    def _has_bounds(self) -> bool:
+    def _has_autoscaled_pool(self) -> bool:
         return any(pool.count is None for pool in self._pools.values())
 
-    async def begin(self) -> None:
+    async def on_caches_synced(self) -> None:
         if self._pools:
-            self.queue.add(SIZES)
+            self.queue.add(POOL_SIZES_KEY)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
-        if key == SIZES:
-            return self._resize()
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
+        if key == POOL_SIZES_KEY:
+            return self._resize_all_pools()
         node = self.nodes.get(key)
         if node is None or pool_of(node) is None:
             return []
@@ -67,42 +94,50 @@ class NodePoolController(Controller):
         try:
             return await self._run_step(self._next_step(node, pods), node, pods)
         except MachineError as error:
-            return [Emit(node, "Warning", "MachineFailed", str(error)), RequeueAfter(RETRY_S)]
+            return [EmitEvent(node, "Warning", "MachineFailed", str(error)), RequeueAfter(RETRY_S)]
 
-    def _next_step(self, node: Object, pods: list[Pod]) -> Step:
+    def _next_step(self, node: Object, pods: list[Pod]) -> MachineStep:
         """Return the Node's next step. Each leader requests local machines again, as a restored cluster lacks them."""
         step = machine_lifecycle.next_step(node, pods)
         pool = self._pools.get(pool_of(node) or "")
         is_unconfirmed = made_by(node) == SUPERVISOR and node["metadata"]["name"] not in self._confirmed
-        return Step.MAKE if step is Step.NOTHING and is_unconfirmed and pool is not None and not pool.hook else step
+        return (
+            MachineStep.MAKE
+            if step is MachineStep.NOTHING and is_unconfirmed and pool is not None and not pool.hook
+            else step
+        )
 
-    def _volume_refusal(self, node: Object) -> str:
+    def _volume_removal_blocker(self, node: Object) -> str:
         """Return why a Node's machine must stay. Volumes of nodes on this machine outlive them."""
-        if not is_by_hook(made_by(node), self._pools.get(pool_of(node) or "")):
+        if not is_managed_by_hook(made_by(node), self._pools.get(pool_of(node) or "")):
             return ""
-        return local_data.refusal(node, self.nodes.list(), self._volumes.list())
+        return machine_removal_blocker(node, self.nodes.list(), self._volumes.list())
 
-    def _resize(self) -> list[Action]:
+    def _resize_all_pools(self) -> list[Action]:
         now = self.clock.monotonic()
         there = [node for node in self.nodes.list() if not is_terminating(node)]
         self._absences.note({node["metadata"]["name"]: ready_status(node) == "True" for node in there}, now)
-        members: dict[str, list[Member]] = {name: [] for name in self._pools}
+        members: dict[str, list[PoolMember]] = {name: [] for name in self._pools}
         for node in there:
             if (pool := pool_of(node)) in members:
-                members[pool].append(self._member(node, now))
-        placed = local_data.placed_claims(self._volumes.list())
-        demand = Demand(self.pods.by_index(WAITING, WAITING), lambda node: self.pods.by_index(BY_NODE, node), placed)
+                members[pool].append(self._build_pool_member(node, now))
+        placed = claims_with_local_data(self._volumes.list())
+        demand = PoolDemand(
+            self.pods.by_index(PENDING_PODS_INDEX, PENDING_PODS_INDEX),
+            lambda node: self.pods.by_index(BY_NODE, node),
+            placed,
+        )
         found = [
             action for name, pool in self._pools.items() for action in self._size(name, pool, members[name], demand)
         ]
-        if self._has_bounds:
-            found.append(RequeueAfter(SCAN_S))
+        if self._has_autoscaled_pool:
+            found.append(RequeueAfter(IDLE_SCAN_INTERVAL_S))
         waits = [action.delay_s for action in found if isinstance(action, RequeueAfter)]
         return [action for action in found if not isinstance(action, RequeueAfter)] + [
             RequeueAfter(wait_s) for wait_s in sorted(waits)[:1]
         ]
 
-    def _size(self, name: str, pool: PoolConfig, members: list[Member], demand: Demand) -> list[Action]:
+    def _size(self, name: str, pool: PoolConfig, members: list[PoolMember], demand: PoolDemand) -> list[Action]:
         majority_ready = self._absences.majority_ready
         if pool.count is not None:
             return sizes.reconcile(name, pool, members, majority_ready)
@@ -112,7 +147,7 @@ class NodePoolController(Controller):
         idle = self._idle(pool, nodes, demand, {member.name for member in members} if more else kept)
         return sizes.reconcile(name, pool, members, majority_ready, more, idle)
 
-    def _idle(self, pool: PoolConfig, nodes: list[Object], demand: Demand, kept: set[str]) -> str:
+    def _idle(self, pool: PoolConfig, nodes: list[Object], demand: PoolDemand, kept: set[str]) -> str:
         """Return the Node to remove as idle, or "". Only one Node is removed at a time.
 
         The Nodes in `kept` are not idle, and their timers restart.
@@ -127,34 +162,34 @@ class NodePoolController(Controller):
                 self._idle_since.pop(name, None)
         long = [name for name in idle if now - self._idle_since[name] >= pool.idle_after_s]
         leaving = [node for node in all_nodes.values() if pool_of(node) and is_terminating(node)]
-        if not all(map(self._volume_refusal, leaving)) or not long:
+        if not all(map(self._volume_removal_blocker, leaving)) or not long:
             return ""
         return min(long, key=lambda name: (len(self.pods.by_index(BY_NODE, name)), self._idle_since[name], name))
 
-    def _member(self, node: Object, now: float) -> Member:
+    def _build_pool_member(self, node: Object, now: float) -> PoolMember:
         name = node["metadata"]["name"]
         pods = len(self.pods.by_index(BY_NODE, name))
-        return Member(node, self._absences.of(name, now), pods, bool(self._volume_refusal(node)))
+        return PoolMember(node, self._absences.of(name, now), pods, bool(self._volume_removal_blocker(node)))
 
-    async def _run_step(self, step: Step, node: Object, pods: list[Pod]) -> list[Action]:
+    async def _run_step(self, step: MachineStep, node: Object, pods: list[Pod]) -> list[Action]:
         """Execute a Node's next step. Raises MachineError, NotLeader, BusError or ApiError."""
         name, pool_name = node["metadata"]["name"], pool_of(node) or ""
         pool, machines = self._pools.get(pool_name), self.context.machines
         self.context.fence()
-        if is_terminating(node) and (refusal := self._volume_refusal(node)):
-            return [Emit(node, "Warning", "VolumesOnMachine", refusal), RequeueAfter(RETRY_S)]
+        if is_terminating(node) and (machine_removal_blocker := self._volume_removal_blocker(node)):
+            return [EmitEvent(node, "Warning", "VolumesOnMachine", machine_removal_blocker), RequeueAfter(RETRY_S)]
         match step:
-            case Step.MAKE if pool is not None:
+            case MachineStep.MAKE if pool is not None:
                 creator = await machines.make(name, pool_name, pool)
                 self._confirmed.add(name)
                 return [] if made_by(node) else machine_lifecycle.record_creator(node, creator)
-            case Step.CORDON:
+            case MachineStep.CORDON:
                 return machine_lifecycle.cordon(node)
-            case Step.DRAIN:
+            case MachineStep.DRAIN:
                 for pod in machine_lifecycle.pods_to_drain(pods):
                     await self._evict(pod)
                 return [RequeueAfter(DRAIN_POLL_S)]
-            case Step.REMOVE:
+            case MachineStep.REMOVE:
                 await machines.remove(name, made_by(node), pool)
                 return machine_lifecycle.finalize_node(node, self.pods.by_index(BY_NODE, name))
         return []
@@ -172,18 +207,18 @@ class NodePoolController(Controller):
             if error.code != TOO_MANY_REQUESTS and error.reason not in ("NotFound", "Conflict"):
                 raise
 
-    def _keys_of_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         """Trigger a pool size check when a Pod starts waiting for a new Node."""
-        is_new = new is not None and is_waiting(new) and not (old is not None and is_waiting(old))
-        return (SIZES,) if is_new else ()
+        is_new = new is not None and needs_new_node(new) and not (old is not None and needs_new_node(old))
+        return (POOL_SIZES_KEY,) if is_new else ()
 
-    def _keys_of_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         if new is None:
             self._confirmed.discard(key)
             self._idle_since.pop(key, None)
         if _relevant_fields(old) == _relevant_fields(new):
             return ()
-        return [*([SIZES] if self._pools else []), *([key] if new is not None and pool_of(new) else [])]
+        return [*([POOL_SIZES_KEY] if self._pools else []), *([key] if new is not None and pool_of(new) else [])]
 
 
 def _relevant_fields(node: Object | None) -> Any:

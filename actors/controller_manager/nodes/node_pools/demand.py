@@ -1,22 +1,67 @@
-"""Computes from the current Pods how many Nodes an autoscaled pool needs and which of its Nodes are idle."""
+"""Computes how many Nodes an autoscaled pool needs and which of its Nodes are idle, like the cluster autoscaler.
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+A pending Pod counts if the scheduler has marked it Unschedulable and it is not waiting for preemption. Starting and
+empty Nodes of the pool are filled first, because a Pod that the scheduler does not place on an empty Node would not use
+a new one either.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from kubus.actors.controller_manager.nodes.node_lifecycle.health import ready_status
 from kubus.actors.controller_manager.nodes.node_pools.capacity import NodeCapacity
 from kubus.actors.controller_manager.nodes.node_pools.scale_down import is_idle
-from kubus.actors.controller_manager.nodes.node_pools.scale_up import nodes_needed
 from kubus.actors.controller_manager.nodes.node_pools.sizes import new_node
-from kubus.actors.controller_manager.objects.pods import Pod
+from kubus.actors.controller_manager.objects.pods import Pod, condition, is_terminating
 from kubus.api.config import PoolConfig
 from kubus.api.objects.drain import stays
+
+MIN_PRIORITY = -10  # Pods with a lower priority never trigger a scale-up
+# In the scheduler's message: the Pod waits for a claim that is missing, unbound or in use, which no new Node changes.
+PVC_ERROR_FRAGMENTS = (
+    "pod has unbound immediate PersistentVolumeClaims",
+    'persistentvolumeclaim "',
+    'persistentvolume "',
+)
+
+
+def needs_new_node(pod: Pod) -> bool:
+    """Return whether the Pod is unschedulable for a reason that a new Node could fix."""
+    scheduled = condition(pod, "PodScheduled") or {}
+    return (
+        scheduled.get("reason") == "Unschedulable"
+        and not any(problem in (scheduled.get("message") or "") for problem in PVC_ERROR_FRAGMENTS)
+        and not pod["spec"].get("nodeName")
+        and not is_terminating(pod)
+        and not (pod.get("status") or {}).get("nominatedNodeName")
+        and (pod["spec"].get("priority") or 0) >= MIN_PRIORITY
+    )
+
+
+def nodes_needed(
+    pending: Iterable[Pod], rooms: Iterable[NodeCapacity], new_room: Callable[[], NodeCapacity], at_most: int
+) -> tuple[int, Sequence[Pod]]:
+    """Return the number of new Nodes needed for Pods that do not fit in `rooms`, and the Pods that still do not fit."""
+    rooms, count, left = list(rooms), 0, []
+    for pod in pending:
+        if any(room.take(pod) for room in rooms):
+            continue
+        if count < at_most and (room := new_room()).take(pod):
+            rooms.append(room)
+            count += 1
+        else:
+            left.append(pod)
+    return count, left
+
 
 Object = dict[str, Any]
 
 
-class Demand:
-    """The current Pods. `pods_of` returns those of a Node; `placed` are the claims whose data is on some machine."""
+class PoolDemand:
+    """Scaling calculations for a snapshot of the cluster's Pods.
+
+    `pods_of` returns the Pods on a Node. `placed` has the keys of the PVCs whose data is stored on an existing machine.
+    """
 
     def __init__(
         self, pending: Sequence[Pod], pods_of: Callable[[str], Sequence[Pod]], placed: Collection[str] = ()
@@ -30,16 +75,16 @@ class Demand:
         rooms = [
             NodeCapacity(node, pods)
             for node in nodes
-            if not node["spec"].get("unschedulable") and all(map(stays, pods := self._pods_of(_name(node))))
+            if not node["spec"].get("unschedulable") and all(map(stays, pods := self._pods_of(_node_name(node))))
         ]
         pattern = self._capacity_factory(name, pool, nodes)
-        tied = [pod for pod in self._pending if pool.hook and self._needs_placed_volume(pod)]
-        free = [pod for pod in self._pending if not (pool.hook and self._needs_placed_volume(pod))]
+        tied = [pod for pod in self._pending if pool.hook and self._uses_existing_local_volume(pod)]
+        free = [pod for pod in self._pending if not (pool.hook and self._uses_existing_local_volume(pod))]
         count, left = nodes_needed(free, rooms, pattern, max(0, pool.bounds[1] - len(nodes)))
         self._pending = [*tied, *left]
         return count
 
-    def _needs_placed_volume(self, pod: Pod) -> bool:
+    def _uses_existing_local_volume(self, pod: Pod) -> bool:
         sources = (volume.get("persistentVolumeClaim") for volume in pod["spec"].get("volumes") or ())
         return any(f"{pod['metadata']['namespace']}/{each['claimName']}" in self._placed for each in sources if each)
 
@@ -49,28 +94,28 @@ class Demand:
         made["metadata"]["name"] = name
         known = next((node for node in nodes if (node.get("status") or {}).get("allocatable")), None)
         allocatable = known["status"]["allocatable"] if known is not None else pool.node.capacity
-        daemons = [pod for pod in self._pods_of(_name(known)) if stays(pod)] if known is not None else []
+        daemons = [pod for pod in self._pods_of(_node_name(known)) if stays(pod)] if known is not None else []
         return lambda: NodeCapacity(made | {"status": {"allocatable": allocatable}}, daemons)
 
     def idle(self, nodes: Sequence[Object], all_nodes: Mapping[str, Object], budgets: Collection[Object]) -> set[str]:
         """Return the Nodes that could each be removed on their own. `all_nodes` has every Node in the cluster."""
-        taking = [node for node in all_nodes.values() if _takes_pods(node)]
+        taking = [node for node in all_nodes.values() if _is_schedulable(node)]
         return {
-            _name(node)
+            _node_name(node)
             for node in nodes
             if ready_status(node) == "True"
             and is_idle(
                 node,
-                self._pods_of(_name(node)),
+                self._pods_of(_node_name(node)),
                 budgets,
-                (NodeCapacity(other, self._pods_of(_name(other))) for other in taking if other is not node),
+                (NodeCapacity(other, self._pods_of(_node_name(other))) for other in taking if other is not node),
             )
         }
 
 
-def _takes_pods(node: Object) -> bool:
+def _is_schedulable(node: Object) -> bool:
     return ready_status(node) == "True" and not node["spec"].get("unschedulable")
 
 
-def _name(node: Object) -> str:
+def _node_name(node: Object) -> str:
     return str(node["metadata"]["name"])

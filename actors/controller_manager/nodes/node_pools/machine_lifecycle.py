@@ -14,7 +14,7 @@ from kubus.api.objects.node_pools import MACHINE, MADE_BY, made_by
 Object = dict[str, Any]
 
 
-class Step(enum.Enum):
+class MachineStep(enum.Enum):
     """The next step in the lifecycle of a pool Node."""
 
     NOTHING = "nothing"
@@ -24,14 +24,14 @@ class Step(enum.Enum):
     REMOVE = "remove its machine"
 
 
-def next_step(node: Object, pods: Iterable[Pod]) -> Step:
+def next_step(node: Object, pods: Iterable[Pod]) -> MachineStep:
     if not is_terminating(node):
-        return Step.NOTHING if made_by(node) else Step.MAKE
+        return MachineStep.NOTHING if made_by(node) else MachineStep.MAKE
     if ready_status(node) != "True":
-        return Step.REMOVE  # no kubelet can stop the Pods gracefully
+        return MachineStep.REMOVE  # no kubelet can stop the Pods gracefully
     if not node["spec"].get("unschedulable"):
-        return Step.CORDON
-    return Step.DRAIN if pods_to_drain(pods) else Step.REMOVE
+        return MachineStep.CORDON
+    return MachineStep.DRAIN if pods_to_drain(pods) else MachineStep.REMOVE
 
 
 def pods_to_drain(pods: Iterable[Pod]) -> list[Pod]:
@@ -59,10 +59,10 @@ def finalize_node(node: Object, pods: Iterable[Pod]) -> list[Action]:
     patch = {
         "metadata": {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"], "finalizers": kept or None}
     }
-    gone = tuple(_remove(pod) for pod in pods)
+    gone = tuple(_force_delete_pod(pod) for pod in pods)
     return [*([Batch(gone)] if gone else []), Patch(NODES, None, metadata["name"], patch)]
 
 
-def _remove(pod: Pod) -> Delete:
+def _force_delete_pod(pod: Pod) -> Delete:
     metadata = pod["metadata"]
     return Delete("pods", metadata["namespace"], metadata["name"], metadata["uid"], grace_period_s=0)

@@ -22,7 +22,7 @@ class MachineError(Exception):
     """A machine could not be created or removed. The message gives the reason."""
 
 
-class Machines:
+class MachineProvisioner:
     def __init__(self, client: Client, run_dir: Path) -> None:
         self._client = client
         self._supervisor = ipc_endpoint(run_dir, NAME, "control")
@@ -40,7 +40,7 @@ class Machines:
 
     async def remove(self, node: str, made_by: str, pool: PoolConfig | None) -> None:
         """Permanently remove a node's machine through the hook or supervisor that created it. Raises MachineError."""
-        if is_by_hook(made_by, pool):
+        if is_managed_by_hook(made_by, pool):
             if pool is None or not pool.hook:
                 raise MachineError(
                     "a hook created this machine, but the pool has no hook now; configure one to remove it"
@@ -56,7 +56,7 @@ class Machines:
             raise MachineError(error.message) from error
 
 
-def is_by_hook(made_by: str, pool: PoolConfig | None) -> bool:
+def is_managed_by_hook(made_by: str, pool: PoolConfig | None) -> bool:
     """Return whether a hook is responsible for a machine. A call that failed may have left part of one."""
     return made_by == HOOK or (not made_by and pool is not None and bool(pool.hook))
 

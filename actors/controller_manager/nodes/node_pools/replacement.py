@@ -13,9 +13,9 @@ from kubus.api.config import PoolConfig
 
 Object = dict[str, Any]
 
-NODES_PER_REPLACEMENT = 10  # one concurrent replacement per this many Nodes, and at least one
-START_S = 60.0  # minimum time for a new local Node to become Ready
-HOOK_START_S = 900.0  # the same for Nodes created by a hook, because clouds take minutes
+NODES_PER_CONCURRENT_REPLACEMENT = 10  # one concurrent replacement per this many Nodes, and at least one
+LOCAL_STARTUP_GRACE_S = 60.0  # minimum time for a new local Node to become Ready
+HOOK_STARTUP_GRACE_S = 900.0  # the same for Nodes created by a hook, because clouds take minutes
 
 
 class NotReadyTimers:
@@ -38,19 +38,19 @@ class NotReadyTimers:
         return now - self._since[node] if node in self._since else None
 
 
-def limit_s(node: Object, pool: PoolConfig) -> float:
+def not_ready_timeout_s(node: Object, pool: PoolConfig) -> float:
     """Return how long a Node may be not Ready before it is replaced. New Nodes get extra time to start."""
     ready = condition(node, "Ready")
     if ready is not None and ready.get("reason") != "NodeStatusNeverUpdated":
         return pool.replace_after_s
-    return max(pool.replace_after_s, HOOK_START_S if pool.hook else START_S)
+    return max(pool.replace_after_s, HOOK_STARTUP_GRACE_S if pool.hook else LOCAL_STARTUP_GRACE_S)
 
 
-def to_replace(left_s: Mapping[str, float], size: int, majority_ready: bool) -> Sequence[str]:
+def select_nodes_to_replace(left_s: Mapping[str, float], size: int, majority_ready: bool) -> Sequence[str]:
     """Return the Nodes to replace now in a pool with `size` Nodes.
 
     `left_s` maps each Node that is not Ready to the seconds until its deadline, which are negative once it has passed.
     """
     late = sorted((name for name, seconds in left_s.items() if seconds <= 0), key=lambda name: left_s[name])
     coming = len(left_s) - len(late)
-    return late[: max(0, max(1, size // NODES_PER_REPLACEMENT) - coming)] if majority_ready else ()
+    return late[: max(0, max(1, size // NODES_PER_CONCURRENT_REPLACEMENT) - coming)] if majority_ready else ()

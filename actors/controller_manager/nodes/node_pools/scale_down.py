@@ -8,7 +8,7 @@ Pod cannot be evicted if it has no controller, uses local storage, runs in kube-
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
-from kubus.actors.controller_manager.nodes.node_pools.capacity import NodeCapacity, is_predictable
+from kubus.actors.controller_manager.nodes.node_pools.capacity import NodeCapacity, has_supported_affinity
 from kubus.actors.controller_manager.objects.pods import Pod, is_terminal
 from kubus.api.meta import controller_of
 from kubus.api.objects.drain import to_evict
@@ -16,32 +16,32 @@ from kubus.api.selectors import matches
 
 Object = dict[str, Any]
 
-AUTOSCALER = "cluster-autoscaler.kubernetes.io"
-SAFE = f"{AUTOSCALER}/safe-to-evict"
-SAFE_VOLUMES = f"{AUTOSCALER}/safe-to-evict-local-volumes"
-DISABLED = f"{AUTOSCALER}/scale-down-disabled"  # a Node annotation
+AUTOSCALER_ANNOTATION_PREFIX = "cluster-autoscaler.kubernetes.io"
+SAFE_TO_EVICT_ANNOTATION = f"{AUTOSCALER_ANNOTATION_PREFIX}/safe-to-evict"
+SAFE_TO_EVICT_VOLUMES_ANNOTATION = f"{AUTOSCALER_ANNOTATION_PREFIX}/safe-to-evict-local-volumes"
+SCALE_DOWN_DISABLED_ANNOTATION = f"{AUTOSCALER_ANNOTATION_PREFIX}/scale-down-disabled"  # a Node annotation
 UTILIZATION_THRESHOLD = 0.5  # CPU or memory utilization at which a Node is no longer idle
 
 
 def is_idle(node: Object, pods: Sequence[Pod], budgets: Collection[Object], others: Iterable[NodeCapacity]) -> bool:
     """Return whether the Node can be removed. Its Pods are added to `others`, the other Nodes' capacities."""
-    if (node["metadata"].get("annotations") or {}).get(DISABLED) == "true":
+    if (node["metadata"].get("annotations") or {}).get(SCALE_DOWN_DISABLED_ANNOTATION) == "true":
         return False
     moving = [pod for pod in to_evict(pods) if not is_terminal(pod)]
-    if _used(node, moving) >= UTILIZATION_THRESHOLD or not all(
-        may_move(pod, budgets) and is_predictable(pod) for pod in moving
+    if _utilization(node, moving) >= UTILIZATION_THRESHOLD or not all(
+        is_evictable(pod, budgets) and has_supported_affinity(pod) for pod in moving
     ):
         return False
     rooms = list(others) if moving else []
     return all(any(room.take(pod) for room in rooms) for pod in moving)
 
 
-def _used(node: Object, pods: Sequence[Pod]) -> float:
+def _utilization(node: Object, pods: Sequence[Pod]) -> float:
     whole, left = NodeCapacity(node, []).free, NodeCapacity(node, pods).free
     return max((float(1 - left[name] / whole[name]) for name in ("cpu", "memory") if whole.get(name)), default=0.0)
 
 
-def may_move(pod: Pod, budgets: Collection[Object]) -> bool:
+def is_evictable(pod: Pod, budgets: Collection[Object]) -> bool:
     metadata = pod["metadata"]
     covering = [
         budget
@@ -51,16 +51,16 @@ def may_move(pod: Pod, budgets: Collection[Object]) -> bool:
     ]
     if any((budget.get("status") or {}).get("disruptionsAllowed", 0) < 1 for budget in covering):
         return False
-    said = (metadata.get("annotations") or {}).get(SAFE)
+    said = (metadata.get("annotations") or {}).get(SAFE_TO_EVICT_ANNOTATION)
     if said in ("true", "false"):
         return said == "true"
     is_system = metadata["namespace"] == "kube-system" and not covering
-    return controller_of(pod) is not None and not is_system and not _has_data(pod)
+    return controller_of(pod) is not None and not is_system and not _has_local_storage(pod)
 
 
-def _has_data(pod: Pod) -> bool:
+def _has_local_storage(pod: Pod) -> bool:
     """Return whether the Pod has local volumes that are not annotated as safe to evict."""
-    spared = ((pod["metadata"].get("annotations") or {}).get(SAFE_VOLUMES) or "").split(",")
+    spared = ((pod["metadata"].get("annotations") or {}).get(SAFE_TO_EVICT_VOLUMES_ANNOTATION) or "").split(",")
     return any(volume["name"] not in spared for volume in pod["spec"].get("volumes") or () if _is_local(volume))
 
 

@@ -4,10 +4,10 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, Emit, RequeueAfter
+from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, EmitEvent, RequeueAfter
 from kubus.actors.controller_manager.nodes.node_lifecycle.taints import NOT_READY
-from kubus.actors.controller_manager.nodes.node_pools.replacement import limit_s, to_replace
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.nodes.node_pools.replacement import not_ready_timeout_s, select_nodes_to_replace
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.config import PoolConfig
 from kubus.api.objects.node_pools import MACHINE, POOL
 
@@ -19,7 +19,7 @@ MIN_REQUEUE_S = 0.1  # minimum requeue delay for a Node that is close to its dea
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class PoolMember:
     """A Node of a pool that is not being deleted."""
 
     node: Object
@@ -33,7 +33,7 @@ class Member:
 
 
 def reconcile(
-    name: str, pool: PoolConfig, members: Sequence[Member], majority_ready: bool, more: int = 0, idle: str = ""
+    name: str, pool: PoolConfig, members: Sequence[PoolMember], majority_ready: bool, more: int = 0, idle: str = ""
 ) -> list[Action]:
     """Return the actions that bring a pool to its desired size and replace its failed Nodes.
 
@@ -42,8 +42,12 @@ def reconcile(
     least, most = pool.bounds
     wanted = min(max(len(members) + more, least), most)
     absent_s = {each.name: each.absent_s for each in members if each.absent_s is not None}
-    left_s = {each.name: limit_s(each.node, pool) - absent_s[each.name] for each in members if each.name in absent_s}
-    lost = to_replace(left_s, len(members), majority_ready)
+    left_s = {
+        each.name: not_ready_timeout_s(each.node, pool) - absent_s[each.name]
+        for each in members
+        if each.name in absent_s
+    }
+    lost = select_nodes_to_replace(left_s, len(members), majority_ready)
     kept = [each for each in members if each.name not in lost]
     surplus = sorted(kept, key=_removal_order)[: max(0, len(kept) - wanted)]
     spared = [each for each in kept if each.name == idle] if not (more or lost or surplus) and len(kept) > least else []
@@ -63,20 +67,20 @@ def reconcile(
     ]
 
 
-def _removal_order(member: Member) -> tuple[Any, ...]:
+def _removal_order(member: PoolMember) -> tuple[Any, ...]:
     """Return a sort key for removal that puts Nodes without volumes first, then unready, emptier and newer ones."""
     return (
         member.holds_volumes,
         -(member.absent_s or 0.0),
         member.pods,
-        -seconds_of(member.node["metadata"].get("creationTimestamp")),
+        -to_epoch_seconds(member.node["metadata"].get("creationTimestamp")),
         member.name,
     )
 
 
-def _delete(member: Member, reason: str, why: str) -> Delete:
+def _delete(member: PoolMember, reason: str, why: str) -> Delete:
     metadata = member.node["metadata"]
-    told = Emit(member.node, "Normal", reason, f"Node {member.name} is removed: {why}")
+    told = EmitEvent(member.node, "Normal", reason, f"Node {member.name} is removed: {why}")
     return Delete(NODES, None, member.name, metadata["uid"], done=told)
 
 

@@ -9,24 +9,24 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import (
-    ERROR_MARK,
+    ERROR_PLACEHOLDER,
     Action,
     Create,
     Delete,
-    Emit,
+    EmitEvent,
     Patch,
     RequeueAfter,
 )
 from kubus.actors.controller_manager.nodes.pod_gc import is_out_of_service
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_terminating
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.objects.attachments import ATTACHMENTS, attachment_name, unique_name
 
 Object = dict[str, Any]
 
-DRIVERS = "csidrivers.storage.k8s.io"
-SHARED = frozenset({"ReadOnlyMany", "ReadWriteMany"})
-FORCED_AFTER_S = 360.0  # time from a node becoming NotReady to a forced detach, as in Kubernetes
+CSI_DRIVERS = "csidrivers.storage.k8s.io"
+MULTI_NODE_ACCESS_MODES = frozenset({"ReadOnlyMany", "ReadWriteMany"})
+FORCE_DETACH_TIMEOUT_S = 360.0  # time from a node becoming NotReady to a forced detach, as in Kubernetes
 
 
 def reconcile(
@@ -47,7 +47,7 @@ def reconcile(
     for found in own:
         node = found["spec"]["nodeName"]
         if node in by_node:
-            actions += _failures(found, by_node[node])
+            actions += _attach_error_events(found, by_node[node])
         elif not is_terminating(found):
             actions += _detach(found, volume, node_of(node), now)
     if driver is not None and driver["spec"].get("attachRequired") is False:
@@ -56,15 +56,17 @@ def reconcile(
     for node in sorted(by_node.keys() - attached):
         if node_of(node) is None:
             continue
-        if attached and SHARED.isdisjoint(volume["spec"].get("accessModes") or ()):
-            actions += _conflict(volume, by_node, node, attached)
+        if attached and MULTI_NODE_ACCESS_MODES.isdisjoint(volume["spec"].get("accessModes") or ()):
+            actions += _multi_attach_events(volume, by_node, node, attached)
             continue
         attached.add(node)
         actions.append(_attach(volume, node, by_node[node][0]))
     return actions
 
 
-def report(node: Object, attachments: Sequence[Object], volume_of: Callable[[str], Object | None]) -> list[Action]:
+def update_volumes_attached(
+    node: Object, attachments: Sequence[Object], volume_of: Callable[[str], Object | None]
+) -> list[Action]:
     """Return the patch for a Node's `status.volumesAttached`, which its kubelet waits for before mounting."""
     sources = [
         (volume_of(found["spec"]["source"].get("persistentVolumeName") or "") or {"spec": {}})["spec"].get("csi")
@@ -90,8 +92,8 @@ def _attach(volume: Object, node: str, pod: Pod) -> Create:
         "metadata": {"name": attachment_name(source, node)},
         "spec": spec,
     }
-    why = f'AttachVolume.Attach failed for volume "{name}" : {ERROR_MARK}'
-    return Create(ATTACHMENTS, obj, failed=Emit(pod, "Warning", "FailedAttachVolume", why))
+    why = f'AttachVolume.Attach failed for volume "{name}" : {ERROR_PLACEHOLDER}'
+    return Create(ATTACHMENTS, obj, failed=EmitEvent(pod, "Warning", "FailedAttachVolume", why))
 
 
 def _detach(attachment: Object, volume: Object, node: Object | None, now: float) -> list[Action]:
@@ -100,7 +102,7 @@ def _detach(attachment: Object, volume: Object, node: Object | None, now: float)
         ready = condition(node, "Ready") or {}
         if ready.get("status") == "True":
             return []
-        left_s = seconds_of(ready.get("lastTransitionTime"), now) + FORCED_AFTER_S - now
+        left_s = to_epoch_seconds(ready.get("lastTransitionTime"), now) + FORCE_DETACH_TIMEOUT_S - now
         if left_s > 0:
             return [RequeueAfter(left_s)]
     metadata = attachment["metadata"]
@@ -111,20 +113,20 @@ def _is_mounted(volume: Object, node: Object) -> bool:
     return unique_name(volume["spec"]["csi"]) in ((node.get("status") or {}).get("volumesInUse") or ())
 
 
-def _failures(attachment: Object, pods: Sequence[Pod]) -> list[Action]:
+def _attach_error_events(attachment: Object, pods: Sequence[Pod]) -> list[Action]:
     error = (attachment.get("status") or {}).get("attachError")
     if not error:
         return []
     name = attachment["spec"]["source"].get("persistentVolumeName")
     why = f'AttachVolume.Attach failed for volume "{name}" : {error.get("message", "")}'
-    return [Emit(pod, "Warning", "FailedAttachVolume", why) for pod in pods]
+    return [EmitEvent(pod, "Warning", "FailedAttachVolume", why) for pod in pods]
 
 
-def _conflict(volume: Object, by_node: dict[str, list[Pod]], node: str, attached: set[str]) -> list[Action]:
+def _multi_attach_events(volume: Object, by_node: dict[str, list[Pod]], node: str, attached: set[str]) -> list[Action]:
     """Return Multi-Attach error Events for Pods whose single-node volume is attached to another node."""
     holders = sorted(pod["metadata"]["name"] for other in attached for pod in by_node.get(other, ()))
     why = "Volume is already exclusively attached to one node and can't be attached to another"
     if holders:
         why = f"Volume is already used by pod(s) {', '.join(holders)}"
     message = f'Multi-Attach error for volume "{volume["metadata"]["name"]}" {why}'
-    return [Emit(pod, "Warning", "FailedAttachVolume", message) for pod in by_node[node]]
+    return [EmitEvent(pod, "Warning", "FailedAttachVolume", message) for pod in by_node[node]]

@@ -11,10 +11,10 @@ from kubus.actors.controller_manager.volumes.local_volumes import lifecycle
 from kubus.actors.controller_manager.volumes.local_volumes.state import (
     Plan,
     VolumeState,
+    has_real_kubelet,
     has_started,
-    instance_of,
     is_ready,
-    stores_files,
+    store_instance_id,
 )
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
 from kubus.actors.controller_manager.volumes.persistent_volume.controller import BY_CLAIM, index_pods_by_claim
@@ -25,7 +25,7 @@ from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
     annotations,
     claim_key,
     claims_of_pod,
-    class_of,
+    storage_class_name,
 )
 from kubus.actors.kubelet.messages import FindVolumeRequest, VolumeCopies
 from kubus.api.errors import ApiError
@@ -43,36 +43,38 @@ class LocalVolumeController(Controller):
     name = "local-volume"
     workers = 32  # a request to a machine that has just failed occupies a worker until it times out
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.volumes = self.watch(VOLUMES, lambda key, old, new: (key,))
         self.claims = self.watch(CLAIMS, lambda key, old, new: _volume_names(new or old))
-        self.pods = self.watch("pods", self._keys_of_pod)
-        self.nodes = self.watch("nodes", self._keys_of_node)
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
+        self.nodes = self.watch("nodes", self._keys_affected_by_node)
         self.classes = self.cache(CLASSES)
         index_pods_by_claim(self, self.pods)
         self.caches.index(self.claims, BY_VOLUME, _volume_names)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         volume = self.volumes.get(key)
         if volume is None:
-            return self._finish_replacement(key)
+            return self._finish_volume_replacement(key)
         if not local.is_local(volume):
             return []
-        state = self._state_of(volume)
+        state = self._build_volume_state(volume)
         names = lifecycle.nodes_to_search(state)
-        reports = {name: report for name in names if (report := await self._search(state, name)) is not None}
+        reports = {
+            name: report for name in names if (report := await self._find_copies_on_node(state, name)) is not None
+        }
         state = replace(state, reports=reports)
         retry = [RequeueAfter(RETRY_S)] if len(reports) < len(names) else []
         return [*await self._request(state, lifecycle.plan(state)), *retry]
 
-    def _state_of(self, volume: Object) -> VolumeState:
+    def _build_volume_state(self, volume: Object) -> VolumeState:
         claim = self.claims.get(claim_key(volume))
         if claim is not None and not _is_bound_to(claim, volume):
             claim = None
         pods = self.pods.by_index(BY_CLAIM, key_of(claim)) if claim is not None else []
         return VolumeState(volume, claim, pods, {node["metadata"]["name"]: node for node in self.nodes.list()})
 
-    async def _search(self, state: VolumeState, node: str) -> VolumeCopies | None:
+    async def _find_copies_on_node(self, state: VolumeState, node: str) -> VolumeCopies | None:
         former = "" if local.store_of(state.volume) else state.path
         try:
             report: VolumeCopies = await self.context.kubelets.request(node, FindVolumeRequest(state.name, former))
@@ -92,25 +94,25 @@ class LocalVolumeController(Controller):
                 return [state.event("Warning", plan.failure, message), *plan.on_failure, RequeueAfter(RETRY_S)]
         return plan.actions
 
-    def _finish_replacement(self, name: str) -> list[Action]:
+    def _finish_volume_replacement(self, name: str) -> list[Action]:
         """Create the empty volume for a claim whose lost one was deleted just before a crash."""
         for claim in self.claims.by_index(BY_VOLUME, name):
             accepts_loss = annotations(claim).get(local.ACCEPT_DATA_LOSS) == "true"
-            storage_class = self.classes.get(class_of(claim)) or {"provisioner": local.PROVISIONER}
+            storage_class = self.classes.get(storage_class_name(claim)) or {"provisioner": local.PROVISIONER}
             is_ours = name == provisioner.volume_name(claim) and storage_class["provisioner"] == local.PROVISIONER
             if accepts_loss and is_ours:
                 return [provisioner.create_volume(claim, storage_class, Path(self.context.data_dir))]
         return []
 
-    def _keys_of_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         pod = new or old
-        if pod is None or not (names := claims_of_pod(pod)) or _progress(old) == _progress(new):
+        if pod is None or not (names := claims_of_pod(pod)) or _relevant_pod_fields(old) == _relevant_pod_fields(new):
             return ()
         claims = (self.claims.get(f"{pod['metadata']['namespace']}/{name}") for name in names)
         return [name for claim in claims for name in _volume_names(claim)]
 
-    def _keys_of_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        return () if _storage_view(old) == _storage_view(new) else list(self.volumes.keys())
+    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+        return () if _relevant_node_fields(old) == _relevant_node_fields(new) else list(self.volumes.keys())
 
 
 def _volume_names(claim: Object | None) -> list[str]:
@@ -123,11 +125,13 @@ def _is_bound_to(claim: Object, volume: Object) -> bool:
     return is_same and claim["spec"].get("volumeName") in (None, "", volume["metadata"]["name"])
 
 
-def _progress(pod: Object | None) -> tuple[Any, ...]:
+def _relevant_pod_fields(pod: Object | None) -> tuple[Any, ...]:
     if pod is None:
         return ()
     return pod["spec"].get("nodeName"), has_started(pod), (pod.get("status") or {}).get("phase")
 
 
-def _storage_view(node: Object | None) -> tuple[Any, ...]:
-    return () if node is None else (local.stores_of(node), instance_of(node), stores_files(node), is_ready(node))
+def _relevant_node_fields(node: Object | None) -> tuple[Any, ...]:
+    return (
+        () if node is None else (local.stores_of(node), store_instance_id(node), has_real_kubelet(node), is_ready(node))
+    )

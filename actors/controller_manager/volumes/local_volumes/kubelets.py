@@ -1,4 +1,4 @@
-"""Sends bus requests to the kubelet of a node, whether the config names the node, or it was added or joined later."""
+"""Sends bus requests to the kubelet of any node: one in the config, one added at run time or one that joined."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ from kubus.bus.address import named
 TIMEOUT_S = 10.0  # every request is idempotent, and is sent again after a timeout
 
 
-class Kubelets:
+class KubeletClient:
     def __init__(self, client: Client, directory: Directory, config: ClusterConfig, api: ApiClient):
         self._client, self._directory, self._config, self._api = client, directory, config, api
 

@@ -14,9 +14,9 @@ from kubus.actors.controller_manager.volumes.local_volumes.state import (
     Plan,
     VolumeState,
     finalizers,
-    has_ended,
-    instance_of,
+    is_pod_terminal,
     is_ready,
+    store_instance_id,
 )
 from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
     BOUND,
@@ -24,8 +24,8 @@ from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
     RELEASED,
     SELECTED_NODE,
     VOLUMES,
+    conditional_patch,
     is_deleting,
-    patch_of,
     phase_of,
 )
 from kubus.actors.kubelet.messages import CreateVolumeRequest, DeleteVolumeRequest
@@ -33,29 +33,31 @@ from kubus.api.objects import local_volumes as local
 
 
 def nodes_to_search(state: VolumeState) -> list[str]:
-    """Return the nodes whose reports `plan` needs."""
+    """Return the nodes that must be searched for the volume's directory before `plan` is called."""
     if local.is_unused(state.volume) or _must_delete(state):
         return []
     if not (store := local.store_of(state.volume)):
-        return [name for name in migration.candidates(state) if migration.can_report(state.nodes[name])]
-    return _ready(state, store)[:1] if state.accepts_loss and store != local.SIMULATED_STORE else []
+        return [
+            name for name in migration.candidate_nodes(state) if migration.can_report_volume_copies(state.nodes[name])
+        ]
+    return _ready_nodes_with_store(state, store)[:1] if state.accepts_loss and store != local.SIMULATED_STORE else []
 
 
 def plan(state: VolumeState) -> Plan:
     if _must_delete(state):
         return _delete(state)
     if is_deleting(state.volume) and phase_of(state.volume) != BOUND:
-        return Plan(_release(state))
+        return Plan(_remove_finalizer(state))
     if local.is_unused(state.volume):
-        return _place(state)
+        return _plan_initial_placement(state)
     if store := local.store_of(state.volume):
         if state.accepts_loss:
-            return _accept_loss(state, store)
-        return Plan(migration.reschedule(state) or _check(state, store))
+            return _plan_data_loss_recovery(state, store)
+        return Plan(migration.delete_misplaced_pods(state) or _check_store_location(state, store))
     return migration.plan(state)
 
 
-def _place(state: VolumeState) -> Plan:
+def _plan_initial_placement(state: VolumeState) -> Plan:
     """Create the volume on the node of its first Pod, or on the node that the scheduler selected for that Pod."""
     if state.accepts_loss:
         return Plan([state.annotate_claim({local.ACCEPT_DATA_LOSS: None, SELECTED_NODE: None})])
@@ -68,7 +70,7 @@ def _place(state: VolumeState) -> Plan:
     stores = local.stores_of(node)
     if local.SIMULATED_STORE in stores:
         return Plan([state.place(local.SIMULATED_STORE, name)])
-    if not instance_of(node):  # a kubelet of an earlier release creates the directory itself
+    if not store_instance_id(node):  # a kubelet of an earlier release creates the directory itself
         return Plan(state.annotate({local.UNUSED: "", local.NODES: name, local.MOUNTED: "false"}))
     if not stores or not is_ready(node):
         why = "is not ready" if stores else "cannot write to volumes/ in its data directory; see the kubelet's log"
@@ -78,23 +80,25 @@ def _place(state: VolumeState) -> Plan:
 
 
 def _nodes_of_consumers(state: VolumeState) -> Iterator[str]:
-    """Yield the nodes of the Pods that will mount an unused volume, or that an earlier kubelet may have given it to."""
+    """Yield the nodes of the Pods that will mount an unused volume, or that may have mounted it under an older
+    kubelet.
+    """
     for pod in state.pods:
         name = pod["spec"].get("nodeName")
-        is_over = has_ended(pod) or is_deleting(pod)
-        if name in state.nodes and not (is_over and instance_of(state.nodes[name])):
+        is_over = is_pod_terminal(pod) or is_deleting(pod)
+        if name in state.nodes and not (is_over and store_instance_id(state.nodes[name])):
             yield name
 
 
-def _check(state: VolumeState, store: str) -> list[Action]:
-    """Report a store that no node has, or that exists on several machines."""
+def _check_store_location(state: VolumeState, store: str) -> list[Action]:
+    """Emit a warning Event if the volume's store (its parent directory) is on no node or on several machines."""
     holders, last = state.nodes_with(store), local.nodes_of(state.volume)
     if store == local.SIMULATED_STORE:
-        is_obsolete = not holders and state.claim is not None and any(map(instance_of, state.nodes.values()))
+        is_obsolete = not holders and state.claim is not None and any(map(store_instance_id, state.nodes.values()))
         return [state.annotate_claim({local.ACCEPT_DATA_LOSS: "true"})] if is_obsolete else []  # it never had data
     if not holders:
         return state.missing(local.no_node_has(state.volume))
-    if len({instance_of(state.nodes[name]) for name in holders}) == 1:
+    if len({store_instance_id(state.nodes[name]) for name in holders}) == 1:
         kept = [name for name in last if name in holders] or holders[:1]
         return state.annotate({local.NODES: ",".join(kept), local.CONFLICT: ""})
     message = (
@@ -105,8 +109,8 @@ def _check(state: VolumeState, store: str) -> list[Action]:
     return [*state.annotate({local.CONFLICT: ",".join(holders)}), state.event("Warning", "VolumeConflict", message)]
 
 
-def _accept_loss(state: VolumeState, store: str) -> Plan:
-    """Give the claim an empty volume, but only if its data is really missing."""
+def _plan_data_loss_recovery(state: VolumeState, store: str) -> Plan:
+    """Give the PVC an empty volume after the user has accepted data loss, but only if the data is really missing."""
     holders = state.nodes_with(store)
     if not holders:
         return Plan(state.replace())
@@ -134,13 +138,13 @@ def _delete(state: VolumeState) -> Plan:
     """Delete the volume's files before the PersistentVolume, because nothing would clean them up afterwards."""
     metadata, store = state.volume["metadata"], local.store_of(state.volume)
     delete = Delete(VOLUMES, None, state.name, metadata["uid"], metadata["resourceVersion"])
-    done: list[Action] = _release(state) if is_deleting(state.volume) else [delete]
+    done: list[Action] = _remove_finalizer(state) if is_deleting(state.volume) else [delete]
     if local.is_unused(state.volume) or store == local.SIMULATED_STORE:
         return Plan(done)
     if not store:
-        names = migration.candidates(state)
-        if waiting := [name for name in names if not migration.can_report(state.nodes[name])]:
-            return _deletion_waits(state, f"these nodes are ready and upgraded: {', '.join(waiting)}")
+        names = migration.candidate_nodes(state)
+        if waiting := [name for name in names if not migration.can_report_volume_copies(state.nodes[name])]:
+            return _report_delayed_deletion(state, f"these nodes are ready and upgraded: {', '.join(waiting)}")
         stores = {name: local.stores_of(state.nodes[name])[0] for name in names}
         requests = {name: DeleteVolumeRequest(state.name, each, state.path) for name, each in stores.items()}
         return Plan(done, requests, "VolumeFailedDelete")
@@ -149,26 +153,26 @@ def _delete(state: VolumeState) -> Plan:
         return Plan(done)
     if not holders:
         hint = f"If the machine is lost, run: kubectl delete pv {state.name}"
-        return _deletion_waits(state, f"a node has its volume store again. {hint}")
-    by_directory = {instance_of(state.nodes[name]): name for name in _ready(state, store)}
-    if waiting := [name for name in holders if instance_of(state.nodes[name]) not in by_directory]:
-        return _deletion_waits(state, f"node {waiting[0]} is ready. If the machine is lost, delete the Node")
+        return _report_delayed_deletion(state, f"a node has its volume store again. {hint}")
+    by_directory = {store_instance_id(state.nodes[name]): name for name in _ready_nodes_with_store(state, store)}
+    if waiting := [name for name in holders if store_instance_id(state.nodes[name]) not in by_directory]:
+        return _report_delayed_deletion(state, f"node {waiting[0]} is ready. If the machine is lost, delete the Node")
     return Plan(
         done, dict.fromkeys(by_directory.values(), DeleteVolumeRequest(state.name, store)), "VolumeFailedDelete"
     )
 
 
-def _deletion_waits(state: VolumeState, until: str) -> Plan:
+def _report_delayed_deletion(state: VolumeState, until: str) -> Plan:
     message = f'The files of volume "{state.name}" will be deleted when {until}'
     return Plan([state.event("Warning", "VolumeFailedDelete", message)])
 
 
-def _release(state: VolumeState) -> list[Action]:
+def _remove_finalizer(state: VolumeState) -> list[Action]:
     if FINALIZER not in finalizers(state.volume):
         return []
     others = [name for name in finalizers(state.volume) if name != FINALIZER]
-    return [patch_of(VOLUMES, state.volume, {"metadata": {"finalizers": others or None}})]
+    return [conditional_patch(VOLUMES, state.volume, {"metadata": {"finalizers": others or None}})]
 
 
-def _ready(state: VolumeState, store: str) -> list[str]:
+def _ready_nodes_with_store(state: VolumeState, store: str) -> list[str]:
     return [name for name in state.nodes_with(store) if is_ready(state.nodes[name])]

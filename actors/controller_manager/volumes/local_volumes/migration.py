@@ -13,11 +13,11 @@ from kubus.actors.controller_manager.volumes.local_volumes.state import (
     Object,
     Plan,
     VolumeState,
-    has_ended,
+    has_real_kubelet,
     has_started,
-    instance_of,
+    is_pod_terminal,
     is_ready,
-    stores_files,
+    store_instance_id,
 )
 from kubus.actors.controller_manager.volumes.persistent_volume.storage import annotations
 from kubus.actors.kubelet.messages import AdoptVolumeRequest
@@ -28,8 +28,8 @@ RECHECK_S = 30.0  # no watch reports that a user has restored a directory, or re
 
 
 @dataclass(frozen=True, slots=True)
-class Copy:
-    """One directory, and the nodes that see it."""
+class VolumeCopy:
+    """A directory that may hold a volume's data, with its path on each node that can access it."""
 
     paths: dict[str, str]  # by node
     is_empty: bool
@@ -39,25 +39,31 @@ class Copy:
         return [f"{node}:{path}" for node, path in self.paths.items()]
 
 
-def candidates(state: VolumeState) -> list[str]:
+def candidate_nodes(state: VolumeState) -> list[str]:
     """Return the nodes on which an earlier release can have mounted the volume."""
     affinity = (state.volume["spec"].get("nodeAffinity") or {}).get("required")
-    return sorted(name for name, node in state.nodes.items() if stores_files(node) and matches_selector(affinity, node))
+    return sorted(
+        name for name, node in state.nodes.items() if has_real_kubelet(node) and matches_selector(affinity, node)
+    )
 
 
-def can_report(node: Object) -> bool:
-    return bool(instance_of(node) and local.stores_of(node)) and is_ready(node)
+def can_report_volume_copies(node: Object) -> bool:
+    return bool(store_instance_id(node) and local.stores_of(node)) and is_ready(node)
 
 
 def plan(state: VolumeState) -> Plan:
-    used_on = _used_on(state)
-    copies = _copies(state, used_on)
+    used_on = _nodes_that_used_volume(state)
+    copies = _find_copies(state, used_on)
     earlier = annotations(state.volume).get(local.UNCHECKED, "").split(",")
-    waiting = [name for name in candidates(state) if name not in state.reports]
+    waiting = [name for name in candidate_nodes(state) if name not in state.reports]
     removed = sorted(name for name in {*earlier, *used_on} if name and name not in state.nodes)
-    mounted = "true" if any(map(has_started, _real_pods(state))) else annotations(state.volume).get(local.MOUNTED, "")
+    mounted = (
+        "true"
+        if any(map(has_started, _pods_on_real_nodes(state)))
+        else annotations(state.volume).get(local.MOUNTED, "")
+    )
     progress = {
-        local.NODES: ",".join(_allowed(state, used_on, copies)),
+        local.NODES: ",".join(_allowed_nodes(state, used_on, copies)),
         local.UNCHECKED: ",".join([*waiting, *removed]),
         local.MOUNTED: mounted,
         local.CONFLICT: "",
@@ -73,12 +79,12 @@ def plan(state: VolumeState) -> Plan:
         return Plan([*state.annotate(progress), state.event("Normal", "VolumeMigrating", message)])
     if len(copies) > 1:
         return _resolve_conflict(state, copies, progress)
-    if copies and not _may_be_stand_in(copies[0], used_on, removed):
-        return _adopt(state, copies, copies[0], min(copies[0].paths, key=lambda name: (name not in used_on, name)))
+    if copies and not _may_be_empty_replacement(copies[0], used_on, removed):
+        return _adopt_copy(state, copies, copies[0], min(copies[0].paths, key=lambda name: (name not in used_on, name)))
     if state.accepts_loss:
         return Plan(state.replace())
     has_kubelets = bool(state.reports or state.nodes_with(local.SIMULATED_STORE))
-    if not has_kubelets or any(name in state.nodes and not stores_files(state.nodes[name]) for name in used_on):
+    if not has_kubelets or any(name in state.nodes and not has_real_kubelet(state.nodes[name]) for name in used_on):
         return Plan(state.annotate(progress))  # no kubelet can report its copies
     has_searched_all = not removed and all(report.is_complete for report in state.reports.values())
     if mounted != "true" and has_searched_all and (state.reports or not state.volume["spec"].get("nodeAffinity")):
@@ -87,41 +93,41 @@ def plan(state: VolumeState) -> Plan:
     return Plan([*state.annotate(progress), *state.missing(why), RequeueAfter(RECHECK_S)])
 
 
-def _real_pods(state: VolumeState) -> list[Object]:
+def _pods_on_real_nodes(state: VolumeState) -> list[Object]:
     """Return the Pods that have a node, except those on simulated or foreign nodes."""
     pods = [pod for pod in state.pods if pod["spec"].get("nodeName")]
-    return [pod for pod in pods if (node := state.nodes.get(pod["spec"]["nodeName"])) is None or stores_files(node)]
+    return [pod for pod in pods if (node := state.nodes.get(pod["spec"]["nodeName"])) is None or has_real_kubelet(node)]
 
 
-def _used_on(state: VolumeState) -> set[str]:
+def _nodes_that_used_volume(state: VolumeState) -> set[str]:
     """Return the nodes on which the volume has been mounted, or is about to be."""
     found = set(local.nodes_of(state.volume))
     for pod in state.pods:
         name = pod["spec"].get("nodeName")
         node = state.nodes.get(name)
-        is_earlier_kubelet = node is not None and not instance_of(node)  # an older kubelet mounts any volume
+        is_earlier_kubelet = node is not None and not store_instance_id(node)  # an older kubelet mounts any volume
         if name and (has_started(pod) or is_earlier_kubelet):
             found.add(name)
     return found - set(state.nodes_with(local.SIMULATED_STORE))
 
 
-def _copies(state: VolumeState, used_on: set[str]) -> list[Copy]:
+def _find_copies(state: VolumeState, used_on: set[str]) -> list[VolumeCopy]:
     """Return the directories that can hold the data: those with files, and empty ones that a Pod may be writing to."""
-    found: dict[str, Copy] = {}
+    found: dict[str, VolumeCopy] = {}
     for node, report in sorted(state.reports.items()):
         for copy in report.copies:
-            found.setdefault(copy.identity, Copy({}, copy.is_empty)).paths[node] = copy.path
-    running = {pod["spec"].get("nodeName") for pod in state.pods if has_started(pod) and not has_ended(pod)}
+            found.setdefault(copy.identity, VolumeCopy({}, copy.is_empty)).paths[node] = copy.path
+    running = {pod["spec"].get("nodeName") for pod in state.pods if has_started(pod) and not is_pod_terminal(pod)}
     relevant = [copy for copy in found.values() if not copy.is_empty or not running.isdisjoint(copy.paths)]
     return relevant or sorted(found.values(), key=lambda copy: used_on.isdisjoint(copy.paths))[:1]
 
 
-def _may_be_stand_in(copy: Copy, used_on: set[str], removed: list[str]) -> bool:
-    """Return whether a directory is empty, while the data can have been on a machine that no longer has it."""
+def _may_be_empty_replacement(copy: VolumeCopy, used_on: set[str], removed: list[str]) -> bool:
+    """Return whether a copy is an empty directory while the real data may have been on a machine that lost it."""
     return copy.is_empty and bool(removed or (used_on and used_on.isdisjoint(copy.paths)))
 
 
-def _allowed(state: VolumeState, used_on: set[str], copies: list[Copy]) -> list[str]:
+def _allowed_nodes(state: VolumeState, used_on: set[str], copies: list[VolumeCopy]) -> list[str]:
     """Return the nodes on which the volume's Pods can run until it is assigned to a store."""
     found = {name for name in used_on if name not in state.reports}
     found |= {name for copy in copies if not used_on.isdisjoint(copy.paths) for name in copy.paths}
@@ -130,11 +136,11 @@ def _allowed(state: VolumeState, used_on: set[str], copies: list[Copy]) -> list[
     return sorted(found or used_on)
 
 
-def _resolve_conflict(state: VolumeState, copies: list[Copy], progress: dict[str, str]) -> Plan:
+def _resolve_conflict(state: VolumeState, copies: list[VolumeCopy], progress: dict[str, str]) -> Plan:
     wanted = state.requested(local.USE_COPY)
     for copy in copies:
         if wanted in copy.names:
-            return _adopt(state, copies, copy, wanted.partition(":")[0])
+            return _adopt_copy(state, copies, copy, wanted.partition(":")[0])
     names = ", ".join(copy.names[0] + (" (empty)" if copy.is_empty else "") for copy in copies)
     namespace, _, claim = state.claim_key.partition("/")
     message = (
@@ -146,30 +152,30 @@ def _resolve_conflict(state: VolumeState, copies: list[Copy], progress: dict[str
     return Plan([*state.annotate(progress | {local.CONFLICT: names}), conflict, RequeueAfter(RECHECK_S)])
 
 
-def _adopt(state: VolumeState, copies: list[Copy], copy: Copy, node: str) -> Plan:
+def _adopt_copy(state: VolumeState, copies: list[VolumeCopy], copy: VolumeCopy, node: str) -> Plan:
     store = local.stores_of(state.nodes[node])[0]
     request = AdoptVolumeRequest(state.name, store, state.claim_key, state.path, copy.paths[node])
     message = f'Volume "{state.name}" is stored on the machine of node {node}.'
     if others := [other.names[0] for other in copies if other is not copy]:
         message += f" Delete the unused copies by hand: {', '.join(others)}"
     migrated = state.event("Normal", "VolumeMigrated", message)
-    place = state.place(store, node, _stranded(state, state.nodes_with(store)))
+    place = state.place(store, node, _pods_on_wrong_machine(state, state.nodes_with(store)))
     return Plan([place, migrated], {node: request}, "VolumeMigrationFailed")
 
 
-def _stranded(state: VolumeState, holders: list[str]) -> list[str]:
+def _pods_on_wrong_machine(state: VolumeState, holders: list[str]) -> list[str]:
     """Return the UIDs of Pods that wait on the wrong machine, and that a controller replaces when they are deleted."""
     return [
         pod["metadata"]["uid"]
-        for pod in _real_pods(state)
+        for pod in _pods_on_real_nodes(state)
         if pod["spec"]["nodeName"] not in holders
         and not has_started(pod)
         and any(owner.get("controller") for owner in pod["metadata"].get("ownerReferences") or ())
     ]
 
 
-def reschedule(state: VolumeState) -> list[Action]:
-    """Delete the Pods that were stranded when the volume was assigned. Later ones chose their node themselves."""
+def delete_misplaced_pods(state: VolumeState) -> list[Action]:
+    """Delete the Pods that were on another machine when the volume was assigned to its store. Newer Pods are kept."""
     uids = annotations(state.volume).get(local.STRANDED, "").split(",")
     found = [pod["metadata"] for pod in state.pods if pod["metadata"]["uid"] in uids]
     deletions = [Delete("pods", each["namespace"], each["name"], each["uid"]) for each in found]

@@ -4,14 +4,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, Emit, Patch
+from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, EmitEvent, Patch
 from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
     CLAIMS,
     VOLUMES,
     annotations,
     claim_key,
+    conditional_patch,
     is_deleting,
-    patch_of,
 )
 from kubus.actors.kubelet.messages import SIMULATED, VolumeCopies
 from kubus.api.meta import get_condition
@@ -55,19 +55,19 @@ class VolumeState:
         label = local.STORE_LABEL + store
         return sorted(name for name, node in self.nodes.items() if label in (node["metadata"].get("labels") or ()))
 
-    def event(self, kind: str, reason: str, message: str) -> Emit:
+    def event(self, kind: str, reason: str, message: str) -> EmitEvent:
         """Return an Event on the claim, where its user can read it, or on the volume if there is no claim."""
-        return Emit(self.claim or self.volume, kind, reason, message)
+        return EmitEvent(self.claim or self.volume, kind, reason, message)
 
     def annotate(self, wanted: Mapping[str, str]) -> list[Action]:
         """Return the write, if one is needed, that sets annotations of the volume; an empty value removes one."""
         present = annotations(self.volume)
         changes = {key: value or None for key, value in wanted.items() if present.get(key, "") != value}
-        return [patch_of(VOLUMES, self.volume, {"metadata": {"annotations": changes}})] if changes else []
+        return [conditional_patch(VOLUMES, self.volume, {"metadata": {"annotations": changes}})] if changes else []
 
     def annotate_claim(self, changes: Mapping[str, str | None]) -> Action:
         assert self.claim is not None, "only a bound volume has a claim to annotate"
-        return patch_of(CLAIMS, self.claim, {"metadata": {"annotations": dict(changes)}})
+        return conditional_patch(CLAIMS, self.claim, {"metadata": {"annotations": dict(changes)}})
 
     def place(self, store: str, node: str, stranded: Sequence[str] = ()) -> Action:
         """Return the write that assigns the volume to a store. An existing node affinity is immutable and stays."""
@@ -77,7 +77,7 @@ class VolumeState:
         if not is_deleting(self.volume) and FINALIZER not in finalizers(self.volume):
             metadata["finalizers"] = [*finalizers(self.volume), FINALIZER]
         affinity = self.volume["spec"].get("nodeAffinity") or local.affinity_to(store)
-        return patch_of(VOLUMES, self.volume, {"metadata": metadata, "spec": {"nodeAffinity": affinity}})
+        return conditional_patch(VOLUMES, self.volume, {"metadata": metadata, "spec": {"nodeAffinity": affinity}})
 
     def replace(self) -> list[Action]:
         """Return the writes that replace the volume by an unused one, because its node affinity cannot be changed."""
@@ -96,7 +96,7 @@ class VolumeState:
             self.loss_accepted(),
         ]
 
-    def loss_accepted(self) -> Emit:
+    def loss_accepted(self) -> EmitEvent:
         return self.event("Warning", "DataLossAccepted", f'The data of volume "{self.name}" is lost; it is now empty.')
 
     def missing(self, why: str) -> list[Action]:
@@ -124,16 +124,16 @@ def is_ready(node: Object) -> bool:
     return (get_condition((node.get("status") or {}).get("conditions"), "Ready") or {}).get("status") == "True"
 
 
-def instance_of(node: Object) -> str:
+def store_instance_id(node: Object) -> str:
     """Return the ID of the directory that holds a Node's volume store, or "" if it is simulated or has no store."""
     return str((node["metadata"].get("labels") or {}).get(local.INSTANCE_LABEL, ""))
 
 
-def stores_files(node: Object) -> bool:
+def has_real_kubelet(node: Object) -> bool:
     """Return whether a Node has a real Kubus kubelet, of this or an earlier release."""
     info = (node.get("status") or {}).get("nodeInfo") or {}
     is_real = "+kubus" in info.get("kubeletVersion", "") and SIMULATED not in info.get("containerRuntimeVersion", "")
-    return bool(instance_of(node)) or (is_real and not local.stores_of(node))
+    return bool(store_instance_id(node)) or (is_real and not local.stores_of(node))
 
 
 def has_started(pod: Object) -> bool:
@@ -142,5 +142,5 @@ def has_started(pod: Object) -> bool:
     return any(container.get("containerID") or container.get("lastState") for container in containers)
 
 
-def has_ended(pod: Object) -> bool:
+def is_pod_terminal(pod: Object) -> bool:
     return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")

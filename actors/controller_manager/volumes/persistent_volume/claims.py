@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Emit
+from kubus.actors.controller_manager.control_loop.actions import Action, Create, EmitEvent
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
 from kubus.actors.controller_manager.volumes.persistent_volume.match import best_volume, mismatch_reason
 from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
@@ -23,22 +23,54 @@ from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
     LOST,
     PENDING,
     PROVISIONED_BY,
-    PROVISIONER_OF_CLAIM,
     SELECTED_NODE,
+    STORAGE_PROVISIONER_ANNOTATION,
     VOLUMES,
     annotations,
     capacity_bytes,
-    class_of,
+    claim_ref_matches,
+    conditional_patch,
     is_deleting,
-    patch_of,
     phase_of,
-    refers_to,
     requested_bytes,
+    storage_class_name,
 )
+from kubus.api.meta import is_controlled_by, owner_reference
 from kubus.api.objects.local_volumes import PROVISIONER
 from kubus.api.quantity import bytes_of
 
 Object = dict[str, Any]
+
+
+def create_ephemeral_claims(pod: Object, claims: dict[str, Object]) -> list[Action]:
+    """Return actions that create the Pod's missing ephemeral volume claims. `claims` has the existing ones by name."""
+    if is_deleting(pod) or (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed"):
+        return []
+    actions: list[Action] = []
+    for volume in pod["spec"].get("volumes") or ():
+        if not volume.get("ephemeral"):
+            continue
+        name = f"{pod['metadata']['name']}-{volume['name']}"
+        there = claims.get(name)
+        if there is None:
+            actions.append(
+                Create(CLAIMS, _build_ephemeral_claim(pod, name, volume["ephemeral"]["volumeClaimTemplate"]))
+            )
+        elif not is_controlled_by(there, pod):
+            message = f"PVC {pod['metadata']['namespace']}/{name} was not created for the pod"
+            actions.append(EmitEvent(pod, "Warning", "EphemeralVolumeCreateFailed", message))
+    return actions
+
+
+def has_ephemeral_volumes(pod: Object) -> bool:
+    return any(volume.get("ephemeral") for volume in pod["spec"].get("volumes") or ())
+
+
+def _build_ephemeral_claim(pod: Object, name: str, template: Object) -> Object:
+    given = template.get("metadata") or {}
+    metadata: Object = {field: given[field] for field in ("labels", "annotations") if given.get(field)}
+    metadata |= {"name": name, "namespace": pod["metadata"]["namespace"], "ownerReferences": [owner_reference(pod)]}
+    return {"kind": "PersistentVolumeClaim", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"]}
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,68 +106,70 @@ def reconcile_claim(claim: Object, context: ClaimContext) -> list[Action]:
 def _reconcile_unbound(claim: Object, context: ClaimContext) -> list[Action]:
     delayed = (context.storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
     if delayed and context.node is None and (gone := annotations(claim).get(SELECTED_NODE)):
-        return _reschedule(claim, f'node "{gone}" not found')
+        return _clear_selected_node(claim, f'node "{gone}" not found')
     waits = delayed and context.node is None
     volume = best_volume(claim, context.volumes, context.node, waits)
     if volume is not None:
         return _bind(claim, volume)
     if waits:
         message = "waiting for first consumer to be created before binding"
-        return [*_phase(claim, PENDING), Emit(claim, "Normal", "WaitForFirstConsumer", message)]
-    return [*_phase(claim, PENDING), *_provision(claim, context)]
+        return [*_set_phase(claim, PENDING), EmitEvent(claim, "Normal", "WaitForFirstConsumer", message)]
+    return [*_set_phase(claim, PENDING), *_provision(claim, context)]
 
 
 def _provision(claim: Object, context: ClaimContext) -> list[Action]:
-    name = class_of(claim)
+    name = storage_class_name(claim)
     if not name and context.default_class and claim["spec"].get("storageClassName") is None:
-        return [patch_of(CLAIMS, claim, {"spec": {"storageClassName": context.default_class}})]
+        return [conditional_patch(CLAIMS, claim, {"spec": {"storageClassName": context.default_class}})]
     if not name:
         message = "no persistent volumes available for this claim and no storage class is set"
-        return [Emit(claim, "Normal", "FailedBinding", message)]
+        return [EmitEvent(claim, "Normal", "FailedBinding", message)]
     storage_class = context.storage_class
     if storage_class is None:
         message = f'storageclass.storage.k8s.io "{name}" not found'
-        return [Emit(claim, "Warning", "ProvisioningFailed", message)]
+        return [EmitEvent(claim, "Warning", "ProvisioningFailed", message)]
     made_by = storage_class["provisioner"]
-    if annotations(claim).get(PROVISIONER_OF_CLAIM) != made_by:
-        return [patch_of(CLAIMS, claim, {"metadata": {"annotations": {PROVISIONER_OF_CLAIM: made_by}}})]
+    if annotations(claim).get(STORAGE_PROVISIONER_ANNOTATION) != made_by:
+        return [
+            conditional_patch(CLAIMS, claim, {"metadata": {"annotations": {STORAGE_PROVISIONER_ANNOTATION: made_by}}})
+        ]
     if made_by == "kubernetes.io/no-provisioner":
         if SELECTED_NODE not in annotations(claim):
             return []
-        return _reschedule(claim, "no persistent volumes available for this claim on the selected node")
+        return _clear_selected_node(claim, "no persistent volumes available for this claim on the selected node")
     if made_by != PROVISIONER:
         message = (
             f"Waiting for a volume to be created either by the external provisioner '{made_by}' or manually by the "
             "system administrator."
         )
-        return [Emit(claim, "Normal", "ExternalProvisioning", message)]
-    if refused := provisioner.refusal(claim):
-        return [Emit(claim, "Warning", "ProvisioningFailed", f'failed to provision volume with StorageClass "{name}": '
-                     f"{refused}")]  # fmt: skip
+        return [EmitEvent(claim, "Normal", "ExternalProvisioning", message)]
+    if refused := provisioner.unsupported_claim_reason(claim):
+        message = f'failed to provision volume with StorageClass "{name}": {refused}'
+        return [EmitEvent(claim, "Warning", "ProvisioningFailed", message)]
     made = f"Successfully provisioned volume {provisioner.volume_name(claim)} using {PROVISIONER}"
     create = provisioner.create_volume(claim, storage_class, context.data_dir)
-    return [create, Emit(claim, "Normal", "ProvisioningSucceeded", made)]
+    return [create, EmitEvent(claim, "Normal", "ProvisioningSucceeded", made)]
 
 
-def _reschedule(claim: Object, why: str) -> list[Action]:
+def _clear_selected_node(claim: Object, why: str) -> list[Action]:
     """Remove the selected-node annotation so that the scheduler picks another node."""
-    deselect = patch_of(CLAIMS, claim, {"metadata": {"annotations": {SELECTED_NODE: None}}})
-    return [deselect, Emit(claim, "Warning", "FailedBinding", why)]
+    deselect = conditional_patch(CLAIMS, claim, {"metadata": {"annotations": {SELECTED_NODE: None}}})
+    return [deselect, EmitEvent(claim, "Warning", "FailedBinding", why)]
 
 
 def _reconcile_prebound(claim: Object, context: ClaimContext) -> list[Action]:
     """Reconcile a claim that has a volumeName, set either by the user or by an interrupted binding."""
     volume = context.volume(claim["spec"]["volumeName"])
     if volume is None or is_deleting(volume):
-        return _phase(claim, PENDING)
-    if refers_to(volume, claim):
+        return _set_phase(claim, PENDING)
+    if claim_ref_matches(volume, claim):
         return _bind(claim, volume)
     if volume["spec"].get("claimRef"):
         message = f'volume "{volume["metadata"]["name"]}" already bound to a different claim.'
-        return [*_phase(claim, PENDING), Emit(claim, "Warning", "FailedBinding", message)]
+        return [*_set_phase(claim, PENDING), EmitEvent(claim, "Warning", "FailedBinding", message)]
     if why := mismatch_reason(claim, volume):
         message = f'Cannot bind to requested volume "{volume["metadata"]["name"]}": {why}'
-        return [*_phase(claim, PENDING), Emit(claim, "Warning", "VolumeMismatch", message)]
+        return [*_set_phase(claim, PENDING), EmitEvent(claim, "Warning", "VolumeMismatch", message)]
     return _bind(claim, volume)
 
 
@@ -144,12 +178,16 @@ def _reconcile_bound(claim: Object, context: ClaimContext) -> list[Action]:
     name = claim["spec"].get("volumeName")
     volume = context.volume(name) if name else None
     if not name:
-        return _lost(claim, "ClaimLost", "Bound claim has lost reference to PersistentVolume. Data on the volume is "
-                     "lost!")  # fmt: skip
+        message = "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!"
+        return _mark_claim_lost(claim, "ClaimLost", message)
     if volume is None:
-        return _lost(claim, "ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!")
-    if volume["spec"].get("claimRef") and not refers_to(volume, claim):
-        return _lost(claim, "ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly")
+        return _mark_claim_lost(
+            claim, "ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
+        )
+    if volume["spec"].get("claimRef") and not claim_ref_matches(volume, claim):
+        return _mark_claim_lost(
+            claim, "ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly"
+        )
     return _bind(claim, volume)
 
 
@@ -159,21 +197,21 @@ def _bind(claim: Object, volume: Object) -> list[Action]:
     if reference.get("uid") != claim["metadata"]["uid"]:
         return [_bind_volume(claim, volume)]
     if phase_of(volume) != BOUND:
-        return [patch_of(VOLUMES, volume, {"status": {"phase": BOUND}}, "status")]
+        return [conditional_patch(VOLUMES, volume, {"status": {"phase": BOUND}}, "status")]
     name = volume["metadata"]["name"]
     own = annotations(claim)
     if claim["spec"].get("volumeName") != name or BIND_COMPLETED not in own:
         marks = {BIND_COMPLETED: "yes"}
         if claim["spec"].get("volumeName") != name:
             marks[BOUND_BY_CONTROLLER] = "yes"
-        return [patch_of(CLAIMS, claim, {"metadata": {"annotations": marks}, "spec": {"volumeName": name}})]
+        return [conditional_patch(CLAIMS, claim, {"metadata": {"annotations": marks}, "spec": {"volumeName": name}})]
     status = {"phase": BOUND, "accessModes": volume["spec"].get("accessModes")}
     if phase_of(claim) != BOUND:  # after binding, the resizer owns status.capacity
         status["capacity"] = {"storage": volume["spec"]["capacity"]["storage"]}
     now = claim.get("status") or {}
     if all(now.get(field) == value for field, value in status.items()):
-        return expand(claim, volume)
-    return [patch_of(CLAIMS, claim, {"status": status}, "status")]
+        return expand_volume(claim, volume)
+    return [conditional_patch(CLAIMS, claim, {"status": status}, "status")]
 
 
 def _bind_volume(claim: Object, volume: Object) -> Action:
@@ -189,22 +227,25 @@ def _bind_volume(claim: Object, volume: Object) -> Action:
     changes: Object = {"spec": {"claimRef": reference}}
     if not volume["spec"].get("claimRef"):
         changes["metadata"] = {"annotations": {BOUND_BY_CONTROLLER: "yes"}}
-    return patch_of(VOLUMES, volume, changes)
+    return conditional_patch(VOLUMES, volume, changes)
 
 
-def _phase(claim: Object, phase: str) -> list[Action]:
+def _set_phase(claim: Object, phase: str) -> list[Action]:
     if phase_of(claim) == phase:
         return []
-    return [patch_of(CLAIMS, claim, {"status": {"phase": phase}}, "status")]
+    return [conditional_patch(CLAIMS, claim, {"status": {"phase": phase}}, "status")]
 
 
-def _lost(claim: Object, reason: str, message: str) -> list[Action]:
+def _mark_claim_lost(claim: Object, reason: str, message: str) -> list[Action]:
     if phase_of(claim) == LOST:
         return []
-    return [patch_of(CLAIMS, claim, {"status": {"phase": LOST}}, "status"), Emit(claim, "Warning", reason, message)]
+    return [
+        conditional_patch(CLAIMS, claim, {"status": {"phase": LOST}}, "status"),
+        EmitEvent(claim, "Warning", reason, message),
+    ]
 
 
-def expand(claim: Object, volume: Object) -> list[Action]:
+def expand_volume(claim: Object, volume: Object) -> list[Action]:
     """Return the next write that expands the volume and claim to the requested size, or [] if they are large enough.
 
     Volumes of the built-in provisioner are directories without a size limit, so only the API objects are updated. Other
@@ -216,9 +257,13 @@ def expand(claim: Object, volume: Object) -> list[Action]:
         return []
     if annotations(volume).get(PROVISIONED_BY) != PROVISIONER:
         message = "waiting for an external controller to expand this PVC"
-        return [Emit(claim, "Normal", "ExternalExpanding", message)]
+        return [EmitEvent(claim, "Normal", "ExternalExpanding", message)]
     size = {"storage": claim["spec"]["resources"]["requests"]["storage"]}
     if wanted > capacity_bytes(volume):
-        return [patch_of(VOLUMES, volume, {"spec": {"capacity": size}})]
-    done = Emit(claim, "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
-    return [patch_of(CLAIMS, claim, {"status": {"capacity": size, "allocatedResources": size}}, "status", done=done)]
+        return [conditional_patch(VOLUMES, volume, {"spec": {"capacity": size}})]
+    done = EmitEvent(claim, "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
+    return [
+        conditional_patch(
+            CLAIMS, claim, {"status": {"capacity": size, "allocatedResources": size}}, "status", done=done
+        )
+    ]

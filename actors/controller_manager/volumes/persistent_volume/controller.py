@@ -10,9 +10,14 @@ from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.actors.controller_manager.volumes.local_volumes.state import is_ready, stores_files
-from kubus.actors.controller_manager.volumes.persistent_volume import ephemeral, protection, provisioner
-from kubus.actors.controller_manager.volumes.persistent_volume.claims import ClaimContext, reconcile_claim
+from kubus.actors.controller_manager.volumes.local_volumes.state import has_real_kubelet, is_ready
+from kubus.actors.controller_manager.volumes.persistent_volume import protection, provisioner
+from kubus.actors.controller_manager.volumes.persistent_volume.claims import (
+    ClaimContext,
+    create_ephemeral_claims,
+    has_ephemeral_volumes,
+    reconcile_claim,
+)
 from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
     BIND_COMPLETED,
     CLAIMS,
@@ -22,9 +27,9 @@ from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
     annotations,
     claim_key,
     claims_of_pod,
-    class_of,
+    storage_class_name,
 )
-from kubus.actors.controller_manager.volumes.persistent_volume.volumes import failed, reconcile_volume
+from kubus.actors.controller_manager.volumes.persistent_volume.volumes import mark_volume_failed, reconcile_volume
 from kubus.actors.kubelet.messages import RemoveVolumeRequest
 from kubus.api.meta import key_of, split_key
 from kubus.api.objects.node_selector import matches_selector
@@ -38,10 +43,10 @@ BY_CLASS, BY_CLAIM, BY_NODE = "storage class", "claim", "selected node"
 
 
 def index_pods_by_claim(controller: Controller, pods: Any) -> None:
-    controller.caches.index(pods, BY_CLAIM, _claim_keys_of)
+    controller.caches.index(pods, BY_CLAIM, _claim_keys_of_pod)
 
 
-def _claim_keys_of(pod: Object | None) -> list[str]:
+def _claim_keys_of_pod(pod: Object | None) -> list[str]:
     if pod is None:
         return []
     return [f"{pod['metadata']['namespace']}/{name}" for name in claims_of_pod(pod)]
@@ -51,26 +56,26 @@ class PersistentVolumeBinder(Controller):
     name = "persistentvolume-binder"
     workers = 1
 
-    def set_up(self) -> None:
-        self.claims = self.watch(CLAIMS, self._keys_of_claim)
-        self.volumes = self.watch(VOLUMES, self._keys_of_volume)
-        self.classes = self.watch(CLASSES, self._keys_of_class)
-        self.pods = self.watch("pods", self._keys_of_pod)
-        self.nodes = self.watch("nodes", self._keys_of_node)
+    def register_watches(self) -> None:
+        self.claims = self.watch(CLAIMS, self._keys_affected_by_claim)
+        self.volumes = self.watch(VOLUMES, self._keys_affected_by_volume)
+        self.classes = self.watch(CLASSES, self._keys_affected_by_class)
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
+        self.nodes = self.watch("nodes", self._keys_affected_by_node)
         index_pods_by_claim(self, self.pods)
-        self.caches.index(self.volumes, BY_CLASS, lambda volume: (class_of(volume),))
-        self.caches.index(self.claims, BY_CLASS, lambda claim: (class_of(claim),))
+        self.caches.index(self.volumes, BY_CLASS, lambda volume: (storage_class_name(volume),))
+        self.caches.index(self.claims, BY_CLASS, lambda claim: (storage_class_name(claim),))
         self.caches.index(self.claims, BY_NODE, lambda claim: (annotations(claim).get(SELECTED_NODE, ""),))
 
-    async def begin(self) -> None:
+    async def on_caches_synced(self) -> None:
         self.queue.add(CLASS)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         if key == CLASS:
-            return [] if len(self.classes) else [provisioner.default_class()]
+            return [] if len(self.classes) else [provisioner.create_default_class()]
         if key.startswith(CLAIM):
             claim = self.claims.get(key.removeprefix(CLAIM))
-            return [] if claim is None else reconcile_claim(claim, self._context_of(claim))
+            return [] if claim is None else reconcile_claim(claim, self._build_claim_context(claim))
         volume = self.volumes.get(key.removeprefix(VOLUME))
         if volume is None:
             return []
@@ -80,18 +85,21 @@ class PersistentVolumeBinder(Controller):
         return await self._remove(volume, directory) or actions
 
     async def _remove(self, volume: Object, directory: Path) -> list[Action]:
-        """Remove a user's hostPath volume from the nodes of its affinity, or else from this machine, as upstream does.
+        """Remove the directory of a user-created hostPath volume.
 
-        Return what to do instead of deleting the object; [] if the directory is gone.
+        The directory is removed on the nodes in the volume's node affinity, or else on this machine, as in Kubernetes.
+        Return [] on success, otherwise the actions to run instead of deleting the PersistentVolume.
         """
         kubelets, affinity = self.context.kubelets, (volume["spec"].get("nodeAffinity") or {}).get("required")
-        nodes = {key_of(node): node for node in self.nodes.list() if stores_files(node)}
+        nodes = {key_of(node): node for node in self.nodes.list() if has_real_kubelet(node)}
         if affinity:
             names = [name for name, node in nodes.items() if matches_selector(affinity, node)]
         else:
             names = sorted(filter(kubelets.is_on_this_machine, nodes), key=lambda name: not is_ready(nodes[name]))[:1]
         if nodes and not names:
-            return failed(volume, "VolumeFailedDelete", f"no node is known to have {directory}; remove it by hand")
+            return mark_volume_failed(
+                volume, "VolumeFailedDelete", f"no node is known to have {directory}; remove it by hand"
+            )
         if not all(is_ready(nodes[name]) for name in names):
             return [RequeueAfter(NODE_WAIT_S)]
         for name in names:
@@ -99,18 +107,20 @@ class PersistentVolumeBinder(Controller):
             try:
                 await kubelets.request(name, RemoveVolumeRequest(str(directory)))
             except RemoteError as error:
-                return failed(volume, "VolumeFailedDelete", error.message)
+                return mark_volume_failed(volume, "VolumeFailedDelete", error.message)
         return []
 
-    def _context_of(self, claim: Object) -> ClaimContext:
-        volumes = {item["metadata"]["name"]: item for item in self.volumes.by_index(BY_CLASS, class_of(claim))}
+    def _build_claim_context(self, claim: Object) -> ClaimContext:
+        volumes = {
+            item["metadata"]["name"]: item for item in self.volumes.by_index(BY_CLASS, storage_class_name(claim))
+        }
         named = claim["spec"].get("volumeName")
         if named and (found := self.volumes.get(named)) is not None:
             volumes[named] = found
         return ClaimContext(
             volumes=tuple(volumes.values()),
-            storage_class=self.classes.get(class_of(claim)),
-            default_class=provisioner.default_of(self.classes.list()),
+            storage_class=self.classes.get(storage_class_name(claim)),
+            default_class=provisioner.default_class_name(self.classes.list()),
             node=self._node_of(claim),
             data_dir=Path(self.context.data_dir),
         )
@@ -124,30 +134,30 @@ class PersistentVolumeBinder(Controller):
             name = names[0] if names else ""
         return self.nodes.get(name) if name else None
 
-    def _keys_of_claim(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_claim(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         named = {item["spec"]["volumeName"] for item in (old, new) if item and item["spec"].get("volumeName")}
         if new is None and old is not None:
             named |= {item["metadata"]["name"] for item in self.volumes.list() if claim_key(item) == key}
         return [CLAIM + key, *(VOLUME + name for name in sorted(named))]
 
-    def _keys_of_volume(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_volume(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         """Return the volume, its claim and, if the volume is unclaimed, the unbound claims of its StorageClass."""
         keys = [VOLUME + key]
         keys += [CLAIM + name for item in (old, new) if item is not None and (name := claim_key(item))]
         if new is not None and not claim_key(new):
-            keys += self._waiting(class_of(new))
+            keys += self._waiting(storage_class_name(new))
         return dict.fromkeys(keys)
 
-    def _keys_of_class(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_class(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         return [*self._waiting(key), *self._waiting("")] if new is not None else ()
 
-    def _keys_of_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         """Return the claims of a Pod that has just been scheduled."""
         if new is None or not new["spec"].get("nodeName") or (old is not None and old["spec"].get("nodeName")):
             return ()
-        return [CLAIM + name for name in _claim_keys_of(new)]
+        return [CLAIM + name for name in _claim_keys_of_pod(new)]
 
-    def _keys_of_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         """Return the claims whose selected node was deleted."""
         return [CLAIM + key_of(claim) for claim in self.claims.by_index(BY_NODE, key)] if new is None else ()
 
@@ -160,30 +170,30 @@ class ClaimProtection(Controller):
     name = "persistentvolumeclaim-protection"
     workers = 2
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.claims = self.watch(CLAIMS, lambda key, old, new: (key,))
-        self.pods = self.watch("pods", self._keys_of_pod)
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
         index_pods_by_claim(self, self.pods)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         claim = self.claims.get(key)
         if claim is None:
             return []
         in_use = any(pod["spec"].get("nodeName") for pod in self.pods.by_index(BY_CLAIM, key))
         return protection.reconcile_finalizer(CLAIMS, claim, protection.CLAIM_FINALIZER, in_use)
 
-    def _keys_of_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        return _claim_keys_of(old) if new is None else ()
+    def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+        return _claim_keys_of_pod(old) if new is None else ()
 
 
 class VolumeProtection(Controller):
     name = "persistentvolume-protection"
     workers = 2
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.volumes = self.watch(VOLUMES, lambda key, old, new: (key,))
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         volume = self.volumes.get(key)
         if volume is None:
             return []
@@ -195,18 +205,18 @@ class EphemeralVolumeController(Controller):
     name = "ephemeral-volume"
     workers = 2
 
-    def set_up(self) -> None:
-        self.pods = self.watch("pods", lambda key, old, new: (key,) if new and ephemeral.has_ephemeral(new) else ())
-        self.claims = self.watch(CLAIMS, lambda key, old, new: self._keys_of_claim(key) if new is None else ())
+    def register_watches(self) -> None:
+        self.pods = self.watch("pods", lambda key, old, new: (key,) if new and has_ephemeral_volumes(new) else ())
+        self.claims = self.watch(CLAIMS, lambda key, old, new: self._keys_affected_by_claim(key) if new is None else ())
         index_pods_by_claim(self, self.pods)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         pod = self.pods.get(key)
         if pod is None:
             return []
         namespace, _ = split_key(key)
         found = {name: self.claims.get(f"{namespace}/{name}") for name in claims_of_pod(pod)}
-        return ephemeral.reconcile_pod(pod, {name: claim for name, claim in found.items() if claim is not None})
+        return create_ephemeral_claims(pod, {name: claim for name, claim in found.items() if claim is not None})
 
-    def _keys_of_claim(self, key: str) -> list[str]:
-        return [key_of(pod) for pod in self.pods.by_index(BY_CLAIM, key) if ephemeral.has_ephemeral(pod)]
+    def _keys_affected_by_claim(self, key: str) -> list[str]:
+        return [key_of(pod) for pod in self.pods.by_index(BY_CLAIM, key) if has_ephemeral_volumes(pod)]

@@ -7,7 +7,12 @@ while a scheduled Pod references it. A volume is in use while it is bound.
 from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action
-from kubus.actors.controller_manager.volumes.persistent_volume.storage import BOUND, is_deleting, patch_of, phase_of
+from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
+    BOUND,
+    conditional_patch,
+    is_deleting,
+    phase_of,
+)
 
 CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 VOLUME_FINALIZER = "kubernetes.io/pv-protection"
@@ -29,4 +34,4 @@ def volume_in_use(volume: Object) -> bool:
 
 
 def _set_finalizers(resource: str, obj: Object, finalizers: list[str]) -> Action:
-    return patch_of(resource, obj, {"metadata": {"finalizers": finalizers or None}})
+    return conditional_patch(resource, obj, {"metadata": {"finalizers": finalizers or None}})

@@ -16,22 +16,22 @@ from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
     PROVISIONED_BY,
     VOLUMES,
     annotations,
-    class_of,
-    mode_of,
+    storage_class_name,
+    volume_mode,
 )
 from kubus.api.machine import volume_store
 from kubus.api.objects.local_volumes import PROVISIONER, UNUSED
 
 DEFAULT_CLASS = "standard"
-IS_DEFAULT = "storageclass.kubernetes.io/is-default-class"
-TEMPORARY = Path("/tmp")  # Kubernetes deletes user-created hostPath volumes only under this directory
+IS_DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
+DELETABLE_HOST_PATH_ROOT = Path("/tmp")  # Kubernetes deletes user-created hostPath volumes only under this directory
 
 Object = dict[str, Any]
 
 
-def default_class() -> Create:
+def create_default_class() -> Create:
     """Return the action that creates the default StorageClass."""
-    metadata = {"name": DEFAULT_CLASS, "annotations": {IS_DEFAULT: "true"}}
+    metadata = {"name": DEFAULT_CLASS, "annotations": {IS_DEFAULT_CLASS_ANNOTATION: "true"}}
     obj = {
         "kind": "StorageClass",
         "apiVersion": "storage.k8s.io/v1",
@@ -44,9 +44,9 @@ def default_class() -> Create:
     return Create(CLASSES, obj, expected=False)
 
 
-def default_of(classes: Iterable[Object]) -> str:
+def default_class_name(classes: Iterable[Object]) -> str:
     """Return the name of the newest class that is marked as the default."""
-    marked = [item["metadata"] for item in classes if annotations(item).get(IS_DEFAULT) == "true"]
+    marked = [item["metadata"] for item in classes if annotations(item).get(IS_DEFAULT_CLASS_ANNOTATION) == "true"]
     newest = max(marked, key=lambda item: (item.get("creationTimestamp", ""), item["name"]), default=None)
     return newest["name"] if newest is not None else ""
 
@@ -55,9 +55,9 @@ def volume_name(claim: Object) -> str:
     return f"pvc-{claim['metadata']['uid']}"
 
 
-def refusal(claim: Object) -> str:
+def unsupported_claim_reason(claim: Object) -> str:
     """Return why this provisioner cannot satisfy the claim, or "" if it can."""
-    if mode_of(claim) == "Block":
+    if volume_mode(claim) == "Block":
         return "volumeMode Block is not supported: volumes of this class are directories"
     if claim["spec"].get("selector"):
         return "claim.Spec.Selector is not supported for dynamic provisioning"
@@ -73,7 +73,7 @@ def new_volume(claim: Object, storage_class: Object, data_dir: Path) -> Object:
         "capacity": {"storage": claim["spec"]["resources"]["requests"]["storage"]},
         "accessModes": list(claim["spec"]["accessModes"]),
         "persistentVolumeReclaimPolicy": storage_class.get("reclaimPolicy") or "Delete",
-        "storageClassName": class_of(claim),
+        "storageClassName": storage_class_name(claim),
         "volumeMode": "Filesystem",
         "hostPath": {"path": str(data_dir.resolve() / volume_store.VOLUMES / name), "type": "Directory"},
         "claimRef": {
@@ -106,6 +106,6 @@ def directory_to_remove(volume: Object) -> Path:
     if source is None:
         raise ValueError("no volume plugin matched: only hostPath volumes can be deleted")
     path = Path(source["path"])
-    if TEMPORARY in path.parents and ".." not in path.parts:
+    if DELETABLE_HOST_PATH_ROOT in path.parents and ".." not in path.parts:
         return path
     raise ValueError(f"host_path deleter only supports /tmp/.+ but received provided {path}")

@@ -15,7 +15,7 @@ CLAIMS, VOLUMES, CLASSES = "persistentvolumeclaims", "persistentvolumes", "stora
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
-PROVISIONER_OF_CLAIM = "volume.kubernetes.io/storage-provisioner"
+STORAGE_PROVISIONER_ANNOTATION = "volume.kubernetes.io/storage-provisioner"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"  # deprecated, but takes precedence over storageClassName
 
@@ -26,7 +26,7 @@ def annotations(obj: Object) -> dict[str, str]:
     return obj["metadata"].get("annotations") or {}
 
 
-def class_of(obj: Object) -> str:
+def storage_class_name(obj: Object) -> str:
     """Return the name of the storage class of a volume or claim; empty for none."""
     return annotations(obj).get(CLASS_ANNOTATION) or obj["spec"].get("storageClassName") or ""
 
@@ -35,7 +35,7 @@ def phase_of(obj: Object) -> str:
     return str((obj.get("status") or {}).get("phase") or PENDING)
 
 
-def mode_of(obj: Object) -> str:
+def volume_mode(obj: Object) -> str:
     return str(obj["spec"].get("volumeMode") or "Filesystem")
 
 
@@ -51,7 +51,7 @@ def is_deleting(obj: Object) -> bool:
     return "deletionTimestamp" in obj["metadata"]
 
 
-def refers_to(volume: Object, claim: Object) -> bool:
+def claim_ref_matches(volume: Object, claim: Object) -> bool:
     """Return whether the volume's claimRef matches the claim by namespace, name and, if it is set, UID."""
     reference = volume["spec"].get("claimRef")
     metadata = claim["metadata"]
@@ -79,7 +79,9 @@ def claims_of_pod(pod: Object) -> list[str]:
     return found
 
 
-def patch_of(resource: str, obj: Object, changes: Object, subresource: str | None = None, **more: Any) -> Patch:
+def conditional_patch(
+    resource: str, obj: Object, changes: Object, subresource: str | None = None, **more: Any
+) -> Patch:
     """Return a patch that is conditional on the object's UID and resourceVersion."""
     metadata = obj["metadata"]
     guard = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}

@@ -6,7 +6,7 @@ The data is removed before the object, because nothing would clean up the direct
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, ConfirmAbsent, Delete, Emit
+from kubus.actors.controller_manager.control_loop.actions import Action, ConfirmAbsent, Delete, EmitEvent
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
 from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
     AVAILABLE,
@@ -18,8 +18,8 @@ from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
     RELEASED,
     VOLUMES,
     annotations,
+    conditional_patch,
     is_deleting,
-    patch_of,
     phase_of,
 )
 from kubus.api.objects.local_volumes import PROVISIONER, is_local
@@ -31,29 +31,29 @@ def reconcile_volume(volume: Object, claim: Object | None) -> tuple[Path | None,
     """Return (directory to remove first, actions). `claim` is the current object with the claimRef's name."""
     reference = volume["spec"].get("claimRef")
     if not reference:
-        return None, _phase(volume, AVAILABLE)
+        return None, _set_phase(volume, AVAILABLE)
     if not reference.get("uid"):
-        return None, _phase(volume, AVAILABLE)  # reserved for a claim that is not bound yet
+        return None, _set_phase(volume, AVAILABLE)  # reserved for a claim that is not bound yet
     if claim is None or claim["metadata"]["uid"] != reference["uid"]:
-        return _released(volume)
+        return _release_and_reclaim(volume)
     named = claim["spec"].get("volumeName")
     if named and named != volume["metadata"]["name"]:
         return _unbind(volume)
-    return None, _phase(volume, BOUND)
+    return None, _set_phase(volume, BOUND)
 
 
-def _released(volume: Object) -> tuple[Path | None, list[Action]]:
+def _release_and_reclaim(volume: Object) -> tuple[Path | None, list[Action]]:
     """Mark a volume whose claim is gone as Released, and then apply its reclaim policy."""
     phase = phase_of(volume)
     if phase not in (RELEASED, FAILED):
         reference = volume["spec"]["claimRef"]
         gone = ConfirmAbsent(CLAIMS, reference["namespace"], reference["name"], reference["uid"])
-        return None, [gone, *_phase(volume, RELEASED)]
+        return None, [gone, *_set_phase(volume, RELEASED)]
     policy = volume["spec"].get("persistentVolumeReclaimPolicy") or "Retain"
     if policy == "Retain" or is_deleting(volume) or phase == FAILED:
         return None, []
     if policy == "Recycle":
-        return None, failed(volume, "VolumeFailedRecycle", "Recycle is not supported: use Retain or Delete")
+        return None, mark_volume_failed(volume, "VolumeFailedRecycle", "Recycle is not supported: use Retain or Delete")
     return _delete(volume)
 
 
@@ -65,7 +65,7 @@ def _delete(volume: Object) -> tuple[Path | None, list[Action]]:
     except ValueError as error:
         if PROVISIONED_BY in annotations(volume):
             return None, []  # the external provisioner deletes it
-        return None, failed(volume, "VolumeFailedDelete", str(error))
+        return None, mark_volume_failed(volume, "VolumeFailedDelete", str(error))
     metadata = volume["metadata"]
     return directory, [Delete(VOLUMES, None, metadata["name"], metadata["uid"], metadata["resourceVersion"])]
 
@@ -74,21 +74,24 @@ def _unbind(volume: Object) -> tuple[Path | None, list[Action]]:
     """Release or unbind a volume whose claim is bound to a different volume."""
     if annotations(volume).get(PROVISIONED_BY) == PROVISIONER:
         released = phase_of(volume) in (RELEASED, FAILED)
-        return _released(volume) if released else (None, _phase(volume, RELEASED))
+        return _release_and_reclaim(volume) if released else (None, _set_phase(volume, RELEASED))
     if annotations(volume).get(BOUND_BY_CONTROLLER):
         changes: Object = {"metadata": {"annotations": {BOUND_BY_CONTROLLER: None}}, "spec": {"claimRef": None}}
     else:
         changes = {"spec": {"claimRef": {"uid": None, "resourceVersion": None}}}
-    return None, [patch_of(VOLUMES, volume, changes)]
+    return None, [conditional_patch(VOLUMES, volume, changes)]
 
 
-def failed(volume: Object, reason: str, message: str) -> list[Action]:
+def mark_volume_failed(volume: Object, reason: str, message: str) -> list[Action]:
     """Return the actions that mark a volume as Failed because its reclaim policy could not be applied."""
     status = {"phase": FAILED, "message": message}
-    return [patch_of(VOLUMES, volume, {"status": status}, "status"), Emit(volume, "Warning", reason, message)]
+    return [
+        conditional_patch(VOLUMES, volume, {"status": status}, "status"),
+        EmitEvent(volume, "Warning", reason, message),
+    ]
 
 
-def _phase(volume: Object, phase: str) -> list[Action]:
+def _set_phase(volume: Object, phase: str) -> list[Action]:
     if phase_of(volume) == phase:
         return []
-    return [patch_of(VOLUMES, volume, {"status": {"phase": phase, "message": None}}, "status")]
+    return [conditional_patch(VOLUMES, volume, {"status": {"phase": phase, "message": None}}, "status")]

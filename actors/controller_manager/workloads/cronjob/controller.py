@@ -6,13 +6,13 @@ from typing import Any
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import (
-    Owners,
+    OwnerResolver,
     dependents,
     index_by_controller,
     index_by_namespace,
 )
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
-from kubus.actors.controller_manager.workloads.cronjob.reconcile import CRON_JOBS, reconcile, start_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
+from kubus.actors.controller_manager.workloads.cronjob.reconcile import CRON_JOBS, reconcile, scheduled_time_of_job
 from kubus.actors.controller_manager.workloads.job.completion import is_finished
 from kubus.actors.controller_manager.workloads.job.reconcile import JOBS
 
@@ -25,31 +25,31 @@ class CronJobController(Controller):
     name = "cronjob"
     workers = 500
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.cron_jobs = self.watch(CRON_JOBS, lambda key, old, new: (key,))
-        self.jobs = self.watch(JOBS, self._keys_of_job)
+        self.jobs = self.watch(JOBS, self._keys_affected_by_job)
         index_by_namespace(self.caches, self.cron_jobs)
         index_by_controller(self.caches, self.jobs)
-        self._relation = Owners(self.cron_jobs, "batch", "CronJob", lambda cron_job, job: False)
+        self._relation = OwnerResolver(self.cron_jobs, "batch", "CronJob", lambda cron_job, job: False)
         self._seen: dict[str, float] = {}  # scheduled time of the newest observed Job, until it is in the status
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         cron_job = self.cron_jobs.get(key)
         if cron_job is None:
             self._seen.pop(key, None)
             return []
         seen = self._seen.get(key, 0.0)
-        if seen <= seconds_of((cron_job.get("status") or {}).get("lastScheduleTime")):
+        if seen <= to_epoch_seconds((cron_job.get("status") or {}).get("lastScheduleTime")):
             self._seen.pop(key, None)
         return reconcile(cron_job, dependents(self.jobs, cron_job), self.clock.wall(), seen)
 
-    def _keys_of_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         """Return the key of a Job's CronJob if the Job was created, has finished or was deleted."""
         if old is not None and new is not None and is_finished(old) == is_finished(new):
             return ()
         keys = self._relation.keys(old, new)
         if old is None and new is not None:
             for owner in keys:
-                start = start_of(owner.rpartition("/")[2], new, self.clock.wall())
+                start = scheduled_time_of_job(owner.rpartition("/")[2], new, self.clock.wall())
                 self._seen[owner] = max(start, self._seen.get(owner, 0.0))
         return keys

@@ -12,17 +12,17 @@ from typing import Any, NamedTuple
 from zoneinfo import ZoneInfo
 
 from kubus.actors.controller_manager.control_loop.actions import (
-    ERROR_MARK,
-    NAME_MARK,
+    ERROR_PLACEHOLDER,
+    NAME_PLACEHOLDER,
     Action,
     Create,
     Delete,
-    Emit,
+    EmitEvent,
     RequeueAfter,
     Update,
 )
 from kubus.actors.controller_manager.objects.pods import condition, is_terminating
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.completion import is_finished
 from kubus.actors.controller_manager.workloads.job.reconcile import JOBS
 from kubus.api.meta import copied, object_reference, owner_reference, rfc3339
@@ -31,12 +31,12 @@ from kubus.api.objects.cron import Schedule, cron_error
 Object = dict[str, Any]
 
 CRON_JOBS = "cronjobs.batch"
-SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"
-_ZONE_NAME = re.compile(r"[A-Za-z0-9_+/-]+")
-MANY_MISSED = 100  # more missed runs than this cause a warning Event, as in Kubernetes
+SCHEDULED_TIME_ANNOTATION = "batch.kubernetes.io/cronjob-scheduled-timestamp"
+_TIME_ZONE_PATTERN = re.compile(r"[A-Za-z0-9_+/-]+")
+MISSED_STARTS_WARNING_THRESHOLD = 100  # more missed runs than this cause a warning Event, as in Kubernetes
 
 
-class Due(NamedTuple):
+class ScheduleTimes(NamedTuple):
     """The scheduled time that is due (`at`, or None) and the next one (`after`), in seconds since the epoch."""
 
     at: float | None
@@ -48,35 +48,35 @@ def reconcile(cron_job: Object, jobs: Sequence[Object], now: float, seen: float 
     """Return the actions for a CronJob. `seen` is the scheduled time of an observed Job that may since be deleted."""
     if is_terminating(cron_job):
         return []
-    active = [job for job in jobs if not is_finished(job) and _is_scheduled(cron_job, job)]
-    status = _status(cron_job, jobs, active)
-    latest = max([seen, *(start_of(cron_job["metadata"]["name"], job, now) for job in jobs)])
-    if latest > seconds_of(status.get("lastScheduleTime")):
+    active = [job for job in jobs if not is_finished(job) and _was_created_by_schedule(cron_job, job)]
+    status = _compute_status(cron_job, jobs, active)
+    latest = max([seen, *(scheduled_time_of_job(cron_job["metadata"]["name"], job, now) for job in jobs)])
+    if latest > to_epoch_seconds(status.get("lastScheduleTime")):
         status["lastScheduleTime"] = rfc3339(latest)
     settled = [*_status_actions(cron_job, jobs, status), *_prune_history(cron_job, jobs)]
-    zone = _zone(cron_job)
+    zone = _time_zone(cron_job)
     if zone is None or cron_error(cron_job["spec"]["schedule"]):
         return [*settled, _invalid_schedule_event(cron_job)]
     if cron_job["spec"].get("suspend"):
         return settled
-    due = due_start({**cron_job, "status": status}, Schedule(cron_job["spec"]["schedule"], zone), now)
-    started = _start(cron_job, active, due, zone)
+    due = compute_schedule_times({**cron_job, "status": status}, Schedule(cron_job["spec"]["schedule"], zone), now)
+    started = _start_due_job(cron_job, active, due, zone)
     again = [RequeueAfter(max(0.0, due.after - now))] if due.after is not None else []
     return [*started, *settled, *again]
 
 
-def start_of(cron_job: str, job: Object, now: float) -> float:
+def scheduled_time_of_job(cron_job: str, job: Object, now: float) -> float:
     """Return the scheduled time of a Job, or 0 if the Job was not created by the schedule."""
     owner, _, minute = job["metadata"]["name"].rpartition("-")
-    if SCHEDULED_AT not in (job["metadata"].get("annotations") or {}) or owner != cron_job:
+    if SCHEDULED_TIME_ANNOTATION not in (job["metadata"].get("annotations") or {}) or owner != cron_job:
         return 0.0
     start = int(minute) * 60.0 if minute.isascii() and minute.isdecimal() else 0.0
     return start if start <= now else 0.0
 
 
-def _is_scheduled(cron_job: Object, job: Object) -> bool:
+def _was_created_by_schedule(cron_job: Object, job: Object) -> bool:
     """Return whether the schedule created the Job. The concurrency policy ignores manually created Jobs."""
-    return SCHEDULED_AT in (job["metadata"].get("annotations") or {}) or _is_in_active_list(cron_job, job)
+    return SCHEDULED_TIME_ANNOTATION in (job["metadata"].get("annotations") or {}) or _is_in_active_list(cron_job, job)
 
 
 def _is_in_active_list(cron_job: Object, job: Object) -> bool:
@@ -84,32 +84,34 @@ def _is_in_active_list(cron_job: Object, job: Object) -> bool:
     return any(one.get("uid") == job["metadata"]["uid"] for one in noted)
 
 
-def _invalid_schedule_event(cron_job: Object) -> Emit:
+def _invalid_schedule_event(cron_job: Object) -> EmitEvent:
     """Return an Event for an invalid schedule stored by an earlier version, or a time zone that this machine lacks."""
     spec = cron_job["spec"]
     if wrong := cron_error(spec["schedule"]):
-        return Emit(cron_job, "Warning", "UnparseableSchedule", f"unparseable schedule {spec['schedule']!r}: {wrong}")
-    return Emit(cron_job, "Warning", "UnknownTimeZone", f"unknown time zone {spec['timeZone']}")
+        return EmitEvent(
+            cron_job, "Warning", "UnparseableSchedule", f"unparseable schedule {spec['schedule']!r}: {wrong}"
+        )
+    return EmitEvent(cron_job, "Warning", "UnknownTimeZone", f"unknown time zone {spec['timeZone']}")
 
 
-def _start(cron_job: Object, active: Sequence[Object], due: Due, zone: tzinfo) -> list[Action]:
+def _start_due_job(cron_job: Object, active: Sequence[Object], due: ScheduleTimes, zone: tzinfo) -> list[Action]:
     """Return the actions that start the Job that is due, subject to the concurrency policy."""
     if due.at is None:
         return []
     events: list[Action] = []
     if due.missed_many:
         why = "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew"
-        events.append(Emit(cron_job, "Warning", "TooManyMissedTimes", why))
+        events.append(EmitEvent(cron_job, "Warning", "TooManyMissedTimes", why))
     policy = cron_job["spec"].get("concurrencyPolicy")
     if active and policy == "Forbid":
         why = "Not starting job because prior execution is running and concurrency policy is Forbid"
-        return [*events, Emit(cron_job, "Normal", "JobAlreadyActive", why)]
+        return [*events, EmitEvent(cron_job, "Normal", "JobAlreadyActive", why)]
     if policy == "Replace":
-        events += [_delete(cron_job, job) for job in active]
-    return [*events, _create(cron_job, f"{cron_job['metadata']['name']}-{int(due.at) // 60}", due.at, zone)]
+        events += [_delete_job(cron_job, job) for job in active]
+    return [*events, _create_job(cron_job, f"{cron_job['metadata']['name']}-{int(due.at) // 60}", due.at, zone)]
 
 
-def _create(cron_job: Object, name: str, at: float, zone: tzinfo) -> Create:
+def _create_job(cron_job: Object, name: str, at: float, zone: tzinfo) -> Create:
     template = cron_job["spec"]["jobTemplate"]
     metadata = template.get("metadata") or {}
     local = datetime.fromtimestamp(at, zone).isoformat().replace("+00:00", "Z")
@@ -120,7 +122,7 @@ def _create(cron_job: Object, name: str, at: float, zone: tzinfo) -> Create:
             "name": name,
             "namespace": cron_job["metadata"]["namespace"],
             "labels": dict(metadata.get("labels") or {}),
-            "annotations": {**(metadata.get("annotations") or {}), SCHEDULED_AT: local},
+            "annotations": {**(metadata.get("annotations") or {}), SCHEDULED_TIME_ANNOTATION: local},
             "ownerReferences": [owner_reference(cron_job)],
         },
         "spec": copied(template["spec"]),
@@ -128,18 +130,18 @@ def _create(cron_job: Object, name: str, at: float, zone: tzinfo) -> Create:
     return Create(
         JOBS,
         job,
-        done=Emit(cron_job, "Normal", "SuccessfulCreate", f"Created job {NAME_MARK}"),
-        failed=Emit(cron_job, "Warning", "FailedCreate", f"Error creating job: {ERROR_MARK}"),
+        done=EmitEvent(cron_job, "Normal", "SuccessfulCreate", f"Created job {NAME_PLACEHOLDER}"),
+        failed=EmitEvent(cron_job, "Warning", "FailedCreate", f"Error creating job: {ERROR_PLACEHOLDER}"),
     )
 
 
-def _status(cron_job: Object, jobs: Sequence[Object], active: Sequence[Object]) -> Object:
+def _compute_status(cron_job: Object, jobs: Sequence[Object], active: Sequence[Object]) -> Object:
     status = copied(cron_job.get("status") or {})
     status.pop("active", None)
     if active:
         fields = ("apiVersion", "kind", "namespace", "name", "uid")
         status["active"] = [{name: object_reference(job)[name] for name in fields} for job in active]
-    ends = [(job.get("status") or {}).get("completionTime") for job in jobs if _succeeded(job)]
+    ends = [(job.get("status") or {}).get("completionTime") for job in jobs if _has_succeeded(job)]
     known = [end for end in [*ends, status.get("lastSuccessfulTime")] if end]
     if known:
         status["lastSuccessfulTime"] = max(known)
@@ -152,35 +154,35 @@ def _status_actions(cron_job: Object, jobs: Sequence[Object], status: Object) ->
         return []
     ended = [job for job in jobs if is_finished(job) and _is_in_active_list(cron_job, job)]
     update = Update(CRON_JOBS, {**cron_job, "status": status}, subresource="status")
-    return [update, *(_completed(cron_job, job) for job in ended)]
+    return [update, *(_job_completed_event(cron_job, job) for job in ended)]
 
 
-def _completed(cron_job: Object, job: Object) -> Emit:
-    how = "Complete" if _succeeded(job) else "Failed"
+def _job_completed_event(cron_job: Object, job: Object) -> EmitEvent:
+    how = "Complete" if _has_succeeded(job) else "Failed"
     about = f"Saw completed job: {job['metadata']['name']}, condition: {how}"
-    return Emit(cron_job, "Normal", "SawCompletedJob", about)
+    return EmitEvent(cron_job, "Normal", "SawCompletedJob", about)
 
 
 def _prune_history(cron_job: Object, jobs: Sequence[Object]) -> list[Action]:
     """Return deletions for the oldest finished Jobs beyond the history limits."""
     spec, gone = cron_job["spec"], []
-    done = sorted(filter(is_finished, jobs), key=_started, reverse=True)
+    done = sorted(filter(is_finished, jobs), key=_start_time_sort_key, reverse=True)
     for succeeded, name in ((True, "successfulJobsHistoryLimit"), (False, "failedJobsHistoryLimit")):
         limit = spec.get(name)
         if limit is not None:
-            gone += [job for job in done if _succeeded(job) is succeeded][limit:]
-    return [_delete(cron_job, job) for job in gone if not is_terminating(job)]
+            gone += [job for job in done if _has_succeeded(job) is succeeded][limit:]
+    return [_delete_job(cron_job, job) for job in gone if not is_terminating(job)]
 
 
-def _succeeded(job: Object) -> bool:
+def _has_succeeded(job: Object) -> bool:
     return (condition(job, "Complete") or {}).get("status") == "True"
 
 
-def _started(job: Object) -> tuple[float, str]:
-    return seconds_of((job.get("status") or {}).get("startTime")), job["metadata"]["name"]
+def _start_time_sort_key(job: Object) -> tuple[float, str]:
+    return to_epoch_seconds((job.get("status") or {}).get("startTime")), job["metadata"]["name"]
 
 
-def _delete(cron_job: Object, job: Object) -> Delete:
+def _delete_job(cron_job: Object, job: Object) -> Delete:
     metadata = job["metadata"]
     return Delete(
         JOBS,
@@ -188,36 +190,40 @@ def _delete(cron_job: Object, job: Object) -> Delete:
         metadata["name"],
         metadata["uid"],
         propagation="Background",
-        done=Emit(cron_job, "Normal", "SuccessfulDelete", f"Deleted job {NAME_MARK}"),
-        failed=Emit(cron_job, "Warning", "FailedDelete", f"Deleted job: {ERROR_MARK}"),
+        done=EmitEvent(cron_job, "Normal", "SuccessfulDelete", f"Deleted job {NAME_PLACEHOLDER}"),
+        failed=EmitEvent(cron_job, "Warning", "FailedDelete", f"Deleted job: {ERROR_PLACEHOLDER}"),
     )
 
 
-def _zone(cron_job: Object) -> tzinfo | None:
+def _time_zone(cron_job: Object) -> tzinfo | None:
     """Return the schedule's time zone, or None if this machine does not know it."""
     name = cron_job["spec"].get("timeZone")
     if not name:
         return UTC
     try:
-        return ZoneInfo(name) if _ZONE_NAME.fullmatch(name) else None
+        return ZoneInfo(name) if _TIME_ZONE_PATTERN.fullmatch(name) else None
     except (KeyError, OSError, ValueError):
         return None
 
 
-def due_start(cron_job: Object, schedule: Schedule, now: float) -> Due:
+def compute_schedule_times(cron_job: Object, schedule: Schedule, now: float) -> ScheduleTimes:
     """Return the latest scheduled time since the last run, or since the CronJob was created."""
     status = cron_job.get("status") or {}
-    earliest = seconds_of(status.get("lastScheduleTime") or cron_job["metadata"].get("creationTimestamp"))
+    earliest = to_epoch_seconds(status.get("lastScheduleTime") or cron_job["metadata"].get("creationTimestamp"))
     deadline_s = cron_job["spec"].get("startingDeadlineSeconds")
     if deadline_s is not None:
         earliest = max(earliest, now - deadline_s)
     latest = schedule.latest(earliest, now)
     if latest is None:
-        return Due(None, schedule.next_after(max(earliest, now)))
-    return Due(latest, schedule.next_after(latest), _missed(schedule, earliest, now) > MANY_MISSED)
+        return ScheduleTimes(None, schedule.next_after(max(earliest, now)))
+    return ScheduleTimes(
+        latest,
+        schedule.next_after(latest),
+        _estimate_missed_runs(schedule, earliest, now) > MISSED_STARTS_WARNING_THRESHOLD,
+    )
 
 
-def _missed(schedule: Schedule, earliest: float, now: float) -> float:
+def _estimate_missed_runs(schedule: Schedule, earliest: float, now: float) -> float:
     """Estimate the number of missed runs from the interval between the first two."""
     first = schedule.next_after(earliest) or now
     second = schedule.next_after(first) or now

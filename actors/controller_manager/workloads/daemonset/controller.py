@@ -6,19 +6,19 @@ from typing import Any
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import (
-    Owners,
-    candidates,
+    OwnerResolver,
     index_by_controller,
     index_by_namespace,
     namespace_of,
+    owned_and_orphaned,
 )
-from kubus.actors.controller_manager.objects.ownership import claim
+from kubus.actors.controller_manager.objects.ownership import claim_objects
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_terminating, phase
 from kubus.actors.controller_manager.workloads.daemonset.reconcile import (
     DAEMON_SETS,
-    Observed,
-    changed_suitability,
+    ObservedState,
     reconcile,
+    sets_with_changed_eligibility,
 )
 from kubus.actors.controller_manager.workloads.history import CONTROLLER_REVISIONS, next_revision, revision_name
 from kubus.api.meta import key_of
@@ -34,37 +34,37 @@ class DaemonSetController(Controller):
     name = "daemonset"
     throttles_slow_keys = True
 
-    def set_up(self) -> None:
-        self.sets = self.watch(DAEMON_SETS, self._keys_of_set)
+    def register_watches(self) -> None:
+        self.sets = self.watch(DAEMON_SETS, self._keys_affected_by_set)
         self.revisions = self.watch(CONTROLLER_REVISIONS, lambda key, old, new: self._relation.keys(old, new))
-        self.pods = self.watch("pods", self._keys_of_pod)
-        self.nodes = self.watch("nodes", self._keys_of_node)
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
+        self.nodes = self.watch("nodes", self._keys_affected_by_node)
         index_by_namespace(self.caches, self.sets)
         for informer in (self.revisions, self.pods):
             index_by_controller(self.caches, informer)
-        self._relation = Owners(self.sets, "apps", "DaemonSet", _adopts)
+        self._relation = OwnerResolver(self.sets, "apps", "DaemonSet", _selector_matches)
         self._failures_on: dict[str, dict[str, tuple[float, float]]] = {}  # key -> node -> (retry time, next backoff)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         found = self.sets.get(key)
         if found is None:
             return []
-        adopts = _adopted_by(found)
+        adopts = _selector_predicate(found)
         pods, revisions = (
-            claim(DAEMON_SETS, found, what, candidates(informer, found), adopts)
+            claim_objects(DAEMON_SETS, found, what, owned_and_orphaned(informer, found), adopts)
             for what, informer in (("pods", self.pods), (CONTROLLER_REVISIONS, self.revisions))
         )
         named = self.revisions.get(f"{namespace_of(found)}/{revision_name(found)}")
         following = next_revision(found, revisions.owned, named)
         nodes = list(self.nodes.list())
-        observed = Observed(nodes, pods.owned, revisions.owned, following, self._failed_wait_s(key))
+        observed = ObservedState(nodes, pods.owned, revisions.owned, following, self._failed_pod_backoff_lookup(key))
         decided = await in_thread_if(is_large(found), reconcile, found, observed, self.clock.wall())
         return pods.actions + revisions.actions + decided
 
-    def _failed_wait_s(self, key: str) -> Callable[[str], float]:
+    def _failed_pod_backoff_lookup(self, key: str) -> Callable[[str], float]:
         """Return a function that gives the remaining exponential backoff for a DaemonSet's failed Pod on a Node."""
 
-        def wait_s(node: str) -> float:
+        def remaining_backoff_s(node: str) -> float:
             now = self.clock.monotonic()
             known = self._failures_on.setdefault(key, {})
             due, pause_s = known.get(node, (now, INITIAL_BACKOFF_S))
@@ -75,29 +75,29 @@ class DaemonSetController(Controller):
             known[node] = now + pause_s, min(pause_s * 2, MAX_BACKOFF_S)
             return 0.0
 
-        return wait_s
+        return remaining_backoff_s
 
-    def _keys_of_set(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_set(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         if new is None:
             self._failures_on.pop(key, None)
         return (key,)
 
-    def _keys_of_node(self, name: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_node(self, name: str, old: Object | None, new: Object | None) -> Iterable[str]:
         if old is not None and new is not None and _placement_fields(old) == _placement_fields(new):
             return ()
-        return [key_of(found) for found in changed_suitability(self.sets.list(), old, new)]
+        return [key_of(found) for found in sets_with_changed_eligibility(self.sets.list(), old, new)]
 
-    def _keys_of_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if old is not None and new is not None and _relevant_fields(old) == _relevant_fields(new):
             return ()
         return self._relation.keys(old, new)
 
 
-def _adopts(daemon_set: Object, dependent: Object) -> bool:
-    return _adopted_by(daemon_set)(dependent)
+def _selector_matches(daemon_set: Object, dependent: Object) -> bool:
+    return _selector_predicate(daemon_set)(dependent)
 
 
-def _adopted_by(daemon_set: Object) -> Callable[[Object], bool]:
+def _selector_predicate(daemon_set: Object) -> Callable[[Object], bool]:
     """Return a predicate that tests objects against the DaemonSet's selector, which is parsed only once."""
     selector = from_label_selector(daemon_set["spec"].get("selector"))
     return lambda dependent: not selector.is_empty and selector.matches(dependent["metadata"].get("labels"))

@@ -15,7 +15,7 @@ from kubus.api.objects.node_selector import matches_pod
 
 Object = dict[str, Any]
 
-_TOLERATED = (
+_DEFAULT_TOLERATIONS = (
     ("node.kubernetes.io/not-ready", "NoExecute"),
     ("node.kubernetes.io/unreachable", "NoExecute"),
     ("node.kubernetes.io/disk-pressure", "NoSchedule"),
@@ -23,9 +23,9 @@ _TOLERATED = (
     ("node.kubernetes.io/pid-pressure", "NoSchedule"),
     ("node.kubernetes.io/unschedulable", "NoSchedule"),
 )
-_TOLERATED_BY_HOST_NETWORK = ("node.kubernetes.io/network-unavailable", "NoSchedule")
+_HOST_NETWORK_TOLERATIONS = ("node.kubernetes.io/network-unavailable", "NoSchedule")
 _NODE_NAME = "metadata.name"
-_REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+_REQUIRED_AFFINITY_FIELD = "requiredDuringSchedulingIgnoredDuringExecution"
 
 
 class NodeShouldRun(enum.Enum):
@@ -52,7 +52,7 @@ def node_should_run(daemon_set: Object, node: Object) -> NodeShouldRun:
 
 def tolerations_of(spec: Object) -> list[Object]:
     """Return the template's tolerations plus those that every DaemonSet Pod gets."""
-    more = [*_TOLERATED, *([_TOLERATED_BY_HOST_NETWORK] if spec.get("hostNetwork") else ())]
+    more = [*_DEFAULT_TOLERATIONS, *([_HOST_NETWORK_TOLERATIONS] if spec.get("hostNetwork") else ())]
     own = spec.get("tolerations") or []
     given = {(one.get("key"), one.get("effect")) for one in own if one.get("operator") == "Exists"}
     added = [{"key": k, "operator": "Exists", "effect": e} for k, e in more if (k, e) not in given]
@@ -62,35 +62,38 @@ def tolerations_of(spec: Object) -> list[Object]:
 def new_pod(daemon_set: Object, revision: Object) -> Pod:
     """Return a DaemonSet Pod that is not yet pinned to a Node."""
     pod = pod_from_template(daemon_set, daemon_set["spec"]["template"])
-    labels = {**(pod["metadata"].get("labels") or {}), REVISION_LABEL: hash_of(revision)}
+    labels = {**(pod["metadata"].get("labels") or {}), REVISION_LABEL: revision_hash(revision)}
     pod["metadata"]["labels"] = labels
     pod["spec"]["tolerations"] = tolerations_of(pod["spec"])
     return pod
 
 
 def pin_to_node(pod: Pod, node: str) -> Pod:
-    return {**pod, "spec": {**pod["spec"], "affinity": _with_node(pod["spec"].get("affinity") or {}, node)}}
+    return {
+        **pod,
+        "spec": {**pod["spec"], "affinity": _affinity_pinned_to_node(pod["spec"].get("affinity") or {}, node)},
+    }
 
 
-def hash_of(revision: Object) -> str:
+def revision_hash(revision: Object) -> str:
     """Return the controller-revision-hash label value that Pods of this revision have."""
     return revision["metadata"]["labels"][REVISION_LABEL]
 
 
-def node_of(pod: Pod) -> str:
+def target_node_name(pod: Pod) -> str:
     """Return the name of the Node that the Pod is bound or pinned to, or "" if there is none."""
     if pod["spec"].get("nodeName"):
         return pod["spec"]["nodeName"]
     affinity = (pod["spec"].get("affinity") or {}).get("nodeAffinity") or {}
-    for term in (affinity.get(_REQUIRED) or {}).get("nodeSelectorTerms") or ():
+    for term in (affinity.get(_REQUIRED_AFFINITY_FIELD) or {}).get("nodeSelectorTerms") or ():
         for requirement in term.get("matchFields") or ():
             if requirement["key"] == _NODE_NAME and len(requirement.get("values") or ()) == 1:
                 return requirement["values"][0]
     return ""
 
 
-def _with_node(affinity: Object, node: str) -> Object:
+def _affinity_pinned_to_node(affinity: Object, node: str) -> Object:
     """Pin the affinity to one Node. This replaces the template's required terms, which were already checked."""
     by_name = {"matchFields": [{"key": _NODE_NAME, "operator": "In", "values": [node]}]}
-    node_affinity = {**(affinity.get("nodeAffinity") or {}), _REQUIRED: {"nodeSelectorTerms": [by_name]}}
+    node_affinity = {**(affinity.get("nodeAffinity") or {}), _REQUIRED_AFFINITY_FIELD: {"nodeSelectorTerms": [by_name]}}
     return {**affinity, "nodeAffinity": node_affinity}

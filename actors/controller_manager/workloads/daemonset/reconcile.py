@@ -9,13 +9,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import (
-    ERROR_MARK,
-    NAME_MARK,
+    ERROR_PLACEHOLDER,
+    NAME_PLACEHOLDER,
     Action,
     Batch,
     Create,
     Delete,
-    Emit,
+    EmitEvent,
     RequeueAfter,
     Update,
 )
@@ -31,26 +31,30 @@ from kubus.actors.controller_manager.objects.pods import (
 )
 from kubus.actors.controller_manager.workloads.daemonset.placement import (
     NodeShouldRun,
-    hash_of,
     new_pod,
-    node_of,
     node_should_run,
     pin_to_node,
+    revision_hash,
+    target_node_name,
 )
-from kubus.actors.controller_manager.workloads.daemonset.rolling_update import Changes, limits, rolling_update
-from kubus.actors.controller_manager.workloads.history import REVISION_LABEL, NextRevision, surplus
+from kubus.actors.controller_manager.workloads.daemonset.rolling_update import (
+    PodChanges,
+    resolve_limits,
+    rolling_update,
+)
+from kubus.actors.controller_manager.workloads.history import REVISION_LABEL, NextRevision, prune_revisions
 from kubus.api.meta import copied
 
 Object = dict[str, Any]
 
 DAEMON_SETS = "daemonsets.apps"
 ON_DELETE = "OnDelete"
-BURST = 250  # maximum Pod creations or deletions per reconcile, as in Kubernetes
-_OPTIONAL = ("updatedNumberScheduled", "numberAvailable", "numberUnavailable")
+BURST_REPLICAS = 250  # maximum Pod creations or deletions per reconcile, as in Kubernetes
+_OPTIONAL_STATUS_FIELDS = ("updatedNumberScheduled", "numberAvailable", "numberUnavailable")
 
 
 @dataclass(frozen=True, slots=True)
-class Observed:
+class ObservedState:
     """The cached state for a DaemonSet. `failed_wait_s(node)` returns the remaining backoff; 0 counts as a retry."""
 
     nodes: Sequence[Object]
@@ -60,38 +64,38 @@ class Observed:
     failed_wait_s: Callable[[str], float]
 
 
-def reconcile(daemon_set: Object, observed: Observed, now: float) -> list[Action]:
+def reconcile(daemon_set: Object, observed: ObservedState, now: float) -> list[Action]:
     """Return the actions that give each eligible Node its Pod."""
     if observed.next.collides:
         status = daemon_set.get("status") or {}
         more = {**status, "collisionCount": (status.get("collisionCount") or 0) + 1}
         return [Update(DAEMON_SETS, {**daemon_set, "status": more}, subresource="status")]
-    step = _Step(daemon_set, observed, now)
+    step = _PodPlanner(daemon_set, observed, now)
     actions = list(observed.next.actions)
     if not is_terminating(daemon_set):
         actions += step.actions()
     status = observed_status(daemon_set, step.wanted, step.lasting, step.is_new, now)
     if status != (daemon_set.get("status") or {}):
         actions.append(Update(DAEMON_SETS, {**daemon_set, "status": status}, subresource="status"))
-    actions += surplus(daemon_set, observed.revisions, step.live_revisions())
-    waits = [*step.waits, next_availability(daemon_set, observed.pods, now)]
+    actions += prune_revisions(daemon_set, observed.revisions, step.live_revisions())
+    waits = [*step.waits, seconds_until_next_available(daemon_set, observed.pods, now)]
     coming = [wait_s for wait_s in waits if wait_s is not None]
     return [*actions, RequeueAfter(min(coming))] if coming else actions
 
 
-class _Step:
-    def __init__(self, daemon_set: Object, observed: Observed, now: float):
+class _PodPlanner:
+    def __init__(self, daemon_set: Object, observed: ObservedState, now: float):
         self._set, self._observed, self._now = daemon_set, observed, now
         self._revision = observed.next.revision
         self._eligibility = {node["metadata"]["name"]: node_should_run(daemon_set, node) for node in observed.nodes}
         self.wanted = {name for name, answer in self._eligibility.items() if answer is NodeShouldRun.YES}
         self.waits: list[float] = []
-        wanted_hash = hash_of(self._revision)
+        wanted_hash = revision_hash(self._revision)
         labels = {pod["metadata"]["uid"]: pod["metadata"].get("labels") or {} for pod in observed.pods}
         self.is_new = {uid: found.get(REVISION_LABEL) == wanted_hash for uid, found in labels.items()}
         self._by_node: dict[str, list[Pod]] = {}
         for pod in sorted(observed.pods, key=_oldest_first):
-            self._by_node.setdefault(node_of(pod), []).append(pod)
+            self._by_node.setdefault(target_node_name(pod), []).append(pod)
         self.lasting = {
             node: [pod for pod in pods if not is_terminating(pod) and not is_terminal(pod)]
             for node, pods in self._by_node.items()
@@ -99,11 +103,11 @@ class _Step:
 
     def live_revisions(self) -> set[str]:
         used = {(pod["metadata"].get("labels") or {}).get(REVISION_LABEL) for pod in self._observed.pods}
-        names = {found["metadata"]["name"] for found in self._observed.revisions if hash_of(found) in used}
+        names = {found["metadata"]["name"] for found in self._observed.revisions if revision_hash(found) in used}
         return names | {self._revision["metadata"]["name"]}
 
     def actions(self) -> list[Action]:
-        changes, allowed = Changes(), limits(self._set, len(self.wanted))
+        changes, allowed = PodChanges(), resolve_limits(self._set, len(self.wanted))
         events: list[Action] = []
         for node, pods in self._by_node.items():
             events += self._clean(node, pods, bool(allowed.surge), changes)
@@ -119,7 +123,7 @@ class _Step:
             changes.create_on += more.create_on
         return events + self._pod_writes(changes)
 
-    def _clean(self, node: str, pods: list[Pod], surges: bool, changes: Changes) -> list[Action]:
+    def _clean(self, node: str, pods: list[Pod], surges: bool, changes: PodChanges) -> list[Action]:
         """Mark a Node's finished and duplicate Pods for deletion, or all its Pods if the Node is no longer eligible."""
         present = [pod for pod in pods if not is_terminating(pod)]
         if self._eligibility.get(node, NodeShouldRun.NO) is NodeShouldRun.NO:
@@ -139,28 +143,28 @@ class _Step:
             changes.delete += same[1:]
         return events
 
-    def _pod_writes(self, changes: Changes) -> list[Action]:
+    def _pod_writes(self, changes: PodChanges) -> list[Action]:
         """Return the deletions before the creations, so that the Pod count never exceeds maxSurge."""
         pods = {pod["metadata"]["uid"]: pod for pod in changes.delete}
-        deletions = tuple(map(self._delete, list(pods.values())[:BURST]))
-        lacking = list(dict.fromkeys(changes.create_on))[:BURST]
+        deletions = tuple(map(self._delete, list(pods.values())[:BURST_REPLICAS]))
+        lacking = list(dict.fromkeys(changes.create_on))[:BURST_REPLICAS]
         made = new_pod(self._set, self._revision) if lacking else {}
         creations = tuple(self._create(pin_to_node(made, node)) for node in lacking)
         batches: list[Action] = [Batch(deletions, tolerant=True)] if deletions else []
         return [*batches, Batch(creations, slow_start=True, tolerant=True)] if creations else batches
 
-    def _finished_pod_event(self, pod: Pod, node: str) -> Emit:
+    def _finished_pod_event(self, pod: Pod, node: str) -> EmitEvent:
         kind, reason = ("Warning", "FailedDaemonPod") if phase(pod) == "Failed" else ("Normal", "SucceededDaemonPod")
         metadata = pod["metadata"]
         which = f"{phase(pod).lower()} daemon pod {metadata['namespace']}/{metadata['name']} on node {node}"
-        return Emit(self._set, kind, reason, f"Found {which}, will try to delete it")
+        return EmitEvent(self._set, kind, reason, f"Found {which}, will try to delete it")
 
     def _create(self, pod: Pod) -> Create:
         return Create(
             "pods",
             pod,
-            done=Emit(self._set, "Normal", "SuccessfulCreate", f"Created pod: {NAME_MARK}"),
-            failed=Emit(self._set, "Warning", "FailedCreate", f"Error creating: {ERROR_MARK}"),
+            done=EmitEvent(self._set, "Normal", "SuccessfulCreate", f"Created pod: {NAME_PLACEHOLDER}"),
+            failed=EmitEvent(self._set, "Warning", "FailedCreate", f"Error creating: {ERROR_PLACEHOLDER}"),
         )
 
     def _delete(self, pod: Pod) -> Delete:
@@ -170,8 +174,8 @@ class _Step:
             metadata["namespace"],
             metadata["name"],
             metadata["uid"],
-            done=Emit(self._set, "Normal", "SuccessfulDelete", f"Deleted pod: {NAME_MARK}"),
-            failed=Emit(self._set, "Warning", "FailedDelete", f"Error deleting: {ERROR_MARK}"),
+            done=EmitEvent(self._set, "Normal", "SuccessfulDelete", f"Deleted pod: {NAME_PLACEHOLDER}"),
+            failed=EmitEvent(self._set, "Warning", "FailedDelete", f"Error deleting: {ERROR_PLACEHOLDER}"),
         )
 
 
@@ -181,7 +185,9 @@ def _oldest_first(pod: Pod) -> tuple[Any, ...]:
     return not pod["spec"].get("nodeName"), metadata.get("creationTimestamp") or "", metadata["name"]
 
 
-def changed_suitability(daemon_sets: Iterable[Object], old: Object | None, new: Object | None) -> list[Object]:
+def sets_with_changed_eligibility(
+    daemon_sets: Iterable[Object], old: Object | None, new: Object | None
+) -> list[Object]:
     """Return the DaemonSets for which this change to a Node alters its eligibility."""
     none = NodeShouldRun.NO
     return [
@@ -196,7 +202,7 @@ def observed_status(
 ) -> Object:
     """Return the DaemonSet's status. `wanted` names the eligible Nodes, and `by_node` has the Pods on all Nodes."""
     min_ready_s = daemon_set["spec"].get("minReadySeconds") or 0
-    first = {node: _newest(by_node[node], is_new) for node in wanted if by_node.get(node)}
+    first = {node: _representative_pod(by_node[node], is_new) for node in wanted if by_node.get(node)}
     available = sum(is_ready(pod) and is_available(pod, min_ready_s, now) for pod in first.values())
     counts = {
         "desiredNumberScheduled": len(wanted),
@@ -209,18 +215,18 @@ def observed_status(
         "observedGeneration": daemon_set["metadata"].get("generation", 0),
     }
     status = copied(daemon_set.get("status") or {})
-    for name in _OPTIONAL:
+    for name in _OPTIONAL_STATUS_FIELDS:
         status.pop(name, None)
-    return status | {name: count for name, count in counts.items() if count or name not in _OPTIONAL}
+    return status | {name: count for name, count in counts.items() if count or name not in _OPTIONAL_STATUS_FIELDS}
 
 
-def next_availability(daemon_set: Object, pods: Sequence[Pod], now: float) -> float | None:
+def seconds_until_next_available(daemon_set: Object, pods: Sequence[Pod], now: float) -> float | None:
     """Return the seconds until the next ready Pod passes minReadySeconds, or None if no Pod is waiting for that."""
     min_ready_s = daemon_set["spec"].get("minReadySeconds") or 0
     coming = [time for time in (available_at(pod, min_ready_s) for pod in pods) if now < time < NEVER]
     return min(coming) - now if coming else None
 
 
-def _newest(pods: Sequence[Pod], is_new: Mapping[str, bool]) -> Pod:
+def _representative_pod(pods: Sequence[Pod], is_new: Mapping[str, bool]) -> Pod:
     """Return the Pod that represents a Node in the status, preferring a ready Pod and then an updated one."""
     return max(pods, key=lambda pod: (is_ready(pod), is_new[pod["metadata"]["uid"]]))

@@ -6,17 +6,17 @@ from typing import Any
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import (
-    Owners,
-    candidates,
+    OwnerResolver,
     dependents,
     index_by_controller,
     index_by_namespace,
     namespace_of,
+    owned_and_orphaned,
 )
-from kubus.actors.controller_manager.objects.ownership import claim
+from kubus.actors.controller_manager.objects.ownership import claim_objects
 from kubus.actors.controller_manager.objects.pods import Pod, is_terminal
 from kubus.actors.controller_manager.workloads.deployment import revisions
-from kubus.actors.controller_manager.workloads.deployment.reconcile import Observed, reconcile
+from kubus.actors.controller_manager.workloads.deployment.reconcile import ObservedState, reconcile
 from kubus.actors.controller_manager.workloads.deployment.revisions import DEPLOYMENTS, REPLICA_SETS
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling
 from kubus.api.selectors import from_label_selector
@@ -27,40 +27,40 @@ Object = dict[str, Any]
 class DeploymentController(Controller):
     name = "deployment"
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.deployments = self.watch(DEPLOYMENTS, lambda key, old, new: (key,))
         self.replica_sets = self.watch(REPLICA_SETS, lambda key, old, new: self._relation.keys(old, new))
-        self.pods = self.watch("pods", self._keys_of_pod)
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
         index_by_namespace(self.caches, self.deployments)
         index_by_controller(self.caches, self.replica_sets)
         index_by_controller(self.caches, self.pods)
-        self._relation = Owners(self.deployments, "apps", "Deployment", _adopts)
-        self._pod_relation = Owners(self.replica_sets, "apps", "ReplicaSet", lambda owner, pod: False)
+        self._relation = OwnerResolver(self.deployments, "apps", "Deployment", _selector_matches)
+        self._pod_relation = OwnerResolver(self.replica_sets, "apps", "ReplicaSet", lambda owner, pod: False)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         deployment = self.deployments.get(key)
         if deployment is None:
             return []
-        claimed = claim(
+        claimed = claim_objects(
             DEPLOYMENTS,
             deployment,
             REPLICA_SETS,
-            candidates(self.replica_sets, deployment),
-            lambda replica_set: _adopts(deployment, replica_set),
+            owned_and_orphaned(self.replica_sets, deployment),
+            lambda replica_set: _selector_matches(deployment, replica_set),
         )
-        new = revisions.find_new(deployment, claimed.owned)
+        new = revisions.find_new_replica_set(deployment, claimed.owned)
         namesake = None
         if new is None:
-            namesake = self.replica_sets.get(f"{namespace_of(deployment)}/{revisions.new_name(deployment)}")
+            namesake = self.replica_sets.get(f"{namespace_of(deployment)}/{revisions.new_replica_set_name(deployment)}")
         old_pods = () if is_rolling(deployment) else self._old_pods(claimed.owned, new)
-        observed = Observed(claimed.owned, namesake, old_pods, failure)
+        observed = ObservedState(claimed.owned, namesake, old_pods, failure)
         return claimed.actions + reconcile(deployment, observed, self.clock.wall())
 
     def _old_pods(self, replica_sets: list[Object], new: Object | None) -> list[Pod]:
         """Return the Pods of the old ReplicaSets. Only the Recreate strategy waits for them."""
         return [pod for found in replica_sets if found is not new for pod in dependents(self.pods, found)]
 
-    def _keys_of_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         """Return the key of a Pod's Deployment if the Pod finished or was deleted and the strategy is Recreate."""
         if new is not None and not (is_terminal(new) and old is not None and not is_terminal(old)):
             return ()
@@ -71,6 +71,6 @@ class DeploymentController(Controller):
         return () if deployment is None or is_rolling(deployment) else (str(deployment_key),)
 
 
-def _adopts(deployment: Object, replica_set: Object) -> bool:
+def _selector_matches(deployment: Object, replica_set: Object) -> bool:
     selector = from_label_selector(deployment["spec"].get("selector"))
     return not selector.is_empty and selector.matches(replica_set["metadata"].get("labels"))

@@ -8,7 +8,7 @@ from typing import Any
 
 from kubus.actors.controller_manager.objects.conditions import remove_condition
 from kubus.actors.controller_manager.objects.pods import condition
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout
 from kubus.actors.controller_manager.workloads.deployment.status import renew_condition, set_condition
 from kubus.actors.controller_manager.workloads.deployment.strategy import progress_deadline_s, replicas_of
@@ -16,15 +16,15 @@ from kubus.actors.controller_manager.workloads.deployment.strategy import progre
 Object = dict[str, Any]
 
 PROGRESSING = "Progressing"
-NEW_AVAILABLE = "NewReplicaSetAvailable"
+NEW_REPLICA_SET_AVAILABLE = "NewReplicaSetAvailable"
 TIMED_OUT = "ProgressDeadlineExceeded"
 PAUSED = "DeploymentPaused"
 
 # Added to the deadline because timestamps have one-second resolution. Waking early would only cost a reconcile.
-ROUNDING_S = 1.0
+DEADLINE_MARGIN_S = 1.0
 
 
-def note_pause(deployment: Object, status: Object, now: float) -> None:
+def update_paused_condition(deployment: Object, status: Object, now: float) -> None:
     """Pause or resume the progress deadline according to `spec.paused`, unless the rollout has already timed out."""
     if progress_deadline_s(deployment) is None:
         return
@@ -39,26 +39,26 @@ def note_pause(deployment: Object, status: Object, now: float) -> None:
         set_condition(status, PROGRESSING, "Unknown", "DeploymentResumed", "Deployment is resumed", now)
 
 
-def note_found(deployment: Object, status: Object, name: str, now: float) -> None:
+def record_replica_set_found(deployment: Object, status: Object, name: str, now: float) -> None:
     """Start the progress deadline now if the new ReplicaSet exists but the Progressing condition does not."""
     if progress_deadline_s(deployment) is not None and condition({"status": status}, PROGRESSING) is None:
         message = f'Found new replica set "{name}"'
         set_condition(status, PROGRESSING, "True", "FoundNewReplicaSet", message, now)
 
 
-def note_created(deployment: Object, status: Object, name: str, now: float) -> None:
+def record_replica_set_created(deployment: Object, status: Object, name: str, now: float) -> None:
     if progress_deadline_s(deployment) is not None:
         message = f'Created new replica set "{name}"'
         set_condition(status, PROGRESSING, "True", "NewReplicaSetCreated", message, now)
 
 
-def note_create_error(deployment: Object, status: Object, name: str, error: str, now: float) -> None:
+def record_create_error(deployment: Object, status: Object, name: str, error: str, now: float) -> None:
     if progress_deadline_s(deployment) is not None:
         message = f'Failed to create new replica set "{name}": {error}'
         set_condition(status, PROGRESSING, "False", "ReplicaSetCreateError", message, now)
 
 
-def estimate(rollout: Rollout, status: Object, now: float) -> None:
+def update_progressing_condition(rollout: Rollout, status: Object, now: float) -> None:
     """Bring the Progressing condition of `status` up to date with its counters."""
     deployment = rollout.deployment
     if progress_deadline_s(deployment) is None:
@@ -67,8 +67,8 @@ def estimate(rollout: Rollout, status: Object, now: float) -> None:
     current = condition({"status": status}, PROGRESSING)
     if (
         current
-        and current.get("reason") == NEW_AVAILABLE
-        and _count(status, "replicas") == _count(status, "updatedReplicas")
+        and current.get("reason") == NEW_REPLICA_SET_AVAILABLE
+        and _status_count(status, "replicas") == _status_count(status, "updatedReplicas")
     ):
         return  # no rollout is under way
     subject = (
@@ -78,10 +78,10 @@ def estimate(rollout: Rollout, status: Object, now: float) -> None:
     )
     if is_complete(deployment, status):
         message = f"{subject} has successfully progressed."
-        set_condition(status, PROGRESSING, "True", NEW_AVAILABLE, message, now)
-    elif _progressed(deployment.get("status") or {}, status):
+        set_condition(status, PROGRESSING, "True", NEW_REPLICA_SET_AVAILABLE, message, now)
+    elif _has_progressed(deployment.get("status") or {}, status):
         renew_condition(status, PROGRESSING, "True", "ReplicaSetUpdated", f"{subject} is progressing.", now)
-    elif _timed_out(deployment, current, now):
+    elif _has_timed_out(deployment, current, now):
         set_condition(status, PROGRESSING, "False", TIMED_OUT, f"{subject} has timed out progressing.", now)
 
 
@@ -89,37 +89,37 @@ def is_complete(deployment: Object, status: Object) -> bool:
     """Return whether all replicas are updated and available and no old Pods remain."""
     wanted = replicas_of(deployment)
     return (
-        _count(status, "updatedReplicas") == wanted
-        and _count(status, "replicas") == wanted
-        and _count(status, "availableReplicas") == wanted
+        _status_count(status, "updatedReplicas") == wanted
+        and _status_count(status, "replicas") == wanted
+        and _status_count(status, "availableReplicas") == wanted
         and status.get("observedGeneration", 0) >= deployment["metadata"].get("generation", 0)
     )
 
 
-def next_check_s(deployment: Object, status: Object, now: float) -> float | None:
+def seconds_until_deadline_check(deployment: Object, status: Object, now: float) -> float | None:
     """Return the seconds until the progress deadline must be checked, or None if no check is needed."""
     deadline = progress_deadline_s(deployment)
     current = condition({"status": status}, PROGRESSING)
     if deadline is None or current is None or deployment["spec"].get("paused"):
         return None
-    if current.get("reason") in (TIMED_OUT, NEW_AVAILABLE) or is_complete(deployment, status):
+    if current.get("reason") in (TIMED_OUT, NEW_REPLICA_SET_AVAILABLE) or is_complete(deployment, status):
         return None
-    return max(seconds_of(current.get("lastUpdateTime"), now) + deadline - now, 0.0) + ROUNDING_S
+    return max(to_epoch_seconds(current.get("lastUpdateTime"), now) + deadline - now, 0.0) + DEADLINE_MARGIN_S
 
 
-def _progressed(before: Object, after: Object) -> bool:
-    old_before = _count(before, "replicas") - _count(before, "updatedReplicas")
-    old_after = _count(after, "replicas") - _count(after, "updatedReplicas")
+def _has_progressed(before: Object, after: Object) -> bool:
+    old_before = _status_count(before, "replicas") - _status_count(before, "updatedReplicas")
+    old_after = _status_count(after, "replicas") - _status_count(after, "updatedReplicas")
     grown = ("updatedReplicas", "readyReplicas", "availableReplicas")
-    return old_after < old_before or any(_count(after, name) > _count(before, name) for name in grown)
+    return old_after < old_before or any(_status_count(after, name) > _status_count(before, name) for name in grown)
 
 
-def _timed_out(deployment: Object, current: Object | None, now: float) -> bool:
+def _has_timed_out(deployment: Object, current: Object | None, now: float) -> bool:
     deadline = progress_deadline_s(deployment)
-    if current is None or deadline is None or current.get("reason") == NEW_AVAILABLE:
+    if current is None or deadline is None or current.get("reason") == NEW_REPLICA_SET_AVAILABLE:
         return False
-    return current.get("reason") == TIMED_OUT or seconds_of(current.get("lastUpdateTime"), now) + deadline < now
+    return current.get("reason") == TIMED_OUT or to_epoch_seconds(current.get("lastUpdateTime"), now) + deadline < now
 
 
-def _count(status: Object, name: str) -> int:
+def _status_count(status: Object, name: str) -> int:
     return status.get(name) or 0

@@ -10,11 +10,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import (
-    ERROR_MARK,
+    ERROR_PLACEHOLDER,
     Action,
     Create,
     Delete,
-    Emit,
+    EmitEvent,
     Failure,
     RequeueAfter,
     Update,
@@ -23,14 +23,14 @@ from kubus.actors.controller_manager.objects.pods import Pod, is_terminating
 from kubus.actors.controller_manager.workloads.deployment import progress, revisions, rolling, scaling
 from kubus.actors.controller_manager.workloads.deployment.revisions import DEPLOYMENTS, REPLICA_SETS, REVISION
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout
-from kubus.actors.controller_manager.workloads.deployment.status import copy_replica_failure, counted_status
+from kubus.actors.controller_manager.workloads.deployment.status import calculate_status, copy_replica_failure
 from kubus.actors.controller_manager.workloads.deployment.strategy import is_rolling
 
 Object = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Observed:
+class ObservedState:
     """The cached state for one Deployment."""
 
     replica_sets: Sequence[Object]  # owned by the Deployment
@@ -39,94 +39,94 @@ class Observed:
     failure: Failure | None = None  # error from the previous reconcile
 
 
-def reconcile(deployment: Object, observed: Observed, now: float) -> list[Action]:
+def reconcile(deployment: Object, observed: ObservedState, now: float) -> list[Action]:
     """Return the next actions for a Deployment."""
     if not _has_selector(deployment):
         return _reject_empty_selector(deployment)
-    new = revisions.find_new(deployment, observed.replica_sets)
+    new = revisions.find_new_replica_set(deployment, observed.replica_sets)
     old = revisions.oldest_first(found for found in observed.replica_sets if found is not new)
     rollout = Rollout(deployment, new, old)
-    status = counted_status(rollout, now)
+    status = calculate_status(rollout, now)
     if is_terminating(deployment):
         return _status_write(deployment, status)
-    progress.note_pause(deployment, status, now)
+    progress.update_paused_condition(deployment, status, now)
     if new is not None:
-        _sync_new(rollout, status, now)
-    if deployment["spec"].get("paused") or scaling.is_due(rollout):
+        _sync_new_replica_set(rollout, status, now)
+    if deployment["spec"].get("paused") or scaling.is_scaling_event(rollout):
         scaling.scale(rollout)
         tidy = _prune_history(rollout) if deployment["spec"].get("paused") else []
-        return [*rollout.patches(), *tidy, *_finish(rollout, status, now)]
+        return [*rollout.patches(), *tidy, *_final_status_actions(rollout, status, now)]
     if new is None and (is_rolling(deployment) or not _recreate_must_wait(rollout, observed)):
-        return _create_new(rollout, observed, status, now)
-    return _continue(rollout, observed, status, now)
+        return _create_new_replica_set(rollout, observed, status, now)
+    return _advance_rollout(rollout, observed, status, now)
 
 
-def _continue(rollout: Rollout, observed: Observed, status: Object, now: float) -> list[Action]:
+def _advance_rollout(rollout: Rollout, observed: ObservedState, status: Object, now: float) -> list[Action]:
     """Advance the rollout by one step, prune old ReplicaSets if it is complete, and update the status."""
     if is_rolling(rollout.deployment):
-        rolling.roll(rollout)
+        rolling.step_rolling_update(rollout)
     elif not _recreate_must_wait(rollout, observed) and rollout.new is not None:
-        rollout.resize(rollout.new, rolling.new_size(rollout))
+        rollout.resize(rollout.new, rolling.new_replica_set_size(rollout))
     actions = rollout.patches()
     if not rollout.changed and progress.is_complete(rollout.deployment, status):
         actions += _prune_history(rollout)
-    progress.estimate(rollout, status, now)
+    progress.update_progressing_condition(rollout, status, now)
     copy_replica_failure(status, rollout, now)
-    return actions + _finish(rollout, status, now)
+    return actions + _final_status_actions(rollout, status, now)
 
 
-def _recreate_must_wait(rollout: Rollout, observed: Observed) -> bool:
+def _recreate_must_wait(rollout: Rollout, observed: ObservedState) -> bool:
     """Scale the old ReplicaSets to zero for Recreate, and return whether any of their Pods may still be running."""
-    held = rolling.stop_old(rollout)
-    return held or rollout.changed or rolling.any_running(observed.old_pods)
+    held = rolling.scale_old_to_zero(rollout)
+    return held or rollout.changed or rolling.has_running_pods(observed.old_pods)
 
 
-def _sync_new(rollout: Rollout, status: Object, now: float) -> None:
+def _sync_new_replica_set(rollout: Rollout, status: Object, now: float) -> None:
     """Keep the new ReplicaSet's annotations and minReadySeconds in line with the Deployment's."""
     deployment, new = rollout.deployment, rollout.new
     assert new is not None
     revision = revisions.next_revision(rollout.old)
     rollout.annotate(new, revisions.synced_annotations(deployment, new, revision))
     rollout.set_min_ready_s(new, deployment["spec"].get("minReadySeconds") or 0)
-    progress.note_found(deployment, status, new["metadata"]["name"], now)
+    progress.record_replica_set_found(deployment, status, new["metadata"]["name"], now)
 
 
-def _create_new(rollout: Rollout, observed: Observed, status: Object, now: float) -> list[Action]:
-    deployment, name = rollout.deployment, revisions.new_name(rollout.deployment)
+def _create_new_replica_set(rollout: Rollout, observed: ObservedState, status: Object, now: float) -> list[Action]:
+    deployment, name = rollout.deployment, revisions.new_replica_set_name(rollout.deployment)
     if observed.namesake is not None:
         # Another ReplicaSet has this name. Incrementing collisionCount changes the hash.
         status["collisionCount"] = (status.get("collisionCount") or 0) + 1
         return _status_write(deployment, status)
     failure = observed.failure
     if failure is not None and failure.verb == "create":
-        progress.note_create_error(deployment, status, name, failure.message, now)
-        return [*_status_write(deployment, status), _creation(rollout, name)]
-    progress.note_created(deployment, status, name, now)
-    return [*rollout.patches(), _creation(rollout, name), *_finish(rollout, status, now)]
+        progress.record_create_error(deployment, status, name, failure.message, now)
+        return [*_status_write(deployment, status), _build_create_action(rollout, name)]
+    progress.record_replica_set_created(deployment, status, name, now)
+    return [*rollout.patches(), _build_create_action(rollout, name), *_final_status_actions(rollout, status, now)]
 
 
-def _creation(rollout: Rollout, name: str) -> Create:
-    size = rolling.new_size(rollout)
+def _build_create_action(rollout: Rollout, name: str) -> Create:
+    size = rolling.new_replica_set_size(rollout)
     revision = revisions.next_revision(rollout.old)
-    error = f'Failed to create new replica set "{name}": {ERROR_MARK}'
+    error = f'Failed to create new replica set "{name}": {ERROR_PLACEHOLDER}'
     return Create(
         REPLICA_SETS,
         revisions.new_replica_set(rollout.deployment, revision, size),
         done=rollout.scaled_event(name, 0, size) if size else None,
-        failed=Emit(rollout.deployment, "Warning", "ReplicaSetCreateError", error),
+        failed=EmitEvent(rollout.deployment, "Warning", "ReplicaSetCreateError", error),
     )
 
 
-def _finish(rollout: Rollout, status: Object, now: float) -> list[Action]:
+def _final_status_actions(rollout: Rollout, status: Object, now: float) -> list[Action]:
     """Return the status and revision update, and a requeue for the progress deadline."""
-    actions = _status_write(rollout.deployment, status, _revision_of_new(rollout))
-    wait_s = progress.next_check_s(rollout.deployment, status, now)
+    actions = _status_write(rollout.deployment, status, _new_revision_annotation(rollout))
+    wait_s = progress.seconds_until_deadline_check(rollout.deployment, status, now)
     if wait_s is not None:
         actions.append(RequeueAfter(wait_s))
     return actions
 
 
-def _revision_of_new(rollout: Rollout) -> dict[str, str]:
+def _new_revision_annotation(rollout: Rollout) -> dict[str, str]:
     new = rollout.new
     revision = revisions.annotations_of(new).get(REVISION) if new is not None else None
     return {REVISION: revision} if revision is not None else {}
@@ -154,7 +154,7 @@ def _prune_history(rollout: Rollout) -> list[Action]:
             found["metadata"]["uid"],
             resource_version=found["metadata"]["resourceVersion"],
         )
-        for found in revisions.surplus_history(rollout.deployment, rollout.old)
+        for found in revisions.replica_sets_to_prune(rollout.deployment, rollout.old)
     ]
 
 
@@ -170,6 +170,6 @@ def _reject_empty_selector(deployment: Object) -> list[Action]:
         return []
     message = "This deployment is selecting all pods. A non-empty selector is required."
     return [
-        Emit(deployment, "Warning", "SelectingAll", message),
+        EmitEvent(deployment, "Warning", "SelectingAll", message),
         *_status_write(deployment, {**status, "observedGeneration": generation}),
     ]

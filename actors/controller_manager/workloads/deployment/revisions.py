@@ -12,7 +12,7 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.strategy import max_surge, replicas_of
 from kubus.api.meta import copied, owner_reference
 
@@ -27,12 +27,12 @@ REVISION_HISTORY = "deployment.kubernetes.io/revision-history"
 DESIRED_REPLICAS = "deployment.kubernetes.io/desired-replicas"
 MAX_REPLICAS = "deployment.kubernetes.io/max-replicas"
 
-_NUMBER = re.compile(r"[0-9]{1,18}")  # annotations are user input, so accept only a few ASCII digits
+_INTEGER_PATTERN = re.compile(r"[0-9]{1,18}")  # annotations are user input, so accept only a few ASCII digits
 
 # Length limit of the revision history annotation, as in Kubernetes. The oldest entries are dropped.
 REVISION_HISTORY_LIMIT_CHARS = 2000
 
-_NOT_COPIED = frozenset(
+_ANNOTATIONS_NOT_COPIED = frozenset(
     {
         "kubectl.kubernetes.io/last-applied-configuration",
         REVISION,
@@ -48,18 +48,18 @@ _NOT_COPIED = frozenset(
 _ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 _FNV_OFFSET = 0x811C9DC5
 _FNV_PRIME = 0x01000193
-LONG_BYTES = 64 * 1024  # FNV in Python takes milliseconds for a template of this size
+PREHASH_THRESHOLD_BYTES = 64 * 1024  # FNV in Python takes milliseconds for a template of this size
 
 
 def template_hash(template: Object, collision_count: int) -> str:
     """Return the pod-template-hash, a 32-bit FNV-1a hash of the template's canonical JSON in a safe alphabet.
 
-    A template larger than LONG_BYTES is first reduced to its SHA-256 digest.
+    A template larger than PREHASH_THRESHOLD_BYTES is first reduced to its SHA-256 digest.
     """
     hashed = orjson.dumps(template, option=orjson.OPT_SORT_KEYS)
     if collision_count:
         hashed += b"#%d" % collision_count
-    if len(hashed) > LONG_BYTES:
+    if len(hashed) > PREHASH_THRESHOLD_BYTES:
         hashed = hashlib.sha256(hashed).digest()
     value = _FNV_OFFSET
     for byte in hashed:
@@ -69,17 +69,17 @@ def template_hash(template: Object, collision_count: int) -> str:
 
 def same_template(left: Object, right: Object) -> bool:
     """Return whether two Pod templates are equal, ignoring the pod-template-hash label."""
-    return left.get("spec") == right.get("spec") and _metadata(left) == _metadata(right)
+    return left.get("spec") == right.get("spec") and _comparable_metadata(left) == _comparable_metadata(right)
 
 
-def _metadata(template: Object) -> Object:
+def _comparable_metadata(template: Object) -> Object:
     metadata = template.get("metadata") or {}
     kept = {name: value for name, value in metadata.items() if value and name not in ("labels", "creationTimestamp")}
     labels = {name: value for name, value in (metadata.get("labels") or {}).items() if name != HASH_LABEL}
     return {**kept, "labels": labels} if labels else kept
 
 
-def find_new(deployment: Object, replica_sets: Iterable[Object]) -> Object | None:
+def find_new_replica_set(deployment: Object, replica_sets: Iterable[Object]) -> Object | None:
     """Return the oldest ReplicaSet that has the Deployment's current template, or None."""
     template = deployment["spec"]["template"]
     for replica_set in oldest_first(replica_sets):
@@ -91,7 +91,7 @@ def find_new(deployment: Object, replica_sets: Iterable[Object]) -> Object | Non
 def oldest_first(replica_sets: Iterable[Object]) -> list[Object]:
     return sorted(
         replica_sets,
-        key=lambda found: (seconds_of(found["metadata"].get("creationTimestamp")), found["metadata"]["name"]),
+        key=lambda found: (to_epoch_seconds(found["metadata"].get("creationTimestamp")), found["metadata"]["name"]),
     )
 
 
@@ -112,7 +112,7 @@ def next_revision(old: Iterable[Object]) -> int:
 def number_annotation(obj: Object, name: str) -> int | None:
     """Return an annotation as an integer, or None if it is missing or invalid."""
     text = annotations_of(obj).get(name, "")
-    return int(text) if _NUMBER.fullmatch(text) else None
+    return int(text) if _INTEGER_PATTERN.fullmatch(text) else None
 
 
 def size_annotations(deployment: Object) -> dict[str, str]:
@@ -124,28 +124,28 @@ def size_annotations(deployment: Object) -> dict[str, str]:
 def synced_annotations(deployment: Object, replica_set: Object, revision: int) -> dict[str, str]:
     """Return the annotations to update on the new ReplicaSet: those copied from the Deployment, and the revision."""
     current = annotations_of(replica_set)
-    wanted = {name: value for name, value in annotations_of(deployment).items() if name not in _NOT_COPIED}
+    wanted = {name: value for name, value in annotations_of(deployment).items() if name not in _ANNOTATIONS_NOT_COPIED}
     known = revision_of(replica_set)
     if known < revision:
         wanted[REVISION] = str(revision)
         if known:
-            wanted[REVISION_HISTORY] = _longer_history(current.get(REVISION_HISTORY, ""), known)
+            wanted[REVISION_HISTORY] = _append_to_revision_history(current.get(REVISION_HISTORY, ""), known)
     return {name: value for name, value in wanted.items() if current.get(name) != value}
 
 
-def _longer_history(history: str, revision: int) -> str:
+def _append_to_revision_history(history: str, revision: int) -> str:
     entries = [*(entry for entry in history.split(",") if entry), str(revision)]
     while len(entries) > 1 and len(",".join(entries)) > REVISION_HISTORY_LIMIT_CHARS:
         entries.pop(0)
     return ",".join(entries)
 
 
-def new_name(deployment: Object) -> str:
+def new_replica_set_name(deployment: Object) -> str:
     """Return the name of the ReplicaSet of the Deployment's template."""
-    return f"{deployment['metadata']['name']}-{_hash_of(deployment)}"
+    return f"{deployment['metadata']['name']}-{_current_template_hash(deployment)}"
 
 
-def _hash_of(deployment: Object) -> str:
+def _current_template_hash(deployment: Object) -> str:
     collisions = (deployment.get("status") or {}).get("collisionCount") or 0
     return template_hash(deployment["spec"]["template"], collisions)
 
@@ -153,13 +153,15 @@ def _hash_of(deployment: Object) -> str:
 def new_replica_set(deployment: Object, revision: int, replicas: int) -> Object:
     """Return the ReplicaSet to create for the Deployment's template."""
     metadata, spec = deployment["metadata"], deployment["spec"]
-    hash_ = _hash_of(deployment)
+    hash_ = _current_template_hash(deployment)
     template = copied(spec["template"])
     template_metadata = template.setdefault("metadata", {})
     template_metadata["labels"] = {**(template_metadata.get("labels") or {}), HASH_LABEL: hash_}
     selector = copied(spec["selector"])
     selector["matchLabels"] = {**(selector.get("matchLabels") or {}), HASH_LABEL: hash_}
-    annotations = {name: value for name, value in annotations_of(deployment).items() if name not in _NOT_COPIED}
+    annotations = {
+        name: value for name, value in annotations_of(deployment).items() if name not in _ANNOTATIONS_NOT_COPIED
+    }
     replica_set_spec: Object = {"replicas": replicas, "selector": selector, "template": template}
     if spec.get("minReadySeconds"):
         replica_set_spec["minReadySeconds"] = spec["minReadySeconds"]
@@ -167,7 +169,7 @@ def new_replica_set(deployment: Object, revision: int, replicas: int) -> Object:
         "apiVersion": "apps/v1",
         "kind": "ReplicaSet",
         "metadata": {
-            "name": new_name(deployment),
+            "name": new_replica_set_name(deployment),
             "namespace": metadata["namespace"],
             "labels": dict(template_metadata["labels"]),
             "annotations": {**annotations, **size_annotations(deployment), REVISION: str(revision)},
@@ -177,7 +179,7 @@ def new_replica_set(deployment: Object, revision: int, replicas: int) -> Object:
     }
 
 
-def surplus_history(deployment: Object, old: Sequence[Object]) -> list[Object]:
+def replica_sets_to_prune(deployment: Object, old: Sequence[Object]) -> list[Object]:
     """Return the empty old ReplicaSets beyond `spec.revisionHistoryLimit`, lowest revision first."""
     limit = deployment["spec"].get("revisionHistoryLimit")
     if limit is None or limit == 2**31 - 1:

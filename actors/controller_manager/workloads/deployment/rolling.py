@@ -20,7 +20,7 @@ from kubus.actors.controller_manager.workloads.deployment.strategy import (
 Object = dict[str, Any]
 
 
-def new_size(rollout: Rollout) -> int:
+def new_replica_set_size(rollout: Rollout) -> int:
     """Return the largest replica count that maxSurge allows for the new ReplicaSet, which may not exist yet."""
     wanted = replicas_of(rollout.deployment)
     current = rollout.size(rollout.new) if rollout.new is not None else 0
@@ -30,14 +30,14 @@ def new_size(rollout: Rollout) -> int:
     return current + max(0, min(room, wanted - current))
 
 
-def roll(rollout: Rollout) -> bool:
+def step_rolling_update(rollout: Rollout) -> bool:
     """Take the next step of a rolling update and return whether any replica count changed."""
-    if rollout.new is not None and rollout.resize(rollout.new, new_size(rollout)):
+    if rollout.new is not None and rollout.resize(rollout.new, new_replica_set_size(rollout)):
         return True
-    return shrink_old(rollout)
+    return scale_down_old_replica_sets(rollout)
 
 
-def shrink_old(rollout: Rollout) -> bool:
+def scale_down_old_replica_sets(rollout: Rollout) -> bool:
     """Scale down the old ReplicaSets as far as maxUnavailable allows, and return whether any changed."""
     if rollout.total(rollout.old) == 0:
         return False
@@ -48,13 +48,13 @@ def shrink_old(rollout: Rollout) -> bool:
     spare = rollout.total(rollout.all) - floor - new_unavailable
     if spare <= 0:
         return False
-    _drop_unhealthy(rollout, spare)
+    _scale_down_unhealthy(rollout, spare)
     available = sum(rollout.least_available(found) for found in rollout.all)
-    _drop(rollout, available - floor)
+    _scale_down_oldest_first(rollout, available - floor)
     return rollout.changed
 
 
-def _drop_unhealthy(rollout: Rollout, most: int) -> None:
+def _scale_down_unhealthy(rollout: Rollout, most: int) -> None:
     """Scale down old ReplicaSets by their unavailable Pods, which serve no traffic and may never recover."""
     for replica_set in rollout.active_old:
         size = rollout.size(replica_set)
@@ -65,7 +65,7 @@ def _drop_unhealthy(rollout: Rollout, most: int) -> None:
             most -= drop
 
 
-def _drop(rollout: Rollout, most: int) -> None:
+def _scale_down_oldest_first(rollout: Rollout, most: int) -> None:
     for replica_set in rollout.active_old:
         drop = min(most, rollout.size(replica_set))
         if drop > 0:
@@ -73,7 +73,7 @@ def _drop(rollout: Rollout, most: int) -> None:
             most -= drop
 
 
-def stop_old(rollout: Rollout) -> bool:
+def scale_old_to_zero(rollout: Rollout) -> bool:
     """Scale all old ReplicaSets to zero for Recreate, and return whether any of them had Pods."""
     held = rollout.most(rollout.old) > 0
     for replica_set in rollout.active_old:
@@ -81,6 +81,6 @@ def stop_old(rollout: Rollout) -> bool:
     return held
 
 
-def any_running(old_pods: Iterable[Pod]) -> bool:
+def has_running_pods(old_pods: Iterable[Pod]) -> bool:
     """Return whether any old Pod has not finished. Terminating Pods and Pods in phase Unknown count as running."""
     return any(not is_terminal(pod) for pod in old_pods)

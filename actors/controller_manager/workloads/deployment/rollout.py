@@ -1,14 +1,14 @@
 """Holds a Deployment's ReplicaSets and collects the changes that one reconcile makes to them.
 
-Each ReplicaSet gets at most one patch. A ReplicaSet's status can lag behind its spec, so `most` and `least_available`
-use the more conservative value. This keeps a rollout within its limits despite stale counts.
+Each ReplicaSet gets at most one patch. A ReplicaSet's status can lag behind its spec, so `max_pod_count` and
+`min_available_pods` use the more conservative value. This keeps a rollout within its limits despite stale counts.
 """
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Emit, Patch
+from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Patch
 from kubus.actors.controller_manager.workloads.deployment.revisions import (
     REPLICA_SETS,
     annotations_of,
@@ -104,7 +104,7 @@ class Rollout:
             patch["spec"] = spec
         return Patch(REPLICA_SETS, metadata["namespace"], metadata["name"], patch, done=done)
 
-    def scaled_event(self, name: str, before: int, after: int) -> Emit:
+    def scaled_event(self, name: str, before: int, after: int) -> EmitEvent:
         direction = "up" if after > before else "down"
         message = f"Scaled {direction} replica set {name} from {before} to {after}"
-        return Emit(self.deployment, "Normal", "ScalingReplicaSet", message)
+        return EmitEvent(self.deployment, "Normal", "ScalingReplicaSet", message)

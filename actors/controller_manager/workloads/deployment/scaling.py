@@ -7,7 +7,7 @@ out of date, scaling happens before the rollout continues.
 
 from typing import Any
 
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.revisions import (
     DESIRED_REPLICAS,
     MAX_REPLICAS,
@@ -20,7 +20,7 @@ from kubus.actors.controller_manager.workloads.deployment.strategy import is_rol
 Object = dict[str, Any]
 
 
-def is_due(rollout: Rollout) -> bool:
+def is_scaling_event(rollout: Rollout) -> bool:
     """Return whether the Deployment's replica count has changed since an active ReplicaSet was last scaled."""
     wanted = replicas_of(rollout.deployment)
     active = [found for found in rollout.all if rollout.size(found) > 0]
@@ -72,11 +72,11 @@ def _scale_in_proportion(rollout: Rollout) -> None:
         for replica_set in active:
             rollout.annotate(replica_set, size_annotations(rollout.deployment))
         return
-    active.sort(key=lambda found: _order(found, rollout, growing=change > 0))
+    active.sort(key=lambda found: _scaling_sort_key(found, rollout, growing=change > 0))
     sizes: list[int] = []
     moved = 0
     for replica_set in active:
-        share = _share(replica_set, rollout, change, moved)
+        share = _replica_share(replica_set, rollout, change, moved)
         sizes.append(rollout.size(replica_set) + share)
         moved += share
     sizes[0] = max(sizes[0] + change - moved, 0)  # the largest ReplicaSet gets the rounding remainder
@@ -85,22 +85,22 @@ def _scale_in_proportion(rollout: Rollout) -> None:
         rollout.annotate(replica_set, size_annotations(rollout.deployment))
 
 
-def _order(replica_set: Object, rollout: Rollout, *, growing: bool) -> tuple[int, float, str]:
+def _scaling_sort_key(replica_set: Object, rollout: Rollout, *, growing: bool) -> tuple[int, float, str]:
     """Return a sort key with the largest ReplicaSet first. On a tie, the newest grows and the oldest shrinks first."""
-    created = seconds_of(replica_set["metadata"].get("creationTimestamp"))
+    created = to_epoch_seconds(replica_set["metadata"].get("creationTimestamp"))
     return -rollout.size(replica_set), -created if growing else created, replica_set["metadata"]["name"]
 
 
-def _share(replica_set: Object, rollout: Rollout, change: int, moved: int) -> int:
+def _replica_share(replica_set: Object, rollout: Rollout, change: int, moved: int) -> int:
     """Return a ReplicaSet's share of the replica change, limited to the part that is not yet distributed."""
     left = change - moved
     if left == 0:
         return 0
-    fraction = _fraction(replica_set, rollout)
+    fraction = _proportional_change(replica_set, rollout)
     return min(max(fraction, 0), left) if change > 0 else max(min(fraction, 0), left)
 
 
-def _fraction(replica_set: Object, rollout: Rollout) -> int:
+def _proportional_change(replica_set: Object, rollout: Rollout) -> int:
     """Return the change in replicas that preserves a ReplicaSet's proportion of the Deployment's total."""
     size, wanted = rollout.size(replica_set), replicas_of(rollout.deployment)
     if wanted == 0:

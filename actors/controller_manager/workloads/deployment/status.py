@@ -15,17 +15,17 @@ from kubus.api.meta import copied, rfc3339
 Object = dict[str, Any]
 
 
-def counted_status(rollout: Rollout, now: float) -> Object:
+def calculate_status(rollout: Rollout, now: float) -> Object:
     """Return the status with updated counters and Available condition. Other conditions are unchanged."""
     status = copied(rollout.deployment.get("status") or {})
-    available = _sum(rollout, "availableReplicas")
+    available = _sum_status_field(rollout, "availableReplicas")
     counts = {
-        "replicas": _sum(rollout, "replicas"),
+        "replicas": _sum_status_field(rollout, "replicas"),
         "updatedReplicas": status_count(rollout.new, "replicas") if rollout.new is not None else 0,
-        "readyReplicas": _sum(rollout, "readyReplicas"),
+        "readyReplicas": _sum_status_field(rollout, "readyReplicas"),
         "availableReplicas": available,
         "unavailableReplicas": max(rollout.total(rollout.all) - available, 0),
-        "terminatingReplicas": _sum(rollout, "terminatingReplicas"),
+        "terminatingReplicas": _sum_status_field(rollout, "terminatingReplicas"),
     }
     for name, count in counts.items():
         if count:
@@ -33,15 +33,15 @@ def counted_status(rollout: Rollout, now: float) -> Object:
         else:
             status.pop(name, None)
     status["observedGeneration"] = rollout.deployment["metadata"].get("generation", 0)
-    _set_available(status, available >= min_available(rollout.deployment), now)
+    _set_available_condition(status, available >= min_available(rollout.deployment), now)
     return status
 
 
-def _sum(rollout: Rollout, name: str) -> int:
+def _sum_status_field(rollout: Rollout, name: str) -> int:
     return sum(status_count(replica_set, name) for replica_set in rollout.all)
 
 
-def _set_available(status: Object, available: bool, now: float) -> None:
+def _set_available_condition(status: Object, available: bool, now: float) -> None:
     if available:
         message = "Deployment has minimum availability."
         set_condition(status, "Available", "True", "MinimumReplicasAvailable", message, now)

@@ -10,7 +10,7 @@ from typing import Any
 Object = dict[str, Any]
 
 ROLLING_UPDATE = "RollingUpdate"
-DEFAULT_FENCEPOST = "25%"
+DEFAULT_SURGE_AND_UNAVAILABLE = "25%"
 NO_PROGRESS_DEADLINE = 2**31 - 1  # the value that means "no deadline" in Kubernetes
 
 
@@ -26,14 +26,14 @@ def is_rolling(deployment: Object) -> bool:
 
 def max_surge(deployment: Object) -> int:
     """Return how many Pods there may be beyond spec.replicas."""
-    return _fenceposts(deployment)[0] if is_rolling(deployment) else 0
+    return _resolve_surge_and_unavailable(deployment)[0] if is_rolling(deployment) else 0
 
 
 def max_unavailable(deployment: Object) -> int:
     """Return how many of spec.replicas may be unavailable during a rolling update."""
     if not is_rolling(deployment) or replicas_of(deployment) == 0:
         return 0
-    return min(_fenceposts(deployment)[1], replicas_of(deployment))
+    return min(_resolve_surge_and_unavailable(deployment)[1], replicas_of(deployment))
 
 
 def min_available(deployment: Object) -> int:
@@ -48,15 +48,17 @@ def progress_deadline_s(deployment: Object) -> int | None:
     return None if deadline is None or deadline == NO_PROGRESS_DEADLINE else deadline
 
 
-def _fenceposts(deployment: Object) -> tuple[int, int]:
+def _resolve_surge_and_unavailable(deployment: Object) -> tuple[int, int]:
     rolling = (deployment["spec"].get("strategy") or {}).get("rollingUpdate") or {}
     replicas = replicas_of(deployment)
-    surge = resolved(rolling.get("maxSurge", DEFAULT_FENCEPOST), replicas, round_up=True)
-    unavailable = resolved(rolling.get("maxUnavailable", DEFAULT_FENCEPOST), replicas, round_up=False)
+    surge = resolve_int_or_percent(rolling.get("maxSurge", DEFAULT_SURGE_AND_UNAVAILABLE), replicas, round_up=True)
+    unavailable = resolve_int_or_percent(
+        rolling.get("maxUnavailable", DEFAULT_SURGE_AND_UNAVAILABLE), replicas, round_up=False
+    )
     return (surge, unavailable) if surge or unavailable else (0, 1)
 
 
-def resolved(value: int | str, total: int, *, round_up: bool) -> int:
+def resolve_int_or_percent(value: int | str, total: int, *, round_up: bool) -> int:
     """Resolve an IntOrString, either a count or a percentage of `total`, to a number of Pods."""
     if isinstance(value, int):
         return value

@@ -7,15 +7,15 @@ have finished and are counted, it gets the Complete or Failed condition with the
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from kubus.actors.controller_manager.objects.pods import Pod, condition, is_active, restarts
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
-from kubus.actors.controller_manager.workloads.job.counting import Count
+from kubus.actors.controller_manager.objects.pods import Pod, condition, is_active, max_container_restarts
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
+from kubus.actors.controller_manager.workloads.job.counting import FinishedPodCounts
 from kubus.actors.controller_manager.workloads.job.failures import IndexFailures, has_per_index_limit
 from kubus.actors.controller_manager.workloads.job.job_pod import has_failed, is_indexed
 from kubus.actors.controller_manager.workloads.job.policies import (
     PodFailurePolicyAction,
     match_failure_policy,
-    met_success_rule,
+    match_success_policy,
 )
 from kubus.actors.controller_manager.workloads.job.scaling import is_suspended
 
@@ -36,27 +36,31 @@ def is_finished(job: Object) -> bool:
     return any((condition(job, kind) or {}).get("status") == "True" for kind in TERMINAL_CONDITIONS.values())
 
 
-def outcome(job: Object, pods: Sequence[Pod], counted: Count, failures: IndexFailures, now: float) -> Outcome | None:
+def determine_outcome(
+    job: Object, pods: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures, now: float
+) -> Outcome | None:
     """Return the Job's outcome, or None if it is not decided yet."""
     for kind in TERMINAL_CONDITIONS:
         known = condition(job, kind)
         if known is not None and known["status"] == "True":
             return Outcome(kind, known.get("reason", ""), known.get("message", ""))
     return (
-        _failure(job, pods, counted, now) or _failure_of_indexes(job, counted, failures) or _success(job, pods, counted)
+        _failure_outcome(job, pods, counted, now)
+        or _failed_indexes_outcome(job, counted, failures)
+        or _success_outcome(job, pods, counted)
     )
 
 
-def deadline_s(job: Object, now: float) -> float | None:
+def seconds_until_deadline(job: Object, now: float) -> float | None:
     """Return the seconds until activeDeadlineSeconds expires, or None if it is unset or the Job is not running."""
     limit_s = job["spec"].get("activeDeadlineSeconds")
     started = (job.get("status") or {}).get("startTime")
     if limit_s is None or not started or is_suspended(job):
         return None
-    return seconds_of(started) + limit_s - now
+    return to_epoch_seconds(started) + limit_s - now
 
 
-def _failure(job: Object, pods: Sequence[Pod], counted: Count, now: float) -> Outcome | None:
+def _failure_outcome(job: Object, pods: Sequence[Pod], counted: FinishedPodCounts, now: float) -> Outcome | None:
     if job["spec"].get("podFailurePolicy"):
         for pod in pods:
             if (
@@ -68,7 +72,7 @@ def _failure(job: Object, pods: Sequence[Pod], counted: Count, now: float) -> Ou
     limit = DEFAULT_BACKOFF_LIMIT if limit is None else limit
     if counted.all_failed > limit or _restarted_too_often(job, pods, limit):
         return Outcome(FAILURE_TARGET, "BackoffLimitExceeded", "Job has reached the specified backoff limit")
-    left_s = deadline_s(job, now)
+    left_s = seconds_until_deadline(job, now)
     if left_s is not None and left_s <= 0:
         return Outcome(FAILURE_TARGET, "DeadlineExceeded", "Job was active longer than specified deadline")
     return None
@@ -78,11 +82,11 @@ def _restarted_too_often(job: Object, pods: Sequence[Pod], limit: int) -> bool:
     """Return whether container restarts have reached the backoff limit. Applies only to restartPolicy OnFailure."""
     if job["spec"]["template"]["spec"].get("restartPolicy") != "OnFailure":
         return False
-    count = sum(map(restarts, filter(is_active, pods)))
+    count = sum(map(max_container_restarts, filter(is_active, pods)))
     return count > 0 if limit == 0 else count >= limit
 
 
-def _failure_of_indexes(job: Object, counted: Count, failures: IndexFailures) -> Outcome | None:
+def _failed_indexes_outcome(job: Object, counted: FinishedPodCounts, failures: IndexFailures) -> Outcome | None:
     if not has_per_index_limit(job):
         return None
     most = job["spec"].get("maxFailedIndexes")
@@ -94,9 +98,9 @@ def _failure_of_indexes(job: Object, counted: Count, failures: IndexFailures) ->
     return None
 
 
-def _success(job: Object, pods: Sequence[Pod], counted: Count) -> Outcome | None:
+def _success_outcome(job: Object, pods: Sequence[Pod], counted: FinishedPodCounts) -> Outcome | None:
     completions = job["spec"].get("completions")
-    if is_indexed(job) and (message := met_success_rule(job, counted.indexes, completions or 0)):
+    if is_indexed(job) and (message := match_success_policy(job, counted.indexes, completions or 0)):
         return Outcome(SUCCESS_CRITERIA_MET, "SuccessPolicy", message)
     is_enough = counted.all_succeeded > 0 if completions is None else counted.all_succeeded >= completions
     if is_enough and not any(map(is_active, pods)):

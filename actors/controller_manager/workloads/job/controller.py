@@ -7,16 +7,23 @@ from kubus.actors.controller_manager.control_loop.actions import Action, Confirm
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import (
     BY_CONTROLLER,
-    Owners,
-    candidates,
+    OwnerResolver,
     index_by_controller,
     index_by_namespace,
     namespace_of,
+    owned_and_orphaned,
 )
-from kubus.actors.controller_manager.objects.ownership import claim
-from kubus.actors.controller_manager.objects.pods import Pod, is_ready, is_terminal, is_terminating, phase, restarts
-from kubus.actors.controller_manager.workloads.job.job_pod import is_tracked, release
-from kubus.actors.controller_manager.workloads.job.reconcile import JOBS, is_ours, reconcile
+from kubus.actors.controller_manager.objects.ownership import claim_objects
+from kubus.actors.controller_manager.objects.pods import (
+    Pod,
+    is_ready,
+    is_terminal,
+    is_terminating,
+    max_container_restarts,
+    phase,
+)
+from kubus.actors.controller_manager.workloads.job.job_pod import has_tracking_finalizer, remove_tracking_finalizer
+from kubus.actors.controller_manager.workloads.job.reconcile import JOBS, is_managed_by_builtin_controller, reconcile
 from kubus.api.meta import controller_of
 from kubus.api.selectors import from_label_selector
 
@@ -29,21 +36,21 @@ class JobController(Controller):
     name = "job"
     throttles_slow_keys = True
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.jobs = self.watch(JOBS, lambda key, old, new: (key,))
-        self.pods = self.watch("pods", self._keys_of_pod)
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
         index_by_namespace(self.caches, self.jobs)
         index_by_controller(self.caches, self.pods)
-        self._relation = Owners(self.jobs, "batch", "Job", _adopts)
+        self._relation = OwnerResolver(self.jobs, "batch", "Job", _selector_matches)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         job = self.jobs.get(key)
-        if job is None or not is_ours(job):
+        if job is None or not is_managed_by_builtin_controller(job):
             return []
-        pods = claim(JOBS, job, "pods", candidates(self.pods, job), _adopted_by(job))
+        pods = claim_objects(JOBS, job, "pods", owned_and_orphaned(self.pods, job), _selector_predicate(job))
         return pods.actions + reconcile(job, pods.owned, self.clock.wall(), failure is not None)
 
-    def _keys_of_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if old is None or new is None or _relevant_fields(old) != _relevant_fields(new):
             return self._relation.keys(old, new)
         if is_ready(old) != is_ready(new):
@@ -57,35 +64,37 @@ class JobOrphanController(Controller):
 
     name = "job-orphan"
 
-    def set_up(self) -> None:
-        self.jobs = self.watch(JOBS, self._keys_of_job)
-        self.pods = self.watch("pods", lambda key, old, new: (key,) if new is not None and is_tracked(new) else ())
+    def register_watches(self) -> None:
+        self.jobs = self.watch(JOBS, self._keys_affected_by_job)
+        self.pods = self.watch(
+            "pods", lambda key, old, new: (key,) if new is not None and has_tracking_finalizer(new) else ()
+        )
         index_by_controller(self.caches, self.pods)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         pod = self.pods.get(key)
-        if pod is None or not is_tracked(pod):
+        if pod is None or not has_tracking_finalizer(pod):
             return []
         owner = controller_of(pod)
         if owner is None or owner["kind"] != "Job":
-            return [release(pod)]
+            return [remove_tracking_finalizer(pod)]
         job = self.jobs.get(f"{namespace_of(pod)}/{owner['name']}")
         if job is not None and job["metadata"]["uid"] == owner["uid"]:
             return []
-        return [ConfirmAbsent(JOBS, namespace_of(pod), owner["name"], owner["uid"]), release(pod)]
+        return [ConfirmAbsent(JOBS, namespace_of(pod), owner["name"], owner["uid"]), remove_tracking_finalizer(pod)]
 
-    def _keys_of_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         if old is None or (new is not None and new["metadata"]["uid"] == old["metadata"]["uid"]):
             return ()
         left = self.pods.by_index(BY_CONTROLLER, old["metadata"]["uid"])
         return [f"{namespace_of(pod)}/{pod['metadata']['name']}" for pod in left]
 
 
-def _adopts(job: Object, pod: Pod) -> bool:
-    return _adopted_by(job)(pod)
+def _selector_matches(job: Object, pod: Pod) -> bool:
+    return _selector_predicate(job)(pod)
 
 
-def _adopted_by(job: Object) -> Callable[[Pod], bool]:
+def _selector_predicate(job: Object) -> Callable[[Pod], bool]:
     """Return a predicate that tests Pods against the Job's selector, which is parsed only once."""
     selector = from_label_selector(job["spec"].get("selector"))
     return lambda pod: not selector.is_empty and selector.matches(pod["metadata"].get("labels"))
@@ -95,5 +104,5 @@ def _relevant_fields(pod: Pod) -> tuple[Any, ...]:
     """Return the Pod fields that affect its Job. Most Pod updates change none of them."""
     metadata = pod["metadata"]
     owners, finalizers = metadata.get("ownerReferences"), metadata.get("finalizers")
-    state = phase(pod) if is_terminal(pod) else "", restarts(pod), is_terminating(pod)
+    state = phase(pod) if is_terminal(pod) else "", max_container_restarts(pod), is_terminating(pod)
     return metadata["uid"], metadata.get("labels"), owners, finalizers, state

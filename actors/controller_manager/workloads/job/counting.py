@@ -12,17 +12,22 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kubus.actors.controller_manager.objects.pods import Pod, phase
-from kubus.actors.controller_manager.workloads.job.indexes import Indexes
-from kubus.actors.controller_manager.workloads.job.job_pod import has_failed, index_of, is_indexed, is_tracked
+from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
+from kubus.actors.controller_manager.workloads.job.job_pod import (
+    completion_index,
+    has_failed,
+    has_tracking_finalizer,
+    is_indexed,
+)
 from kubus.actors.controller_manager.workloads.job.policies import PodFailurePolicyAction, match_failure_policy
 
 Object = dict[str, Any]
 
-MAX_UNCOUNTED = 500  # limit on uncountedTerminatedPods that keeps the status small, as in Kubernetes
+MAX_UNCOUNTED_PODS = 500  # limit on uncountedTerminatedPods that keeps the status small, as in Kubernetes
 
 
 @dataclass(slots=True)
-class Count:
+class FinishedPodCounts:
     """The counts of a Job's finished Pods.
 
     `release` has the Pods whose finalizers can be removed once this count is stored. `later` counts finished Pods that
@@ -32,7 +37,7 @@ class Count:
     succeeded: int
     failed: int
     listed: dict[str, list[str]]  # UIDs of uncounted Pods, under "succeeded" and "failed"
-    indexes: Indexes  # succeeded indexes of an Indexed Job
+    indexes: IndexSet  # succeeded indexes of an Indexed Job
     release: list[Pod]
     held: int = 0  # number of Pods that still have the finalizer
     later: Counter[str] = field(default_factory=Counter)
@@ -46,7 +51,7 @@ class Count:
         return self.failed + len(self.listed["failed"]) + self.later["failed"]
 
     def list(self, uid: str, how: str) -> None:
-        if len(self.release) < MAX_UNCOUNTED:
+        if len(self.release) < MAX_UNCOUNTED_PODS:
             self.listed[how].append(uid)
         else:
             self.later[how] += 1
@@ -62,18 +67,18 @@ class Count:
         return True
 
 
-def count(job: Object, pods: Sequence[Pod], held: Collection[str]) -> Count:
+def count_finished_pods(job: Object, pods: Sequence[Pod], held: Collection[str]) -> FinishedPodCounts:
     """Count the Job's finished Pods. `held` has the UIDs of Pods that must keep their finalizer for now."""
     status = job.get("status") or {}
-    tracked = {pod["metadata"]["uid"]: pod for pod in pods if is_tracked(pod)}
+    tracked = {pod["metadata"]["uid"]: pod for pod in pods if has_tracking_finalizer(pod)}
     before = status.get("uncountedTerminatedPods") or {}
     listed = {kind: [uid for uid in before.get(kind) or () if uid in tracked] for kind in ("succeeded", "failed")}
     completions = job["spec"].get("completions") or 0
-    found = Count(
+    found = FinishedPodCounts(
         succeeded=(status.get("succeeded") or 0) + len(before.get("succeeded") or ()) - len(listed["succeeded"]),
         failed=(status.get("failed") or 0) + len(before.get("failed") or ()) - len(listed["failed"]),
         listed=listed,
-        indexes=Indexes.parse(status.get("completedIndexes"), completions) if is_indexed(job) else Indexes(),
+        indexes=IndexSet.parse(status.get("completedIndexes"), completions) if is_indexed(job) else IndexSet(),
         release=[],
         held=len(tracked),
     )
@@ -84,20 +89,20 @@ def count(job: Object, pods: Sequence[Pod], held: Collection[str]) -> Count:
     return found
 
 
-def _record_finished(job: Object, pods: Sequence[Pod], known: set[str], found: Count) -> None:
+def _record_finished(job: Object, pods: Sequence[Pod], known: set[str], found: FinishedPodCounts) -> None:
     done = []
     for pod in pods:
         uid = pod["metadata"]["uid"]
         if phase(pod) == "Succeeded" and uid not in found.listed["failed"]:
             if is_indexed(job):
-                done.append(index_of(pod))
+                done.append(completion_index(pod))
             elif uid not in known:
                 found.list(uid, "succeeded")
         elif not has_failed(job, pod):
             continue
         elif uid not in known and _counts_as_failure(job, pod):
             found.list(uid, "failed")
-        if len(found.release) < MAX_UNCOUNTED:
+        if len(found.release) < MAX_UNCOUNTED_PODS:
             found.release.append(pod)
     completions = job["spec"].get("completions") or 0
     found.indexes |= [index for index in done if 0 <= index < completions]
@@ -105,5 +110,5 @@ def _record_finished(job: Object, pods: Sequence[Pod], known: set[str], found: C
 
 def _counts_as_failure(job: Object, pod: Pod) -> bool:
     """Return whether a failed Pod counts as a Job failure. Ignored failures and out-of-range indexes do not."""
-    is_wanted = not is_indexed(job) or 0 <= index_of(pod) < (job["spec"].get("completions") or 0)
+    is_wanted = not is_indexed(job) or 0 <= completion_index(pod) < (job["spec"].get("completions") or 0)
     return is_wanted and match_failure_policy(job, pod).action is not PodFailurePolicyAction.IGNORE

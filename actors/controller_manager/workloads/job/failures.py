@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kubus.actors.controller_manager.objects.pods import Pod
-from kubus.actors.controller_manager.workloads.job.indexes import Indexes
+from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
 from kubus.actors.controller_manager.workloads.job.job_pod import (
-    failures_before,
+    completion_index,
     has_failed,
-    index_of,
+    has_tracking_finalizer,
     is_indexed,
-    is_tracked,
+    previous_failure_counts,
 )
 from kubus.actors.controller_manager.workloads.job.policies import PodFailurePolicyAction, match_failure_policy
 
@@ -24,7 +24,7 @@ Object = dict[str, Any]
 
 @dataclass(slots=True)
 class IndexFailures:
-    failed: Indexes = field(default_factory=Indexes)  # indexes that have failed permanently
+    failed: IndexSet = field(default_factory=IndexSet)  # indexes that have failed permanently
     last: dict[int, Pod] = field(default_factory=dict)  # failed Pods that await replacement, by index
     # (counted, ignored) failures for the indexes in `last`
     counts: dict[int, tuple[int, int]] = field(default_factory=dict)
@@ -38,7 +38,7 @@ def has_per_index_limit(job: Object) -> bool:
     return is_indexed(job) and job["spec"].get("backoffLimitPerIndex") is not None
 
 
-def failures_of(job: Object, pods: Sequence[Pod]) -> IndexFailures:
+def compute_index_failures(job: Object, pods: Sequence[Pod]) -> IndexFailures:
     """Return the per-index failures of a Job. The result is empty unless the Job sets `backoffLimitPerIndex`."""
     found = IndexFailures()
     if not has_per_index_limit(job):
@@ -47,11 +47,11 @@ def failures_of(job: Object, pods: Sequence[Pod]) -> IndexFailures:
     for_good: list[int] = []
     newest: dict[int, Pod] = {}
     for pod in pods:
-        index = index_of(pod)
+        index = completion_index(pod)
         if not 0 <= index < completions:
             continue
-        before = failures_before(pod)
-        if sum(before) >= sum(failures_before(newest.get(index, pod))):
+        before = previous_failure_counts(pod)
+        if sum(before) >= sum(previous_failure_counts(newest.get(index, pod))):
             newest[index] = pod
         if has_failed(job, pod):
             action = match_failure_policy(job, pod).action
@@ -59,10 +59,10 @@ def failures_of(job: Object, pods: Sequence[Pod]) -> IndexFailures:
                 action is not PodFailurePolicyAction.IGNORE and before[0] >= limit
             ):
                 for_good.append(index)
-    found.failed = Indexes.parse((job.get("status") or {}).get("failedIndexes"), completions) | for_good
+    found.failed = IndexSet.parse((job.get("status") or {}).get("failedIndexes"), completions) | for_good
     for index, pod in newest.items():
-        if has_failed(job, pod) and is_tracked(pod) and index not in found.failed:
-            counted, ignored = failures_before(pod)
+        if has_failed(job, pod) and has_tracking_finalizer(pod) and index not in found.failed:
+            counted, ignored = previous_failure_counts(pod)
             is_ignored = match_failure_policy(job, pod).action is PodFailurePolicyAction.IGNORE
             found.last[index] = pod
             found.counts[index] = (counted, ignored + 1) if is_ignored else (counted + 1, ignored)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 
 
-class Indexes:
+class IndexSet:
     """An immutable set of integers, stored as sorted, non-adjacent intervals."""
 
     __slots__ = ("_firsts", "_lasts")
@@ -24,7 +24,7 @@ class Indexes:
                 self._lasts.append(last)
 
     @classmethod
-    def parse(cls, text: str | None, limit: int) -> "Indexes":
+    def parse(cls, text: str | None, limit: int) -> "IndexSet":
         """Parse an interval string, ignoring malformed parts and indexes at or above `limit`."""
         runs = []
         for part in (text or "").split(","):
@@ -45,13 +45,13 @@ class Indexes:
         return ",".join(self._text(first, last) for first, last in zip(self._firsts, self._lasts, strict=True))
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Indexes) and (self._firsts, self._lasts) == (other._firsts, other._lasts)
+        return isinstance(other, IndexSet) and (self._firsts, self._lasts) == (other._firsts, other._lasts)
 
     __hash__ = None  # type: ignore[assignment]
 
-    def __or__(self, others: Iterable[int]) -> "Indexes":
+    def __or__(self, others: Iterable[int]) -> "IndexSet":
         more = [(index, index) for index in others]
-        return Indexes([*zip(self._firsts, self._lasts, strict=True), *more]) if more else self
+        return IndexSet([*zip(self._firsts, self._lasts, strict=True), *more]) if more else self
 
     def runs(self) -> Iterator[tuple[int, int]]:
         return zip(self._firsts, self._lasts, strict=True)

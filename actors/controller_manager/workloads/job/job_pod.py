@@ -7,17 +7,17 @@ from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import Patch
 from kubus.actors.controller_manager.objects.pods import Pod, is_terminating, phase
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.replicaset.reconcile import pod_from_template
 from kubus.api.meta import parse_time
 
 Object = dict[str, Any]
 
 TRACKING_FINALIZER = "batch.kubernetes.io/job-tracking"
-INDEX = "batch.kubernetes.io/job-completion-index"  # an annotation and a label
-FAILURE_COUNT = "batch.kubernetes.io/job-index-failure-count"
-IGNORED_FAILURE_COUNT = "batch.kubernetes.io/job-index-ignored-failure-count"
-INDEX_VARIABLE = "JOB_COMPLETION_INDEX"
+INDEX_ANNOTATION = "batch.kubernetes.io/job-completion-index"  # an annotation and a label
+FAILURE_COUNT_ANNOTATION = "batch.kubernetes.io/job-index-failure-count"
+IGNORED_FAILURE_COUNT_ANNOTATION = "batch.kubernetes.io/job-index-ignored-failure-count"
+INDEX_ENV_VAR = "JOB_COMPLETION_INDEX"
 UNKNOWN_INDEX = -1
 
 
@@ -34,42 +34,42 @@ def new_pod(job: Object, index: int | None, failures: tuple[int, int] | None) ->
         return pod
     name, text = job["metadata"]["name"], str(index)
     metadata["generateName"] = f"{name}-{text}-"
-    metadata["annotations"] = {**(metadata.get("annotations") or {}), INDEX: text}
-    metadata["labels"] = {**(metadata.get("labels") or {}), INDEX: text}
+    metadata["annotations"] = {**(metadata.get("annotations") or {}), INDEX_ANNOTATION: text}
+    metadata["labels"] = {**(metadata.get("labels") or {}), INDEX_ANNOTATION: text}
     if failures is not None:
-        metadata["annotations"][FAILURE_COUNT] = str(failures[0])
+        metadata["annotations"][FAILURE_COUNT_ANNOTATION] = str(failures[0])
         if failures[1]:
-            metadata["annotations"][IGNORED_FAILURE_COUNT] = str(failures[1])
+            metadata["annotations"][IGNORED_FAILURE_COUNT_ANNOTATION] = str(failures[1])
     pod["spec"].setdefault("hostname", f"{name}-{text}")
     for field in ("initContainers", "containers"):
         if pod["spec"].get(field):
-            pod["spec"][field] = [_with_index(container) for container in pod["spec"][field]]
+            pod["spec"][field] = [_with_index_env_var(container) for container in pod["spec"][field]]
     return pod
 
 
-def _with_index(container: Object) -> Object:
+def _with_index_env_var(container: Object) -> Object:
     """Return the container with the JOB_COMPLETION_INDEX environment variable, unless it already defines one."""
     known = container.get("env") or []
-    if any(variable["name"] == INDEX_VARIABLE for variable in known):
+    if any(variable["name"] == INDEX_ENV_VAR for variable in known):
         return container
-    source = {"fieldRef": {"apiVersion": "v1", "fieldPath": f"metadata.labels['{INDEX}']"}}
-    return {**container, "env": [*known, {"name": INDEX_VARIABLE, "valueFrom": source}]}
+    source = {"fieldRef": {"apiVersion": "v1", "fieldPath": f"metadata.labels['{INDEX_ANNOTATION}']"}}
+    return {**container, "env": [*known, {"name": INDEX_ENV_VAR, "valueFrom": source}]}
 
 
-def index_of(pod: Pod) -> int:
-    return _number(pod, INDEX, UNKNOWN_INDEX)
+def completion_index(pod: Pod) -> int:
+    return _int_annotation(pod, INDEX_ANNOTATION, UNKNOWN_INDEX)
 
 
-def failures_before(pod: Pod) -> tuple[int, int]:
+def previous_failure_counts(pod: Pod) -> tuple[int, int]:
     """Return the (counted, ignored) failures that the Pod's index had when the Pod was created."""
-    return _number(pod, FAILURE_COUNT, 0), _number(pod, IGNORED_FAILURE_COUNT, 0)
+    return _int_annotation(pod, FAILURE_COUNT_ANNOTATION, 0), _int_annotation(pod, IGNORED_FAILURE_COUNT_ANNOTATION, 0)
 
 
-def is_tracked(pod: Pod) -> bool:
+def has_tracking_finalizer(pod: Pod) -> bool:
     return TRACKING_FINALIZER in (pod["metadata"].get("finalizers") or ())
 
 
-def replaces_failed_only(job: Object) -> bool:
+def replaces_only_failed_pods(job: Object) -> bool:
     """Return whether the Job waits for a terminating Pod to finish before replacing it."""
     return job["spec"].get("podReplacementPolicy") == "Failed" or bool(job["spec"].get("podFailurePolicy"))
 
@@ -81,14 +81,14 @@ def has_failed(job: Object, pod: Pod) -> bool:
     """
     if phase(pod) == "Failed":
         return True
-    return not replaces_failed_only(job) and is_terminating(pod) and phase(pod) != "Succeeded"
+    return not replaces_only_failed_pods(job) and is_terminating(pod) and phase(pod) != "Succeeded"
 
 
 def finished_at(pod: Pod) -> float:
     """Return when the Pod finished, falling back to its deletion time and then its creation time."""
     status = pod.get("status") or {}
     ends = [
-        seconds_of(terminated["finishedAt"])
+        to_epoch_seconds(terminated["finishedAt"])
         for container in status.get("containerStatuses") or ()
         if (terminated := (container.get("state") or {}).get("terminated")) and terminated.get("finishedAt")
     ]
@@ -97,10 +97,10 @@ def finished_at(pod: Pod) -> float:
     metadata = pod["metadata"]
     if metadata.get("deletionTimestamp"):
         return parse_time(metadata["deletionTimestamp"]) - (metadata.get("deletionGracePeriodSeconds") or 0)
-    return seconds_of(metadata.get("creationTimestamp"))
+    return to_epoch_seconds(metadata.get("creationTimestamp"))
 
 
-def release(pod: Pod) -> Patch:
+def remove_tracking_finalizer(pod: Pod) -> Patch:
     """Return the patch that removes the Job tracking finalizer from a Pod."""
     metadata = pod["metadata"]
     left = [each for each in metadata.get("finalizers") or () if each != TRACKING_FINALIZER]
@@ -108,6 +108,6 @@ def release(pod: Pod) -> Patch:
     return Patch("pods", metadata["namespace"], metadata["name"], {"metadata": {**same, "finalizers": left or None}})
 
 
-def _number(pod: Pod, annotation: str, default: int) -> int:
+def _int_annotation(pod: Pod, annotation: str, default: int) -> int:
     text = (pod["metadata"].get("annotations") or {}).get(annotation, "")
     return int(text) if text.isascii() and text.isdecimal() and len(text) < 10 else default

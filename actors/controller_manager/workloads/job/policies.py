@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from kubus.actors.controller_manager.objects.pods import Pod, condition
-from kubus.actors.controller_manager.workloads.job.indexes import Indexes
+from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
 
 Object = dict[str, Any]
 
@@ -27,14 +27,14 @@ class FailurePolicyMatch(NamedTuple):
 def match_failure_policy(job: Object, pod: Pod) -> FailurePolicyMatch:
     """Return the action and message of the first podFailurePolicy rule that matches a failed Pod."""
     for number, rule in enumerate((job["spec"].get("podFailurePolicy") or {}).get("rules") or ()):
-        if why := _exit_codes(rule, pod) or _conditions(rule, pod):
+        if why := _match_exit_codes(rule, pod) or _match_pod_conditions(rule, pod):
             return FailurePolicyMatch(
                 PodFailurePolicyAction(rule["action"]), f"{why} matching {rule['action']} rule at index {number}"
             )
     return FailurePolicyMatch(PodFailurePolicyAction.COUNT)
 
 
-def _exit_codes(rule: Object, pod: Pod) -> str:
+def _match_exit_codes(rule: Object, pod: Pod) -> str:
     wanted = rule.get("onExitCodes")
     if not wanted:
         return ""
@@ -50,7 +50,7 @@ def _exit_codes(rule: Object, pod: Pod) -> str:
     return ""
 
 
-def _conditions(rule: Object, pod: Pod) -> str:
+def _match_pod_conditions(rule: Object, pod: Pod) -> str:
     for wanted in rule.get("onPodConditions") or ():
         found = condition(pod, wanted["type"])
         if found is not None and found.get("status") == wanted.get("status", "True"):
@@ -58,18 +58,18 @@ def _conditions(rule: Object, pod: Pod) -> str:
     return ""
 
 
-def met_success_rule(job: Object, succeeded: Indexes, completions: int) -> str:
+def match_success_policy(job: Object, succeeded: IndexSet, completions: int) -> str:
     """Return a message for the first successPolicy rule that is met, or "" if none is."""
     for number, rule in enumerate((job["spec"].get("successPolicy") or {}).get("rules") or ()):
         wanted = rule.get("succeededIndexes")
-        indexes = Indexes.parse(wanted, completions) if wanted is not None else Indexes([(0, completions - 1)])
+        indexes = IndexSet.parse(wanted, completions) if wanted is not None else IndexSet([(0, completions - 1)])
         count = rule.get("succeededCount")
-        if _common(indexes.runs(), succeeded.runs()) >= (len(indexes) if count is None else count):
+        if _intersection_size(indexes.runs(), succeeded.runs()) >= (len(indexes) if count is None else count):
             return f"Matched rules at index {number}"
     return ""
 
 
-def _common(left: Iterable[tuple[int, int]], right: Iterable[tuple[int, int]]) -> int:
+def _intersection_size(left: Iterable[tuple[int, int]], right: Iterable[tuple[int, int]]) -> int:
     """Return the size of the intersection of two interval lists."""
     count, others = 0, list(right)
     for first, last in left:

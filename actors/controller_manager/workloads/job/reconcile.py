@@ -7,7 +7,7 @@ are deleted. A crash therefore never loses a result or its reason.
 from collections.abc import Sequence
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Batch, Emit, RequeueAfter, Update
+from kubus.actors.controller_manager.control_loop.actions import Action, Batch, EmitEvent, RequeueAfter, Update
 from kubus.actors.controller_manager.objects.conditions import set_condition
 from kubus.actors.controller_manager.objects.pods import (
     Pod,
@@ -17,29 +17,37 @@ from kubus.actors.controller_manager.objects.pods import (
     is_terminal,
     is_terminating,
 )
-from kubus.actors.controller_manager.objects.timestamps import seconds_of
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.completion import (
     FAILURE_TARGET,
     TERMINAL_CONDITIONS,
     Outcome,
-    deadline_s,
+    determine_outcome,
     is_finished,
-    outcome,
+    seconds_until_deadline,
 )
-from kubus.actors.controller_manager.workloads.job.counting import Count, count
-from kubus.actors.controller_manager.workloads.job.failures import IndexFailures, failures_of, has_per_index_limit
-from kubus.actors.controller_manager.workloads.job.job_pod import is_indexed, is_tracked, release
+from kubus.actors.controller_manager.workloads.job.counting import FinishedPodCounts, count_finished_pods
+from kubus.actors.controller_manager.workloads.job.failures import (
+    IndexFailures,
+    compute_index_failures,
+    has_per_index_limit,
+)
+from kubus.actors.controller_manager.workloads.job.job_pod import (
+    has_tracking_finalizer,
+    is_indexed,
+    remove_tracking_finalizer,
+)
 from kubus.actors.controller_manager.workloads.job.scaling import delete, is_suspended, scale
 from kubus.api.meta import copied, rfc3339
 
 Object = dict[str, Any]
 
 JOBS = "jobs.batch"
-CONTROLLER = "kubernetes.io/job-controller"
+CONTROLLER_NAME = "kubernetes.io/job-controller"
 
 
-def is_ours(job: Object) -> bool:
-    return job["spec"].get("managedBy") in (None, "", CONTROLLER)
+def is_managed_by_builtin_controller(job: Object) -> bool:
+    return job["spec"].get("managedBy") in (None, "", CONTROLLER_NAME)
 
 
 def reconcile(job: Object, pods: Sequence[Pod], now: float, was_refused: bool = False) -> list[Action]:
@@ -48,12 +56,16 @@ def reconcile(job: Object, pods: Sequence[Pod], now: float, was_refused: bool = 
     The first status update waits until the first Pods are observed, unless their creation was rejected.
     """
     if is_finished(job) or is_terminating(job):
-        tracked = tuple(release(pod) for pod in pods if is_tracked(pod) and (is_terminating(job) or not is_active(pod)))
+        tracked = tuple(
+            remove_tracking_finalizer(pod)
+            for pod in pods
+            if has_tracking_finalizer(pod) and (is_terminating(job) or not is_active(pod))
+        )
         return [Batch(tracked, tolerant=True)] if tracked else []
-    failures = failures_of(job, pods)
-    certain = outcome(job, pods, count(job, pods, failures.held), failures, now)
+    failures = compute_index_failures(job, pods)
+    certain = determine_outcome(job, pods, count_finished_pods(job, pods, failures.held), failures, now)
     held = set() if certain is not None else failures.held  # a Job with a decided outcome replaces no Pods
-    counted = count(job, pods, held)
+    counted = count_finished_pods(job, pods, held)
     actions, status = _next_status(job, pods, counted, failures, certain, now)
     scaled = [] if certain is not None else scale(job, pods, counted, failures, now)
     if scaled and not (pods or actions or was_refused or job.get("status")):
@@ -61,12 +73,12 @@ def reconcile(job: Object, pods: Sequence[Pod], now: float, was_refused: bool = 
     if status != (job.get("status") or {}):
         actions.insert(0, Update(JOBS, {**job, "status": status}, subresource="status"))
     if counted.release:
-        actions.append(Batch(tuple(map(release, counted.release)), tolerant=True))
+        actions.append(Batch(tuple(map(remove_tracking_finalizer, counted.release)), tolerant=True))
     if certain is not None:
         running = tuple(delete(job, pod) for pod in pods if is_active(pod))
         return [*actions, Batch(running, tolerant=True)] if running else actions
     actions += scaled
-    left_s = deadline_s({**job, "status": status}, now)
+    left_s = seconds_until_deadline({**job, "status": status}, now)
     waits = [action.delay_s for action in actions if isinstance(action, RequeueAfter)]
     waits += [left_s] if left_s is not None else []
     others: list[Action] = [action for action in actions if not isinstance(action, RequeueAfter)]
@@ -74,11 +86,16 @@ def reconcile(job: Object, pods: Sequence[Pod], now: float, was_refused: bool = 
 
 
 def _next_status(
-    job: Object, pods: Sequence[Pod], counted: Count, failures: IndexFailures, certain: Outcome | None, now: float
+    job: Object,
+    pods: Sequence[Pod],
+    counted: FinishedPodCounts,
+    failures: IndexFailures,
+    certain: Outcome | None,
+    now: float,
 ) -> tuple[list[Action], Object]:
     """Return the Events for the status change, and the new status."""
     is_over = certain is not None and all(map(is_terminal, pods)) and counted.settle()
-    status = _counters(job, pods, counted, failures)
+    status = _status_with_counters(job, pods, counted, failures)
     events: list[Action] = []
     if certain is None:
         events += _suspend_or_resume(job, status, now)
@@ -89,15 +106,17 @@ def _next_status(
         if is_over:
             set_condition(status, TERMINAL_CONDITIONS[certain.condition], "True", certain.reason, certain.message, now)
             if certain.condition == FAILURE_TARGET:
-                events.append(Emit(job, "Warning", certain.reason, certain.message))
+                events.append(EmitEvent(job, "Warning", certain.reason, certain.message))
             else:
-                began = seconds_of(status.get("startTime"))  # may come from another control-plane node's clock
+                began = to_epoch_seconds(status.get("startTime"))  # may come from another control-plane node's clock
                 status["completionTime"] = rfc3339(max(now, began))
-                events.append(Emit(job, "Normal", "Completed", "Job completed"))
+                events.append(EmitEvent(job, "Normal", "Completed", "Job completed"))
     return events, status
 
 
-def _counters(job: Object, pods: Sequence[Pod], counted: Count, failures: IndexFailures) -> Object:
+def _status_with_counters(
+    job: Object, pods: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures
+) -> Object:
     status = copied(job.get("status") or {})
     active = [pod for pod in pods if is_active(pod)]
     numbers = {"active": len(active), "succeeded": counted.succeeded, "failed": counted.failed}
@@ -109,13 +128,13 @@ def _counters(job: Object, pods: Sequence[Pod], counted: Count, failures: IndexF
     status["terminating"] = sum(is_terminating(pod) and not is_terminal(pod) for pod in pods)
     status["uncountedTerminatedPods"] = {kind: uids for kind, uids in counted.listed.items() if uids}
     if is_indexed(job):
-        _set_or_drop(status, "completedIndexes", str(counted.indexes))
+        _set_or_remove_field(status, "completedIndexes", str(counted.indexes))
     if has_per_index_limit(job):
         status["failedIndexes"] = str(failures.failed)
     return status
 
 
-def _set_or_drop(status: Object, name: str, value: str) -> None:
+def _set_or_remove_field(status: Object, name: str, value: str) -> None:
     if value:
         status[name] = value
     else:
@@ -129,7 +148,7 @@ def _suspend_or_resume(job: Object, status: Object, now: float) -> list[Action]:
         return []
     if is_suspended(job):
         set_condition(status, "Suspended", "True", "JobSuspended", "Job suspended", now)
-        return [Emit(job, "Normal", "Suspended", "Job suspended")]
+        return [EmitEvent(job, "Normal", "Suspended", "Job suspended")]
     set_condition(status, "Suspended", "False", "JobResumed", "Job resumed", now)
     status["startTime"] = rfc3339(now)
-    return [Emit(job, "Normal", "Resumed", "Job resumed")]
+    return [EmitEvent(job, "Normal", "Resumed", "Job resumed")]

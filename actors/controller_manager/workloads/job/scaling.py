@@ -4,32 +4,32 @@ from collections.abc import Sequence
 from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import (
-    ERROR_MARK,
-    NAME_MARK,
+    ERROR_PLACEHOLDER,
+    NAME_PLACEHOLDER,
     Action,
     Batch,
     Create,
     Delete,
-    Emit,
+    EmitEvent,
     RequeueAfter,
 )
 from kubus.actors.controller_manager.objects.pods import Pod, is_active, is_ready, is_terminal, is_terminating, phase
-from kubus.actors.controller_manager.workloads.job.counting import Count
+from kubus.actors.controller_manager.workloads.job.counting import FinishedPodCounts
 from kubus.actors.controller_manager.workloads.job.failures import IndexFailures, has_per_index_limit
 from kubus.actors.controller_manager.workloads.job.job_pod import (
+    completion_index,
     finished_at,
     has_failed,
-    index_of,
+    has_tracking_finalizer,
     is_indexed,
-    is_tracked,
     new_pod,
-    release,
-    replaces_failed_only,
+    remove_tracking_finalizer,
+    replaces_only_failed_pods,
 )
 
 Object = dict[str, Any]
 
-BURST = 500  # maximum Pod creations or deletions per reconcile, as in Kubernetes
+MAX_POD_WRITES_PER_RECONCILE = 500  # maximum Pod creations or deletions per reconcile, as in Kubernetes
 INITIAL_BACKOFF_S, MAX_BACKOFF_S = 10.0, 600.0  # same as in Kubernetes
 
 
@@ -37,7 +37,7 @@ def is_suspended(job: Object) -> bool:
     return bool(job["spec"].get("suspend"))
 
 
-def wanted_pods(job: Object, active: int, counted: Count) -> int:
+def desired_active_pods(job: Object, active: int, counted: FinishedPodCounts) -> int:
     """Return the desired number of active Pods."""
     parallelism = job["spec"].get("parallelism")
     parallelism = 1 if parallelism is None else parallelism
@@ -49,24 +49,28 @@ def wanted_pods(job: Object, active: int, counted: Count) -> int:
     return max(0, min(parallelism, completions - counted.all_succeeded))
 
 
-def scale(job: Object, pods: Sequence[Pod], counted: Count, failures: IndexFailures, now: float) -> list[Action]:
+def scale(
+    job: Object, pods: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures, now: float
+) -> list[Action]:
     active = [pod for pod in pods if is_active(pod)]
-    wanted = wanted_pods(job, len(active), counted)
-    surplus = _surplus(job, active, len(active) - wanted, counted)
+    wanted = desired_active_pods(job, len(active), counted)
+    surplus = _select_surplus_pods(job, active, len(active) - wanted, counted)
     if surplus:
-        return _delete_surplus(job, surplus[:BURST])
-    ending = [pod for pod in pods if is_terminating(pod) and not is_terminal(pod)] if replaces_failed_only(job) else []
-    missing = min(wanted - len(active) - len(ending), BURST)
+        return _delete_surplus(job, surplus[:MAX_POD_WRITES_PER_RECONCILE])
+    ending = (
+        [pod for pod in pods if is_terminating(pod) and not is_terminal(pod)] if replaces_only_failed_pods(job) else []
+    )
+    missing = min(wanted - len(active) - len(ending), MAX_POD_WRITES_PER_RECONCILE)
     if missing <= 0:
         return []
     if has_per_index_limit(job):
-        return _replace_indexes(job, [*active, *ending], missing, counted, failures, now)
+        return _create_pods_with_index_backoff(job, [*active, *ending], missing, counted, failures, now)
     if wait_s := job_backoff_s(job, pods, now):
         return [RequeueAfter(wait_s)]
     if not is_indexed(job):
-        return [_creations(job, [new_pod(job, None, None) for _ in range(missing)])]
+        return [_create_pods_batch(job, [new_pod(job, None, None) for _ in range(missing)])]
     indexes = _free_indexes(job, [*active, *ending], counted, failures, missing)
-    return [_creations(job, [new_pod(job, index, None) for index in indexes])] if indexes else []
+    return [_create_pods_batch(job, [new_pod(job, index, None) for index in indexes])] if indexes else []
 
 
 def delete(job: Object, pod: Pod) -> Delete:
@@ -76,19 +80,19 @@ def delete(job: Object, pod: Pod) -> Delete:
         metadata["namespace"],
         metadata["name"],
         metadata["uid"],
-        done=Emit(job, "Normal", "SuccessfulDelete", f"Deleted pod: {NAME_MARK}"),
-        failed=Emit(job, "Warning", "FailedDelete", f"Error deleting: {ERROR_MARK}"),
+        done=EmitEvent(job, "Normal", "SuccessfulDelete", f"Deleted pod: {NAME_PLACEHOLDER}"),
+        failed=EmitEvent(job, "Warning", "FailedDelete", f"Error deleting: {ERROR_PLACEHOLDER}"),
     )
 
 
 def _delete_surplus(job: Object, pods: Sequence[Pod]) -> list[Action]:
     """Delete surplus Pods. Their finalizers are removed first so that they do not count as failures."""
-    releases = tuple(release(pod) for pod in pods if is_tracked(pod))
+    releases = tuple(remove_tracking_finalizer(pod) for pod in pods if has_tracking_finalizer(pod))
     batches: list[Action] = [Batch(releases)] if releases else []
     return [*batches, Batch(tuple(delete(job, pod) for pod in pods), tolerant=True)]
 
 
-def _surplus(job: Object, active: Sequence[Pod], count: int, counted: Count) -> list[Pod]:
+def _select_surplus_pods(job: Object, active: Sequence[Pod], count: int, counted: FinishedPodCounts) -> list[Pod]:
     """Return the Pods to delete. For an Indexed Job, Pods with a duplicate, completed or invalid index come first."""
     useless = _redundant_pods(job, active, counted) if is_indexed(job) else []
     if count <= len(useless):
@@ -98,11 +102,13 @@ def _surplus(job: Object, active: Sequence[Pod], count: int, counted: Count) -> 
     return useless + _in_deletion_order(rest)[: count - len(useless)]
 
 
-def _redundant_pods(job: Object, active: Sequence[Pod], counted: Count) -> list[Pod]:
+def _redundant_pods(job: Object, active: Sequence[Pod], counted: FinishedPodCounts) -> list[Pod]:
     taken: set[int] = set()
     useless = []
-    for pod in sorted(active, key=lambda pod: (not is_tracked(pod), not is_ready(pod), pod["metadata"]["name"])):
-        index = index_of(pod)
+    for pod in sorted(
+        active, key=lambda pod: (not has_tracking_finalizer(pod), not is_ready(pod), pod["metadata"]["name"])
+    ):
+        index = completion_index(pod)
         if index in taken or index in counted.indexes or not 0 <= index < (job["spec"].get("completions") or 0):
             useless.append(pod)
         taken.add(index)
@@ -114,24 +120,26 @@ def _in_deletion_order(pods: Sequence[Pod]) -> list[Pod]:
     return sorted(
         pods,
         key=lambda pod: (
-            is_tracked(pod),
+            has_tracking_finalizer(pod),
             bool(pod["spec"].get("nodeName")),
             is_ready(pod),
             -finished_at(pod),
-            -index_of(pod),
+            -completion_index(pod),
             pod["metadata"]["name"],
         ),
     )
 
 
-def _free_indexes(job: Object, busy: Sequence[Pod], counted: Count, failures: IndexFailures, count: int) -> list[int]:
-    taken = counted.indexes | [index_of(pod) for pod in busy if index_of(pod) >= 0]
+def _free_indexes(
+    job: Object, busy: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures, count: int
+) -> list[int]:
+    taken = counted.indexes | [completion_index(pod) for pod in busy if completion_index(pod) >= 0]
     taken |= [index for first, last in failures.failed.runs() for index in range(first, last + 1)]
     return taken.first_missing(count, job["spec"].get("completions") or 0)
 
 
-def _replace_indexes(
-    job: Object, busy: Sequence[Pod], count: int, counted: Count, failures: IndexFailures, now: float
+def _create_pods_with_index_backoff(
+    job: Object, busy: Sequence[Pod], count: int, counted: FinishedPodCounts, failures: IndexFailures, now: float
 ) -> list[Action]:
     """Create Pods for free indexes, applying a separate backoff to each index."""
     pods: list[Pod] = []
@@ -144,13 +152,13 @@ def _replace_indexes(
             waits.append(wait_s)
         elif len(pods) < count:
             pods.append(new_pod(job, index, before))
-    actions: list[Action] = [_creations(job, pods)] if pods else []
+    actions: list[Action] = [_create_pods_batch(job, pods)] if pods else []
     return [*actions, RequeueAfter(min(waits))] if waits else actions
 
 
-def _creations(job: Object, pods: Sequence[Pod]) -> Batch:
-    done = Emit(job, "Normal", "SuccessfulCreate", f"Created pod: {NAME_MARK}")
-    failed = Emit(job, "Warning", "FailedCreate", f"Error creating: {ERROR_MARK}")
+def _create_pods_batch(job: Object, pods: Sequence[Pod]) -> Batch:
+    done = EmitEvent(job, "Normal", "SuccessfulCreate", f"Created pod: {NAME_PLACEHOLDER}")
+    failed = EmitEvent(job, "Warning", "FailedCreate", f"Error creating: {ERROR_PLACEHOLDER}")
     return Batch(tuple(Create("pods", pod, done=done, failed=failed) for pod in pods), slow_start=True, tolerant=True)
 
 
@@ -164,12 +172,14 @@ def backoff_s(failures: int, last_at: float, now: float) -> float:
 
 def job_backoff_s(job: Object, pods: Sequence[Pod], now: float) -> float:
     """Return the Job's remaining backoff, based on the Pods that have failed since the last success."""
-    ended = [(finished_at(pod), phase(pod) == "Succeeded") for pod in pods if _has_ended(job, pod)]
+    ended = [(finished_at(pod), phase(pod) == "Succeeded") for pod in pods if _has_succeeded_or_failed(job, pod)]
     ended.sort(reverse=True)
     failures = next((number for number, (_, succeeded) in enumerate(ended) if succeeded), len(ended))
     return backoff_s(failures, ended[0][0], now) if ended else 0.0
 
 
-def _has_ended(job: Object, pod: Pod) -> bool:
+def _has_succeeded_or_failed(job: Object, pod: Pod) -> bool:
     """Return whether the Pod succeeded or failed. A surplus Pod that the controller deleted is not a failure."""
-    return phase(pod) == "Succeeded" or (has_failed(job, pod) and (is_tracked(pod) or not is_terminating(pod)))
+    return phase(pod) == "Succeeded" or (
+        has_failed(job, pod) and (has_tracking_finalizer(pod) or not is_terminating(pod))
+    )

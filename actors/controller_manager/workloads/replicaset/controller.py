@@ -7,13 +7,13 @@ from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import (
     BY_CONTROLLER,
-    Owners,
-    candidates,
+    OwnerResolver,
     dependents,
     index_by_controller,
     index_by_namespace,
+    owned_and_orphaned,
 )
-from kubus.actors.controller_manager.objects.ownership import claim
+from kubus.actors.controller_manager.objects.ownership import claim_objects
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_active, is_terminating, phase
 from kubus.actors.controller_manager.workloads.replicaset.reconcile import (
     REPLICA_SETS,
@@ -32,33 +32,33 @@ class ReplicaSetController(Controller):
     resource = REPLICA_SETS
     group, kind = "apps", "ReplicaSet"
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.owners = self.watch(self.resource, lambda key, old, new: (key,))
-        self.pods = self.watch("pods", self._keys_of_pod)
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
         index_by_controller(self.caches, self.owners)
         index_by_namespace(self.caches, self.owners)
         index_by_controller(self.caches, self.pods)
-        self._relation = Owners(self.owners, self.group, self.kind, self._adopts)
+        self._relation = OwnerResolver(self.owners, self.group, self.kind, self._selector_matches)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         owner = self.owners.get(key)
         if owner is None:
             return []
         selector = self.selector_of(owner)
-        claimed = claim(
+        claimed = claim_objects(
             self.resource,
             owner,
             "pods",
-            candidates(self.pods, owner),
+            owned_and_orphaned(self.pods, owner),
             lambda pod: selector.matches(pod["metadata"].get("labels")),
         )
-        related = self._related(owner, claimed.owned)
+        related = self._pods_of_sibling_sets(owner, claimed.owned)
         return claimed.actions + reconcile(self.resource, owner, claimed.owned, related, failure, self.clock.wall())
 
     def selector_of(self, owner: Object) -> Selector:
         return from_label_selector(owner["spec"].get("selector"))
 
-    def _related(self, owner: Object, owned: list[Pod]) -> list[Pod]:
+    def _pods_of_sibling_sets(self, owner: Object, owned: list[Pod]) -> list[Pod]:
         """Return the Pods of all ReplicaSets with the same owner, or [] if no Pods need to be deleted."""
         wanted = owner["spec"].get("replicas")
         if sum(map(is_active, owned)) <= (1 if wanted is None else wanted):
@@ -69,12 +69,12 @@ class ReplicaSetController(Controller):
         siblings = self.owners.by_index(BY_CONTROLLER, reference["uid"])
         return [pod for sibling in siblings for pod in dependents(self.pods, sibling)]
 
-    def _keys_of_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if old is not None and new is not None and _relevant_fields(old) == _relevant_fields(new):
             return ()
         return self._relation.keys(old, new)
 
-    def _adopts(self, owner: Object, pod: Pod) -> bool:
+    def _selector_matches(self, owner: Object, pod: Pod) -> bool:
         return self.selector_of(owner).matches(pod["metadata"].get("labels"))
 
 

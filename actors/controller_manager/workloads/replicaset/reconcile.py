@@ -4,25 +4,142 @@ Missing Pods are created in slow-start batches, and surplus Pods are deleted in 
 Pods observed before these writes. The resulting watch events trigger another reconcile with the new count.
 """
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from math import floor, log2
 from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import (
-    ERROR_MARK,
-    NAME_MARK,
+    ERROR_PLACEHOLDER,
+    NAME_PLACEHOLDER,
     Action,
     Batch,
     Create,
     Delete,
-    Emit,
+    EmitEvent,
     Failure,
     RequeueAfter,
     Update,
 )
-from kubus.actors.controller_manager.objects.pods import Pod, is_active, is_terminating
-from kubus.actors.controller_manager.workloads.replicaset.ranking import rank_for_deletion
-from kubus.actors.controller_manager.workloads.replicaset.status import next_availability, observed_status
-from kubus.api.meta import owner_reference
+from kubus.actors.controller_manager.objects.conditions import remove_condition, set_condition
+from kubus.actors.controller_manager.objects.pods import (
+    NEVER,
+    Pod,
+    available_at,
+    is_active,
+    is_ready,
+    is_terminal,
+    is_terminating,
+    max_container_restarts,
+    phase,
+    ready_since,
+)
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
+from kubus.api.meta import copied, get_condition, owner_reference
+
+FAILURE_REASONS = {"create": "FailedCreate", "delete": "FailedDelete"}
+
+
+def observed_status(owner: dict[str, Any], pods: Sequence[Pod], failure: Failure | None, now: float) -> dict[str, Any]:
+    """Return the status for these Pods. `failure` is the error from the last attempt to create or delete Pods."""
+    spec = owner["spec"]
+    active = [pod for pod in pods if is_active(pod)]
+    wanted_labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or {}
+    min_ready_s = spec.get("minReadySeconds") or 0
+    status = copied(owner.get("status") or {})
+    status["replicas"] = len(active)
+    counters = {
+        "fullyLabeledReplicas": sum(_has_labels(pod, wanted_labels) for pod in active),
+        "readyReplicas": sum(is_ready(pod) for pod in active),
+        "availableReplicas": sum(available_at(pod, min_ready_s) <= now for pod in active),
+    }
+    if owner.get("kind") != "ReplicationController":
+        counters["terminatingReplicas"] = sum(is_terminating(pod) and not is_terminal(pod) for pod in pods)
+    for name, count in counters.items():
+        _set_counter(status, name, count)
+    status["observedGeneration"] = owner["metadata"].get("generation", 0)
+    _set_replica_failure_condition(status, spec, len(active), failure, now)
+    return status
+
+
+def seconds_until_next_available(owner: dict[str, Any], pods: Sequence[Pod], now: float) -> float | None:
+    """Return the seconds until the next ready Pod passes minReadySeconds, or None if no Pod is waiting for that."""
+    min_ready_s = owner["spec"].get("minReadySeconds") or 0
+    times = [available_at(pod, min_ready_s) for pod in pods if is_active(pod)]
+    coming = [time for time in times if now < time < NEVER]
+    return min(coming) - now if coming else None
+
+
+def _has_labels(pod: Pod, wanted: dict[str, str]) -> bool:
+    return wanted.items() <= (pod["metadata"].get("labels") or {}).items()
+
+
+def _set_counter(status: dict[str, Any], name: str, count: int) -> None:
+    """Set a status counter, omitting it if it is zero, as Kubernetes does."""
+    if count:
+        status[name] = count
+    else:
+        status.pop(name, None)
+
+
+def _set_replica_failure_condition(
+    status: dict[str, Any], spec: dict[str, Any], active: int, failure: Failure | None, now: float
+) -> None:
+    if failure is None or failure.verb not in FAILURE_REASONS or active == (spec.get("replicas") or 0):
+        remove_condition(status, "ReplicaFailure")
+    elif get_condition(status.get("conditions"), "ReplicaFailure") is None:
+        # Keep the first error. Each error names a different Pod, so updating it would requeue the key immediately.
+        set_condition(status, "ReplicaFailure", "True", FAILURE_REASONS[failure.verb], failure.message, now)
+
+
+DELETION_COST_ANNOTATION = "controller.kubernetes.io/pod-deletion-cost"
+_PHASE_RANK = {"Pending": 0, "Unknown": 1, "Running": 2}
+
+
+def rank_for_deletion(pods: Iterable[Pod], related: Iterable[Pod], now: float) -> list[Pod]:
+    """Return the Pods in the order in which they should be deleted, which matches Kubernetes.
+
+    `related` has the Pods of all ReplicaSets with the same owner. Nodes that run more of them lose Pods first. Ties are
+    broken by UID and name, so the same state always selects the same Pods.
+    """
+    pods_on_node = Counter(node for pod in related if is_active(pod) and (node := pod["spec"].get("nodeName")))
+    return sorted(pods, key=lambda pod: _deletion_sort_key(pod, pods_on_node, now))
+
+
+def _deletion_sort_key(pod: Pod, pods_on_node: Counter[str], now: float) -> tuple[Any, ...]:
+    node = pod["spec"].get("nodeName") or ""
+    since = ready_since(pod)
+    created = to_epoch_seconds(pod["metadata"].get("creationTimestamp"))
+    return (
+        bool(node),  # unassigned before assigned
+        _PHASE_RANK.get(phase(pod), 2),  # pending, unknown, running
+        is_ready(pod),  # not ready before ready
+        deletion_cost(pod),  # lower deletion cost first
+        -pods_on_node[node],  # Nodes with more related Pods first
+        _age_rank(since, now),  # ready for a shorter time before ready for longer
+        -max_container_restarts(pod),  # more restarts before fewer
+        _age_rank(created, now),  # newer before older
+        pod["metadata"].get("uid", ""),  # deterministic tie-breaker
+        pod["metadata"]["name"],
+    )
+
+
+def _age_rank(since: float, now: float) -> int:
+    """Return an age on a logarithmic scale, so that scaling down does not always pick exactly the newest Pods."""
+    if since == 0.0:
+        return -1
+    return floor(log2(max(now - since, 0.0) + 1.0))
+
+
+def deletion_cost(pod: Pod) -> int:
+    """Return the pod-deletion-cost annotation, or 0 if it is missing or not a 32-bit integer."""
+    text = (pod["metadata"].get("annotations") or {}).get(DELETION_COST_ANNOTATION, "0")
+    try:
+        cost = int(text)
+    except ValueError:
+        return 0
+    return cost if -(2**31) <= cost < 2**31 else 0
+
 
 REPLICA_SETS = "replicasets.apps"
 REPLICATION_CONTROLLERS = "replicationcontrollers"
@@ -55,7 +172,7 @@ def reconcile(
     status = observed_status(owner, pods, failure, now)
     if status != (owner.get("status") or {}):
         actions.append(Update(resource, {**owner, "status": status}, subresource="status"))
-    wait_s = next_availability(owner, pods, now)
+    wait_s = seconds_until_next_available(owner, pods, now)
     if wait_s is not None:
         actions.append(RequeueAfter(wait_s))
     return actions
@@ -66,32 +183,32 @@ def scale(owner: Object, active: Sequence[Pod], related: Sequence[Pod], now: flo
     wanted = owner["spec"].get("replicas")
     missing = (1 if wanted is None else wanted) - len(active)
     if missing > 0:
-        creations = (_create(owner),) * min(missing, BURST_REPLICAS)  # the executor generates a name for each
+        creations = (_create_pod(owner),) * min(missing, BURST_REPLICAS)  # the executor generates a name for each
         return [Batch(creations, slow_start=True, tolerant=True)]
     if missing < 0:
         surplus = rank_for_deletion(active, related, now)[: min(-missing, BURST_REPLICAS)]
-        return [Batch(tuple(_delete(owner, pod) for pod in surplus), tolerant=True)]
+        return [Batch(tuple(_delete_pod(owner, pod) for pod in surplus), tolerant=True)]
     return []
 
 
-def _create(owner: Object) -> Create:
+def _create_pod(owner: Object) -> Create:
     return Create(
         "pods",
         pod_from_template(owner, owner["spec"]["template"]),
-        done=Emit(owner, "Normal", "SuccessfulCreate", f"Created pod: {NAME_MARK}"),
-        failed=Emit(owner, "Warning", "FailedCreate", f"Error creating: {ERROR_MARK}"),
+        done=EmitEvent(owner, "Normal", "SuccessfulCreate", f"Created pod: {NAME_PLACEHOLDER}"),
+        failed=EmitEvent(owner, "Warning", "FailedCreate", f"Error creating: {ERROR_PLACEHOLDER}"),
     )
 
 
-def _delete(owner: Object, pod: Pod) -> Delete:
+def _delete_pod(owner: Object, pod: Pod) -> Delete:
     metadata = pod["metadata"]
     return Delete(
         "pods",
         metadata["namespace"],
         metadata["name"],
         metadata["uid"],
-        done=Emit(owner, "Normal", "SuccessfulDelete", f"Deleted pod: {NAME_MARK}"),
-        failed=Emit(owner, "Warning", "FailedDelete", f"Error deleting: {ERROR_MARK}"),
+        done=EmitEvent(owner, "Normal", "SuccessfulDelete", f"Deleted pod: {NAME_PLACEHOLDER}"),
+        failed=EmitEvent(owner, "Warning", "FailedDelete", f"Error deleting: {ERROR_PLACEHOLDER}"),
     )
 
 

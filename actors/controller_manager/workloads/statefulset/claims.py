@@ -8,19 +8,26 @@ when it is scaled down.
 from collections.abc import Callable
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import ERROR_MARK, NAME_MARK, Action, Create, Emit, Patch
+from kubus.actors.controller_manager.control_loop.actions import (
+    ERROR_PLACEHOLDER,
+    NAME_PLACEHOLDER,
+    Action,
+    Create,
+    EmitEvent,
+    Patch,
+)
 from kubus.actors.controller_manager.objects.pods import Pod
 from kubus.actors.controller_manager.workloads.statefulset.identity import claim_name, pod_name
 from kubus.api.meta import copied, owner_reference
 
 Object = dict[str, Any]
-ClaimOf = Callable[[str], Object | None]  # looks up a PVC by name
+ClaimLookup = Callable[[str], Object | None]  # looks up a PVC by name
 
 CLAIMS = "persistentvolumeclaims"
-DELETE = "Delete"
+DELETE_POLICY = "Delete"
 
 
-def missing(stateful_set: Object, ordinal: int, claim_of: ClaimOf) -> list[Action]:
+def create_missing_claims(stateful_set: Object, ordinal: int, claim_of: ClaimLookup) -> list[Action]:
     """Return the actions that create an ordinal's missing PersistentVolumeClaims."""
     templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
     names = {claim_name(template, stateful_set, ordinal): template for template in templates}
@@ -29,38 +36,42 @@ def missing(stateful_set: Object, ordinal: int, claim_of: ClaimOf) -> list[Actio
     ]
 
 
-def are_stale(stateful_set: Object, ordinal: int, claim_of: ClaimOf) -> bool:
+def has_stale_claims(stateful_set: Object, ordinal: int, claim_of: ClaimLookup) -> bool:
     """Return whether an ordinal's PVC is terminating or owned by its previous Pod. A new Pod must then wait."""
     name = pod_name(stateful_set, ordinal)
     return any(
         "deletionTimestamp" in claim["metadata"]
-        or any(_is_pod(owner, name) for owner in claim["metadata"].get("ownerReferences") or ())
-        for claim in _present(stateful_set, ordinal, claim_of)
+        or any(_refers_to_pod(owner, name) for owner in claim["metadata"].get("ownerReferences") or ())
+        for claim in _existing_claims(stateful_set, ordinal, claim_of)
     )
 
 
-def with_owners(stateful_set: Object, ordinal: int, pod: Pod | None, leaves: bool, claim_of: ClaimOf) -> list[Action]:
+def update_claim_owners(
+    stateful_set: Object, ordinal: int, pod: Pod | None, leaves: bool, claim_of: ClaimLookup
+) -> list[Action]:
     """Return patches that set the owner references of an ordinal's PVCs according to the retention policy.
 
     `leaves` is true if the Pod is being removed because the StatefulSet was scaled down.
     """
     policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
-    with_pod = policy.get("whenScaled") == DELETE and leaves and pod is not None
-    with_set = policy.get("whenDeleted") == DELETE and not with_pod
+    with_pod = policy.get("whenScaled") == DELETE_POLICY and leaves and pod is not None
+    with_set = policy.get("whenDeleted") == DELETE_POLICY and not with_pod
     owners = [owner_reference(pod, controller=False)] if with_pod and pod is not None else []
     owners += [owner_reference(stateful_set, controller=False)] if with_set else []
     patches: list[Action] = []
-    for claim in _present(stateful_set, ordinal, claim_of):
+    for claim in _existing_claims(stateful_set, ordinal, claim_of):
         present = claim["metadata"].get("ownerReferences") or []
         others = [
-            o for o in present if not _is_set(o, stateful_set) and not _is_pod(o, pod_name(stateful_set, ordinal))
+            o
+            for o in present
+            if not _refers_to_stateful_set(o, stateful_set) and not _refers_to_pod(o, pod_name(stateful_set, ordinal))
         ]
         if {o["uid"] for o in present} != {o["uid"] for o in others + owners}:
-            patches.append(_patch(claim, others + owners))
+            patches.append(_patch_owner_references(claim, others + owners))
     return patches
 
 
-def _present(stateful_set: Object, ordinal: int, claim_of: ClaimOf) -> list[Object]:
+def _existing_claims(stateful_set: Object, ordinal: int, claim_of: ClaimLookup) -> list[Object]:
     templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
     found = (claim_of(claim_name(template, stateful_set, ordinal)) for template in templates)
     return [claim for claim in found if claim is not None]
@@ -78,26 +89,26 @@ def _create(stateful_set: Object, ordinal: int, template: Object, name: str) -> 
     }
     if metadata.get("annotations"):
         made["metadata"]["annotations"] = dict(metadata["annotations"])
-    if policy.get("whenDeleted") == DELETE:
+    if policy.get("whenDeleted") == DELETE_POLICY:
         made["metadata"]["ownerReferences"] = [owner_reference(stateful_set, controller=False)]
-    about = f"Claim {NAME_MARK} Pod {pod_name(stateful_set, ordinal)} in StatefulSet {owner['name']}"
+    about = f"Claim {NAME_PLACEHOLDER} Pod {pod_name(stateful_set, ordinal)} in StatefulSet {owner['name']}"
     return Create(
         CLAIMS,
         made,
-        done=Emit(stateful_set, "Normal", "SuccessfulCreate", f"create {about} success"),
-        failed=Emit(stateful_set, "Warning", "FailedCreate", f"create {about} failed error: {ERROR_MARK}"),
+        done=EmitEvent(stateful_set, "Normal", "SuccessfulCreate", f"create {about} success"),
+        failed=EmitEvent(stateful_set, "Warning", "FailedCreate", f"create {about} failed error: {ERROR_PLACEHOLDER}"),
     )
 
 
-def _is_set(reference: Object, stateful_set: Object) -> bool:
+def _refers_to_stateful_set(reference: Object, stateful_set: Object) -> bool:
     return reference["kind"] == "StatefulSet" and reference["uid"] == stateful_set["metadata"]["uid"]
 
 
-def _is_pod(reference: Object, name: str) -> bool:
+def _refers_to_pod(reference: Object, name: str) -> bool:
     return reference["kind"] == "Pod" and reference["name"] == name
 
 
-def _patch(claim: Object, owners: list[Object]) -> Patch:
+def _patch_owner_references(claim: Object, owners: list[Object]) -> Patch:
     metadata = claim["metadata"]
     same = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}
     return Patch(CLAIMS, metadata["namespace"], metadata["name"], {"metadata": {**same, "ownerReferences": owners}})

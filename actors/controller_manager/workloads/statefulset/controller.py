@@ -6,18 +6,18 @@ from typing import Any
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import (
-    Owners,
-    candidates,
+    OwnerResolver,
     index_by_controller,
     index_by_namespace,
     namespace_of,
+    owned_and_orphaned,
 )
-from kubus.actors.controller_manager.objects.ownership import claim
+from kubus.actors.controller_manager.objects.ownership import claim_objects
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_terminating, phase
 from kubus.actors.controller_manager.workloads.history import CONTROLLER_REVISIONS, next_revision, revision_name
 from kubus.actors.controller_manager.workloads.statefulset.claims import CLAIMS
 from kubus.actors.controller_manager.workloads.statefulset.identity import ordinal_of
-from kubus.actors.controller_manager.workloads.statefulset.reconcile import STATEFUL_SETS, Observed, reconcile
+from kubus.actors.controller_manager.workloads.statefulset.reconcile import STATEFUL_SETS, ObservedState, reconcile
 from kubus.api.selectors import from_label_selector
 
 Object = dict[str, Any]
@@ -27,32 +27,32 @@ class StatefulSetController(Controller):
     name = "statefulset"
     throttles_slow_keys = True
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.sets = self.watch(STATEFUL_SETS, lambda key, old, new: (key,))
         self.revisions = self.watch(CONTROLLER_REVISIONS, lambda key, old, new: self._relation.keys(old, new))
-        self.pods = self.watch("pods", self._keys_of_pod)
-        self.claims = self.watch(CLAIMS, self._keys_of_claim)
+        self.pods = self.watch("pods", self._keys_affected_by_pod)
+        self.claims = self.watch(CLAIMS, self._keys_affected_by_claim)
         index_by_namespace(self.caches, self.sets)
         for informer in (self.revisions, self.pods):
             index_by_controller(self.caches, informer)
-        self._relation = Owners(self.sets, "apps", "StatefulSet", _adopts)
-        self._pod_relation = Owners(self.sets, "apps", "StatefulSet", _adopts_pod)
+        self._relation = OwnerResolver(self.sets, "apps", "StatefulSet", _selector_matches)
+        self._pod_relation = OwnerResolver(self.sets, "apps", "StatefulSet", _can_adopt_pod)
 
-    async def decide(self, key: str, failure: Failure | None) -> list[Action]:
+    async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         found = self.sets.get(key)
         if found is None:
             return []
-        adopts = _adopted_by(found)
+        adopts = _selector_predicate(found)
 
-        def adopts_pod(pod: Pod) -> bool:
+        def can_adopt_pod(pod: Pod) -> bool:
             return ordinal_of(found, pod["metadata"]["name"]) is not None and adopts(pod)
 
-        pods = claim(STATEFUL_SETS, found, "pods", candidates(self.pods, found), adopts_pod)
-        revisions = claim(
+        pods = claim_objects(STATEFUL_SETS, found, "pods", owned_and_orphaned(self.pods, found), can_adopt_pod)
+        revisions = claim_objects(
             STATEFUL_SETS,
             found,
             CONTROLLER_REVISIONS,
-            candidates(self.revisions, found),
+            owned_and_orphaned(self.revisions, found),
             adopts,
         )
         namespace = namespace_of(found)
@@ -62,17 +62,22 @@ class StatefulSetController(Controller):
         def claim_of(name: str) -> Object | None:
             return self.claims.get(f"{namespace}/{name}")
 
-        observed = Observed(pods.owned, revisions.owned, following, claim_of)
+        observed = ObservedState(pods.owned, revisions.owned, following, claim_of)
         return pods.actions + revisions.actions + reconcile(found, observed, self.clock.wall())
 
-    def _keys_of_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
+    def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if old is not None and new is not None and _relevant_fields(old) == _relevant_fields(new):
             return ()
         return self._pod_relation.keys(old, new)
 
-    def _keys_of_claim(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+    def _keys_affected_by_claim(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         """Return the StatefulSets that match a PVC's name (TEMPLATE-SET-ORDINAL) if its existence or owners changed."""
-        if old is not None and new is not None and _owners(old) == _owners(new) and not is_terminating(new):
+        if (
+            old is not None
+            and new is not None
+            and _owner_references(old) == _owner_references(new)
+            and not is_terminating(new)
+        ):
             return ()
         namespace, _, name = key.partition("/")
         parts = name.split("-")
@@ -80,22 +85,22 @@ class StatefulSetController(Controller):
         return [found for found in (f"{namespace}/{each}" for each in names) if self.sets.get(found) is not None]
 
 
-def _adopts(stateful_set: Object, dependent: Object) -> bool:
-    return _adopted_by(stateful_set)(dependent)
+def _selector_matches(stateful_set: Object, dependent: Object) -> bool:
+    return _selector_predicate(stateful_set)(dependent)
 
 
-def _adopted_by(stateful_set: Object) -> Callable[[Object], bool]:
+def _selector_predicate(stateful_set: Object) -> Callable[[Object], bool]:
     """Return a predicate that tests objects against the StatefulSet's selector, which is parsed only once."""
     selector = from_label_selector(stateful_set["spec"].get("selector"))
     return lambda dependent: not selector.is_empty and selector.matches(dependent["metadata"].get("labels"))
 
 
-def _adopts_pod(stateful_set: Object, pod: Pod) -> bool:
+def _can_adopt_pod(stateful_set: Object, pod: Pod) -> bool:
     """Return whether the Pod matches the StatefulSet's selector and is named SET-ORDINAL."""
-    return ordinal_of(stateful_set, pod["metadata"]["name"]) is not None and _adopts(stateful_set, pod)
+    return ordinal_of(stateful_set, pod["metadata"]["name"]) is not None and _selector_matches(stateful_set, pod)
 
 
-def _owners(obj: Object) -> Any:
+def _owner_references(obj: Object) -> Any:
     return obj["metadata"].get("ownerReferences")
 
 
@@ -103,4 +108,4 @@ def _relevant_fields(pod: Pod) -> tuple[Any, ...]:
     """Return the Pod fields that affect its StatefulSet. Most Pod updates change none of them."""
     metadata, ready = pod["metadata"], condition(pod, "Ready") or {}
     since = ready.get("status"), ready.get("lastTransitionTime")
-    return metadata["uid"], metadata.get("labels"), _owners(pod), is_terminating(pod), phase(pod), since
+    return metadata["uid"], metadata.get("labels"), _owner_references(pod), is_terminating(pod), phase(pod), since

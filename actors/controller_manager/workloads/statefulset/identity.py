@@ -43,28 +43,28 @@ def new_pod(stateful_set: Object, template: Object, revision: str, ordinal: int)
     metadata, name = pod["metadata"], pod_name(stateful_set, ordinal)
     del metadata["generateName"]
     metadata["name"] = name
-    metadata["labels"] = {**(metadata.get("labels") or {}), REVISION_LABEL: revision, **_labels(name, ordinal)}
+    metadata["labels"] = {**(metadata.get("labels") or {}), REVISION_LABEL: revision, **_identity_labels(name, ordinal)}
     pod["spec"]["hostname"] = name
     pod["spec"]["subdomain"] = stateful_set["spec"].get("serviceName") or ""
-    pod["spec"]["volumes"] = _volumes(stateful_set, pod["spec"].get("volumes") or [], ordinal)
+    pod["spec"]["volumes"] = _volumes_with_claims(stateful_set, pod["spec"].get("volumes") or [], ordinal)
     return pod
 
 
 def missing_labels(pod: Pod, ordinal: int) -> dict[str, str]:
     """Return the identity labels that a Pod lacks, for example because it was adopted."""
     present = pod["metadata"].get("labels") or {}
-    return {k: v for k, v in _labels(pod["metadata"]["name"], ordinal).items() if present.get(k) != v}
+    return {k: v for k, v in _identity_labels(pod["metadata"]["name"], ordinal).items() if present.get(k) != v}
 
 
 def revision_of(pod: Pod) -> str:
     return (pod["metadata"].get("labels") or {}).get(REVISION_LABEL, "")
 
 
-def _labels(name: str, ordinal: int) -> dict[str, str]:
+def _identity_labels(name: str, ordinal: int) -> dict[str, str]:
     return {POD_NAME_LABEL: name, POD_INDEX_LABEL: str(ordinal)}
 
 
-def _volumes(stateful_set: Object, volumes: list[Object], ordinal: int) -> list[Object]:
+def _volumes_with_claims(stateful_set: Object, volumes: list[Object], ordinal: int) -> list[Object]:
     """Return the Pod's volumes. A volumeClaimTemplate replaces a template volume with the same name."""
     templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
     claimed = {template["metadata"]["name"]: claim_name(template, stateful_set, ordinal) for template in templates}

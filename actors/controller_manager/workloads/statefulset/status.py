@@ -18,7 +18,7 @@ from kubus.api.meta import copied
 Object = dict[str, Any]
 
 ON_DELETE = "OnDelete"
-_COUNTERS = ("readyReplicas", "currentReplicas", "updatedReplicas")
+_COUNTER_FIELDS = ("readyReplicas", "currentReplicas", "updatedReplicas")
 
 
 def min_ready_s(stateful_set: Object) -> int:
@@ -29,7 +29,7 @@ def is_running_and_ready(pod: Pod) -> bool:
     return phase(pod) == "Running" and is_ready(pod)
 
 
-def is_serving(stateful_set: Object, pod: Pod | None, now: float) -> bool:
+def is_running_and_available(stateful_set: Object, pod: Pod | None, now: float) -> bool:
     """Return whether the Pod exists, is running and available, and is not terminating."""
     return (
         pod is not None
@@ -52,7 +52,7 @@ def observed_status(stateful_set: Object, pods: Iterable[Pod], current: str, upd
     if is_done and stateful_set["spec"].get("updateStrategy", {}).get("type") != ON_DELETE:
         current, counts["currentReplicas"] = update, counts["updatedReplicas"]
     status = copied(stateful_set.get("status") or {})
-    for name in _COUNTERS:
+    for name in _COUNTER_FIELDS:
         if counts[name]:
             status[name] = counts[name]
         else:
@@ -68,7 +68,7 @@ def observed_status(stateful_set: Object, pods: Iterable[Pod], current: str, upd
     }
 
 
-def next_availability(stateful_set: Object, pods: Iterable[Pod], now: float) -> float | None:
+def seconds_until_next_available(stateful_set: Object, pods: Iterable[Pod], now: float) -> float | None:
     """Return the seconds until the next ready Pod passes minReadySeconds, or None if no Pod is waiting for that."""
     times = [available_at(pod, min_ready_s(stateful_set)) for pod in pods]
     coming = [time for time in times if now < time < NEVER]

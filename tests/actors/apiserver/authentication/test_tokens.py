@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from kubus.actors.apiserver.authentication.jwt_issuers import InvalidClaimsError, issuer_from_oidc
 from kubus.actors.apiserver.authentication.oidc import OidcTokens, ProviderError
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
-from kubus.actors.controller_manager.auth.tokens.service_account import ACCOUNT_NAME, SECRET_TYPE, reconcile
+from kubus.actors.controller_manager.auth.tokens.service_account import ACCOUNT_NAME_ANNOTATION, SECRET_TYPE, reconcile
 from kubus.api.config import OidcConfig
 from kubus.api.meta import rfc3339
 from kubus.api.token_keys import public_of
@@ -161,7 +161,7 @@ def test_bootstrap_token_validity_follows_its_secret(changed, good):
 async def test_legacy_token_is_valid_while_its_secret_contains_it(api):
     await with_account(api)
     account = await api.must("GET", "/api/v1/namespaces/default/serviceaccounts/default")
-    metadata = {"name": "t", "namespace": "default", "annotations": {ACCOUNT_NAME: "default"}}
+    metadata = {"name": "t", "namespace": "default", "annotations": {ACCOUNT_NAME_ANNOTATION: "default"}}
     secret = {"kind": "Secret", "apiVersion": "v1", "metadata": metadata, "type": SECRET_TYPE}
     (write,) = reconcile(
         {**secret, "metadata": {**metadata, "uid": "s"}},

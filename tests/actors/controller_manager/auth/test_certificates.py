@@ -11,16 +11,15 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from kubus.actors.controller_manager.auth.certificates.approver import (
     approve,
     approving_permissions,
+    build_access_review,
     is_own_serving_request,
-    review_of,
 )
 from kubus.actors.controller_manager.auth.certificates.cleaner import reconcile as clean
-from kubus.actors.controller_manager.auth.certificates.issue import CertificateAuthority
-from kubus.actors.controller_manager.auth.certificates.signer_controller import reconcile
+from kubus.actors.controller_manager.auth.certificates.signer_controller import CertificateAuthority, reconcile
 from kubus.actors.controller_manager.auth.certificates.signers import (
-    API_CLIENT,
-    KUBELET_CLIENT,
-    KUBELET_SERVING,
+    API_CLIENT_SIGNER,
+    KUBELET_CLIENT_SIGNER,
+    KUBELET_SERVING_SIGNER,
     rejection_reason,
 )
 from kubus.actors.controller_manager.control_loop.actions import Delete, RequeueAfter
@@ -52,18 +51,18 @@ def request(signer: str, pem: bytes, usages: tuple[str, ...] = CLIENT, *conditio
 @pytest.mark.parametrize(
     ("signer", "pem", "usages", "signed"),
     [
-        (API_CLIENT, request_pem("jane", ("developers",)), CLIENT, True),
-        (API_CLIENT, request_pem("jane"), ("server auth",), False),
-        (API_CLIENT, request_pem("jane"), (*CLIENT, "cert sign"), False),
-        (KUBELET_CLIENT, request_pem(NODE, NODES), CLIENT, True),
-        (KUBELET_CLIENT, request_pem(NODE, NODES), (*CLIENT, "key encipherment"), True),
-        (KUBELET_CLIENT, request_pem(NODE, NODES), SERVING, False),
-        (KUBELET_CLIENT, request_pem("jane", NODES), CLIENT, False),
-        (KUBELET_CLIENT, request_pem(NODE, ("system:nodes", "system:masters")), CLIENT, False),
-        (KUBELET_CLIENT, request_pem(NODE, NODES, NAMES), CLIENT, False),
-        (KUBELET_SERVING, request_pem(NODE, NODES, NAMES), SERVING, True),
-        (KUBELET_SERVING, request_pem(NODE, NODES), SERVING, False),
-        (KUBELET_SERVING, request_pem(NODE, NODES, (x509.RFC822Name("a@b.example"),)), SERVING, False),
+        (API_CLIENT_SIGNER, request_pem("jane", ("developers",)), CLIENT, True),
+        (API_CLIENT_SIGNER, request_pem("jane"), ("server auth",), False),
+        (API_CLIENT_SIGNER, request_pem("jane"), (*CLIENT, "cert sign"), False),
+        (KUBELET_CLIENT_SIGNER, request_pem(NODE, NODES), CLIENT, True),
+        (KUBELET_CLIENT_SIGNER, request_pem(NODE, NODES), (*CLIENT, "key encipherment"), True),
+        (KUBELET_CLIENT_SIGNER, request_pem(NODE, NODES), SERVING, False),
+        (KUBELET_CLIENT_SIGNER, request_pem("jane", NODES), CLIENT, False),
+        (KUBELET_CLIENT_SIGNER, request_pem(NODE, ("system:nodes", "system:masters")), CLIENT, False),
+        (KUBELET_CLIENT_SIGNER, request_pem(NODE, NODES, NAMES), CLIENT, False),
+        (KUBELET_SERVING_SIGNER, request_pem(NODE, NODES, NAMES), SERVING, True),
+        (KUBELET_SERVING_SIGNER, request_pem(NODE, NODES), SERVING, False),
+        (KUBELET_SERVING_SIGNER, request_pem(NODE, NODES, (x509.RFC822Name("a@b.example"),)), SERVING, False),
     ],
 )
 def test_signers_accept_only_valid_requests(authority, signer, pem, usages, signed):
@@ -81,8 +80,10 @@ def test_signers_accept_only_valid_requests(authority, signer, pem, usages, sign
 
 def test_unapproved_or_third_party_requests_are_not_signed(authority):
     pem = request_pem("jane")
-    assert reconcile(request(API_CLIENT, pem), authority, NOW) == []
-    assert reconcile(request(API_CLIENT, pem, CLIENT, {"type": "Denied", "status": "True"}), authority, NOW) == []
+    assert reconcile(request(API_CLIENT_SIGNER, pem), authority, NOW) == []
+    assert (
+        reconcile(request(API_CLIENT_SIGNER, pem, CLIENT, {"type": "Denied", "status": "True"}), authority, NOW) == []
+    )
     assert reconcile(request("example.com/other", pem, CLIENT, APPROVED), authority, NOW) == []
     assert reconcile(request("kubernetes.io/legacy-unknown", pem, CLIENT, APPROVED), authority, NOW) == []
 
@@ -91,7 +92,7 @@ def test_unapproved_or_third_party_requests_are_not_signed(authority):
 def test_issued_certificate_matches_request(authority, asked_s, lifetime_s):
     key = new_key()
     spec = {} if asked_s is None else {"expirationSeconds": asked_s}
-    csr = request(API_CLIENT, request_pem("jane", ("a", "b"), NAMES, key), CLIENT, APPROVED, **spec)
+    csr = request(API_CLIENT_SIGNER, request_pem("jane", ("a", "b"), NAMES, key), CLIENT, APPROVED, **spec)
     made = x509.load_pem_x509_certificate(base64.b64decode(authority.issue(csr, NOW)))
     made.verify_directly_issued_by(authority._certificate)
     assert made.subject.rfc4514_string() == "O=b,O=a,CN=jane"
@@ -110,7 +111,7 @@ def test_issued_certificate_matches_request(authority, asked_s, lifetime_s):
 
 def test_client_auth_only_certificate_omits_key_usage(authority):
     """As the documentation's page on certificates for a user asks for one: OpenSSL refuses an empty list."""
-    csr = request(API_CLIENT, request_pem("jane"), ("client auth",), APPROVED)
+    csr = request(API_CLIENT_SIGNER, request_pem("jane"), ("client auth",), APPROVED)
     made = x509.load_pem_x509_certificate(base64.b64decode(authority.issue(csr, NOW)))
     with pytest.raises(x509.ExtensionNotFound):
         made.extensions.get_extension_for_class(x509.KeyUsage)
@@ -118,18 +119,18 @@ def test_client_auth_only_certificate_omits_key_usage(authority):
 
 def test_only_kubelet_client_requests_are_auto_approved():
     pem = request_pem(NODE, NODES)
-    own = request(KUBELET_CLIENT, pem, username=NODE, groups=["system:nodes"])
+    own = request(KUBELET_CLIENT_SIGNER, pem, username=NODE, groups=["system:nodes"])
     assert approving_permissions(own) == ["selfnodeclient", "nodeclient"]
-    joining = request(KUBELET_CLIENT, pem, username="system:bootstrap:abcdef")
+    joining = request(KUBELET_CLIENT_SIGNER, pem, username="system:bootstrap:abcdef")
     assert approving_permissions(joining) == ["nodeclient"]
     for other in (
-        request(API_CLIENT, pem),
-        request(KUBELET_SERVING, request_pem(NODE, NODES, NAMES), SERVING, username=NODE),
-        request(KUBELET_CLIENT, request_pem("jane"), username="jane"),
-        request(KUBELET_CLIENT, pem, CLIENT, APPROVED),
+        request(API_CLIENT_SIGNER, pem),
+        request(KUBELET_SERVING_SIGNER, request_pem(NODE, NODES, NAMES), SERVING, username=NODE),
+        request(KUBELET_CLIENT_SIGNER, request_pem("jane"), username="jane"),
+        request(KUBELET_CLIENT_SIGNER, pem, CLIENT, APPROVED),
     ):
         assert approving_permissions(other) == []
-    review = review_of(own, "selfnodeclient")["spec"]
+    review = build_access_review(own, "selfnodeclient")["spec"]
     assert (review["user"], review["groups"]) == (NODE, ["system:nodes"])
     assert review["resourceAttributes"]["subresource"] == "selfnodeclient"
     (write,) = approve(own, "selfnodeclient", NOW)
@@ -147,7 +148,7 @@ def test_only_kubelet_client_requests_are_auto_approved():
     ],
 )
 def test_finished_requests_are_deleted_after_retention(conditions, certificate, after_s):
-    csr = request(API_CLIENT, request_pem("jane"), CLIENT, *conditions)
+    csr = request(API_CLIENT_SIGNER, request_pem("jane"), CLIENT, *conditions)
     csr["status"] = {"conditions": list(conditions), "certificate": certificate}
     (early,) = clean(csr, NOW + after_s - 5)
     assert isinstance(early, RequeueAfter) and 5 <= early.delay_s < 7
@@ -156,7 +157,7 @@ def test_finished_requests_are_deleted_after_retention(conditions, certificate, 
 
 
 def test_request_is_deleted_when_its_certificate_expires(authority):
-    csr = request(API_CLIENT, request_pem("jane"), CLIENT, APPROVED, expirationSeconds=600)
+    csr = request(API_CLIENT_SIGNER, request_pem("jane"), CLIENT, APPROVED, expirationSeconds=600)
     csr["status"]["certificate"] = authority.issue(csr, NOW)
     assert isinstance(clean(csr, NOW + 599)[0], RequeueAfter)
     assert isinstance(clean(csr, NOW + 600)[0], Delete)

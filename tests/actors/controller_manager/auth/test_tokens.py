@@ -5,7 +5,11 @@ import base64
 import pytest
 
 from kubus.actors.controller_manager.auth.tokens import bootstrap, service_account
-from kubus.actors.controller_manager.auth.tokens.service_account import ACCOUNT_NAME, ACCOUNT_UID, reconcile
+from kubus.actors.controller_manager.auth.tokens.service_account import (
+    ACCOUNT_NAME_ANNOTATION,
+    ACCOUNT_UID_ANNOTATION,
+    reconcile,
+)
 from kubus.actors.controller_manager.control_loop.actions import ConfirmAbsent, Delete, RequeueAfter, Update
 from kubus.api.meta import rfc3339
 
@@ -23,12 +27,12 @@ def sign(claims: dict) -> str:
 
 
 def test_token_secret_is_populated_once():
-    (write,) = reconcile(secret(**{ACCOUNT_NAME: "robot"}), ACCOUNT, b"CA", sign)
+    (write,) = reconcile(secret(**{ACCOUNT_NAME_ANNOTATION: "robot"}), ACCOUNT, b"CA", sign)
     assert isinstance(write, Update)
     data = {key: base64.b64decode(value).decode() for key, value in write.obj["data"].items()}
     token = "signed for system:serviceaccount:default:robot"
     assert data == {"ca.crt": "CA", "namespace": "default", "token": token}
-    assert write.obj["metadata"]["annotations"][ACCOUNT_UID] == "u1"
+    assert write.obj["metadata"]["annotations"][ACCOUNT_UID_ANNOTATION] == "u1"
     assert reconcile(write.obj, ACCOUNT, b"CA", sign) == []
     (renewed,) = reconcile(write.obj, ACCOUNT, b"other CA", sign)
     assert renewed.obj["data"]["token"] == write.obj["data"]["token"]
@@ -36,8 +40,8 @@ def test_token_secret_is_populated_once():
 
 def test_token_secret_is_deleted_with_its_service_account():
     for given, account in (
-        (secret(**{ACCOUNT_NAME: "robot"}), None),
-        (secret(**{ACCOUNT_NAME: "robot", ACCOUNT_UID: "u0"}), ACCOUNT),
+        (secret(**{ACCOUNT_NAME_ANNOTATION: "robot"}), None),
+        (secret(**{ACCOUNT_NAME_ANNOTATION: "robot", ACCOUNT_UID_ANNOTATION: "u0"}), ACCOUNT),
     ):
         confirm, delete = reconcile(given, account, b"CA", sign)
         assert isinstance(confirm, ConfirmAbsent) and confirm.name == "robot"

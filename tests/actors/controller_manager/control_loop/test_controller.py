@@ -3,9 +3,9 @@
 import asyncio
 
 from kubus.actors.controller_manager.control_loop.controller import (
-    DECIDING_SHARE,
-    LONGEST_PAUSE_S,
-    QUICK_S,
+    MAX_RECONCILE_TIME_FRACTION,
+    MAX_THROTTLE_DELAY_S,
+    THROTTLE_THRESHOLD_S,
     Controller,
     throttle_delay_s,
 )
@@ -13,18 +13,18 @@ from tests.actors.controller_manager.simulation import Simulation
 
 
 def test_fast_keys_are_not_throttled() -> None:
-    assert throttle_delay_s(QUICK_S, others=100) == 0.0
+    assert throttle_delay_s(THROTTLE_THRESHOLD_S, others=100) == 0.0
 
 
 def test_throttling_limits_cpu_share_for_any_number_of_keys() -> None:
     took_s = 0.004
     for keys in (1, 5, 20):
         pause_s = throttle_delay_s(took_s, others=keys - 1)
-        assert keys * took_s / (pause_s + took_s) <= DECIDING_SHARE
+        assert keys * took_s / (pause_s + took_s) <= MAX_RECONCILE_TIME_FRACTION
 
 
 def test_throttle_delay_is_capped() -> None:
-    assert throttle_delay_s(3.0, others=50) == LONGEST_PAUSE_S
+    assert throttle_delay_s(3.0, others=50) == MAX_THROTTLE_DELAY_S
 
 
 class Slow(Controller):
@@ -32,11 +32,11 @@ class Slow(Controller):
 
     workers = 3
 
-    def set_up(self) -> None:
+    def register_watches(self) -> None:
         self.keys: list[str] = []
         self.go_on = asyncio.Event()
 
-    async def decide(self, key: str, failure: object) -> list:
+    async def compute_actions(self, key: str, failure: object) -> list:
         self.keys.append(key)
         await self.go_on.wait()
         return []

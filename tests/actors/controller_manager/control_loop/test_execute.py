@@ -12,11 +12,11 @@ from prometheus_client import CollectorRegistry
 from kubus.actors.controller_manager.control_loop import controller
 from kubus.actors.controller_manager.control_loop.actions import (
     Batch,
-    Confirm,
     ConfirmAbsent,
+    ConfirmExists,
     Create,
     Delete,
-    Emit,
+    EmitEvent,
     Patch,
     RequeueAfter,
     Update,
@@ -88,7 +88,7 @@ def raising(error):
 
 
 def test_create_generates_name_and_records_expectation(bench):
-    done = Emit(pod("web"), "Normal", "SuccessfulCreate", "Created pod: {name}")
+    done = EmitEvent(pod("web"), "Normal", "SuccessfulCreate", "Created pod: {name}")
     outcome = bench.run(Create("pods", new_pod(), done=done))
     (made,) = bench.world.all("pods")
     name = made["metadata"]["name"]
@@ -108,8 +108,8 @@ def test_long_name_prefix_is_truncated(bench):
 
 def test_actions_after_rejected_write_are_skipped(bench):
     bench.world.create = raising(errors.forbidden("pods", "web", "exceeded quota"))
-    failed = Emit(pod("web"), "Warning", "FailedCreate", "Error creating: {error}")
-    outcome = bench.run(Create("pods", new_pod(), failed=failed), Emit(pod("web"), "Normal", "Never", ""))
+    failed = EmitEvent(pod("web"), "Warning", "FailedCreate", "Error creating: {error}")
+    outcome = bench.run(Create("pods", new_pod(), failed=failed), EmitEvent(pod("web"), "Normal", "Never", ""))
     assert outcome.retry
     assert (outcome.failure.verb, outcome.failure.reason) == ("create", "Forbidden")
     assert [reason for _, reason, _ in bench.recorder.events] == ["FailedCreate"]
@@ -151,7 +151,9 @@ def test_slow_start_doubles_until_a_group_fails(bench):
 
 def test_failed_tolerant_batch_does_not_stop_later_actions(bench):
     bench.world.create = raising(errors.forbidden("pods", "", "quota"))
-    outcome = bench.run(Batch((Create("pods", new_pod()),), tolerant=True), Emit(pod("web"), "Normal", "After", ""))
+    outcome = bench.run(
+        Batch((Create("pods", new_pod()),), tolerant=True), EmitEvent(pod("web"), "Normal", "After", "")
+    )
     assert outcome.retry
     assert ("web", "After", "") in bench.recorder.events
 
@@ -213,10 +215,10 @@ def test_non_leader_does_not_write(bench):
 
 def test_confirm_actions_bypass_the_cache(bench):
     made = bench.world.put("pods", new_pod(name="a"))
-    uid, after = made["metadata"]["uid"], Emit(pod("web"), "Normal", "After", "")
-    assert not bench.run(Confirm("pods", "default", "a", uid), after).retry
-    assert bench.run(Confirm("pods", "default", "a", "another"), after).retry
-    assert bench.run(Confirm("pods", "default", "gone", uid), after).retry
+    uid, after = made["metadata"]["uid"], EmitEvent(pod("web"), "Normal", "After", "")
+    assert not bench.run(ConfirmExists("pods", "default", "a", uid), after).retry
+    assert bench.run(ConfirmExists("pods", "default", "a", "another"), after).retry
+    assert bench.run(ConfirmExists("pods", "default", "gone", uid), after).retry
     assert bench.run(ConfirmAbsent("pods", "default", "a"), after).retry
     assert not bench.run(ConfirmAbsent("pods", "default", "a", "another"), after).retry
     assert not bench.run(ConfirmAbsent("pods", "default", "gone"), after).retry
@@ -228,12 +230,12 @@ class Echo(Controller):
 
     name = "echo"
 
-    def set_up(self):
+    def register_watches(self):
         self.pods = self.watch("pods", lambda key, old, new: (key,))
         self.troubles = []
         self.decided = []
 
-    async def decide(self, key, failure):
+    async def compute_actions(self, key, failure):
         self.decided.append(key)
         if self.troubles:
             trouble = self.troubles.pop()

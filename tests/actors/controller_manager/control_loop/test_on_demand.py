@@ -2,8 +2,8 @@
 
 import asyncio
 
-from kubus.actors.controller_manager.control_loop.on_demand import Trigger, load, wait_for_trigger
-from kubus.actors.controller_manager.controllers import ON_DEMAND
+from kubus.actors.controller_manager.control_loop.on_demand import Trigger, load_controller_class, wait_for_trigger
+from kubus.actors.controller_manager.controllers import ON_DEMAND_CONTROLLERS
 from tests.actors.controller_manager.simulation import Simulation
 
 SIGNS = (Trigger("pods", lambda pod: bool(pod["spec"].get("resourceClaims"))),)
@@ -29,7 +29,7 @@ def test_controller_starts_on_first_object_and_sees_existing_objects():
         pods.learn()
         await waiting
         await wait_for_trigger(SIGNS, simulation.caches)  # a later term finds it there
-        simulation.classes = [load(ON_DEMAND[0].target)]
+        simulation.classes = [load_controller_class(ON_DEMAND_CONTROLLERS[0].target)]
         found = simulation.classes[0](simulation.context)
         return [await found.queue.get() for _ in range(len(found.queue))]
 

@@ -1,15 +1,19 @@
 import pytest
 
-from kubus.actors.controller_manager.control_loop.actions import Batch, Delete, Emit, Patch, RequeueAfter
+from kubus.actors.controller_manager.control_loop.actions import Batch, Delete, EmitEvent, Patch, RequeueAfter
 from kubus.actors.controller_manager.nodes.node_ipam import PoolExhaustedError, SubnetPool
 from kubus.actors.controller_manager.nodes.node_ipam import reconcile as allocate
 from kubus.actors.controller_manager.nodes.node_lifecycle import health, taints
-from kubus.actors.controller_manager.nodes.node_lifecycle.heartbeats import Heartbeats
-from kubus.actors.controller_manager.nodes.node_lifecycle.taints import Eviction
-from kubus.actors.controller_manager.nodes.node_lifecycle.zones import EVICTIONS_PER_S, Zones, ZoneState
-from kubus.actors.controller_manager.nodes.pod_gc import OUT_OF_SERVICE, QUARANTINE_S, surplus
+from kubus.actors.controller_manager.nodes.node_lifecycle.health import HeartbeatTracker
+from kubus.actors.controller_manager.nodes.node_lifecycle.taints import EvictionDecision
+from kubus.actors.controller_manager.nodes.node_lifecycle.zones import EVICTIONS_PER_S, ZoneHealthTracker, ZoneState
+from kubus.actors.controller_manager.nodes.pod_gc import (
+    MISSING_NODE_GRACE_S,
+    OUT_OF_SERVICE_TAINT,
+    delete_excess_terminated_pods,
+)
 from kubus.actors.controller_manager.nodes.pod_gc import reconcile as collect
-from kubus.actors.controller_manager.nodes.taint_eviction import NEVER, evict_at, tolerates
+from kubus.actors.controller_manager.nodes.taint_eviction import NEVER, eviction_time, tolerates
 from kubus.actors.controller_manager.nodes.taint_eviction import reconcile as evict
 from kubus.actors.controller_manager.objects.pods import condition
 from kubus.api.meta import rfc3339
@@ -23,7 +27,7 @@ def lease(renewed: str):
 
 
 def test_heartbeat_age_uses_local_clock():
-    heartbeats = Heartbeats()
+    heartbeats = HeartbeatTracker()
     heartbeats.note_lease("w1", lease("2199-01-01T00:00:00.000000Z"), 100.0)
     heartbeats.note_lease("w1", lease("2199-01-01T00:00:00.000000Z"), 130.0)
     assert heartbeats.silence_s("w1", 140.0) == 40.0
@@ -32,23 +36,23 @@ def test_heartbeat_age_uses_local_clock():
 
 
 def test_kubelet_status_is_heartbeat_but_controller_write_is_not():
-    heartbeats, found = Heartbeats(), node()
+    heartbeats, found = HeartbeatTracker(), node()
     heartbeats.note_node("w1", found, 100.0)
-    (update,) = health.check(found, 41.0, GRACE_S, NOW)
+    (update,) = health.check_heartbeat(found, 41.0, GRACE_S, NOW)
     heartbeats.note_node("w1", update.obj, 150.0)
     assert heartbeats.silence_s("w1", 150.0) == 50.0
 
 
 def test_new_node_gets_full_grace_period():
-    assert Heartbeats().silence_s("w1", 1000.0) == 0.0
+    assert HeartbeatTracker().silence_s("w1", 1000.0) == 0.0
 
 
 def test_healthy_node_is_requeued_at_end_of_grace_period():
-    assert health.check(node(), 15.0, GRACE_S, NOW) == [RequeueAfter(25.0)]
+    assert health.check_heartbeat(node(), 15.0, GRACE_S, NOW) == [RequeueAfter(25.0)]
 
 
 def test_missed_heartbeats_set_conditions_unknown():
-    (update,) = health.check(node(), 41.0, GRACE_S, NOW)
+    (update,) = health.check_heartbeat(node(), 41.0, GRACE_S, NOW)
     assert update.subresource == "status"
     ready = condition(update.obj, "Ready")
     assert ready is not None
@@ -61,7 +65,7 @@ def test_missed_heartbeats_set_conditions_unknown():
     pids = condition(update.obj, "PIDPressure")
     assert pids is not None
     assert pids["reason"] == "NodeStatusNeverUpdated"
-    assert health.check(update.obj, 100.0, GRACE_S, NOW + 60) == []
+    assert health.check_heartbeat(update.obj, 100.0, GRACE_S, NOW + 60) == []
 
 
 def test_node_without_status_gets_longer_grace_period():
@@ -71,16 +75,16 @@ def test_node_without_status_gets_longer_grace_period():
 
 def test_pods_of_unresponsive_node_are_marked_once():
     pods = [pod("ready"), pod("unready", ready=False), pod("finished", phase="Succeeded")]
-    (batch,) = health.mark_pods(pods, NOW)
+    (batch,) = health.mark_pods_not_ready(pods, NOW)
     assert isinstance(batch, Batch)
     (mark,) = batch.writes
     assert isinstance(mark, Patch)
     assert (mark.name, mark.subresource) == ("ready", "status")
     assert mark.patch["status"]["conditions"][0]["status"] == "False"
-    assert health.mark_pods(pods[1:], NOW) == []
+    assert health.mark_pods_not_ready(pods[1:], NOW) == []
 
 
-def taints_after(found, eviction=Eviction.NOW):
+def taints_after(found, eviction=EvictionDecision.NOW):
     actions = taints.reconcile(found, eviction, NOW)
     if not actions:
         return None
@@ -107,22 +111,22 @@ def test_recovery_removes_only_managed_taints():
 
 
 def test_eviction_is_rate_limited_and_can_be_suspended():
-    assert taints_after(node(ready="Unknown"), Eviction.NOT_YET) == [("unreachable", "NoSchedule")]
+    assert taints_after(node(ready="Unknown"), EvictionDecision.NOT_YET) == [("unreachable", "NoSchedule")]
     held = [{"key": taints.UNREACHABLE, "effect": effect, "timeAdded": "x"} for effect in ("NoExecute", "NoSchedule")]
     tainted = node(ready="Unknown", spec={"taints": held})
-    assert taints_after(tainted, Eviction.NOT_YET) is None
-    assert taints_after(tainted, Eviction.SUSPENDED) == [("unreachable", "NoSchedule")]
+    assert taints_after(tainted, EvictionDecision.NOT_YET) is None
+    assert taints_after(tainted, EvictionDecision.SUSPENDED) == [("unreachable", "NoSchedule")]
 
 
 def test_taint_time_is_kept_from_not_ready_to_unreachable():
     before = {"key": taints.NOT_READY, "effect": "NoExecute", "timeAdded": "2020-01-01T00:00:00Z"}
-    (patch,) = taints.reconcile(node(ready="Unknown", spec={"taints": [before]}), Eviction.NOT_YET, NOW)
+    (patch,) = taints.reconcile(node(ready="Unknown", spec={"taints": [before]}), EvictionDecision.NOT_YET, NOW)
     added = {taint["key"]: taint for taint in patch.patch["spec"]["taints"] if taint["effect"] == "NoExecute"}
     assert added == {taints.UNREACHABLE: {**before, "key": taints.UNREACHABLE}}
 
 
-def zones_of(ready: int, not_ready: int, zone: str = "a", zones: Zones | None = None) -> Zones:
-    zones = zones or Zones()
+def zones_of(ready: int, not_ready: int, zone: str = "a", zones: ZoneHealthTracker | None = None) -> ZoneHealthTracker:
+    zones = zones or ZoneHealthTracker()
     for number in range(ready + not_ready):
         zones.put(f"{zone}{number}", zone, number < ready)
     return zones
@@ -188,17 +192,17 @@ def tolerant(*tolerations):
 def test_eviction_time_follows_toleration_seconds():
     forever = {"operator": "Exists"}
     a_while = {"operator": "Exists", "tolerationSeconds": 30}
-    assert evict_at(pod("a"), [TAINT], NOW) == 0.0
-    assert evict_at(tolerant(forever), [TAINT], NOW) == NEVER
-    assert evict_at(tolerant(a_while), [TAINT], NOW) == NOW + 20
-    assert evict_at(tolerant(a_while), [{**TAINT, "timeAdded": None}], NOW) == NOW + 30
-    assert evict_at(tolerant({**a_while, "key": "k"}), [TAINT, {**TAINT, "key": "other"}], NOW) == 0.0
-    assert evict_at(tolerant({"operator": "Exists", "tolerationSeconds": 0}), [TAINT], NOW) == 0.0
+    assert eviction_time(pod("a"), [TAINT], NOW) == 0.0
+    assert eviction_time(tolerant(forever), [TAINT], NOW) == NEVER
+    assert eviction_time(tolerant(a_while), [TAINT], NOW) == NOW + 20
+    assert eviction_time(tolerant(a_while), [{**TAINT, "timeAdded": None}], NOW) == NOW + 30
+    assert eviction_time(tolerant({**a_while, "key": "k"}), [TAINT, {**TAINT, "key": "other"}], NOW) == 0.0
+    assert eviction_time(tolerant({"operator": "Exists", "tolerationSeconds": 0}), [TAINT], NOW) == 0.0
 
 
 def test_eviction_sets_condition_and_deletes_pod():
     event, mark, delete = evict(pod("a"), [TAINT], NOW, NOW)
-    assert isinstance(event, Emit)
+    assert isinstance(event, EmitEvent)
     assert event.reason == "TaintManagerEviction"
     assert isinstance(mark, Patch)
     target = mark.patch["status"]["conditions"][-1]
@@ -264,12 +268,12 @@ def test_a_node_gets_a_subnet_of_each_network():
 
 def test_pods_of_deleted_node_are_removed_after_quarantine():
     assert collect(pod("a"), node("w1"), 0.0, NOW) == []
-    assert collect(pod("a"), None, 10.0, NOW) == [RequeueAfter(QUARANTINE_S - 10.0)]
-    confirm, fail, remove = collect(pod("a"), None, QUARANTINE_S, NOW)
+    assert collect(pod("a"), None, 10.0, NOW) == [RequeueAfter(MISSING_NODE_GRACE_S - 10.0)]
+    confirm, fail, remove = collect(pod("a"), None, MISSING_NODE_GRACE_S, NOW)
     assert confirm.name == "w1"
     assert fail.patch["status"]["phase"] == "Failed"
     assert remove.grace_period_s == 0
-    assert len(collect(pod("a", phase="Succeeded"), None, QUARANTINE_S, NOW)) == 2
+    assert len(collect(pod("a", phase="Succeeded"), None, MISSING_NODE_GRACE_S, NOW)) == 2
 
 
 def test_terminating_unscheduled_pods_are_removed():
@@ -281,7 +285,7 @@ def test_terminating_unscheduled_pods_are_removed():
 def test_pods_of_out_of_service_node_are_removed():
     leaving, off = pod("a", deleting=True), node("w1", ready="Unknown")
     assert collect(leaving, off, 0.0, NOW) == [], "it may still run"
-    off["spec"]["taints"] = [{"key": OUT_OF_SERVICE, "value": "nodeshutdown", "effect": "NoExecute"}]
+    off["spec"]["taints"] = [{"key": OUT_OF_SERVICE_TAINT, "value": "nodeshutdown", "effect": "NoExecute"}]
     fail, remove = collect(leaving, off, 0.0, NOW)
     assert (fail.patch["status"], remove.grace_period_s) == ({"phase": "Failed"}, 0)
     assert collect(pod("a"), off, 0.0, NOW) == [], "nobody has deleted it"
@@ -291,6 +295,6 @@ def test_pods_of_out_of_service_node_are_removed():
 
 def test_oldest_finished_pods_beyond_threshold_are_deleted():
     finished = [pod(f"p{number}", phase="Succeeded", age_s=number) for number in range(10)]
-    (batch,) = surplus(finished, 7)
+    (batch,) = delete_excess_terminated_pods(finished, 7)
     assert [write.name for write in batch.writes] == ["p9", "p8", "p7"]
-    assert surplus(finished, 10) == []
+    assert delete_excess_terminated_pods(finished, 10) == []

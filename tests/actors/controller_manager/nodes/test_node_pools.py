@@ -4,14 +4,16 @@ import pytest
 
 from kubus.actors.controller_manager.control_loop.actions import Batch, Create, Delete, Patch, RequeueAfter
 from kubus.actors.controller_manager.nodes.node_pools import machine_lifecycle
-from kubus.actors.controller_manager.nodes.node_pools.controller import NodePoolController
-from kubus.actors.controller_manager.nodes.node_pools.demand import Demand
-from kubus.actors.controller_manager.nodes.node_pools.local_data import placed_claims, refusal
-from kubus.actors.controller_manager.nodes.node_pools.machine_lifecycle import Step, next_step
-from kubus.actors.controller_manager.nodes.node_pools.machines import is_by_hook
-from kubus.actors.controller_manager.nodes.node_pools.replacement import START_S, NotReadyTimers
-from kubus.actors.controller_manager.nodes.node_pools.scale_up import is_waiting
-from kubus.actors.controller_manager.nodes.node_pools.sizes import Member, reconcile
+from kubus.actors.controller_manager.nodes.node_pools.controller import (
+    NodePoolController,
+    claims_with_local_data,
+    machine_removal_blocker,
+)
+from kubus.actors.controller_manager.nodes.node_pools.demand import PoolDemand, needs_new_node
+from kubus.actors.controller_manager.nodes.node_pools.machine_lifecycle import MachineStep, next_step
+from kubus.actors.controller_manager.nodes.node_pools.machines import is_managed_by_hook
+from kubus.actors.controller_manager.nodes.node_pools.replacement import LOCAL_STARTUP_GRACE_S, NotReadyTimers
+from kubus.actors.controller_manager.nodes.node_pools.sizes import PoolMember, reconcile
 from kubus.api.config import ClusterConfig, NodeConfig, PoolConfig
 from kubus.api.objects.node_pools import MACHINE, POOL
 from tests.actors.controller_manager.objects import node, plain, pod
@@ -28,7 +30,7 @@ def member(name, absent_s=None, pods=0, is_new=False):
     found = node(name)
     if is_new:
         found["status"] = {}
-    return Member(found, absent_s, pods)
+    return PoolMember(found, absent_s, pods)
 
 
 def done(actions):
@@ -63,7 +65,7 @@ def test_failed_node_is_replaced_after_timeout():
 
 def test_new_node_gets_startup_grace_period():
     members = [member("a"), member("b"), member("c", absent_s=31.0, is_new=True)]
-    assert reconcile("web", pool(3), members, majority_ready=True) == [RequeueAfter(START_S - 31.0)]
+    assert reconcile("web", pool(3), members, majority_ready=True) == [RequeueAfter(LOCAL_STARTUP_GRACE_S - 31.0)]
 
 
 def test_nodes_are_replaced_one_at_a_time():
@@ -107,23 +109,23 @@ def of_pool(*, by="", deleting=False, **more):
 
 
 def test_machine_is_created_once():
-    assert next_step(of_pool(), []) is Step.MAKE
-    assert next_step(of_pool(by="supervisor"), []) is Step.NOTHING
+    assert next_step(of_pool(), []) is MachineStep.MAKE
+    assert next_step(of_pool(by="supervisor"), []) is MachineStep.NOTHING
 
 
 def test_ready_node_is_drained_before_machine_removal():
     found, daemon = of_pool(by="supervisor", deleting=True), pod("d")
     daemon["metadata"]["ownerReferences"] = [{"kind": "DaemonSet", "name": "d", "controller": True}]
-    assert next_step(found, [pod("p")]) is Step.CORDON
+    assert next_step(found, [pod("p")]) is MachineStep.CORDON
     found["spec"]["unschedulable"] = True
-    assert next_step(found, [pod("p"), daemon]) is Step.DRAIN
-    assert next_step(found, [pod("p", phase="Succeeded"), daemon]) is Step.REMOVE
+    assert next_step(found, [pod("p"), daemon]) is MachineStep.DRAIN
+    assert next_step(found, [pod("p", phase="Succeeded"), daemon]) is MachineStep.REMOVE
 
 
 def test_failed_node_is_removed_with_its_pods_without_drain():
     found = of_pool(by="supervisor", deleting=True)
     found["status"]["conditions"] = [{"type": "Ready", "status": "Unknown"}]
-    assert next_step(found, [pod("p")]) is Step.REMOVE
+    assert next_step(found, [pod("p")]) is MachineStep.REMOVE
     pods, freed = machine_lifecycle.finalize_node(found, [pod("p")])
     assert isinstance(pods, Batch) and [(gone.name, gone.grace_period_s) for gone in pods.writes] == [("p", 0)]
     assert isinstance(freed, Patch) and freed.patch["metadata"]["finalizers"] is None
@@ -171,7 +173,7 @@ def sized(name, cpu="4"):
 
 
 def demand(pending, running=()):
-    return Demand(pending, lambda name: [one for one in running if one["spec"]["nodeName"] == name])
+    return PoolDemand(pending, lambda name: [one for one in running if one["spec"]["nodeName"] == name])
 
 
 def test_pending_pods_grow_a_pool_by_as_many_nodes_as_they_fill():
@@ -193,11 +195,11 @@ def test_no_scale_up_if_pods_fit_on_empty_node():
 
 
 def test_only_unschedulable_pods_trigger_scale_up():
-    assert is_waiting(needing("p"))
-    assert not is_waiting(needing("p", node="a"))
+    assert needs_new_node(needing("p"))
+    assert not needs_new_node(needing("p", node="a"))
     preempting = needing("p")
     preempting["status"]["nominatedNodeName"] = "a"
-    assert not is_waiting(preempting)
+    assert not needs_new_node(preempting)
 
 
 def idle(running, budgets=()):
@@ -246,27 +248,27 @@ def volume_on(name):
 def test_a_pod_whose_volume_is_on_another_machine_grows_only_a_local_pool():
     waiting = needing("p")
     waiting["spec"]["volumes"] = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
-    wanted = Demand([waiting], lambda name: [], placed_claims([volume_on("gone")]))
+    wanted = PoolDemand([waiting], lambda name: [], claims_with_local_data([volume_on("gone")]))
     assert wanted.more("cloud", pool(max=3, hook=["make"]), []) == 0
     assert wanted.more("web", pool(max=3), []) == 1
 
 
 def test_a_node_with_volumes_is_the_last_to_leave_a_pool_that_shrinks():
-    members = [Member(node("data"), 3.0, 0, holds_volumes=True), member("full", pods=9)]
+    members = [PoolMember(node("data"), 3.0, 0, holds_volumes=True), member("full", pods=9)]
     assert done(reconcile("web", pool(1), members, majority_ready=True)) == (["full"], 0)
 
 
 def test_a_machine_with_the_only_copy_of_a_volume_stays_until_its_loss_is_accepted():
     holder, other, volumes = node("a"), node("b"), [volume_on("a")]
-    assert "pv (claim default/data, 1Gi)" in refusal(holder, [holder, other], volumes)
-    assert refusal(other, [holder, other], volumes) == ""
+    assert "pv (claim default/data, 1Gi)" in machine_removal_blocker(holder, [holder, other], volumes)
+    assert machine_removal_blocker(other, [holder, other], volumes) == ""
     holder["metadata"]["annotations"] = {"kubus.io/discard-volumes": "true"}
-    assert refusal(holder, [holder, other], volumes) == ""
+    assert machine_removal_blocker(holder, [holder, other], volumes) == ""
 
 
 def test_a_hook_also_removes_the_machine_that_it_failed_to_create():
-    assert is_by_hook("", pool(1, hook=["make"]))
-    assert not is_by_hook("", pool(1)) and not is_by_hook("supervisor", pool(1, hook=["make"]))
+    assert is_managed_by_hook("", pool(1, hook=["make"]))
+    assert not is_managed_by_hook("", pool(1)) and not is_managed_by_hook("supervisor", pool(1, hook=["make"]))
 
 
 def test_a_new_leader_recreates_the_nodes_of_a_restored_cluster():
@@ -312,4 +314,4 @@ def test_a_pod_whose_affinity_spans_nodes_keeps_its_node(rule):
 def test_a_pod_that_waits_for_its_claim_needs_no_node(why):
     waiting = needing("p")
     waiting["status"]["conditions"][0]["message"] = f"0/1 nodes are available: {why}."
-    assert not is_waiting(waiting)
+    assert not needs_new_node(waiting)

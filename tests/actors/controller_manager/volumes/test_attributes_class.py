@@ -2,7 +2,11 @@
 
 import pytest
 
-from kubus.actors.controller_manager.volumes.attributes_class import CLASSES, FINALIZER, AttributesClassProtection
+from kubus.actors.controller_manager.volumes.attributes_class import (
+    ATTRIBUTES_CLASSES,
+    FINALIZER,
+    AttributesClassProtection,
+)
 from tests.actors.controller_manager.simulation import Simulation
 
 FAULTS = {"conflict": 0.05, "lost_request": 0.05, "lost_answer": 0.05, "crash": 0.03}
@@ -13,23 +17,23 @@ def test_class_is_deleted_only_when_unused(seed):
     simulation = Simulation(seed, [AttributesClassProtection], **FAULTS)
     world = simulation.world
     for name in ("gold", "free"):
-        world.put(CLASSES, {"metadata": {"name": name}, "driverName": "disk.example.com"})
+        world.put(ATTRIBUTES_CLASSES, {"metadata": {"name": name}, "driverName": "disk.example.com"})
     named = {"spec": {"volumeAttributesClassName": "gold"}}
     claim = {"metadata": {"name": "data", "namespace": "default"}, **named, "status": {}}
     world.put("persistentvolumeclaims", claim)
     world.put("persistentvolumes", {"metadata": {"name": "pv"}, **named})
     simulation.run()
-    assert all(found["metadata"]["finalizers"] == [FINALIZER] for found in world.all(CLASSES))
+    assert all(found["metadata"]["finalizers"] == [FINALIZER] for found in world.all(ATTRIBUTES_CLASSES))
     for name in ("gold", "free"):
-        world.remove(CLASSES, world.objects[CLASSES][name])
+        world.remove(ATTRIBUTES_CLASSES, world.objects[ATTRIBUTES_CLASSES][name])
     simulation.run()
-    assert [found["metadata"]["name"] for found in world.all(CLASSES)] == ["gold"]
+    assert [found["metadata"]["name"] for found in world.all(ATTRIBUTES_CLASSES)] == ["gold"]
     current = lambda name: {"status": {"currentVolumeAttributesClassName": name}}  # noqa: E731
     world.edit("persistentvolumeclaims", "default/data", current("gold"), "status")
     world.edit("persistentvolumeclaims", "default/data", {"spec": {"volumeAttributesClassName": "silver"}})
     world.remove("persistentvolumes", world.objects["persistentvolumes"]["pv"])
     simulation.run()
-    assert len(world.all(CLASSES)) == 1, "the volume is still as it was"
+    assert len(world.all(ATTRIBUTES_CLASSES)) == 1, "the volume is still as it was"
     world.edit("persistentvolumeclaims", "default/data", current("silver"), "status")
     simulation.run()
-    assert world.all(CLASSES) == []
+    assert world.all(ATTRIBUTES_CLASSES) == []

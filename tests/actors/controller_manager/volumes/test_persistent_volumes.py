@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from kubus.actors.controller_manager.control_loop.actions import ConfirmAbsent, Create, Delete, Emit, Patch
+from kubus.actors.controller_manager.control_loop.actions import ConfirmAbsent, Create, Delete, EmitEvent, Patch
 from kubus.actors.controller_manager.volumes.local_volumes.controller import LocalVolumeController
 from kubus.actors.controller_manager.volumes.persistent_volume import protection, provisioner
 from kubus.actors.controller_manager.volumes.persistent_volume.claims import ClaimContext, reconcile_claim
@@ -66,7 +66,7 @@ def context(*volumes: Object, of: Object | None = None, node: Object | None = No
 
 
 def events(actions: list[Any]) -> list[str]:
-    return [action.reason for action in actions if isinstance(action, Emit)]
+    return [action.reason for action in actions if isinstance(action, EmitEvent)]
 
 
 def test_smallest_matching_volume_is_chosen():

@@ -2,9 +2,9 @@
 
 import pytest
 
-from kubus.actors.controller_manager.control_loop.actions import Create, Delete, Emit, RequeueAfter, Update
+from kubus.actors.controller_manager.control_loop.actions import Create, Delete, EmitEvent, RequeueAfter, Update
 from kubus.actors.controller_manager.workloads.cronjob.controller import CronJobController
-from kubus.actors.controller_manager.workloads.cronjob.reconcile import SCHEDULED_AT, reconcile
+from kubus.actors.controller_manager.workloads.cronjob.reconcile import SCHEDULED_TIME_ANNOTATION, reconcile
 from kubus.actors.controller_manager.workloads.ttl_after_finished import reconcile as expire
 from kubus.api.meta import parse_time, rfc3339
 from tests.actors.controller_manager.objects import Object, metadata, reference, template
@@ -28,7 +28,7 @@ def cron_job(schedule: str = "*/5 * * * *", last: float | None = None, made: flo
 
 def made_job(owner: Object, start: float, ended: str = "") -> Object:
     found = metadata(f"tidy-{int(start) // 60}") | {"ownerReferences": [reference(owner)]}
-    found["annotations"] = {SCHEDULED_AT: rfc3339(start)}
+    found["annotations"] = {SCHEDULED_TIME_ANNOTATION: rfc3339(start)}
     conditions = [{"type": ended, "status": "True", "lastTransitionTime": rfc3339(start + 30)}] if ended else []
     status = {"startTime": rfc3339(start), "conditions": conditions}
     status |= {"completionTime": rfc3339(start + 30)} if ended == "Complete" else {}
@@ -46,7 +46,7 @@ def test_due_run_creates_job_and_requeues_for_next():
     assert create.obj["metadata"]["name"] == f"tidy-{int(NOON) // 60}" and create.obj["metadata"]["labels"] == {
         "a": "b"
     }
-    assert create.obj["metadata"]["annotations"] == {SCHEDULED_AT: "2026-05-04T12:00:00Z"}
+    assert create.obj["metadata"]["annotations"] == {SCHEDULED_TIME_ANNOTATION: "2026-05-04T12:00:00Z"}
     assert of(Update, actions) == [] and of(RequeueAfter, actions)[0].delay_s == 299
     update, again = reconcile(found, [made_job(found, NOON)], NOON + 2)
     assert update.obj["status"]["lastScheduleTime"] == "2026-05-04T12:00:00Z" and again.delay_s == 298
@@ -58,14 +58,14 @@ def test_schedule_uses_its_time_zone():
     found = cron_job("0 8 * * *", last=NOON - 86400, timeZone="America/New_York")
     (create,) = of(Create, reconcile(found, [], NOON + 5))
     assert list(create.obj["metadata"]["annotations"].values()) == ["2026-05-04T08:00:00-04:00"]
-    (complaint,) = of(Emit, reconcile(cron_job(timeZone="Atlantis/Center"), [], NOON))
+    (complaint,) = of(EmitEvent, reconcile(cron_job(timeZone="Atlantis/Center"), [], NOON))
     assert complaint.reason == "UnknownTimeZone"
 
 
 def test_only_latest_missed_run_is_started():
     late = reconcile(cron_job("* * * * *", last=NOON - 3 * 3600), [], NOON + 2)
     assert [action.obj["metadata"]["name"] for action in of(Create, late)] == [f"tidy-{int(NOON) // 60}"]
-    assert of(Emit, late)[0].reason == "TooManyMissedTimes"
+    assert of(EmitEvent, late)[0].reason == "TooManyMissedTimes"
     assert of(Create, reconcile(cron_job(last=NOON - 300, startingDeadlineSeconds=20), [], NOON + 30)) == []
     assert of(Create, reconcile(cron_job(last=NOON - 300, startingDeadlineSeconds=60), [], NOON + 30)) != []
     assert of(Create, reconcile(cron_job(last=NOON - 300, suspend=True), [], NOON + 30)) == []
@@ -95,7 +95,7 @@ def test_job_completion_is_reported_once():
     found["status"]["active"] = [{"name": job["metadata"]["name"], "uid": job["metadata"]["uid"]}]
     update, told, _ = reconcile(found, [job], NOON - 200)
     assert told.message == f"Saw completed job: {job['metadata']['name']}, condition: Complete"
-    assert of(Emit, reconcile(update.obj, [job], NOON - 199)) == []
+    assert of(EmitEvent, reconcile(update.obj, [job], NOON - 199)) == []
 
 
 def test_run_is_not_repeated_after_lost_status_update():

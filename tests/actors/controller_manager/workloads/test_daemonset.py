@@ -4,7 +4,11 @@ import pytest
 
 from kubus.actors.controller_manager.objects.pods import is_ready, is_terminating
 from kubus.actors.controller_manager.workloads.daemonset.controller import DaemonSetController
-from kubus.actors.controller_manager.workloads.daemonset.placement import NodeShouldRun, node_of, node_should_run
+from kubus.actors.controller_manager.workloads.daemonset.placement import (
+    NodeShouldRun,
+    node_should_run,
+    target_node_name,
+)
 from tests.actors.controller_manager.objects import Object, node, template
 from tests.actors.controller_manager.simulation import Simulation
 
@@ -49,7 +53,7 @@ class World(Simulation):
         found: dict[str, list[Object]] = {}
         for pod in self.world.all("pods"):
             if not is_terminating(pod) and image in ("", pod["spec"]["containers"][0]["image"]):
-                found.setdefault(node_of(pod), []).append(pod)
+                found.setdefault(target_node_name(pod), []).append(pod)
         return found
 
     def move(self, pod: Object) -> None:
@@ -57,7 +61,7 @@ class World(Simulation):
         if "deletionTimestamp" in pod["metadata"] or pod["spec"].get("nodeName"):
             super().move(pod)
         else:
-            self.world.edit("pods", f"default/{pod['metadata']['name']}", {"spec": {"nodeName": node_of(pod)}})
+            self.world.edit("pods", f"default/{pod['metadata']['name']}", {"spec": {"nodeName": target_node_name(pod)}})
 
 
 def tainted(effect: str, key: str = "a") -> Object:

@@ -1,14 +1,14 @@
 from kubus.actors.controller_manager.control_loop.actions import Create, Delete, Failure, Patch, RequeueAfter, Update
 from kubus.actors.controller_manager.objects.pods import condition
 from kubus.actors.controller_manager.workloads.deployment import progress, revisions
-from kubus.actors.controller_manager.workloads.deployment.reconcile import Observed, reconcile
+from kubus.actors.controller_manager.workloads.deployment.reconcile import ObservedState, reconcile
 from kubus.actors.controller_manager.workloads.deployment.strategy import max_surge, max_unavailable
 from kubus.api.meta import rfc3339
 from tests.actors.controller_manager.objects import NOW, deployment, pod, replica_set, template
 
 
 def decide(found, *replica_sets, now=NOW, **more):
-    return reconcile(found, Observed(replica_sets, **more), now)
+    return reconcile(found, ObservedState(replica_sets, **more), now)
 
 
 def of_type(actions, kind):
@@ -91,12 +91,12 @@ def test_the_hash_is_stable():
 
 def test_name_conflict_increments_collision_count():
     found = deployment()
-    taken = replica_set(revisions.new_name(found), 1, image="other")
+    taken = replica_set(revisions.new_replica_set_name(found), 1, image="other")
     actions = decide(found, namesake=taken)
     assert not of_type(actions, Create)
     assert status_of(actions)["collisionCount"] == 1
     again = {**found, "status": {"collisionCount": 1}}
-    assert revisions.new_name(again) != revisions.new_name(found)
+    assert revisions.new_replica_set_name(again) != revisions.new_replica_set_name(found)
 
 
 def test_rejected_creation_is_reported_and_retried():
@@ -228,7 +228,7 @@ def test_resuming_restarts_progress_deadline():
         "lastTransitionTime": rfc3339(NOW - 9999),
     }
     status: dict = {"conditions": [paused]}
-    progress.note_pause(deployment(), status, NOW)
+    progress.update_paused_condition(deployment(), status, NOW)
     (resumed,) = status["conditions"]
     assert (resumed["reason"], resumed["lastUpdateTime"]) == ("DeploymentResumed", rfc3339(NOW))
 

@@ -4,8 +4,8 @@ import pytest
 
 from kubus.actors.controller_manager.objects.pods import condition, is_active, is_terminal, phase
 from kubus.actors.controller_manager.workloads.job.controller import JobController, JobOrphanController
-from kubus.actors.controller_manager.workloads.job.indexes import Indexes
-from kubus.actors.controller_manager.workloads.job.job_pod import TRACKING_FINALIZER, index_of, new_pod
+from kubus.actors.controller_manager.workloads.job.indexes import IndexSet
+from kubus.actors.controller_manager.workloads.job.job_pod import TRACKING_FINALIZER, completion_index, new_pod
 from kubus.actors.controller_manager.workloads.job.reconcile import reconcile
 from kubus.api.meta import rfc3339
 from tests.actors.controller_manager.objects import Object, template
@@ -75,11 +75,11 @@ class World(Simulation):
 
 
 def test_completed_indexes_are_written_as_ranges():
-    found = Indexes.parse("1,3-5,7,8,20-90", 30) | [2, 6]
+    found = IndexSet.parse("1,3-5,7,8,20-90", 30) | [2, 6]
     assert str(found) == "1-8,20-29" and len(found) == 18
     assert [index in found for index in (0, 1, 8, 9, 20, 29, 30)] == [False, True, True, False, True, True, False]
-    assert found.first_missing(4, 22) == [0, 9, 10, 11] and Indexes([(0, 4)]).first_missing(3, 5) == []
-    assert str(Indexes.parse("x,,2-1,4", 9)) == "4" and str(Indexes.parse("3,4", 9)) == "3,4"
+    assert found.first_missing(4, 22) == [0, 9, 10, 11] and IndexSet([(0, 4)]).first_missing(3, 5) == []
+    assert str(IndexSet.parse("x,,2-1,4", 9)) == "4" and str(IndexSet.parse("3,4", 9)) == "3,4"
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -113,9 +113,9 @@ def test_each_index_succeeds_once(seed):
     )
     world.run(60_000)
     assert world.job["status"]["completedIndexes"] == "0-8" and world.job["status"]["succeeded"] == 9
-    done = sorted(index_of(pod) for pod in world.world.all("pods") if phase(pod) == "Succeeded")
+    done = sorted(completion_index(pod) for pod in world.world.all("pods") if phase(pod) == "Succeeded")
     assert done == list(range(9))
-    pod = next(pod for pod in world.world.all("pods") if index_of(pod) == 4)
+    pod = next(pod for pod in world.world.all("pods") if completion_index(pod) == 4)
     assert pod["spec"]["hostname"] == "work-4" and pod["metadata"]["name"].startswith("work-4-")
     assert pod["spec"]["containers"][0]["env"][0]["name"] == "JOB_COMPLETION_INDEX"
 
@@ -194,7 +194,7 @@ def test_failure_policy_ignores_or_fails_by_exit_code():
 @pytest.mark.parametrize("seed", SEEDS)
 def test_failures_are_counted_per_index(seed):
     limits = {"completionMode": "Indexed", "backoffLimitPerIndex": 1, "backoffLimit": 2**31 - 1}
-    world = World(seed, job(5, 5, **limits), fate=lambda pod: int(index_of(pod) in (1, 3)))
+    world = World(seed, job(5, 5, **limits), fate=lambda pod: int(completion_index(pod) in (1, 3)))
     world.run(60_000)
     status = world.job["status"]
     assert (status["completedIndexes"], status["failedIndexes"]) == ("0,2,4", "1,3")
@@ -207,7 +207,7 @@ def test_failures_are_counted_per_index(seed):
 def test_success_policy_deletes_remaining_pods():
     policy = {"rules": [{"succeededIndexes": "0-2", "succeededCount": 1}]}
     world = World(6, job(5, 5, completionMode="Indexed", successPolicy=policy), {},
-                  fate=lambda pod: 0 if index_of(pod) == 2 else None)  # fmt: skip
+                  fate=lambda pod: 0 if completion_index(pod) == 2 else None)  # fmt: skip
     world.run()
     assert world.why("Complete") == "SuccessPolicy" and world.active == []
     assert world.job["status"]["completedIndexes"] == "2"

@@ -9,9 +9,13 @@ from kubus.actors.controller_manager.control_loop.actions import (
     RequeueAfter,
     Update,
 )
-from kubus.actors.controller_manager.objects.ownership import claim
-from kubus.actors.controller_manager.workloads.replicaset.ranking import rank_for_deletion
-from kubus.actors.controller_manager.workloads.replicaset.reconcile import BURST_REPLICAS, REPLICA_SETS, reconcile
+from kubus.actors.controller_manager.objects.ownership import claim_objects
+from kubus.actors.controller_manager.workloads.replicaset.reconcile import (
+    BURST_REPLICAS,
+    REPLICA_SETS,
+    rank_for_deletion,
+    reconcile,
+)
 from kubus.api.meta import rfc3339
 from tests.actors.controller_manager.objects import NOW, pod, reference, replica_set
 
@@ -142,7 +146,9 @@ def test_invalid_deletion_cost_counts_as_zero():
 
 
 def claimed(owner, pods):
-    return claim(REPLICA_SETS, owner, "pods", pods, lambda found: found["metadata"]["labels"].get("app") == "web")
+    return claim_objects(
+        REPLICA_SETS, owner, "pods", pods, lambda found: found["metadata"]["labels"].get("app") == "web"
+    )
 
 
 def test_orphans_that_match_are_adopted_after_the_owner_was_confirmed():
