@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.builtin.rows import row
 from kubus.actors.apiserver.resources.columns.cells import AGE, NAME, computed
 from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.resource_builders import row
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause

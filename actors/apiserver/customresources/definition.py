@@ -11,10 +11,10 @@ import orjson
 
 from kubus.actors.apiserver.customresources import conditions, version_checks
 from kubus.actors.apiserver.customresources.schema import structural
-from kubus.actors.apiserver.resources.builtin.rows import row
 from kubus.actors.apiserver.resources.columns.cells import CREATED_AT, NAME
 from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.resource_builders import row
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause

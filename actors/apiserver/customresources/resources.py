@@ -10,9 +10,9 @@ from kubus.actors.apiserver.customresources.scale import CustomScale
 from kubus.actors.apiserver.customresources.schema.shape import PRESERVE_ALL, CustomShape
 from kubus.actors.apiserver.customresources.strategy import CustomStrategy
 from kubus.actors.apiserver.customresources.versions import Conversion, ConvertMany, Version
-from kubus.actors.apiserver.resources.builtin.rows import SCALE, status_of
 from kubus.actors.apiserver.resources.discovery.priorities import version_order
 from kubus.actors.apiserver.resources.resource import STANDARD_VERBS, Resource, Subresource
+from kubus.actors.apiserver.resources.resource_builders import SCALE, status_of
 from kubus.actors.apiserver.resources.selectable import FieldReader, text
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.stored_cache import StoredCache

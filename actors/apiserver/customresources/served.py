@@ -16,7 +16,7 @@ from kubus.actors.apiserver.customresources.resources import resources_of, stora
 from kubus.actors.apiserver.customresources.versions import ConvertMany, Version
 from kubus.actors.apiserver.request.steps import Steps
 from kubus.actors.apiserver.resources.apply.kinds import KINDS
-from kubus.actors.apiserver.resources.builtin import metrics
+from kubus.actors.apiserver.resources.registry import METRICS_GROUP
 from kubus.actors.apiserver.resources.resource import Registry, Resource
 from kubus.actors.apiserver.resources.schema import SCHEMAS
 from kubus.actors.apiserver.storage.cache.entry import Entry
@@ -27,7 +27,7 @@ Object = dict[str, Any]
 Converter = Callable[[Object], ConvertMany | None]  # takes a CRD
 
 # Groups that are add-ons in Kubernetes. Kubus serves them itself until an APIService names another server.
-REPLACEABLE_GROUPS = frozenset({metrics.GROUP})
+REPLACEABLE_GROUPS = frozenset({METRICS_GROUP})
 
 
 class ServedResources(Registry):

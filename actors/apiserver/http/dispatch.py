@@ -29,7 +29,7 @@ from kubus.actors.apiserver.request.call import (
     UpgradeResponse,
 )
 from kubus.actors.apiserver.request.handler import Handler
-from kubus.actors.apiserver.resources.uids import new_uid
+from kubus.actors.apiserver.resources.prepare import new_uid
 from kubus.actors.apiserver.verbs.connect.wire import WireClosedError
 from kubus.api import errors
 

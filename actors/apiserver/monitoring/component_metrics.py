@@ -12,7 +12,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from kubus.actors.apiserver.monitoring import health
-from kubus.actors.apiserver.resources.discovery.version import version_info
+from kubus.actors.apiserver.resources.discovery.discovery import version_info
 from kubus.actors.apiserver.resources.resource import Resource
 
 ApiServices = Callable[[], Mapping[str, Mapping[str, Any]]]

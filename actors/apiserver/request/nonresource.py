@@ -16,9 +16,9 @@ from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.request.steps import run_steps_async
 from kubus.actors.apiserver.resources.discovery import discovery
+from kubus.actors.apiserver.resources.discovery.discovery import version_info
 from kubus.actors.apiserver.resources.discovery.openapi import Form
 from kubus.actors.apiserver.resources.discovery.openapi_parts import Document
-from kubus.actors.apiserver.resources.discovery.version import version_info
 from kubus.actors.apiserver.serializer.negotiation import negotiate, wants_aggregated_discovery
 from kubus.actors.apiserver.serializer.protobuf.openapi_v2 import MEDIA_TYPE as OPENAPI_V2_PROTOBUF
 from kubus.api import errors

@@ -1,7 +1,7 @@
 """The built-in kinds, and the operations that the API server applies to objects of any kind.
 
 registry, resource   the registry and the `Resource` that describes each API resource
-builtin/             the built-in resources, by API group
+resource_builders    helpers for defining resources
 schema/              type checking of objects, based on the upstream OpenAPI schemas
 kinds/               defaulting and validation for each kind
 validation/          metadata validation and field errors, common to all kinds

@@ -19,10 +19,9 @@ from kubus.actors.apiserver.request.offload import in_thread_if_long, run_by_siz
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.tracking import track_create
-from kubus.actors.apiserver.resources.prepare import generate_name, prepare_for_create
+from kubus.actors.apiserver.resources.prepare import generate_name, new_uid, prepare_for_create
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.uids import new_uid
-from kubus.actors.apiserver.resources.validation.owners import remove_duplicates
+from kubus.actors.apiserver.resources.validation.metadata import remove_duplicates
 from kubus.actors.apiserver.resources.validation.validation import validate
 from kubus.actors.apiserver.storage.allocation.allocator import Allocator, allocator_for
 from kubus.actors.apiserver.storage.cache.entry import Entry

@@ -18,7 +18,7 @@ from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_time
 from kubus.actors.apiserver.resources.patch.patch import apply_patch
 from kubus.actors.apiserver.resources.prepare import carry_over, prepare_for_status_update, prepare_for_update
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.validation.owners import remove_duplicates
+from kubus.actors.apiserver.resources.validation.metadata import remove_duplicates
 from kubus.actors.apiserver.resources.validation.validation import validate, validate_status, validate_subresource
 from kubus.actors.apiserver.serializer.decode import decode
 from kubus.actors.apiserver.storage.allocation.allocator import Allocator, allocated_keys_of, allocator_for

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from kubus.actors.apiserver.resources.discovery.version import MINOR
+from kubus.actors.apiserver.resources.discovery.discovery import MINOR
 from kubus.cli import main
 from kubus.cluster.machine import install, kubectl
 from kubus.cluster.machine.install import Need

@@ -14,7 +14,7 @@ from kubus.actors.apiserver.monitoring.audit.file import LineWriter
 from kubus.actors.apiserver.monitoring.audit.policy import COMPLETE, PANIC, RECEIVED, STARTED, Policy, Rule
 from kubus.actors.apiserver.request.call import JSON, ApiCall, ApiResponse, StreamResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo
-from kubus.actors.apiserver.resources.uids import new_uid
+from kubus.actors.apiserver.resources.prepare import new_uid
 from kubus.runtime.clock import Clock
 
 Decide = Callable[[ApiCall, RequestInfo], tuple[bool, str]]

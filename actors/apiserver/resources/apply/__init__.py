@@ -5,14 +5,12 @@ configuration into the object. It fails on conflicts with other managers unless 
 manager no longer applies, unless another manager owns them.
 
     field_set       FieldsV1 sets and set operations
-    path_elements   path elements: `f:name`, `k:{"name":"x"}`, `v:"x"`, `i:0`
     types           merge types (atomic, granular, associative list) and comparison
     kinds           the merge type of each built-in or custom kind
     values          merging, field removal, and the field set of a configuration
     managers        managedFields entries: identity, order, limits, validation
     tracking        field ownership for create and update requests
     server_side     the apply algorithm, with conflict detection and pruning
-    last_applied    migration from kubectl's client-side apply
     type_check      type errors in a configuration
     request         decoding of apply requests and filtering for subresources
 

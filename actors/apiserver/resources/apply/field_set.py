@@ -13,7 +13,65 @@ callers can detect changes with `is`.
 from collections.abc import Iterator
 from typing import Any
 
-from kubus.actors.apiserver.resources.apply import path_elements
+import orjson
+
+FIELD, KEY, VALUE, INDEX = "f:", "k:", "v:", "i:"
+NO_KEY = "k:{}"  # an item that lacks all key fields; invalid in an applied configuration
+
+
+class InvalidPathElementError(ValueError):
+    """A string is not a valid FieldsV1 path element."""
+
+
+def of_key(item: Any, keys: tuple[str, ...], defaults: dict[str, Any]) -> str:
+    """Return the path element of a keyed list item. `keys` must be sorted. A missing key is defaulted or omitted."""
+    if type(item) is not dict:
+        return NO_KEY
+    if len(keys) == 1:
+        value = item.get(keys[0])
+        if type(value) is str and '"' not in value and "\\" not in value and value.isprintable():
+            return f'k:{{"{keys[0]}":"{value}"}}'
+    found = {}
+    for key in keys:
+        value = item.get(key)
+        if value is None:
+            value = defaults.get(key)
+        if value is not None:
+            found[key] = value
+    return KEY + orjson.dumps(found, option=orjson.OPT_SORT_KEYS).decode()
+
+
+def of_value(item: Any) -> str:
+    return VALUE + orjson.dumps(item, option=orjson.OPT_SORT_KEYS).decode()
+
+
+def canonical(element: str) -> str:
+    """Return the canonical form of a path element. Raises InvalidPathElementError if it is invalid."""
+    kind, rest = element[:2], element[2:]
+    if kind == FIELD:
+        return element
+    if kind not in (KEY, VALUE, INDEX):
+        raise InvalidPathElementError(f"missing or unknown path element type in {element!r}")
+    try:
+        value = orjson.loads(rest)
+    except orjson.JSONDecodeError as error:
+        raise InvalidPathElementError(f"path element {element!r} is not JSON: {error}") from error
+    if kind == KEY and type(value) is not dict:
+        raise InvalidPathElementError(f"the key of path element {element!r} is not an object")
+    if kind == INDEX and type(value) is not int:
+        raise InvalidPathElementError(f"the index of path element {element!r} is not an integer")
+    return kind + orjson.dumps(value, option=orjson.OPT_SORT_KEYS).decode()
+
+
+def text(element: str) -> str:
+    """Format a path element for error messages."""
+    kind, rest = element[:2], element[2:]
+    if kind == FIELD:
+        return "." + rest
+    if kind == KEY:
+        return f"[{','.join(f'{key}={orjson.dumps(value).decode()}' for key, value in orjson.loads(rest).items())}]"
+    return f"[={rest}]" if kind == VALUE else f"[{rest}]"
+
 
 Fields = dict[str, Any]
 
@@ -132,7 +190,7 @@ def paths(fields: Fields, prefix: tuple[str, ...] = ()) -> Iterator[tuple[str, .
 
 def path_text(path: tuple[str, ...]) -> str:
     """Format a path for error messages, such as `.spec.containers[name="web"].image`."""
-    return "".join(path_elements.text(element) for element in path)
+    return "".join(text(element) for element in path)
 
 
 def decode_field_set(value: Any) -> Fields:
@@ -149,7 +207,7 @@ def _decoded(value: Any) -> Fields:
             found[SELF] = MEMBER
             continue
         try:
-            found[path_elements.canonical(element)] = _decoded(node)
-        except path_elements.InvalidPathElementError as error:
+            found[canonical(element)] = _decoded(node)
+        except InvalidPathElementError as error:
             raise InvalidFieldsError(str(error)) from error
     return MEMBER if len(found) == 1 and SELF in found else found

@@ -10,19 +10,56 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.resources import schema
-from kubus.actors.apiserver.resources.apply import last_applied, tracking
+from kubus.actors.apiserver.resources.apply import field_set, tracking
+from kubus.actors.apiserver.resources.apply.field_set import EMPTY, Fields
 from kubus.actors.apiserver.resources.apply.kinds import KINDS
 from kubus.actors.apiserver.resources.apply.managers import Writer
 from kubus.actors.apiserver.resources.apply.server_side import ApplyConflictError, apply
 from kubus.actors.apiserver.resources.apply.type_check import shape_of, type_errors
 from kubus.actors.apiserver.resources.apply.types import Granular
-from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check
+from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check, fields_of
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema.shapes import Shape, Struct
+from kubus.actors.apiserver.resources.validation.metadata import validate_annotation
 from kubus.actors.apiserver.serializer import body as bodies
 from kubus.actors.apiserver.serializer import decode
 from kubus.api import errors
 from kubus.api.errors import ApiError
+
+ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
+KUBECTL = "kubectl"
+
+
+def transferable_fields(of: Granular, live: dict[str, Any]) -> Fields:
+    """Return the fields that still have the values set by the last client-side apply."""
+    text = (live["metadata"].get("annotations") or {}).get(ANNOTATION)
+    if not text:
+        return EMPTY
+    try:
+        last = orjson.loads(text)
+    except orjson.JSONDecodeError:
+        return EMPTY  # clients write this annotation, so ignore an invalid one
+    if type(last) is not dict or last.get("apiVersion") != live["apiVersion"] or type(last.get("metadata")) is not dict:
+        return EMPTY
+    taken, removed = of.compare(last, live)
+    changed = field_set.union(taken or EMPTY, removed or EMPTY)
+    return field_set.difference(fields_of(of, last), changed)
+
+
+def update_annotation(obj: dict[str, Any], config: dict[str, Any]) -> None:
+    """Update the last-applied annotation if the object has one. Remove it if the annotations become too large."""
+    annotations = obj["metadata"].get("annotations") or {}
+    if not annotations.get(ANNOTATION):
+        return
+    metadata = {name: part for name, part in config["metadata"].items() if name != tracking.MANAGED_FIELDS}
+    if ANNOTATION in (metadata.get("annotations") or {}):
+        metadata["annotations"] = {k: v for k, v in metadata["annotations"].items() if k != ANNOTATION}
+    text = orjson.dumps({**config, "metadata": metadata}, option=orjson.OPT_SORT_KEYS).decode() + "\n"
+    renewed = {**annotations, ANNOTATION: text}
+    if validate_annotation(renewed, ""):
+        del renewed[ANNOTATION]
+    obj["metadata"]["annotations"] = renewed
+
 
 MEDIA_TYPE = "application/apply-patch+yaml"
 
@@ -136,13 +173,13 @@ def apply_configuration(live: dict[str, Any], config: dict[str, Any], writer: Wr
     A live object without a uid stands for one that does not exist yet. Raises ApiError (Conflict).
     """
     of = KINDS.of(live["apiVersion"], live["kind"])
-    is_kubectl = writer.manager == last_applied.KUBECTL
+    is_kubectl = writer.manager == KUBECTL
     try:
         made = apply(of, live, config, writer, force)
     except ApplyConflictError as conflict:
         rest = conflict
         if is_kubectl:
-            rest = conflict.without(last_applied.transferable_fields(of, live))
+            rest = conflict.without(transferable_fields(of, live))
         if rest.conflicts:
             raise rest.api_error() from conflict
         made = apply(of, live, config, writer, True)
@@ -150,7 +187,7 @@ def apply_configuration(live: dict[str, Any], config: dict[str, Any], writer: Wr
         orjson.loads(orjson.dumps(made)), live["apiVersion"], live["kind"], decode.IGNORE, []
     )
     if is_kubectl:
-        last_applied.update_annotation(made, config)
+        update_annotation(made, config)
     return made
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.resources.apply import path_elements
+from kubus.actors.apiserver.resources.apply import field_set
 from kubus.actors.apiserver.resources.apply.types import Granular, Items, Type
 from kubus.actors.apiserver.resources.schema.shapes import LEAF_SHAPES, LeafShape, ListOf, MapOf, Shape, Struct
 from kubus.actors.apiserver.resources.validation.field import format_truncated, go_format
@@ -63,7 +63,7 @@ def _in_list(shape: ListOf, of: Type, value: Any, path: str) -> Iterator[str]:
         return
     keyed = of if isinstance(of, Items) and of.keys else None
     for i, item in enumerate(value):
-        where = path_elements.text(keyed.element(item)) if keyed else f"[{i}]"
+        where = field_set.text(keyed.element(item)) if keyed else f"[{i}]"
         yield from type_errors(shape.item, keyed.item if keyed else None, item, path + where)
 
 

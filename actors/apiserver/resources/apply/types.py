@@ -11,7 +11,7 @@ It runs on every write, so it descends only into parts that differ and caches pa
 from collections.abc import Iterator, Mapping
 from typing import Any, Union
 
-from kubus.actors.apiserver.resources.apply import path_elements
+from kubus.actors.apiserver.resources.apply import field_set
 from kubus.actors.apiserver.resources.apply.field_set import EMPTY, MEMBER, SELF, Fields
 
 Type = Union["Granular", "Items", None]
@@ -47,7 +47,7 @@ class Granular:
         """Return the path element and the type of a field."""
         found = self._elements.get(name)
         if found is None:
-            found = (path_elements.FIELD + name, self.fields.get(name, self.other))
+            found = (field_set.FIELD + name, self.fields.get(name, self.other))
             if name in self.fields:  # undeclared names come from clients and would grow the cache without bound
                 self._elements[name] = found
         return found
@@ -128,7 +128,7 @@ class Items:
         self.defaults = {key: value for key, value in (defaults or {}).items() if key in keys}
 
     def element(self, item: Any) -> str:
-        return path_elements.of_key(item, self.keys, self.defaults) if self.keys else path_elements.of_value(item)
+        return field_set.of_key(item, self.keys, self.defaults) if self.keys else field_set.of_value(item)
 
     def elements(self, items: list) -> Iterator[tuple[str, Any]]:
         for item in items:

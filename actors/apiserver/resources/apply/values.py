@@ -7,7 +7,7 @@ the other items keep the order of the live object.
 from collections.abc import Iterator
 from typing import Any
 
-from kubus.actors.apiserver.resources.apply import path_elements
+from kubus.actors.apiserver.resources.apply import field_set
 from kubus.actors.apiserver.resources.apply.field_set import MEMBER, SELF, Fields, is_member
 from kubus.actors.apiserver.resources.apply.types import Granular, Items, Type
 
@@ -30,13 +30,13 @@ def check(of: Type, value: Any, path: str = "") -> None:
 def _check_items(of: Items, items: list, path: str) -> None:
     seen: set[str] = set()
     for i, (element, item) in enumerate(of.elements(items)):
-        if element == path_elements.NO_KEY:
+        if element == field_set.NO_KEY:
             names = ", ".join(f'"{key}"' for key in of.keys)
             raise InvalidConfigurationError(
                 f"{path}: element {i}: associative list with keys has an element that omits all key fields [{names}] "
                 "(and doesn't have default values for any key fields)"
             )
-        shown = path_elements.text(element)
+        shown = field_set.text(element)
         if element in seen:
             raise InvalidConfigurationError(f"{path}: duplicate entries for key {shown}")
         seen.add(element)

@@ -10,21 +10,80 @@ from typing import Any
 
 import orjson
 
+from kubus.actors.apiserver.admission.plugins.priority import PREEMPT, SYSTEM_PRIORITIES
 from kubus.actors.apiserver.request.call import AUTHENTICATED, MASTERS, ApiCall, Identity, StreamResponse
 from kubus.actors.apiserver.request.handler import Handler
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources.bootstrap import (
-    dns_service,
-    kubernetes_service,
-    policy,
-    priority_classes,
-    rbac_reconciliation,
-    service_network,
-)
+from kubus.actors.apiserver.resources.bootstrap import kubernetes_service, policy, rbac_reconciliation, service_network
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.api.addresses import dns_addresses
-from kubus.api.cluster_dns import is_own_dns
+from kubus.api.addresses import DNS, dns_address, dns_addresses, nodes_of_role
+from kubus.api.cluster_dns import KEY, OWNER, OWNER_LABEL, addresses_of, is_own_dns
+from kubus.api.config import ClusterConfig
+
+_DESCRIPTIONS = {
+    "system-cluster-critical": "Used for system critical pods that must run in the cluster, but can be moved to "
+    "another node if necessary.",
+    "system-node-critical": "Used for system critical pods that must not be moved from their current node.",
+}
+
+
+def objects() -> list[dict[str, Any]]:
+    return [
+        {
+            "kind": "PriorityClass",
+            "apiVersion": "scheduling.k8s.io/v1",
+            "metadata": {"name": name},
+            "value": value,
+            "preemptionPolicy": PREEMPT,
+            "description": _DESCRIPTIONS[name],
+        }
+        for name, value in SYSTEM_PRIORITIES.items()
+    ]
+
+
+NAMESPACE, _, NAME = KEY.partition("/")
+LABELS = {
+    "k8s-app": "kube-dns",
+    "kubernetes.io/cluster-service": "true",  # `kubectl cluster-info` shows it
+    "kubernetes.io/name": "KubeDNS",
+    OWNER_LABEL: OWNER,
+}
+PORTS = (("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP"))
+
+
+def service(config: ClusterConfig) -> dict[str, Any]:
+    address = dns_address(config)
+    ports = [{"name": name, "port": port, "protocol": protocol, "targetPort": port} for name, port, protocol in PORTS]
+    return {
+        "kind": "Service",
+        "apiVersion": "v1",
+        "metadata": {"name": NAME, "namespace": NAMESPACE, "labels": LABELS},
+        "spec": {
+            "clusterIP": address,
+            "clusterIPs": [address],
+            "type": "ClusterIP",
+            "sessionAffinity": "None",
+            "ports": ports,
+        },
+    }
+
+
+def is_enabled(config: ClusterConfig) -> bool:
+    """Return whether cluster DNS runs on a configured node or pool, or will run on workers that join later."""
+    awaits_workers = any(node.address for node in config.nodes.values()) and not nodes_of_role(config, "kubelet")
+    in_pools = any(DNS in pool.node.roles for pool in config.pools.values())
+    return bool(nodes_of_role(config, DNS)) or in_pools or (config.dns.enabled and awaits_workers)
+
+
+def with_ipv6_address(stored: dict[str, Any], config: ClusterConfig) -> dict[str, Any] | None:
+    """Return the Service with its IPv6 cluster IP added, or None if nothing is missing."""
+    wanted = dns_addresses(config)
+    if not is_own_dns(stored) or len(addresses_of(stored)) >= len(wanted):
+        return None
+    both = {"clusterIPs": [stored["spec"]["clusterIP"], wanted[1]], "ipFamilies": ["IPv4", "IPv6"]}
+    return {**stored, "spec": {**stored["spec"], **both, "ipFamilyPolicy": "PreferDualStack"}}
+
 
 CHECK_INTERVAL_S = 1.0  # interval between checks for deleted objects, which only read a few cache keys
 
@@ -42,7 +101,7 @@ async def ensure_all(server: Server, handler: Handler, address: tuple[str, int])
     for obj in _system_namespaces():
         await _ensure(server, handler, obj)
     await _ensure_policy(server, handler)
-    for obj in priority_classes.objects():
+    for obj in objects():
         await _ensure(server, handler, obj)
     await _ensure_service_network(server, handler)
     await _mark_service_cidr_ready(server, handler)
@@ -66,8 +125,8 @@ async def _ensure_dns(server: Server, handler: Handler) -> bool:
 
     In an upgraded cluster, another Service may already have its cluster IP.
     """
-    wanted = dns_service.service(server.config)
-    if dns_service.is_enabled(server.config):
+    wanted = service(server.config)
+    if is_enabled(server.config):
         try:
             await _ensure(server, handler, wanted)
             await _extend_dns(server, handler, wanted)
@@ -75,7 +134,7 @@ async def _ensure_dns(server: Server, handler: Handler) -> bool:
         except BootstrapError as error:
             server.log.warning("cannot create the kube-dns Service; set dns.address to a free IP", why=str(error))
     elif (entry := _stored(server, wanted)) is not None and is_own_dns(entry.decode()):
-        path = f"{_path(_resource_of(server, wanted), dns_service.NAMESPACE)}/{dns_service.NAME}"
+        path = f"{_path(_resource_of(server, wanted), NAMESPACE)}/{NAME}"
         await _send(handler, "DELETE", path, {}, accept=(200, 404))
     return False
 
@@ -86,10 +145,10 @@ async def _extend_dns(server: Server, handler: Handler, made: dict[str, Any]) ->
         return
     await server.barrier.fresh()
     entry = _stored(server, made)
-    larger = dns_service.with_ipv6_address(entry.decode(), server.config) if entry is not None else None
+    larger = with_ipv6_address(entry.decode(), server.config) if entry is not None else None
     if larger is not None:
         try:
-            path = f"{_path(_resource_of(server, made), dns_service.NAMESPACE)}/{dns_service.NAME}"
+            path = f"{_path(_resource_of(server, made), NAMESPACE)}/{NAME}"
             await _send(handler, "PUT", path, larger, accept=(200, 404, 409))
         except BootstrapError as error:
             server.log.warning("cannot add an IPv6 address to the kube-dns Service", why=str(error))
@@ -110,7 +169,7 @@ async def _ensure_policy(server: Server, handler: Handler) -> None:
 
 async def recreate_deleted_objects(server: Server, handler: Handler, address: tuple[str, int]) -> None:
     """Recreate the system Namespaces and Services whenever they are deleted. Runs until cancelled."""
-    has_dns = _stored(server, dns_service.service(server.config)) is not None
+    has_dns = _stored(server, service(server.config)) is not None
     while True:
         await asyncio.sleep(CHECK_INTERVAL_S)
         for obj in (*_system_namespaces(), *kubernetes_service.objects(server.config, address)):
@@ -119,7 +178,7 @@ async def recreate_deleted_objects(server: Server, handler: Handler, address: tu
                     await _ensure(server, handler, obj)
                 except BootstrapError as error:
                     server.log.warning("cannot recreate a deleted system object; retrying", why=str(error))
-        if has_dns and _stored(server, dns_service.service(server.config)) is None:
+        if has_dns and _stored(server, service(server.config)) is None:
             has_dns = await _ensure_dns(server, handler)
 
 

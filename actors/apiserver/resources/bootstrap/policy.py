@@ -7,17 +7,111 @@ with their aggregated rules already filled in. Tests compare each object with th
 from typing import Any
 
 from kubus.actors.apiserver.resources.bootstrap.controller_roles import CONTROLLER_ROLES, PREFIX
-from kubus.actors.apiserver.resources.bootstrap.kubus_roles import (
-    CONTROLLER_MANAGER,
-    DNS,
-    METRICS_READER,
-    OWN_ROLES,
-    PROXY,
-)
-from kubus.actors.apiserver.resources.bootstrap.namespace_roles import NAMESPACE_BINDINGS, NAMESPACE_ROLES
-from kubus.actors.apiserver.resources.bootstrap.rules import Rule
-from kubus.actors.apiserver.resources.bootstrap.system_roles import SYSTEM_ROLES
-from kubus.actors.apiserver.resources.bootstrap.user_rules import USER_RULES
+from kubus.actors.apiserver.resources.bootstrap.rules import EVENTS, READ, Rule, rule
+from kubus.actors.apiserver.resources.bootstrap.system_roles import SYSTEM_ROLES, USER_RULES
+
+# Namespace -> name -> rules.
+NAMESPACE_ROLES: dict[str, dict[str, list[Rule]]] = {
+    "kube-public": {
+        "system:controller:bootstrap-signer": [
+            rule(READ, "configmaps"),
+            rule("update", "configmaps", "", "cluster-info"),
+            EVENTS,
+        ],
+    },
+    "kube-system": {
+        "extension-apiserver-authentication-reader": [
+            rule(READ, "configmaps", "", "extension-apiserver-authentication")
+        ],
+        "system::leader-locking-kube-controller-manager": [
+            rule("get update", "configmaps", "", "kube-controller-manager"),
+            rule("watch", "configmaps"),
+            rule("create get list update watch", "leasecandidates leases", "coordination.k8s.io"),
+        ],
+        "system::leader-locking-kube-scheduler": [
+            rule("get update", "configmaps", "", "kube-scheduler"),
+            rule("watch", "configmaps"),
+            rule("create get list update watch", "leasecandidates leases", "coordination.k8s.io"),
+        ],
+        "system:controller:bootstrap-signer": [rule(READ, "secrets")],
+        "system:controller:cloud-provider": [rule("create get list watch", "configmaps")],
+        "system:controller:token-cleaner": [rule("delete get list watch", "secrets"), EVENTS],
+    },
+}
+
+# (namespace, binding name, role name or "" if it is the same, subjects)
+NAMESPACE_BINDINGS = [
+    ("kube-public", "system:controller:bootstrap-signer", "", ["ServiceAccount bootstrap-signer"]),
+    ("kube-system", "system:controller:bootstrap-signer", "", ["ServiceAccount bootstrap-signer"]),
+    ("kube-system", "system:controller:cloud-provider", "", ["ServiceAccount cloud-provider"]),
+    ("kube-system", "system:controller:token-cleaner", "", ["ServiceAccount token-cleaner"]),
+    (
+        "kube-system",
+        "system::extension-apiserver-authentication-reader",
+        "extension-apiserver-authentication-reader",
+        ["User system:kube-controller-manager", "User system:kube-scheduler"],
+    ),
+    (
+        "kube-system",
+        "system::leader-locking-kube-controller-manager",
+        "",
+        [
+            "User system:kube-controller-manager",
+            "ServiceAccount kube-controller-manager",
+            "ServiceAccount leader-election-controller",
+        ],
+    ),
+    (
+        "kube-system",
+        "system::leader-locking-kube-scheduler",
+        "",
+        ["User system:kube-scheduler", "ServiceAccount kube-scheduler"],
+    ),
+]
+
+
+CONTROLLER_MANAGER = "kubus:controller-manager"
+DNS = "kubus:dns"
+PROXY = "kubus:proxy"
+METRICS_READER = "kubus:aggregated-metrics-reader"  # replaces the role of metrics-server, as metrics are built in
+
+OWN_ROLES: dict[str, list[Rule]] = {
+    CONTROLLER_MANAGER: [
+        rule("delete deletecollection get patch update", "*", "*"),
+        rule("create", "configmaps endpoints persistentvolumeclaims persistentvolumes pods serviceaccounts"),
+        rule("create", "nodes pods/eviction"),
+        rule("create", "controllerrevisions replicasets", "apps"),
+        rule("create", "jobs", "batch"),
+        rule("create", "endpointslices", "discovery.k8s.io"),
+        rule("create", "resourceclaims", "resource.k8s.io"),
+        rule("create", "storageclasses volumeattachments", "storage.k8s.io"),
+        rule(
+            "approve",
+            "signers",
+            "certificates.k8s.io",
+            "kubernetes.io/kube-apiserver-client-kubelet kubernetes.io/kubelet-serving",
+        ),
+        rule(
+            "sign",
+            "signers",
+            "certificates.k8s.io",
+            "kubernetes.io/kube-apiserver-client kubernetes.io/kube-apiserver-client-kubelet "
+            "kubernetes.io/kubelet-serving kubernetes.io/legacy-unknown",
+        ),
+        # role aggregation grants rules that it does not hold
+        rule("escalate", "clusterroles", "rbac.authorization.k8s.io"),
+    ],
+    DNS: [
+        rule("list watch", "namespaces services"),
+        rule("list watch", "endpointslices", "discovery.k8s.io"),
+    ],
+    PROXY: [
+        rule("list watch", "namespaces pods"),
+        rule("list watch", "networkpolicies", "networking.k8s.io"),
+    ],
+    METRICS_READER: [rule(READ, "nodes pods", "metrics.k8s.io")],
+}
+
 
 GROUP = "rbac.authorization.k8s.io"
 API_VERSION = f"{GROUP}/v1"

@@ -3,10 +3,35 @@
 from collections.abc import Callable
 from typing import Any
 
+import orjson
+
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
+
+
+def remove_duplicates(metadata: dict[str, Any]) -> list[str]:
+    """Remove duplicate owner references in place, and return a warning if there were any."""
+    owners = metadata.get("ownerReferences")
+    if not owners or len(owners) < 2:
+        return []
+    kept: dict[bytes, dict[str, Any]] = {}
+    repeated: list[str] = []
+    for owner in owners:
+        key = orjson.dumps(owner, option=orjson.OPT_SORT_KEYS)
+        if key in kept:
+            repeated.append(owner.get("uid", ""))
+        kept.setdefault(key, owner)
+    if not repeated:
+        return []
+    metadata["ownerReferences"] = list(kept.values())
+    return [
+        ".metadata.ownerReferences contains duplicate entries; API server dedups owner references in 1.20+, and may "
+        "reject such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: "
+        + ", ".join(dict.fromkeys(repeated))
+    ]
+
 
 MAX_ANNOTATIONS_BYTES = 256 * 1024  # Kubernetes' limit of all annotations together: keys and values
 

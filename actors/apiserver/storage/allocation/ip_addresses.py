@@ -3,7 +3,7 @@
 import ipaddress
 from typing import Any
 
-from kubus.actors.apiserver.resources.uids import new_uid
+from kubus.actors.apiserver.resources.prepare import new_uid
 
 PREFIX = b"/registry/networking.k8s.io/ipaddresses/"
 FAMILY_LABEL = "ipaddress.kubernetes.io/ip-family"

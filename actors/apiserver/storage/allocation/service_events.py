@@ -3,7 +3,7 @@
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from kubus.actors.apiserver.resources.uids import new_uid
+from kubus.actors.apiserver.resources.prepare import new_uid
 from kubus.api.meta import now_rfc3339
 from kubus.runtime.clock import Clock
 

@@ -4,9 +4,8 @@ import orjson
 
 from kubus.actors.apiserver.request.steps import run_steps
 from kubus.actors.apiserver.resources.discovery import discovery
-from kubus.actors.apiserver.resources.discovery.discovery import Discovery
+from kubus.actors.apiserver.resources.discovery.discovery import Discovery, version_info
 from kubus.actors.apiserver.resources.discovery.priorities import Priority, in_order
-from kubus.actors.apiserver.resources.discovery.version import version_info
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import Registry
 

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.pods.pod_resize import validate_resize
+from kubus.actors.apiserver.resources.kinds.pods.pod import validate_resize
 
 
 def spec(requests: dict[str, str], **more: Any) -> dict[str, Any]:

@@ -1,6 +1,6 @@
 """Tests that validating a ResourceQuota with tens of thousands of scopes takes linear time."""
 
-from kubus.actors.apiserver.resources.kinds.workloads.quota_scopes import validate_scope
+from kubus.actors.apiserver.resources.kinds.workloads.policy import validate_scope
 from tests.stalls import measured
 
 SCOPES = [f"s{number}" for number in range(20_000)]

@@ -3,11 +3,11 @@
 import os
 import uuid
 
-from kubus.actors.apiserver.resources import uids
+from kubus.actors.apiserver.resources import prepare
 
 
 def test_uids_are_random_uuids_in_their_usual_form():
-    made = [uids.new_uid() for _ in range(500)]
+    made = [prepare.new_uid() for _ in range(500)]
     assert len(set(made)) == 500
     for text in made:
         parsed = uuid.UUID(text)
@@ -16,15 +16,15 @@ def test_uids_are_random_uuids_in_their_usual_form():
 
 
 def test_forked_child_does_not_reuse_parent_uids():
-    uids.new_uid()  # so that there are some in store
+    prepare.new_uid()  # so that there are some in store
     reader, writer = os.pipe()
     child = os.fork()
     if child == 0:
-        os.write(writer, uids.new_uid().encode())
+        os.write(writer, prepare.new_uid().encode())
         os._exit(0)
     os.waitpid(child, 0)
     of_child = os.read(reader, 100).decode()
     os.close(reader)
     os.close(writer)
     assert uuid.UUID(of_child).version == 4
-    assert of_child not in {uids.new_uid() for _ in range(2 * uids.BATCH_SIZE)}
+    assert of_child not in {prepare.new_uid() for _ in range(2 * prepare.BATCH_SIZE)}

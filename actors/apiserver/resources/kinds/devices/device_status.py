@@ -4,7 +4,6 @@ import ipaddress
 import re
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.conditions import validate_condition
 from kubus.actors.apiserver.resources.kinds.devices.device_claims import (
     RequestNames,
     request_names,
@@ -24,6 +23,7 @@ from kubus.actors.apiserver.resources.kinds.devices.device_parts import (
 )
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_node_selector
 from kubus.actors.apiserver.resources.kinds.storage.csi import validate_driver_name
+from kubus.actors.apiserver.resources.kinds.with_status import validate_condition
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 

@@ -3,7 +3,7 @@
 import ipaddress
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.networking.load_balancers import validate_ingress
+from kubus.actors.apiserver.resources.kinds.networking.service import validate_ingress
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
 from kubus.actors.apiserver.resources.kinds.pods.probes import validate_port
 from kubus.actors.apiserver.resources.kinds.with_status import WithStatus

@@ -8,9 +8,8 @@ from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import default_tem
 from kubus.actors.apiserver.resources.kinds.pods.pod_spec import validate_template
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import name_warnings, template_warnings
 from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
-from kubus.actors.apiserver.resources.kinds.workloads.job_indexes import MANY_COMPLETIONS
 from kubus.actors.apiserver.resources.kinds.workloads.job_policies import validate_policy
-from kubus.actors.apiserver.resources.kinds.workloads.job_status import validate_status
+from kubus.actors.apiserver.resources.kinds.workloads.job_status import MANY_COMPLETIONS, validate_status
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.workloads.job_indexes import (
+from kubus.actors.apiserver.resources.kinds.workloads.job_status import (
     InvalidIndexesError,
     parse_intervals,
     validate_failure_limit,

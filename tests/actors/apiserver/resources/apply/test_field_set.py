@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubus.actors.apiserver.resources.apply import field_set, path_elements
+from kubus.actors.apiserver.resources.apply import field_set
 from kubus.actors.apiserver.resources.apply.field_set import (
     EMPTY,
     InvalidFieldsError,
@@ -82,5 +82,5 @@ def test_field_paths_are_formatted_for_messages():
 
 @pytest.mark.parametrize("value", ["x", 'say "hi"', "back\\slash", "tab\t", "ü", "\x7f", "", "<&>"])
 def test_key_element_fast_path_matches_slow_path(value):
-    quick = path_elements.of_key({"name": value}, ("name",), {})
-    assert quick == path_elements.canonical(quick)
+    quick = field_set.of_key({"name": value}, ("name",), {})
+    assert quick == field_set.canonical(quick)

@@ -3,7 +3,7 @@
 import orjson
 import pytest
 
-from kubus.actors.apiserver.resources.apply.last_applied import ANNOTATION
+from kubus.actors.apiserver.resources.apply.request import ANNOTATION
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.apply.appliers import Applied
 

@@ -10,7 +10,7 @@ from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.actors.apiserver.resources.bootstrap import policy, rbac_reconciliation
 from kubus.actors.apiserver.resources.bootstrap.controller_roles import CONTROLLER_ROLES
 from kubus.actors.apiserver.resources.bootstrap.ensure import ensure_all
-from kubus.actors.apiserver.resources.bootstrap.kubus_roles import (
+from kubus.actors.apiserver.resources.bootstrap.policy import (
     CONTROLLER_MANAGER,
     DNS,
     METRICS_READER,
