@@ -52,8 +52,8 @@ from kubus.actors.apiserver.request.peer_keys import PeerKeys
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import EndpointReconciler, others_of
-from kubus.actors.apiserver.resources.bootstrap.ensure import ensure_all, recreate_deleted_objects, send_as_self
 from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import is_reachable
+from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_all, recreate_deleted_objects, send_as_self
 from kubus.actors.apiserver.resources.registry import REGISTRY, registry_of
 from kubus.actors.apiserver.storage.allocation.node_port_repair import NodePortRepair
 from kubus.actors.apiserver.storage.allocation.ranges import node_ports

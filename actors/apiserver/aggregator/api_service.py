@@ -3,7 +3,7 @@
 from typing import Any
 
 from kubus.actors.apiserver.resources.columns.cells import AGE, NAME, computed
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.resource_builders import row
 from kubus.actors.apiserver.resources.validation import field

@@ -16,7 +16,7 @@ from kubus.actors.apiserver.aggregator.remote import read_body
 from kubus.actors.apiserver.customresources.served import REPLACEABLE_GROUPS, ServedResources
 from kubus.actors.apiserver.request.call import ApiResponse, StreamResponse
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources.bootstrap.ensure import SELF
+from kubus.actors.apiserver.resources.bootstrap.system_objects import SELF
 from kubus.actors.apiserver.resources.discovery.priorities import REGISTRATION, default_priority
 from kubus.actors.apiserver.resources.prepare import prepare_for_create
 from kubus.actors.apiserver.storage.cache.entry import Entry

@@ -16,7 +16,7 @@ from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.request.call import ApiCall
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources.bootstrap.ensure import SELF
+from kubus.actors.apiserver.resources.bootstrap.system_objects import SELF
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write

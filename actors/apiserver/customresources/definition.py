@@ -12,7 +12,7 @@ import orjson
 from kubus.actors.apiserver.customresources import conditions, version_checks
 from kubus.actors.apiserver.customresources.schema import structural
 from kubus.actors.apiserver.resources.columns.cells import CREATED_AT, NAME
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.resource_builders import row
 from kubus.actors.apiserver.resources.validation import field

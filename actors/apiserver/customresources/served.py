@@ -15,7 +15,7 @@ from kubus.actors.apiserver.customresources.definition import definition_resourc
 from kubus.actors.apiserver.customresources.resources import resources_of, storage_prefix, without_schemas
 from kubus.actors.apiserver.customresources.versions import ConvertMany, Version
 from kubus.actors.apiserver.request.steps import Steps
-from kubus.actors.apiserver.resources.apply.kinds import KINDS
+from kubus.actors.apiserver.resources.apply.kind_types import KINDS
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP
 from kubus.actors.apiserver.resources.resource import Registry, Resource
 from kubus.actors.apiserver.resources.schema import SCHEMAS

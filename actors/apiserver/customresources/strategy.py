@@ -4,7 +4,7 @@ from typing import Any
 
 from kubus.actors.apiserver.customresources.schema.shape import CustomShape
 from kubus.actors.apiserver.customresources.schema.structural_schema import UNSET
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.validation.metadata import finalizer_warnings
 from kubus.api.errors import Cause
 

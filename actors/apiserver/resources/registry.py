@@ -7,11 +7,11 @@ from dataclasses import replace
 
 from kubus.actors.apiserver.aggregator.api_service import api_service_resource
 from kubus.actors.apiserver.customresources.definition import definition_resource
-from kubus.actors.apiserver.resources.columns import access, platform
+from kubus.actors.apiserver.resources.columns import access, storage_and_policy
 from kubus.actors.apiserver.resources.columns import access as access_columns
 from kubus.actors.apiserver.resources.columns import cluster as cluster_columns
 from kubus.actors.apiserver.resources.columns import network as network_columns
-from kubus.actors.apiserver.resources.columns import platform as platform_columns
+from kubus.actors.apiserver.resources.columns import storage_and_policy as platform_columns
 from kubus.actors.apiserver.resources.columns import workloads as workloads_columns
 from kubus.actors.apiserver.resources.columns.cells import AGE, NAME
 from kubus.actors.apiserver.resources.columns.cluster import NODE_METRICS, POD_METRICS
@@ -236,16 +236,16 @@ NETWORKING: tuple[Resource, ...] = (
 _STORAGE = "storage.k8s.io/v1"
 STORAGE: tuple[Resource, ...] = (
     row(_STORAGE, "CSIDriver", "csidrivers", namespaced=False, strategy=csi.CSIDriverStrategy(),
-        columns=platform.CSI_DRIVER),
-    row(_STORAGE, "CSINode", "csinodes", namespaced=False, strategy=csi.CSINodeStrategy(), columns=platform.CSI_NODE),
+        columns=storage_and_policy.CSI_DRIVER),
+    row(_STORAGE, "CSINode", "csinodes", namespaced=False, strategy=csi.CSINodeStrategy(), columns=storage_and_policy.CSI_NODE),
     row(_STORAGE, "CSIStorageCapacity", "csistoragecapacities", strategy=csi.CSIStorageCapacityStrategy(),
-        columns=platform.CSI_STORAGE_CAPACITY),
+        columns=storage_and_policy.CSI_STORAGE_CAPACITY),
     row(_STORAGE, "StorageClass", "storageclasses", namespaced=False, short_names=("sc",),
         strategy=storage.StorageClassStrategy(), columns=platform_columns.STORAGE_CLASS),
     row(_STORAGE, "VolumeAttachment", "volumeattachments", namespaced=False, status=True,
-        strategy=csi.VolumeAttachmentStrategy(), columns=platform.VOLUME_ATTACHMENT),
+        strategy=csi.VolumeAttachmentStrategy(), columns=storage_and_policy.VOLUME_ATTACHMENT),
     row(_STORAGE, "VolumeAttributesClass", "volumeattributesclasses", namespaced=False, short_names=("vac",),
-        strategy=csi.VolumeAttributesClassStrategy(), columns=platform.VOLUME_ATTRIBUTES_CLASS),
+        strategy=csi.VolumeAttributesClassStrategy(), columns=storage_and_policy.VOLUME_ATTRIBUTES_CLASS),
 )  # fmt: skip
 
 _RESOURCE = "resource.k8s.io/v1"
@@ -253,11 +253,11 @@ DEVICES: tuple[Resource, ...] = (
     row(_RESOURCE, "DeviceClass", "deviceclasses", namespaced=False, strategy=devices.DeviceClassStrategy(),
         columns=(NAME, AGE)),
     row(_RESOURCE, "ResourceClaim", "resourceclaims", status=True, strategy=devices.ResourceClaimStrategy(),
-        columns=platform.RESOURCE_CLAIM),
+        columns=storage_and_policy.RESOURCE_CLAIM),
     row(_RESOURCE, "ResourceClaimTemplate", "resourceclaimtemplates",
         strategy=devices.ResourceClaimTemplateStrategy(), columns=(NAME, AGE)),
     row(_RESOURCE, "ResourceSlice", "resourceslices", namespaced=False, strategy=devices.ResourceSliceStrategy(),
-        columns=platform.RESOURCE_SLICE, selectable=fields("spec.nodeName", "spec.driver")),
+        columns=storage_and_policy.RESOURCE_SLICE, selectable=fields("spec.nodeName", "spec.driver")),
 )  # fmt: skip
 
 _REGISTRATION = "admissionregistration.k8s.io/v1"

@@ -25,7 +25,7 @@ from kubus.actors.apiserver.monitoring.metrics import RequestMetrics
 from kubus.actors.apiserver.request.call import AUTHENTICATED, MASTERS, ApiCall, ApiResponse, Identity, StreamResponse
 from kubus.actors.apiserver.request.handler import Handler
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources.bootstrap.ensure import ensure_all
+from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_all
 from kubus.actors.apiserver.resources.registry import REGISTRY, registry_of
 from kubus.actors.apiserver.storage.cache.reflector import Reflector
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kubus.actors.apiserver.resources.bootstrap import ensure
+from kubus.actors.apiserver.resources.bootstrap import system_objects
 from kubus.api.addresses import address_for_pods, bus_places, nodes_gateway
 from kubus.api.config import ClusterConfig, NodeConfig, PoolConfig
 from kubus.api.objects.node_pools import POOL
@@ -60,7 +60,7 @@ def test_the_control_plane_is_prepared_for_a_pool_without_nodes(tmp_path: Path):
     config = load(tmp_path, M1 + REAL)
     assert config.pools["web"].node.roles == ["kubelet", "proxy", "dns"]
     assert nodes_gateway(config) == "10.212.0.1" and "proxy" in config.nodes["m1"].roles
-    assert ensure.is_enabled(config) and address_for_pods(config, "m1") is not None
+    assert system_objects.is_enabled(config) and address_for_pods(config, "m1") is not None
     assert load(tmp_path, M1 + REAL + "dns: {enabled: false}").pools["web"].node.roles == ["kubelet", "proxy"]
 
 

@@ -15,7 +15,7 @@ from kubus.actors.apiserver.admission.policies.configuration import Binding, Mut
 from kubus.actors.apiserver.admission.policies.expressions import Evaluation
 from kubus.actors.apiserver.admission.policies.parameters import PolicyConfigError
 from kubus.actors.apiserver.admission.webhooks.conditions import MatchConditionError
-from kubus.actors.apiserver.resources.apply.kinds import KINDS
+from kubus.actors.apiserver.resources.apply.kind_types import KINDS
 from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check, merge
 from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, apply_patch_as
 from kubus.actors.apiserver.serializer.decode import IGNORE, STRICT, conform_object

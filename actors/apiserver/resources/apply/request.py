@@ -12,11 +12,11 @@ import orjson
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.apply import field_set, tracking
 from kubus.actors.apiserver.resources.apply.field_set import EMPTY, Fields
-from kubus.actors.apiserver.resources.apply.kinds import KINDS
+from kubus.actors.apiserver.resources.apply.kind_types import KINDS
 from kubus.actors.apiserver.resources.apply.managers import Writer
+from kubus.actors.apiserver.resources.apply.merge_types import Granular
 from kubus.actors.apiserver.resources.apply.server_side import ApplyConflictError, apply
 from kubus.actors.apiserver.resources.apply.type_check import shape_of, type_errors
-from kubus.actors.apiserver.resources.apply.types import Granular
 from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check, fields_of
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema.shapes import Shape, Struct

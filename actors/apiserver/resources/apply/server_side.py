@@ -10,7 +10,7 @@ from typing import Any
 from kubus.actors.apiserver.resources.apply import field_set, managers, tracking
 from kubus.actors.apiserver.resources.apply.field_set import EMPTY, Fields
 from kubus.actors.apiserver.resources.apply.managers import APPLY, BEFORE_FIRST_APPLY, Entry, Writer
-from kubus.actors.apiserver.resources.apply.types import Granular
+from kubus.actors.apiserver.resources.apply.merge_types import Granular
 from kubus.actors.apiserver.resources.apply.values import fields_of, merge, remove, with_structs
 from kubus.api.errors import ApiError, Cause
 

@@ -11,9 +11,9 @@ import orjson
 
 from kubus.actors.apiserver.resources.apply import field_set, managers
 from kubus.actors.apiserver.resources.apply.field_set import EMPTY, Fields
-from kubus.actors.apiserver.resources.apply.kinds import KINDS, blank
+from kubus.actors.apiserver.resources.apply.kind_types import KINDS, blank
 from kubus.actors.apiserver.resources.apply.managers import UPDATE, Entry, Writer
-from kubus.actors.apiserver.resources.apply.types import Granular
+from kubus.actors.apiserver.resources.apply.merge_types import Granular
 from kubus.api import errors
 
 MANAGED_FIELDS = "managedFields"

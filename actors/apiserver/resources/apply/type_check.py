@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.resources.apply import field_set
-from kubus.actors.apiserver.resources.apply.types import Granular, Items, Type
+from kubus.actors.apiserver.resources.apply.merge_types import Granular, Items, Type
 from kubus.actors.apiserver.resources.schema.shapes import LEAF_SHAPES, LeafShape, ListOf, MapOf, Shape, Struct
 from kubus.actors.apiserver.resources.validation.field import format_truncated, go_format
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from kubus.actors.apiserver.resources.apply import field_set
 from kubus.actors.apiserver.resources.apply.field_set import MEMBER, SELF, Fields, is_member
-from kubus.actors.apiserver.resources.apply.types import Granular, Items, Type
+from kubus.actors.apiserver.resources.apply.merge_types import Granular, Items, Type
 
 
 class InvalidConfigurationError(ValueError):

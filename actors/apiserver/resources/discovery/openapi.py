@@ -19,13 +19,6 @@ import orjson
 from kubus.actors.apiserver.request.steps import Steps
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.discovery import openapi_custom
-from kubus.actors.apiserver.resources.discovery.openapi_forms import (
-    DEFINITIONS,
-    SCHEMAS,
-    shared_parameters,
-    version_three,
-    version_two,
-)
 from kubus.actors.apiserver.resources.discovery.openapi_operations import DELETE_OPTIONS, PATCH, STATUS, WATCH_EVENT
 from kubus.actors.apiserver.resources.discovery.openapi_parts import Document, Part, Zipped, joined, of_file, to_file
 from kubus.actors.apiserver.resources.discovery.openapi_paths import (
@@ -34,6 +27,13 @@ from kubus.actors.apiserver.resources.discovery.openapi_paths import (
     paths_of,
     root_of_version,
     roots,
+)
+from kubus.actors.apiserver.resources.discovery.openapi_rendering import (
+    DEFINITIONS,
+    SCHEMAS,
+    shared_parameters,
+    version_three,
+    version_two,
 )
 from kubus.actors.apiserver.resources.discovery.openapi_schemas import DEFINITIONS_PER_STEP, definitions_of, kinds_of
 from kubus.actors.apiserver.resources.resource import Registry, Resource

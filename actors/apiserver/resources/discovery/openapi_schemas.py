@@ -8,7 +8,7 @@ import msgspec
 from kubus.actors.apiserver.request.steps import Steps
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.discovery import openapi_custom
-from kubus.actors.apiserver.resources.discovery.openapi_forms import DEFINITIONS, SCHEMAS
+from kubus.actors.apiserver.resources.discovery.openapi_rendering import DEFINITIONS, SCHEMAS
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema.definitions import plain_type, read_full, ref_name
 

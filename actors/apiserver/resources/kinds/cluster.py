@@ -5,7 +5,7 @@ from typing import Any
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_taints, validate_tolerations
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import DEPRECATED_LABELS
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.resources.validation.metadata import validate_finalizer

@@ -20,7 +20,7 @@ from typing import Any
 import msgspec
 import structlog
 
-from kubus.actors.apiserver.resources.schema.omission import omitted_when_empty
+from kubus.actors.apiserver.resources.schema.omitempty import omitted_when_empty
 from kubus.runtime.system.files import atomic_write
 
 # After changing one of these versions, regenerate SOURCE with `python -m tests.vendor_schemas`.

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 from kubus.actors.apiserver.resources.schema.leaves import LEAVES, Leaf, LeafTypeError, leaf_type_error
-from kubus.actors.apiserver.resources.schema.omission import MAY_BE_EMPTY, WRITTEN_ALWAYS
+from kubus.actors.apiserver.resources.schema.omitempty import MAY_BE_EMPTY, WRITTEN_ALWAYS
 
 _NUMBERS = frozenset({"bool", "int32", "int64", "double"})
 

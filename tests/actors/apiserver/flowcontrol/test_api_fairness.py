@@ -9,7 +9,7 @@ from kubus.actors.apiserver.flowcontrol import defaults
 from kubus.actors.apiserver.flowcontrol.ensurer import ConfigEnsurer, required_writes
 from kubus.actors.apiserver.flowcontrol.gate import FairnessCollector
 from kubus.actors.apiserver.request.call import AUTHENTICATED, ApiCall, Identity
-from kubus.actors.apiserver.resources.bootstrap.ensure import send_as_self
+from kubus.actors.apiserver.resources.bootstrap.system_objects import send_as_self
 from tests.actors.apiserver.api_harness import config_map, with_api
 from tests.actors.apiserver.flowcontrol.objects import flow_schema, level, priority_level, schema
 

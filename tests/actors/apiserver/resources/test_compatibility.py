@@ -7,7 +7,7 @@ import pytest
 from kubus.actors.apiserver.aggregator.api_service import AUTOMANAGED
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
-from kubus.actors.apiserver.resources.bootstrap.ensure import recreate_deleted_objects
+from kubus.actors.apiserver.resources.bootstrap.system_objects import recreate_deleted_objects
 from kubus.api import names
 from tests.actors.apiserver.api_harness import LIMIT_S, config_map, serving, with_api
 from tests.actors.apiserver.customresources.definitions import DEFINITIONS, cron_tab, definition

@@ -59,7 +59,7 @@ def test_fields_without_omitempty_are_kept():
 
 
 def test_names_of_definitions_are_those_of_the_schemas():
-    from kubus.actors.apiserver.resources.schema.omission import WRITTEN_ALWAYS
+    from kubus.actors.apiserver.resources.schema.omitempty import WRITTEN_ALWAYS
 
     for name, fields in WRITTEN_ALWAYS.items():
         struct = schema.SCHEMAS.of_definition(name).resolved()

@@ -9,7 +9,7 @@ import pytest
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import COMPUTED, Resource
-from kubus.actors.apiserver.resources.schema.omission import WRITTEN_ALWAYS
+from kubus.actors.apiserver.resources.schema.omitempty import WRITTEN_ALWAYS
 from kubus.actors.apiserver.resources.schema.shapes import LeafShape, ListOf, MapOf, Shape, Struct
 from kubus.actors.apiserver.serializer.decode import IGNORE, conform_object
 from kubus.actors.apiserver.serializer.protobuf import encode, wire

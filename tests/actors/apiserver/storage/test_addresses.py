@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from kubus.actors.apiserver.resources.bootstrap.ensure import send_as_self
+from kubus.actors.apiserver.resources.bootstrap.system_objects import send_as_self
 from kubus.actors.apiserver.storage.allocation import networks
 from kubus.actors.apiserver.storage.allocation.ip_addresses import ip_address
 from kubus.actors.apiserver.storage.allocation.node_port_repair import (

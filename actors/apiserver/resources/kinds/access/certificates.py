@@ -13,7 +13,7 @@ from typing import Any
 
 from cryptography import x509
 
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause

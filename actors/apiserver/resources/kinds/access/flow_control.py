@@ -6,7 +6,7 @@ The objects named `exempt` and `catch-all` are mandatory, and changes to them ar
 import math
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause

@@ -5,7 +5,7 @@ from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.admission import admission_rules as rules
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names

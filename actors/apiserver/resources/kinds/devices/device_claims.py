@@ -1,6 +1,6 @@
 """Defaulting and validation for the requests, constraints and configuration in a ResourceClaim spec."""
 
-from kubus.actors.apiserver.resources.kinds.devices.device_parts import (
+from kubus.actors.apiserver.resources.kinds.devices.device_common import (
     MAX_CONFIGURATIONS,
     MAX_REQUESTS,
     Object,

@@ -3,7 +3,7 @@
 import re
 from functools import partial
 
-from kubus.actors.apiserver.resources.kinds.devices.device_parts import (
+from kubus.actors.apiserver.resources.kinds.devices.device_common import (
     Object,
     validate_binding,
     validate_label,

@@ -10,7 +10,7 @@ from kubus.actors.apiserver.resources.kinds.devices.device_claims import (
     validate_reference,
     validate_references,
 )
-from kubus.actors.apiserver.resources.kinds.devices.device_parts import (
+from kubus.actors.apiserver.resources.kinds.devices.device_common import (
     MAX_CONFIGURATIONS,
     MAX_REQUESTS,
     Object,
@@ -22,8 +22,8 @@ from kubus.actors.apiserver.resources.kinds.devices.device_parts import (
     validate_toleration,
 )
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_node_selector
+from kubus.actors.apiserver.resources.kinds.status_strategy import validate_condition
 from kubus.actors.apiserver.resources.kinds.storage.csi import validate_driver_name
-from kubus.actors.apiserver.resources.kinds.with_status import validate_condition
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 

@@ -3,7 +3,7 @@
 import time
 
 from kubus.actors.apiserver.resources.kinds.devices.device_claims import default_claim, validate_claim
-from kubus.actors.apiserver.resources.kinds.devices.device_parts import (
+from kubus.actors.apiserver.resources.kinds.devices.device_common import (
     MAX_CONFIGURATIONS,
     Object,
     validate_configuration,
@@ -11,8 +11,8 @@ from kubus.actors.apiserver.resources.kinds.devices.device_parts import (
 )
 from kubus.actors.apiserver.resources.kinds.devices.device_slices import validate_slice
 from kubus.actors.apiserver.resources.kinds.devices.device_status import validate_claim_status
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.kinds.storage.csi import fixed
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names

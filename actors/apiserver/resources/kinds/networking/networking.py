@@ -6,7 +6,7 @@ from typing import Any
 from kubus.actors.apiserver.resources.kinds.networking.service import validate_ingress
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
 from kubus.actors.apiserver.resources.kinds.pods.probes import validate_port
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names

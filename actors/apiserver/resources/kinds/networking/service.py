@@ -11,7 +11,7 @@ from typing import Any
 from kubus.actors.apiserver.resources.kinds.networking import service_families
 from kubus.actors.apiserver.resources.kinds.networking.endpoints import validate_address
 from kubus.actors.apiserver.resources.kinds.pods.probes import validate_port
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus, validate_condition
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus, validate_condition
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.resources.validation.metadata import validate_label
 from kubus.api import names

@@ -7,7 +7,7 @@ per IP family, and the only allowed update is to add the second family.
 import ipaddress
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names

@@ -11,7 +11,7 @@ from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import (
 from kubus.actors.apiserver.resources.kinds.pods.pod_gates import mutable_gated_fields, validate_gate
 from kubus.actors.apiserver.resources.kinds.pods.pod_spec import validate_pod_spec
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import name_warnings, pod_warnings
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors, names

@@ -3,7 +3,7 @@
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field

@@ -9,7 +9,7 @@ from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import (
     node_selector_warnings,
 )
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field

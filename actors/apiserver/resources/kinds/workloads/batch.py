@@ -7,7 +7,7 @@ from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label
 from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import default_template
 from kubus.actors.apiserver.resources.kinds.pods.pod_spec import validate_template
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import name_warnings, template_warnings
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.kinds.workloads.job_policies import validate_policy
 from kubus.actors.apiserver.resources.kinds.workloads.job_status import MANY_COMPLETIONS, validate_status
 from kubus.actors.apiserver.resources.validation import field

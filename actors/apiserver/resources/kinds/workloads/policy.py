@@ -3,8 +3,8 @@
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus, validate_condition
-from kubus.actors.apiserver.resources.kinds.workloads.amounts import validate_limit, validate_quota
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus, validate_condition
+from kubus.actors.apiserver.resources.kinds.workloads.limit_validation import validate_limit, validate_quota
 from kubus.actors.apiserver.resources.kinds.workloads.scaling_rules import (
     validate_metric,
     validate_rules,

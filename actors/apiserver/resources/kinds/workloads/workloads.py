@@ -10,8 +10,8 @@ from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import (
     name_warnings,
     template_warnings,
 )
+from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
 from kubus.actors.apiserver.resources.kinds.storage.storage import validate_claim
-from kubus.actors.apiserver.resources.kinds.with_status import WithStatus
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names, selectors

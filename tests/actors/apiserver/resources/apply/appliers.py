@@ -6,7 +6,7 @@ import orjson
 import yaml
 
 from kubus.actors.apiserver.resources.apply import field_set
-from kubus.actors.apiserver.resources.apply.kinds import KINDS, of_structural
+from kubus.actors.apiserver.resources.apply.kind_types import KINDS, of_structural
 from kubus.actors.apiserver.resources.apply.managers import Writer
 from kubus.actors.apiserver.resources.apply.request import apply_configuration, configuration, writable_part
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps, track_create, track_update

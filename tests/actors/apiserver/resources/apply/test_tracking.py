@@ -3,7 +3,7 @@
 import pytest
 
 from kubus.actors.apiserver.resources.apply import managers
-from kubus.actors.apiserver.resources.apply.kinds import KINDS, blank
+from kubus.actors.apiserver.resources.apply.kind_types import KINDS, blank
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.apply.appliers import Applied

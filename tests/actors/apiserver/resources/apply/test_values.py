@@ -3,8 +3,8 @@
 import pytest
 
 from kubus.actors.apiserver.resources.apply.field_set import EMPTY, path_text, paths
-from kubus.actors.apiserver.resources.apply.kinds import KINDS, of_structural
-from kubus.actors.apiserver.resources.apply.types import DEDUCED, Granular, Items
+from kubus.actors.apiserver.resources.apply.kind_types import KINDS, of_structural
+from kubus.actors.apiserver.resources.apply.merge_types import DEDUCED, Granular, Items
 from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check, fields_of, merge, remove
 from tests.actors.apiserver.resources.apply.appliers import STRUCTURAL, WIDGETS
 

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from kubus.actors.apiserver.resources.bootstrap.ensure import ensure_all
+from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_all
 from kubus.api.cluster_dns import is_own_dns
 from kubus.api.config import ClusterConfig, DnsConfig, NetworkConfig, NodeConfig
 from tests.actors.apiserver.api_harness import Api, with_api

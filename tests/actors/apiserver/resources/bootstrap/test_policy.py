@@ -9,7 +9,6 @@ from kubus.actors.apiserver.authorization.rules import Attributes, compile_rules
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.actors.apiserver.resources.bootstrap import policy, rbac_reconciliation
 from kubus.actors.apiserver.resources.bootstrap.controller_roles import CONTROLLER_ROLES
-from kubus.actors.apiserver.resources.bootstrap.ensure import ensure_all
 from kubus.actors.apiserver.resources.bootstrap.policy import (
     CONTROLLER_MANAGER,
     DNS,
@@ -17,6 +16,7 @@ from kubus.actors.apiserver.resources.bootstrap.policy import (
     OWN_ROLES,
     PROXY,
 )
+from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_all
 from kubus.actors.apiserver.resources.bootstrap.system_roles import SYSTEM_ROLES
 from tests.actors.apiserver.api_harness import with_api
 

@@ -9,7 +9,7 @@ from threading import RLock
 from typing import Any
 
 from kubus.actors.apiserver.resources import schema
-from kubus.actors.apiserver.resources.apply.types import DEDUCED, Granular, Items, Type
+from kubus.actors.apiserver.resources.apply.merge_types import DEDUCED, Granular, Items, Type
 
 OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 _UNTRACKED = frozenset({"apiVersion", "kind"})
