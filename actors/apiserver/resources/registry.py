@@ -7,11 +7,10 @@ from dataclasses import replace
 
 from kubus.actors.apiserver.aggregator.api_service import api_service_resource
 from kubus.actors.apiserver.customresources.definition import definition_resource
-from kubus.actors.apiserver.resources.columns import access, storage_and_policy
 from kubus.actors.apiserver.resources.columns import access as access_columns
 from kubus.actors.apiserver.resources.columns import cluster as cluster_columns
 from kubus.actors.apiserver.resources.columns import network as network_columns
-from kubus.actors.apiserver.resources.columns import storage_and_policy as platform_columns
+from kubus.actors.apiserver.resources.columns import storage_and_policy as storage_columns
 from kubus.actors.apiserver.resources.columns import workloads as workloads_columns
 from kubus.actors.apiserver.resources.columns.cells import AGE, NAME
 from kubus.actors.apiserver.resources.columns.cluster import NODE_METRICS, POD_METRICS
@@ -100,14 +99,14 @@ CORE: tuple[Resource, ...] = (
         subresources=(Subresource("proxy", "NodeProxyOptions", "v1", PROXY),), strategy=cluster.NodeStrategy(),
         columns=cluster_columns.NODE),
     row("v1", "LimitRange", "limitranges", short_names=("limits",), strategy=policy.LimitRangeStrategy(),
-        columns=platform_columns.LIMIT_RANGE),
+        columns=storage_columns.LIMIT_RANGE),
     row("v1", "PersistentVolumeClaim", "persistentvolumeclaims", short_names=("pvc",), status=True,
-        strategy=storage.PersistentVolumeClaimStrategy(), columns=platform_columns.PERSISTENT_VOLUME_CLAIM),
+        strategy=storage.PersistentVolumeClaimStrategy(), columns=storage_columns.PERSISTENT_VOLUME_CLAIM),
     row("v1", "PersistentVolume", "persistentvolumes", namespaced=False, short_names=("pv",), status=True,
-        strategy=storage.PersistentVolumeStrategy(), columns=platform_columns.PERSISTENT_VOLUME),
+        strategy=storage.PersistentVolumeStrategy(), columns=storage_columns.PERSISTENT_VOLUME),
     row("v1", "PodTemplate", "podtemplates", strategy=PodTemplateStrategy(), columns=workloads_columns.POD_TEMPLATE),
     row("v1", "ResourceQuota", "resourcequotas", short_names=("quota",), status=True,
-        strategy=policy.ResourceQuotaStrategy(), columns=platform_columns.RESOURCE_QUOTA),
+        strategy=policy.ResourceQuotaStrategy(), columns=storage_columns.RESOURCE_QUOTA),
     row("v1", "Pod", "pods", short_names=("po",), categories=ALL, status=True, subresources=_POD_SUBRESOURCES,
         selectable=POD_FIELDS, strategy=PodStrategy(), columns=POD),
     row("v1", "ReplicationController", "replicationcontrollers", short_names=("rc",), categories=ALL, status=True,
@@ -149,10 +148,10 @@ APPS: tuple[Resource, ...] = (
 AUTOSCALING: tuple[Resource, ...] = (
     row("autoscaling/v2", "HorizontalPodAutoscaler", "horizontalpodautoscalers", short_names=("hpa",), categories=ALL,
         status=True, strategy=policy.HorizontalPodAutoscalerStrategy(),
-        columns=platform_columns.HORIZONTAL_POD_AUTOSCALER),
+        columns=storage_columns.HORIZONTAL_POD_AUTOSCALER),
     row("autoscaling/v1", "HorizontalPodAutoscaler", "horizontalpodautoscalers", short_names=("hpa",), categories=ALL,
         status=True, strategy=autoscaling.HorizontalPodAutoscalerV1Strategy(), conversion=autoscaling.AS_V2,
-        columns=platform_columns.HORIZONTAL_POD_AUTOSCALER_V1),
+        columns=storage_columns.HORIZONTAL_POD_AUTOSCALER_V1),
 )  # fmt: skip
 
 BATCH: tuple[Resource, ...] = (
@@ -165,7 +164,7 @@ BATCH: tuple[Resource, ...] = (
 
 POLICY: tuple[Resource, ...] = (
     row("policy/v1", "PodDisruptionBudget", "poddisruptionbudgets", short_names=("pdb",), status=True,
-        strategy=policy.PodDisruptionBudgetStrategy(), columns=platform_columns.POD_DISRUPTION_BUDGET),
+        strategy=policy.PodDisruptionBudgetStrategy(), columns=storage_columns.POD_DISRUPTION_BUDGET),
 )  # fmt: skip
 
 SCHEDULING: tuple[Resource, ...] = (
@@ -236,16 +235,16 @@ NETWORKING: tuple[Resource, ...] = (
 _STORAGE = "storage.k8s.io/v1"
 STORAGE: tuple[Resource, ...] = (
     row(_STORAGE, "CSIDriver", "csidrivers", namespaced=False, strategy=csi.CSIDriverStrategy(),
-        columns=storage_and_policy.CSI_DRIVER),
-    row(_STORAGE, "CSINode", "csinodes", namespaced=False, strategy=csi.CSINodeStrategy(), columns=storage_and_policy.CSI_NODE),
+        columns=storage_columns.CSI_DRIVER),
+    row(_STORAGE, "CSINode", "csinodes", namespaced=False, strategy=csi.CSINodeStrategy(), columns=storage_columns.CSI_NODE),
     row(_STORAGE, "CSIStorageCapacity", "csistoragecapacities", strategy=csi.CSIStorageCapacityStrategy(),
-        columns=storage_and_policy.CSI_STORAGE_CAPACITY),
+        columns=storage_columns.CSI_STORAGE_CAPACITY),
     row(_STORAGE, "StorageClass", "storageclasses", namespaced=False, short_names=("sc",),
-        strategy=storage.StorageClassStrategy(), columns=platform_columns.STORAGE_CLASS),
+        strategy=storage.StorageClassStrategy(), columns=storage_columns.STORAGE_CLASS),
     row(_STORAGE, "VolumeAttachment", "volumeattachments", namespaced=False, status=True,
-        strategy=csi.VolumeAttachmentStrategy(), columns=storage_and_policy.VOLUME_ATTACHMENT),
+        strategy=csi.VolumeAttachmentStrategy(), columns=storage_columns.VOLUME_ATTACHMENT),
     row(_STORAGE, "VolumeAttributesClass", "volumeattributesclasses", namespaced=False, short_names=("vac",),
-        strategy=csi.VolumeAttributesClassStrategy(), columns=storage_and_policy.VOLUME_ATTRIBUTES_CLASS),
+        strategy=csi.VolumeAttributesClassStrategy(), columns=storage_columns.VOLUME_ATTRIBUTES_CLASS),
 )  # fmt: skip
 
 _RESOURCE = "resource.k8s.io/v1"
@@ -253,11 +252,11 @@ DEVICES: tuple[Resource, ...] = (
     row(_RESOURCE, "DeviceClass", "deviceclasses", namespaced=False, strategy=devices.DeviceClassStrategy(),
         columns=(NAME, AGE)),
     row(_RESOURCE, "ResourceClaim", "resourceclaims", status=True, strategy=devices.ResourceClaimStrategy(),
-        columns=storage_and_policy.RESOURCE_CLAIM),
+        columns=storage_columns.RESOURCE_CLAIM),
     row(_RESOURCE, "ResourceClaimTemplate", "resourceclaimtemplates",
         strategy=devices.ResourceClaimTemplateStrategy(), columns=(NAME, AGE)),
     row(_RESOURCE, "ResourceSlice", "resourceslices", namespaced=False, strategy=devices.ResourceSliceStrategy(),
-        columns=storage_and_policy.RESOURCE_SLICE, selectable=fields("spec.nodeName", "spec.driver")),
+        columns=storage_columns.RESOURCE_SLICE, selectable=fields("spec.nodeName", "spec.driver")),
 )  # fmt: skip
 
 _REGISTRATION = "admissionregistration.k8s.io/v1"
@@ -265,27 +264,27 @@ _API_MACHINERY = ("api-extensions",)
 
 ADMISSION_REGISTRATION: tuple[Resource, ...] = (
     row(_REGISTRATION, "MutatingAdmissionPolicy", "mutatingadmissionpolicies", namespaced=False,
-        categories=_API_MACHINERY, strategy=MutatingAdmissionPolicyStrategy(), columns=access.MUTATING_POLICY),
+        categories=_API_MACHINERY, strategy=MutatingAdmissionPolicyStrategy(), columns=access_columns.MUTATING_POLICY),
     row(_REGISTRATION, "MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings", namespaced=False,
         categories=_API_MACHINERY, strategy=AdmissionPolicyBindingStrategy(mutating=True),
-        columns=access.POLICY_BINDING),
+        columns=access_columns.POLICY_BINDING),
     row(_REGISTRATION, "MutatingWebhookConfiguration", "mutatingwebhookconfigurations", namespaced=False,
         categories=_API_MACHINERY, strategy=WebhookConfigurationStrategy(mutating=True),
-        columns=access.WEBHOOK_CONFIGURATION),
+        columns=access_columns.WEBHOOK_CONFIGURATION),
     row(_REGISTRATION, "ValidatingAdmissionPolicy", "validatingadmissionpolicies", namespaced=False,
         categories=_API_MACHINERY, status=True, strategy=ValidatingAdmissionPolicyStrategy(),
-        columns=access.VALIDATING_POLICY),
+        columns=access_columns.VALIDATING_POLICY),
     row(_REGISTRATION, "ValidatingAdmissionPolicyBinding", "validatingadmissionpolicybindings", namespaced=False,
         categories=_API_MACHINERY, strategy=AdmissionPolicyBindingStrategy(mutating=False),
-        columns=access.POLICY_BINDING),
+        columns=access_columns.POLICY_BINDING),
     row(_REGISTRATION, "ValidatingWebhookConfiguration", "validatingwebhookconfigurations", namespaced=False,
         categories=_API_MACHINERY, strategy=WebhookConfigurationStrategy(mutating=False),
-        columns=access.WEBHOOK_CONFIGURATION),
+        columns=access_columns.WEBHOOK_CONFIGURATION),
 )  # fmt: skip
 
 NODE: tuple[Resource, ...] = (
     row("node.k8s.io/v1", "RuntimeClass", "runtimeclasses", namespaced=False, strategy=RuntimeClassStrategy(),
-        columns=access.RUNTIME_CLASS),
+        columns=access_columns.RUNTIME_CLASS),
 )  # fmt: skip
 
 API_EXTENSIONS = (definition_resource(),)
