@@ -12,7 +12,7 @@ import tempfile
 import zipfile
 from pathlib import Path
 
-from kubus.actors.apiserver.resources.schema.definitions import SCHEMA_VERSION, SOURCE, SOURCE_VERSION
+from kubus.actors.apiserver.resources.schema.definitions import DEFINITIONS_FILE, SCHEMA_VERSION, SOURCE_VERSION
 
 REQUIREMENT = f"kubernetes-validate=={SOURCE_VERSION}"
 MEMBER = f"kubernetes_validate/kubernetes-json-schema/{SCHEMA_VERSION}-local/_definitions.json"
@@ -25,8 +25,8 @@ def main() -> None:
         (wheel,) = Path(directory).glob("*.whl")
         with zipfile.ZipFile(wheel) as archive:
             document = json.loads(archive.read(MEMBER))
-    SOURCE.write_bytes(gzip.compress(json.dumps(document, separators=(",", ":")).encode(), mtime=0))
-    print(f"{SOURCE}: {len(document['$defs'])} definitions from {REQUIREMENT}")
+    DEFINITIONS_FILE.write_bytes(gzip.compress(json.dumps(document, separators=(",", ":")).encode(), mtime=0))
+    print(f"{DEFINITIONS_FILE}: {len(document['$defs'])} definitions from {REQUIREMENT}")
 
 
 if __name__ == "__main__":

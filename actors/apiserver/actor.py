@@ -51,10 +51,14 @@ from kubus.actors.apiserver.request.kubelets import BusKubelets
 from kubus.actors.apiserver.request.peer_keys import PeerKeys
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources import schema
-from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import EndpointReconciler, others_of
-from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import is_reachable
-from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_all, recreate_deleted_objects, send_as_self
-from kubus.actors.apiserver.resources.registry import REGISTRY, registry_of
+from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import EndpointReconciler, peer_api_servers
+from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import is_reachable_from_pods
+from kubus.actors.apiserver.resources.bootstrap.system_objects import (
+    ensure_system_objects,
+    recreate_deleted_objects,
+    send_loopback_request,
+)
+from kubus.actors.apiserver.resources.registry import REGISTRY, build_registry
 from kubus.actors.apiserver.storage.allocation.node_port_repair import NodePortRepair
 from kubus.actors.apiserver.storage.allocation.ranges import node_ports
 from kubus.actors.apiserver.storage.allocation.service_ip_repair import ServiceIPRepair
@@ -86,7 +90,7 @@ class ApiServerActor(Actor):
         config = of_settings(self.setup.settings)
         self._config = config.apiserver
         pki = Path(self.setup.data_dir) / "pki"
-        schema.use_cache(Path(self.setup.data_dir) / "cache")
+        schema.set_cache_dir(Path(self.setup.data_dir) / "cache")
         self._first, *others = processes_of(config, "apiserver", self.setup.node)
         self._is_shared = bool(others)
         listener = self._listen(*apiserver_bind(config, self.setup.node))
@@ -102,7 +106,7 @@ class ApiServerActor(Actor):
         access = load_authentication(config.apiserver, Path(self.setup.data_dir))
         self._server = Server(
             config=config,
-            registry=ServedResources(registry_of(config.network), self.cache),
+            registry=ServedResources(build_registry(config.network), self.cache),
             clock=self.clock,
             state=state,
             cache=self.cache,
@@ -146,8 +150,8 @@ class ApiServerActor(Actor):
         await self._catch_up()
         await nodes.settle()  # before accepting clients, so that nodes removed in the meantime are rejected
         self.spawn(nodes.run(), "node key sync")
-        await ensure_all(self._server, self._handler, self._for_pods or self._https.address)
-        await self._extensions.ensure(partial(send_as_self, self._handler))
+        await ensure_system_objects(self._server, self._handler, self._for_pods or self._https.address)
+        await self._extensions.ensure(partial(send_loopback_request, self._handler))
         _freeze_gc()
         await self._open(config)
 
@@ -177,8 +181,8 @@ class ApiServerActor(Actor):
         )
         own = self._for_pods or Address(host, port)
         self.spawn(recreate_deleted_objects(self._server, self._handler, own), "bootstrap objects")
-        if is_reachable(own.host):
-            others = others_of(config, self.setup.node, own)
+        if is_reachable_from_pods(own.host):
+            others = peer_api_servers(config, self.setup.node, own)
             self._endpoints = EndpointReconciler(own, others, self._server.registry, self.cache, self._write_as_self)
             self.spawn(self._endpoints.run(), "endpoints of the API servers")
         self.log.info("listening", address=host, port=port)
@@ -292,7 +296,7 @@ class ApiServerActor(Actor):
 
         Failures are logged. The caller is responsible for retrying.
         """
-        status, response = await send_as_self(self._handler, method, path, body)
+        status, response = await send_loopback_request(self._handler, method, path, body)
         if status >= 300 and status != 409:
             self.log.warning("internal API write failed", method=method, path=path, answer=response[:500])
         return status

@@ -1,7 +1,7 @@
 """Validate names: DNS labels and subdomains, qualified names, label values, ports, paths and IP addresses.
 
 Each validator returns the error messages of apimachinery's util/validation, or an empty sequence if the value is valid.
-Callers convert them to causes with `field.messages`. The fast paths compare the length in characters with a limit in
+Callers convert them to causes with `field.to_causes`. The fast paths compare the length in characters with a limit in
 bytes, which is correct because the patterns match only ASCII.
 """
 

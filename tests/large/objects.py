@@ -13,7 +13,7 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.resources.registry import REGISTRY
-from kubus.actors.apiserver.resources.resource import COMPUTED
+from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS
 from kubus.actors.apiserver.resources.schema import SCHEMAS
 from tests.actors.apiserver.resources.documents import DOCUMENTS
 
@@ -44,7 +44,7 @@ class Place:
 
 def all_places() -> list[Place]:
     """Places of all kinds that are written."""
-    written = [resource for resource in REGISTRY if resource.verbs != COMPUTED]
+    written = [resource for resource in REGISTRY if resource.verbs != GET_LIST_VERBS]
     return [place for resource in written for place in places(resource.api_version, resource.kind)]
 
 

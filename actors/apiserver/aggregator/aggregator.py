@@ -10,7 +10,7 @@ from typing import Any
 from kubus.actors.apiserver.aggregator.api_service import api_service_resource, is_available
 from kubus.actors.apiserver.aggregator.remote import ExtensionServer, FrontProxy
 from kubus.actors.apiserver.customresources.served import ServedResources
-from kubus.actors.apiserver.resources.discovery.priorities import REGISTRATION, GroupVersion, Priority
+from kubus.actors.apiserver.resources.discovery.priorities import API_REGISTRATION_GROUP, GroupVersion, Priority
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.event import DELETED, CacheEvent
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
@@ -65,7 +65,7 @@ class Aggregator:
         return {
             _version_of(one): Priority(one["spec"]["groupPriorityMinimum"], one["spec"]["versionPriority"])
             for one in self._all.values()
-            if one["spec"].get("group") != REGISTRATION
+            if one["spec"].get("group") != API_REGISTRATION_GROUP
         }
 
     def served_elsewhere(self) -> dict[GroupVersion, Object]:

@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.columns.cells import AGE, NAME, computed
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
+from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLUMN, computed_column
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.resource_builders import row
+from kubus.actors.apiserver.resources.resource_builders import define_resource
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
@@ -20,7 +20,7 @@ MAX_PRIORITY = {"groupPriorityMinimum": 20_000, "versionPriority": 1_000}
 Object = dict[str, Any]
 
 
-class APIServiceStrategy(WithStatus):
+class APIServiceStrategy(StatusSubresourceStrategy):
     metadata_with_status = ("annotations", "managedFields")
     finalizers_are_ours = False
     tracks_generation = False
@@ -47,8 +47,8 @@ class APIServiceStrategy(WithStatus):
             detail = f'must be `spec.version+"."+spec.group`: "{version}.{group}"'
             causes.append(field.invalid("metadata.name", obj["metadata"].get("name"), detail))
         if group:
-            causes += field.messages("spec.group", group, names.dns_subdomain(group))
-        causes += field.messages("spec.version", version, names.dns_label_1035(version))
+            causes += field.to_causes("spec.group", group, names.dns_subdomain(group))
+        causes += field.to_causes("spec.version", version, names.dns_label_1035(version))
         for name, most in MAX_PRIORITY.items():
             value = spec.get(name, 0)
             if not 0 < value <= most:
@@ -102,7 +102,7 @@ def _available_cell(obj: Object) -> str:
 
 def api_service_resource() -> Resource:
     """Return the resource definition of APIService."""
-    return row(
+    return define_resource(
         GROUP_VERSION,
         "APIService",
         "apiservices",
@@ -110,5 +110,10 @@ def api_service_resource() -> Resource:
         categories=("api-extensions",),
         status=True,
         strategy=APIServiceStrategy(),
-        columns=(NAME, computed("Service", _service_cell), computed("Available", _available_cell), AGE),
+        columns=(
+            NAME_COLUMN,
+            computed_column("Service", _service_cell),
+            computed_column("Available", _available_cell),
+            AGE_COLUMN,
+        ),
     )

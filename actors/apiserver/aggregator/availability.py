@@ -16,8 +16,8 @@ from kubus.actors.apiserver.aggregator.remote import read_body
 from kubus.actors.apiserver.customresources.served import REPLACEABLE_GROUPS, ServedResources
 from kubus.actors.apiserver.request.call import ApiResponse, StreamResponse
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources.bootstrap.system_objects import SELF
-from kubus.actors.apiserver.resources.discovery.priorities import REGISTRATION, default_priority
+from kubus.actors.apiserver.resources.bootstrap.system_objects import APISERVER_USER
+from kubus.actors.apiserver.resources.discovery.priorities import API_REGISTRATION_GROUP, default_priority
 from kubus.actors.apiserver.resources.prepare import prepare_for_create
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
@@ -96,7 +96,7 @@ class AvailabilityController:
         there, is_start = self._aggregator.api_services(), self._is_start
         wanted: dict[str, Object] = {}
         for group, versions in self._served.groups().items():
-            for version in versions if group not in (REGISTRATION, *REPLACEABLE_GROUPS) else ():
+            for version in versions if group not in (API_REGISTRATION_GROUP, *REPLACEABLE_GROUPS) else ():
                 result = self._local_api_service(group, version)
                 wanted[result["metadata"]["name"]] = result
         for name, result in wanted.items():
@@ -171,7 +171,7 @@ class AvailabilityController:
         path = f"/apis/{remote.group}/{remote.version}"
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):
-                response = await remote.ask(server, path, "application/json", SELF)
+                response = await remote.ask(server, path, "application/json", APISERVER_USER)
         except (ApiError, TimeoutError) as error:
             where = f"https://{remote.reference.host}:{remote.reference.port}{path}"
             reason = str(error) or "timed out"

@@ -6,8 +6,8 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.customresources.jsonpath import compile_path
-from kubus.actors.apiserver.resources.columns.cells import AGE, NAME
-from kubus.actors.apiserver.resources.columns.durations import since
+from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLUMN
+from kubus.actors.apiserver.resources.columns.durations import format_time_since
 from kubus.actors.apiserver.resources.resource import Column
 
 TYPES = ("integer", "number", "string", "boolean", "date")
@@ -17,7 +17,7 @@ FORMATS = ("int32", "int64", "float", "double", "byte", "date", "date-time", "pa
 def columns_of(version: dict[str, Any]) -> tuple[Column, ...]:
     """Return the Name column and the version's printer columns, or Name and Age if it defines none."""
     own = version.get("additionalPrinterColumns") or []
-    return (NAME, *(_column(source) for source in own)) if own else (NAME, AGE)
+    return (NAME_COLUMN, *(_column(source) for source in own)) if own else (NAME_COLUMN, AGE_COLUMN)
 
 
 def _column(source: dict[str, Any]) -> Column:
@@ -55,7 +55,7 @@ def _cell_value(found: list[Any], kind: str, now: float) -> Any:
     if kind == "boolean":
         return first if type(first) is bool else None
     if kind == "date":
-        return since(first, now) if type(first) is str else "<unknown>"
+        return format_time_since(first, now) if type(first) is str else "<unknown>"
     return ",".join(_text(one) for one in found)
 
 

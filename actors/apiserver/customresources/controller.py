@@ -16,7 +16,7 @@ from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.request.call import ApiCall
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources.bootstrap.system_objects import SELF
+from kubus.actors.apiserver.resources.bootstrap.system_objects import APISERVER_USER
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
@@ -118,7 +118,7 @@ class DefinitionController:
             resource = self._resource_of(definition)
             info = RequestInfo(f"/apis/{resource.api_version}/{resource.plural}", "deletecollection", {}, True)
             info.group, info.version, info.resource = resource.group, resource.version, resource.plural
-            await delete_collection(self._server, ApiCall(SELF, "DELETE", info.path), info, resource)
+            await delete_collection(self._server, ApiCall(APISERVER_USER, "DELETE", info.path), info, resource)
             await self._server.barrier.fresh()
         return not cache.entries
 

@@ -11,10 +11,10 @@ import orjson
 
 from kubus.actors.apiserver.customresources import conditions, version_checks
 from kubus.actors.apiserver.customresources.schema import structural
-from kubus.actors.apiserver.resources.columns.cells import CREATED_AT, NAME
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
+from kubus.actors.apiserver.resources.columns.cells import CREATED_AT_COLUMN, NAME_COLUMN
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.resource_builders import row
+from kubus.actors.apiserver.resources.resource_builders import define_resource
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
@@ -32,7 +32,7 @@ _VALID_SPECS: set[bytes] = set()  # SHA-256 digests of those specs
 QUICK_BYTES, QUICK_RULES = 50_000, 10
 
 
-class CustomResourceDefinitionStrategy(WithStatus):
+class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
     metadata_with_status = ("annotations", "managedFields", "finalizers")
     may_take_long = True
     finalizers_are_ours = False
@@ -130,7 +130,7 @@ def _validate_group(spec: dict[str, Any], metadata: dict[str, Any]) -> list[Caus
         return [field.required("spec.group")]
     wrong = names.dns_subdomain(group)
     if wrong:
-        return field.messages("spec.group", group, wrong)
+        return field.to_causes("spec.group", group, wrong)
     if "." not in group:
         return [field.invalid("spec.group", group, "should be a domain with at least one dot")]
     if not conditions.is_protected(group):
@@ -153,10 +153,10 @@ def _validate_names(spec: dict[str, Any]) -> list[Cause]:
             causes.append(field.required(where))
             continue
         form = value.lower() if name in ("kind", "listKind") else value
-        causes += field.messages(where, value, names.dns_label_1035(form))
+        causes += field.to_causes(where, value, names.dns_label_1035(form))
     for name in ("shortNames", "categories"):
         for i, value in enumerate(given.get(name) or ()):
-            causes += field.messages(f"spec.names.{name}[{i}]", value, names.dns_label_1035(value))
+            causes += field.to_causes(f"spec.names.{name}[{i}]", value, names.dns_label_1035(value))
     if given.get("kind") and given.get("kind") == given.get("listKind"):
         detail = "kind and listKind may not be the same"
         causes.append(field.invalid("spec.names.listKind", given["listKind"], detail))
@@ -243,7 +243,7 @@ def _validate_stored_versions(obj: dict[str, Any]) -> list[Cause]:
 
 def definition_resource() -> Resource:
     """Return the Resource for CustomResourceDefinitions."""
-    return row(
+    return define_resource(
         GROUP_VERSION,
         "CustomResourceDefinition",
         "customresourcedefinitions",
@@ -252,5 +252,5 @@ def definition_resource() -> Resource:
         categories=("api-extensions",),
         status=True,
         strategy=CustomResourceDefinitionStrategy(),
-        columns=(NAME, CREATED_AT),
+        columns=(NAME_COLUMN, CREATED_AT_COLUMN),
     )

@@ -10,10 +10,10 @@ from kubus.actors.apiserver.customresources.scale import CustomScale
 from kubus.actors.apiserver.customresources.schema.shape import PRESERVE_ALL, CustomShape
 from kubus.actors.apiserver.customresources.strategy import CustomStrategy
 from kubus.actors.apiserver.customresources.versions import Conversion, ConvertMany, Version
-from kubus.actors.apiserver.resources.discovery.priorities import version_order
+from kubus.actors.apiserver.resources.discovery.priorities import version_sort_key
 from kubus.actors.apiserver.resources.resource import STANDARD_VERBS, Resource, Subresource
-from kubus.actors.apiserver.resources.resource_builders import SCALE, status_of
-from kubus.actors.apiserver.resources.selectable import FieldReader, text
+from kubus.actors.apiserver.resources.resource_builders import SCALE_SUBRESOURCE, status_subresource
+from kubus.actors.apiserver.resources.selectable import FieldReader, format_field_value
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.stored_cache import StoredCache
 
@@ -52,7 +52,7 @@ def resources_of(definition: Object, entry: Entry, stored: StoredCache, convert:
     """Return the Resources of an established CRD in version priority order. Schemas are read lazily from `entry`."""
     conversion = Conversion(storage_version(definition), convert)
     served = sorted(
-        (v for v in definition["spec"]["versions"] if v.get("served")), key=lambda v: version_order(v["name"])
+        (v for v in definition["spec"]["versions"] if v.get("served")), key=lambda v: version_sort_key(v["name"])
     )
     return [
         _resource(definition, version, CustomShape(partial(schema_in, entry, version["name"])), conversion, stored)
@@ -71,9 +71,9 @@ def _resource(
     fields = _selectable(version.get("selectableFields") or ())
     subresources: list[Subresource] = []
     if "status" in given:
-        subresources.append(status_of(api_version, accepted["kind"]))
+        subresources.append(status_subresource(api_version, accepted["kind"]))
     if scale is not None:
-        subresources.append(SCALE)
+        subresources.append(SCALE_SUBRESOURCE)
     return Resource(
         group=spec["group"],
         version=version["name"],
@@ -119,6 +119,6 @@ def _reader(steps: list[str]) -> FieldReader:
         value: Any = obj
         for step in steps:
             value = value.get(step) if type(value) is dict else None
-        return "" if value is None else text(value)
+        return "" if value is None else format_field_value(value)
 
     return read

@@ -15,7 +15,7 @@ from kubus.actors.apiserver.customresources.definition import definition_resourc
 from kubus.actors.apiserver.customresources.resources import resources_of, storage_prefix, without_schemas
 from kubus.actors.apiserver.customresources.versions import ConvertMany, Version
 from kubus.actors.apiserver.request.steps import Steps
-from kubus.actors.apiserver.resources.apply.kind_types import KINDS
+from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP
 from kubus.actors.apiserver.resources.resource import Registry, Resource
 from kubus.actors.apiserver.resources.schema import SCHEMAS
@@ -137,7 +137,7 @@ class ServedResources(Registry):
                 self.add(row)
                 assert isinstance(row.custom, Version)
                 SCHEMAS.add_kind(row.api_version, row.kind, row.custom.shape)
-                KINDS.discard(row.api_version, row.kind)
+                MERGE_TYPES.discard(row.api_version, row.kind)
         self._rows[definition["metadata"]["name"]] = rows
 
     def _remove_rows(self, name: str) -> None:
@@ -146,7 +146,7 @@ class ServedResources(Registry):
             if self.lookup(row.group, row.version, row.plural) is row:
                 self.remove(row)
                 SCHEMAS.discard_kind(row.api_version, row.kind)
-                KINDS.discard(row.api_version, row.kind)
+                MERGE_TYPES.discard(row.api_version, row.kind)
             assert isinstance(row.custom, Version)
             row.custom.close()
 

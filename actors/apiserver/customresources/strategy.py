@@ -4,14 +4,14 @@ from typing import Any
 
 from kubus.actors.apiserver.customresources.schema.shape import CustomShape
 from kubus.actors.apiserver.customresources.schema.structural_schema import UNSET
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.validation.metadata import finalizer_warnings
 from kubus.api.errors import Cause
 
 _NO_SPEC = frozenset({"metadata", "apiVersion", "kind"})
 
 
-class CustomStrategy(WithStatus):
+class CustomStrategy(StatusSubresourceStrategy):
     """The strategy of one CRD version. Without the status subresource (`has_status`), status is an ordinary field."""
 
     ratchets = True

@@ -72,7 +72,7 @@ def _validate_names(versions: list[dict[str, Any]]) -> list[Cause]:
         if not name:
             causes.append(field.required(where))
             continue
-        causes += field.messages(where, name, names.dns_label_1035(name))
+        causes += field.to_causes(where, name, names.dns_label_1035(name))
         if name in seen:
             causes.append(field.duplicate(where, name))
         seen.add(name)

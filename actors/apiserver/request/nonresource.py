@@ -17,7 +17,7 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.request.steps import run_steps_async
 from kubus.actors.apiserver.resources.discovery import discovery
 from kubus.actors.apiserver.resources.discovery.discovery import version_info
-from kubus.actors.apiserver.resources.discovery.openapi import Form
+from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat
 from kubus.actors.apiserver.resources.discovery.openapi_parts import Document
 from kubus.actors.apiserver.serializer.negotiation import negotiate, wants_aggregated_discovery
 from kubus.actors.apiserver.serializer.protobuf.openapi_v2 import MEDIA_TYPE as OPENAPI_V2_PROTOBUF
@@ -121,7 +121,9 @@ async def _openapi(server: Server, call: ApiCall, path: str) -> ApiResponse:
 
 async def _openapi_v2(server: Server, call: ApiCall) -> ApiResponse:
     is_protobuf = "protobuf" in call.accept
-    form, media_type = (Form.V2_PROTOBUF, OPENAPI_V2_PROTOBUF) if is_protobuf else (Form.V2, OPENAPI_V2_TYPE)
+    form, media_type = (
+        (DocumentFormat.V2_PROTOBUF, OPENAPI_V2_PROTOBUF) if is_protobuf else (DocumentFormat.V2, OPENAPI_V2_TYPE)
+    )
     tag = await run_steps_async(server.openapi.version_two_tag(form))
     headers = {"ETag": f'"{tag}"', "Vary": "Accept"}
     if headers["ETag"] in call.header("if-none-match"):

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources.resource import COMPUTED, Resource
+from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS, Resource
 from kubus.actors.apiserver.verbs.computed.component_statuses import component_statuses
 from kubus.actors.apiserver.verbs.computed.metrics import metrics
 from kubus.actors.apiserver.verbs.computed.review import review
@@ -79,7 +79,7 @@ def handler_for(info: RequestInfo, resource: Resource) -> Verb:
         return found
     if verb not in resource.verbs or (verb in ("update", "patch") and not info.name):
         raise errors.method_not_allowed()
-    if resource.verbs == COMPUTED:
+    if resource.verbs == GET_LIST_VERBS:
         return metrics if resource.group else component_statuses
     if resource.is_virtual:
         return _bind_by_name if resource.group_resource == "bindings" else review

@@ -17,7 +17,7 @@ from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens, S
 from kubus.actors.apiserver.flowcontrol.memory import RequestMemory
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.discovery.discovery import Discovery
-from kubus.actors.apiserver.resources.discovery.openapi import Documents
+from kubus.actors.apiserver.resources.discovery.openapi import OpenApiDocuments
 from kubus.actors.apiserver.storage.store import Store
 from kubus.actors.kubelet.messages import LogsRequest, NodeStat
 from kubus.bus import Duplex, Request
@@ -65,12 +65,12 @@ class Server(Dependencies):
     memory: RequestMemory = field(default_factory=RequestMemory)
     hooks: DynamicAdmission = field(default_factory=DynamicAdmission)
     aggregator: "Aggregator | None" = None
-    openapi: Documents = field(init=False)
+    openapi: OpenApiDocuments = field(init=False)
     discovery: Discovery = field(init=False)
 
     def __post_init__(self) -> None:
         bootstrap = BootstrapTokens(self.cache, self.clock)
         legacy = LegacyTokens(self.tokens, self.cache)
-        self.openapi = Documents(self.registry)
+        self.openapi = OpenApiDocuments(self.registry)
         self.discovery = Discovery(self.registry)
         self.bearer = BearerTokens(self.tokens, bootstrap, self.static_tokens, self.issuers, legacy)

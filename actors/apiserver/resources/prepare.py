@@ -11,22 +11,23 @@ from typing import Any
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema import gated_fields
 
-BATCH_SIZE = 64  # UIDs per batch
+UID_BATCH_SIZE = 64  # UIDs per batch
 
-_unused: list[str] = []
-os.register_at_fork(after_in_child=_unused.clear)  # a forked child must not reuse its parent's UIDs
+_unused_uids: list[str] = []
+os.register_at_fork(after_in_child=_unused_uids.clear)  # a forked child must not reuse its parent's UIDs
 
 
 def new_uid() -> str:
-    """Return a version 4 UUID that was never returned before."""
-    if not _unused:
-        _unused.extend(_generate_batch())
-    return _unused.pop()
+    """Return a new random (version 4) UUID."""
+    if not _unused_uids:
+        _unused_uids.extend(_generate_uid_batch())
+    return _unused_uids.pop()
 
 
-def _generate_batch() -> list[str]:
-    digits = os.urandom(16 * BATCH_SIZE).hex()
-    return [_format_uuid(digits[start : start + 32]) for start in range(0, 32 * BATCH_SIZE, 32)]
+def _generate_uid_batch() -> list[str]:
+    """Generate UIDs in a batch. A system call and a `uuid.UUID` for each would take about 5% of a create request."""
+    digits = os.urandom(16 * UID_BATCH_SIZE).hex()
+    return [_format_uuid(digits[start : start + 32]) for start in range(0, 32 * UID_BATCH_SIZE, 32)]
 
 
 def _format_uuid(digits: str) -> str:
@@ -35,21 +36,21 @@ def _format_uuid(digits: str) -> str:
     return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-{variant}{digits[17:20]}-{digits[20:]}"
 
 
-_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"  # as in Kubernetes; no vowels, so that no words form by chance
-_SUFFIX_CHARS = 5
+_NAME_SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"  # as in Kubernetes; no vowels, so that no words form by chance
+_NAME_SUFFIX_LENGTH = 5
 MAX_GENERATED_NAME = 63  # so that the generated name still fits a label value and a DNS label
 
-_OWNED = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation")
+_SERVER_OWNED_METADATA = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation")
 
 
 def generate_name(prefix: str, choose: random.Random) -> str:
     """Return the prefix of a generateName with a random suffix."""
     number = choose.getrandbits(64)  # a single draw, because each one may be a system call
     suffix = ""
-    for _ in range(_SUFFIX_CHARS):
-        number, digit = divmod(number, len(_ALPHABET))
-        suffix += _ALPHABET[digit]
-    return prefix[: MAX_GENERATED_NAME - _SUFFIX_CHARS] + suffix
+    for _ in range(_NAME_SUFFIX_LENGTH):
+        number, digit = divmod(number, len(_NAME_SUFFIX_ALPHABET))
+        suffix += _NAME_SUFFIX_ALPHABET[digit]
+    return prefix[: MAX_GENERATED_NAME - _NAME_SUFFIX_LENGTH] + suffix
 
 
 def prepare_for_create(
@@ -65,7 +66,7 @@ def prepare_for_create(
     metadata["uid"] = uid
     metadata["creationTimestamp"] = now
     resource.strategy.default(obj)
-    gated_fields.drop(resource.group_resource, obj, None)
+    gated_fields.drop_disabled_fields(resource.group_resource, obj, None)
     if after_defaults is not None:
         after_defaults()
     resource.strategy.prepare_for_create(obj)
@@ -73,27 +74,27 @@ def prepare_for_create(
 
 def prepare_for_update(resource: Resource, obj: dict[str, Any], old: dict[str, Any]) -> None:
     """Carry over the server-owned metadata, then run the strategy's defaulting and update hooks."""
-    carry_over(obj, old)
+    copy_server_owned_metadata(obj, old)
     resource.strategy.default(obj)
-    gated_fields.drop(resource.group_resource, obj, old)
+    gated_fields.drop_disabled_fields(resource.group_resource, obj, old)
     resource.strategy.prepare_for_update(obj, old)
 
 
 def prepare_for_status_update(resource: Resource, obj: dict[str, Any], old: dict[str, Any]) -> None:
     """Like `prepare_for_update`, but for the status subresource."""
-    carry_over(obj, old)
+    copy_server_owned_metadata(obj, old)
     resource.strategy.default(obj)
     resource.strategy.prepare_for_status_update(obj, old)
 
 
-def carry_over(obj: dict[str, Any], old: dict[str, Any]) -> None:
+def copy_server_owned_metadata(obj: dict[str, Any], old: dict[str, Any]) -> None:
     """Copy the server-owned metadata from `old`. A uid from the client is kept so that validation can reject a
     change.
     """
     metadata, before = obj["metadata"], old["metadata"]
     metadata.pop("selfLink", None)
     given_uid = metadata.get("uid")
-    for name in _OWNED:
+    for name in _SERVER_OWNED_METADATA:
         if name in before:
             metadata[name] = before[name]
         else:

@@ -12,9 +12,9 @@ from kubus.actors.apiserver.resources.columns import cluster as cluster_columns
 from kubus.actors.apiserver.resources.columns import network as network_columns
 from kubus.actors.apiserver.resources.columns import storage_and_policy as storage_columns
 from kubus.actors.apiserver.resources.columns import workloads as workloads_columns
-from kubus.actors.apiserver.resources.columns.cells import AGE, NAME
-from kubus.actors.apiserver.resources.columns.cluster import NODE_METRICS, POD_METRICS
-from kubus.actors.apiserver.resources.columns.pods import POD
+from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLUMN
+from kubus.actors.apiserver.resources.columns.cluster import NODE_METRICS_COLUMNS, POD_METRICS_COLUMNS
+from kubus.actors.apiserver.resources.columns.pods import POD_COLUMNS
 from kubus.actors.apiserver.resources.kinds import cluster, configuration, event
 from kubus.actors.apiserver.resources.kinds.access import certificates, flow_control, rbac, reviews
 from kubus.actors.apiserver.resources.kinds.admission.admission_policy import (
@@ -27,7 +27,7 @@ from kubus.actors.apiserver.resources.kinds.cluster import RuntimeClassStrategy
 from kubus.actors.apiserver.resources.kinds.devices import devices
 from kubus.actors.apiserver.resources.kinds.networking import endpoints, networking, service, service_networks
 from kubus.actors.apiserver.resources.kinds.networking.service import ServiceStrategy
-from kubus.actors.apiserver.resources.kinds.networking.service_families import FAMILIES
+from kubus.actors.apiserver.resources.kinds.networking.service_families import IP_FAMILIES
 from kubus.actors.apiserver.resources.kinds.pods.pod import PodStrategy
 from kubus.actors.apiserver.resources.kinds.storage import csi, storage
 from kubus.actors.apiserver.resources.kinds.workloads import autoscaling, batch, policy
@@ -41,250 +41,263 @@ from kubus.actors.apiserver.resources.kinds.workloads.workloads import (
     StatefulSetStrategy,
 )
 from kubus.actors.apiserver.resources.resource import (
-    COMPUTED,
-    CREATE_ONLY,
-    READ_AND_WRITE,
+    CREATE_ONLY_VERBS,
+    GET_LIST_VERBS,
+    READ_WRITE_VERBS,
     Registry,
     Resource,
     Subresource,
 )
-from kubus.actors.apiserver.resources.resource_builders import ALL, SCALE, review, row
+from kubus.actors.apiserver.resources.resource_builders import (
+    CATEGORY_ALL,
+    SCALE_SUBRESOURCE,
+    define_resource,
+    define_review,
+)
 from kubus.actors.apiserver.resources.selectable import (
     EVENT_FIELDS,
+    EVENTS_V1_FIELDS,
     JOB_FIELDS,
     NAMESPACE_FIELDS,
-    NEW_EVENT_FIELDS,
     NODE_FIELDS,
     POD_FIELDS,
     REPLICAS_FIELDS,
     SECRET_FIELDS,
     SERVICE_FIELDS,
-    fields,
+    field_readers,
 )
 from kubus.api.config import NetworkConfig
 
-CONNECT = ("create", "get")
-PROXY = ("create", "delete", "get", "patch", "update")
-PART = ("get", "patch", "update")
+CONNECT_VERBS = ("create", "get")
+PROXY_VERBS = ("create", "delete", "get", "patch", "update")
+SUBRESOURCE_VERBS = ("get", "patch", "update")
 _POD_SUBRESOURCES = (
-    Subresource("binding", "Binding", "v1", CREATE_ONLY),
-    Subresource("eviction", "Eviction", "policy/v1", CREATE_ONLY),
+    Subresource("binding", "Binding", "v1", CREATE_ONLY_VERBS),
+    Subresource("eviction", "Eviction", "policy/v1", CREATE_ONLY_VERBS),
     Subresource("log", "Pod", "v1", ("get",)),
-    Subresource("attach", "PodAttachOptions", "v1", CONNECT),
-    Subresource("exec", "PodExecOptions", "v1", CONNECT),
-    Subresource("portforward", "PodPortForwardOptions", "v1", CONNECT),
-    Subresource("proxy", "PodProxyOptions", "v1", PROXY),
-    Subresource("ephemeralcontainers", "Pod", "v1", PART),
-    Subresource("resize", "Pod", "v1", PART),
+    Subresource("attach", "PodAttachOptions", "v1", CONNECT_VERBS),
+    Subresource("exec", "PodExecOptions", "v1", CONNECT_VERBS),
+    Subresource("portforward", "PodPortForwardOptions", "v1", CONNECT_VERBS),
+    Subresource("proxy", "PodProxyOptions", "v1", PROXY_VERBS),
+    Subresource("ephemeralcontainers", "Pod", "v1", SUBRESOURCE_VERBS),
+    Subresource("resize", "Pod", "v1", SUBRESOURCE_VERBS),
 )
 _NAMESPACE_VERBS = ("create", "delete", "get", "list", "patch", "update", "watch")
 
-CORE: tuple[Resource, ...] = (
-    row("v1", "Binding", "bindings", verbs=CREATE_ONLY),
-    row("v1", "ComponentStatus", "componentstatuses", namespaced=False, short_names=("cs",), verbs=COMPUTED,
-        columns=cluster_columns.COMPONENT_STATUS, warning="v1 ComponentStatus is deprecated in v1.19+"),
-    row("v1", "ConfigMap", "configmaps", short_names=("cm",), strategy=configuration.ConfigMapStrategy(),
-        columns=cluster_columns.CONFIG_MAP),
-    row("v1", "Endpoints", "endpoints", short_names=("ep",), strategy=endpoints.EndpointsStrategy(),
-        columns=network_columns.ENDPOINTS,
+CORE_RESOURCES: tuple[Resource, ...] = (
+    define_resource("v1", "Binding", "bindings", verbs=CREATE_ONLY_VERBS),
+    define_resource("v1", "ComponentStatus", "componentstatuses", namespaced=False, short_names=("cs",),
+        verbs=GET_LIST_VERBS, columns=cluster_columns.COMPONENT_STATUS_COLUMNS,
+        warning="v1 ComponentStatus is deprecated in v1.19+"),
+    define_resource("v1", "ConfigMap", "configmaps", short_names=("cm",), strategy=configuration.ConfigMapStrategy(),
+        columns=cluster_columns.CONFIG_MAP_COLUMNS),
+    define_resource("v1", "Endpoints", "endpoints", short_names=("ep",), strategy=endpoints.EndpointsStrategy(),
+        columns=network_columns.ENDPOINTS_COLUMNS,
         warning="v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"),
-    row("v1", "Event", "events", short_names=("ev",), strategy=event.EventStrategy(),
-        columns=cluster_columns.EVENT, selectable=EVENT_FIELDS),
-    row(
+    define_resource("v1", "Event", "events", short_names=("ev",), strategy=event.EventStrategy(),
+        columns=cluster_columns.EVENT_COLUMNS, selectable=EVENT_FIELDS),
+    define_resource(
         "v1", "Namespace", "namespaces", namespaced=False, short_names=("ns",), verbs=_NAMESPACE_VERBS, status=True,
         subresources=(Subresource("finalize", "Namespace", "v1", ("update",)),), selectable=NAMESPACE_FIELDS,
-        strategy=cluster.NamespaceStrategy(), columns=cluster_columns.NAMESPACE,
+        strategy=cluster.NamespaceStrategy(), columns=cluster_columns.NAMESPACE_COLUMNS,
     ),
-    row("v1", "Node", "nodes", namespaced=False, short_names=("no",), status=True, selectable=NODE_FIELDS,
-        subresources=(Subresource("proxy", "NodeProxyOptions", "v1", PROXY),), strategy=cluster.NodeStrategy(),
-        columns=cluster_columns.NODE),
-    row("v1", "LimitRange", "limitranges", short_names=("limits",), strategy=policy.LimitRangeStrategy(),
-        columns=storage_columns.LIMIT_RANGE),
-    row("v1", "PersistentVolumeClaim", "persistentvolumeclaims", short_names=("pvc",), status=True,
-        strategy=storage.PersistentVolumeClaimStrategy(), columns=storage_columns.PERSISTENT_VOLUME_CLAIM),
-    row("v1", "PersistentVolume", "persistentvolumes", namespaced=False, short_names=("pv",), status=True,
-        strategy=storage.PersistentVolumeStrategy(), columns=storage_columns.PERSISTENT_VOLUME),
-    row("v1", "PodTemplate", "podtemplates", strategy=PodTemplateStrategy(), columns=workloads_columns.POD_TEMPLATE),
-    row("v1", "ResourceQuota", "resourcequotas", short_names=("quota",), status=True,
-        strategy=policy.ResourceQuotaStrategy(), columns=storage_columns.RESOURCE_QUOTA),
-    row("v1", "Pod", "pods", short_names=("po",), categories=ALL, status=True, subresources=_POD_SUBRESOURCES,
-        selectable=POD_FIELDS, strategy=PodStrategy(), columns=POD),
-    row("v1", "ReplicationController", "replicationcontrollers", short_names=("rc",), categories=ALL, status=True,
-        subresources=(SCALE,), selectable=REPLICAS_FIELDS, strategy=ReplicationControllerStrategy(),
-        columns=workloads_columns.REPLICA_SET),
-    row("v1", "Secret", "secrets", selectable=SECRET_FIELDS, strategy=configuration.SecretStrategy(),
-        columns=cluster_columns.SECRET),
-    row("v1", "Service", "services", short_names=("svc",), categories=ALL, status=True, selectable=SERVICE_FIELDS,
-        subresources=(Subresource("proxy", "ServiceProxyOptions", "v1", PROXY),),
-        strategy=service.ServiceStrategy(), columns=network_columns.SERVICE),
-    row("v1", "ServiceAccount", "serviceaccounts", short_names=("sa",),
-        strategy=configuration.ServiceAccountStrategy(), columns=cluster_columns.SERVICE_ACCOUNT,
-        subresources=(Subresource("token", "TokenRequest", "authentication.k8s.io/v1", CREATE_ONLY),)),
+    define_resource("v1", "Node", "nodes", namespaced=False, short_names=("no",), status=True, selectable=NODE_FIELDS,
+        subresources=(Subresource("proxy", "NodeProxyOptions", "v1", PROXY_VERBS),), strategy=cluster.NodeStrategy(),
+        columns=cluster_columns.NODE_COLUMNS),
+    define_resource("v1", "LimitRange", "limitranges", short_names=("limits",), strategy=policy.LimitRangeStrategy(),
+        columns=storage_columns.LIMIT_RANGE_COLUMNS),
+    define_resource("v1", "PersistentVolumeClaim", "persistentvolumeclaims", short_names=("pvc",), status=True,
+        strategy=storage.PersistentVolumeClaimStrategy(), columns=storage_columns.PERSISTENT_VOLUME_CLAIM_COLUMNS),
+    define_resource("v1", "PersistentVolume", "persistentvolumes", namespaced=False, short_names=("pv",), status=True,
+        strategy=storage.PersistentVolumeStrategy(), columns=storage_columns.PERSISTENT_VOLUME_COLUMNS),
+    define_resource("v1", "PodTemplate", "podtemplates", strategy=PodTemplateStrategy(),
+        columns=workloads_columns.POD_TEMPLATE_COLUMNS),
+    define_resource("v1", "ResourceQuota", "resourcequotas", short_names=("quota",), status=True,
+        strategy=policy.ResourceQuotaStrategy(), columns=storage_columns.RESOURCE_QUOTA_COLUMNS),
+    define_resource("v1", "Pod", "pods", short_names=("po",), categories=CATEGORY_ALL, status=True,
+        subresources=_POD_SUBRESOURCES, selectable=POD_FIELDS, strategy=PodStrategy(), columns=POD_COLUMNS),
+    define_resource("v1", "ReplicationController", "replicationcontrollers", short_names=("rc",),
+        categories=CATEGORY_ALL, status=True, subresources=(SCALE_SUBRESOURCE,), selectable=REPLICAS_FIELDS,
+        strategy=ReplicationControllerStrategy(), columns=workloads_columns.REPLICA_SET_COLUMNS),
+    define_resource("v1", "Secret", "secrets", selectable=SECRET_FIELDS, strategy=configuration.SecretStrategy(),
+        columns=cluster_columns.SECRET_COLUMNS),
+    define_resource("v1", "Service", "services", short_names=("svc",), categories=CATEGORY_ALL, status=True,
+        selectable=SERVICE_FIELDS, subresources=(Subresource("proxy", "ServiceProxyOptions", "v1", PROXY_VERBS),),
+        strategy=service.ServiceStrategy(), columns=network_columns.SERVICE_COLUMNS),
+    define_resource("v1", "ServiceAccount", "serviceaccounts", short_names=("sa",),
+        strategy=configuration.ServiceAccountStrategy(), columns=cluster_columns.SERVICE_ACCOUNT_COLUMNS,
+        subresources=(Subresource("token", "TokenRequest", "authentication.k8s.io/v1", CREATE_ONLY_VERBS),)),
 )  # fmt: skip
 
-EVENTS = (
-    row("events.k8s.io/v1", "Event", "events", short_names=("ev",), strategy=event.NewEventStrategy(),
-        columns=cluster_columns.EVENT, selectable=NEW_EVENT_FIELDS, conversion=event.AS_CORE),
+EVENTS_RESOURCES = (
+    define_resource("events.k8s.io/v1", "Event", "events", short_names=("ev",), strategy=event.EventsV1Strategy(),
+        columns=cluster_columns.EVENT_COLUMNS, selectable=EVENTS_V1_FIELDS, conversion=event.CORE_EVENT_CONVERSION),
 )  # fmt: skip
 
-COORDINATION = (
-    row("coordination.k8s.io/v1", "Lease", "leases", strategy=cluster.LeaseStrategy(), columns=cluster_columns.LEASE),
+COORDINATION_RESOURCES = (
+    define_resource("coordination.k8s.io/v1", "Lease", "leases", strategy=cluster.LeaseStrategy(),
+        columns=cluster_columns.LEASE_COLUMNS),
 )  # fmt: skip
 
-APPS: tuple[Resource, ...] = (
-    row("apps/v1", "Deployment", "deployments", short_names=("deploy",), categories=ALL, status=True,
-        subresources=(SCALE,), strategy=DeploymentStrategy(), columns=workloads_columns.DEPLOYMENT),
-    row("apps/v1", "ReplicaSet", "replicasets", short_names=("rs",), categories=ALL, status=True,
-        subresources=(SCALE,), selectable=REPLICAS_FIELDS, strategy=ReplicaSetStrategy(),
-        columns=workloads_columns.REPLICA_SET),
-    row("apps/v1", "StatefulSet", "statefulsets", short_names=("sts",), categories=ALL, status=True,
-        subresources=(SCALE,), strategy=StatefulSetStrategy(), columns=workloads_columns.STATEFUL_SET),
-    row("apps/v1", "DaemonSet", "daemonsets", short_names=("ds",), categories=ALL, status=True,
-        strategy=DaemonSetStrategy(), columns=workloads_columns.DAEMON_SET),
-    row("apps/v1", "ControllerRevision", "controllerrevisions", strategy=ControllerRevisionStrategy(),
-        columns=workloads_columns.CONTROLLER_REVISION),
+APPS_RESOURCES: tuple[Resource, ...] = (
+    define_resource("apps/v1", "Deployment", "deployments", short_names=("deploy",), categories=CATEGORY_ALL,
+        status=True, subresources=(SCALE_SUBRESOURCE,), strategy=DeploymentStrategy(),
+        columns=workloads_columns.DEPLOYMENT_COLUMNS),
+    define_resource("apps/v1", "ReplicaSet", "replicasets", short_names=("rs",), categories=CATEGORY_ALL, status=True,
+        subresources=(SCALE_SUBRESOURCE,), selectable=REPLICAS_FIELDS, strategy=ReplicaSetStrategy(),
+        columns=workloads_columns.REPLICA_SET_COLUMNS),
+    define_resource("apps/v1", "StatefulSet", "statefulsets", short_names=("sts",), categories=CATEGORY_ALL,
+        status=True, subresources=(SCALE_SUBRESOURCE,), strategy=StatefulSetStrategy(),
+        columns=workloads_columns.STATEFUL_SET_COLUMNS),
+    define_resource("apps/v1", "DaemonSet", "daemonsets", short_names=("ds",), categories=CATEGORY_ALL, status=True,
+        strategy=DaemonSetStrategy(), columns=workloads_columns.DAEMON_SET_COLUMNS),
+    define_resource("apps/v1", "ControllerRevision", "controllerrevisions", strategy=ControllerRevisionStrategy(),
+        columns=workloads_columns.CONTROLLER_REVISION_COLUMNS),
 )  # fmt: skip
 
-AUTOSCALING: tuple[Resource, ...] = (
-    row("autoscaling/v2", "HorizontalPodAutoscaler", "horizontalpodautoscalers", short_names=("hpa",), categories=ALL,
-        status=True, strategy=policy.HorizontalPodAutoscalerStrategy(),
-        columns=storage_columns.HORIZONTAL_POD_AUTOSCALER),
-    row("autoscaling/v1", "HorizontalPodAutoscaler", "horizontalpodautoscalers", short_names=("hpa",), categories=ALL,
-        status=True, strategy=autoscaling.HorizontalPodAutoscalerV1Strategy(), conversion=autoscaling.AS_V2,
-        columns=storage_columns.HORIZONTAL_POD_AUTOSCALER_V1),
+AUTOSCALING_RESOURCES: tuple[Resource, ...] = (
+    define_resource("autoscaling/v2", "HorizontalPodAutoscaler", "horizontalpodautoscalers", short_names=("hpa",),
+        categories=CATEGORY_ALL, status=True, strategy=policy.HorizontalPodAutoscalerStrategy(),
+        columns=storage_columns.HORIZONTAL_POD_AUTOSCALER_COLUMNS),
+    define_resource("autoscaling/v1", "HorizontalPodAutoscaler", "horizontalpodautoscalers", short_names=("hpa",),
+        categories=CATEGORY_ALL, status=True, strategy=autoscaling.HorizontalPodAutoscalerV1Strategy(),
+        conversion=autoscaling.HPA_V1_CONVERSION, columns=storage_columns.HORIZONTAL_POD_AUTOSCALER_V1),
 )  # fmt: skip
 
-BATCH: tuple[Resource, ...] = (
-    row("batch/v1", "CronJob", "cronjobs", short_names=("cj",), categories=ALL, status=True,
-        strategy=batch.CronJobStrategy(), columns=workloads_columns.CRON_JOB),
-    row("batch/v1", "Job", "jobs", categories=ALL, status=True, strategy=batch.JobStrategy(),
-        columns=workloads_columns.JOB,
-        selectable=JOB_FIELDS),
+BATCH_RESOURCES: tuple[Resource, ...] = (
+    define_resource("batch/v1", "CronJob", "cronjobs", short_names=("cj",), categories=CATEGORY_ALL, status=True,
+        strategy=batch.CronJobStrategy(), columns=workloads_columns.CRON_JOB_COLUMNS),
+    define_resource("batch/v1", "Job", "jobs", categories=CATEGORY_ALL, status=True, strategy=batch.JobStrategy(),
+        columns=workloads_columns.JOB_COLUMNS, selectable=JOB_FIELDS),
 )  # fmt: skip
 
-POLICY: tuple[Resource, ...] = (
-    row("policy/v1", "PodDisruptionBudget", "poddisruptionbudgets", short_names=("pdb",), status=True,
-        strategy=policy.PodDisruptionBudgetStrategy(), columns=storage_columns.POD_DISRUPTION_BUDGET),
+POLICY_RESOURCES: tuple[Resource, ...] = (
+    define_resource("policy/v1", "PodDisruptionBudget", "poddisruptionbudgets", short_names=("pdb",), status=True,
+        strategy=policy.PodDisruptionBudgetStrategy(), columns=storage_columns.POD_DISRUPTION_BUDGET_COLUMNS),
 )  # fmt: skip
 
-SCHEDULING: tuple[Resource, ...] = (
-    row("scheduling.k8s.io/v1", "PriorityClass", "priorityclasses", namespaced=False, short_names=("pc",),
-        strategy=policy.PriorityClassStrategy(), columns=cluster_columns.PRIORITY_CLASS),
+SCHEDULING_RESOURCES: tuple[Resource, ...] = (
+    define_resource("scheduling.k8s.io/v1", "PriorityClass", "priorityclasses", namespaced=False, short_names=("pc",),
+        strategy=policy.PriorityClassStrategy(), columns=cluster_columns.PRIORITY_CLASS_COLUMNS),
 )  # fmt: skip
 
-REVIEWS: tuple[Resource, ...] = (
-    review("authentication.k8s.io/v1", "SelfSubjectReview", "selfsubjectreviews"),
-    review("authentication.k8s.io/v1", "TokenReview", "tokenreviews"),
-    review("authorization.k8s.io/v1", "LocalSubjectAccessReview", "localsubjectaccessreviews", namespaced=True,
-           strategy=reviews.AccessReviewStrategy(of_namespace=True)),
-    review("authorization.k8s.io/v1", "SelfSubjectAccessReview", "selfsubjectaccessreviews",
-           strategy=reviews.AccessReviewStrategy(of_self=True)),
-    review("authorization.k8s.io/v1", "SelfSubjectRulesReview", "selfsubjectrulesreviews"),
-    review("authorization.k8s.io/v1", "SubjectAccessReview", "subjectaccessreviews",
-           strategy=reviews.AccessReviewStrategy()),
+REVIEW_RESOURCES: tuple[Resource, ...] = (
+    define_review("authentication.k8s.io/v1", "SelfSubjectReview", "selfsubjectreviews"),
+    define_review("authentication.k8s.io/v1", "TokenReview", "tokenreviews"),
+    define_review("authorization.k8s.io/v1", "LocalSubjectAccessReview", "localsubjectaccessreviews", namespaced=True,
+        strategy=reviews.AccessReviewStrategy(of_namespace=True)),
+    define_review("authorization.k8s.io/v1", "SelfSubjectAccessReview", "selfsubjectaccessreviews",
+        strategy=reviews.AccessReviewStrategy(of_self=True)),
+    define_review("authorization.k8s.io/v1", "SelfSubjectRulesReview", "selfsubjectrulesreviews"),
+    define_review("authorization.k8s.io/v1", "SubjectAccessReview", "subjectaccessreviews",
+        strategy=reviews.AccessReviewStrategy()),
 )  # fmt: skip
 
-_RBAC = "rbac.authorization.k8s.io/v1"
-RBAC: tuple[Resource, ...] = (
-    row(_RBAC, "ClusterRoleBinding", "clusterrolebindings", namespaced=False,
-        strategy=rbac.ClusterRoleBindingStrategy(), columns=cluster_columns.BINDING),
-    row(_RBAC, "ClusterRole", "clusterroles", namespaced=False, strategy=rbac.ClusterRoleStrategy(),
-        columns=cluster_columns.ROLE),
-    row(_RBAC, "RoleBinding", "rolebindings", strategy=rbac.RoleBindingStrategy(),
-        columns=cluster_columns.BINDING),
-    row(_RBAC, "Role", "roles", strategy=rbac.RoleStrategy(),
-        columns=cluster_columns.ROLE),
+_RBAC_V1 = "rbac.authorization.k8s.io/v1"
+RBAC_RESOURCES: tuple[Resource, ...] = (
+    define_resource(_RBAC_V1, "ClusterRoleBinding", "clusterrolebindings", namespaced=False,
+        strategy=rbac.ClusterRoleBindingStrategy(), columns=cluster_columns.BINDING_COLUMNS),
+    define_resource(_RBAC_V1, "ClusterRole", "clusterroles", namespaced=False, strategy=rbac.ClusterRoleStrategy(),
+        columns=cluster_columns.ROLE_COLUMNS),
+    define_resource(_RBAC_V1, "RoleBinding", "rolebindings", strategy=rbac.RoleBindingStrategy(),
+        columns=cluster_columns.BINDING_COLUMNS),
+    define_resource(_RBAC_V1, "Role", "roles", strategy=rbac.RoleStrategy(), columns=cluster_columns.ROLE_COLUMNS),
 )  # fmt: skip
 
-_CERTIFICATES = "certificates.k8s.io/v1"
-CERTIFICATES: tuple[Resource, ...] = (
-    row(_CERTIFICATES, "CertificateSigningRequest", "certificatesigningrequests", namespaced=False,
-        short_names=("csr",), status=True, selectable=fields("spec.signerName"),
-        subresources=(Subresource("approval", "CertificateSigningRequest", _CERTIFICATES, READ_AND_WRITE),),
+_CERTIFICATES_V1 = "certificates.k8s.io/v1"
+CERTIFICATES_RESOURCES: tuple[Resource, ...] = (
+    define_resource(_CERTIFICATES_V1, "CertificateSigningRequest", "certificatesigningrequests", namespaced=False,
+        short_names=("csr",), status=True, selectable=field_readers("spec.signerName"),
+        subresources=(Subresource("approval", "CertificateSigningRequest", _CERTIFICATES_V1, READ_WRITE_VERBS),),
         strategy=certificates.CertificateSigningRequestStrategy(),
-        columns=access_columns.CERTIFICATE_SIGNING_REQUEST),
+        columns=access_columns.CERTIFICATE_SIGNING_REQUEST_COLUMNS),
 )  # fmt: skip
 
-_FLOW_CONTROL = "flowcontrol.apiserver.k8s.io/v1"
-FLOW_CONTROL: tuple[Resource, ...] = (
-    row(_FLOW_CONTROL, "FlowSchema", "flowschemas", namespaced=False, status=True,
-        strategy=flow_control.FlowSchemaStrategy(), columns=access_columns.FLOW_SCHEMA),
-    row(_FLOW_CONTROL, "PriorityLevelConfiguration", "prioritylevelconfigurations", namespaced=False, status=True,
-        strategy=flow_control.PriorityLevelConfigurationStrategy(), columns=access_columns.PRIORITY_LEVEL),
+_FLOW_CONTROL_V1 = "flowcontrol.apiserver.k8s.io/v1"
+FLOW_CONTROL_RESOURCES: tuple[Resource, ...] = (
+    define_resource(_FLOW_CONTROL_V1, "FlowSchema", "flowschemas", namespaced=False, status=True,
+        strategy=flow_control.FlowSchemaStrategy(), columns=access_columns.FLOW_SCHEMA_COLUMNS),
+    define_resource(_FLOW_CONTROL_V1, "PriorityLevelConfiguration", "prioritylevelconfigurations", namespaced=False,
+        status=True, strategy=flow_control.PriorityLevelConfigurationStrategy(),
+        columns=access_columns.PRIORITY_LEVEL_COLUMNS),
 )  # fmt: skip
 
-DISCOVERY = (
-    row("discovery.k8s.io/v1", "EndpointSlice", "endpointslices", strategy=endpoints.EndpointSliceStrategy(),
-        columns=network_columns.ENDPOINT_SLICE),
+DISCOVERY_RESOURCES = (
+    define_resource("discovery.k8s.io/v1", "EndpointSlice", "endpointslices",
+        strategy=endpoints.EndpointSliceStrategy(), columns=network_columns.ENDPOINT_SLICE_COLUMNS),
 )  # fmt: skip
 
-_NETWORKING = "networking.k8s.io/v1"
-NETWORKING: tuple[Resource, ...] = (
-    row(_NETWORKING, "IngressClass", "ingressclasses", namespaced=False, strategy=networking.IngressClassStrategy(),
-        columns=network_columns.INGRESS_CLASS),
-    row(_NETWORKING, "Ingress", "ingresses", short_names=("ing",), status=True, strategy=networking.IngressStrategy(),
-        columns=network_columns.INGRESS),
-    row(_NETWORKING, "NetworkPolicy", "networkpolicies", short_names=("netpol",),
-        strategy=networking.NetworkPolicyStrategy(), columns=network_columns.NETWORK_POLICY),
-    row(_NETWORKING, "IPAddress", "ipaddresses", namespaced=False, short_names=("ip",),
-        strategy=service_networks.IPAddressStrategy(), columns=network_columns.IP_ADDRESS),
-    row(_NETWORKING, "ServiceCIDR", "servicecidrs", namespaced=False, status=True,
-        strategy=service_networks.ServiceCIDRStrategy(), columns=network_columns.SERVICE_CIDR),
+_NETWORKING_V1 = "networking.k8s.io/v1"
+NETWORKING_RESOURCES: tuple[Resource, ...] = (
+    define_resource(_NETWORKING_V1, "IngressClass", "ingressclasses", namespaced=False,
+        strategy=networking.IngressClassStrategy(), columns=network_columns.INGRESS_CLASS_COLUMNS),
+    define_resource(_NETWORKING_V1, "Ingress", "ingresses", short_names=("ing",), status=True,
+        strategy=networking.IngressStrategy(), columns=network_columns.INGRESS_COLUMNS),
+    define_resource(_NETWORKING_V1, "NetworkPolicy", "networkpolicies", short_names=("netpol",),
+        strategy=networking.NetworkPolicyStrategy(), columns=network_columns.NETWORK_POLICY_COLUMNS),
+    define_resource(_NETWORKING_V1, "IPAddress", "ipaddresses", namespaced=False, short_names=("ip",),
+        strategy=service_networks.IPAddressStrategy(), columns=network_columns.IP_ADDRESS_COLUMNS),
+    define_resource(_NETWORKING_V1, "ServiceCIDR", "servicecidrs", namespaced=False, status=True,
+        strategy=service_networks.ServiceCIDRStrategy(), columns=network_columns.SERVICE_CIDR_COLUMNS),
 )  # fmt: skip
 
-_STORAGE = "storage.k8s.io/v1"
-STORAGE: tuple[Resource, ...] = (
-    row(_STORAGE, "CSIDriver", "csidrivers", namespaced=False, strategy=csi.CSIDriverStrategy(),
-        columns=storage_columns.CSI_DRIVER),
-    row(_STORAGE, "CSINode", "csinodes", namespaced=False, strategy=csi.CSINodeStrategy(), columns=storage_columns.CSI_NODE),
-    row(_STORAGE, "CSIStorageCapacity", "csistoragecapacities", strategy=csi.CSIStorageCapacityStrategy(),
-        columns=storage_columns.CSI_STORAGE_CAPACITY),
-    row(_STORAGE, "StorageClass", "storageclasses", namespaced=False, short_names=("sc",),
-        strategy=storage.StorageClassStrategy(), columns=storage_columns.STORAGE_CLASS),
-    row(_STORAGE, "VolumeAttachment", "volumeattachments", namespaced=False, status=True,
-        strategy=csi.VolumeAttachmentStrategy(), columns=storage_columns.VOLUME_ATTACHMENT),
-    row(_STORAGE, "VolumeAttributesClass", "volumeattributesclasses", namespaced=False, short_names=("vac",),
-        strategy=csi.VolumeAttributesClassStrategy(), columns=storage_columns.VOLUME_ATTRIBUTES_CLASS),
+_STORAGE_V1 = "storage.k8s.io/v1"
+STORAGE_RESOURCES: tuple[Resource, ...] = (
+    define_resource(_STORAGE_V1, "CSIDriver", "csidrivers", namespaced=False, strategy=csi.CSIDriverStrategy(),
+        columns=storage_columns.CSI_DRIVER_COLUMNS),
+    define_resource(_STORAGE_V1, "CSINode", "csinodes", namespaced=False, strategy=csi.CSINodeStrategy(),
+        columns=storage_columns.CSI_NODE_COLUMNS),
+    define_resource(_STORAGE_V1, "CSIStorageCapacity", "csistoragecapacities",
+        strategy=csi.CSIStorageCapacityStrategy(), columns=storage_columns.CSI_STORAGE_CAPACITY_COLUMNS),
+    define_resource(_STORAGE_V1, "StorageClass", "storageclasses", namespaced=False, short_names=("sc",),
+        strategy=storage.StorageClassStrategy(), columns=storage_columns.STORAGE_CLASS_COLUMNS),
+    define_resource(_STORAGE_V1, "VolumeAttachment", "volumeattachments", namespaced=False, status=True,
+        strategy=csi.VolumeAttachmentStrategy(), columns=storage_columns.VOLUME_ATTACHMENT_COLUMNS),
+    define_resource(_STORAGE_V1, "VolumeAttributesClass", "volumeattributesclasses", namespaced=False,
+        short_names=("vac",), strategy=csi.VolumeAttributesClassStrategy(),
+        columns=storage_columns.VOLUME_ATTRIBUTES_CLASS_COLUMNS),
 )  # fmt: skip
 
-_RESOURCE = "resource.k8s.io/v1"
-DEVICES: tuple[Resource, ...] = (
-    row(_RESOURCE, "DeviceClass", "deviceclasses", namespaced=False, strategy=devices.DeviceClassStrategy(),
-        columns=(NAME, AGE)),
-    row(_RESOURCE, "ResourceClaim", "resourceclaims", status=True, strategy=devices.ResourceClaimStrategy(),
-        columns=storage_columns.RESOURCE_CLAIM),
-    row(_RESOURCE, "ResourceClaimTemplate", "resourceclaimtemplates",
-        strategy=devices.ResourceClaimTemplateStrategy(), columns=(NAME, AGE)),
-    row(_RESOURCE, "ResourceSlice", "resourceslices", namespaced=False, strategy=devices.ResourceSliceStrategy(),
-        columns=storage_columns.RESOURCE_SLICE, selectable=fields("spec.nodeName", "spec.driver")),
+_DRA_V1 = "resource.k8s.io/v1"
+DRA_RESOURCES: tuple[Resource, ...] = (
+    define_resource(_DRA_V1, "DeviceClass", "deviceclasses", namespaced=False, strategy=devices.DeviceClassStrategy(),
+        columns=(NAME_COLUMN, AGE_COLUMN)),
+    define_resource(_DRA_V1, "ResourceClaim", "resourceclaims", status=True, strategy=devices.ResourceClaimStrategy(),
+        columns=storage_columns.RESOURCE_CLAIM_COLUMNS),
+    define_resource(_DRA_V1, "ResourceClaimTemplate", "resourceclaimtemplates",
+        strategy=devices.ResourceClaimTemplateStrategy(), columns=(NAME_COLUMN, AGE_COLUMN)),
+    define_resource(_DRA_V1, "ResourceSlice", "resourceslices", namespaced=False,
+        strategy=devices.ResourceSliceStrategy(), columns=storage_columns.RESOURCE_SLICE_COLUMNS,
+        selectable=field_readers("spec.nodeName", "spec.driver")),
 )  # fmt: skip
 
-_REGISTRATION = "admissionregistration.k8s.io/v1"
-_API_MACHINERY = ("api-extensions",)
+_ADMISSION_V1 = "admissionregistration.k8s.io/v1"
+_API_EXTENSIONS_CATEGORY = ("api-extensions",)
 
-ADMISSION_REGISTRATION: tuple[Resource, ...] = (
-    row(_REGISTRATION, "MutatingAdmissionPolicy", "mutatingadmissionpolicies", namespaced=False,
-        categories=_API_MACHINERY, strategy=MutatingAdmissionPolicyStrategy(), columns=access_columns.MUTATING_POLICY),
-    row(_REGISTRATION, "MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings", namespaced=False,
-        categories=_API_MACHINERY, strategy=AdmissionPolicyBindingStrategy(mutating=True),
-        columns=access_columns.POLICY_BINDING),
-    row(_REGISTRATION, "MutatingWebhookConfiguration", "mutatingwebhookconfigurations", namespaced=False,
-        categories=_API_MACHINERY, strategy=WebhookConfigurationStrategy(mutating=True),
-        columns=access_columns.WEBHOOK_CONFIGURATION),
-    row(_REGISTRATION, "ValidatingAdmissionPolicy", "validatingadmissionpolicies", namespaced=False,
-        categories=_API_MACHINERY, status=True, strategy=ValidatingAdmissionPolicyStrategy(),
-        columns=access_columns.VALIDATING_POLICY),
-    row(_REGISTRATION, "ValidatingAdmissionPolicyBinding", "validatingadmissionpolicybindings", namespaced=False,
-        categories=_API_MACHINERY, strategy=AdmissionPolicyBindingStrategy(mutating=False),
-        columns=access_columns.POLICY_BINDING),
-    row(_REGISTRATION, "ValidatingWebhookConfiguration", "validatingwebhookconfigurations", namespaced=False,
-        categories=_API_MACHINERY, strategy=WebhookConfigurationStrategy(mutating=False),
-        columns=access_columns.WEBHOOK_CONFIGURATION),
+ADMISSION_RESOURCES: tuple[Resource, ...] = (
+    define_resource(_ADMISSION_V1, "MutatingAdmissionPolicy", "mutatingadmissionpolicies", namespaced=False,
+        categories=_API_EXTENSIONS_CATEGORY, strategy=MutatingAdmissionPolicyStrategy(),
+        columns=access_columns.MUTATING_POLICY_COLUMNS),
+    define_resource(_ADMISSION_V1, "MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings",
+        namespaced=False, categories=_API_EXTENSIONS_CATEGORY, strategy=AdmissionPolicyBindingStrategy(mutating=True),
+        columns=access_columns.POLICY_BINDING_COLUMNS),
+    define_resource(_ADMISSION_V1, "MutatingWebhookConfiguration", "mutatingwebhookconfigurations", namespaced=False,
+        categories=_API_EXTENSIONS_CATEGORY, strategy=WebhookConfigurationStrategy(mutating=True),
+        columns=access_columns.WEBHOOK_CONFIGURATION_COLUMNS),
+    define_resource(_ADMISSION_V1, "ValidatingAdmissionPolicy", "validatingadmissionpolicies", namespaced=False,
+        categories=_API_EXTENSIONS_CATEGORY, status=True, strategy=ValidatingAdmissionPolicyStrategy(),
+        columns=access_columns.VALIDATING_POLICY_COLUMNS),
+    define_resource(_ADMISSION_V1, "ValidatingAdmissionPolicyBinding", "validatingadmissionpolicybindings",
+        namespaced=False, categories=_API_EXTENSIONS_CATEGORY, strategy=AdmissionPolicyBindingStrategy(mutating=False),
+        columns=access_columns.POLICY_BINDING_COLUMNS),
+    define_resource(_ADMISSION_V1, "ValidatingWebhookConfiguration", "validatingwebhookconfigurations",
+        namespaced=False, categories=_API_EXTENSIONS_CATEGORY, strategy=WebhookConfigurationStrategy(mutating=False),
+        columns=access_columns.WEBHOOK_CONFIGURATION_COLUMNS),
 )  # fmt: skip
 
-NODE: tuple[Resource, ...] = (
-    row("node.k8s.io/v1", "RuntimeClass", "runtimeclasses", namespaced=False, strategy=RuntimeClassStrategy(),
-        columns=access_columns.RUNTIME_CLASS),
+NODE_RESOURCES: tuple[Resource, ...] = (
+    define_resource("node.k8s.io/v1", "RuntimeClass", "runtimeclasses", namespaced=False,
+        strategy=RuntimeClassStrategy(), columns=access_columns.RUNTIME_CLASS_COLUMNS),
 )  # fmt: skip
 
 API_EXTENSIONS = (definition_resource(),)
@@ -293,45 +306,47 @@ API_REGISTRATION = (api_service_resource(),)
 METRICS_GROUP = "metrics.k8s.io"
 _METRICS_VERSION = f"{METRICS_GROUP}/v1beta1"
 
-METRICS: tuple[Resource, ...] = (
-    row(_METRICS_VERSION, "NodeMetrics", "nodes", namespaced=False, verbs=COMPUTED, columns=NODE_METRICS),
-    row(_METRICS_VERSION, "PodMetrics", "pods", verbs=COMPUTED, columns=POD_METRICS),
+METRICS_RESOURCES: tuple[Resource, ...] = (
+    define_resource(
+        _METRICS_VERSION, "NodeMetrics", "nodes", namespaced=False, verbs=GET_LIST_VERBS, columns=NODE_METRICS_COLUMNS
+    ),
+    define_resource(_METRICS_VERSION, "PodMetrics", "pods", verbs=GET_LIST_VERBS, columns=POD_METRICS_COLUMNS),
 )
 
 REGISTRY = Registry(
     (
-        *CORE,
-        *APPS,
-        *EVENTS,
-        *REVIEWS,
-        *AUTOSCALING,
-        *BATCH,
-        *CERTIFICATES,
-        *NETWORKING,
-        *POLICY,
-        *RBAC,
-        *STORAGE,
-        *ADMISSION_REGISTRATION,
+        *CORE_RESOURCES,
+        *APPS_RESOURCES,
+        *EVENTS_RESOURCES,
+        *REVIEW_RESOURCES,
+        *AUTOSCALING_RESOURCES,
+        *BATCH_RESOURCES,
+        *CERTIFICATES_RESOURCES,
+        *NETWORKING_RESOURCES,
+        *POLICY_RESOURCES,
+        *RBAC_RESOURCES,
+        *STORAGE_RESOURCES,
+        *ADMISSION_RESOURCES,
         *API_EXTENSIONS,
         *API_REGISTRATION,
-        *SCHEDULING,
-        *COORDINATION,
-        *NODE,
-        *DISCOVERY,
-        *FLOW_CONTROL,
-        *DEVICES,
-        *METRICS,
+        *SCHEDULING_RESOURCES,
+        *COORDINATION_RESOURCES,
+        *NODE_RESOURCES,
+        *DISCOVERY_RESOURCES,
+        *FLOW_CONTROL_RESOURCES,
+        *DRA_RESOURCES,
+        *METRICS_RESOURCES,
     )
 )
 
 
-def registry_of(network: NetworkConfig) -> Registry:
+def build_registry(network: NetworkConfig) -> Registry:
     """Return the built-in resources for a cluster. With two Service CIDRs, Services support dual-stack."""
     if len(network.service_cidrs) == 1:
         return REGISTRY
-    return Registry(map(_dual_stack, REGISTRY))
+    return Registry(map(_with_dual_stack_strategy, REGISTRY))
 
 
-def _dual_stack(resource: Resource) -> Resource:
+def _with_dual_stack_strategy(resource: Resource) -> Resource:
     is_service = isinstance(resource.strategy, ServiceStrategy)
-    return replace(resource, strategy=ServiceStrategy(FAMILIES)) if is_service else resource
+    return replace(resource, strategy=ServiceStrategy(IP_FAMILIES)) if is_service else resource

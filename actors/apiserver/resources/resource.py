@@ -12,9 +12,9 @@ from kubus.api import names
 from kubus.api.errors import Cause
 
 STANDARD_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
-CREATE_ONLY = ("create",)
-COMPUTED = ("get", "list")  # the verbs of resources that are computed on request
-READ_AND_WRITE = ("get", "patch", "update")  # the verbs of status and scale
+CREATE_ONLY_VERBS = ("create",)
+GET_LIST_VERBS = ("get", "list")  # the verbs of resources that are computed on request
+READ_WRITE_VERBS = ("get", "patch", "update")  # the verbs of status and scale
 # As in Kubernetes, deleting one of these resources returns the object. All others return a Status.
 RETURNS_DELETED_OBJECT = frozenset({
     "pods", "services", "serviceaccounts", "podtemplates", "resourcequotas", "persistentvolumes",
@@ -70,7 +70,7 @@ class Conversion:
     from_stored: Callable[[dict], dict]
 
 
-class Scaling(Protocol):
+class ScaleSubresource(Protocol):
     """The scale subresource of a custom resource."""
 
     def to_scale(self, obj: dict[str, Any]) -> dict[str, Any]: ...
@@ -78,14 +78,14 @@ class Scaling(Protocol):
     def apply_scale(self, obj: dict[str, Any], scale: dict[str, Any]) -> dict[str, Any]: ...
 
 
-class Custom(Protocol):
+class CustomResourceVersion(Protocol):
     """The interface of one version of a custom resource: its cache, schema and conversion.
 
     `cache` is a `storage.ResourceCache`. `to_stored` raises ApiError if the conversion fails.
     """
 
     @property
-    def scale(self) -> Scaling | None: ...
+    def scale(self) -> ScaleSubresource | None: ...
 
     @property
     def cache(self) -> Any: ...
@@ -205,7 +205,7 @@ class Resource:
     columns: tuple[Column, ...] = ()
     selectable_fields: Mapping[str, Callable[[dict], str]] = field(default_factory=dict)
     conversion: Conversion | None = None  # set if the resource is stored in another version
-    custom: Custom | None = None  # set for custom resources
+    custom: CustomResourceVersion | None = None  # set for custom resources
     warning: str = ""  # returned with every request, for example for a deprecated version
     # Derived fields, precomputed because every request reads them.
     api_version: str = field(init=False)
@@ -220,7 +220,7 @@ class Resource:
         for name, value in (
             ("api_version", f"{group}/{self.version}" if group else self.version),
             ("group_resource", f"{plural}.{group}" if group else plural),
-            ("is_virtual", self.verbs in (CREATE_ONLY, COMPUTED)),
+            ("is_virtual", self.verbs in (CREATE_ONLY_VERBS, GET_LIST_VERBS)),
             ("storage_prefix", prefix.encode()),
         ):
             object.__setattr__(self, name, value)

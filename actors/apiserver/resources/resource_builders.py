@@ -4,8 +4,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from kubus.actors.apiserver.resources.resource import (
-    CREATE_ONLY,
-    READ_AND_WRITE,
+    CREATE_ONLY_VERBS,
+    READ_WRITE_VERBS,
     STANDARD_VERBS,
     Column,
     Conversion,
@@ -15,15 +15,15 @@ from kubus.actors.apiserver.resources.resource import (
 )
 from kubus.actors.apiserver.resources.selectable import FieldReader
 
-SCALE = Subresource("scale", "Scale", "autoscaling/v1", READ_AND_WRITE)
-ALL = ("all",)  # the category that `kubectl get all` shows
+SCALE_SUBRESOURCE = Subresource("scale", "Scale", "autoscaling/v1", READ_WRITE_VERBS)
+CATEGORY_ALL = ("all",)  # the category that `kubectl get all` shows
 
 
-def status_of(api_version: str, kind: str) -> Subresource:
-    return Subresource("status", kind, api_version, READ_AND_WRITE)
+def status_subresource(api_version: str, kind: str) -> Subresource:
+    return Subresource("status", kind, api_version, READ_WRITE_VERBS)
 
 
-def row(
+def define_resource(
     api_version: str,
     kind: str,
     plural: str,
@@ -43,7 +43,7 @@ def row(
 ) -> Resource:
     """Return a Resource whose list kind is `<kind>List`. `status` adds the status subresource."""
     group, _, version = api_version.rpartition("/")
-    parts = [*([status_of(api_version, kind)] if status else ()), *subresources]
+    parts = [*([status_subresource(api_version, kind)] if status else ()), *subresources]
     settings: dict[str, Any] = {} if strategy is None else {"strategy": strategy}
     return Resource(
         group=group,
@@ -65,8 +65,8 @@ def row(
     )
 
 
-def review(
+def define_review(
     api_version: str, kind: str, plural: str, *, namespaced: bool = False, strategy: Strategy | None = None
 ) -> Resource:
     """Return a create-only Resource whose objects are never stored, such as TokenReview."""
-    return row(api_version, kind, plural, namespaced=namespaced, verbs=CREATE_ONLY, strategy=strategy)
+    return define_resource(api_version, kind, plural, namespaced=namespaced, verbs=CREATE_ONLY_VERBS, strategy=strategy)

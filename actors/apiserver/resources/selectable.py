@@ -10,7 +10,7 @@ from typing import Any
 FieldReader = Callable[[dict], str]
 
 
-def at(path: str, default: str = "") -> FieldReader:
+def field_reader(path: str, default: str = "") -> FieldReader:
     """Return a function that reads the field at a dotted path."""
     steps = tuple(path.split("."))
 
@@ -18,12 +18,12 @@ def at(path: str, default: str = "") -> FieldReader:
         value: Any = obj
         for step in steps:
             value = value.get(step) if type(value) is dict else None
-        return default if value is None else text(value)
+        return default if value is None else format_field_value(value)
 
     return read
 
 
-def text(value: Any) -> str:
+def format_field_value(value: Any) -> str:
     if value is True:
         return "true"
     if value is False:
@@ -31,25 +31,25 @@ def text(value: Any) -> str:
     return str(value)
 
 
-def fields(*paths: str) -> dict[str, FieldReader]:
+def field_readers(*paths: str) -> dict[str, FieldReader]:
     """Return a reader for each dotted path, keyed by that path."""
-    return {path: at(path) for path in paths}
+    return {path: field_reader(path) for path in paths}
 
 
 POD_FIELDS: Mapping[str, FieldReader] = {
-    **fields(
+    **field_readers(
         "spec.nodeName", "spec.restartPolicy", "spec.schedulerName", "spec.serviceAccountName", "status.phase",
         "status.podIP", "status.nominatedNodeName",
     ),
     "status.podIPs": lambda obj: "",  # selectable but always empty, as in Kubernetes
-    "spec.hostNetwork": at("spec.hostNetwork", "false"),
+    "spec.hostNetwork": field_reader("spec.hostNetwork", "false"),
 }  # fmt: skip
-NODE_FIELDS: Mapping[str, FieldReader] = {"spec.unschedulable": at("spec.unschedulable", "false")}
-SECRET_FIELDS: Mapping[str, FieldReader] = fields("type")
-NAMESPACE_FIELDS: Mapping[str, FieldReader] = fields("status.phase")
-SERVICE_FIELDS: Mapping[str, FieldReader] = fields("spec.clusterIP", "spec.type")
-REPLICAS_FIELDS: Mapping[str, FieldReader] = {"status.replicas": at("status.replicas", "0")}
-JOB_FIELDS: Mapping[str, FieldReader] = {"status.successful": at("status.succeeded", "0")}
+NODE_FIELDS: Mapping[str, FieldReader] = {"spec.unschedulable": field_reader("spec.unschedulable", "false")}
+SECRET_FIELDS: Mapping[str, FieldReader] = field_readers("type")
+NAMESPACE_FIELDS: Mapping[str, FieldReader] = field_readers("status.phase")
+SERVICE_FIELDS: Mapping[str, FieldReader] = field_readers("spec.clusterIP", "spec.type")
+REPLICAS_FIELDS: Mapping[str, FieldReader] = {"status.replicas": field_reader("status.replicas", "0")}
+JOB_FIELDS: Mapping[str, FieldReader] = {"status.successful": field_reader("status.succeeded", "0")}
 
 
 def _event_source(obj: dict) -> str:
@@ -57,15 +57,16 @@ def _event_source(obj: dict) -> str:
 
 
 EVENT_FIELDS: Mapping[str, FieldReader] = {
-    **fields(
+    **field_readers(
         "involvedObject.kind", "involvedObject.namespace", "involvedObject.name", "involvedObject.uid",
         "involvedObject.apiVersion", "involvedObject.resourceVersion", "involvedObject.fieldPath", "reason",
         "reportingComponent", "type",
     ),
     "source": _event_source,
 }  # fmt: skip
-NEW_EVENT_FIELDS: Mapping[str, FieldReader] = {
-    **{f"regarding.{name}": at(f"regarding.{name}") for name in (
+EVENTS_V1_FIELDS: Mapping[str, FieldReader] = {
+    **{f"regarding.{name}": field_reader(f"regarding.{name}") for name in (
         "kind", "namespace", "name", "uid", "apiVersion", "resourceVersion", "fieldPath")},
-    "reason": at("reason"), "type": at("type"), "reportingController": at("reportingController"),
+    "reason": field_reader("reason"), "type": field_reader("type"),
+    "reportingController": field_reader("reportingController"),
 }  # fmt: skip

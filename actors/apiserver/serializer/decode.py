@@ -122,7 +122,7 @@ def _other_kind(api_version: str, found: str, wanted: str) -> str:
 
 def kind_mismatch_message(api_version: str, found: str, wanted: str) -> str:
     """Return the error message for an object of kind `found` where kind `wanted` is expected."""
-    if schema.of_kind(api_version, found) is None:
+    if schema.shape_for_kind(api_version, found) is None:
         return f'no kind "{found}" is registered for version "{api_version}"'
     return f"converting ({api_version.rpartition('/')[2]}.{found}) to ({wanted}): unknown conversion"
 
@@ -156,7 +156,7 @@ def conform_or_raise(
     keeps_empty: bool = False,
 ) -> tuple[dict[str, Any], list[str]]:
     """Like `conform_object`, but raise TypeMismatchError so that the caller can format the error."""
-    shape = schema.of_kind(api_version, kind)
+    shape = schema.shape_for_kind(api_version, kind)
     if shape is None or shape.fits(data):
         strict: list[str] = duplicates
     else:

@@ -14,8 +14,8 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.request import (
     apply_configuration,
     custom_apply_error,
+    drop_unwritable_fields,
     empty_object,
-    writable_part,
 )
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
@@ -30,7 +30,7 @@ async def apply(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
     check_apply_options(info, is_apply=True)
     config, warnings = await read_configuration(call, info, resource.api_version, resource.kind)
     update.check_name(resource, info, config)
-    config = writable_part(resource, config, info.subresource)
+    config = drop_unwritable_fields(resource, config, info.subresource)
     try:
         return await _apply(server, call, info, resource, config, warnings)
     except errors.ApiError as error:

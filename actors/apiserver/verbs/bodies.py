@@ -5,7 +5,7 @@ from typing import Any
 from kubus.actors.apiserver.request.call import ApiCall
 from kubus.actors.apiserver.request.offload import run_by_size
 from kubus.actors.apiserver.request.request_info import RequestInfo
-from kubus.actors.apiserver.resources.apply.request import configuration
+from kubus.actors.apiserver.resources.apply.request import decode_configuration
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.serializer.decode import decode_as
 from kubus.actors.apiserver.verbs.write_options import field_validation
@@ -26,4 +26,4 @@ async def read_as(call: ApiCall, info: RequestInfo, group: str, version: str, ki
 
 async def read_configuration(call: ApiCall, info: RequestInfo, api_version: str, kind: str) -> Read:
     """Decode the request body as an apply configuration for a kind. Raises ApiError if it is invalid."""
-    return await run_by_size(len(call.body), configuration, api_version, kind, call.body, field_validation(info))
+    return await run_by_size(len(call.body), decode_configuration, api_version, kind, call.body, field_validation(info))

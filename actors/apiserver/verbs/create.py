@@ -21,7 +21,7 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.tracking import track_create
 from kubus.actors.apiserver.resources.prepare import generate_name, new_uid, prepare_for_create
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.validation.metadata import remove_duplicates
+from kubus.actors.apiserver.resources.validation.metadata import remove_duplicate_owner_references
 from kubus.actors.apiserver.resources.validation.validation import validate
 from kubus.actors.apiserver.storage.allocation.allocator import Allocator, allocator_for
 from kubus.actors.apiserver.storage.cache.entry import Entry
@@ -91,7 +91,7 @@ async def create_object(
     """
     metadata = obj["metadata"]
     given_version = version_of(metadata)
-    warnings += remove_duplicates(metadata)
+    warnings += remove_duplicate_owner_references(metadata)
     if resource.namespaced and not namespace_lifecycle.is_active(server, info.namespace):
         await namespace_lifecycle.admit_create(server, resource, info.namespace, metadata.get("name", ""))
     attrs = Admission(

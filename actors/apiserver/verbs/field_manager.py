@@ -5,7 +5,7 @@ import functools
 from kubus.actors.apiserver.request.call import ApiCall
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources.apply.managers import Writer, manager_name, validate_manager
+from kubus.actors.apiserver.resources.apply.managers import FieldManager, manager_name, validate_manager
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api import errors
 from kubus.api.meta import rfc3339
@@ -13,13 +13,13 @@ from kubus.api.meta import rfc3339
 _META_GROUP = "meta.k8s.io"
 
 
-def writer_of(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> Writer:
+def writer_of(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> FieldManager:
     """Return the field manager and timestamp of a write. Raises ApiError (Invalid) for an invalid fieldManager."""
     manager = info.query.get("fieldManager", "")
     if manager and (causes := validate_manager(manager, "fieldManager")):
         raise errors.invalid(f"{info.verb.capitalize()}Options", "", causes, group=_META_GROUP)
     now = _format_time(int(server.clock.wall()))
-    return Writer(manager_name(manager, call.user_agent), resource.api_version, info.subresource, now)
+    return FieldManager(manager_name(manager, call.user_agent), resource.api_version, info.subresource, now)
 
 
 @functools.lru_cache(maxsize=2)

@@ -16,9 +16,13 @@ from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps, track_update
 from kubus.actors.apiserver.resources.patch.patch import apply_patch
-from kubus.actors.apiserver.resources.prepare import carry_over, prepare_for_status_update, prepare_for_update
+from kubus.actors.apiserver.resources.prepare import (
+    copy_server_owned_metadata,
+    prepare_for_status_update,
+    prepare_for_update,
+)
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.validation.metadata import remove_duplicates
+from kubus.actors.apiserver.resources.validation.metadata import remove_duplicate_owner_references
 from kubus.actors.apiserver.resources.validation.validation import validate, validate_status, validate_subresource
 from kubus.actors.apiserver.serializer.decode import decode
 from kubus.actors.apiserver.storage.allocation.allocator import Allocator, allocated_keys_of, allocator_for
@@ -205,11 +209,11 @@ class ObjectUpdate:
     def _prepare(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
         """Restore the fields that the client may not change, apply defaults, and update managedFields."""
         resource, part = self._resource, self._info.subresource
-        self._attrs.warnings[:] = remove_duplicates(obj["metadata"])
+        self._attrs.warnings[:] = remove_duplicate_owner_references(obj["metadata"])
         if part == STATUS:
             prepare_for_status_update(resource, obj, old)
         elif part in PARTS:
-            carry_over(obj, old)
+            copy_server_owned_metadata(obj, old)
             resource.strategy.default(obj)
             resource.strategy.prepare_for_subresource_update(part, obj, old)
         else:

@@ -25,8 +25,8 @@ from kubus.actors.apiserver.monitoring.metrics import RequestMetrics
 from kubus.actors.apiserver.request.call import AUTHENTICATED, MASTERS, ApiCall, ApiResponse, Identity, StreamResponse
 from kubus.actors.apiserver.request.handler import Handler
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_all
-from kubus.actors.apiserver.resources.registry import REGISTRY, registry_of
+from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_system_objects
+from kubus.actors.apiserver.resources.registry import REGISTRY, build_registry
 from kubus.actors.apiserver.storage.cache.reflector import Reflector
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.apiserver.storage.consistent_read import ConsistentRead
@@ -83,7 +83,7 @@ class Api:
         )
         self.server = Server(
             config=config,
-            registry=ServedResources(registry_of(config.network), self.cache),
+            registry=ServedResources(build_registry(config.network), self.cache),
             clock=self.clock,
             state=state,
             cache=self.cache,
@@ -194,7 +194,7 @@ async def serving(state: FaultyState | None = None, *, bootstrap: bool = True, *
         await api.cache.wait_loaded()
         if bootstrap:
             await api.server.barrier.fresh()
-            await ensure_all(api.server, api.handler, ("127.0.0.1", 6443))
+            await ensure_system_objects(api.server, api.handler, ("127.0.0.1", 6443))
             await api.server.barrier.fresh()
         yield api
     finally:

@@ -60,7 +60,7 @@ def test_the_control_plane_is_prepared_for_a_pool_without_nodes(tmp_path: Path):
     config = load(tmp_path, M1 + REAL)
     assert config.pools["web"].node.roles == ["kubelet", "proxy", "dns"]
     assert nodes_gateway(config) == "10.212.0.1" and "proxy" in config.nodes["m1"].roles
-    assert system_objects.is_enabled(config) and address_for_pods(config, "m1") is not None
+    assert system_objects.is_dns_enabled(config) and address_for_pods(config, "m1") is not None
     assert load(tmp_path, M1 + REAL + "dns: {enabled: false}").pools["web"].node.roles == ["kubelet", "proxy"]
 
 

@@ -15,9 +15,9 @@ from kubus.actors.apiserver.admission.policies.configuration import Binding, Mut
 from kubus.actors.apiserver.admission.policies.expressions import Evaluation
 from kubus.actors.apiserver.admission.policies.parameters import PolicyConfigError
 from kubus.actors.apiserver.admission.webhooks.conditions import MatchConditionError
-from kubus.actors.apiserver.resources.apply.kind_types import KINDS
-from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check, merge
-from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, apply_patch_as
+from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
+from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check_list_keys, merge
+from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, apply_patch_for_kind
 from kubus.actors.apiserver.serializer.decode import IGNORE, STRICT, conform_object
 from kubus.api.errors import ApiError
 from kubus.cel.errors import CelError
@@ -89,7 +89,9 @@ def _patched(seen: Object, value: Any) -> Object:
     if not isinstance(value, list):
         raise MutationError("JSONPatch expression must evaluate to a list of JSONPatch")
     try:
-        patched, _ = apply_patch_as(seen["apiVersion"], seen["kind"], seen, orjson.dumps(value), JSON_PATCH, IGNORE)
+        patched, _ = apply_patch_for_kind(
+            seen["apiVersion"], seen["kind"], seen, orjson.dumps(value), JSON_PATCH, IGNORE
+        )
     except (ApiError, orjson.JSONEncodeError) as error:
         raise MutationError(f"JSON Patch: {error}") from error
     return patched
@@ -101,11 +103,11 @@ def _merged(seen: Object, value: Any) -> Object:
     for name in _IDENTITY:
         if value.get(name, seen[name]) != seen[name]:
             raise MutationError(f"ApplyConfiguration may not change {name}")
-    of = KINDS.of(seen["apiVersion"], seen["kind"])
+    of = MERGE_TYPES.of(seen["apiVersion"], seen["kind"])
     config = {name: seen[name] for name in _IDENTITY} | value
     try:
         conform_object(orjson.loads(orjson.dumps(config)), seen["apiVersion"], seen["kind"], STRICT, [])
-        check(of, config)
+        check_list_keys(of, config)
         return orjson.loads(orjson.dumps(merge(of, seen, config)))
     except (ApiError, InvalidConfigurationError, orjson.JSONEncodeError) as error:
         raise MutationError(f"error applying patch: failed to convert patch object to typed object: {error}") from error

@@ -110,7 +110,7 @@ def _params(spec: Object, resources: list[Resource]) -> Declared:
 
 
 def _declared_kind(resource: Resource) -> Declared:
-    shape = schema.of_kind(resource.api_version, resource.kind)
+    shape = schema.shape_for_kind(resource.api_version, resource.kind)
     if isinstance(shape, Struct):
         return _declared(shape, 0)
     node = getattr(shape, "node", None)

@@ -27,7 +27,7 @@ from kubus.actors.apiserver.admission.webhooks.review import (
 from kubus.actors.apiserver.admission.webhooks.rules import Match
 from kubus.actors.apiserver.admission.webhooks.views import View, view_of
 from kubus.actors.apiserver.request.dependencies import Dependencies
-from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, apply_patch_as
+from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, apply_patch_for_kind
 from kubus.actors.apiserver.serializer.decode import IGNORE
 from kubus.api import errors
 from kubus.api.errors import ApiError
@@ -119,7 +119,7 @@ class BoundWebhook:
             raise errors.internal(f"{reason}operation")
         seen = await view.show(obj)
         try:
-            patched, _ = apply_patch_as(
+            patched, _ = apply_patch_for_kind(
                 seen["apiVersion"], seen["kind"], seen, orjson.dumps(verdict.patch), JSON_PATCH, IGNORE
             )
             if patched == seen:

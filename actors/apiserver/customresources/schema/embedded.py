@@ -7,10 +7,10 @@ from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, Struct, TypeMismatchError
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.resources.validation.metadata import (
-    validate_annotation,
-    validate_finalizer,
-    validate_label,
-    validate_owner,
+    validate_annotations,
+    validate_finalizers,
+    validate_labels,
+    validate_owner_references,
 )
 from kubus.api import names
 from kubus.api.errors import Cause
@@ -43,7 +43,7 @@ def validate_embedded(value: dict[str, Any], prefix: str, causes: list[Cause]) -
         elif not given:
             causes.append(field.required(prefix + name, "must not be empty"))
         else:
-            causes += field.messages(prefix + name, given, check(given))
+            causes += field.to_causes(prefix + name, given, check(given))
     metadata = value.get("metadata") or {}
     try:
         metadata_shape().conform_at(metadata, "metadata", "ObjectMeta.metadata", DecodeReport())
@@ -64,10 +64,10 @@ def _kind_messages(kind: str) -> list[str]:
 
 def _validate_object_meta(metadata: dict[str, Any], at: str) -> list[Cause]:
     name, namespace = metadata.get("name") or "", metadata.get("namespace") or ""
-    causes = field.messages(f"{at}.name", name, names.path_segment(name)) if name else []
+    causes = field.to_causes(f"{at}.name", name, names.path_segment(name)) if name else []
     if namespace:
-        causes += field.messages(f"{at}.namespace", namespace, names.dns_label(namespace))
-    causes += validate_label(metadata.get("labels"), f"{at}.labels")
-    causes += validate_annotation(metadata.get("annotations"), f"{at}.annotations")
-    causes += validate_owner(metadata.get("ownerReferences"), f"{at}.ownerReferences")
-    return causes + validate_finalizer(metadata.get("finalizers"), f"{at}.finalizers", are_ours=False)
+        causes += field.to_causes(f"{at}.namespace", namespace, names.dns_label(namespace))
+    causes += validate_labels(metadata.get("labels"), f"{at}.labels")
+    causes += validate_annotations(metadata.get("annotations"), f"{at}.annotations")
+    causes += validate_owner_references(metadata.get("ownerReferences"), f"{at}.ownerReferences")
+    return causes + validate_finalizers(metadata.get("finalizers"), f"{at}.finalizers", are_ours=False)

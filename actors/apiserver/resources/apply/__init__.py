@@ -5,8 +5,8 @@ configuration into the object. It fails on conflicts with other managers unless 
 manager no longer applies, unless another manager owns them.
 
     field_set       FieldsV1 sets and set operations
-    types           merge types (atomic, granular, associative list) and comparison
-    kinds           the merge type of each built-in or custom kind
+    merge_types     merge types (atomic, granular, associative list) and comparison
+    kind_types      the merge type of each built-in or custom kind
     values          merging, field removal, and the field set of a configuration
     managers        managedFields entries: identity, order, limits, validation
     tracking        field ownership for create and update requests

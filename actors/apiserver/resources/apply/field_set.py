@@ -15,18 +15,18 @@ from typing import Any
 
 import orjson
 
-FIELD, KEY, VALUE, INDEX = "f:", "k:", "v:", "i:"
-NO_KEY = "k:{}"  # an item that lacks all key fields; invalid in an applied configuration
+FIELD_PREFIX, KEY_PREFIX, VALUE_PREFIX, INDEX_PREFIX = "f:", "k:", "v:", "i:"
+EMPTY_KEY_ELEMENT = "k:{}"  # an item that lacks all key fields; invalid in an applied configuration
 
 
 class InvalidPathElementError(ValueError):
     """A string is not a valid FieldsV1 path element."""
 
 
-def of_key(item: Any, keys: tuple[str, ...], defaults: dict[str, Any]) -> str:
+def key_element(item: Any, keys: tuple[str, ...], defaults: dict[str, Any]) -> str:
     """Return the path element of a keyed list item. `keys` must be sorted. A missing key is defaulted or omitted."""
     if type(item) is not dict:
-        return NO_KEY
+        return EMPTY_KEY_ELEMENT
     if len(keys) == 1:
         value = item.get(keys[0])
         if type(value) is str and '"' not in value and "\\" not in value and value.isprintable():
@@ -38,46 +38,50 @@ def of_key(item: Any, keys: tuple[str, ...], defaults: dict[str, Any]) -> str:
             value = defaults.get(key)
         if value is not None:
             found[key] = value
-    return KEY + orjson.dumps(found, option=orjson.OPT_SORT_KEYS).decode()
+    return KEY_PREFIX + orjson.dumps(found, option=orjson.OPT_SORT_KEYS).decode()
 
 
-def of_value(item: Any) -> str:
-    return VALUE + orjson.dumps(item, option=orjson.OPT_SORT_KEYS).decode()
+def value_element(item: Any) -> str:
+    return VALUE_PREFIX + orjson.dumps(item, option=orjson.OPT_SORT_KEYS).decode()
 
 
-def canonical(element: str) -> str:
-    """Return the canonical form of a path element. Raises InvalidPathElementError if it is invalid."""
+def canonicalize_element(element: str) -> str:
+    """Return the canonical form of a FieldsV1 path element. Raises InvalidPathElementError if it is invalid.
+
+    `f:NAME` selects a field, `k:{...}` a list item by its keys, `v:VALUE` a set item, and `i:INDEX` an item by index.
+    Keys and values are compact JSON with sorted keys, so equal elements are equal strings.
+    """
     kind, rest = element[:2], element[2:]
-    if kind == FIELD:
+    if kind == FIELD_PREFIX:
         return element
-    if kind not in (KEY, VALUE, INDEX):
+    if kind not in (KEY_PREFIX, VALUE_PREFIX, INDEX_PREFIX):
         raise InvalidPathElementError(f"missing or unknown path element type in {element!r}")
     try:
         value = orjson.loads(rest)
     except orjson.JSONDecodeError as error:
         raise InvalidPathElementError(f"path element {element!r} is not JSON: {error}") from error
-    if kind == KEY and type(value) is not dict:
+    if kind == KEY_PREFIX and type(value) is not dict:
         raise InvalidPathElementError(f"the key of path element {element!r} is not an object")
-    if kind == INDEX and type(value) is not int:
+    if kind == INDEX_PREFIX and type(value) is not int:
         raise InvalidPathElementError(f"the index of path element {element!r} is not an integer")
     return kind + orjson.dumps(value, option=orjson.OPT_SORT_KEYS).decode()
 
 
-def text(element: str) -> str:
+def format_element(element: str) -> str:
     """Format a path element for error messages."""
     kind, rest = element[:2], element[2:]
-    if kind == FIELD:
+    if kind == FIELD_PREFIX:
         return "." + rest
-    if kind == KEY:
+    if kind == KEY_PREFIX:
         return f"[{','.join(f'{key}={orjson.dumps(value).decode()}' for key, value in orjson.loads(rest).items())}]"
-    return f"[={rest}]" if kind == VALUE else f"[{rest}]"
+    return f"[={rest}]" if kind == VALUE_PREFIX else f"[{rest}]"
 
 
 Fields = dict[str, Any]
 
-SELF = "."
-MEMBER: Fields = {}  # a leaf member, shared by all sets
-EMPTY: Fields = {}
+SELF_ELEMENT = "."
+LEAF_MEMBER: Fields = {}  # a leaf member, shared by all sets
+EMPTY_SET: Fields = {}
 
 
 class InvalidFieldsError(ValueError):
@@ -85,17 +89,17 @@ class InvalidFieldsError(ValueError):
 
 
 def is_member(node: Fields) -> bool:
-    return not node or SELF in node
+    return not node or SELF_ELEMENT in node
 
 
 def union(a: Fields, b: Fields) -> Fields:
     """Return the fields that are in either set."""
     if not b or a is b:
         return a
-    return _union(a, b) if a else b
+    return _union_children(a, b) if a else b
 
 
-def _union(a: Fields, b: Fields) -> Fields:
+def _union_children(a: Fields, b: Fields) -> Fields:
     merged: Fields | None = None
     for element, theirs in b.items():
         mine = a.get(element)
@@ -109,26 +113,26 @@ def _union(a: Fields, b: Fields) -> Fields:
 
 def _union_node(a: Fields, b: Fields) -> Fields:
     if not b:
-        return a if is_member(a) else {SELF: MEMBER, **a}
+        return a if is_member(a) else {SELF_ELEMENT: LEAF_MEMBER, **a}
     if not a:
-        return b if SELF in b else {SELF: MEMBER, **b}
-    return _union(a, b)
+        return b if SELF_ELEMENT in b else {SELF_ELEMENT: LEAF_MEMBER, **b}
+    return _union_children(a, b)
 
 
 def difference(a: Fields, b: Fields) -> Fields:
-    """Return the members of `a` that are not in `b`. Members below a member of `b` stay."""
+    """Return the fields of `a` that are not in `b`. A field in `b` does not remove its child fields from the result."""
     if not a or not b:
         return a
-    return _subtract_children(a, b) or EMPTY
+    return _subtract_children(a, b) or EMPTY_SET
 
 
 def _difference_node(a: Fields, b: Fields) -> Fields | None:
     if not a:
         return None if is_member(b) else a
     if not b:
-        rest = {element: node for element, node in a.items() if element != SELF} if SELF in a else a
+        rest = {element: node for element, node in a.items() if element != SELF_ELEMENT} if SELF_ELEMENT in a else a
         return rest or None
-    return _normal(_subtract_children(a, b))
+    return _normalize_node(_subtract_children(a, b))
 
 
 def _subtract_children(a: Fields, b: Fields) -> Fields:
@@ -147,11 +151,11 @@ def _subtract_children(a: Fields, b: Fields) -> Fields:
     return a if kept is None else kept
 
 
-def _normal(node: Fields) -> Fields | None:
+def _normalize_node(node: Fields) -> Fields | None:
     """Normalize a node to None if it has no members, or to `{}` if it is a member without children."""
     if not node:
         return None
-    return MEMBER if len(node) == 1 and SELF in node else node
+    return LEAF_MEMBER if len(node) == 1 and SELF_ELEMENT in node else node
 
 
 def intersection(a: Fields, b: Fields) -> Fields:
@@ -167,47 +171,47 @@ def intersection(a: Fields, b: Fields) -> Fields:
 def _intersection_node(a: Fields, b: Fields) -> Fields | None:
     both = is_member(a) and is_member(b)
     if not a or not b:
-        return MEMBER if both else None
-    found = intersection({k: v for k, v in a.items() if k != SELF}, b)
+        return LEAF_MEMBER if both else None
+    found = intersection({k: v for k, v in a.items() if k != SELF_ELEMENT}, b)
     if both:
-        return {SELF: MEMBER, **found} if found else MEMBER
+        return {SELF_ELEMENT: LEAF_MEMBER, **found} if found else LEAF_MEMBER
     return found or None
 
 
-def paths(fields: Fields, prefix: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
+def member_paths(fields: Fields, prefix: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
     """Yield the path of each member, as its elements."""
     for element in sorted(fields):
         node = fields[element]
-        if element == SELF:
+        if element == SELF_ELEMENT:
             yield prefix
             continue
         path = (*prefix, element)
         if not node:
             yield path
         else:
-            yield from paths(node, path)
+            yield from member_paths(node, path)
 
 
-def path_text(path: tuple[str, ...]) -> str:
+def format_path(path: tuple[str, ...]) -> str:
     """Format a path for error messages, such as `.spec.containers[name="web"].image`."""
-    return "".join(text(element) for element in path)
+    return "".join(format_element(element) for element in path)
 
 
 def decode_field_set(value: Any) -> Fields:
     """Validate a field set from a client and return it with canonical path elements. Raises InvalidFieldsError."""
-    return _decoded(value) if value else EMPTY
+    return _decode_node(value) if value else EMPTY_SET
 
 
-def _decoded(value: Any) -> Fields:
+def _decode_node(value: Any) -> Fields:
     if type(value) is not dict:
         raise InvalidFieldsError("fieldsV1 must be an object of objects")
     found: Fields = {}
     for element, node in value.items():
-        if element == SELF:
-            found[SELF] = MEMBER
+        if element == SELF_ELEMENT:
+            found[SELF_ELEMENT] = LEAF_MEMBER
             continue
         try:
-            found[canonical(element)] = _decoded(node)
+            found[canonicalize_element(element)] = _decode_node(node)
         except InvalidPathElementError as error:
             raise InvalidFieldsError(str(error)) from error
-    return MEMBER if len(found) == 1 and SELF in found else found
+    return LEAF_MEMBER if len(found) == 1 and SELF_ELEMENT in found else found

@@ -9,10 +9,10 @@ from threading import RLock
 from typing import Any
 
 from kubus.actors.apiserver.resources import schema
-from kubus.actors.apiserver.resources.apply.merge_types import DEDUCED, Granular, Items, Type
+from kubus.actors.apiserver.resources.apply.merge_types import DEDUCED_TYPE, AssociativeList, GranularObject, MergeType
 
 OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
-_UNTRACKED = frozenset({"apiVersion", "kind"})
+_UNTRACKED_FIELDS = frozenset({"apiVersion", "kind"})
 _UNTRACKED_METADATA = frozenset(
     {
         "clusterName",
@@ -32,114 +32,125 @@ _KEY_DEFAULTS = {"protocol": "TCP"}
 
 # Fields that exist in the zero value of a Go object (structs held by value, lists without omitempty). The creator does
 # not own their presence. Inside list items they are owned together with the item.
-_BY_VALUE = ("metadata", "spec", "status", "strategy", "template", "updateStrategy", "jobTemplate", "containers")
+_GO_VALUE_STRUCTS = (
+    "metadata",
+    "spec",
+    "status",
+    "strategy",
+    "template",
+    "updateStrategy",
+    "jobTemplate",
+    "containers",
+)
 
 
-class Kinds:
+class MergeTypeCache:
     """A cache of merge types by kind. Types are built under a lock because large objects are processed in threads."""
 
     def __init__(self) -> None:
         self._lock = RLock()
-        self._kinds: dict[tuple[str, str], Granular] = {}
-        self._structs: dict[str, Granular] = {}
+        self._kinds: dict[tuple[str, str], GranularObject] = {}
+        self._structs: dict[str, GranularObject] = {}
 
-    def of(self, api_version: str, kind: str) -> Granular:
+    def of(self, api_version: str, kind: str) -> GranularObject:
         """Return the merge type of a kind."""
-        return self._kinds.get((api_version, kind)) or self._build(api_version, kind)
+        return self._kinds.get((api_version, kind)) or self._build_kind_type(api_version, kind)
 
-    def _build(self, api_version: str, kind: str) -> Granular:
+    def _build_kind_type(self, api_version: str, kind: str) -> GranularObject:
         with self._lock:
             custom = schema.SCHEMAS.of_custom_kind(api_version, kind)
             if custom is not None:
-                struct = of_structural(custom.structural)
+                struct = merge_type_from_schema(custom.structural)
             else:
                 name = schema.SCHEMAS.definition_name(api_version, kind)
-                struct = self._struct(name) if name else DEDUCED
+                struct = self._struct(name) if name else DEDUCED_TYPE
             found = self._kinds[api_version, kind] = self.rooted(struct)
             return found
 
-    def add(self, api_version: str, kind: str, struct: Granular) -> None:
-        """Register or replace the merge type of a custom kind. `struct` is a result of `of_structural`."""
+    def add(self, api_version: str, kind: str, struct: GranularObject) -> None:
+        """Register or replace the merge type of a custom kind. `struct` is a result of `merge_type_from_schema`."""
         with self._lock:
             self._kinds[api_version, kind] = self.rooted(struct)
 
     def discard(self, api_version: str, kind: str) -> None:
         self._kinds.pop((api_version, kind), None)
 
-    def rooted(self, struct: Granular) -> Granular:
+    def rooted(self, struct: GranularObject) -> GranularObject:
         """Return the merge type of a top-level object: `struct` plus metadata, with the untracked fields marked."""
         meta = self._struct(OBJECT_META)
-        metadata = Granular(meta.fields, untracked=_UNTRACKED_METADATA)
+        metadata = GranularObject(meta.fields, untracked=_UNTRACKED_METADATA)
         fields = {**struct.fields, "metadata": metadata}
-        return Granular(fields, other=struct.other, is_open=struct.is_open, untracked=_UNTRACKED)
+        return GranularObject(fields, other=struct.other, is_open=struct.is_open, untracked=_UNTRACKED_FIELDS)
 
-    def _struct(self, name: str) -> Granular:
+    def _struct(self, name: str) -> GranularObject:
         struct = self._structs.get(name)
         if struct is None:
-            struct = self._structs[name] = Granular()  # registered before its fields, because types can be recursive
+            struct = self._structs[name] = (
+                GranularObject()
+            )  # registered before its fields, because types can be recursive
             definition = schema.SCHEMAS.compact_definition(name)
             struct.fields.update({field: self._type(kind) for field, kind in definition["fields"].items()})
         return struct
 
-    def _type(self, compact: Any) -> Type:
+    def _type(self, compact: Any) -> MergeType:
         if isinstance(compact, str) or compact.get("topology") == "atomic":
             return None
         if "list" in compact:
             return self._items(compact)
         if "map" in compact:
-            return Granular(other=self._type(compact["map"]), is_open=True)
+            return GranularObject(other=self._type(compact["map"]), is_open=True)
         name = compact["ref"]
         atomic = schema.SCHEMAS.compact_definition(name).get("topology") == "atomic"
         return None if atomic and compact.get("topology") != "granular" else self._struct(name)
 
-    def _items(self, compact: dict[str, Any]) -> Items | None:
+    def _items(self, compact: dict[str, Any]) -> AssociativeList | None:
         topology = compact.get("topology")
         if topology == "map":
-            return Items(self._type(compact["list"]), tuple(compact["keys"]), _KEY_DEFAULTS)
-        return Items(None) if topology == "set" else None
+            return AssociativeList(self._type(compact["list"]), tuple(compact["keys"]), _KEY_DEFAULTS)
+        return AssociativeList(None) if topology == "set" else None
 
 
-def of_structural(structural: Mapping[str, Any]) -> Granular:
+def merge_type_from_schema(structural: Mapping[str, Any]) -> GranularObject:
     """Return the merge type for the openAPIV3Schema of a custom resource."""
-    found = _of_structural(structural)
-    return found if isinstance(found, Granular) else DEDUCED
+    found = _field_type_from_schema(structural)
+    return found if isinstance(found, GranularObject) else DEDUCED_TYPE
 
 
-def _of_structural(structural: Mapping[str, Any]) -> Type:
+def _field_type_from_schema(structural: Mapping[str, Any]) -> MergeType:
     if structural.get("x-kubernetes-map-type") == "atomic":
         return None
     if structural.get("type") == "array":
-        return _items_of_structural(structural)
+        return _list_type_from_schema(structural)
     if structural.get("type") != "object":
-        return DEDUCED if structural.get("x-kubernetes-preserve-unknown-fields") else None
-    fields = {name: _of_structural(part) for name, part in (structural.get("properties") or {}).items()}
+        return DEDUCED_TYPE if structural.get("x-kubernetes-preserve-unknown-fields") else None
+    fields = {name: _field_type_from_schema(part) for name, part in (structural.get("properties") or {}).items()}
     if structural.get("x-kubernetes-embedded-resource"):
-        fields.setdefault("metadata", DEDUCED)
+        fields.setdefault("metadata", DEDUCED_TYPE)
     additional = structural.get("additionalProperties")
     if isinstance(additional, Mapping):
-        return Granular(fields, other=_of_structural(additional), is_open=True)
+        return GranularObject(fields, other=_field_type_from_schema(additional), is_open=True)
     keeps_unknown = bool(additional or structural.get("x-kubernetes-preserve-unknown-fields") or not fields)
-    return Granular(fields, other=DEDUCED if keeps_unknown else None, is_open=keeps_unknown)
+    return GranularObject(fields, other=DEDUCED_TYPE if keeps_unknown else None, is_open=keeps_unknown)
 
 
-def _items_of_structural(structural: Mapping[str, Any]) -> Items | None:
+def _list_type_from_schema(structural: Mapping[str, Any]) -> AssociativeList | None:
     topology, item = structural.get("x-kubernetes-list-type"), structural.get("items") or {}
     if topology == "map":
         keys = tuple(structural.get("x-kubernetes-list-map-keys") or ())
         properties = item.get("properties") or {}
         defaults = {key: properties[key]["default"] for key in keys if "default" in (properties.get(key) or {})}
-        return Items(_of_structural(item), keys, defaults)
-    return Items(None) if topology == "set" else None
+        return AssociativeList(_field_type_from_schema(item), keys, defaults)
+    return AssociativeList(None) if topology == "set" else None
 
 
-def blank(struct: Granular) -> dict[str, Any]:
+def zero_value(struct: GranularObject) -> dict[str, Any]:
     """Return the equivalent of the Go zero value of a type."""
     found: dict[str, Any] = {}
-    for name in _BY_VALUE:
+    for name in _GO_VALUE_STRUCTS:
         part = struct.fields.get(name)
         if part is not None:
-            found[name] = blank(part) if isinstance(part, Granular) else []
+            found[name] = zero_value(part) if isinstance(part, GranularObject) else []
     return found
 
 
-KINDS = Kinds()
+MERGE_TYPES = MergeTypeCache()

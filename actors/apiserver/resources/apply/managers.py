@@ -17,16 +17,16 @@ FIELDS_V1 = "FieldsV1"
 
 MAX_MANAGER_CHARS = 128  # upstream limit on the length of a manager name
 MAX_SUBRESOURCE_CHARS = 256
-MAX_UPDATERS = 10  # beyond this many Update entries, the oldest are merged into `ANCIENT`
-ANCIENT = "ancient-changes"
+MAX_UPDATE_MANAGERS = 10  # beyond this many Update entries, the oldest are merged into `ANCIENT_CHANGES_MANAGER`
+ANCIENT_CHANGES_MANAGER = "ancient-changes"
 BEFORE_FIRST_APPLY = "before-first-apply"  # owns the existing fields on the first apply to an untracked object
-UNKNOWN = "unknown"
+UNKNOWN_MANAGER = "unknown"
 
 Entry = dict[str, Any]
 Identity = tuple[str, str, str, str]  # operation, manager, API version ("" for Apply), subresource
 
 
-class Writer(NamedTuple):
+class FieldManager(NamedTuple):
     """The field manager, API version, subresource and time (RFC 3339) of a write request."""
 
     manager: str
@@ -35,12 +35,17 @@ class Writer(NamedTuple):
     now: str
 
     def identity(self, operation: str) -> Identity:
-        return (operation, self.manager or UNKNOWN, "" if operation == APPLY else self.api_version, self.subresource)
+        return (
+            operation,
+            self.manager or UNKNOWN_MANAGER,
+            "" if operation == APPLY else self.api_version,
+            self.subresource,
+        )
 
     def entry(self, operation: str, fields: Fields) -> Entry:
         """Return a new managedFields entry for this writer."""
         made = {
-            "manager": self.manager or UNKNOWN,
+            "manager": self.manager or UNKNOWN_MANAGER,
             "operation": operation,
             "apiVersion": self.api_version,
             "time": self.now,
@@ -73,7 +78,7 @@ def validate_manager(manager: str, path: str) -> list[Cause]:
     ]
 
 
-def identity_of(entry: Entry) -> Identity:
+def entry_identity(entry: Entry) -> Identity:
     operation = entry.get("operation", "")
     version = "" if operation == APPLY else entry.get("apiVersion", "")
     return (operation, entry.get("manager", ""), version, entry.get("subresource", ""))
@@ -87,7 +92,7 @@ def format_manager(entry: Entry) -> str:
     return name if entry.get("operation") == APPLY else f"{name} using {entry.get('apiVersion', '')}"
 
 
-def is_reset(given: Any) -> bool:
+def is_reset_request(given: Any) -> bool:
     """Return whether the client's managedFields value resets all entries, which `[]` and `[{}]` do."""
     return given == [] or given == [{}]
 
@@ -106,11 +111,11 @@ def decode_entries(given: Any) -> list[Entry] | None:
             fields = field_set.decode_field_set(entry.get("fieldsV1"))
         except field_set.InvalidFieldsError:
             return None
-        found[identity_of(entry)] = {**entry, "fieldsV1": fields}
-    return in_order(entry for entry in found.values() if entry["fieldsV1"])
+        found[entry_identity(entry)] = {**entry, "fieldsV1": fields}
+    return sort_entries(entry for entry in found.values() if entry["fieldsV1"])
 
 
-def causes(given: list[Entry] | None, path: str = "metadata.managedFields") -> list[Cause]:
+def validate_entries(given: list[Entry] | None, path: str = "metadata.managedFields") -> list[Cause]:
     """Validate the managedFields entries that a client sent."""
     found: list[Cause] = []
     for i, entry in enumerate(entry for entry in given or () if type(entry) is dict):
@@ -125,35 +130,35 @@ def causes(given: list[Entry] | None, path: str = "metadata.managedFields") -> l
     return found
 
 
-def in_order(entries: Iterable[Entry]) -> list[Entry]:
-    def place(entry: Entry) -> tuple[str, str, str, str, str]:
-        operation, manager, version, subresource = identity_of(entry)
+def sort_entries(entries: Iterable[Entry]) -> list[Entry]:
+    def sort_key(entry: Entry) -> tuple[str, str, str, str, str]:
+        operation, manager, version, subresource = entry_identity(entry)
         return (operation, entry.get("time", ""), manager, version or entry.get("apiVersion", ""), subresource)
 
-    return sorted(entries, key=place)
+    return sorted(entries, key=sort_key)
 
 
 def cap_update_entries(entries: list[Entry]) -> list[Entry]:
-    """Merge the oldest Update entries beyond MAX_UPDATERS into one entry per API version."""
+    """Merge the oldest Update entries beyond MAX_UPDATE_MANAGERS into one entry per API version."""
     updaters = [entry for entry in entries if entry["operation"] == UPDATE]
-    surplus = len(updaters) - MAX_UPDATERS
+    surplus = len(updaters) - MAX_UPDATE_MANAGERS
     if surplus <= 0:
         return entries
-    updaters.sort(key=lambda entry: (entry.get("time", ""), identity_of(entry)))
+    updaters.sort(key=lambda entry: (entry.get("time", ""), entry_identity(entry)))
     first: dict[str, Entry] = {}  # the oldest entry of each API version, into which later ones merge
-    kept = {identity_of(entry): entry for entry in entries}
+    kept = {entry_identity(entry): entry for entry in entries}
     for entry in updaters:
         if surplus == 0:
             break
         version = entry.get("apiVersion", "")
         older = first.get(version)
         if older is not None:
-            del kept[identity_of(entry)]
-            del kept[identity_of(older)]
+            del kept[entry_identity(entry)]
+            del kept[entry_identity(older)]
             fields = field_set.union(older["fieldsV1"], entry["fieldsV1"])
             entry = {key: value for key, value in entry.items() if key != "subresource"}
-            entry |= {"manager": ANCIENT, "fieldsV1": fields}
-            kept[identity_of(entry)] = entry
+            entry |= {"manager": ANCIENT_CHANGES_MANAGER, "fieldsV1": fields}
+            kept[entry_identity(entry)] = entry
             surplus -= 1
         first[version] = entry
-    return in_order(kept.values())
+    return sort_entries(kept.values())

@@ -1,6 +1,6 @@
-"""Merge types, which define how the parts of a value are owned, and comparison of values by type.
+"""Merge types, which define how field managers own the parts of a value, and comparison of values by type.
 
-The fields of a `Granular` object and the items of an `Items` list are owned individually. Every other value has the
+The fields of a `GranularObject` and the items of an `AssociativeList` are owned individually. Every other value has the
 type None and is owned as a whole: scalars, atomic lists and atomic objects. For a field without a schema the type is
 deduced: objects are granular and other values are atomic.
 
@@ -12,15 +12,15 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Union
 
 from kubus.actors.apiserver.resources.apply import field_set
-from kubus.actors.apiserver.resources.apply.field_set import EMPTY, MEMBER, SELF, Fields
+from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET, LEAF_MEMBER, SELF_ELEMENT, Fields
 
-Type = Union["Granular", "Items", None]
-Change = tuple[Fields | None, Fields | None]  # (taken, removed) fields of a node; None if there are none
+MergeType = Union["GranularObject", "AssociativeList", None]
+FieldChanges = tuple[Fields | None, Fields | None]  # (taken, removed) fields of a node; None if there are none
 
 _ABSENT = object()
 
 
-class Granular:
+class GranularObject:
     """The merge type of an object whose fields are owned individually.
 
     `fields` holds the types of the declared fields. If `is_open` is set, other fields are allowed and have the type
@@ -31,23 +31,23 @@ class Granular:
 
     def __init__(
         self,
-        fields: Mapping[str, Type] | None = None,
+        fields: Mapping[str, MergeType] | None = None,
         *,
-        other: Type = None,
+        other: MergeType = None,
         is_open: bool = False,
         untracked: frozenset[str] = frozenset(),
     ) -> None:
-        self.fields: dict[str, Type] = dict(fields or {})
+        self.fields: dict[str, MergeType] = dict(fields or {})
         self.other = other
         self.is_open = is_open
         self.untracked = untracked
-        self._elements: dict[str, tuple[str, Type]] = {}
+        self._elements: dict[str, tuple[str, MergeType]] = {}
 
-    def at(self, name: str) -> tuple[str, Type]:
+    def at(self, name: str) -> tuple[str, MergeType]:
         """Return the path element and the type of a field."""
         found = self._elements.get(name)
         if found is None:
-            found = (field_set.FIELD + name, self.fields.get(name, self.other))
+            found = (field_set.FIELD_PREFIX + name, self.fields.get(name, self.other))
             if name in self.fields:  # undeclared names come from clients and would grow the cache without bound
                 self._elements[name] = found
         return found
@@ -55,20 +55,22 @@ class Granular:
     def added(self, value: Any) -> Fields:
         """Return the field set node of a new value, with the value itself and all its children."""
         if type(value) is not dict or not value:
-            return MEMBER
-        found: Fields = {SELF: MEMBER}
+            return LEAF_MEMBER
+        found: Fields = {SELF_ELEMENT: LEAF_MEMBER}
         if not self.fields and self.other is None:
             for name in value:
-                found["f:" + name] = MEMBER
+                found["f:" + name] = LEAF_MEMBER
             return found
         known = self._elements
         for name, part in value.items():
             element, inner = known.get(name) or self.at(name)
-            found[element] = MEMBER if inner is None else inner.added(part)
+            found[element] = LEAF_MEMBER if inner is None else inner.added(part)
         return found
 
     def created(self, blank: dict[str, Any], value: dict[str, Any]) -> Fields:
-        """Return the fields that a new object sets relative to `blank`. A faster form of `compare` for creates."""
+        """Return the fields of a new object that differ from the zero value `blank`. This is a fast path of
+        `compare`.
+        """
         taken: Fields = {}
         untracked, known = self.untracked, self._elements
         for name, part in value.items():
@@ -77,22 +79,22 @@ class Granular:
             element, inner = known.get(name) or self.at(name)
             before = blank.get(name, _ABSENT)
             if before is _ABSENT:
-                taken[element] = MEMBER if inner is None else inner.added(part)
+                taken[element] = LEAF_MEMBER if inner is None else inner.added(part)
             elif before == part:
                 continue
             elif inner is None:
-                taken[element] = MEMBER
-            elif type(inner) is Granular and type(part) is dict:
-                if (node := inner.created(before, part)) is not EMPTY:
+                taken[element] = LEAF_MEMBER
+            elif type(inner) is GranularObject and type(part) is dict:
+                if (node := inner.created(before, part)) is not EMPTY_SET:
                     taken[element] = node
             elif (change := inner.compare(before, part)[0]) is not None:
                 taken[element] = change
-        return taken or EMPTY
+        return taken or EMPTY_SET
 
-    def compare(self, old: Any, new: Any) -> Change:
-        """Return the (taken, removed) fields between two different values."""
+    def compare(self, old: Any, new: Any) -> FieldChanges:
+        """Return two field sets: the fields that `new` adds or modifies, and the fields that it removes from `old`."""
         if type(old) is not dict or type(new) is not dict:
-            return _replaced(self, old, new)
+            return _replacement_change(self, old, new)
         taken: Fields = {}
         removed: Fields = {}
         untracked, known, before_of = self.untracked, self._elements, old.get
@@ -102,19 +104,19 @@ class Granular:
                 continue
             element, inner = known.get(name) or self.at(name)
             if inner is None:
-                taken[element] = MEMBER
+                taken[element] = LEAF_MEMBER
             elif before is _ABSENT:
                 taken[element] = inner.added(part)
             else:
-                _put(element, inner.compare(before, part), taken, removed)
+                _record_change(element, inner.compare(before, part), taken, removed)
         if not old.keys() <= new.keys():
             for name in old.keys() - new.keys() - untracked:
                 element, inner = self.at(name)
-                removed[element] = MEMBER if inner is None else inner.added(old[name])
+                removed[element] = LEAF_MEMBER if inner is None else inner.added(old[name])
         return taken or None, removed or None
 
 
-class Items:
+class AssociativeList:
     """The merge type of a list whose items are owned individually: objects identified by `keys`, or else a set.
 
     Duplicate items are owned as a whole. An object may contain them, but an applied configuration may not.
@@ -122,13 +124,13 @@ class Items:
 
     __slots__ = ("defaults", "item", "keys")
 
-    def __init__(self, item: Type, keys: tuple[str, ...] = (), defaults: dict[str, Any] | None = None) -> None:
+    def __init__(self, item: MergeType, keys: tuple[str, ...] = (), defaults: dict[str, Any] | None = None) -> None:
         self.item = item
         self.keys = tuple(sorted(keys))
         self.defaults = {key: value for key, value in (defaults or {}).items() if key in keys}
 
     def element(self, item: Any) -> str:
-        return field_set.of_key(item, self.keys, self.defaults) if self.keys else field_set.of_value(item)
+        return field_set.key_element(item, self.keys, self.defaults) if self.keys else field_set.value_element(item)
 
     def elements(self, items: list) -> Iterator[tuple[str, Any]]:
         for item in items:
@@ -143,53 +145,53 @@ class Items:
 
     def added(self, value: Any) -> Fields:
         if type(value) is not list or not value:
-            return MEMBER
-        found: Fields = {SELF: MEMBER}
+            return LEAF_MEMBER
+        found: Fields = {SELF_ELEMENT: LEAF_MEMBER}
         inner = self.item
         for item in value:
             element = self.element(item)
-            found[element] = MEMBER if inner is None or element in found else inner.added(item)
+            found[element] = LEAF_MEMBER if inner is None or element in found else inner.added(item)
         return found
 
-    def compare(self, old: Any, new: Any) -> Change:
+    def compare(self, old: Any, new: Any) -> FieldChanges:
         if type(old) is not list or type(new) is not list:
-            return _replaced(self, old, new)
+            return _replacement_change(self, old, new)
         taken: Fields = {}
         removed: Fields = {}
         before, now = self.grouped(old), self.grouped(new)
         for element, items in now.items():
-            _put(element, self._compare_item(before.get(element), items), taken, removed)
+            _record_change(element, self._compare_item(before.get(element), items), taken, removed)
         for element in before.keys() - now.keys():
             removed[element] = self._whole(before[element])
         return taken or None, removed or None
 
-    def _compare_item(self, old: list | None, new: list) -> Change:
+    def _compare_item(self, old: list | None, new: list) -> FieldChanges:
         if old == new:
             return None, None
         if old is None:
             return self._whole(new), None
         if len(old) == len(new) == 1:
-            return (MEMBER, None) if self.item is None else self.item.compare(old[0], new[0])
+            return (LEAF_MEMBER, None) if self.item is None else self.item.compare(old[0], new[0])
         if len(old) > 1 and len(new) > 1:
-            return MEMBER, None
+            return LEAF_MEMBER, None
         return self._whole(new), self._whole(old)
 
     def _whole(self, items: list) -> Fields:
-        return MEMBER if self.item is None or len(items) > 1 else self.item.added(items[0])
+        return LEAF_MEMBER if self.item is None or len(items) > 1 else self.item.added(items[0])
 
 
-def _put(element: str, change: Change, taken: Fields, removed: Fields) -> None:
+def _record_change(element: str, change: FieldChanges, taken: Fields, removed: Fields) -> None:
     if change[0] is not None:
         taken[element] = change[0]
     if change[1] is not None:
         removed[element] = change[1]
 
 
-def _replaced(of: Granular | Items, old: Any, new: Any) -> Change:
+def _replacement_change(of: GranularObject | AssociativeList, old: Any, new: Any) -> FieldChanges:
     """Return the change when the old or new value does not match its type, usually because it is null."""
-    lost = {element: node for element, node in of.added(old).items() if element != SELF}
+    lost = {element: node for element, node in of.added(old).items() if element != SELF_ELEMENT}
     return of.added(new), lost or None
 
 
-DEDUCED = Granular(is_open=True)
-DEDUCED.other = DEDUCED
+DEDUCED_TYPE = GranularObject(is_open=True)
+DEDUCED_TYPE.other = DEDUCED_TYPE

@@ -11,68 +11,80 @@ import orjson
 
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.apply import field_set, tracking
-from kubus.actors.apiserver.resources.apply.field_set import EMPTY, Fields
-from kubus.actors.apiserver.resources.apply.kind_types import KINDS
-from kubus.actors.apiserver.resources.apply.managers import Writer
-from kubus.actors.apiserver.resources.apply.merge_types import Granular
+from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET, Fields
+from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
+from kubus.actors.apiserver.resources.apply.managers import FieldManager
+from kubus.actors.apiserver.resources.apply.merge_types import GranularObject
 from kubus.actors.apiserver.resources.apply.server_side import ApplyConflictError, apply
-from kubus.actors.apiserver.resources.apply.type_check import shape_of, type_errors
-from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check, fields_of
+from kubus.actors.apiserver.resources.apply.type_check import shape_from_schema, type_errors
+from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check_list_keys, to_field_set
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema.shapes import Shape, Struct
-from kubus.actors.apiserver.resources.validation.metadata import validate_annotation
+from kubus.actors.apiserver.resources.validation.metadata import validate_annotations
 from kubus.actors.apiserver.serializer import body as bodies
 from kubus.actors.apiserver.serializer import decode
 from kubus.api import errors
 from kubus.api.errors import ApiError
 
-ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
-KUBECTL = "kubectl"
+LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
+KUBECTL_MANAGER = "kubectl"
 
 
-def transferable_fields(of: Granular, live: dict[str, Any]) -> Fields:
-    """Return the fields that still have the values set by the last client-side apply."""
-    text = (live["metadata"].get("annotations") or {}).get(ANNOTATION)
+def client_side_applied_fields(of: GranularObject, live: dict[str, Any]) -> Fields:
+    """Return the fields that still have the values in the last-applied-configuration annotation.
+
+    The field manager "kubectl" may take over these fields without force, which lets users switch from client-side to
+    server-side apply. Other field managers get no special treatment.
+    """
+    text = (live["metadata"].get("annotations") or {}).get(LAST_APPLIED_ANNOTATION)
     if not text:
-        return EMPTY
+        return EMPTY_SET
     try:
         last = orjson.loads(text)
     except orjson.JSONDecodeError:
-        return EMPTY  # clients write this annotation, so ignore an invalid one
+        return EMPTY_SET  # clients write this annotation, so ignore an invalid one
     if type(last) is not dict or last.get("apiVersion") != live["apiVersion"] or type(last.get("metadata")) is not dict:
-        return EMPTY
+        return EMPTY_SET
     taken, removed = of.compare(last, live)
-    changed = field_set.union(taken or EMPTY, removed or EMPTY)
-    return field_set.difference(fields_of(of, last), changed)
+    changed = field_set.union(taken or EMPTY_SET, removed or EMPTY_SET)
+    return field_set.difference(to_field_set(of, last), changed)
 
 
-def update_annotation(obj: dict[str, Any], config: dict[str, Any]) -> None:
-    """Update the last-applied annotation if the object has one. Remove it if the annotations become too large."""
+def update_last_applied_annotation(obj: dict[str, Any], config: dict[str, Any]) -> None:
+    """Update an existing last-applied-configuration annotation, so that users can switch back to client-side apply.
+
+    The annotation is removed if the object's annotations become too large.
+    """
     annotations = obj["metadata"].get("annotations") or {}
-    if not annotations.get(ANNOTATION):
+    if not annotations.get(LAST_APPLIED_ANNOTATION):
         return
     metadata = {name: part for name, part in config["metadata"].items() if name != tracking.MANAGED_FIELDS}
-    if ANNOTATION in (metadata.get("annotations") or {}):
-        metadata["annotations"] = {k: v for k, v in metadata["annotations"].items() if k != ANNOTATION}
+    if LAST_APPLIED_ANNOTATION in (metadata.get("annotations") or {}):
+        metadata["annotations"] = {k: v for k, v in metadata["annotations"].items() if k != LAST_APPLIED_ANNOTATION}
     text = orjson.dumps({**config, "metadata": metadata}, option=orjson.OPT_SORT_KEYS).decode() + "\n"
-    renewed = {**annotations, ANNOTATION: text}
-    if validate_annotation(renewed, ""):
-        del renewed[ANNOTATION]
+    renewed = {**annotations, LAST_APPLIED_ANNOTATION: text}
+    if validate_annotations(renewed, ""):
+        del renewed[LAST_APPLIED_ANNOTATION]
     obj["metadata"]["annotations"] = renewed
 
 
-MEDIA_TYPE = "application/apply-patch+yaml"
+APPLY_MEDIA_TYPE = "application/apply-patch+yaml"
 
-_STATUS = "status"
-_IDENTITY = ("name", "namespace", "uid", "resourceVersion")  # identifies the object, so kept for every subresource
-_UNKNOWN_FIELD = 'unknown field "'
+_STATUS_FIELD = "status"
+_IDENTITY_FIELDS = (
+    "name",
+    "namespace",
+    "uid",
+    "resourceVersion",
+)  # identifies the object, so kept for every subresource
+_UNKNOWN_FIELD_PREFIX = 'unknown field "'
 
 
-def is_apply(content_type: str) -> bool:
-    return content_type.partition(";")[0].strip().lower() == MEDIA_TYPE
+def is_apply_content_type(content_type: str) -> bool:
+    return content_type.partition(";")[0].strip().lower() == APPLY_MEDIA_TYPE
 
 
-def configuration(
+def decode_configuration(
     api_version: str, kind: str, body: bytes, field_validation: str = decode.WARN
 ) -> tuple[dict[str, Any], list[str]]:
     """Decode and check an applied configuration, and return (configuration, warnings). Raises ApiError."""
@@ -84,13 +96,13 @@ def configuration(
     if duplicates and field_validation == decode.STRICT:
         raise errors.bad_request(f"error strict decoding YAML: {', '.join(duplicates)}")
     _check_type_meta(data, api_version, kind)
-    shape, of = schema.of_kind(api_version, kind), KINDS.of(api_version, kind)
+    shape, of = schema.shape_for_kind(api_version, kind), MERGE_TYPES.of(api_version, kind)
     try:
         config, unknown = decode.conform_object(data, api_version, kind, decode.WARN, [], keeps_empty=True)
         if unknown:
-            paths = (one.removeprefix(_UNKNOWN_FIELD).removesuffix('"') for one in unknown)
+            paths = (one.removeprefix(_UNKNOWN_FIELD_PREFIX).removesuffix('"') for one in unknown)
             raise InvalidConfigurationError(*(f".{path}: field not declared in schema" for path in paths))
-        check(of, config)
+        check_list_keys(of, config)
     except (ApiError, InvalidConfigurationError) as error:
         raise _typed_patch_error(data, shape if isinstance(shape, Struct) else None, of, error) from error
     return config, duplicates if field_validation == decode.WARN else []
@@ -133,12 +145,12 @@ def custom_apply_error(config: dict[str, Any], error: ApiError) -> ApiError:
     if custom is None or error.reason != "Invalid":
         return error
     return _typed_patch_error(
-        config, shape_of(custom.structural), KINDS.of(config["apiVersion"], config["kind"]), error
+        config, shape_from_schema(custom.structural), MERGE_TYPES.of(config["apiVersion"], config["kind"]), error
     )
 
 
 def _typed_patch_error(
-    config: dict[str, Any], shape: Shape | None, of: Granular, error: ApiError | InvalidConfigurationError
+    config: dict[str, Any], shape: Shape | None, of: GranularObject, error: ApiError | InvalidConfigurationError
 ) -> ApiError:
     """Return a 400 error that lists type errors. Kubernetes returns 500, a known bug (kubernetes#139253)."""
     wrong = list(islice(type_errors(shape, of, config), decode.MAX_STRICT_ERRORS)) if shape else []
@@ -152,34 +164,36 @@ def _typed_patch_error(
     return errors.bad_request(f"failed to create typed patch object ({what}): {why}")
 
 
-def writable_part(resource: Resource, config: dict[str, Any], subresource: str) -> dict[str, Any]:
+def drop_unwritable_fields(resource: Resource, config: dict[str, Any], subresource: str) -> dict[str, Any]:
     """Return the part of a configuration that the main resource or the subresource may write."""
-    if subresource != _STATUS:
-        if _STATUS not in config or _STATUS not in resource.subresources:
+    if subresource != _STATUS_FIELD:
+        if _STATUS_FIELD not in config or _STATUS_FIELD not in resource.subresources:
             return config
-        return {name: part for name, part in config.items() if name != _STATUS}
+        return {name: part for name, part in config.items() if name != _STATUS_FIELD}
     metadata = config["metadata"]
-    written = (*_IDENTITY, *getattr(resource.strategy, "metadata_with_status", ()))
+    written = (*_IDENTITY_FIELDS, *getattr(resource.strategy, "metadata_with_status", ()))
     kept = {"apiVersion": config["apiVersion"], "kind": config["kind"]}
     kept["metadata"] = {name: part for name, part in metadata.items() if name in written}
-    if _STATUS in config:
-        kept[_STATUS] = config[_STATUS]
+    if _STATUS_FIELD in config:
+        kept[_STATUS_FIELD] = config[_STATUS_FIELD]
     return kept
 
 
-def apply_configuration(live: dict[str, Any], config: dict[str, Any], writer: Writer, force: bool) -> dict[str, Any]:
+def apply_configuration(
+    live: dict[str, Any], config: dict[str, Any], writer: FieldManager, force: bool
+) -> dict[str, Any]:
     """Apply a configuration to a live object and return a result that shares no data with either.
 
     A live object without a uid stands for one that does not exist yet. Raises ApiError (Conflict).
     """
-    of = KINDS.of(live["apiVersion"], live["kind"])
-    is_kubectl = writer.manager == KUBECTL
+    of = MERGE_TYPES.of(live["apiVersion"], live["kind"])
+    is_kubectl = writer.manager == KUBECTL_MANAGER
     try:
         made = apply(of, live, config, writer, force)
     except ApplyConflictError as conflict:
         rest = conflict
         if is_kubectl:
-            rest = conflict.without(transferable_fields(of, live))
+            rest = conflict.without(client_side_applied_fields(of, live))
         if rest.conflicts:
             raise rest.api_error() from conflict
         made = apply(of, live, config, writer, True)
@@ -187,7 +201,7 @@ def apply_configuration(live: dict[str, Any], config: dict[str, Any], writer: Wr
         orjson.loads(orjson.dumps(made)), live["apiVersion"], live["kind"], decode.IGNORE, []
     )
     if is_kubectl:
-        update_annotation(made, config)
+        update_last_applied_annotation(made, config)
     return made
 
 

@@ -8,14 +8,16 @@ forced, which transfers ownership. Applying the same configuration again changes
 from typing import Any
 
 from kubus.actors.apiserver.resources.apply import field_set, managers, tracking
-from kubus.actors.apiserver.resources.apply.field_set import EMPTY, Fields
-from kubus.actors.apiserver.resources.apply.managers import APPLY, BEFORE_FIRST_APPLY, Entry, Writer
-from kubus.actors.apiserver.resources.apply.merge_types import Granular
-from kubus.actors.apiserver.resources.apply.values import fields_of, merge, remove, with_structs
+from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET, Fields
+from kubus.actors.apiserver.resources.apply.managers import APPLY, BEFORE_FIRST_APPLY, Entry, FieldManager
+from kubus.actors.apiserver.resources.apply.merge_types import GranularObject
+from kubus.actors.apiserver.resources.apply.values import include_parent_fields, merge, remove_fields, to_field_set
 from kubus.api.errors import ApiError, Cause
 
-CONFLICT = "FieldManagerConflict"
-NEVER_PRUNED: Fields = {"f:metadata": field_set.MEMBER}  # metadata identifies the object and is never pruned
+CONFLICT_CAUSE_TYPE = "FieldManagerConflict"
+NEVER_PRUNED_FIELDS: Fields = {
+    "f:metadata": field_set.LEAF_MEMBER
+}  # metadata identifies the object and is never pruned
 
 Conflicts = list[tuple[Entry, Fields]]
 
@@ -28,7 +30,7 @@ class ApplyConflictError(Exception):
         self.conflicts = conflicts
 
     def fields(self) -> Fields:
-        found = EMPTY
+        found = EMPTY_SET
         for _, fields in self.conflicts:
             found = field_set.union(found, fields)
         return found
@@ -39,11 +41,11 @@ class ApplyConflictError(Exception):
 
     def api_error(self) -> ApiError:
         found = sorted(
-            (managers.format_manager(entry), field_set.path_text(path))
+            (managers.format_manager(entry), field_set.format_path(path))
             for entry, fields in self.conflicts
-            for path in field_set.paths(fields)
+            for path in field_set.member_paths(fields)
         )
-        causes = [Cause(CONFLICT, f"conflict with {manager}", path) for manager, path in found]
+        causes = [Cause(CONFLICT_CAUSE_TYPE, f"conflict with {manager}", path) for manager, path in found]
         message = f"Apply failed with {len(found)} conflict{'s' if len(found) > 1 else ''}: {_format_conflicts(found)}"
         return ApiError(409, "Conflict", message, {"causes": [cause.to_dict() for cause in causes]})
 
@@ -59,46 +61,50 @@ def _format_conflicts(found: list[tuple[str, str]]) -> str:
     return "\n".join(lines)
 
 
-def apply(of: Granular, live: dict[str, Any], config: dict[str, Any], writer: Writer, force: bool) -> dict[str, Any]:
+def apply(
+    of: GranularObject, live: dict[str, Any], config: dict[str, Any], writer: FieldManager, force: bool
+) -> dict[str, Any]:
     """Return the live object with a configuration applied, its managed fields included. Neither argument is changed.
 
     Raises ApplyConflictError.
     """
-    entries = _entries_of(of, live, writer)
+    entries = _managed_fields_entries(of, live, writer)
     own = writer.identity(APPLY)
-    before: Fields = next((entry["fieldsV1"] for entry in entries if managers.identity_of(entry) == own), EMPTY)
-    others = [entry for entry in entries if managers.identity_of(entry) != own]
-    wanted = fields_of(of, config)
+    before: Fields = next((entry["fieldsV1"] for entry in entries if managers.entry_identity(entry) == own), EMPTY_SET)
+    others = [entry for entry in entries if managers.entry_identity(entry) != own]
+    wanted = to_field_set(of, config)
 
     merged = merge(of, live, config)
-    applied = _pruned(of, merged, before, wanted, others)
+    applied = _prune_unapplied_fields(of, merged, before, wanted, others)
     taken, removed = of.compare(live, applied)
     if taken and not force:
         conflicts = [(entry, field_set.intersection(entry["fieldsV1"], taken)) for entry in others]
         if conflicts := [(entry, fields) for entry, fields in conflicts if fields]:
             raise ApplyConflictError(conflicts)
-    gone = field_set.union(taken or EMPTY, removed or EMPTY)
+    gone = field_set.union(taken or EMPTY_SET, removed or EMPTY_SET)
     after = [{**entry, "fieldsV1": field_set.difference(entry["fieldsV1"], gone)} for entry in others]
-    mine = [entry for entry in entries if managers.identity_of(entry) == own]
+    mine = [entry for entry in entries if managers.entry_identity(entry) == own]
     if not mine or gone or wanted != before or mine[0].get("apiVersion") != writer.api_version:
         mine = [writer.entry(APPLY, wanted)]
     metadata = {name: part for name, part in applied["metadata"].items() if name != tracking.MANAGED_FIELDS}
     found = {**applied, "metadata": metadata}
-    tracking.set_managed_fields(found, managers.in_order(entry for entry in [*mine, *after] if entry["fieldsV1"]))
+    tracking.set_managed_fields(found, managers.sort_entries(entry for entry in [*mine, *after] if entry["fieldsV1"]))
     return found
 
 
-def _entries_of(of: Granular, live: dict[str, Any], writer: Writer) -> list[Entry]:
+def _managed_fields_entries(of: GranularObject, live: dict[str, Any], writer: FieldManager) -> list[Entry]:
     """Return the managedFields entries of an object. If it has none, `BEFORE_FIRST_APPLY` owns all its fields."""
     entries = live["metadata"].get(tracking.MANAGED_FIELDS)
     if entries or not live["metadata"].get("uid"):
         return entries or []
-    first = Writer(BEFORE_FIRST_APPLY, writer.api_version, writer.subresource, writer.now)
-    fields = tracking.created_fields(live, has_status=False)
+    first = FieldManager(BEFORE_FIRST_APPLY, writer.api_version, writer.subresource, writer.now)
+    fields = tracking.fields_set_on_create(live, has_status=False)
     return [first.entry(managers.UPDATE, fields)] if fields else []
 
 
-def _pruned(of: Granular, merged: dict[str, Any], before: Fields, wanted: Fields, others: list[Entry]) -> Any:
+def _prune_unapplied_fields(
+    of: GranularObject, merged: dict[str, Any], before: Fields, wanted: Fields, others: list[Entry]
+) -> Any:
     """Return the merged object without the fields that the manager no longer applies and no manager owns.
 
     An owned field inside a removed item is kept, along with its parents. A field that this manager never applied, such
@@ -109,10 +115,10 @@ def _pruned(of: Granular, merged: dict[str, Any], before: Fields, wanted: Fields
         owned = field_set.union(owned, entry["fieldsV1"])
     if not field_set.difference(before, owned):
         return merged
-    last = with_structs(of, before)
-    present = with_structs(of, fields_of(of, merged))
-    bare = fields_of(of, remove(of, merged, last) or {})
-    kept = field_set.union(with_structs(of, bare), with_structs(of, owned))
-    without = remove(of, merged, field_set.difference(present, field_set.union(kept, NEVER_PRUNED))) or {}
-    left = field_set.union(with_structs(of, fields_of(of, without)), NEVER_PRUNED)
-    return remove(of, merged, field_set.intersection(field_set.difference(present, left), last))
+    last = include_parent_fields(of, before)
+    present = include_parent_fields(of, to_field_set(of, merged))
+    bare = to_field_set(of, remove_fields(of, merged, last) or {})
+    kept = field_set.union(include_parent_fields(of, bare), include_parent_fields(of, owned))
+    without = remove_fields(of, merged, field_set.difference(present, field_set.union(kept, NEVER_PRUNED_FIELDS))) or {}
+    left = field_set.union(include_parent_fields(of, to_field_set(of, without)), NEVER_PRUNED_FIELDS)
+    return remove_fields(of, merged, field_set.intersection(field_set.difference(present, left), last))

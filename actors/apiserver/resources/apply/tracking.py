@@ -10,75 +10,82 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.resources.apply import field_set, managers
-from kubus.actors.apiserver.resources.apply.field_set import EMPTY, Fields
-from kubus.actors.apiserver.resources.apply.kind_types import KINDS, blank
-from kubus.actors.apiserver.resources.apply.managers import UPDATE, Entry, Writer
-from kubus.actors.apiserver.resources.apply.merge_types import Granular
+from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET, Fields
+from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES, zero_value
+from kubus.actors.apiserver.resources.apply.managers import UPDATE, Entry, FieldManager
+from kubus.actors.apiserver.resources.apply.merge_types import GranularObject
 from kubus.api import errors
 
 MANAGED_FIELDS = "managedFields"
 STATUS_FIELDS = frozenset({"status"})  # not owned by the creator if the kind has a status subresource
 
 
-def track_create(obj: dict[str, Any], writer: Writer, has_status: bool) -> None:
+def track_create(obj: dict[str, Any], writer: FieldManager, has_status: bool) -> None:
     """Record the creator in the managedFields of a new object, merged with any entries that the client sent."""
     given = obj["metadata"].pop(MANAGED_FIELDS, None)
-    fields = created_fields(obj, has_status)
+    fields = fields_set_on_create(obj, has_status)
     if given is None:
         set_managed_fields(obj, [writer.entry(UPDATE, fields)] if fields else [])
     else:
-        set_managed_fields(obj, with_update(_client_entries(obj, given) or [], fields, EMPTY, writer))
+        set_managed_fields(
+            obj, entries_after_update(_decode_client_entries(obj, given) or [], fields, EMPTY_SET, writer)
+        )
 
 
-def created_fields(obj: dict[str, Any], has_status: bool) -> Fields:
+def fields_set_on_create(obj: dict[str, Any], has_status: bool) -> Fields:
     """Return the fields that the creator of an object sets."""
-    of = KINDS.of(obj["apiVersion"], obj["kind"])
+    of = MERGE_TYPES.of(obj["apiVersion"], obj["kind"])
     seen = {name: part for name, part in obj.items() if name not in STATUS_FIELDS} if has_status else obj
-    return of.created(_blank_of(obj, of), seen)
+    return of.created(_cached_zero_value(obj, of), seen)
 
 
-def _blank_of(obj: dict[str, Any], of: Granular) -> dict[str, Any]:
+def _cached_zero_value(obj: dict[str, Any], of: GranularObject) -> dict[str, Any]:
     key = (obj["apiVersion"], obj["kind"])
-    found = _BLANKS.get(key)
+    found = _ZERO_VALUE_CACHE.get(key)
     if found is None or found[0] is not of:
-        found = _BLANKS[key] = (of, blank(of))
+        found = _ZERO_VALUE_CACHE[key] = (of, zero_value(of))
     return found[1]
 
 
-_BLANKS: dict[tuple[str, str], tuple[Granular, dict[str, Any]]] = {}
+_ZERO_VALUE_CACHE: dict[tuple[str, str], tuple[GranularObject, dict[str, Any]]] = {}
 
 
-def track_update(obj: dict[str, Any], old: dict[str, Any], writer: Writer) -> None:
+def track_update(obj: dict[str, Any], old: dict[str, Any], writer: FieldManager) -> None:
     """Record the writer's changes relative to `old` in the managedFields of `obj`."""
     before: list[Entry] = old["metadata"].get(MANAGED_FIELDS) or []
     given = obj["metadata"].pop(MANAGED_FIELDS, None)
-    entries = before if writer.subresource or given is None or given == before else _client_entries(obj, given, before)
+    entries = (
+        before if writer.subresource or given is None or given == before else _decode_client_entries(obj, given, before)
+    )
     if entries:
-        taken, removed = KINDS.of(obj["apiVersion"], obj["kind"]).compare(old, obj)
+        taken, removed = MERGE_TYPES.of(obj["apiVersion"], obj["kind"]).compare(old, obj)
         if taken is not None or removed is not None:
-            entries = with_update(entries, taken or EMPTY, removed or EMPTY, writer)
+            entries = entries_after_update(entries, taken or EMPTY_SET, removed or EMPTY_SET, writer)
     set_managed_fields(obj, entries)
 
 
-def _client_entries(obj: dict[str, Any], given: Any, before: list[Entry] | None = None) -> list[Entry]:
+def _decode_client_entries(obj: dict[str, Any], given: Any, before: list[Entry] | None = None) -> list[Entry]:
     """Return the entries that a client sent, or `before` if they are empty. Raises ApiError (Invalid)."""
-    if managers.is_reset(given):
+    if managers.is_reset_request(given):
         return []
-    if causes := managers.causes(given):
+    if causes := managers.validate_entries(given):
         group = obj["apiVersion"].rpartition("/")[0]
         raise errors.invalid(obj["kind"], obj["metadata"].get("name", ""), causes, group=group)
     return managers.decode_entries(given) or before or []
 
 
-def with_update(entries: list[Entry], taken: Fields, removed: Fields, writer: Writer) -> list[Entry]:
-    """Return the entries after an update that set `taken` and deleted `removed`, or `entries` itself if unchanged."""
+def entries_after_update(entries: list[Entry], taken: Fields, removed: Fields, writer: FieldManager) -> list[Entry]:
+    """Return the managedFields entries after an update that set the fields `taken` and deleted the fields `removed`.
+
+    If nothing changes, the result is `entries` itself.
+    """
     changed = field_set.union(taken, removed)
     own = writer.identity(UPDATE)
     kept: list[Entry] = []
     fields, differs = taken, bool(taken)
     for entry in entries:
         before: Fields = entry["fieldsV1"]
-        is_own = managers.identity_of(entry) == own
+        is_own = managers.entry_identity(entry) == own
         after = field_set.difference(before, removed if is_own else changed)
         if is_own and taken:
             fields = field_set.union(after, taken)
@@ -92,7 +99,7 @@ def with_update(entries: list[Entry], taken: Fields, removed: Fields, writer: Wr
         return entries
     if taken:
         kept.append(writer.entry(UPDATE, fields))
-    return managers.cap_update_entries(managers.in_order(kept)) if len(kept) > 1 else kept
+    return managers.cap_update_entries(managers.sort_entries(kept)) if len(kept) > 1 else kept
 
 
 def set_managed_fields(obj: dict[str, Any], entries: list[Entry]) -> None:
@@ -111,16 +118,16 @@ def differs_only_in_timestamps(obj: dict[str, Any], old: dict[str, Any]) -> bool
         return False
     if any(metadata[name] != before[name] for name in metadata if name not in (MANAGED_FIELDS, "resourceVersion")):
         return False
-    return _comparable(obj) == _comparable(old)
+    return _serialize_for_comparison(obj) == _serialize_for_comparison(old)
 
 
-def _comparable(obj: dict[str, Any]) -> bytes:
+def _serialize_for_comparison(obj: dict[str, Any]) -> bytes:
     """Serialize an object without resourceVersion and entry timestamps. Unlike `==`, this separates 1 from true."""
-    entries = _untimed(obj["metadata"].get(MANAGED_FIELDS))
+    entries = _entries_without_timestamps(obj["metadata"].get(MANAGED_FIELDS))
     metadata = {**obj["metadata"], MANAGED_FIELDS: entries, "resourceVersion": ""}
     return orjson.dumps({**obj, "metadata": metadata}, option=orjson.OPT_SORT_KEYS)
 
 
-def _untimed(entries: list[Entry] | None) -> list[Entry]:
+def _entries_without_timestamps(entries: list[Entry] | None) -> list[Entry]:
     plain = [{name: value for name, value in entry.items() if name != "time"} for entry in entries or ()]
-    return sorted(plain, key=managers.identity_of)
+    return sorted(plain, key=managers.entry_identity)

@@ -10,16 +10,16 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.resources.apply import field_set
-from kubus.actors.apiserver.resources.apply.merge_types import Granular, Items, Type
+from kubus.actors.apiserver.resources.apply.merge_types import AssociativeList, GranularObject, MergeType
 from kubus.actors.apiserver.resources.schema.shapes import LEAF_SHAPES, LeafShape, ListOf, MapOf, Shape, Struct
 from kubus.actors.apiserver.resources.validation.field import format_truncated, go_format
 
-_TEXT, _NUMBER, _BOOLEAN = (str,), (int, float), (bool,)
-_SCALARS: dict[str, tuple[type, ...]] = {
-    **dict.fromkeys(("string", "bytes", "time", "microtime"), _TEXT),
-    **dict.fromkeys(("int32", "int64", "double"), _NUMBER),
-    "bool": _BOOLEAN,
-    **dict.fromkeys(("intstr", "quantity"), _TEXT + _NUMBER + _BOOLEAN),
+_STRING_TYPES, _NUMBER_TYPES, _BOOLEAN_TYPES = (str,), (int, float), (bool,)
+_SCALAR_PYTHON_TYPES: dict[str, tuple[type, ...]] = {
+    **dict.fromkeys(("string", "bytes", "time", "microtime"), _STRING_TYPES),
+    **dict.fromkeys(("int32", "int64", "double"), _NUMBER_TYPES),
+    "bool": _BOOLEAN_TYPES,
+    **dict.fromkeys(("intstr", "quantity"), _STRING_TYPES + _NUMBER_TYPES + _BOOLEAN_TYPES),
 }
 _GO_TYPES = {str: "string", bool: "bool", list: "[]interface {}", dict: "map[string]interface {}"}
 
@@ -28,83 +28,87 @@ _CUSTOM = ""  # the Struct name for custom objects; built-in Structs have real n
 _LEAVES = {"string": "string", "boolean": "bool", "integer": "int64", "number": "double"}
 
 
-def shape_of(structural: Mapping[str, Any]) -> Shape:
+def shape_from_schema(structural: Mapping[str, Any]) -> Shape:
     """Return the Shape for a structural schema. Unknown fields are accepted here and reported elsewhere."""
     kind = structural.get("type")
     if structural.get("x-kubernetes-int-or-string"):
         return LEAF_SHAPES["intstr"]
     if kind == "array":
-        return ListOf(shape_of(structural.get("items") or {}))
+        return ListOf(shape_from_schema(structural.get("items") or {}))
     if kind != "object":
         return LEAF_SHAPES[_LEAVES.get(str(kind), "any")]
     additional = structural.get("additionalProperties")
     if isinstance(additional, Mapping):
-        return MapOf(shape_of(additional))
-    return Struct(_CUSTOM, {"required": (), "omitted": (), "fields": structural.get("properties") or {}}, shape_of)
+        return MapOf(shape_from_schema(additional))
+    return Struct(
+        _CUSTOM, {"required": (), "omitted": (), "fields": structural.get("properties") or {}}, shape_from_schema
+    )
 
 
-def type_errors(shape: Shape, of: Type, value: Any, path: str = "") -> Iterator[str]:
+def type_errors(shape: Shape, of: MergeType, value: Any, path: str = "") -> Iterator[str]:
     """Yield a message with the field path for each type error in a value. Null is valid for every type."""
     if value is None:
         return
     if isinstance(shape, LeafShape):
-        wanted = _SCALARS.get(shape.leaf.name)
+        wanted = _SCALAR_PYTHON_TYPES.get(shape.leaf.name)
         if wanted and type(value) not in wanted:
-            yield f"{path}: {_scalar_mismatch(wanted, value)}"
+            yield f"{path}: {_scalar_mismatch_message(wanted, value)}"
     elif isinstance(shape, ListOf):
-        yield from _in_list(shape, of, value, path)
+        yield from _list_type_errors(shape, of, value, path)
     elif isinstance(shape, Struct | MapOf):
-        yield from _in_map(shape, of, value, path)
+        yield from _map_type_errors(shape, of, value, path)
 
 
-def _in_list(shape: ListOf, of: Type, value: Any, path: str) -> Iterator[str]:
+def _list_type_errors(shape: ListOf, of: MergeType, value: Any, path: str) -> Iterator[str]:
     if type(value) is not list:
-        yield f"{path}: expected list, got {_got(value)}"
+        yield f"{path}: expected list, got {_format_actual_value(value)}"
         return
-    keyed = of if isinstance(of, Items) and of.keys else None
+    keyed = of if isinstance(of, AssociativeList) and of.keys else None
     for i, item in enumerate(value):
-        where = field_set.text(keyed.element(item)) if keyed else f"[{i}]"
+        where = field_set.format_element(keyed.element(item)) if keyed else f"[{i}]"
         yield from type_errors(shape.item, keyed.item if keyed else None, item, path + where)
 
 
-def _in_map(shape: Struct | MapOf, of: Type, value: Any, path: str) -> Iterator[str]:
+def _map_type_errors(shape: Struct | MapOf, of: MergeType, value: Any, path: str) -> Iterator[str]:
     if type(value) is not dict:
-        yield f"{path}: expected map, got {_got(value)}"
+        yield f"{path}: expected map, got {_format_actual_value(value)}"
         return
     for name, part in value.items():
-        inner = _part(shape, name)
+        inner = _child_shape(shape, name)
         if inner is None:
             yield f"{path}.{name}: field not declared in schema"
         else:
-            yield from type_errors(inner, of.at(name)[1] if isinstance(of, Granular) else None, part, f"{path}.{name}")
+            yield from type_errors(
+                inner, of.at(name)[1] if isinstance(of, GranularObject) else None, part, f"{path}.{name}"
+            )
 
 
-def _part(shape: Struct | MapOf, name: str) -> Shape | None:
+def _child_shape(shape: Struct | MapOf, name: str) -> Shape | None:
     if isinstance(shape, MapOf):
         return shape.value
     field = shape.resolved().fields.get(name)
     return field.shape if field else LEAF_SHAPES["any"] if shape.name == _CUSTOM else None
 
 
-def _scalar_mismatch(wanted: tuple[type, ...], value: Any) -> str:
-    if wanted is _TEXT:
-        return f"expected string, got &value.valueUnstructured{{Value:{format_truncated(_go_literal, value)}}}"
-    if wanted is _NUMBER:
+def _scalar_mismatch_message(wanted: tuple[type, ...], value: Any) -> str:
+    if wanted is _STRING_TYPES:
+        return f"expected string, got &value.valueUnstructured{{Value:{format_truncated(_format_go_literal, value)}}}"
+    if wanted is _NUMBER_TYPES:
         return f"expected numeric (int or float), got {_GO_TYPES[type(value)]}"
-    return f"expected {'boolean' if wanted is _BOOLEAN else 'any scalar'}, got {_got(value)}"
+    return f"expected {'boolean' if wanted is _BOOLEAN_TYPES else 'any scalar'}, got {_format_actual_value(value)}"
 
 
-def _got(value: Any) -> str:
+def _format_actual_value(value: Any) -> str:
     return f"&{{{format_truncated(go_format, value)}}}"
 
 
-def _go_literal(value: Any) -> str:
+def _format_go_literal(value: Any) -> str:
     """Format a value in Go syntax."""
     if type(value) is dict:
-        parts = [f"{_go_literal(name)}:{_go_literal(value[name])}" for name in sorted(value)]
+        parts = [f"{_format_go_literal(name)}:{_format_go_literal(value[name])}" for name in sorted(value)]
         return f"map[string]interface {{}}{{{', '.join(parts)}}}"
     if type(value) is list:
-        return f"[]interface {{}}{{{', '.join(map(_go_literal, value))}}}"
+        return f"[]interface {{}}{{{', '.join(map(_format_go_literal, value))}}}"
     if type(value) is str:
         return orjson.dumps(value).decode()
     return "interface {}(nil)" if value is None else go_format(value)

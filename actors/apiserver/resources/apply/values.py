@@ -8,91 +8,91 @@ from collections.abc import Iterator
 from typing import Any
 
 from kubus.actors.apiserver.resources.apply import field_set
-from kubus.actors.apiserver.resources.apply.field_set import MEMBER, SELF, Fields, is_member
-from kubus.actors.apiserver.resources.apply.merge_types import Granular, Items, Type
+from kubus.actors.apiserver.resources.apply.field_set import LEAF_MEMBER, SELF_ELEMENT, Fields, is_member
+from kubus.actors.apiserver.resources.apply.merge_types import AssociativeList, GranularObject, MergeType
 
 
 class InvalidConfigurationError(ValueError):
     """An applied configuration is invalid for its kind. Each argument is a message about one field."""
 
 
-def check(of: Type, value: Any, path: str = "") -> None:
+def check_list_keys(of: MergeType, value: Any, path: str = "") -> None:
     """Raise InvalidConfigurationError if an associative list has duplicate items or an item without keys."""
-    if isinstance(of, Granular) and type(value) is dict:
+    if isinstance(of, GranularObject) and type(value) is dict:
         for name, part in value.items():
             inner = of.fields.get(name, of.other)
             if inner is not None:
-                check(inner, part, f"{path}.{name}")
-    elif isinstance(of, Items) and type(value) is list:
+                check_list_keys(inner, part, f"{path}.{name}")
+    elif isinstance(of, AssociativeList) and type(value) is list:
         _check_items(of, value, path)
 
 
-def _check_items(of: Items, items: list, path: str) -> None:
+def _check_items(of: AssociativeList, items: list, path: str) -> None:
     seen: set[str] = set()
     for i, (element, item) in enumerate(of.elements(items)):
-        if element == field_set.NO_KEY:
+        if element == field_set.EMPTY_KEY_ELEMENT:
             names = ", ".join(f'"{key}"' for key in of.keys)
             raise InvalidConfigurationError(
                 f"{path}: element {i}: associative list with keys has an element that omits all key fields [{names}] "
                 "(and doesn't have default values for any key fields)"
             )
-        shown = field_set.text(element)
+        shown = field_set.format_element(element)
         if element in seen:
             raise InvalidConfigurationError(f"{path}: duplicate entries for key {shown}")
         seen.add(element)
-        check(of.item, item, path + shown)
+        check_list_keys(of.item, item, path + shown)
 
 
-def fields_of(of: Granular, value: dict[str, Any]) -> Fields:
-    """Return the field set of a value: its leaves, list items and empty objects."""
-    return _fields_of_object(of, value)
+def to_field_set(of: GranularObject, value: dict[str, Any]) -> Fields:
+    """Return the field set of a value, which contains its scalar fields, list items and empty objects."""
+    return _object_field_set(of, value)
 
 
-def _fields_of_object(of: Granular, value: dict[str, Any]) -> Fields:
+def _object_field_set(of: GranularObject, value: dict[str, Any]) -> Fields:
     found: Fields = {}
     for name, part in value.items():
         if name in of.untracked:
             continue
         element, inner = of.at(name)
         if inner is None or part is None or part == {}:
-            found[element] = MEMBER
+            found[element] = LEAF_MEMBER
             continue
-        node = _parts(inner, part)
+        node = _child_fields(inner, part)
         if node is not None and name not in of.fields:
-            node = {SELF: MEMBER, **node} if node else MEMBER
+            node = {SELF_ELEMENT: LEAF_MEMBER, **node} if node else LEAF_MEMBER
         if node is None:
-            found[element] = MEMBER
+            found[element] = LEAF_MEMBER
         elif node:
             found[element] = node
     return found
 
 
-def _parts(of: Granular | Items, value: Any) -> Fields | None:
+def _child_fields(of: GranularObject | AssociativeList, value: Any) -> Fields | None:
     """Return the fields below a node, or None if the value does not match its type and so counts as a leaf."""
-    if isinstance(of, Granular):
-        return _fields_of_object(of, value) if type(value) is dict else None
+    if isinstance(of, GranularObject):
+        return _object_field_set(of, value) if type(value) is dict else None
     if type(value) is not list:
         return None
     found: Fields = {}
     for element, items in of.grouped(value).items():
-        inner = _parts(of.item, items[0]) if of.item is not None and len(items) == 1 else None
-        found[element] = {SELF: MEMBER, **inner} if inner else MEMBER
+        inner = _child_fields(of.item, items[0]) if of.item is not None and len(items) == 1 else None
+        found[element] = {SELF_ELEMENT: LEAF_MEMBER, **inner} if inner else LEAF_MEMBER
     return found
 
 
-def merge(of: Type, live: Any, config: Any) -> Any:
+def merge(of: MergeType, live: Any, config: Any) -> Any:
     """Merge `config` into `live`. Neither is modified, and the result shares parts with both."""
-    if isinstance(of, Granular) and type(live) is dict and type(config) is dict:
+    if isinstance(of, GranularObject) and type(live) is dict and type(config) is dict:
         merged = dict(live)
         for name, part in config.items():
             merged[name] = merge(of.fields.get(name, of.other), live[name], part) if name in live else part
         return merged
-    if isinstance(of, Items) and type(live) is list and type(config) is list:
+    if isinstance(of, AssociativeList) and type(live) is list and type(config) is list:
         return list(_merge_items(of, live, config))
     return config
 
 
-def _merge_items(of: Items, live: list, config: list) -> Iterator[Any]:
+def _merge_items(of: AssociativeList, live: list, config: list) -> Iterator[Any]:
     """Yield the merged items of a list in order.
 
     Configured items keep the configuration's order. An item that is only in the live object stays before the next
@@ -104,7 +104,7 @@ def _merge_items(of: Items, live: list, config: list) -> Iterator[Any]:
     waiting = [element for element in wanted if element in before]  # shared items, in configuration order
     configured, at, shared = set(wanted), 0, 0
 
-    def of_config(i: int) -> Any:
+    def merge_configured_item(i: int) -> Any:
         found = before.get(wanted[i], ())
         return merge(of.item, found[0], config[i]) if len(found) == 1 else config[i]
 
@@ -114,52 +114,52 @@ def _merge_items(of: Items, live: list, config: list) -> Iterator[Any]:
         elif shared < len(waiting) and element == waiting[shared]:
             upto = wanted.index(element, at) + 1
             for i in range(at, upto):
-                yield of_config(i)
+                yield merge_configured_item(i)
             at, shared = upto, shared + 1
     for i in range(at, len(config)):
-        yield of_config(i)
+        yield merge_configured_item(i)
 
 
-def remove(of: Type, value: Any, fields: Fields) -> Any:
+def remove_fields(of: MergeType, value: Any, fields: Fields) -> Any:
     """Return the value without the given fields, or None if that leaves it empty."""
     if not fields:
         return value
-    if isinstance(of, Granular) and type(value) is dict:
+    if isinstance(of, GranularObject) and type(value) is dict:
         kept = {}
         for name, part in value.items():
             element, inner = of.at(name)
-            left = _remainder(inner, part, fields.get(element))
+            left = _remove_from_child(inner, part, fields.get(element))
             if left is not None:
                 kept[name] = left
         return kept or None
-    if isinstance(of, Items) and type(value) is list:
-        lefts = (_remainder(of.item, item, fields.get(element)) for element, item in of.elements(value))
+    if isinstance(of, AssociativeList) and type(value) is list:
+        lefts = (_remove_from_child(of.item, item, fields.get(element)) for element, item in of.elements(value))
         return [left for left in lefts if left is not None] or None
     return value
 
 
-def _remainder(of: Type, value: Any, node: Fields | None) -> Any:
+def _remove_from_child(of: MergeType, value: Any, node: Fields | None) -> Any:
     if node is None:
         return value
-    return None if is_member(node) else remove(of, value, node)
+    return None if is_member(node) else remove_fields(of, value, node)
 
 
-def with_structs(of: Type, fields: Fields) -> Fields:
-    """Return the field set with every declared parent field of a member added as a member."""
+def include_parent_fields(of: MergeType, fields: Fields) -> Fields:
+    """Return the field set extended by the schema-declared parent fields of the fields that it contains."""
     found: Fields = {}
     for element, node in fields.items():
         if not node:
             found[element] = node
             continue
-        inner, is_referenced = _inner(of, element)
-        node = with_structs(inner, node)
-        found[element] = {SELF: MEMBER, **node} if is_referenced and SELF not in node else node
+        inner, is_referenced = _child_type(of, element)
+        node = include_parent_fields(inner, node)
+        found[element] = {SELF_ELEMENT: LEAF_MEMBER, **node} if is_referenced and SELF_ELEMENT not in node else node
     return found
 
 
-def _inner(of: Type, element: str) -> tuple[Type, bool]:
+def _child_type(of: MergeType, element: str) -> tuple[MergeType, bool]:
     """Return the type of the child at a path element, and whether the child is a declared field."""
-    if isinstance(of, Granular):
+    if isinstance(of, GranularObject):
         name = element[2:]
         return of.fields.get(name, of.other), name in of.fields
-    return (of.item if isinstance(of, Items) else None), False
+    return (of.item if isinstance(of, AssociativeList) else None), False

@@ -10,34 +10,34 @@ from collections.abc import Awaitable, Callable, Sequence
 from http import HTTPStatus
 from typing import Any, NamedTuple
 
-from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import endpoints, is_reachable
+from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import build_endpoint_objects, is_reachable_from_pods
 from kubus.actors.apiserver.resources.resource import Registry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.addresses import Address, address_for_pods, apiserver_address, nodes_of_role
 from kubus.api.config import ClusterConfig
 
-PERIOD_S = 5.0  # check interval; a dead API server is removed within this time plus CONNECT_S
-CONNECT_S = 1.0  # timeout for connecting to another API server
-LEAVE_S = 0.5  # how long a stopping API server tries to remove itself; without a quorum it stops all the same
-RETRY_S = 0.02  # after a conflict, for the watch cache to catch up
+RECONCILE_INTERVAL_S = 5.0  # check interval; a dead API server is removed within this time plus the timeout
+CONNECT_TIMEOUT_S = 1.0  # timeout for connecting to another API server
+LEAVE_TIMEOUT_S = 0.5  # how long a stopping API server tries to remove itself; without a quorum it stops all the same
+RETRY_DELAY_S = 0.02  # after a conflict, for the watch cache to catch up
 
-Write = Callable[[str, str, dict[str, Any]], Awaitable[int]]
+WriteFunction = Callable[[str, str, dict[str, Any]], Awaitable[int]]
 
-_PATHS = {
+_API_PATHS_BY_KIND = {
     "Endpoints": "/api/v1/namespaces/default/endpoints",
     "EndpointSlice": "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices",
 }
-_FIELDS = {"Endpoints": ("subsets",), "EndpointSlice": ("endpoints", "ports")}  # what is kept up to date
+_ENDPOINT_FIELDS = {"Endpoints": ("subsets",), "EndpointSlice": ("endpoints", "ports")}  # what is kept up to date
 
 
-class OtherServer(NamedTuple):
+class PeerApiServer(NamedTuple):
     """Another API server, with the host at which Pods reach it and the address for health checks."""
 
     host: str
     probe_address: Address
 
 
-def others_of(config: ClusterConfig, node: str, own: Address) -> list[OtherServer]:
+def peer_api_servers(config: ClusterConfig, node: str, own: Address) -> list[PeerApiServer]:
     """Return the other API servers that Pods can reach. They must use this server's port, as the Service has only
     one.
     """
@@ -45,34 +45,34 @@ def others_of(config: ClusterConfig, node: str, own: Address) -> list[OtherServe
     for name in nodes_of_role(config, "apiserver"):
         probe_address = apiserver_address(config, name)
         for_pods = address_for_pods(config, name) or probe_address
-        if name != node and for_pods.port == own.port and is_reachable(for_pods.host):
-            found.append(OtherServer(for_pods.host, probe_address))
+        if name != node and for_pods.port == own.port and is_reachable_from_pods(for_pods.host):
+            found.append(PeerApiServer(for_pods.host, probe_address))
     return found
 
 
-def changed(present: dict[str, Any], wanted: dict[str, Any]) -> dict[str, Any] | None:
+def with_desired_endpoints(present: dict[str, Any], wanted: dict[str, Any]) -> dict[str, Any] | None:
     """Return the stored object with the desired endpoints, or None if it is up to date."""
-    fields = _FIELDS[wanted["kind"]]
+    fields = _ENDPOINT_FIELDS[wanted["kind"]]
     if all(present.get(field) == wanted[field] for field in fields):
         return None
     return {**present, **{field: wanted[field] for field in fields}}
 
 
-def hosts_of(stored: dict[str, Any]) -> set[str]:
+def endpoint_addresses(stored: dict[str, Any]) -> set[str]:
     """Return the addresses in an Endpoints object or an EndpointSlice."""
     in_subsets = {each["ip"] for subset in stored.get("subsets") or () for each in subset.get("addresses") or ()}
     return in_subsets | {address for each in stored.get("endpoints") or () for address in each["addresses"]}
 
 
-def wanted_hosts(listed: set[str], alive: set[str], own: str, *, is_leaving: bool) -> list[str]:
-    """Return the hosts to list. Other API servers are never added, because one that is alive may be stopping."""
+def desired_hosts(listed: set[str], alive: set[str], own: str, *, is_leaving: bool) -> list[str]:
+    """Return the hosts that the endpoints should contain. Peers are never added, because they may be shutting down."""
     others = listed & alive
     return sorted(others if is_leaving and others else others | {own})
 
 
 class EndpointReconciler:
     def __init__(
-        self, own: Address, others: Sequence[OtherServer], registry: Registry, cache: WatchCache, write: Write
+        self, own: Address, others: Sequence[PeerApiServer], registry: Registry, cache: WatchCache, write: WriteFunction
     ) -> None:
         self._own = own
         self._others = others
@@ -83,28 +83,28 @@ class EndpointReconciler:
         self._is_leaving = False
 
     async def run(self) -> None:
-        """Reconcile the endpoints until this API server leaves."""
+        """Reconcile the endpoints of the default/kubernetes Service until this API server shuts down."""
         while not self._is_leaving:
             answers = await asyncio.gather(*(_accepts_connections(each.probe_address) for each in self._others))
             self._alive = {each.host for each, lives in zip(self._others, answers, strict=True) if lives}
             await self._reconcile()
-            await asyncio.sleep(PERIOD_S)
+            await asyncio.sleep(RECONCILE_INTERVAL_S)
 
     async def leave(self) -> bool:
-        """Remove this API server from the endpoints, unless it is the last one. Return False after `LEAVE_S`."""
+        """Remove this API server from the endpoints, unless it is the last one. Return False on timeout."""
         self._is_leaving = True
         try:
-            await asyncio.wait_for(self._reconcile(), LEAVE_S)
+            await asyncio.wait_for(self._reconcile(), LEAVE_TIMEOUT_S)
         except TimeoutError:
             return False
         return True
 
     async def _reconcile(self) -> None:
-        for template in endpoints([self._own.host], self._own.port):
+        for template in build_endpoint_objects([self._own.host], self._own.port):
             while True:
                 if await self._write_changes(template) != HTTPStatus.CONFLICT:
                     break
-                await asyncio.sleep(RETRY_S)
+                await asyncio.sleep(RETRY_DELAY_S)
 
     async def _write_changes(self, template: dict[str, Any]) -> int | None:
         """Update the object of the template's kind, and return the status code. Return None if it is up to date."""
@@ -113,17 +113,21 @@ class EndpointReconciler:
         assert resource is not None, f"{kind} is built in"
         entry = self._cache.of(resource).entries.get(resource.key(metadata["namespace"], metadata["name"]))
         present = entry.decode() if entry is not None else {}
-        hosts = wanted_hosts(hosts_of(present), self._alive, self._own.host, is_leaving=self._is_leaving)
-        wanted = next(each for each in endpoints(hosts, self._own.port) if each["kind"] == kind)
+        hosts = desired_hosts(endpoint_addresses(present), self._alive, self._own.host, is_leaving=self._is_leaving)
+        wanted = next(each for each in build_endpoint_objects(hosts, self._own.port) if each["kind"] == kind)
         if entry is None:
-            return await self._write("POST", _PATHS[kind], wanted)
-        update = changed(present, wanted)
-        return None if update is None else await self._write("PUT", f"{_PATHS[kind]}/{metadata['name']}", update)
+            return await self._write("POST", _API_PATHS_BY_KIND[kind], wanted)
+        update = with_desired_endpoints(present, wanted)
+        return (
+            None
+            if update is None
+            else await self._write("PUT", f"{_API_PATHS_BY_KIND[kind]}/{metadata['name']}", update)
+        )
 
 
 async def _accepts_connections(address: Address) -> bool:
     try:
-        async with asyncio.timeout(CONNECT_S):
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
             _, writer = await asyncio.open_connection(address.host, address.port)
     except (OSError, TimeoutError):
         return False

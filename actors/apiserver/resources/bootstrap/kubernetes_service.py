@@ -9,53 +9,53 @@ from typing import Any
 
 from kubus.api.config import ClusterConfig
 
-NAME = "kubernetes"
-PORT = 443
-LABELS = {"component": "apiserver", "provider": "kubernetes"}
+SERVICE_NAME = "kubernetes"
+SERVICE_PORT = 443
+SERVICE_LABELS = {"component": "apiserver", "provider": "kubernetes"}
 
 
-def objects(config: ClusterConfig, address: tuple[str, int]) -> list[dict[str, Any]]:
+def build_service_and_endpoints(config: ClusterConfig, address: tuple[str, int]) -> list[dict[str, Any]]:
     """Return the Service, and its endpoints if Pods can reach `address`."""
     host, port = address
     first = str(next(ipaddress.ip_network(config.network.service_cidrs[0]).hosts()))
-    made = [_service(first, port)]
-    if is_reachable(host):
-        made += endpoints([host], port)
+    made = [_build_service(first, port)]
+    if is_reachable_from_pods(host):
+        made += build_endpoint_objects([host], port)
     return made
 
 
-def is_reachable(host: str) -> bool:
+def is_reachable_from_pods(host: str) -> bool:
     """Return whether Pods can connect to the listen address, which excludes loopback and wildcard addresses."""
     listening = ipaddress.ip_address(host)
     return not listening.is_loopback and not listening.is_unspecified
 
 
-def endpoints(hosts: list[str], port: int) -> list[dict[str, Any]]:
+def build_endpoint_objects(hosts: list[str], port: int) -> list[dict[str, Any]]:
     """Return the Endpoints object and the EndpointSlice of the Service."""
-    return [_endpoints(hosts, port), _endpoint_slice(hosts, port)]
+    return [_build_endpoints(hosts, port), _build_endpoint_slice(hosts, port)]
 
 
-def _service(ip: str, port: int) -> dict[str, Any]:
+def _build_service(ip: str, port: int) -> dict[str, Any]:
     return {
         "kind": "Service",
         "apiVersion": "v1",
-        "metadata": {"name": NAME, "namespace": "default", "labels": LABELS},
+        "metadata": {"name": SERVICE_NAME, "namespace": "default", "labels": SERVICE_LABELS},
         "spec": {
             "clusterIP": ip,
             "clusterIPs": [ip],
             "type": "ClusterIP",
             "sessionAffinity": "None",
-            "ports": [{"name": "https", "port": PORT, "protocol": "TCP", "targetPort": port}],
+            "ports": [{"name": "https", "port": SERVICE_PORT, "protocol": "TCP", "targetPort": port}],
         },
     }
 
 
-def _endpoints(hosts: list[str], port: int) -> dict[str, Any]:
+def _build_endpoints(hosts: list[str], port: int) -> dict[str, Any]:
     return {
         "kind": "Endpoints",
         "apiVersion": "v1",
         "metadata": {
-            "name": NAME,
+            "name": SERVICE_NAME,
             "namespace": "default",
             "labels": {"endpointslice.kubernetes.io/skip-mirror": "true"},
         },
@@ -68,11 +68,15 @@ def _endpoints(hosts: list[str], port: int) -> dict[str, Any]:
     }
 
 
-def _endpoint_slice(hosts: list[str], port: int) -> dict[str, Any]:
+def _build_endpoint_slice(hosts: list[str], port: int) -> dict[str, Any]:
     return {
         "kind": "EndpointSlice",
         "apiVersion": "discovery.k8s.io/v1",
-        "metadata": {"name": NAME, "namespace": "default", "labels": {"kubernetes.io/service-name": NAME}},
+        "metadata": {
+            "name": SERVICE_NAME,
+            "namespace": "default",
+            "labels": {"kubernetes.io/service-name": SERVICE_NAME},
+        },
         "addressType": "IPv6" if ":" in hosts[0] else "IPv4",
         "endpoints": [{"addresses": [host], "conditions": {"ready": True}} for host in hosts],
         "ports": [{"name": "https", "port": port, "protocol": "TCP"}],

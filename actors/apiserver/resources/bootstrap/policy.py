@@ -2,26 +2,31 @@
 
 `cluster-admin`, `admin`, `edit` and `view` are the user-facing roles. The last three are aggregated and are created
 with their aggregated rules already filled in. Tests compare each object with the upstream bootstrap policy.
+
+The `kubus:` ClusterRoles grant what the upstream roles do not. Kubus' controllers share one identity, which needs the
+permissions of all upstream controllers. That identity also creates the StorageClass for local volumes, approves kubelet
+serving certificates and manages node pools, which upstream leaves to add-ons. The DNS server reads EndpointSlices, and
+the proxy enforces NetworkPolicies.
 """
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.bootstrap.controller_roles import CONTROLLER_ROLES, PREFIX
-from kubus.actors.apiserver.resources.bootstrap.rules import EVENTS, READ, Rule, rule
-from kubus.actors.apiserver.resources.bootstrap.system_roles import SYSTEM_ROLES, USER_RULES
+from kubus.actors.apiserver.resources.bootstrap.controller_roles import CONTROLLER_ROLES, ROLE_NAME_PREFIX
+from kubus.actors.apiserver.resources.bootstrap.rules import EVENTS_RULE, READ_VERBS, Rule, rule
+from kubus.actors.apiserver.resources.bootstrap.system_roles import SYSTEM_ROLES, USER_FACING_ROLE_RULES
 
 # Namespace -> name -> rules.
 NAMESPACE_ROLES: dict[str, dict[str, list[Rule]]] = {
     "kube-public": {
         "system:controller:bootstrap-signer": [
-            rule(READ, "configmaps"),
+            rule(READ_VERBS, "configmaps"),
             rule("update", "configmaps", "", "cluster-info"),
-            EVENTS,
+            EVENTS_RULE,
         ],
     },
     "kube-system": {
         "extension-apiserver-authentication-reader": [
-            rule(READ, "configmaps", "", "extension-apiserver-authentication")
+            rule(READ_VERBS, "configmaps", "", "extension-apiserver-authentication")
         ],
         "system::leader-locking-kube-controller-manager": [
             rule("get update", "configmaps", "", "kube-controller-manager"),
@@ -33,9 +38,9 @@ NAMESPACE_ROLES: dict[str, dict[str, list[Rule]]] = {
             rule("watch", "configmaps"),
             rule("create get list update watch", "leasecandidates leases", "coordination.k8s.io"),
         ],
-        "system:controller:bootstrap-signer": [rule(READ, "secrets")],
+        "system:controller:bootstrap-signer": [rule(READ_VERBS, "secrets")],
         "system:controller:cloud-provider": [rule("create get list watch", "configmaps")],
-        "system:controller:token-cleaner": [rule("delete get list watch", "secrets"), EVENTS],
+        "system:controller:token-cleaner": [rule("delete get list watch", "secrets"), EVENTS_RULE],
     },
 }
 
@@ -70,13 +75,13 @@ NAMESPACE_BINDINGS = [
 ]
 
 
-CONTROLLER_MANAGER = "kubus:controller-manager"
-DNS = "kubus:dns"
-PROXY = "kubus:proxy"
-METRICS_READER = "kubus:aggregated-metrics-reader"  # replaces the role of metrics-server, as metrics are built in
+CONTROLLER_MANAGER_ROLE = "kubus:controller-manager"
+DNS_ROLE = "kubus:dns"
+PROXY_ROLE = "kubus:proxy"
+METRICS_READER_ROLE = "kubus:aggregated-metrics-reader"  # replaces the role of metrics-server, as metrics are built in
 
-OWN_ROLES: dict[str, list[Rule]] = {
-    CONTROLLER_MANAGER: [
+KUBUS_ROLES: dict[str, list[Rule]] = {
+    CONTROLLER_MANAGER_ROLE: [
         rule("delete deletecollection get patch update", "*", "*"),
         rule("create", "configmaps endpoints persistentvolumeclaims persistentvolumes pods serviceaccounts"),
         rule("create", "nodes pods/eviction"),
@@ -101,27 +106,27 @@ OWN_ROLES: dict[str, list[Rule]] = {
         # role aggregation grants rules that it does not hold
         rule("escalate", "clusterroles", "rbac.authorization.k8s.io"),
     ],
-    DNS: [
+    DNS_ROLE: [
         rule("list watch", "namespaces services"),
         rule("list watch", "endpointslices", "discovery.k8s.io"),
     ],
-    PROXY: [
+    PROXY_ROLE: [
         rule("list watch", "namespaces pods"),
         rule("list watch", "networkpolicies", "networking.k8s.io"),
     ],
-    METRICS_READER: [rule(READ, "nodes pods", "metrics.k8s.io")],
+    METRICS_READER_ROLE: [rule(READ_VERBS, "nodes pods", "metrics.k8s.io")],
 }
 
 
-GROUP = "rbac.authorization.k8s.io"
-API_VERSION = f"{GROUP}/v1"
-AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"
-BOOTSTRAPPING = {"kubernetes.io/bootstrapping": "rbac-defaults"}
+RBAC_GROUP = "rbac.authorization.k8s.io"
+API_VERSION = f"{RBAC_GROUP}/v1"
+AUTOUPDATE_ANNOTATION = "rbac.authorization.kubernetes.io/autoupdate"
+BOOTSTRAP_LABELS = {"kubernetes.io/bootstrapping": "rbac-defaults"}
 
 Object = dict[str, Any]
 
 # Role and binding name -> subjects. system:node has none, because kubelets use the Node authorizer.
-_BINDINGS = {
+_CLUSTER_ROLE_BINDINGS = {
     "cluster-admin": ["Group system:masters"],
     "system:basic-user": ["Group system:authenticated"],
     "system:discovery": ["Group system:authenticated"],
@@ -134,73 +139,83 @@ _BINDINGS = {
     "system:public-info-viewer": ["Group system:authenticated", "Group system:unauthenticated"],
     "system:service-account-issuer-discovery": ["Group system:serviceaccounts"],
     "system:volume-scheduler": ["User system:kube-scheduler"],
-    CONTROLLER_MANAGER: ["User system:kube-controller-manager"],
-    DNS: ["User system:kube-dns"],
-    PROXY: ["User system:kube-proxy"],
+    CONTROLLER_MANAGER_ROLE: ["User system:kube-controller-manager"],
+    DNS_ROLE: ["User system:kube-dns"],
+    PROXY_ROLE: ["User system:kube-proxy"],
 }
 
 
-def objects() -> list[Object]:
+def default_roles_and_bindings() -> list[Object]:
     """Return all default roles, followed by all default bindings."""
-    controllers = {PREFIX + name: rules for name, rules in CONTROLLER_ROLES.items()}
-    roles = [_role(name, rules) for name, rules in {**SYSTEM_ROLES, **controllers, **OWN_ROLES}.items()]
-    bindings = _BINDINGS | {PREFIX + name: [f"ServiceAccount {name}"] for name in CONTROLLER_ROLES}
+    controllers = {ROLE_NAME_PREFIX + name: rules for name, rules in CONTROLLER_ROLES.items()}
+    roles = [_build_role(name, rules) for name, rules in {**SYSTEM_ROLES, **controllers, **KUBUS_ROLES}.items()]
+    bindings = _CLUSTER_ROLE_BINDINGS | {
+        ROLE_NAME_PREFIX + name: [f"ServiceAccount {name}"] for name in CONTROLLER_ROLES
+    }
     return [
         *roles,
-        *_user_roles(),
-        *(_role(name, rules, space) for space, made in NAMESPACE_ROLES.items() for name, rules in made.items()),
-        *(_binding(name, subjects) for name, subjects in bindings.items()),
-        *(_binding(name, subjects, space, role) for space, name, role, subjects in NAMESPACE_BINDINGS),
+        *_user_facing_roles(),
+        *(_build_role(name, rules, space) for space, made in NAMESPACE_ROLES.items() for name, rules in made.items()),
+        *(_build_binding(name, subjects) for name, subjects in bindings.items()),
+        *(_build_binding(name, subjects, space, role) for space, name, role, subjects in NAMESPACE_BINDINGS),
     ]
 
 
-def _metadata(name: str, namespace: str) -> Object:
-    metadata = {"name": name, "labels": dict(BOOTSTRAPPING), "annotations": {AUTOUPDATE: "true"}}
+def _build_metadata(name: str, namespace: str) -> Object:
+    metadata = {"name": name, "labels": dict(BOOTSTRAP_LABELS), "annotations": {AUTOUPDATE_ANNOTATION: "true"}}
     return metadata | {"namespace": namespace} if namespace else metadata
 
 
-def _role(name: str, rules: list[Rule], namespace: str = "") -> Object:
+def _build_role(name: str, rules: list[Rule], namespace: str = "") -> Object:
     kind = "Role" if namespace else "ClusterRole"
-    metadata = _metadata(name, namespace)
-    if name == METRICS_READER:
-        metadata["labels"] |= {_label(user): "true" for user in USER_RULES}
+    metadata = _build_metadata(name, namespace)
+    if name == METRICS_READER_ROLE:
+        metadata["labels"] |= {_aggregation_label(user): "true" for user in USER_FACING_ROLE_RULES}
     return {"kind": kind, "apiVersion": API_VERSION, "metadata": metadata, "rules": rules}
 
 
-def _label(name: str) -> str:
-    return f"{GROUP}/aggregate-to-{name}"
+def _aggregation_label(name: str) -> str:
+    return f"{RBAC_GROUP}/aggregate-to-{name}"
 
 
-def _user_roles() -> list[Object]:
+def _user_facing_roles() -> list[Object]:
     """Return admin, edit and view, and the roles that they aggregate. admin includes edit, and edit includes view.
 
     The rules are in the order that the aggregation controller produces, so it has nothing to update.
     """
-    metrics, view, edit, admin = OWN_ROLES[METRICS_READER], USER_RULES["view"], USER_RULES["edit"], USER_RULES["admin"]
+    metrics, view, edit, admin = (
+        KUBUS_ROLES[METRICS_READER_ROLE],
+        USER_FACING_ROLE_RULES["view"],
+        USER_FACING_ROLE_RULES["edit"],
+        USER_FACING_ROLE_RULES["admin"],
+    )
     whole = {"view": [*metrics, *view], "edit": [*metrics, *edit, *view], "admin": [*metrics, *edit, *view, *admin]}
     made = []
     for name, into in (("view", "edit"), ("edit", "admin"), ("admin", "")):
-        part, role = _role(f"system:aggregate-to-{name}", USER_RULES[name]), _role(name, whole[name])
-        part["metadata"]["labels"][_label(name)] = "true"
-        role["aggregationRule"] = {"clusterRoleSelectors": [{"matchLabels": {_label(name): "true"}}]}
+        part, role = (
+            _build_role(f"system:aggregate-to-{name}", USER_FACING_ROLE_RULES[name]),
+            _build_role(name, whole[name]),
+        )
+        part["metadata"]["labels"][_aggregation_label(name)] = "true"
+        role["aggregationRule"] = {"clusterRoleSelectors": [{"matchLabels": {_aggregation_label(name): "true"}}]}
         if into:
-            role["metadata"]["labels"][_label(into)] = "true"
+            role["metadata"]["labels"][_aggregation_label(into)] = "true"
         made += [part, role]
     return made
 
 
-def _binding(name: str, subjects: list[str], namespace: str = "", role: str = "") -> Object:
+def _build_binding(name: str, subjects: list[str], namespace: str = "", role: str = "") -> Object:
     """Return a ClusterRoleBinding, or a RoleBinding to a Role if `namespace` is set."""
     return {
         "kind": "RoleBinding" if namespace else "ClusterRoleBinding",
         "apiVersion": API_VERSION,
-        "metadata": _metadata(name, namespace),
-        "roleRef": {"apiGroup": GROUP, "kind": "Role" if namespace else "ClusterRole", "name": role or name},
-        "subjects": [_subject(*subject.split()) for subject in subjects],
+        "metadata": _build_metadata(name, namespace),
+        "roleRef": {"apiGroup": RBAC_GROUP, "kind": "Role" if namespace else "ClusterRole", "name": role or name},
+        "subjects": [_build_subject(*subject.split()) for subject in subjects],
     }
 
 
-def _subject(kind: str, name: str) -> Object:
+def _build_subject(kind: str, name: str) -> Object:
     if kind == "ServiceAccount":
         return {"kind": kind, "name": name, "namespace": "kube-system"}
-    return {"kind": kind, "apiGroup": GROUP, "name": name}
+    return {"kind": kind, "apiGroup": RBAC_GROUP, "name": name}

@@ -3,30 +3,30 @@
 As in Kubernetes, missing rules and subjects are added and none are removed. Those added by an administrator or an
 earlier release remain until the object is deleted. Objects with the autoupdate annotation set to "false" are skipped.
 
-The bindings in `RETIRED` are deleted. Earlier releases created them, Kubernetes does not, and they let any holder of a
-bootstrap token obtain a certificate for an existing node.
+The bindings in `OBSOLETE_BINDINGS` are deleted. Earlier releases created them, Kubernetes does not, and they let any
+holder of a bootstrap token obtain a certificate for an existing node.
 """
 
 from collections.abc import Iterable
 from typing import Any
 
 from kubus.actors.apiserver.authorization.rules import compile_rules, uncovered_permissions
-from kubus.actors.apiserver.resources.bootstrap.policy import AUTOUPDATE, BOOTSTRAPPING, GROUP
+from kubus.actors.apiserver.resources.bootstrap.policy import AUTOUPDATE_ANNOTATION, BOOTSTRAP_LABELS, RBAC_GROUP
 
 Object = dict[str, Any]
 
-RETIRED = {
+OBSOLETE_BINDINGS = {
     "system:node-bootstrapper": "system:bootstrappers",
     "system:certificates.k8s.io:certificatesigningrequests:nodeclient": "system:bootstrappers",
     "system:certificates.k8s.io:certificatesigningrequests:selfnodeclient": "system:nodes",
 }
 
 
-def reconciled(present: Object, wanted: Object) -> Object | None:
+def reconcile_rbac_object(present: Object, wanted: Object) -> Object | None:
     """Return the stored object with the missing parts of `wanted` added, or None if it needs no update."""
-    if not wanted["apiVersion"].startswith(GROUP) or is_protected(present):
+    if not wanted["apiVersion"].startswith(RBAC_GROUP) or is_autoupdate_disabled(present):
         return None
-    changed = {**present, "metadata": _metadata(present["metadata"], wanted["metadata"])}
+    changed = {**present, "metadata": _merge_metadata(present["metadata"], wanted["metadata"])}
     if "roleRef" in wanted:
         changed["subjects"] = _append_missing(present.get("subjects"), wanted["subjects"])
     elif "aggregationRule" in wanted:
@@ -34,27 +34,27 @@ def reconciled(present: Object, wanted: Object) -> Object | None:
         wanted_selectors = wanted["aggregationRule"]["clusterRoleSelectors"]
         changed["aggregationRule"] = {"clusterRoleSelectors": _append_missing(selectors, wanted_selectors)}
     else:
-        changed["rules"] = _with_rules(present.get("rules") or [], wanted["rules"])
+        changed["rules"] = _append_missing_rules(present.get("rules") or [], wanted["rules"])
     return changed if any(changed[key] != (present.get(key) or []) for key in changed) else None
 
 
-def is_protected(present: Object) -> bool:
-    return (present["metadata"].get("annotations") or {}).get(AUTOUPDATE) == "false"
+def is_autoupdate_disabled(present: Object) -> bool:
+    return (present["metadata"].get("annotations") or {}).get(AUTOUPDATE_ANNOTATION) == "false"
 
 
-def is_retired(binding: Object) -> bool:
-    """Return whether a binding is in `RETIRED` and still has its original labels and subject."""
+def is_obsolete_binding(binding: Object) -> bool:
+    """Return whether a binding is in `OBSOLETE_BINDINGS` and still has its original labels and subject."""
     metadata, subjects = binding["metadata"], binding.get("subjects") or []
-    is_ours = BOOTSTRAPPING.items() <= (metadata.get("labels") or {}).items() and not is_protected(binding)
-    return is_ours and [subject["name"] for subject in subjects] == [RETIRED.get(metadata["name"])]
+    is_ours = BOOTSTRAP_LABELS.items() <= (metadata.get("labels") or {}).items() and not is_autoupdate_disabled(binding)
+    return is_ours and [subject["name"] for subject in subjects] == [OBSOLETE_BINDINGS.get(metadata["name"])]
 
 
-def _metadata(present: Object, wanted: Object) -> Object:
+def _merge_metadata(present: Object, wanted: Object) -> Object:
     lacking = {name: wanted[name] | (present.get(name) or {}) for name in ("labels", "annotations")}
     return present | lacking
 
 
-def _with_rules(held: list[Object], wanted: list[Object]) -> list[Object]:
+def _append_missing_rules(held: list[Object], wanted: list[Object]) -> list[Object]:
     if held == wanted:  # the common case
         return held
     return [*held, *uncovered_permissions(compile_rules(wanted), compile_rules(held))]

@@ -1,7 +1,7 @@
 """Helpers for writing RBAC PolicyRules compactly."""
 
-READ = "get list watch"
-WRITE = "create delete deletecollection patch update"
+READ_VERBS = "get list watch"
+WRITE_VERBS = "create delete deletecollection patch update"
 
 Rule = dict[str, list[str]]
 
@@ -12,8 +12,8 @@ def rule(verbs: str, resources: str, groups: str = "", names: str = "") -> Rule:
     return made | {"resourceNames": names.split()} if names else made
 
 
-def paths(urls: str, verbs: str = "get") -> Rule:
+def non_resource_rule(urls: str, verbs: str = "get") -> Rule:
     return {"verbs": verbs.split(), "nonResourceURLs": urls.split()}
 
 
-EVENTS = rule("create patch update", "events", ",events.k8s.io")
+EVENTS_RULE = rule("create patch update", "events", ",events.k8s.io")

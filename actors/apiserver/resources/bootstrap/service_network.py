@@ -6,16 +6,16 @@ from kubus.api.config import ClusterConfig
 from kubus.api.meta import now_rfc3339
 from kubus.runtime.clock import Clock
 
-NAME = "kubernetes"
+SERVICE_CIDR_NAME = "kubernetes"
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"
-READY = "Ready"
+READY_CONDITION = "Ready"
 
 
-def service_cidr(config: ClusterConfig) -> dict[str, Any]:
+def build_service_cidr(config: ClusterConfig) -> dict[str, Any]:
     return {
         "kind": "ServiceCIDR",
         "apiVersion": "networking.k8s.io/v1",
-        "metadata": {"name": NAME, "finalizers": [FINALIZER]},
+        "metadata": {"name": SERVICE_CIDR_NAME, "finalizers": [FINALIZER]},
         "spec": {"cidrs": list(config.network.service_cidrs)},
     }
 
@@ -29,14 +29,14 @@ def with_second_cidr(stored: dict[str, Any], config: ClusterConfig) -> dict[str,
 def with_ready_condition(stored: dict[str, Any], clock: Clock) -> dict[str, Any] | None:
     """Return the ServiceCIDR with its Ready condition set to True, or None if it already is."""
     conditions = (stored.get("status") or {}).get("conditions") or []
-    if any(one.get("type") == READY and one.get("status") == "True" for one in conditions):
+    if any(one.get("type") == READY_CONDITION and one.get("status") == "True" for one in conditions):
         return None
     ready = {
-        "type": READY,
+        "type": READY_CONDITION,
         "status": "True",
         "reason": "",
         "message": "Kubernetes Service CIDR is ready",
         "lastTransitionTime": now_rfc3339(clock),
     }
-    others = [one for one in conditions if one.get("type") != READY]
+    others = [one for one in conditions if one.get("type") != READY_CONDITION]
     return {**stored, "status": {"conditions": [*others, ready]}}

@@ -21,14 +21,14 @@ from kubus.api.addresses import DNS, dns_address, dns_addresses, nodes_of_role
 from kubus.api.cluster_dns import KEY, OWNER, OWNER_LABEL, addresses_of, is_own_dns
 from kubus.api.config import ClusterConfig
 
-_DESCRIPTIONS = {
+_PRIORITY_CLASS_DESCRIPTIONS = {
     "system-cluster-critical": "Used for system critical pods that must run in the cluster, but can be moved to "
     "another node if necessary.",
     "system-node-critical": "Used for system critical pods that must not be moved from their current node.",
 }
 
 
-def objects() -> list[dict[str, Any]]:
+def system_priority_classes() -> list[dict[str, Any]]:
     return [
         {
             "kind": "PriorityClass",
@@ -36,29 +36,36 @@ def objects() -> list[dict[str, Any]]:
             "metadata": {"name": name},
             "value": value,
             "preemptionPolicy": PREEMPT,
-            "description": _DESCRIPTIONS[name],
+            "description": _PRIORITY_CLASS_DESCRIPTIONS[name],
         }
         for name, value in SYSTEM_PRIORITIES.items()
     ]
 
 
-NAMESPACE, _, NAME = KEY.partition("/")
-LABELS = {
+DNS_SERVICE_NAMESPACE, _, DNS_SERVICE_NAME = KEY.partition("/")
+DNS_SERVICE_LABELS = {
     "k8s-app": "kube-dns",
     "kubernetes.io/cluster-service": "true",  # `kubectl cluster-info` shows it
     "kubernetes.io/name": "KubeDNS",
     OWNER_LABEL: OWNER,
 }
-PORTS = (("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP"))
+DNS_SERVICE_PORTS = (("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP"))
 
 
-def service(config: ClusterConfig) -> dict[str, Any]:
+def build_dns_service(config: ClusterConfig) -> dict[str, Any]:
+    """Return the kube-system/kube-dns Service, with the labels and ports that tools expect of cluster DNS.
+
+    The Service has no endpoints, because each machine serves DNS to its own Pods at the Service's cluster IP.
+    """
     address = dns_address(config)
-    ports = [{"name": name, "port": port, "protocol": protocol, "targetPort": port} for name, port, protocol in PORTS]
+    ports = [
+        {"name": name, "port": port, "protocol": protocol, "targetPort": port}
+        for name, port, protocol in DNS_SERVICE_PORTS
+    ]
     return {
         "kind": "Service",
         "apiVersion": "v1",
-        "metadata": {"name": NAME, "namespace": NAMESPACE, "labels": LABELS},
+        "metadata": {"name": DNS_SERVICE_NAME, "namespace": DNS_SERVICE_NAMESPACE, "labels": DNS_SERVICE_LABELS},
         "spec": {
             "clusterIP": address,
             "clusterIPs": [address],
@@ -69,14 +76,14 @@ def service(config: ClusterConfig) -> dict[str, Any]:
     }
 
 
-def is_enabled(config: ClusterConfig) -> bool:
+def is_dns_enabled(config: ClusterConfig) -> bool:
     """Return whether cluster DNS runs on a configured node or pool, or will run on workers that join later."""
     awaits_workers = any(node.address for node in config.nodes.values()) and not nodes_of_role(config, "kubelet")
     in_pools = any(DNS in pool.node.roles for pool in config.pools.values())
     return bool(nodes_of_role(config, DNS)) or in_pools or (config.dns.enabled and awaits_workers)
 
 
-def with_ipv6_address(stored: dict[str, Any], config: ClusterConfig) -> dict[str, Any] | None:
+def with_ipv6_cluster_ip(stored: dict[str, Any], config: ClusterConfig) -> dict[str, Any] | None:
     """Return the Service with its IPv6 cluster IP added, or None if nothing is missing."""
     wanted = dns_addresses(config)
     if not is_own_dns(stored) or len(addresses_of(stored)) >= len(wanted):
@@ -87,7 +94,7 @@ def with_ipv6_address(stored: dict[str, Any], config: ClusterConfig) -> dict[str
 
 CHECK_INTERVAL_S = 1.0  # interval between checks for deleted objects, which only read a few cache keys
 
-SELF = Identity("system:apiserver", (MASTERS, AUTHENTICATED))
+APISERVER_USER = Identity("system:apiserver", (MASTERS, AUTHENTICATED))
 
 SYSTEM_NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 
@@ -96,144 +103,151 @@ class BootstrapError(Exception):
     """An object that the cluster requires could not be written."""
 
 
-async def ensure_all(server: Server, handler: Handler, address: tuple[str, int]) -> None:
+async def ensure_system_objects(server: Server, handler: Handler, address: tuple[str, int]) -> None:
     """Create all missing bootstrap objects. Raises BootstrapError."""
     for obj in _system_namespaces():
-        await _ensure(server, handler, obj)
-    await _ensure_policy(server, handler)
-    for obj in objects():
-        await _ensure(server, handler, obj)
-    await _ensure_service_network(server, handler)
+        await _ensure_object(server, handler, obj)
+    await _ensure_rbac_policy(server, handler)
+    for obj in system_priority_classes():
+        await _ensure_object(server, handler, obj)
+    await _ensure_default_service_cidr(server, handler)
     await _mark_service_cidr_ready(server, handler)
-    for obj in kubernetes_service.objects(server.config, address):
-        await _ensure(server, handler, obj)
-    await _ensure_dns(server, handler)
+    for obj in kubernetes_service.build_service_and_endpoints(server.config, address):
+        await _ensure_object(server, handler, obj)
+    await _ensure_dns_service(server, handler)
 
 
-async def _ensure_service_network(server: Server, handler: Handler) -> None:
-    wanted = service_network.service_cidr(server.config)
-    await _ensure(server, handler, wanted)
-    entry = _stored(server, wanted)
+async def _ensure_default_service_cidr(server: Server, handler: Handler) -> None:
+    wanted = service_network.build_service_cidr(server.config)
+    await _ensure_object(server, handler, wanted)
+    entry = _find_stored_entry(server, wanted)
     larger = service_network.with_second_cidr(entry.decode(), server.config) if entry is not None else None
     if larger is not None:
-        path = f"{_path(_resource_of(server, wanted), '')}/{service_network.NAME}"
-        await _send(handler, "PUT", path, larger, accept=(200, 409))
+        path = f"{_collection_path(_resource_of(server, wanted), '')}/{service_network.SERVICE_CIDR_NAME}"
+        await _send_or_raise(handler, "PUT", path, larger, accept=(200, 409))
 
 
-async def _ensure_dns(server: Server, handler: Handler) -> bool:
+async def _ensure_dns_service(server: Server, handler: Handler) -> bool:
     """Create the kube-dns Service, or delete it if the cluster has no DNS server. Return whether it exists.
 
     In an upgraded cluster, another Service may already have its cluster IP.
     """
-    wanted = service(server.config)
-    if is_enabled(server.config):
+    wanted = build_dns_service(server.config)
+    if is_dns_enabled(server.config):
         try:
-            await _ensure(server, handler, wanted)
-            await _extend_dns(server, handler, wanted)
+            await _ensure_object(server, handler, wanted)
+            await _add_ipv6_to_dns_service(server, handler, wanted)
             return True
         except BootstrapError as error:
             server.log.warning("cannot create the kube-dns Service; set dns.address to a free IP", why=str(error))
-    elif (entry := _stored(server, wanted)) is not None and is_own_dns(entry.decode()):
-        path = f"{_path(_resource_of(server, wanted), NAMESPACE)}/{NAME}"
-        await _send(handler, "DELETE", path, {}, accept=(200, 404))
+    elif (entry := _find_stored_entry(server, wanted)) is not None and is_own_dns(entry.decode()):
+        path = f"{_collection_path(_resource_of(server, wanted), DNS_SERVICE_NAMESPACE)}/{DNS_SERVICE_NAME}"
+        await _send_or_raise(handler, "DELETE", path, {}, accept=(200, 404))
     return False
 
 
-async def _extend_dns(server: Server, handler: Handler, made: dict[str, Any]) -> None:
+async def _add_ipv6_to_dns_service(server: Server, handler: Handler, made: dict[str, Any]) -> None:
     """Add an IPv6 cluster IP to the kube-dns Service in a dual-stack cluster, unless another Service has that IP."""
     if len(dns_addresses(server.config)) == 1:
         return
     await server.barrier.fresh()
-    entry = _stored(server, made)
-    larger = with_ipv6_address(entry.decode(), server.config) if entry is not None else None
+    entry = _find_stored_entry(server, made)
+    larger = with_ipv6_cluster_ip(entry.decode(), server.config) if entry is not None else None
     if larger is not None:
         try:
-            path = f"{_path(_resource_of(server, made), NAMESPACE)}/{NAME}"
-            await _send(handler, "PUT", path, larger, accept=(200, 404, 409))
+            path = f"{_collection_path(_resource_of(server, made), DNS_SERVICE_NAMESPACE)}/{DNS_SERVICE_NAME}"
+            await _send_or_raise(handler, "PUT", path, larger, accept=(200, 404, 409))
         except BootstrapError as error:
             server.log.warning("cannot add an IPv6 address to the kube-dns Service", why=str(error))
 
 
-async def _ensure_policy(server: Server, handler: Handler) -> None:
+async def _ensure_rbac_policy(server: Server, handler: Handler) -> None:
     """Create roles and then bindings. Each set is written concurrently so that the datastore can batch it."""
-    objects = policy.objects()
-    for part in ([obj for obj in objects if "roleRef" not in obj], [obj for obj in objects if "roleRef" in obj]):
-        await asyncio.gather(*(_ensure(server, handler, obj) for obj in part))
-    for name in rbac_reconciliation.RETIRED:
+    system_priority_classes = policy.default_roles_and_bindings()
+    for part in (
+        [obj for obj in system_priority_classes if "roleRef" not in obj],
+        [obj for obj in system_priority_classes if "roleRef" in obj],
+    ):
+        await asyncio.gather(*(_ensure_object(server, handler, obj) for obj in part))
+    for name in rbac_reconciliation.OBSOLETE_BINDINGS:
         binding = {"kind": "ClusterRoleBinding", "apiVersion": policy.API_VERSION, "metadata": {"name": name}}
-        entry = _stored(server, binding)
-        if entry is not None and rbac_reconciliation.is_retired(entry.decode()):
-            path = f"{_path(_resource_of(server, binding), '')}/{name}"
-            await _send(handler, "DELETE", path, {}, accept=(200, 404))
+        entry = _find_stored_entry(server, binding)
+        if entry is not None and rbac_reconciliation.is_obsolete_binding(entry.decode()):
+            path = f"{_collection_path(_resource_of(server, binding), '')}/{name}"
+            await _send_or_raise(handler, "DELETE", path, {}, accept=(200, 404))
 
 
 async def recreate_deleted_objects(server: Server, handler: Handler, address: tuple[str, int]) -> None:
     """Recreate the system Namespaces and Services whenever they are deleted. Runs until cancelled."""
-    has_dns = _stored(server, service(server.config)) is not None
+    has_dns = _find_stored_entry(server, build_dns_service(server.config)) is not None
     while True:
         await asyncio.sleep(CHECK_INTERVAL_S)
-        for obj in (*_system_namespaces(), *kubernetes_service.objects(server.config, address)):
-            if _stored(server, obj) is None:
+        for obj in (*_system_namespaces(), *kubernetes_service.build_service_and_endpoints(server.config, address)):
+            if _find_stored_entry(server, obj) is None:
                 try:
-                    await _ensure(server, handler, obj)
+                    await _ensure_object(server, handler, obj)
                 except BootstrapError as error:
                     server.log.warning("cannot recreate a deleted system object; retrying", why=str(error))
-        if has_dns and _stored(server, service(server.config)) is None:
-            has_dns = await _ensure_dns(server, handler)
+        if has_dns and _find_stored_entry(server, build_dns_service(server.config)) is None:
+            has_dns = await _ensure_dns_service(server, handler)
 
 
 async def _mark_service_cidr_ready(server: Server, handler: Handler) -> None:
     """Set the Ready condition of the default ServiceCIDR, because no controller does."""
     resource = server.registry.by_kind("networking.k8s.io/v1", "ServiceCIDR")
-    assert resource is not None, "ServiceCIDRs are built in"
-    path = f"{_path(resource, '')}/{service_network.NAME}"
-    answer = await handler.handle(ApiCall(SELF, "GET", path))
-    assert not isinstance(answer, StreamResponse), "one object is not answered with a stream"
+    assert resource is not None, "the ServiceCIDR resource is missing from the registry"
+    path = f"{_collection_path(resource, '')}/{service_network.SERVICE_CIDR_NAME}"
+    answer = await handler.handle(ApiCall(APISERVER_USER, "GET", path))
+    assert not isinstance(answer, StreamResponse), "a GET request for one object returned a stream"
     wanted = (
         service_network.with_ready_condition(orjson.loads(answer.body), server.clock) if answer.status == 200 else None
     )
     if wanted is not None:
-        await _send(handler, "PUT", f"{path}/status", wanted, accept=(200, 404, 409))
+        await _send_or_raise(handler, "PUT", f"{path}/status", wanted, accept=(200, 404, 409))
 
 
-async def _ensure(server: Server, handler: Handler, obj: dict[str, Any]) -> None:
+async def _ensure_object(server: Server, handler: Handler, obj: dict[str, Any]) -> None:
     resource, metadata = _resource_of(server, obj), obj["metadata"]
-    entry = _stored(server, obj)
+    entry = _find_stored_entry(server, obj)
     if entry is None:
-        await _send(handler, "POST", _path(resource, metadata.get("namespace", "")), obj, accept=(201, 409))
+        await _send_or_raise(
+            handler, "POST", _collection_path(resource, metadata.get("namespace", "")), obj, accept=(201, 409)
+        )
         return
-    wanted = rbac_reconciliation.reconciled(entry.decode(), obj)
+    wanted = rbac_reconciliation.reconcile_rbac_object(entry.decode(), obj)
     if wanted is not None:
-        path = f"{_path(resource, metadata.get('namespace', ''))}/{metadata['name']}"
-        await _send(handler, "PUT", path, wanted, accept=(200, 409))
+        path = f"{_collection_path(resource, metadata.get('namespace', ''))}/{metadata['name']}"
+        await _send_or_raise(handler, "PUT", path, wanted, accept=(200, 409))
 
 
 def _resource_of(server: Server, obj: dict[str, Any]) -> Resource:
     resource = server.registry.by_kind(obj["apiVersion"], obj["kind"])
-    assert resource is not None, f"{obj['kind']} is built in"
+    assert resource is not None, f"{obj['kind']} is missing from the registry"
     return resource
 
 
-def _stored(server: Server, obj: dict[str, Any]) -> Entry | None:
+def _find_stored_entry(server: Server, obj: dict[str, Any]) -> Entry | None:
     resource, metadata = _resource_of(server, obj), obj["metadata"]
     return server.cache.of(resource).entries.get(resource.key(metadata.get("namespace"), metadata["name"]))
 
 
-async def send_as_self(handler: Handler, method: str, path: str, obj: dict[str, Any]) -> tuple[int, str]:
+async def send_loopback_request(handler: Handler, method: str, path: str, obj: dict[str, Any]) -> tuple[int, str]:
     """Send a write request as the API server itself, and return (status code, response body)."""
-    call = ApiCall(SELF, method, path, content_type="application/json", body=orjson.dumps(obj))
+    call = ApiCall(APISERVER_USER, method, path, content_type="application/json", body=orjson.dumps(obj))
     answer = await handler.handle(call)
-    assert not isinstance(answer, StreamResponse), "a write is not answered with a stream"
+    assert not isinstance(answer, StreamResponse), "a write request returned a stream"
     return answer.status, answer.body.decode()
 
 
-async def _send(handler: Handler, method: str, path: str, obj: dict[str, Any], accept: tuple[int, ...]) -> None:
-    status, answer = await send_as_self(handler, method, path, obj)
+async def _send_or_raise(
+    handler: Handler, method: str, path: str, obj: dict[str, Any], accept: tuple[int, ...]
+) -> None:
+    status, answer = await send_loopback_request(handler, method, path, obj)
     if status not in accept:
         raise BootstrapError(f"{method} {path}: {answer[:500]}")
 
 
-def _path(resource: Resource, namespace: str) -> str:
+def _collection_path(resource: Resource, namespace: str) -> str:
     base = f"/apis/{resource.group}/{resource.version}" if resource.group else f"/api/{resource.version}"
     return f"{base}/namespaces/{namespace}/{resource.plural}" if namespace else f"{base}/{resource.plural}"
 

@@ -1,104 +1,113 @@
-"""Table columns for CertificateSigningRequests, FlowSchemas and PriorityLevelConfigurations."""
+"""Table columns for CertificateSigningRequests, flow control, admission webhooks and policies, and RuntimeClasses."""
 
-from kubus.actors.apiserver.resources.columns.cells import AGE, NAME, NONE, UNSET, computed, number, read, text
+from kubus.actors.apiserver.resources.columns.cells import (
+    AGE_COLUMN,
+    NAME_COLUMN,
+    NONE,
+    UNSET,
+    computed_column,
+    integer_column,
+    read_path,
+    string_column,
+)
 from kubus.actors.apiserver.resources.columns.durations import human_duration
 from kubus.actors.apiserver.resources.resource import Column
 
 
-def _count(name: str, path: str) -> Column:
-    return Column(name, lambda obj, now: len(read(obj, path, None) or ()), type="integer")
+def _count_column(name: str, path: str) -> Column:
+    return Column(name, lambda obj, now: len(read_path(obj, path, None) or ()), type="integer")
 
 
-def _param_kind(obj: dict) -> str:
-    kind = read(obj, "spec.paramKind")
+def _format_param_kind(obj: dict) -> str:
+    kind = read_path(obj, "spec.paramKind")
     return f"{kind.get('apiVersion', '')}/{kind.get('kind', '')}" if kind else UNSET
 
 
-def _param_ref(obj: dict) -> str:
-    reference = read(obj, "spec.paramRef")
+def _format_param_ref(obj: dict) -> str:
+    reference = read_path(obj, "spec.paramRef")
     if not reference:
         return UNSET
     name = reference.get("name") or "*"
     return f"{reference['namespace']}/{name}" if reference.get("namespace") else name
 
 
-WEBHOOK_CONFIGURATION: tuple[Column, ...] = (NAME, _count("Webhooks", "webhooks"), AGE)
-VALIDATING_POLICY: tuple[Column, ...] = (
-    NAME,
-    _count("Validations", "spec.validations"),
-    computed("ParamKind", _param_kind),
-    AGE,
+WEBHOOK_CONFIGURATION_COLUMNS: tuple[Column, ...] = (NAME_COLUMN, _count_column("Webhooks", "webhooks"), AGE_COLUMN)
+VALIDATING_POLICY_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    _count_column("Validations", "spec.validations"),
+    computed_column("ParamKind", _format_param_kind),
+    AGE_COLUMN,
 )
-MUTATING_POLICY: tuple[Column, ...] = (
-    NAME,
-    _count("Mutations", "spec.mutations"),
-    computed("ParamKind", _param_kind),
-    AGE,
+MUTATING_POLICY_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    _count_column("Mutations", "spec.mutations"),
+    computed_column("ParamKind", _format_param_kind),
+    AGE_COLUMN,
 )
-POLICY_BINDING: tuple[Column, ...] = (
-    NAME,
-    text("PolicyName", "spec.policyName", ""),
-    computed("ParamRef", _param_ref),
-    AGE,
+POLICY_BINDING_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("PolicyName", "spec.policyName", ""),
+    computed_column("ParamRef", _format_param_ref),
+    AGE_COLUMN,
 )
-RUNTIME_CLASS: tuple[Column, ...] = (NAME, text("Handler", "handler", ""), AGE)
+RUNTIME_CLASS_COLUMNS: tuple[Column, ...] = (NAME_COLUMN, string_column("Handler", "handler", ""), AGE_COLUMN)
 
 
 def _requested_duration(obj: dict) -> str:
-    seconds = read(obj, "spec.expirationSeconds")
+    seconds = read_path(obj, "spec.expirationSeconds")
     return NONE if seconds is None else human_duration(seconds)
 
 
-def _condition(obj: dict) -> str:
+def _format_csr_conditions(obj: dict) -> str:
     """Return Pending, Approved or Denied, followed by Failed and Issued if they apply."""
-    types = [c.get("type", "") for c in read(obj, "status.conditions", [])]
+    types = [c.get("type", "") for c in read_path(obj, "status.conditions", [])]
     shown = ["Denied"] if "Denied" in types else ["Approved"] if "Approved" in types else ["Pending"]
     if "Failed" in types:
         shown.append("Failed")
-    if read(obj, "status.certificate"):
+    if read_path(obj, "status.certificate"):
         shown.append("Issued")
     return ",".join(shown)
 
 
-CERTIFICATE_SIGNING_REQUEST: tuple[Column, ...] = (
-    NAME,
-    AGE,
-    text("SignerName", "spec.signerName"),
-    text("Requestor", "spec.username", ""),
-    computed("RequestedDuration", _requested_duration),
-    computed("Condition", _condition),
+CERTIFICATE_SIGNING_REQUEST_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    AGE_COLUMN,
+    string_column("SignerName", "spec.signerName"),
+    string_column("Requestor", "spec.username", ""),
+    computed_column("RequestedDuration", _requested_duration),
+    computed_column("Condition", _format_csr_conditions),
 )
 
 
-def _missing_level(obj: dict) -> str:
-    found = [c.get("status", "?") for c in read(obj, "status.conditions", []) if c.get("type") == "Dangling"]
+def _missing_priority_level_cell(obj: dict) -> str:
+    found = [c.get("status", "?") for c in read_path(obj, "status.conditions", []) if c.get("type") == "Dangling"]
     return found[0] if found else "?"
 
 
-FLOW_SCHEMA: tuple[Column, ...] = (
-    NAME,
-    text("PriorityLevel", "spec.priorityLevelConfiguration.name"),
-    number("MatchingPrecedence", "spec.matchingPrecedence"),
-    text("DistinguisherMethod", "spec.distinguisherMethod.type"),
-    AGE,
-    computed("MissingPL", _missing_level),
+FLOW_SCHEMA_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("PriorityLevel", "spec.priorityLevelConfiguration.name"),
+    integer_column("MatchingPrecedence", "spec.matchingPrecedence"),
+    string_column("DistinguisherMethod", "spec.distinguisherMethod.type"),
+    AGE_COLUMN,
+    computed_column("MissingPL", _missing_priority_level_cell),
 )
 
 
-def _of_limited(name: str, path: str) -> Column:
-    def value(obj: dict) -> str:
-        found = read(obj, f"spec.limited.{path}")
+def _limited_spec_column(name: str, path: str) -> Column:
+    def read_cell(obj: dict) -> str:
+        found = read_path(obj, f"spec.limited.{path}")
         return NONE if found is None else str(found)
 
-    return computed(name, value)
+    return computed_column(name, read_cell)
 
 
-PRIORITY_LEVEL: tuple[Column, ...] = (
-    NAME,
-    text("Type", "spec.type", UNSET),
-    _of_limited("NominalConcurrencyShares", "nominalConcurrencyShares"),
-    _of_limited("Queues", "limitResponse.queuing.queues"),
-    _of_limited("HandSize", "limitResponse.queuing.handSize"),
-    _of_limited("QueueLengthLimit", "limitResponse.queuing.queueLengthLimit"),
-    AGE,
+PRIORITY_LEVEL_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("Type", "spec.type", UNSET),
+    _limited_spec_column("NominalConcurrencyShares", "nominalConcurrencyShares"),
+    _limited_spec_column("Queues", "limitResponse.queuing.queues"),
+    _limited_spec_column("HandSize", "limitResponse.queuing.handSize"),
+    _limited_spec_column("QueueLengthLimit", "limitResponse.queuing.queueLengthLimit"),
+    AGE_COLUMN,
 )

@@ -3,42 +3,42 @@
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from kubus.actors.apiserver.resources.columns.durations import UNKNOWN, since
-from kubus.actors.apiserver.resources.kinds.scale import selector_text
+from kubus.actors.apiserver.resources.columns.durations import UNKNOWN, format_time_since
+from kubus.actors.apiserver.resources.kinds.scale import format_selector
 from kubus.actors.apiserver.resources.resource import Column
 
 NONE, UNSET = "<none>", "<unset>"
-WIDE = 1  # priority of columns that only `-o wide` shows
+WIDE_PRIORITY = 1  # priority of columns that only `-o wide` shows
 
-NAME_HELP = (
+NAME_DESCRIPTION = (
     "Name must be unique within a namespace. Is required when creating resources, although some resources may allow a "
     "client to request the generation of an appropriate name automatically. Name is primarily intended for creation "
     "idempotence and configuration definition. Cannot be updated."
 )
-AGE_HELP = (
+AGE_DESCRIPTION = (
     "CreationTimestamp is a timestamp representing the server time when this object was created. It is not guaranteed "
     "to be set in happens-before order across separate operations. Clients may not set this value."
 )
 
 
-def _name(obj: dict, now: float) -> str:
+def _name_cell(obj: dict, now: float) -> str:
     return obj["metadata"].get("name", "")
 
 
-def age(obj: dict, now: float) -> str:
-    return since(obj["metadata"].get("creationTimestamp"), now)
+def age_cell(obj: dict, now: float) -> str:
+    return format_time_since(obj["metadata"].get("creationTimestamp"), now)
 
 
-def created_at(obj: dict, now: float) -> str:
+def created_at_cell(obj: dict, now: float) -> str:
     return obj["metadata"].get("creationTimestamp", UNKNOWN)
 
 
-NAME = Column("Name", _name, format="name", description=NAME_HELP)
-AGE = Column("Age", age, description=AGE_HELP)
-CREATED_AT = Column("Created At", created_at, description=AGE_HELP)
+NAME_COLUMN = Column("Name", _name_cell, format="name", description=NAME_DESCRIPTION)
+AGE_COLUMN = Column("Age", age_cell, description=AGE_DESCRIPTION)
+CREATED_AT_COLUMN = Column("Created At", created_at_cell, description=AGE_DESCRIPTION)
 
 
-def read(obj: dict, path: str, default: Any = None) -> Any:
+def read_path(obj: dict, path: str, default: Any = None) -> Any:
     """Return the value at a dotted path, or `default` if it is missing."""
     value: Any = obj
     for step in path.split("."):
@@ -48,40 +48,42 @@ def read(obj: dict, path: str, default: Any = None) -> Any:
     return value
 
 
-def text(name: str, path: str, default: str = NONE, priority: int = 0, description: str = "") -> Column:
+def string_column(name: str, path: str, default: str = NONE, priority: int = 0, description: str = "") -> Column:
     """Return a column for a string field, which shows `default` if the field is empty."""
-    return Column(name, lambda obj, now: read(obj, path) or default, priority=priority, description=description)
+    return Column(name, lambda obj, now: read_path(obj, path) or default, priority=priority, description=description)
 
 
-def number(name: str, path: str, default: int = 0, priority: int = 0, description: str = "") -> Column:
+def integer_column(name: str, path: str, default: int = 0, priority: int = 0, description: str = "") -> Column:
     return Column(
-        name, lambda obj, now: read(obj, path, default), type="integer", priority=priority, description=description
+        name, lambda obj, now: read_path(obj, path, default), type="integer", priority=priority, description=description
     )
 
 
-def computed(name: str, value: Callable[[dict], Any], priority: int = 0, type: str = "string") -> Column:
+def computed_column(name: str, value: Callable[[dict], Any], priority: int = 0, type: str = "string") -> Column:
     """Return a column whose cell is computed from the object alone, without the current time."""
     return Column(name, lambda obj, now: value(obj), type=type, priority=priority)
 
 
-def joined(parts: Iterable[str], empty: str = NONE) -> str:
+def join_with_commas(parts: Iterable[str], empty: str = NONE) -> str:
     return ",".join(parts) or empty
 
 
-def labels_text(labels: dict[str, str] | None) -> str:
-    return joined(f"{key}={value}" for key, value in sorted((labels or {}).items()))
+def format_labels(labels: dict[str, str] | None) -> str:
+    return join_with_commas(f"{key}={value}" for key, value in sorted((labels or {}).items()))
 
 
 def template_columns(path: str = "spec.template.spec") -> tuple[Column, Column]:
     """Return the Containers and Images columns (`-o wide`) for a Pod template."""
 
     def containers(obj: dict) -> list[dict]:
-        return read(obj, f"{path}.containers", [])
+        return read_path(obj, f"{path}.containers", [])
 
     return (
-        computed("Containers", lambda obj: ",".join(c.get("name", "") for c in containers(obj)), WIDE),
-        computed("Images", lambda obj: ",".join(c.get("image", "") for c in containers(obj)), WIDE),
+        computed_column("Containers", lambda obj: ",".join(c.get("name", "") for c in containers(obj)), WIDE_PRIORITY),
+        computed_column("Images", lambda obj: ",".join(c.get("image", "") for c in containers(obj)), WIDE_PRIORITY),
     )
 
 
-SELECTOR = computed("Selector", lambda obj: selector_text(read(obj, "spec.selector")) or NONE, WIDE)
+SELECTOR_COLUMN = computed_column(
+    "Selector", lambda obj: format_selector(read_path(obj, "spec.selector")) or NONE, WIDE_PRIORITY
+)

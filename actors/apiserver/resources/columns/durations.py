@@ -14,28 +14,28 @@ def human_duration(seconds: float) -> str:
     if whole < 2 * MINUTE:
         return f"{whole}s"
     if whole < 10 * MINUTE:
-        return _two_units(whole, MINUTE, "m", 1, "s")
+        return _format_two_units(whole, MINUTE, "m", 1, "s")
     if whole < 3 * HOUR:
         return f"{whole // MINUTE}m"
     if whole < 8 * HOUR:
-        return _two_units(whole, HOUR, "h", MINUTE, "m")
+        return _format_two_units(whole, HOUR, "h", MINUTE, "m")
     if whole < 2 * DAY:
         return f"{whole // HOUR}h"
     if whole < 8 * DAY:
-        return _two_units(whole, DAY, "d", HOUR, "h")
+        return _format_two_units(whole, DAY, "d", HOUR, "h")
     if whole < 2 * YEAR:
         return f"{whole // DAY}d"
     if whole < 8 * YEAR:
-        return _two_units(whole, YEAR, "y", DAY, "d")
+        return _format_two_units(whole, YEAR, "y", DAY, "d")
     return f"{whole // YEAR}y"
 
 
-def _two_units(seconds: int, big: int, big_name: str, small: int, small_name: str) -> str:
+def _format_two_units(seconds: int, big: int, big_name: str, small: int, small_name: str) -> str:
     rest = seconds % big // small
     return f"{seconds // big}{big_name}" + (f"{rest}{small_name}" if rest else "")
 
 
-def since(moment: str | None, now: float) -> str:
+def format_time_since(moment: str | None, now: float) -> str:
     """Format the time elapsed since an RFC 3339 timestamp. `now` is in seconds since the epoch."""
     if not moment:
         return UNKNOWN

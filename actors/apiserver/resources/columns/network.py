@@ -1,137 +1,143 @@
 """Table columns for Services, endpoints, Ingresses, NetworkPolicies and other networking kinds."""
 
 from kubus.actors.apiserver.resources.columns.cells import (
-    AGE,
-    NAME,
+    AGE_COLUMN,
+    NAME_COLUMN,
     NONE,
     UNSET,
-    WIDE,
-    computed,
-    joined,
-    labels_text,
-    read,
-    text,
+    WIDE_PRIORITY,
+    computed_column,
+    format_labels,
+    join_with_commas,
+    read_path,
+    string_column,
 )
-from kubus.actors.apiserver.resources.kinds.scale import selector_text
+from kubus.actors.apiserver.resources.kinds.scale import format_selector
 from kubus.actors.apiserver.resources.resource import Column
 
-MAX_SHOWN = 3  # addresses or ports per cell; the rest appear as "+ N more..."
+MAX_ITEMS_PER_CELL = 3  # addresses or ports per cell; the rest appear as "+ N more..."
 
 
-def _external_ip(service: dict) -> str:
+def _format_external_ips(service: dict) -> str:
     spec = service.get("spec") or {}
     if spec.get("type") == "ExternalName":
         return spec.get("externalName", "")
     external = list(spec.get("externalIPs") or ())
     if spec.get("type") == "LoadBalancer":
-        ingress = read(service, "status.loadBalancer.ingress", [])
+        ingress = read_path(service, "status.loadBalancer.ingress", [])
         found = [point.get("ip") or point.get("hostname", "") for point in ingress] + external
-        return joined(found, "<pending>")
-    return joined(external)
+        return join_with_commas(found, "<pending>")
+    return join_with_commas(external)
 
 
-def _ports(service: dict) -> str:
+def _format_service_ports(service: dict) -> str:
     shown = []
-    for port in read(service, "spec.ports", []):
+    for port in read_path(service, "spec.ports", []):
         node_port = f":{port['nodePort']}" if port.get("nodePort") else ""
         shown.append(f"{port.get('port')}{node_port}/{port.get('protocol', 'TCP')}")
-    return joined(shown)
+    return join_with_commas(shown)
 
 
-SERVICE: tuple[Column, ...] = (
-    NAME,
-    text("Type", "spec.type"),
-    text("Cluster-IP", "spec.clusterIP"),
-    computed("External-IP", _external_ip),
-    computed("Port(s)", _ports),
-    AGE,
-    computed("Selector", lambda obj: labels_text(read(obj, "spec.selector")), WIDE),
+SERVICE_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("Type", "spec.type"),
+    string_column("Cluster-IP", "spec.clusterIP"),
+    computed_column("External-IP", _format_external_ips),
+    computed_column("Port(s)", _format_service_ports),
+    AGE_COLUMN,
+    computed_column("Selector", lambda obj: format_labels(read_path(obj, "spec.selector")), WIDE_PRIORITY),
 )
 
 
-def _limited(found: list[str], empty: str) -> str:
-    more = f" + {len(found) - MAX_SHOWN} more..." if len(found) > MAX_SHOWN else ""
-    return joined(found[:MAX_SHOWN], empty) + more
+def _join_truncated(found: list[str], empty: str) -> str:
+    more = f" + {len(found) - MAX_ITEMS_PER_CELL} more..." if len(found) > MAX_ITEMS_PER_CELL else ""
+    return join_with_commas(found[:MAX_ITEMS_PER_CELL], empty) + more
 
 
-def _host_port(ip: str, port: int) -> str:
+def _join_host_port(ip: str, port: int) -> str:
     return f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}"
 
 
-def _endpoints(obj: dict) -> str:
+def _format_endpoints(obj: dict) -> str:
     found: list[str] = []
     for subset in obj.get("subsets") or ():
         ips = [address.get("ip", "") for address in subset.get("addresses") or ()]
         ports = subset.get("ports") or ()
-        found += [_host_port(ip, port.get("port", 0)) for port in ports for ip in ips] if ports else ips
-    return _limited(found, NONE)
+        found += [_join_host_port(ip, port.get("port", 0)) for port in ports for ip in ips] if ports else ips
+    return _join_truncated(found, NONE)
 
 
-ENDPOINTS: tuple[Column, ...] = (NAME, computed("Endpoints", _endpoints), AGE)
+ENDPOINTS_COLUMNS: tuple[Column, ...] = (NAME_COLUMN, computed_column("Endpoints", _format_endpoints), AGE_COLUMN)
 
 
-def _slice_ports(obj: dict) -> str:
-    return _limited([str(port.get("port", "*")) for port in obj.get("ports") or ()], UNSET)
+def _format_slice_ports(obj: dict) -> str:
+    return _join_truncated([str(port.get("port", "*")) for port in obj.get("ports") or ()], UNSET)
 
 
-def _slice_endpoints(obj: dict) -> str:
-    return _limited([a for endpoint in obj.get("endpoints") or () for a in endpoint.get("addresses") or ()], UNSET)
+def _format_slice_endpoints(obj: dict) -> str:
+    return _join_truncated(
+        [a for endpoint in obj.get("endpoints") or () for a in endpoint.get("addresses") or ()], UNSET
+    )
 
 
-ENDPOINT_SLICE: tuple[Column, ...] = (
-    NAME,
-    text("AddressType", "addressType"),
-    computed("Ports", _slice_ports),
-    computed("Endpoints", _slice_endpoints),
-    AGE,
+ENDPOINT_SLICE_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("AddressType", "addressType"),
+    computed_column("Ports", _format_slice_ports),
+    computed_column("Endpoints", _format_slice_endpoints),
+    AGE_COLUMN,
 )
 
 
-def _hosts(ingress: dict) -> str:
-    hosts = [rule["host"] for rule in read(ingress, "spec.rules", []) if rule.get("host")]
-    return _limited(hosts, "*")
+def _format_ingress_hosts(ingress: dict) -> str:
+    hosts = [rule["host"] for rule in read_path(ingress, "spec.rules", []) if rule.get("host")]
+    return _join_truncated(hosts, "*")
 
 
-def _address(ingress: dict) -> str:
-    return ",".join(p.get("ip") or p.get("hostname", "") for p in read(ingress, "status.loadBalancer.ingress", []))
+def _format_ingress_address(ingress: dict) -> str:
+    return ",".join(p.get("ip") or p.get("hostname", "") for p in read_path(ingress, "status.loadBalancer.ingress", []))
 
 
-INGRESS: tuple[Column, ...] = (
-    NAME,
-    text("Class", "spec.ingressClassName"),
-    computed("Hosts", _hosts),
-    computed("Address", _address),
-    computed("Ports", lambda obj: "80, 443" if read(obj, "spec.tls") else "80"),
-    AGE,
+INGRESS_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("Class", "spec.ingressClassName"),
+    computed_column("Hosts", _format_ingress_hosts),
+    computed_column("Address", _format_ingress_address),
+    computed_column("Ports", lambda obj: "80, 443" if read_path(obj, "spec.tls") else "80"),
+    AGE_COLUMN,
 )
 
-INGRESS_CLASS: tuple[Column, ...] = (
-    NAME,
-    text("Controller", "spec.controller"),
-    computed(
+INGRESS_CLASS_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("Controller", "spec.controller"),
+    computed_column(
         "Parameters",
         lambda obj: ".".join(
-            filter(None, (read(obj, "spec.parameters.kind"), read(obj, "spec.parameters.apiGroup")))
-        ) + f"/{read(obj, 'spec.parameters.name')}" if read(obj, "spec.parameters") else NONE,
+            filter(None, (read_path(obj, "spec.parameters.kind"), read_path(obj, "spec.parameters.apiGroup")))
+        ) + f"/{read_path(obj, 'spec.parameters.name')}" if read_path(obj, "spec.parameters") else NONE,
     ),
-    AGE,
+    AGE_COLUMN,
 )  # fmt: skip
 
 
-def _parent(address: dict) -> str:
-    parent = read(address, "spec.parentRef")
+def _format_parent_ref(address: dict) -> str:
+    parent = read_path(address, "spec.parentRef")
     if not parent:
         return NONE
     resource = ".".join(filter(None, (parent.get("resource"), parent.get("group")))).lower()
     return "/".join(filter(None, (resource, parent.get("namespace"), parent.get("name"))))
 
 
-IP_ADDRESS: tuple[Column, ...] = (NAME, computed("ParentRef", _parent), AGE)
+IP_ADDRESS_COLUMNS: tuple[Column, ...] = (NAME_COLUMN, computed_column("ParentRef", _format_parent_ref), AGE_COLUMN)
 
-SERVICE_CIDR: tuple[Column, ...] = (NAME, computed("CIDRs", lambda obj: joined(read(obj, "spec.cidrs", []))), AGE)
+SERVICE_CIDR_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    computed_column("CIDRs", lambda obj: join_with_commas(read_path(obj, "spec.cidrs", []))),
+    AGE_COLUMN,
+)
 
-NETWORK_POLICY: tuple[Column, ...] = (
-    NAME,
-    computed("Pod-Selector", lambda obj: selector_text(read(obj, "spec.podSelector")) or NONE),
-    AGE,
+NETWORK_POLICY_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    computed_column("Pod-Selector", lambda obj: format_selector(read_path(obj, "spec.podSelector")) or NONE),
+    AGE_COLUMN,
 )

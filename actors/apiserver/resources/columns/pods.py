@@ -2,15 +2,22 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.columns.cells import AGE, NAME, NONE, WIDE, computed, read
-from kubus.actors.apiserver.resources.columns.durations import since
+from kubus.actors.apiserver.resources.columns.cells import (
+    AGE_COLUMN,
+    NAME_COLUMN,
+    NONE,
+    WIDE_PRIORITY,
+    computed_column,
+    read_path,
+)
+from kubus.actors.apiserver.resources.columns.durations import format_time_since
 from kubus.actors.apiserver.resources.resource import Column
 
-_FINISHED = ("Succeeded", "Failed")
-_NODE_LOST = "NodeLost"
+_TERMINAL_PHASES = ("Succeeded", "Failed")
+_NODE_LOST_REASON = "NodeLost"
 
 
-class _Summary:
+class _PodStatusSummary:
     """The status reason, ready count and restart count of a Pod, derived from its container statuses."""
 
     def __init__(self, pod: dict[str, Any]) -> None:
@@ -34,7 +41,7 @@ class _Summary:
 
     def _count_restarts(self, status: dict[str, Any]) -> None:
         self.restarts += status.get("restartCount", 0)
-        finished = read(status, "lastState.terminated.finishedAt", "")
+        finished = read_path(status, "lastState.terminated.finishedAt", "")
         self.last_restart = max(self.last_restart, finished)
 
     def _inspect_init_containers(self) -> bool:
@@ -81,9 +88,9 @@ class _Summary:
     def _inspect_deletion(self) -> None:
         if not self.pod["metadata"].get("deletionTimestamp"):
             return
-        if self.status.get("reason") == _NODE_LOST:
+        if self.status.get("reason") == _NODE_LOST_REASON:
             self.reason = "Unknown"
-        elif self.status.get("phase") not in _FINISHED:
+        elif self.status.get("phase") not in _TERMINAL_PHASES:
             self.reason = "Terminating"
 
 
@@ -95,45 +102,45 @@ def _termination_reason(terminated: dict[str, Any]) -> str:
     return f"ExitCode:{terminated.get('exitCode', 0)}"
 
 
-def _ready(pod: dict) -> str:
-    summary = _Summary(pod)
+def _format_ready_count(pod: dict) -> str:
+    summary = _PodStatusSummary(pod)
     return f"{summary.ready}/{summary.total}"
 
 
-def _restarts(pod: dict, now: float) -> str:
-    summary = _Summary(pod)
+def _format_restarts(pod: dict, now: float) -> str:
+    summary = _PodStatusSummary(pod)
     if summary.restarts and summary.last_restart:
-        return f"{summary.restarts} ({since(summary.last_restart, now)} ago)"
+        return f"{summary.restarts} ({format_time_since(summary.last_restart, now)} ago)"
     return str(summary.restarts)
 
 
 def pod_status(pod: dict) -> str:
     """Return the STATUS column of `kubectl get pods`."""
-    return _Summary(pod).reason
+    return _PodStatusSummary(pod).reason
 
 
-def _ip(pod: dict) -> str:
-    ips = read(pod, "status.podIPs") or [{}]
-    return ips[0].get("ip") or read(pod, "status.podIP") or NONE
+def _pod_ip(pod: dict) -> str:
+    ips = read_path(pod, "status.podIPs") or [{}]
+    return ips[0].get("ip") or read_path(pod, "status.podIP") or NONE
 
 
-def _readiness_gates(pod: dict) -> str:
-    gates = read(pod, "spec.readinessGates", [])
+def _format_readiness_gates(pod: dict) -> str:
+    gates = read_path(pod, "spec.readinessGates", [])
     if not gates:
         return NONE
     wanted = {gate.get("conditionType") for gate in gates}
-    met = sum(c.get("type") in wanted and c.get("status") == "True" for c in read(pod, "status.conditions", []))
+    met = sum(c.get("type") in wanted and c.get("status") == "True" for c in read_path(pod, "status.conditions", []))
     return f"{met}/{len(gates)}"
 
 
-POD: tuple[Column, ...] = (
-    NAME,
-    computed("Ready", _ready),
-    computed("Status", pod_status),
-    Column("Restarts", _restarts),
-    AGE,
-    computed("IP", _ip, WIDE),
-    computed("Node", lambda pod: read(pod, "spec.nodeName") or NONE, WIDE),
-    computed("Nominated Node", lambda pod: read(pod, "status.nominatedNodeName") or NONE, WIDE),
-    computed("Readiness Gates", _readiness_gates, WIDE),
+POD_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    computed_column("Ready", _format_ready_count),
+    computed_column("Status", pod_status),
+    Column("Restarts", _format_restarts),
+    AGE_COLUMN,
+    computed_column("IP", _pod_ip, WIDE_PRIORITY),
+    computed_column("Node", lambda pod: read_path(pod, "spec.nodeName") or NONE, WIDE_PRIORITY),
+    computed_column("Nominated Node", lambda pod: read_path(pod, "status.nominatedNodeName") or NONE, WIDE_PRIORITY),
+    computed_column("Readiness Gates", _format_readiness_gates, WIDE_PRIORITY),
 )

@@ -1,162 +1,182 @@
-"""Table columns for volumes, StorageClasses, quotas, PodDisruptionBudgets and HorizontalPodAutoscalers."""
+"""Table columns for volumes, CSI and DRA objects, quotas, PodDisruptionBudgets and HorizontalPodAutoscalers."""
 
 from typing import Any
 
 from kubus.actors.apiserver.resources.columns.cells import (
-    AGE,
-    CREATED_AT,
-    NAME,
+    AGE_COLUMN,
+    CREATED_AT_COLUMN,
+    NAME_COLUMN,
     UNSET,
-    WIDE,
-    computed,
-    number,
-    read,
-    text,
+    WIDE_PRIORITY,
+    computed_column,
+    integer_column,
+    read_path,
+    string_column,
 )
 from kubus.actors.apiserver.resources.kinds.workloads import autoscaling
 from kubus.actors.apiserver.resources.resource import Column
 
 
-def _flag(name: str, path: str, default: bool = False) -> Column:
-    return computed(name, lambda obj: str(read(obj, path, default)).lower())
+def _boolean_column(name: str, path: str, default: bool = False) -> Column:
+    return computed_column(name, lambda obj: str(read_path(obj, path, default)).lower())
 
 
-CSI_DRIVER: tuple[Column, ...] = (
-    NAME,
-    _flag("AttachRequired", "spec.attachRequired", default=True),
-    _flag("PodInfoOnMount", "spec.podInfoOnMount"),
-    _flag("StorageCapacity", "spec.storageCapacity"),
-    computed(
+CSI_DRIVER_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    _boolean_column("AttachRequired", "spec.attachRequired", default=True),
+    _boolean_column("PodInfoOnMount", "spec.podInfoOnMount"),
+    _boolean_column("StorageCapacity", "spec.storageCapacity"),
+    computed_column(
         "TokenRequests",
-        lambda obj: ",".join(item.get("audience", "") for item in read(obj, "spec.tokenRequests", [])) or UNSET,
+        lambda obj: ",".join(item.get("audience", "") for item in read_path(obj, "spec.tokenRequests", [])) or UNSET,
     ),
-    _flag("RequiresRepublish", "spec.requiresRepublish"),
-    computed("Modes", lambda obj: ",".join(read(obj, "spec.volumeLifecycleModes", []))),
-    AGE,
+    _boolean_column("RequiresRepublish", "spec.requiresRepublish"),
+    computed_column("Modes", lambda obj: ",".join(read_path(obj, "spec.volumeLifecycleModes", []))),
+    AGE_COLUMN,
 )
-CSI_NODE: tuple[Column, ...] = (NAME, computed("Drivers", lambda obj: len(read(obj, "spec.drivers", []))), AGE)
-CSI_STORAGE_CAPACITY: tuple[Column, ...] = (
-    NAME,
-    text("StorageClassName", "storageClassName", ""),
-    text("Capacity", "capacity", UNSET),
-    AGE,
+CSI_NODE_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    computed_column("Drivers", lambda obj: len(read_path(obj, "spec.drivers", []))),
+    AGE_COLUMN,
 )
-VOLUME_ATTACHMENT: tuple[Column, ...] = (
-    NAME,
-    text("Attacher", "spec.attacher", ""),
-    text("PV", "spec.source.persistentVolumeName", ""),
-    text("Node", "spec.nodeName", ""),
-    _flag("Attached", "status.attached"),
-    AGE,
+CSI_STORAGE_CAPACITY_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("StorageClassName", "storageClassName", ""),
+    string_column("Capacity", "capacity", UNSET),
+    AGE_COLUMN,
 )
-VOLUME_ATTRIBUTES_CLASS: tuple[Column, ...] = (NAME, text("DriverName", "driverName", ""), AGE)
+VOLUME_ATTACHMENT_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("Attacher", "spec.attacher", ""),
+    string_column("PV", "spec.source.persistentVolumeName", ""),
+    string_column("Node", "spec.nodeName", ""),
+    _boolean_column("Attached", "status.attached"),
+    AGE_COLUMN,
+)
+VOLUME_ATTRIBUTES_CLASS_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("DriverName", "driverName", ""),
+    AGE_COLUMN,
+)
 
 
-def _claim_state(obj: dict) -> str:
+def _resource_claim_state(obj: dict) -> str:
     states = [
         name
         for name, path in (("allocated", "status.allocation"), ("reserved", "status.reservedFor"))
-        if read(obj, path)
+        if read_path(obj, path)
     ]
     states = [*(["deleted"] if obj["metadata"].get("deletionTimestamp") else ()), *states]
     return ",".join(states) or "pending"
 
 
-RESOURCE_CLAIM: tuple[Column, ...] = (NAME, computed("State", _claim_state), AGE)
-RESOURCE_SLICE: tuple[Column, ...] = (
-    NAME,
-    text("Node", "spec.nodeName", UNSET),
-    text("Driver", "spec.driver", ""),
-    text("Pool", "spec.pool.name", ""),
-    AGE,
+RESOURCE_CLAIM_COLUMNS: tuple[Column, ...] = (NAME_COLUMN, computed_column("State", _resource_claim_state), AGE_COLUMN)
+RESOURCE_SLICE_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("Node", "spec.nodeName", UNSET),
+    string_column("Driver", "spec.driver", ""),
+    string_column("Pool", "spec.pool.name", ""),
+    AGE_COLUMN,
 )
 
 
-_SHORT_MODES = {
+_ACCESS_MODE_ABBREVIATIONS = {
     "ReadWriteOnce": "RWO", "ReadOnlyMany": "ROX", "ReadWriteMany": "RWX", "ReadWriteOncePod": "RWOP"
 }  # fmt: skip
 NOT_AVAILABLE = "N/A"
 
 
-def _modes(path: str) -> Column:
-    return computed("Access Modes", lambda obj: ",".join(_SHORT_MODES.get(m, m) for m in read(obj, path, [])))
+def _access_modes_column(path: str) -> Column:
+    return computed_column(
+        "Access Modes", lambda obj: ",".join(_ACCESS_MODE_ABBREVIATIONS.get(m, m) for m in read_path(obj, path, []))
+    )
 
 
-def _phase(obj: dict) -> str:
-    return "Terminating" if obj["metadata"].get("deletionTimestamp") else read(obj, "status.phase", "")
+def _format_phase(obj: dict) -> str:
+    return "Terminating" if obj["metadata"].get("deletionTimestamp") else read_path(obj, "status.phase", "")
 
 
-def _claim(volume: dict) -> str:
-    claim = read(volume, "spec.claimRef")
+def _format_claim_ref(volume: dict) -> str:
+    claim = read_path(volume, "spec.claimRef")
     return f"{claim.get('namespace')}/{claim.get('name')}" if claim else ""
 
 
-PERSISTENT_VOLUME: tuple[Column, ...] = (
-    NAME,
-    text("Capacity", "spec.capacity.storage", ""),
-    _modes("spec.accessModes"),
-    text("Reclaim Policy", "spec.persistentVolumeReclaimPolicy", ""),
-    computed("Status", _phase),
-    computed("Claim", _claim),
-    text("StorageClass", "spec.storageClassName", ""),
-    text("VolumeAttributesClass", "spec.volumeAttributesClassName", UNSET),
-    text("Reason", "status.reason", ""),
-    AGE,
-    text("VolumeMode", "spec.volumeMode", UNSET, WIDE),
+PERSISTENT_VOLUME_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("Capacity", "spec.capacity.storage", ""),
+    _access_modes_column("spec.accessModes"),
+    string_column("Reclaim Policy", "spec.persistentVolumeReclaimPolicy", ""),
+    computed_column("Status", _format_phase),
+    computed_column("Claim", _format_claim_ref),
+    string_column("StorageClass", "spec.storageClassName", ""),
+    string_column("VolumeAttributesClass", "spec.volumeAttributesClassName", UNSET),
+    string_column("Reason", "status.reason", ""),
+    AGE_COLUMN,
+    string_column("VolumeMode", "spec.volumeMode", UNSET, WIDE_PRIORITY),
 )
 
-PERSISTENT_VOLUME_CLAIM: tuple[Column, ...] = (
-    NAME,
-    computed("Status", _phase),
-    text("Volume", "spec.volumeName", ""),
-    computed("Capacity", lambda obj: read(obj, "status.capacity.storage", "") if read(obj, "spec.volumeName") else ""),
-    _modes("status.accessModes"),
-    text("StorageClass", "spec.storageClassName", ""),
-    text("VolumeAttributesClass", "spec.volumeAttributesClassName", UNSET),
-    AGE,
-    text("VolumeMode", "spec.volumeMode", UNSET, WIDE),
+PERSISTENT_VOLUME_CLAIM_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    computed_column("Status", _format_phase),
+    string_column("Volume", "spec.volumeName", ""),
+    computed_column(
+        "Capacity",
+        lambda obj: read_path(obj, "status.capacity.storage", "") if read_path(obj, "spec.volumeName") else "",
+    ),
+    _access_modes_column("status.accessModes"),
+    string_column("StorageClass", "spec.storageClassName", ""),
+    string_column("VolumeAttributesClass", "spec.volumeAttributesClassName", UNSET),
+    AGE_COLUMN,
+    string_column("VolumeMode", "spec.volumeMode", UNSET, WIDE_PRIORITY),
 )
 
-_DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
+_DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
 
 
-def _class_name(obj: dict) -> str:
-    is_default = (obj["metadata"].get("annotations") or {}).get(_DEFAULT_CLASS) == "true"
+def _format_storage_class_name(obj: dict) -> str:
+    is_default = (obj["metadata"].get("annotations") or {}).get(_DEFAULT_CLASS_ANNOTATION) == "true"
     return obj["metadata"].get("name", "") + (" (default)" if is_default else "")
 
 
-STORAGE_CLASS: tuple[Column, ...] = (
-    Column("Name", lambda obj, now: _class_name(obj), format="name", description=NAME.description),
-    text("Provisioner", "provisioner", ""),
-    text("ReclaimPolicy", "reclaimPolicy", "Delete"),
-    text("VolumeBindingMode", "volumeBindingMode", "Immediate"),
-    computed("AllowVolumeExpansion", lambda obj: bool(obj.get("allowVolumeExpansion"))),
-    AGE,
+STORAGE_CLASS_COLUMNS: tuple[Column, ...] = (
+    Column(
+        "Name", lambda obj, now: _format_storage_class_name(obj), format="name", description=NAME_COLUMN.description
+    ),
+    string_column("Provisioner", "provisioner", ""),
+    string_column("ReclaimPolicy", "reclaimPolicy", "Delete"),
+    string_column("VolumeBindingMode", "volumeBindingMode", "Immediate"),
+    computed_column("AllowVolumeExpansion", lambda obj: bool(obj.get("allowVolumeExpansion"))),
+    AGE_COLUMN,
 )
 
 
-def _quota(prefix: str, limits: bool) -> Column:
-    def amounts(obj: dict) -> str:
-        used, hard = read(obj, "status.used", {}), read(obj, "status.hard", {})
+def _quota_usage_column(prefix: str, limits: bool) -> Column:
+    def format_usage(obj: dict) -> str:
+        used, hard = read_path(obj, "status.used", {}), read_path(obj, "status.hard", {})
         chosen = [name for name in sorted(hard) if name.startswith("limits.") == limits]
         return ", ".join(f"{name}: {used.get(name, '0')}/{hard[name]}" for name in chosen)
 
-    return computed(prefix, amounts)
+    return computed_column(prefix, format_usage)
 
 
-RESOURCE_QUOTA: tuple[Column, ...] = (NAME, _quota("Request", False), _quota("Limit", True), AGE)
-LIMIT_RANGE: tuple[Column, ...] = (NAME, CREATED_AT)
+RESOURCE_QUOTA_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    _quota_usage_column("Request", False),
+    _quota_usage_column("Limit", True),
+    AGE_COLUMN,
+)
+LIMIT_RANGE_COLUMNS: tuple[Column, ...] = (NAME_COLUMN, CREATED_AT_COLUMN)
 
-POD_DISRUPTION_BUDGET: tuple[Column, ...] = (
-    NAME,
-    computed("Min Available", lambda obj: str(read(obj, "spec.minAvailable", NOT_AVAILABLE))),
-    computed("Max Unavailable", lambda obj: str(read(obj, "spec.maxUnavailable", NOT_AVAILABLE))),
-    number("Allowed Disruptions", "status.disruptionsAllowed"),
-    AGE,
+POD_DISRUPTION_BUDGET_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    computed_column("Min Available", lambda obj: str(read_path(obj, "spec.minAvailable", NOT_AVAILABLE))),
+    computed_column("Max Unavailable", lambda obj: str(read_path(obj, "spec.maxUnavailable", NOT_AVAILABLE))),
+    integer_column("Allowed Disruptions", "status.disruptionsAllowed"),
+    AGE_COLUMN,
 )
 
 
-def _value_of(target: dict[str, Any] | None) -> str:
+def _format_metric_value(target: dict[str, Any] | None) -> str:
     target = target or {}
     if target.get("averageUtilization") is not None:
         return f"{target['averageUtilization']}%"
@@ -167,35 +187,37 @@ def _metric_name(part: dict[str, Any]) -> str:
     return part.get("name") or (part.get("metric") or {}).get("name", "")
 
 
-def _targets(obj: dict) -> str:
+def _format_hpa_targets(obj: dict) -> str:
     """Return `cpu: 42%/80%` for each metric, with <unknown> if there is no current value."""
-    current = read(obj, "status.currentMetrics", [])
+    current = read_path(obj, "status.currentMetrics", [])
     shown = []
-    for i, metric in enumerate(read(obj, "spec.metrics", [])):
+    for i, metric in enumerate(read_path(obj, "spec.metrics", [])):
         kind = metric.get("type", "")
         part = metric.get(kind[:1].lower() + kind[1:]) or {}
         now = (current[i] if i < len(current) else {}).get(kind[:1].lower() + kind[1:]) or {}
-        measured = _value_of(now["current"]) if now.get("current") else "<unknown>"
-        shown.append(f"{_metric_name(part)}: {measured}/{_value_of(part.get('target'))}")
+        measured = _format_metric_value(now["current"]) if now.get("current") else "<unknown>"
+        shown.append(f"{_metric_name(part)}: {measured}/{_format_metric_value(part.get('target'))}")
     return ", ".join(shown) or "<none>"
 
 
-def _reference(obj: dict) -> str:
-    target = read(obj, "spec.scaleTargetRef", {})
+def _format_scale_target_ref(obj: dict) -> str:
+    target = read_path(obj, "spec.scaleTargetRef", {})
     return f"{target.get('kind')}/{target.get('name')}"
 
 
-HORIZONTAL_POD_AUTOSCALER: tuple[Column, ...] = (
-    NAME,
-    computed("Reference", _reference),
-    computed("Targets", _targets),
-    computed("MinPods", lambda obj: str(read(obj, "spec.minReplicas", UNSET))),
-    number("MaxPods", "spec.maxReplicas"),
-    number("Replicas", "status.currentReplicas"),
-    AGE,
+HORIZONTAL_POD_AUTOSCALER_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    computed_column("Reference", _format_scale_target_ref),
+    computed_column("Targets", _format_hpa_targets),
+    computed_column("MinPods", lambda obj: str(read_path(obj, "spec.minReplicas", UNSET))),
+    integer_column("MaxPods", "spec.maxReplicas"),
+    integer_column("Replicas", "status.currentReplicas"),
+    AGE_COLUMN,
 )
 
 HORIZONTAL_POD_AUTOSCALER_V1: tuple[Column, ...] = tuple(
-    computed("Targets", lambda obj: _targets(autoscaling.to_stored(obj))) if column.name == "Targets" else column
-    for column in HORIZONTAL_POD_AUTOSCALER
+    computed_column("Targets", lambda obj: _format_hpa_targets(autoscaling.convert_to_v2(obj)))
+    if column.name == "Targets"
+    else column
+    for column in HORIZONTAL_POD_AUTOSCALER_COLUMNS
 )

@@ -2,13 +2,13 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.columns.cells import AGE, NAME
+from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLUMN
 from kubus.actors.apiserver.resources.resource import Column, Resource
 from kubus.api import errors
 
 TABLE_API_VERSION = "meta.k8s.io/v1"
-INCLUDE_OBJECT = ("Metadata", "None", "Object")
-_GENERIC: tuple[Column, ...] = (NAME, AGE)
+INCLUDE_OBJECT_POLICIES = ("Metadata", "None", "Object")
+_DEFAULT_COLUMNS: tuple[Column, ...] = (NAME_COLUMN, AGE_COLUMN)
 
 
 def to_table(
@@ -16,19 +16,19 @@ def to_table(
 ) -> dict[str, Any]:
     """Return a Table of the objects. `include_object` selects how much of each object its row contains."""
     include_object = include_object or "Metadata"
-    if include_object not in INCLUDE_OBJECT:
+    if include_object not in INCLUDE_OBJECT_POLICIES:
         raise errors.bad_request(f'unrecognized includeObject value: "{include_object}"')
-    columns = resource.columns or _GENERIC
+    columns = resource.columns or _DEFAULT_COLUMNS
     return {
         "kind": "Table",
         "apiVersion": TABLE_API_VERSION,
         "metadata": list_meta or {},
-        "columnDefinitions": [_definition(column) for column in columns],
-        "rows": [_row(resource, columns, obj, now, include_object) for obj in objs],
+        "columnDefinitions": [_column_definition(column) for column in columns],
+        "rows": [_build_row(resource, columns, obj, now, include_object) for obj in objs],
     }
 
 
-def _definition(column: Column) -> dict[str, Any]:
+def _column_definition(column: Column) -> dict[str, Any]:
     return {
         "name": column.name,
         "type": column.type,
@@ -38,7 +38,9 @@ def _definition(column: Column) -> dict[str, Any]:
     }
 
 
-def _row(resource: Resource, columns: tuple[Column, ...], obj: dict, now: float, include_object: str) -> dict[str, Any]:
+def _build_row(
+    resource: Resource, columns: tuple[Column, ...], obj: dict, now: float, include_object: str
+) -> dict[str, Any]:
     """Return one table row. Columns read the storage version, so both Event APIs show the same cells."""
     shown = obj if resource.conversion is None else resource.conversion.to_stored(obj)
     row: dict[str, Any] = {"cells": [column.value(shown, now) for column in columns]}

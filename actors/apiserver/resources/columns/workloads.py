@@ -3,70 +3,76 @@
 from dataclasses import replace
 
 from kubus.actors.apiserver.resources.columns.cells import (
-    AGE,
-    NAME,
+    AGE_COLUMN,
+    NAME_COLUMN,
     NONE,
-    SELECTOR,
+    SELECTOR_COLUMN,
     UNSET,
-    WIDE,
-    computed,
-    labels_text,
-    number,
-    read,
+    WIDE_PRIORITY,
+    computed_column,
+    format_labels,
+    integer_column,
+    read_path,
+    string_column,
     template_columns,
-    text,
 )
-from kubus.actors.apiserver.resources.columns.durations import human_duration, seconds_between, since
+from kubus.actors.apiserver.resources.columns.durations import format_time_since, human_duration, seconds_between
 from kubus.actors.apiserver.resources.resource import Column
 
-CONTAINERS, IMAGES = template_columns()
+CONTAINERS_COLUMN, IMAGES_COLUMN = template_columns()
 
 
-def _ready_of_desired(obj: dict) -> str:
-    return f"{read(obj, 'status.readyReplicas', 0)}/{read(obj, 'spec.replicas', 0)}"
+def _format_ready_replicas(obj: dict) -> str:
+    return f"{read_path(obj, 'status.readyReplicas', 0)}/{read_path(obj, 'spec.replicas', 0)}"
 
 
-DEPLOYMENT: tuple[Column, ...] = (
-    NAME,
-    computed("Ready", _ready_of_desired),
-    number("Up-to-date", "status.updatedReplicas"),
-    number("Available", "status.availableReplicas"),
-    AGE,
-    CONTAINERS,
-    IMAGES,
-    SELECTOR,
+DEPLOYMENT_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    computed_column("Ready", _format_ready_replicas),
+    integer_column("Up-to-date", "status.updatedReplicas"),
+    integer_column("Available", "status.availableReplicas"),
+    AGE_COLUMN,
+    CONTAINERS_COLUMN,
+    IMAGES_COLUMN,
+    SELECTOR_COLUMN,
 )
 
-REPLICA_SET: tuple[Column, ...] = (
-    NAME,
-    number("Desired", "spec.replicas"),
-    number("Current", "status.replicas"),
-    number("Ready", "status.readyReplicas"),
-    AGE,
-    CONTAINERS,
-    IMAGES,
-    SELECTOR,
+REPLICA_SET_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    integer_column("Desired", "spec.replicas"),
+    integer_column("Current", "status.replicas"),
+    integer_column("Ready", "status.readyReplicas"),
+    AGE_COLUMN,
+    CONTAINERS_COLUMN,
+    IMAGES_COLUMN,
+    SELECTOR_COLUMN,
 )
 
-DAEMON_SET: tuple[Column, ...] = (
-    NAME,
-    number("Desired", "status.desiredNumberScheduled"),
-    number("Current", "status.currentNumberScheduled"),
-    number("Ready", "status.numberReady"),
-    number("Up-to-date", "status.updatedNumberScheduled"),
-    number("Available", "status.numberAvailable"),
-    computed("Node Selector", lambda obj: labels_text(read(obj, "spec.template.spec.nodeSelector"))),
-    AGE,
-    CONTAINERS,
-    IMAGES,
-    SELECTOR,
+DAEMON_SET_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    integer_column("Desired", "status.desiredNumberScheduled"),
+    integer_column("Current", "status.currentNumberScheduled"),
+    integer_column("Ready", "status.numberReady"),
+    integer_column("Up-to-date", "status.updatedNumberScheduled"),
+    integer_column("Available", "status.numberAvailable"),
+    computed_column("Node Selector", lambda obj: format_labels(read_path(obj, "spec.template.spec.nodeSelector"))),
+    AGE_COLUMN,
+    CONTAINERS_COLUMN,
+    IMAGES_COLUMN,
+    SELECTOR_COLUMN,
 )
 
-STATEFUL_SET: tuple[Column, ...] = (NAME, computed("Ready", _ready_of_desired), AGE, CONTAINERS, IMAGES)
+STATEFUL_SET_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    computed_column("Ready", _format_ready_replicas),
+    AGE_COLUMN,
+    CONTAINERS_COLUMN,
+    IMAGES_COLUMN,
+)
 
 
 def _job_status(job: dict) -> str:
-    true = {c.get("type") for c in read(job, "status.conditions", []) if c.get("status") == "True"}
+    true = {c.get("type") for c in read_path(job, "status.conditions", []) if c.get("status") == "True"}
     for kind, shown in (("Complete", "Complete"), ("Failed", "Failed")):
         if kind in true:
             return shown
@@ -78,56 +84,60 @@ def _job_status(job: dict) -> str:
     return "SuccessCriteriaMet" if "SuccessCriteriaMet" in true else "Running"
 
 
-def _completions(job: dict) -> str:
-    done, wanted = read(job, "status.succeeded", 0), read(job, "spec.completions")
+def _format_job_completions(job: dict) -> str:
+    done, wanted = read_path(job, "status.succeeded", 0), read_path(job, "spec.completions")
     if wanted is not None:
         return f"{done}/{wanted}"
-    parallelism = read(job, "spec.parallelism", 0)
+    parallelism = read_path(job, "spec.parallelism", 0)
     return f"{done}/1 of {parallelism}" if parallelism > 1 else f"{done}/1"
 
 
-def _duration(job: dict, now: float) -> str:
-    start, end = read(job, "status.startTime"), read(job, "status.completionTime")
+def _format_job_duration(job: dict, now: float) -> str:
+    start, end = read_path(job, "status.startTime"), read_path(job, "status.completionTime")
     if not start:
         return ""
-    return human_duration(seconds_between(start, end)) if end else since(start, now)
+    return human_duration(seconds_between(start, end)) if end else format_time_since(start, now)
 
 
-JOB: tuple[Column, ...] = (
-    NAME,
-    computed("Status", _job_status),
-    computed("Completions", _completions),
-    Column("Duration", _duration),
-    AGE,
-    CONTAINERS,
-    IMAGES,
-    SELECTOR,
+JOB_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    computed_column("Status", _job_status),
+    computed_column("Completions", _format_job_completions),
+    Column("Duration", _format_job_duration),
+    AGE_COLUMN,
+    CONTAINERS_COLUMN,
+    IMAGES_COLUMN,
+    SELECTOR_COLUMN,
 )
 
 
-def _last_schedule(cron_job: dict, now: float) -> str:
-    last = read(cron_job, "status.lastScheduleTime")
-    return since(last, now) if last else NONE
+def _format_last_schedule(cron_job: dict, now: float) -> str:
+    last = read_path(cron_job, "status.lastScheduleTime")
+    return format_time_since(last, now) if last else NONE
 
 
 _JOB_CONTAINERS, _JOB_IMAGES = template_columns("spec.jobTemplate.spec.template.spec")
 
-CRON_JOB: tuple[Column, ...] = (
-    NAME,
-    text("Schedule", "spec.schedule"),
-    text("Timezone", "spec.timeZone"),
-    computed("Suspend", lambda obj: {True: "True", False: "False"}.get(read(obj, "spec.suspend"), UNSET)),
-    computed("Active", lambda obj: len(read(obj, "status.active", [])), type="integer"),
-    Column("Last Schedule", _last_schedule),
-    AGE,
+CRON_JOB_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    string_column("Schedule", "spec.schedule"),
+    string_column("Timezone", "spec.timeZone"),
+    computed_column("Suspend", lambda obj: {True: "True", False: "False"}.get(read_path(obj, "spec.suspend"), UNSET)),
+    computed_column("Active", lambda obj: len(read_path(obj, "status.active", [])), type="integer"),
+    Column("Last Schedule", _format_last_schedule),
+    AGE_COLUMN,
     _JOB_CONTAINERS,
     _JOB_IMAGES,
-    computed("Selector", lambda obj: labels_text(read(obj, "spec.jobTemplate.spec.selector.matchLabels")), WIDE),
+    computed_column(
+        "Selector",
+        lambda obj: format_labels(read_path(obj, "spec.jobTemplate.spec.selector.matchLabels")),
+        WIDE_PRIORITY,
+    ),
 )
 
-CONTROLLER_REVISION: tuple[Column, ...] = (
-    NAME,
-    computed(
+CONTROLLER_REVISION_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
+    computed_column(
         "Controller",
         lambda obj: next(
             (f"{o['kind'].lower()}.{o['apiVersion'].partition('/')[0]}/{o['name']}"
@@ -135,12 +145,12 @@ CONTROLLER_REVISION: tuple[Column, ...] = (
             NONE,
         ),
     ),
-    number("Revision", "revision"),
-    AGE,
+    integer_column("Revision", "revision"),
+    AGE_COLUMN,
 )  # fmt: skip
 
-POD_TEMPLATE: tuple[Column, ...] = (
-    NAME,
+POD_TEMPLATE_COLUMNS: tuple[Column, ...] = (
+    NAME_COLUMN,
     *(replace(column, priority=0) for column in template_columns("template.spec")),
-    computed("Pod Labels", lambda obj: labels_text(read(obj, "template.metadata.labels"))),
+    computed_column("Pod Labels", lambda obj: format_labels(read_path(obj, "template.metadata.labels"))),
 )

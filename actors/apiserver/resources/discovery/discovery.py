@@ -16,27 +16,35 @@ from typing import Any, NamedTuple, Protocol
 import orjson
 
 from kubus.actors.apiserver.request.steps import Steps
-from kubus.actors.apiserver.resources.discovery.priorities import GroupVersion, Priority, default_priority, in_order
+from kubus.actors.apiserver.resources.discovery.priorities import (
+    GroupVersion,
+    Priority,
+    default_priority,
+    sort_by_priority,
+)
 from kubus.actors.apiserver.resources.resource import Registry, Resource, Subresource
 from kubus.actors.apiserver.resources.schema.definitions import SCHEMA_VERSION
 
 MAJOR, MINOR = "1", "36"
-OLDEST_MINOR = "35"  # reported as minCompatibilityMinor
+MIN_COMPATIBILITY_MINOR = "35"  # reported as minCompatibilityMinor
 
-_SOURCES = Path(__file__).resolve().parents[2]
+_SOURCE_DIRECTORY = Path(__file__).resolve().parents[2]
 _GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 @functools.cache
 def version_info() -> dict[str, str]:
-    """Return the version information. gitVersion is the Kubernetes version of the packaged schemas."""
+    """Return the /version response. gitVersion is the Kubernetes version of the packaged schemas.
+
+    Kubus has no build step, so gitCommit is a digest of the API server's source files.
+    """
     return {
         "major": MAJOR,
         "minor": MINOR,
         "emulationMajor": MAJOR,
         "emulationMinor": MINOR,
         "minCompatibilityMajor": MAJOR,
-        "minCompatibilityMinor": OLDEST_MINOR,
+        "minCompatibilityMinor": MIN_COMPATIBILITY_MINOR,
         "gitVersion": SCHEMA_VERSION,
         "gitCommit": sources_digest(),
         "gitTreeState": "archive",
@@ -50,13 +58,15 @@ def version_info() -> dict[str, str]:
 def sources_digest() -> str:
     """Return a digest of the API server's source files, with the length of a Git commit hash."""
     digest = hashlib.sha1(usedforsecurity=False)
-    for path in sorted(_SOURCES.rglob("*.py")):
-        digest.update(path.relative_to(_SOURCES).as_posix().encode() + b"\0" + path.read_bytes())
+    for path in sorted(_SOURCE_DIRECTORY.rglob("*.py")):
+        digest.update(path.relative_to(_SOURCE_DIRECTORY).as_posix().encode() + b"\0" + path.read_bytes())
     return digest.hexdigest()
 
 
 STORAGE_HASH_BYTES = 8  # of a storageVersionHash, as in Kubernetes
-_HEAD = b'{"kind":"APIGroupDiscoveryList","apiVersion":"apidiscovery.k8s.io/v2","metadata":{},"items":['
+_DISCOVERY_LIST_PREFIX = (
+    b'{"kind":"APIGroupDiscoveryList","apiVersion":"apidiscovery.k8s.io/v2","metadata":{},"items":['
+)
 
 
 class AggregatedApis(Protocol):
@@ -83,7 +93,7 @@ class NoAggregatedApis:
         return {}
 
 
-class TaggedDocument(NamedTuple):
+class DocumentWithETag(NamedTuple):
     """A document and its ETag."""
 
     body: bytes
@@ -103,7 +113,7 @@ class Discovery:
         self.others: AggregatedApis = others or NoAggregatedApis()
         self._seen = (-1, -1)
         self._orders: dict[bool, dict[str, list[str]]] = {}
-        self._documents: dict[bool, TaggedDocument] = {}
+        self._documents: dict[bool, DocumentWithETag] = {}
         self._versions: dict[GroupVersion, _CachedVersion] = {}
 
     def groups(self, by_api_service: bool = False) -> dict[str, list[str]]:
@@ -114,12 +124,12 @@ class Discovery:
             found = {(group, version) for group, versions in self._registry.groups().items() for version in versions}
             found |= self.others.served_elsewhere().keys()
             priorities = {one: specified.get(one) or default_priority(*one) for one in found}
-            self._orders[by_api_service] = in_order(priorities, by_api_service)
+            self._orders[by_api_service] = sort_by_priority(priorities, by_api_service)
         return self._orders[by_api_service]
 
     def api_group_list(self) -> dict[str, Any]:
         """Return the response for /apis."""
-        groups = [_group(group, versions) for group, versions in self.groups(True).items() if group]
+        groups = [_build_api_group(group, versions) for group, versions in self.groups(True).items() if group]
         return {"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}
 
     def api_group(self, group: str) -> dict[str, Any] | None:
@@ -127,9 +137,9 @@ class Discovery:
         versions = self.groups(True).get(group)
         if not group or not versions:
             return None
-        return {"kind": "APIGroup", "apiVersion": "v1", **_group(group, versions)}
+        return {"kind": "APIGroup", "apiVersion": "v1", **_build_api_group(group, versions)}
 
-    def aggregated(self, core_only: bool) -> Steps[TaggedDocument]:
+    def aggregated(self, core_only: bool) -> Steps[DocumentWithETag]:
         """Return the APIGroupDiscoveryList of /api (the core group only) or of /apis (all the others)."""
         self._refresh()
         if core_only in self._documents:
@@ -144,8 +154,8 @@ class Discovery:
                 made.append((yield from self._version(group, version)) if other is None else orjson.dumps(other))
             metadata = orjson.dumps({"name": group} if group else {})
             items.append(b'{"metadata":%b,"versions":[%b]}' % (metadata, b",".join(made)))
-        body = _HEAD + b",".join(items) + b"]}\n"
-        tagged = TaggedDocument(body, hashlib.sha256(body).hexdigest().upper())
+        body = _DISCOVERY_LIST_PREFIX + b",".join(items) + b"]}\n"
+        tagged = DocumentWithETag(body, hashlib.sha256(body).hexdigest().upper())
         if seen == self._seen:
             self._documents[core_only] = tagged
         return tagged
@@ -154,7 +164,7 @@ class Discovery:
         rows, kept = self._registry.of_group_version(group, version), self._versions.get((group, version))
         if kept is None or kept.rows != rows:
             kept = self._versions[group, version] = _CachedVersion(
-                rows, orjson.dumps(_discovered_version(version, rows))
+                rows, orjson.dumps(_build_version_discovery(version, rows))
             )
             yield
         return kept.body
@@ -176,7 +186,7 @@ def api_versions(server_address: str = "") -> dict[str, Any]:
     return {"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": addresses}
 
 
-def _group(group: str, versions: list[str]) -> dict[str, Any]:
+def _build_api_group(group: str, versions: list[str]) -> dict[str, Any]:
     forms = [{"groupVersion": f"{group}/{version}", "version": version} for version in versions]
     return {"name": group, "versions": forms, "preferredVersion": forms[0]}
 
@@ -188,13 +198,13 @@ def api_resource_list(group: str, version: str, registry: Registry) -> dict[str,
         return None
     rows: list[dict[str, Any]] = []
     for resource in resources:
-        rows.append(_api_resource(resource))
-        rows += [_api_subresource(resource, part) for part in resource.subresources.values()]
+        rows.append(_build_api_resource(resource))
+        rows += [_build_api_subresource(resource, part) for part in resource.subresources.values()]
     rows.sort(key=lambda row: row["name"])
     return {"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": resources[0].api_version, "resources": rows}
 
 
-def _api_resource(resource: Resource) -> dict[str, Any]:
+def _build_api_resource(resource: Resource) -> dict[str, Any]:
     row: dict[str, Any] = {
         "name": resource.plural,
         "singularName": resource.singular,
@@ -218,7 +228,7 @@ def _storage_version_hash(resource: Resource) -> str:
     return base64.b64encode(digest[:STORAGE_HASH_BYTES]).decode()
 
 
-def _api_subresource(resource: Resource, part: Subresource) -> dict[str, Any]:
+def _build_api_subresource(resource: Resource, part: Subresource) -> dict[str, Any]:
     row: dict[str, Any] = {
         "name": f"{resource.plural}/{part.name}",
         "singularName": "",
@@ -231,12 +241,12 @@ def _api_subresource(resource: Resource, part: Subresource) -> dict[str, Any]:
     return row
 
 
-def _discovered_version(version: str, rows: list[Resource]) -> dict[str, Any]:
-    resources = sorted(map(_discovered, rows), key=lambda row: row["resource"])
+def _build_version_discovery(version: str, rows: list[Resource]) -> dict[str, Any]:
+    resources = sorted(map(_build_resource_discovery, rows), key=lambda row: row["resource"])
     return {"version": version, "resources": resources, "freshness": "Current"}
 
 
-def _discovered(resource: Resource) -> dict[str, Any]:
+def _build_resource_discovery(resource: Resource) -> dict[str, Any]:
     row: dict[str, Any] = {
         "resource": resource.plural,
         "responseKind": {"group": resource.group, "version": resource.version, "kind": resource.kind},

@@ -9,14 +9,14 @@ from typing import Any
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.resource import Resource
 
-META = "io.k8s.apimachinery.pkg.apis.meta.v1."
-OBJECT_META, LIST_META = META + "ObjectMeta", META + "ListMeta"
-PRESERVE = "x-kubernetes-preserve-unknown-fields"
+META_V1_PREFIX = "io.k8s.apimachinery.pkg.apis.meta.v1."
+OBJECT_META, LIST_META = META_V1_PREFIX + "ObjectMeta", META_V1_PREFIX + "ListMeta"
+PRESERVE_UNKNOWN_FIELDS = "x-kubernetes-preserve-unknown-fields"
 
-_NOT_IN_V2 = frozenset(
+_V3_ONLY_KEYWORDS = frozenset(
     {"oneOf", "anyOf", "allOf", "not", "nullable", "x-kubernetes-validations", "x-kubernetes-int-or-string"}
 )
-_HELP = {
+_FIELD_DESCRIPTIONS = {
     "apiVersion": (
         "APIVersion defines the versioned schema of this representation of an object. Servers should convert "
         "recognized schemas to the latest internal value, and may reject unrecognized values. More info: https://git.k8s.io/"
@@ -38,13 +38,13 @@ def is_custom(resource: Resource) -> bool:
     return resource.custom is not None
 
 
-def source_of(resource: Resource) -> dict[str, Any]:
+def structural_schema(resource: Resource) -> dict[str, Any]:
     """Return the structural schema of a custom resource."""
     shape = schema.SCHEMAS.of_custom_kind(resource.api_version, resource.kind)
     return dict(shape.structural) if shape is not None else {"type": "object"}
 
 
-def digest_of(resource: Resource) -> str:
+def schema_digest(resource: Resource) -> str:
     """Return the digest of a custom resource's schema."""
     shape = schema.SCHEMAS.of_custom_kind(resource.api_version, resource.kind)
     return "" if shape is None else shape.digest
@@ -56,17 +56,17 @@ def component_names(resource: Resource) -> dict[str, str]:
     return {f"{resource.api_version}/{kind}": f"{start}.{kind}" for kind in (resource.kind, resource.list_kind)}
 
 
-def components(resource: Resource, prefix: str, is_v2: bool) -> dict[str, Any]:
+def build_component_schemas(resource: Resource, prefix: str, is_v2: bool) -> dict[str, Any]:
     """Return the schemas of a custom resource by name. They refer to OBJECT_META and LIST_META."""
     names = component_names(resource)
     name = names[f"{resource.api_version}/{resource.kind}"]
-    own = source_of(resource)
-    made = _v2(own) if is_v2 else dict(own)
+    own = structural_schema(resource)
+    made = _to_v2_schema(own) if is_v2 else dict(own)
     properties = dict(made.get("properties") or {})
     for field in ("apiVersion", "kind"):
-        properties[field] = {"description": _HELP[field], "type": "string"}
+        properties[field] = {"description": _FIELD_DESCRIPTIONS[field], "type": "string"}
     reference = {"$ref": prefix + OBJECT_META}
-    description = {"description": _HELP["metadata"]}
+    description = {"description": _FIELD_DESCRIPTIONS["metadata"]}
     properties["metadata"] = {**description, **(reference if is_v2 else {"allOf": [reference]})}
     made |= {"type": "object", "properties": properties, "x-kubernetes-group-version-kind": [_gvk(resource)]}
     item = {"$ref": prefix + name}
@@ -89,14 +89,14 @@ def _gvk(resource: Resource) -> dict[str, str]:
     return {"group": resource.group, "version": resource.version, "kind": resource.kind}
 
 
-def _v2(source: dict[str, Any]) -> dict[str, Any]:
+def _to_v2_schema(source: dict[str, Any]) -> dict[str, Any]:
     """Return a schema without the keywords that OpenAPI v2 cannot express."""
-    made = {key: value for key, value in source.items() if key not in _NOT_IN_V2}
-    if source.get(PRESERVE) and source.get("type") == "object" and not source.get("properties"):
+    made = {key: value for key, value in source.items() if key not in _V3_ONLY_KEYWORDS}
+    if source.get(PRESERVE_UNKNOWN_FIELDS) and source.get("type") == "object" and not source.get("properties"):
         made.pop("type")
     if "properties" in source:
-        made["properties"] = {name: _v2(inner) for name, inner in source["properties"].items()}
+        made["properties"] = {name: _to_v2_schema(inner) for name, inner in source["properties"].items()}
     for key in ("items", "additionalProperties"):
         if isinstance(source.get(key), dict):
-            made[key] = _v2(source[key])
+            made[key] = _to_v2_schema(source[key])
     return made

@@ -10,34 +10,34 @@ from functools import lru_cache
 
 from kubus.actors.apiserver.resources.resource import Resource
 
-META = "io.k8s.apimachinery.pkg.apis.meta.v1."
+META_V1_PREFIX = "io.k8s.apimachinery.pkg.apis.meta.v1."
 DELETE_OPTIONS, STATUS, PATCH, WATCH_EVENT = (
-    META + name for name in ("DeleteOptions", "Status", "Patch", "WatchEvent")
+    META_V1_PREFIX + name for name in ("DeleteOptions", "Status", "Patch", "WatchEvent")
 )
-STRING = "string"  # used instead of a definition name for a text response
+STRING_RESPONSE = "string"  # used instead of a definition name for a text response
 
 _JSON, _YAML, _PROTOBUF = "application/json", "application/yaml", "application/vnd.kubernetes.protobuf"
-ENCODINGS = (_JSON, _YAML, _PROTOBUF)
-_STREAMS = (*ENCODINGS, f"{_JSON};stream=watch", f"{_PROTOBUF};stream=watch")
-ANY = ("*/*",)
+MEDIA_TYPES = (_JSON, _YAML, _PROTOBUF)
+_WATCH_MEDIA_TYPES = (*MEDIA_TYPES, f"{_JSON};stream=watch", f"{_PROTOBUF};stream=watch")
+ANY_MEDIA_TYPE = ("*/*",)
 _JSON_PATCH, _MERGE_PATCH = "application/json-patch+json", "application/merge-patch+json"
 _STRATEGIC, _APPLY = "application/strategic-merge-patch+json", "application/apply-patch+yaml"
-_PATCHES = (_JSON_PATCH, _MERGE_PATCH, _STRATEGIC, _APPLY)
+_PATCH_MEDIA_TYPES = (_JSON_PATCH, _MERGE_PATCH, _STRATEGIC, _APPLY)
 
-_WRITE = ("dryRun", "fieldManager", "fieldValidation")
-_PAGE = (
+_WRITE_PARAMETERS = ("dryRun", "fieldManager", "fieldValidation")
+_PAGINATION_PARAMETERS = (
     "continue", "fieldSelector", "labelSelector", "limit", "resourceVersion", "resourceVersionMatch",
     "sendInitialEvents", "timeoutSeconds",
 )  # fmt: skip
-_LIST = (*_PAGE, "allowWatchBookmarks", "watch")
-_DELETE = (
+_LIST_PARAMETERS = (*_PAGINATION_PARAMETERS, "allowWatchBookmarks", "watch")
+_DELETE_PARAMETERS = (
     "dryRun", "gracePeriodSeconds", "ignoreStoreReadErrorWithClusterBreakingPotential", "orphanDependents",
     "propagationPolicy",
 )  # fmt: skip
-_SHELL = ("container", "stderr", "stdin", "stdout", "tty")
+_EXEC_PARAMETERS = ("container", "stderr", "stdin", "stdout", "tty")
 _SUBRESOURCE_PARAMETERS = {  # query parameters of the log and connect subresources
-    "attach": _SHELL,
-    "exec": ("command", *_SHELL),
+    "attach": _EXEC_PARAMETERS,
+    "exec": ("command", *_EXEC_PARAMETERS),
     "portforward": ("ports",),
     "proxy": ("path",),
     "log": (
@@ -59,8 +59,8 @@ class Operation:
     parameters: tuple[str, ...] = ()  # query parameters
     body: str = ""
     needs_body: bool = True
-    consumes: tuple[str, ...] = ANY
-    produces: tuple[str, ...] = ENCODINGS
+    consumes: tuple[str, ...] = ANY_MEDIA_TYPE
+    produces: tuple[str, ...] = MEDIA_TYPES
     action: str = ""  # x-kubernetes-action
     kind: tuple[str, str, str] | None = None  # group, version, kind
 
@@ -77,22 +77,29 @@ class VerbDescription:
     parameters: tuple[str, ...] = ()
 
 
-RULES = {
-    "create": VerbDescription("post", "post", "create", "create", ("200", "201", "202"), _WRITE),
-    "list": VerbDescription("get", "list", "list", "list or watch", ("200",), _LIST),
+VERB_DESCRIPTIONS = {
+    "create": VerbDescription("post", "post", "create", "create", ("200", "201", "202"), _WRITE_PARAMETERS),
+    "list": VerbDescription("get", "list", "list", "list or watch", ("200",), _LIST_PARAMETERS),
     "deletecollection": VerbDescription(
-        "delete", "deletecollection", "delete", "delete a collection of", ("200",), _DELETE + _PAGE
+        "delete",
+        "deletecollection",
+        "delete",
+        "delete a collection of",
+        ("200",),
+        _DELETE_PARAMETERS + _PAGINATION_PARAMETERS,
     ),
     "get": VerbDescription("get", "get", "read", "read"),
-    "update": VerbDescription("put", "put", "replace", "replace", ("200", "201"), _WRITE),
-    "patch": VerbDescription("patch", "patch", "patch", "partially update", ("200", "201"), (*_WRITE, "force")),
-    "delete": VerbDescription("delete", "delete", "delete", "delete", ("200", "202"), _DELETE),
-}
-_CUSTOM_RULES = {  # overrides for custom resources
-    "deletecollection": VerbDescription(
-        "delete", "deletecollection", "delete", "delete a collection of", ("200",), _LIST
+    "update": VerbDescription("put", "put", "replace", "replace", ("200", "201"), _WRITE_PARAMETERS),
+    "patch": VerbDescription(
+        "patch", "patch", "patch", "partially update", ("200", "201"), (*_WRITE_PARAMETERS, "force")
     ),
-    "patch": VerbDescription("patch", "patch", "patch", "partially update", ("200",), (*_WRITE, "force")),
+    "delete": VerbDescription("delete", "delete", "delete", "delete", ("200", "202"), _DELETE_PARAMETERS),
+}
+_CUSTOM_VERB_DESCRIPTIONS = {  # overrides for custom resources
+    "deletecollection": VerbDescription(
+        "delete", "deletecollection", "delete", "delete a collection of", ("200",), _LIST_PARAMETERS
+    ),
+    "patch": VerbDescription("patch", "patch", "patch", "partially update", ("200",), (*_WRITE_PARAMETERS, "force")),
 }
 
 
@@ -114,9 +121,11 @@ class OperationTarget:
         """Return the operation for an API verb."""
         resource = self.resource
         is_custom = resource.custom is not None
-        rule = (is_custom and _CUSTOM_RULES.get(verb)) or RULES[verb]
+        rule = (is_custom and _CUSTOM_VERB_DESCRIPTIONS.get(verb)) or VERB_DESCRIPTIONS[verb]
         many = "Collection" if verb == "deletecollection" else ""
-        answer = {"list": self.listed, "deletecollection": STATUS, "delete": self._deleted()}.get(verb, self.schema)
+        answer = {"list": self.listed, "deletecollection": STATUS, "delete": self._delete_response_schema()}.get(
+            verb, self.schema
+        )
         body = "" if verb in ("get", "list") else self.schema
         if verb == "patch":
             body = PATCH
@@ -127,14 +136,14 @@ class OperationTarget:
         return Operation(
             method=rule.method,
             operation_id=self._id(rule.word, many, in_namespace),
-            tag=tag_of(resource.group or "core", resource.version),
+            tag=operation_tag(resource.group or "core", resource.version),
             description=f"{rule.description} {self.what}",
             answers=dict.fromkeys(rule.statuses, answer),
             parameters=rule.parameters,
             body=body,
             needs_body=body != DELETE_OPTIONS,
             consumes=self._consumed(verb),
-            produces=(_JSON, _YAML) if is_custom else _STREAMS if verb == "list" else ENCODINGS,
+            produces=(_JSON, _YAML) if is_custom else _WATCH_MEDIA_TYPES if verb == "list" else MEDIA_TYPES,
             action=rule.action,
             kind=self.kind,
         )
@@ -142,25 +151,25 @@ class OperationTarget:
     def log(self) -> Operation:
         """Return the operation that reads a Pod's log."""
         base = self.operation("get", self.resource.namespaced)
-        return _with(
+        return _replace_operation_fields(
             base,
-            answers={"200": STRING},
+            answers={"200": STRING_RESPONSE},
             parameters=_SUBRESOURCE_PARAMETERS[self.part],
-            produces=("text/plain", *ENCODINGS),
+            produces=("text/plain", *MEDIA_TYPES),
         )
 
     def connection(self, method: str, has_path: bool) -> Operation:
         """Return a connect operation, such as exec or proxy. Its ID includes the HTTP method."""
         many = method.capitalize()
         base = self.operation("get", self.resource.namespaced)
-        return _with(
+        return _replace_operation_fields(
             base,
             method=method,
             operation_id=self._id("connect", many, self.resource.namespaced) + ("WithPath" if has_path else ""),
             description=f"connect {method.upper()} requests to {self.what}",
-            answers={"200": STRING},
+            answers={"200": STRING_RESPONSE},
             parameters=_SUBRESOURCE_PARAMETERS[self.part],
-            produces=ANY,
+            produces=ANY_MEDIA_TYPE,
             action="connect",
         )
 
@@ -169,45 +178,45 @@ class OperationTarget:
         base = self.operation("get", in_namespace)
         everywhere = "ForAllNamespaces" if self.resource.namespaced and not in_namespace else ""
         name = self._id("watch", "", in_namespace).removesuffix("ForAllNamespaces")
-        return _with(
+        return _replace_operation_fields(
             base,
             operation_id=f"{name}{'List' if is_list else ''}{everywhere}",
             description=f"watch {self.what}; deprecated: list with the parameter 'watch'",
             answers={"200": WATCH_EVENT},
-            parameters=_LIST,
-            produces=_STREAMS,
+            parameters=_LIST_PARAMETERS,
+            produces=_WATCH_MEDIA_TYPES,
             action="watchlist" if is_list else "watch",
         )
 
-    def _deleted(self) -> str:
+    def _delete_response_schema(self) -> str:
         return self.schema if self.resource.returns_deleted else STATUS
 
     def _consumed(self, verb: str) -> tuple[str, ...]:
         if self.resource.custom is None:
-            return _PATCHES if verb == "patch" else ANY
+            return _PATCH_MEDIA_TYPES if verb == "patch" else ANY_MEDIA_TYPE
         return (_JSON_PATCH, _MERGE_PATCH, _APPLY) if verb == "patch" else (_JSON, _YAML)
 
     def _id(self, word: str, many: str, in_namespace: bool) -> str:
         resource = self.resource
         everywhere = "ForAllNamespaces" if resource.namespaced and not in_namespace else ""
         scope = "Namespaced" if in_namespace else ""
-        where = as_name(resource.group or "core", True) + as_name(resource.version, True)
+        where = to_camel_case(resource.group or "core", True) + to_camel_case(resource.version, True)
         return f"{word}{where}{many}{scope}{resource.kind}{self.part[:1].upper()}{self.part[1:]}{everywhere}"
 
 
-def _with(base: Operation, **changes: object) -> Operation:
+def _replace_operation_fields(base: Operation, **changes: object) -> Operation:
     from dataclasses import replace
 
     return replace(base, **changes)  # type: ignore[arg-type]
 
 
-def tag_of(group: str, version: str = "") -> str:
+def operation_tag(group: str, version: str = "") -> str:
     """Return the tag that operations of a group share: `rbacAuthorization_v1`."""
-    return as_name(group, False) + (f"_{as_name(version, False)}" if version else "")
+    return to_camel_case(group, False) + (f"_{to_camel_case(version, False)}" if version else "")
 
 
 @lru_cache(maxsize=4096)
-def as_name(text: str, is_capital: bool) -> str:
+def to_camel_case(text: str, is_capital: bool) -> str:
     """Convert a group or version to camel case for use in an operation ID or tag."""
     made, capital = "", is_capital
     for i, char in enumerate(text.removesuffix(".k8s.io")):

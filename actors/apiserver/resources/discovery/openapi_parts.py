@@ -10,44 +10,44 @@ COMPRESSION_LEVEL = 1  # zlib level; still shrinks a schema to a tenth
 CHUNK_BYTES = 256 << 10  # maximum size of a response chunk
 
 
-class Zipped(NamedTuple):
+class CompressedBytes(NamedTuple):
     """Compressed bytes with their uncompressed size."""
 
     size_bytes: int
     data: bytes
 
     @classmethod
-    def of(cls, data: bytes) -> "Zipped":
+    def of(cls, data: bytes) -> "CompressedBytes":
         return cls(len(data), zlib.compress(data, COMPRESSION_LEVEL) if data else b"")
 
     def read(self) -> bytes:
         return zlib.decompress(self.data) if self.data else b""
 
 
-class Part(NamedTuple):
+class DocumentPart(NamedTuple):
     """A fragment of a document's paths and definitions, without the enclosing braces.
 
     In Protobuf, where concatenated messages merge, `definitions` holds both.
     """
 
-    paths: Zipped
-    definitions: Zipped
+    paths: CompressedBytes
+    definitions: CompressedBytes
 
 
-def to_file(parts: Sequence[Part]) -> bytes:
+def encode_cache_file(parts: Sequence[DocumentPart]) -> bytes:
     """Return the contents of a cache file."""
     return msgspec.msgpack.encode(parts)
 
 
-def of_file(data: bytes) -> list[Part]:
+def decode_cache_file(data: bytes) -> list[DocumentPart]:
     """Read a cache file. Raises msgspec.DecodeError when it is damaged."""
-    return msgspec.msgpack.decode(data, type=list[Part])
+    return msgspec.msgpack.decode(data, type=list[DocumentPart])
 
 
 class Document:
     """An OpenAPI document as a sequence of (prefix, compressed part) pairs and a suffix."""
 
-    def __init__(self, parts: Sequence[tuple[bytes, Zipped]], end: bytes) -> None:
+    def __init__(self, parts: Sequence[tuple[bytes, CompressedBytes]], end: bytes) -> None:
         self._parts = parts
         self._end = end
         self.size_bytes = sum(len(before) + zipped.size_bytes for before, zipped in parts) + len(end)
@@ -66,17 +66,17 @@ class Document:
         return b"".join(self.pieces())
 
 
-def joined(start: bytes, parts: Sequence[Part], middle: bytes, end: bytes) -> Document:
+def assemble_json_document(start: bytes, parts: Sequence[DocumentPart], middle: bytes, end: bytes) -> Document:
     """Return a JSON document: the paths of all parts, then their definitions."""
-    return Document([*_members(start, [part.paths for part in parts]),
-                     *_members(middle, [part.definitions for part in parts])], end)  # fmt: skip
+    return Document([*_comma_separated_parts(start, [part.paths for part in parts]),
+                     *_comma_separated_parts(middle, [part.definitions for part in parts])], end)  # fmt: skip
 
 
-def _members(start: bytes, zipped: Sequence[Zipped]) -> Iterator[tuple[bytes, Zipped]]:
+def _comma_separated_parts(start: bytes, zipped: Sequence[CompressedBytes]) -> Iterator[tuple[bytes, CompressedBytes]]:
     before = start
     for one in zipped:
         if one.size_bytes:
             yield before, one
             before = b","
     if before is start:
-        yield before, Zipped.of(b"")
+        yield before, CompressedBytes.of(b"")

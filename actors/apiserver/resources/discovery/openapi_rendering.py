@@ -13,19 +13,24 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.resources.discovery.openapi_operations import DELETE_OPTIONS, PATCH, STRING, Operation
+from kubus.actors.apiserver.resources.discovery.openapi_operations import (
+    DELETE_OPTIONS,
+    PATCH,
+    STRING_RESPONSE,
+    Operation,
+)
 from kubus.actors.apiserver.resources.discovery.openapi_paths import PathItem
 
 Object = dict[str, Any]
 
-DEFINITIONS, SCHEMAS = "#/definitions/", "#/components/schemas/"  # $ref prefixes in v2 and v3
-_STATUSES = {"200": "OK", "201": "Created", "202": "Accepted"}
-_UNAUTHORIZED = {"description": "Unauthorized"}
-_HELP = {
+V2_REF_PREFIX, V3_REF_PREFIX = "#/definitions/", "#/components/schemas/"  # $ref prefixes in v2 and v3
+_STATUS_DESCRIPTIONS = {"200": "OK", "201": "Created", "202": "Accepted"}
+_UNAUTHORIZED_RESPONSE = {"description": "Unauthorized"}
+_PARAMETER_DESCRIPTIONS = {
     "allowWatchBookmarks": "Request watch events of type BOOKMARK.",
     "command": "The command to run, with one parameter for each argument. It is not run in a shell.",
     "container": "The container name. Optional if the Pod has only one container.",
-    "continue": "The continuation token of a list that the server cut at its limit.",
+    "continue": "The token from a previous list response, to get the next page of results.",
     "dryRun": "When present, indicates that modifications should not be persisted. Valid values are: All",
     "fieldManager": "The name of the actor or entity that is making these changes.",
     "fieldSelector": "A selector to restrict the list of returned objects by their fields.",
@@ -33,7 +38,7 @@ _HELP = {
     "follow": "Keep streaming new log lines.",
     "force": "Take ownership of conflicting fields from other managers. Valid only for apply requests.",
     "gracePeriodSeconds": "The duration in seconds before the object should be deleted.",
-    "ignoreStoreReadErrorWithClusterBreakingPotential": "Delete an object although it cannot be read. Dangerous.",
+    "ignoreStoreReadErrorWithClusterBreakingPotential": "Unsafe: delete the object even if it is unreadable.",
     "insecureSkipTLSVerifyBackend": "Do not verify the certificate of the kubelet that has the log.",
     "labelSelector": "A selector to restrict the list of returned objects by their labels.",
     "limit": "The maximum number of responses to return for a list call.",
@@ -55,50 +60,54 @@ _HELP = {
     "stdout": "Redirect the standard output stream.",
     "stream": "Which stream of the container to return: All, Stdout or Stderr.",
     "tailLines": "The number of lines to return from the end of the log.",
-    "timeoutSeconds": "Timeout for the list or watch call, whatever its activity.",
+    "timeoutSeconds": "The timeout in seconds for the list or watch call, regardless of activity.",
     "timestamps": "Prefix each log line with its timestamp.",
     "tty": "Allocate a terminal for the call.",
     "watch": "Watch for changes and return them as a stream of notifications.",
 }
-_INTEGERS = frozenset(
+_INTEGER_PARAMETERS = frozenset(
     {"gracePeriodSeconds", "limit", "limitBytes", "ports", "sinceSeconds", "tailLines", "timeoutSeconds"}
 )
-_BOOLEANS = frozenset(
+_BOOLEAN_PARAMETERS = frozenset(
     {
         "allowWatchBookmarks", "follow", "force", "ignoreStoreReadErrorWithClusterBreakingPotential",
         "insecureSkipTLSVerifyBackend", "orphanDependents", "previous", "sendInitialEvents", "stderr", "stdin",
         "stdout", "timestamps", "tty", "watch",
     }
 )  # fmt: skip
-_UNSHARED = ("dryRun", "fieldValidation")
-_IN_PATH = re.compile(r"\{(\w+)\}")
+_INLINE_PARAMETERS = ("dryRun", "fieldValidation")
+_PATH_PARAMETER_PATTERN = re.compile(r"\{(\w+)\}")
 
 
-def version_three(item: PathItem) -> Object:
+def render_v3_path(item: PathItem) -> Object:
     """Return a path item of a v3 document."""
-    common = _common(item)
+    common = _common_query_parameters(item)
     made: Object = {
-        operation.method: _operation_three(operation, tuple(p for p in operation.parameters if p not in common))
+        operation.method: _render_v3_operation(operation, tuple(p for p in operation.parameters if p not in common))
         for operation in item.operations
     }
-    if parameters := [_parameter(name, where, item.named) for name, where in _path_level_parameters(item, common)]:
-        made["parameters"] = [_with_schema(parameter) for parameter in parameters]
+    if parameters := [
+        _build_parameter(name, where, item.named) for name, where in _path_level_parameters(item, common)
+    ]:
+        made["parameters"] = [_to_v3_parameter(parameter) for parameter in parameters]
     return made
 
 
-def version_two(item: PathItem) -> Object:
+def render_v2_path(item: PathItem) -> Object:
     """Return a path item of a v2 document, which refers to `shared_parameters`."""
-    common = _common(item)
+    common = _common_query_parameters(item)
     made: Object = {
-        operation.method: _operation_two(operation, tuple(p for p in operation.parameters if p not in common))
+        operation.method: _render_v2_operation(operation, tuple(p for p in operation.parameters if p not in common))
         for operation in item.operations
     }
-    if parameters := [_shared(name, where, item.named) for name, where in _path_level_parameters(item, common)]:
+    if parameters := [
+        _parameter_or_reference(name, where, item.named) for name, where in _path_level_parameters(item, common)
+    ]:
         made["parameters"] = parameters
     return made
 
 
-def _common(item: PathItem) -> frozenset[str]:
+def _common_query_parameters(item: PathItem) -> frozenset[str]:
     """Return the query parameters that all operations of a path share."""
     first, *others = item.operations
     return frozenset(first.parameters).intersection(*(other.parameters for other in others))
@@ -107,21 +116,21 @@ def _common(item: PathItem) -> frozenset[str]:
 def _path_level_parameters(item: PathItem, common: frozenset[str]) -> list[tuple[str, str]]:
     """Return (name, location) for each path-level parameter, sorted by name."""
     found = [(name, "query") for name in common]
-    found += [(name, "path") for name in _IN_PATH.findall(item.path)]
+    found += [(name, "path") for name in _PATH_PARAMETER_PATTERN.findall(item.path)]
     if item.named and item.operations[0].action != "connect":
         found.append(("pretty", "query"))
     return sorted(found)
 
 
-def _operation_two(operation: Operation, names: tuple[str, ...]) -> Object:
-    made = _head(operation)
-    if parameters := [*_body_two(operation), *_query_parameters_v2(names)]:
+def _render_v2_operation(operation: Operation, names: tuple[str, ...]) -> Object:
+    made = _common_operation_fields(operation)
+    if parameters := [*_v2_body_parameters(operation), *_query_parameters_v2(names)]:
         made["parameters"] = parameters
     answers = {
-        status: {"description": _STATUSES[status], "schema": _schema(answer, DEFINITIONS)}
+        status: {"description": _STATUS_DESCRIPTIONS[status], "schema": _schema_reference(answer, V2_REF_PREFIX)}
         for status, answer in operation.answers.items()
     }
-    made["responses"] = {**answers, "401": _UNAUTHORIZED}
+    made["responses"] = {**answers, "401": _UNAUTHORIZED_RESPONSE}
     if operation.consumes:
         made["consumes"] = operation.consumes
     if operation.produces:
@@ -130,25 +139,25 @@ def _operation_two(operation: Operation, names: tuple[str, ...]) -> Object:
     return made
 
 
-def _operation_three(operation: Operation, names: tuple[str, ...]) -> Object:
-    made = _head(operation)
+def _render_v3_operation(operation: Operation, names: tuple[str, ...]) -> Object:
+    made = _common_operation_fields(operation)
     if names:
-        made["parameters"] = [_with_schema(_parameter(name, "query", "")) for name in sorted(names)]
+        made["parameters"] = [_to_v3_parameter(_build_parameter(name, "query", "")) for name in sorted(names)]
     if operation.body:
-        content = {media: {"schema": _schema(operation.body, SCHEMAS)} for media in operation.consumes}
+        content = {media: {"schema": _schema_reference(operation.body, V3_REF_PREFIX)} for media in operation.consumes}
         made["requestBody"] = {"content": content, **({"required": True} if operation.needs_body else {})}
     answers = {
         status: {
-            "description": _STATUSES[status],
-            "content": {media: {"schema": _schema(answer, SCHEMAS)} for media in operation.produces},
+            "description": _STATUS_DESCRIPTIONS[status],
+            "content": {media: {"schema": _schema_reference(answer, V3_REF_PREFIX)} for media in operation.produces},
         }
         for status, answer in operation.answers.items()
     }
-    made["responses"] = {**answers, "401": _UNAUTHORIZED}
+    made["responses"] = {**answers, "401": _UNAUTHORIZED_RESPONSE}
     return made
 
 
-def _head(operation: Operation) -> Object:
+def _common_operation_fields(operation: Operation) -> Object:
     """Return the operation fields that are the same in v2 and v3."""
     made: Object = {"operationId": operation.operation_id, "tags": (operation.tag,)}
     if operation.description:
@@ -161,72 +170,76 @@ def _head(operation: Operation) -> Object:
     return made
 
 
-def _body_two(operation: Operation) -> list[Object]:
+def _v2_body_parameters(operation: Operation) -> list[Object]:
     if operation.body in _SHARED_BODIES:
         return [_reference_to_body(operation.body)]
-    return [_body(operation.body)] if operation.body else []
+    return [_body_parameter(operation.body)] if operation.body else []
 
 
 _SHARED_BODIES = (DELETE_OPTIONS, PATCH)
 
 
-def _body(name: str) -> Object:
-    body = {"in": "body", "name": "body", "schema": _schema(name, DEFINITIONS)}
+def _body_parameter(name: str) -> Object:
+    body = {"in": "body", "name": "body", "schema": _schema_reference(name, V2_REF_PREFIX)}
     return body if name == DELETE_OPTIONS else {**body, "required": True}
 
 
 @cache
 def _reference_to_body(name: str) -> Object:
-    return {"$ref": f"#/parameters/{_shared_name(_body(name))}"}
+    return {"$ref": f"#/parameters/{_shared_parameter_name(_body_parameter(name))}"}
 
 
 @lru_cache(maxsize=64)
 def _query_parameters_v2(names: tuple[str, ...]) -> list[Object]:
-    return [_shared(name, "query", "") for name in sorted(names)]
+    return [_parameter_or_reference(name, "query", "") for name in sorted(names)]
 
 
-def _shared(name: str, where: str, named: str) -> Object:
+def _parameter_or_reference(name: str, where: str, named: str) -> Object:
     """Return a reference to a shared parameter, or the parameter itself if it must be inline."""
-    if name in _UNSHARED or (where, name) == ("path", "name"):
-        return _parameter(name, where, named)
-    return _reference(name, where)
+    if name in _INLINE_PARAMETERS or (where, name) == ("path", "name"):
+        return _build_parameter(name, where, named)
+    return _parameter_reference(name, where)
 
 
 @cache
-def _reference(name: str, where: str) -> Object:
-    return {"$ref": f"#/parameters/{_shared_name(_parameter(name, where, ''))}"}
+def _parameter_reference(name: str, where: str) -> Object:
+    return {"$ref": f"#/parameters/{_shared_parameter_name(_build_parameter(name, where, ''))}"}
 
 
 @cache
 def shared_parameters() -> Object:
     """Return the parameters that a v2 document refers to."""
-    made = [_parameter(name, "query", "") for name in _HELP if name not in (*_UNSHARED, "namespace", "logpath")]
-    made += [_parameter(name, "path", "") for name in ("namespace", "path", "logpath")]
-    made += [_body(name) for name in _SHARED_BODIES]
-    return {_shared_name(parameter): parameter for parameter in made}
+    made = [
+        _build_parameter(name, "query", "")
+        for name in _PARAMETER_DESCRIPTIONS
+        if name not in (*_INLINE_PARAMETERS, "namespace", "logpath")
+    ]
+    made += [_build_parameter(name, "path", "") for name in ("namespace", "path", "logpath")]
+    made += [_body_parameter(name) for name in _SHARED_BODIES]
+    return {_shared_parameter_name(parameter): parameter for parameter in made}
 
 
-def _shared_name(parameter: Object) -> str:
+def _shared_parameter_name(parameter: Object) -> str:
     digest = hashlib.sha256(orjson.dumps(parameter)).digest()
     return f"{parameter['name']}-{base64.urlsafe_b64encode(digest[:6]).decode()}"
 
 
-def _parameter(name: str, where: str, named: str) -> Object:
+def _build_parameter(name: str, where: str, named: str) -> Object:
     """Return a parameter in v2 form. `named` is the kind that `{name}` refers to."""
-    kind = "integer" if name in _INTEGERS else "boolean" if name in _BOOLEANS else "string"
-    help_ = f"name of the {named}" if (where, name) == ("path", "name") else _HELP[name]
+    kind = "integer" if name in _INTEGER_PARAMETERS else "boolean" if name in _BOOLEAN_PARAMETERS else "string"
+    help_ = f"name of the {named}" if (where, name) == ("path", "name") else _PARAMETER_DESCRIPTIONS[name]
     required = {"required": True} if where == "path" else {}
     return {"description": help_, "in": where, "name": name, **required, "type": kind, "uniqueItems": True}
 
 
-def _with_schema(parameter: Object) -> Object:
+def _to_v3_parameter(parameter: Object) -> Object:
     """Convert a parameter from v2 to v3 form."""
     schema = {key: parameter[key] for key in ("type", "uniqueItems")}
     return {key: value for key, value in parameter.items() if key not in schema} | {"schema": schema}
 
 
 @lru_cache(maxsize=4096)
-def _schema(name: str, prefix: str) -> Object:
+def _schema_reference(name: str, prefix: str) -> Object:
     if not name:
         return {"type": "object"}
-    return {"type": "string"} if name == STRING else {"$ref": prefix + name}
+    return {"type": "string"} if name == STRING_RESPONSE else {"$ref": prefix + name}

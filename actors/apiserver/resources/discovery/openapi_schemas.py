@@ -8,15 +8,15 @@ import msgspec
 from kubus.actors.apiserver.request.steps import Steps
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.discovery import openapi_custom
-from kubus.actors.apiserver.resources.discovery.openapi_rendering import DEFINITIONS, SCHEMAS
+from kubus.actors.apiserver.resources.discovery.openapi_rendering import V2_REF_PREFIX, V3_REF_PREFIX
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.schema.definitions import plain_type, read_full, ref_name
+from kubus.actors.apiserver.resources.schema.definitions import non_null_type, read_full_definitions, ref_name
 
-_LEFT_OUT = ("type", "enum", "properties", "items", "additionalProperties", "oneOf", "$ref")
+_OMITTED_KEYWORDS = ("type", "enum", "properties", "items", "additionalProperties", "oneOf", "$ref")
 DEFINITIONS_PER_STEP = 20  # definitions processed before yielding to the event loop
 
 
-def kinds_of(resources: Iterable[Resource]) -> dict[str, str]:
+def definition_names_by_kind(resources: Iterable[Resource]) -> dict[str, str]:
     """Return the definition name for each "apiVersion/Kind" that the resources and their subresources use."""
     names: dict[str, str] = {}
     for resource in resources:
@@ -30,40 +30,42 @@ def kinds_of(resources: Iterable[Resource]) -> dict[str, str]:
     return names
 
 
-def definitions_of(names: Iterable[str], is_v2: bool) -> Steps[dict[str, Any]]:
+def collect_definitions(names: Iterable[str], is_v2: bool) -> Steps[dict[str, Any]]:
     """Return the named upstream definitions and all that they reference, sorted by name."""
-    full, found, waiting = read_full(), {}, list(names)
+    full, found, waiting = read_full_definitions(), {}, list(names)
     while waiting:
         name = waiting.pop()
         if name in found or name not in full:
             continue
-        made = plain(msgspec.json.decode(full[name]), DEFINITIONS if is_v2 else SCHEMAS, waiting)
-        found[name] = _v2(made) if is_v2 else made
+        made = to_openapi_schema(msgspec.json.decode(full[name]), V2_REF_PREFIX if is_v2 else V3_REF_PREFIX, waiting)
+        found[name] = _to_v2_schema(made) if is_v2 else made
         if len(found) % DEFINITIONS_PER_STEP == 0:
             yield
     return dict(sorted(found.items()))
 
 
-def plain(source: dict[str, Any], prefix: str, references: list[str]) -> dict[str, Any]:
+def to_openapi_schema(source: dict[str, Any], prefix: str, references: list[str]) -> dict[str, Any]:
     """Convert a JSON Schema to OpenAPI, with a single non-null type. Append referenced names to `references`."""
-    target = {key: value for key, value in source.items() if key not in _LEFT_OUT}
+    target = {key: value for key, value in source.items() if key not in _OMITTED_KEYWORDS}
     if name := ref_name(source):
         references.append(name)
         reference = {"$ref": prefix + name}
         return {**target, "allOf": [reference]} if target else reference
-    if kind := plain_type(source):
+    if kind := non_null_type(source):
         target["type"] = kind
     if "properties" in source:
-        target["properties"] = {key: plain(value, prefix, references) for key, value in source["properties"].items()}
+        target["properties"] = {
+            key: to_openapi_schema(value, prefix, references) for key, value in source["properties"].items()
+        }
     for key in ("items", "additionalProperties"):
         if key in source:
-            target[key] = plain(source[key], prefix, references)
+            target[key] = to_openapi_schema(source[key], prefix, references)
     if "oneOf" in source:
-        target["oneOf"] = [plain(part, prefix, references) for part in source["oneOf"]]
+        target["oneOf"] = [to_openapi_schema(part, prefix, references) for part in source["oneOf"]]
     return target
 
 
-def _v2(source: dict[str, Any]) -> dict[str, Any]:
+def _to_v2_schema(source: dict[str, Any]) -> dict[str, Any]:
     """Convert a v3 schema to v2, which puts a description beside a $ref and has no oneOf (Quantity, IntOrString)."""
     target = {key: value for key, value in source.items() if key not in ("allOf", "oneOf")}
     for part in source.get("allOf", ()):
@@ -71,8 +73,8 @@ def _v2(source: dict[str, Any]) -> dict[str, Any]:
     if "oneOf" in source:
         target["type"] = "string"
     if "properties" in source:
-        target["properties"] = {key: _v2(value) for key, value in source["properties"].items()}
+        target["properties"] = {key: _to_v2_schema(value) for key, value in source["properties"].items()}
     for key in ("items", "additionalProperties"):
         if isinstance(source.get(key), dict):
-            target[key] = _v2(source[key])
+            target[key] = _to_v2_schema(source[key])
     return target

@@ -9,10 +9,10 @@ from typing import Any, NamedTuple
 
 GroupVersion = tuple[str, str]
 
-REGISTRATION = "apiregistration.k8s.io"  # has no APIService and always comes first
-METRICS = "metrics.k8s.io"
-_GROUPS = {
-    REGISTRATION: 20_000,
+API_REGISTRATION_GROUP = "apiregistration.k8s.io"  # has no APIService and always comes first
+METRICS_GROUP = "metrics.k8s.io"
+_GROUP_PRIORITIES = {
+    API_REGISTRATION_GROUP: 20_000,
     "": 18_000,
     "apps": 17_800,
     "events.k8s.io": 17_750,
@@ -33,16 +33,16 @@ _GROUPS = {
     "discovery.k8s.io": 16_200,
     "resource.k8s.io": 16_200,
     "flowcontrol.apiserver.k8s.io": 16_100,
-    METRICS: 100,  # the same as metrics-server
+    METRICS_GROUP: 100,  # the same as metrics-server
 }
-_VERSIONS = {
+_VERSION_PRIORITIES = {
     ("", "v1"): 1,
     ("autoscaling", "v2"): 30,
     ("flowcontrol.apiserver.k8s.io", "v1"): 21,
     ("resource.k8s.io", "v1"): 21,
-    (METRICS, "v1beta1"): 100,
+    (METRICS_GROUP, "v1beta1"): 100,
 }
-_USUAL_VERSION = 15
+_DEFAULT_VERSION_PRIORITY = 15
 
 
 class Priority(NamedTuple):
@@ -52,17 +52,17 @@ class Priority(NamedTuple):
     version: int
 
 
-CUSTOM = Priority(1_000, 100)  # for all CRD versions
+CUSTOM_RESOURCE_PRIORITY = Priority(1_000, 100)  # for all CRD versions
 
 
 def default_priority(group: str, version: str) -> Priority:
     """Return the priority to use if no APIService specifies one for the group version."""
-    if group not in _GROUPS:
-        return CUSTOM
-    return Priority(_GROUPS[group], _VERSIONS.get((group, version), _USUAL_VERSION))
+    if group not in _GROUP_PRIORITIES:
+        return CUSTOM_RESOURCE_PRIORITY
+    return Priority(_GROUP_PRIORITIES[group], _VERSION_PRIORITIES.get((group, version), _DEFAULT_VERSION_PRIORITY))
 
 
-def in_order(found: Mapping[GroupVersion, Priority], by_api_service: bool = False) -> dict[str, list[str]]:
+def sort_by_priority(found: Mapping[GroupVersion, Priority], by_api_service: bool = False) -> dict[str, list[str]]:
     """Return the versions of each group, with groups and versions in descending priority.
 
     A group has the highest priority of its versions. Ties are broken by group name or, with `by_api_service`, by
@@ -75,11 +75,11 @@ def in_order(found: Mapping[GroupVersion, Priority], by_api_service: bool = Fals
         place = (-priority.group, f"{version}.{group}" if by_api_service else group)
         places[group] = min(place, places.get(group, place))
     for group, known in versions.items():
-        known.sort(key=lambda version: (-found[group, version].version, version_order(version)))
+        known.sort(key=lambda version: (-found[group, version].version, version_sort_key(version)))
     return {group: versions[group] for group in sorted(versions, key=places.__getitem__)}
 
 
-def version_order(version: str) -> tuple[Any, ...]:
+def version_sort_key(version: str) -> tuple[Any, ...]:
     """Return a sort key for Kubernetes version priority: v2, v1, v1beta2, v1beta1, v1alpha1, then all others."""
     stage, numbers = "", []
     if version.startswith("v"):

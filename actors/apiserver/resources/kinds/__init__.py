@@ -3,6 +3,6 @@
 pods/, workloads/, networking/, storage/, devices/     Pods, workloads, Services, volumes, DRA
 access/, admission/                                    RBAC, reviews, certificates, webhooks, policies
 cluster, configuration, event                          Namespace, Node, Lease, ConfigMap, Secret, ServiceAccount, Event
-with_status                                            the base strategy for kinds with a status subresource
-conditions, scale                                      condition validation and the scale subresource
+status_strategy                                        the base strategy for kinds with a status subresource
+scale                                                  the scale subresource
 """

@@ -1,14 +1,14 @@
-"""Defaulting and validation for Namespaces, Nodes and Leases."""
+"""Defaulting and validation for Namespaces, Nodes, Leases and RuntimeClasses."""
 
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_taints, validate_tolerations
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import DEPRECATED_LABELS
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
-from kubus.actors.apiserver.resources.validation.metadata import validate_finalizer
+from kubus.actors.apiserver.resources.validation.metadata import validate_finalizers
 from kubus.api import names
 from kubus.api.errors import Cause
 
@@ -16,14 +16,14 @@ from kubus.api.errors import Cause
 class RuntimeClassStrategy(Strategy):
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         handler = obj.get("handler", "")
-        causes = field.messages("handler", handler, names.dns_label(handler)) if handler else []
+        causes = field.to_causes("handler", handler, names.dns_label(handler)) if handler else []
         for name, amount in ((obj.get("overhead") or {}).get("podFixed") or {}).items():
             causes += validate_non_negative_quantity(amount, f"overhead.podFixed[{name}]")
         scheduling = obj.get("scheduling") or {}
         for key, value in (scheduling.get("nodeSelector") or {}).items():
             at = "scheduling.nodeSelector"
-            causes += field.messages(at, key, names.qualified_name(key))
-            causes += field.messages(at, value, names.label_value(value))
+            causes += field.to_causes(at, key, names.qualified_name(key))
+            causes += field.to_causes(at, value, names.label_value(value))
         return causes + validate_tolerations(scheduling.get("tolerations"), "scheduling.tolerations")
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
@@ -35,10 +35,10 @@ class RuntimeClassStrategy(Strategy):
         return [] if after == before else [field.immutable("handler", after)]
 
 
-NAME_LABEL = "kubernetes.io/metadata.name"
+NAMESPACE_NAME_LABEL = "kubernetes.io/metadata.name"
 
 
-class NamespaceStrategy(WithStatus):
+class NamespaceStrategy(StatusSubresourceStrategy):
     """The strategy for Namespaces. Only the finalize subresource can change spec.finalizers."""
 
     tracks_generation = False
@@ -49,7 +49,7 @@ class NamespaceStrategy(WithStatus):
     def default(self, obj: dict[str, Any]) -> None:
         """Set the kubernetes.io/metadata.name label, overriding any value from the client."""
         if name := obj["metadata"].get("name"):
-            obj["metadata"]["labels"] = {**(obj["metadata"].get("labels") or {}), NAME_LABEL: name}
+            obj["metadata"]["labels"] = {**(obj["metadata"].get("labels") or {}), NAMESPACE_NAME_LABEL: name}
 
     def initial_status(self, obj: dict[str, Any]) -> dict[str, Any]:
         return {"phase": "Active"}
@@ -71,10 +71,10 @@ class NamespaceStrategy(WithStatus):
         obj.setdefault("spec", {})
 
     def validate_subresource_update(self, subresource: str, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        return validate_finalizer(obj["spec"].get("finalizers"), "spec.finalizers")
+        return validate_finalizers(obj["spec"].get("finalizers"), "spec.finalizers")
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
-        return validate_finalizer((obj.get("spec") or {}).get("finalizers"), "spec.finalizers")
+        return validate_finalizers((obj.get("spec") or {}).get("finalizers"), "spec.finalizers")
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         phase = obj["status"].get("phase")
@@ -87,7 +87,7 @@ class NamespaceStrategy(WithStatus):
         return []
 
 
-class NodeStrategy(WithStatus):
+class NodeStrategy(StatusSubresourceStrategy):
     """The strategy for Nodes. The status is kept on create, because kubelets register with one."""
 
     tracks_generation = False
@@ -113,7 +113,7 @@ class NodeStrategy(WithStatus):
         causes = validate_taints(spec.get("taints"), "spec.taints")
         blocks = spec.get("podCIDRs") or []
         for i, block in enumerate(blocks):
-            causes += field.messages(f"spec.podCIDRs[{i}]", block, names.cidr(block))
+            causes += field.to_causes(f"spec.podCIDRs[{i}]", block, names.cidr(block))
         if blocks and spec.get("podCIDR") != blocks[0]:
             causes.append(field.invalid("spec.podCIDRs", blocks, "first value must match `podCIDR`"))
         families = [":" in block for block in blocks]

@@ -15,14 +15,14 @@ from kubus.api.errors import Cause
 
 MAX_DATA_BYTES = 1024 * 1024  # upstream limit on the total size of the values in a ConfigMap or Secret
 
-_NEEDED_KEYS = {
+_REQUIRED_KEYS_BY_SECRET_TYPE = {
     "kubernetes.io/dockercfg": (".dockercfg",),
     "kubernetes.io/dockerconfigjson": (".dockerconfigjson",),
     "kubernetes.io/ssh-auth": ("ssh-privatekey",),
     "kubernetes.io/tls": ("tls.crt", "tls.key"),
 }
-_ENFORCE_MOUNTABLE = "kubernetes.io/enforce-mountable-secrets"
-_SERVICE_ACCOUNT_NAME = "kubernetes.io/service-account.name"
+_ENFORCE_MOUNTABLE_ANNOTATION = "kubernetes.io/enforce-mountable-secrets"
+_SERVICE_ACCOUNT_ANNOTATION = "kubernetes.io/service-account.name"
 
 
 def _validate_immutable_data(obj: dict[str, Any], old: dict[str, Any], parts: tuple[str, ...]) -> list[Cause]:
@@ -34,7 +34,7 @@ def _validate_immutable_data(obj: dict[str, Any], old: dict[str, Any], parts: tu
     return causes + [field.forbidden(part, detail) for part in parts if (obj.get(part) or {}) != (old.get(part) or {})]
 
 
-def _size_of_base64(text: str) -> int:
+def _base64_decoded_size(text: str) -> int:
     return len(text) // 4 * 3 - text.count("=", -2)
 
 
@@ -44,14 +44,14 @@ class ConfigMapStrategy(Strategy):
         causes, size = [], 0
         for key, value in data.items():
             if wrong := names.config_key(key):
-                causes += field.messages(f"data[{key}]", key, wrong)
+                causes += field.to_causes(f"data[{key}]", key, wrong)
             if key in binary:
                 causes.append(field.invalid(f"data[{key}]", key, "duplicate of key present in binaryData"))
             size += len(value) if value.isascii() else len(value.encode())
         for key, value in binary.items():
             if wrong := names.config_key(key):
-                causes += field.messages(f"binaryData[{key}]", key, wrong)
-            size += _size_of_base64(value or "")
+                causes += field.to_causes(f"binaryData[{key}]", key, wrong)
+            size += _base64_decoded_size(value or "")
         if size > MAX_DATA_BYTES:
             causes.append(field.too_long("", MAX_DATA_BYTES))
         return causes
@@ -75,22 +75,24 @@ class SecretStrategy(Strategy):
         causes, size = [], 0
         for key, value in data.items():
             if wrong := names.config_key(key):
-                causes += field.messages(f"data[{key}]", key, wrong)
-            size += _size_of_base64(value or "")
+                causes += field.to_causes(f"data[{key}]", key, wrong)
+            size += _base64_decoded_size(value or "")
         if size > MAX_DATA_BYTES:
             causes.append(field.too_long("data", MAX_DATA_BYTES))
         return causes + self._validate_type(obj, obj["type"], data)
 
     def _validate_type(self, obj: dict[str, Any], kind: str, data: dict[str, str]) -> list[Cause]:
-        causes = [field.required(f"data[{key}]") for key in _NEEDED_KEYS.get(kind, ()) if key not in data]
+        causes = [
+            field.required(f"data[{key}]") for key in _REQUIRED_KEYS_BY_SECRET_TYPE.get(kind, ()) if key not in data
+        ]
         if kind == "kubernetes.io/service-account-token":
             annotations = obj["metadata"].get("annotations") or {}
-            if not annotations.get(_SERVICE_ACCOUNT_NAME):
-                causes.append(field.required(f"metadata.annotations[{_SERVICE_ACCOUNT_NAME}]"))
+            if not annotations.get(_SERVICE_ACCOUNT_ANNOTATION):
+                causes.append(field.required(f"metadata.annotations[{_SERVICE_ACCOUNT_ANNOTATION}]"))
         if kind == "kubernetes.io/basic-auth" and not data.keys() & {"username", "password"}:
             causes += [field.required("data[username]"), field.required("data[password]")]
         for key in (".dockercfg", ".dockerconfigjson"):
-            if key in _NEEDED_KEYS.get(kind, ()) and key in data and not _is_json(data[key]):
+            if key in _REQUIRED_KEYS_BY_SECRET_TYPE.get(kind, ()) and key in data and not _is_json(data[key]):
                 causes.append(field.invalid(f"data[{key}]", "<secret contents redacted>", "must be valid JSON"))
         return causes
 
@@ -136,7 +138,7 @@ class ServiceAccountStrategy(Strategy):
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
         annotations = obj["metadata"].get("annotations") or {}
-        if annotations.get(_ENFORCE_MOUNTABLE) != "true":
+        if annotations.get(_ENFORCE_MOUNTABLE_ANNOTATION) != "true":
             return []
         detail = "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets"
-        return [f"metadata.annotations[{_ENFORCE_MOUNTABLE}]: {detail}"]
+        return [f"metadata.annotations[{_ENFORCE_MOUNTABLE_ANNOTATION}]: {detail}"]

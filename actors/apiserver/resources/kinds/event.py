@@ -10,8 +10,8 @@ from kubus.api.errors import Cause
 MAX_NOTE_BYTES = 1024
 MAX_FIELD_CHARS = 128  # of reason, action and reportingInstance
 
-_TYPES = ("Normal", "Warning")
-_RENAMED = {  # events.k8s.io/v1 field -> core/v1 field
+_EVENT_TYPES = ("Normal", "Warning")
+_CORE_FIELD_NAMES = {  # events.k8s.io/v1 field -> core/v1 field
     "regarding": "involvedObject", "note": "message", "reportingController": "reportingComponent",
     "deprecatedSource": "source", "deprecatedFirstTimestamp": "firstTimestamp",
     "deprecatedLastTimestamp": "lastTimestamp", "deprecatedCount": "count",
@@ -20,21 +20,21 @@ _IMMUTABLE_FIELDS = (  # excludes `note`, which a conformance test patches
     "action", "deprecatedCount", "deprecatedFirstTimestamp", "deprecatedLastTimestamp", "deprecatedSource", "eventTime",
     "reason", "regarding", "related", "reportingController", "reportingInstance", "type",
 )  # fmt: skip
-_TO_NEW = {core: new for new, core in _RENAMED.items()}
-_NOT_OMITTED = {"reportingComponent": "", "reportingInstance": ""}  # Go writes them even when empty
+_EVENTS_V1_FIELD_NAMES = {core: new for new, core in _CORE_FIELD_NAMES.items()}
+_ALWAYS_SERIALIZED_FIELDS = {"reportingComponent": "", "reportingInstance": ""}  # Go writes them even when empty
 
 
-def _to_stored(event: dict[str, Any]) -> dict[str, Any]:
-    core = {_RENAMED.get(name, name): value for name, value in event.items()}
+def _to_core_event(event: dict[str, Any]) -> dict[str, Any]:
+    core = {_CORE_FIELD_NAMES.get(name, name): value for name, value in event.items()}
     return {**core, "apiVersion": "v1"}
 
 
-def _from_stored(event: dict[str, Any]) -> dict[str, Any]:
-    new = {_TO_NEW.get(name, name): value for name, value in event.items()}
+def _from_core_event(event: dict[str, Any]) -> dict[str, Any]:
+    new = {_EVENTS_V1_FIELD_NAMES.get(name, name): value for name, value in event.items()}
     return {**new, "apiVersion": "events.k8s.io/v1"}
 
 
-AS_CORE = Conversion("", "v1", _to_stored, _from_stored)
+CORE_EVENT_CONVERSION = Conversion("", "v1", _to_core_event, _from_core_event)
 
 
 def _validate_namespace(obj: dict[str, Any], regarding: str) -> list[Cause]:
@@ -51,7 +51,7 @@ class EventStrategy(Strategy):
     regarding, controller, note = "involvedObject", "reportingComponent", "message"
 
     def default(self, obj: dict[str, Any]) -> None:
-        for name, value in _NOT_OMITTED.items():
+        for name, value in _ALWAYS_SERIALIZED_FIELDS.items():
             obj.setdefault(name, value)
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
@@ -66,20 +66,20 @@ class EventStrategy(Strategy):
         if not controller:
             causes.append(field.required(self.controller))
         else:
-            causes += field.messages(self.controller, controller, names.qualified_name(controller))
+            causes += field.to_causes(self.controller, controller, names.qualified_name(controller))
         for name in ("reportingInstance", "action", "reason"):
             value = obj.get(name, "")
             if not value:
                 causes.append(field.required(name))
             elif len(value) > MAX_FIELD_CHARS:
                 causes.append(field.invalid(name, value, f"can have at most {MAX_FIELD_CHARS} characters"))
-        causes += field.one_of("type", obj.get("type", ""), _TYPES)
+        causes += field.one_of("type", obj.get("type", ""), _EVENT_TYPES)
         if len(obj.get(self.note, "").encode()) > MAX_NOTE_BYTES:
             causes.append(field.invalid(self.note, "", f"can have at most {MAX_NOTE_BYTES} bytes"))
         return causes
 
 
-class NewEventStrategy(EventStrategy):
+class EventsV1Strategy(EventStrategy):
     """The strategy for events.k8s.io/v1 Events."""
 
     regarding, controller, note = "regarding", "reportingController", "note"

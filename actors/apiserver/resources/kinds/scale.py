@@ -7,7 +7,7 @@ from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors
 from kubus.api.errors import Cause
 
-_OPERATORS = {"In": "in", "NotIn": "notin"}
+_SELECTOR_OPERATOR_FORMATS = {"In": "in", "NotIn": "notin"}
 
 
 def to_scale(resource: Resource, obj: dict[str, Any]) -> dict[str, Any]:
@@ -21,7 +21,7 @@ def to_scale(resource: Resource, obj: dict[str, Any]) -> dict[str, Any]:
         "apiVersion": "autoscaling/v1",
         "metadata": {name: metadata[name] for name in kept if name in metadata},
         "spec": {"replicas": spec.get("replicas", 0)},
-        "status": {"replicas": status.get("replicas", 0), "selector": selector_text(spec.get("selector"))},
+        "status": {"replicas": status.get("replicas", 0), "selector": format_selector(spec.get("selector"))},
     }
 
 
@@ -42,7 +42,7 @@ def apply_scale(resource: Resource, obj: dict[str, Any], scale: dict[str, Any]) 
     return changed
 
 
-def selector_text(selector: dict[str, Any] | None) -> str:
+def format_selector(selector: dict[str, Any] | None) -> str:
     """Format a LabelSelector or a plain label map as a string such as `app=web,tier in (a,b)`."""
     if not selector:
         return ""
@@ -51,8 +51,10 @@ def selector_text(selector: dict[str, Any] | None) -> str:
     terms = [f"{key}={value}" for key, value in sorted((selector.get("matchLabels") or {}).items())]
     for expression in selector.get("matchExpressions") or ():
         key, operator = expression["key"], expression["operator"]
-        if operator in _OPERATORS:
-            terms.append(f"{key} {_OPERATORS[operator]} ({','.join(sorted(expression.get('values') or ()))})")
+        if operator in _SELECTOR_OPERATOR_FORMATS:
+            terms.append(
+                f"{key} {_SELECTOR_OPERATOR_FORMATS[operator]} ({','.join(sorted(expression.get('values') or ()))})"
+            )
         else:
             terms.append(key if operator == "Exists" else f"!{key}")
     return ",".join(terms)

@@ -18,9 +18,9 @@ import orjson
 
 MAX_COPIED_BYTES = 3 * 1024 * 1024  # total per patch; copying copies would otherwise grow exponentially
 
-_INDEX = re.compile(r"[+-]?[0-9]+")
+_INDEX_PATTERN = re.compile(r"[+-]?[0-9]+")
 _MAX_INDEX_CHARS = 100  # allows leading zeros but bounds the parsing time
-_MISSING = "missing value"
+_MISSING_VALUE_MESSAGE = "missing value"
 
 Operation = dict[str, Any]
 
@@ -49,19 +49,19 @@ class _Patcher:
         self._copied_bytes = 0
 
     def add(self, operation: Operation) -> None:
-        path = _pointer(operation, "path", "add operation failed to decode path")
+        path = _read_pointer(operation, "path", "add operation failed to decode path")
         container, key = self._find(path, f'add operation does not apply: doc is missing path: "{path}"')
         with _error_context(f"error in add for path: '{path}'"):
-            _add(container, key, operation.get("value"))
+            _add_member(container, key, operation.get("value"))
 
     def remove(self, operation: Operation) -> None:
-        path = _pointer(operation, "path", "remove operation failed to decode path")
+        path = _read_pointer(operation, "path", "remove operation failed to decode path")
         container, key = self._find(path, f'remove operation does not apply: doc is missing path: "{path}"')
         with _error_context(f"error in remove for path: '{path}'"):
-            _remove(container, key)
+            _remove_member(container, key)
 
     def replace(self, operation: Operation) -> None:
-        path = _pointer(operation, "path", "replace operation failed to decode path")
+        path = _read_pointer(operation, "path", "replace operation failed to decode path")
         value = operation.get("value")
         if not path:
             if type(value) not in (dict, list):
@@ -72,39 +72,39 @@ class _Patcher:
         try:
             container[key if type(container) is dict else _list_index(container, key)] = value
         except JsonPatchError:
-            why = f"replace operation does not apply: doc is missing key: {path}: {_MISSING}"
+            why = f"replace operation does not apply: doc is missing key: {path}: {_MISSING_VALUE_MESSAGE}"
             raise JsonPatchError(why) from None
 
     def move(self, operation: Operation) -> None:
-        source = _pointer(operation, "from", "move operation failed to decode from")
+        source = _read_pointer(operation, "from", "move operation failed to decode from")
         container, key = self._find(source, f"move operation does not apply: doc is missing from path: {source}")
         with _error_context(f"error in move for path: '{key}'"):
-            value = _get(container, key)
-            _remove(container, key)
-        path = _pointer(operation, "path", "move operation failed to decode path")
+            value = _get_member(container, key)
+            _remove_member(container, key)
+        path = _read_pointer(operation, "path", "move operation failed to decode path")
         container, key = self._find(path, f"move operation does not apply: doc is missing destination path: {path}")
         with _error_context(f"error in move for path: '{path}'"):
-            _add(container, key, value)
+            _add_member(container, key, value)
 
     def copy(self, operation: Operation) -> None:
-        source = _pointer(operation, "from", "copy operation failed to decode from")
+        source = _read_pointer(operation, "from", "copy operation failed to decode from")
         container, key = self._find(source, f"copy operation does not apply: doc is missing from path: {source}")
         with _error_context(f"error in copy for from: '{source}'"):
-            value = _get(container, key)
-        path = _pointer(operation, "path", "copy operation failed to decode path")
+            value = _get_member(container, key)
+        path = _read_pointer(operation, "path", "copy operation failed to decode path")
         container, key = self._find(path, f"copy operation does not apply: doc is missing destination path: {path}")
-        copied = self._copy_of(value)
+        copied = self._copy_within_limit(value)
         with _error_context("error while adding value during copy"):
-            _add(container, key, copied)
+            _add_member(container, key, copied)
 
     def test(self, operation: Operation) -> None:
-        path = _pointer(operation, "path", "test operation failed to decode path")
+        path = _read_pointer(operation, "path", "test operation failed to decode path")
         found = self.document
         if path:
             container, key = self._find(path, f"test operation does not apply: is missing path: {path}")
             with _error_context(f"error in test for path: '{path}'"):
-                found = _get(container, key)
-        if _text(found) != _text(operation.get("value")):
+                found = _get_member(container, key)
+        if _to_sorted_json(found) != _to_sorted_json(operation.get("value")):
             raise JsonPatchError(f"testing value {path} failed: test failed")
 
     def _find(self, path: str, missing: str) -> tuple[Any, str]:
@@ -113,17 +113,17 @@ class _Patcher:
         container = self.document
         try:
             for part in parts[:-1]:
-                container = _get(container, _key(part))
+                container = _get_member(container, _unescape_segment(part))
         except JsonPatchError:
             container = None
         if not parts or type(container) not in (dict, list):
-            raise JsonPatchError(f"{missing}: {_MISSING}")
-        return container, _key(parts[-1])
+            raise JsonPatchError(f"{missing}: {_MISSING_VALUE_MESSAGE}")
+        return container, _unescape_segment(parts[-1])
 
-    def _copy_of(self, value: Any) -> Any:
+    def _copy_within_limit(self, value: Any) -> Any:
         if value is None:
             return None
-        text = _text(value)
+        text = _to_sorted_json(value)
         self._copied_bytes += len(text)
         if self._copied_bytes > MAX_COPIED_BYTES:
             raise JsonPatchError(
@@ -152,29 +152,29 @@ def _error_context(where: str) -> Iterator[None]:
         raise JsonPatchError(f"{where}: {error}") from None
 
 
-def _pointer(operation: Operation, name: str, failed: str) -> str:
+def _read_pointer(operation: Operation, name: str, failed: str) -> str:
     pointer = operation.get(name)
     if type(pointer) is not str:
-        raise JsonPatchError(f"{failed}: {_MISSING}")
+        raise JsonPatchError(f"{failed}: {_MISSING_VALUE_MESSAGE}")
     return pointer
 
 
-def _key(part: str) -> str:
+def _unescape_segment(part: str) -> str:
     """Unescape a JSON Pointer segment."""
     return part.replace("~1", "/").replace("~0", "~") if "~" in part else part
 
 
-def _text(value: Any) -> bytes:
+def _to_sorted_json(value: Any) -> bytes:
     return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
 
 
-def _get(container: Any, key: str) -> Any:
+def _get_member(container: Any, key: str) -> Any:
     if type(container) is dict:
         return container.get(key)
     return container[_list_index(container, key)] if type(container) is list else None
 
 
-def _add(container: Any, key: str, value: Any) -> None:
+def _add_member(container: Any, key: str, value: Any) -> None:
     if type(container) is dict:
         container[key] = value
     elif key == "-":
@@ -183,18 +183,18 @@ def _add(container: Any, key: str, value: Any) -> None:
         container.insert(_list_index(container, key, more=1), value)
 
 
-def _remove(container: Any, key: str) -> None:
+def _remove_member(container: Any, key: str) -> None:
     if type(container) is list:
         del container[_list_index(container, key)]
     elif key in container:
         del container[key]
     else:
-        raise JsonPatchError(f"Unable to remove nonexistent key: {key}: {_MISSING}")
+        raise JsonPatchError(f"Unable to remove nonexistent key: {key}: {_MISSING_VALUE_MESSAGE}")
 
 
 def _list_index(items: list, key: str, more: int = 0) -> int:
     """Convert a path segment to a list index. `more` is 1 if the position after the last item is also valid."""
-    if not _INDEX.fullmatch(key):
+    if not _INDEX_PATTERN.fullmatch(key):
         raise JsonPatchError(f"value was not a proper array index: '{key}'")
     place = int(key) if len(key) <= _MAX_INDEX_CHARS else len(items) + 2
     length = len(items) + more

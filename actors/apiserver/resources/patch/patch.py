@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.resources import schema
-from kubus.actors.apiserver.resources.apply.request import MEDIA_TYPE as APPLY_PATCH
+from kubus.actors.apiserver.resources.apply.request import APPLY_MEDIA_TYPE as APPLY_PATCH
 from kubus.actors.apiserver.resources.patch import json_patch, strategic
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema.shapes import Struct, TypeMismatchError
@@ -24,17 +24,17 @@ MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
 MAX_JSON_PATCH_OPERATIONS = 10_000  # upstream limit; larger patches fail with RequestEntityTooLarge
-_OPERATION_TEXTS = ("op", "path", "from")
+_OPERATION_STRING_FIELDS = ("op", "path", "from")
 
 
 def apply_patch(
     resource: Resource, current: dict[str, Any], patch: bytes, content_type: str, field_validation: str = decode.WARN
 ) -> tuple[dict[str, Any], list[str]]:
     """Return (patched object, warnings). `current` is not changed."""
-    return apply_patch_as(resource.api_version, resource.kind, current, patch, content_type, field_validation)
+    return apply_patch_for_kind(resource.api_version, resource.kind, current, patch, content_type, field_validation)
 
 
-def apply_patch_as(
+def apply_patch_for_kind(
     api_version: str,
     kind: str,
     current: dict[str, Any],
@@ -45,37 +45,39 @@ def apply_patch_as(
     """Like `apply_patch`, but for an explicit kind, such as the Scale of a subresource."""
     decode.check_field_validation(field_validation)
     media = content_type.partition(";")[0].strip().lower()
-    shape = schema.of_kind(api_version, kind)
+    shape = schema.shape_for_kind(api_version, kind)
     merges = isinstance(shape, Struct)
     supported = (JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH) if merges else (JSON_PATCH, MERGE_PATCH)
     if media not in supported:
-        raise _unsupported(supported)
-    data, complaints = _parse(patch, field_validation != decode.IGNORE)
+        raise _unsupported_media_type_error(supported)
+    data, complaints = _parse_patch(patch, field_validation != decode.IGNORE)
     if media == JSON_PATCH:
         complaints = _check_operations(data, field_validation) + [f"json patch {text}" for text in complaints]
-        patched = _json_patch(orjson.loads(orjson.dumps(current)), data or [])
+        patched = _apply_json_patch(orjson.loads(orjson.dumps(current)), data or [])
     elif media == MERGE_PATCH:
-        patched = merge_patch(_copy_to_merge(current), _as_object(data))
+        patched = merge_patch(_copy_without_managed_fields(current), _require_object(data))
     else:
-        patched = _strategic_patch(_copy_to_merge(current), _as_object({} if data is None else data), shape)
+        patched = _apply_strategic_patch(
+            _copy_without_managed_fields(current), _require_object({} if data is None else data), shape
+        )
         patched["kind"], patched["apiVersion"] = kind, api_version  # a patch cannot change these
-    return _decoded(patched, api_version, kind, field_validation, complaints)
+    return _decode_patched_object(patched, api_version, kind, field_validation, complaints)
 
 
-def _copy_to_merge(obj: dict[str, Any]) -> dict[str, Any]:
+def _copy_without_managed_fields(obj: dict[str, Any]) -> dict[str, Any]:
     """Copy an object without managedFields, to save work. Field tracking restores them if the result has none."""
     metadata = {name: part for name, part in obj["metadata"].items() if name != "managedFields"}
     return orjson.loads(orjson.dumps({**obj, "metadata": metadata}))
 
 
-def _unsupported(supported: tuple[str, ...]) -> ApiError:
+def _unsupported_media_type_error(supported: tuple[str, ...]) -> ApiError:
     return errors.unsupported_media_type(
         "the body of the request was in an unknown format - accepted media types include: "
         + ", ".join((*supported, APPLY_PATCH))
     )
 
 
-def _parse(patch: bytes, want_duplicates: bool) -> tuple[Any, list[str]]:
+def _parse_patch(patch: bytes, want_duplicates: bool) -> tuple[Any, list[str]]:
     try:
         data, paths = bodies.parse_json(patch, want_duplicates)
     except bodies.MalformedBodyError as error:
@@ -83,7 +85,7 @@ def _parse(patch: bytes, want_duplicates: bool) -> tuple[Any, list[str]]:
     return data, [f'duplicate field "{path}"' for path in paths]
 
 
-def _as_object(patch: Any) -> dict[str, Any]:
+def _require_object(patch: Any) -> dict[str, Any]:
     if type(patch) is not dict:
         raise errors.bad_request("error decoding patch: the patch must be an object")
     return patch
@@ -112,11 +114,11 @@ def _without_nulls(value: Any) -> Any:
     return [_without_nulls(part) for part in value] if type(value) is list else value
 
 
-def _strategic_patch(current: dict[str, Any], patch: dict[str, Any], shape: Any) -> dict[str, Any]:
+def _apply_strategic_patch(current: dict[str, Any], patch: dict[str, Any], shape: Any) -> dict[str, Any]:
     try:
         return strategic.merge(current, patch, shape)
     except strategic.PatchMergeError as error:
-        raise _unprocessable(str(error)) from error
+        raise _unprocessable_error(str(error)) from error
     except strategic.InvalidPatchError as error:
         raise errors.bad_request(str(error)) from error
 
@@ -136,25 +138,25 @@ def _check_operations(operations: Any, field_validation: str) -> list[str]:
     unknown = []
     for i, operation in enumerate(operations):
         for name, value in (operation or {}).items():
-            if name in _OPERATION_TEXTS and type(value) not in (str, type(None)):
+            if name in _OPERATION_STRING_FIELDS and type(value) not in (str, type(None)):
                 raise errors.bad_request(f"error decoding patch: {name} of operation {i} must be a string")
-            if name not in _OPERATION_TEXTS and name != "value":
+            if name not in _OPERATION_STRING_FIELDS and name != "value":
                 unknown.append(f'json patch unknown field "[{i}].{name}"')
     return unknown
 
 
-def _json_patch(current: dict[str, Any], operations: list[dict[str, Any] | None]) -> Any:
+def _apply_json_patch(current: dict[str, Any], operations: list[dict[str, Any] | None]) -> Any:
     try:
         return json_patch.apply(current, [operation or {} for operation in operations])
     except json_patch.JsonPatchError as error:
-        raise _unprocessable(str(error)) from error
+        raise _unprocessable_error(str(error)) from error
 
 
-def _unprocessable(why: str) -> ApiError:
+def _unprocessable_error(why: str) -> ApiError:
     return ApiError(422, "Invalid", f"the server rejected our request due to an error in our request: {why}")
 
 
-def _decoded(
+def _decode_patched_object(
     patched: Any, api_version: str, kind: str, field_validation: str, complaints: list[str]
 ) -> tuple[dict[str, Any], list[str]]:
     """Decode a patch result and return (object, warnings). Raises ApiError (Invalid) if it does not match the kind."""

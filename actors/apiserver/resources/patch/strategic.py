@@ -13,10 +13,10 @@ import orjson
 from kubus.actors.apiserver.resources.schema.shapes import Field, ListOf, MapOf, Shape, Struct
 from kubus.actors.apiserver.resources.validation.field import format_truncated, go_format
 
-PATCH = "$patch"
+PATCH_DIRECTIVE = "$patch"
 RETAIN_KEYS = "$retainKeys"
-DELETE_FROM = "$deleteFromPrimitiveList/"
-SET_ORDER = "$setElementOrder/"
+DELETE_FROM_LIST_PREFIX = "$deleteFromPrimitiveList/"
+SET_ELEMENT_ORDER_PREFIX = "$setElementOrder/"
 
 
 class InvalidPatchError(ValueError):
@@ -30,32 +30,32 @@ class PatchMergeError(InvalidPatchError):
 def merge(original: dict[str, Any], patch: dict[str, Any], shape: Shape | None) -> dict[str, Any]:
     """Merge the patch into `original` in place and return the result. `shape` may be None. Raises InvalidPatchError."""
     patch = dict(patch)
-    directive = patch.pop(PATCH, None)
+    directive = patch.pop(PATCH_DIRECTIVE, None)
     if directive == "replace":
         return without_directives(patch)
     if directive == "delete":
         return {}
     if directive not in (None, "merge"):
-        raise _unknown_type(directive, {PATCH: directive, **patch})
+        raise _unknown_directive_error(directive, {PATCH_DIRECTIVE: directive, **patch})
     _retain_keys(original, patch)
     _merge_ordered_lists(original, patch, shape)
     for key, value in patch.items():
-        if key.startswith(DELETE_FROM):
-            _delete_primitives(original, key.removeprefix(DELETE_FROM), value)
+        if key.startswith(DELETE_FROM_LIST_PREFIX):
+            _delete_primitives(original, key.removeprefix(DELETE_FROM_LIST_PREFIX), value)
         elif value is None:
             original.pop(key, None)
         elif type(value) is not type(original.get(key)):
             original[key] = without_directives(value)
         elif type(value) is dict:
-            original[key] = merge_field(original[key], value, _field(shape, key))
+            original[key] = merge_field(original[key], value, _lookup_field(shape, key))
         elif type(value) is list:
-            original[key] = merge_list(original[key], value, _field(shape, key))
+            original[key] = merge_list(original[key], value, _lookup_field(shape, key))
         else:
             original[key] = value
     return original
 
 
-def _field(shape: Shape | None, key: str) -> Field | None:
+def _lookup_field(shape: Shape | None, key: str) -> Field | None:
     """Return the Field for a key. The values of a map have no merge strategy."""
     if isinstance(shape, Struct):
         return shape.resolved().fields.get(key)
@@ -92,12 +92,12 @@ def merge_list(original: list, patch: list, field: Field | None) -> list:
         if any(type(item) is list for item in patch):
             raise PatchMergeError("a merged list of scalars must not contain a list")
         merged = list(dict.fromkeys([*original, *patch]))
-        return _in_order(merged, patch, original, "")
+        return _sort_merged_items(merged, patch, original, "")
     item_shape = field.shape.item if isinstance(field.shape, ListOf) else None
-    return _merge_maps(original, patch, field.merge_key, item_shape)
+    return _merge_object_lists(original, patch, field.merge_key, item_shape)
 
 
-def _merge_maps(original: list[dict], patch: list[dict], key: str, shape: Shape | None) -> list[dict]:
+def _merge_object_lists(original: list[dict], patch: list[dict], key: str, shape: Shape | None) -> list[dict]:
     if not key:
         raise PatchMergeError("cannot merge lists of objects without a merge key")
     kept, changes = _apply_list_directives(original, patch, key)
@@ -106,14 +106,14 @@ def _merge_maps(original: list[dict], patch: list[dict], key: str, shape: Shape 
     merged = list(kept)
     places: dict[Hashable, int] = {}
     for i, item in enumerate(merged):
-        places.setdefault(_identity(item, key), i)
+        places.setdefault(_item_identity(item, key), i)
     for change in changes:
-        at = places.setdefault(_hashable(_key_of(change, key)), len(merged))
+        at = places.setdefault(_to_hashable(_merge_key_value(change, key)), len(merged))
         if at == len(merged):
             merged.append(without_directives(change))
         else:
             merged[at] = merge(merged[at], change, shape)
-    return _in_order(merged, changes, original, key)
+    return _sort_merged_items(merged, changes, original, key)
 
 
 def _apply_list_directives(original: list[dict], patch: list[dict], key: str) -> tuple[list[dict] | None, list[dict]]:
@@ -126,27 +126,27 @@ def _apply_list_directives(original: list[dict], patch: list[dict], key: str) ->
     for item in patch:
         if type(item) is not dict:
             raise PatchMergeError(f"a list merged by {key!r} contains an item that is not an object")
-        directive = item.get(PATCH)
+        directive = item.get(PATCH_DIRECTIVE)
         if directive == "delete":
-            deleted.add(_hashable(_key_of(item, key)))
+            deleted.add(_to_hashable(_merge_key_value(item, key)))
         elif directive == "replace":
             replace = True  # the items without a directive replace the whole list
         elif directive is None:
             changes.append(item)
         else:
-            raise _unknown_type(directive, item)
+            raise _unknown_directive_error(directive, item)
     if replace:
         return None, changes
-    return [item for item in original if _identity(item, key) not in deleted], changes
+    return [item for item in original if _item_identity(item, key) not in deleted], changes
 
 
-def _unknown_type(directive: Any, part: dict[str, Any]) -> PatchMergeError:
+def _unknown_directive_error(directive: Any, part: dict[str, Any]) -> PatchMergeError:
     return PatchMergeError(
         f"unknown patch type: {format_truncated(go_format, directive)} in map: {format_truncated(go_format, part)}"
     )
 
 
-def _key_of(item: Any, key: str) -> Any:
+def _merge_key_value(item: Any, key: str) -> Any:
     if type(item) is not dict or key not in item:
         raise PatchMergeError(f"map: {format_truncated(go_format, item)} does not contain declared merge key: {key}")
     return item[key]
@@ -154,16 +154,16 @@ def _key_of(item: Any, key: str) -> Any:
 
 def _delete_primitives(original: dict[str, Any], key: str, values: Any) -> None:
     if type(values) is not list:
-        raise InvalidPatchError(f"{DELETE_FROM}{key} must be a list")
+        raise InvalidPatchError(f"{DELETE_FROM_LIST_PREFIX}{key} must be a list")
     if type(original.get(key)) is list:
-        deleted = {_hashable(value) for value in values}
-        original[key] = [item for item in original[key] if _hashable(item) not in deleted]
+        deleted = {_to_hashable(value) for value in values}
+        original[key] = [item for item in original[key] if _to_hashable(item) not in deleted]
 
 
 def _merge_ordered_lists(original: dict[str, Any], patch: dict[str, Any], shape: Shape | None) -> None:
     """Merge and reorder each list that has a `$setElementOrder`, and remove the list and directive from the patch."""
-    for directive in [key for key in patch if key.startswith(SET_ORDER)]:
-        order, key = patch.pop(directive), directive.removeprefix(SET_ORDER)
+    for directive in [key for key in patch if key.startswith(SET_ELEMENT_ORDER_PREFIX)]:
+        order, key = patch.pop(directive), directive.removeprefix(SET_ELEMENT_ORDER_PREFIX)
         before, change = original.get(key), patch.pop(key, None)
         if type(order) is not list or not isinstance(change, list | None):
             raise InvalidPatchError(f"{directive} and {key} must be lists")
@@ -171,46 +171,46 @@ def _merge_ordered_lists(original: dict[str, Any], patch: dict[str, Any], shape:
             if change is not None:
                 original[key] = without_directives(change)
             continue
-        field = _field(shape, key)
+        field = _lookup_field(shape, key)
         merge_key = field.merge_key if field is not None else ""
         _check_order(order, change or [], merge_key, directive)
         merged = before if change is None else merge_list(before, change, field)
-        original[key] = _in_order(merged, order, before, merge_key)
+        original[key] = _sort_merged_items(merged, order, before, merge_key)
 
 
 def _check_order(order: list, change: list, merge_key: str, directive: str) -> None:
     """Check that every item in the patch's list appears in its `$setElementOrder`."""
-    listed = {_identity(item, merge_key) for item in order}
+    listed = {_item_identity(item, merge_key) for item in order}
     for item in change:
-        deletes = type(item) is dict and item.get(PATCH) is not None
-        if not deletes and _identity(item, merge_key) not in listed:
+        deletes = type(item) is dict and item.get(PATCH_DIRECTIVE) is not None
+        if not deletes and _item_identity(item, merge_key) not in listed:
             raise PatchMergeError(f"The order in patch list doesn't match {directive} list: {item} is missing")
 
 
-def _hashable(value: Any) -> Hashable:
+def _to_hashable(value: Any) -> Hashable:
     """Return a hashable form of a value: the value itself for strings and integers, and otherwise its JSON."""
     return value if type(value) in (str, int) else orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
 
 
-def _identity(item: Any, key: str) -> Hashable:
+def _item_identity(item: Any, key: str) -> Hashable:
     """Return the identity of a list item: the value of its merge key, or else the item itself."""
-    return _hashable(item.get(key) if key and type(item) is dict else item)
+    return _to_hashable(item.get(key) if key and type(item) is dict else item)
 
 
-def _places(order: list, key: str) -> dict[Hashable, int]:
+def _positions_by_identity(order: list, key: str) -> dict[Hashable, int]:
     found: dict[Hashable, int] = {}
     for i, item in enumerate(order):
-        found.setdefault(_identity(item, key), i)
+        found.setdefault(_item_identity(item, key), i)
     return found
 
 
-def _in_order(merged: list, patch_order: list, server_order: list, key: str) -> list:
+def _sort_merged_items(merged: list, patch_order: list, server_order: list, key: str) -> list:
     """Sort merged items into the patch's order, interleaved with the items that exist only on the server.
 
     Both relative orders are preserved. Where they leave a choice, the server's order wins.
     """
-    wanted, place = _places(patch_order, key), _places(server_order, key)
-    items = [(_identity(item, key), item) for item in merged]
+    wanted, place = _positions_by_identity(patch_order, key), _positions_by_identity(server_order, key)
+    items = [(_item_identity(item, key), item) for item in merged]
     mine = sorted(((i, item) for i, item in items if i in wanted), key=lambda pair: wanted[pair[0]])
     theirs = [(i, item) for i, item in items if i not in wanted]
     theirs.sort(key=lambda pair: place.get(pair[0], len(place)))
@@ -231,9 +231,13 @@ def without_directives(value: Any) -> Any:
         return {
             key: without_directives(part)
             for key, part in value.items()
-            if part is not None and key not in (PATCH, RETAIN_KEYS) and not key.startswith((DELETE_FROM, SET_ORDER))
+            if part is not None
+            and key not in (PATCH_DIRECTIVE, RETAIN_KEYS)
+            and not key.startswith((DELETE_FROM_LIST_PREFIX, SET_ELEMENT_ORDER_PREFIX))
         }
     if type(value) is list:
-        kept = [item for item in value if not (type(item) is dict and item.get(PATCH) in ("delete", "replace"))]
+        kept = [
+            item for item in value if not (type(item) is dict and item.get(PATCH_DIRECTIVE) in ("delete", "replace"))
+        ]
         return [without_directives(item) for item in kept]
     return value

@@ -1,7 +1,7 @@
 """The `Shape` (type description) of each built-in kind, compiled from the upstream schemas on first use.
 
-`use_cache` sets a directory that keeps the compact definitions across restarts. Without it, each process compiles them
-again.
+`set_cache_dir` sets a directory that keeps the compact definitions across restarts. Without it, each process compiles
+them again.
 """
 
 from pathlib import Path
@@ -9,32 +9,34 @@ from typing import Any
 
 import msgspec
 
-from kubus.actors.apiserver.resources.schema.definitions import Compact, read_compact
-from kubus.actors.apiserver.resources.schema.shapes import LEAF_SHAPES, CustomKind, ListOf, MapOf, Shape, Struct
+from kubus.actors.apiserver.resources.schema.definitions import CompactDefinitions, read_compact_definitions
+from kubus.actors.apiserver.resources.schema.shapes import LEAF_SHAPES, CustomKindShape, ListOf, MapOf, Shape, Struct
 
 
-class Schemas:
-    """A cache of shapes by definition name and by kind. Custom resources register theirs with `add_kind`."""
+class SchemaRegistry:
+    """A cache of compiled schemas (shapes) by definition name and by kind. Custom resources register with
+    `add_kind`.
+    """
 
     def __init__(self, cache_dir: Path | None = None) -> None:
         self.cache_dir = cache_dir
-        self._compact: Compact | None = None
+        self._compact: CompactDefinitions | None = None
         self._structs: dict[str, Struct] = {}
-        self._custom: dict[tuple[str, str], CustomKind] = {}
+        self._custom: dict[tuple[str, str], CustomKindShape] = {}
         self._known: dict[tuple[str, str], Struct] = {}
 
-    def add_kind(self, api_version: str, kind: str, shape: CustomKind) -> None:
+    def add_kind(self, api_version: str, kind: str, shape: CustomKindShape) -> None:
         """Register or replace the shape of a custom kind."""
         self._custom[api_version, kind] = shape
 
     def discard_kind(self, api_version: str, kind: str) -> None:
         self._custom.pop((api_version, kind), None)
 
-    def of_custom_kind(self, api_version: str, kind: str) -> CustomKind | None:
+    def of_custom_kind(self, api_version: str, kind: str) -> CustomKindShape | None:
         return self._custom.get((api_version, kind))
 
-    def of_kind(self, api_version: str, kind: str) -> Struct | CustomKind | None:
-        """Return the shape of a kind, or None if it has no schema."""
+    def of_kind(self, api_version: str, kind: str) -> Struct | CustomKindShape | None:
+        """Return the compiled schema of a kind, or None if the kind has no schema."""
         key = (api_version, kind)
         found = self._custom.get(key) or self._known.get(key)
         if found is None and (name := self.definition_name(api_version, kind)):
@@ -52,12 +54,12 @@ class Schemas:
         return struct
 
     def compact_definition(self, name: str) -> dict[str, Any]:
-        """Return a definition in the compact form that `definitions` describes."""
+        """Return an OpenAPI definition reduced to the form that decoding and patching need (see `definitions`)."""
         return msgspec.json.decode(self._definitions().definitions[name])
 
-    def _definitions(self) -> Compact:
+    def _definitions(self) -> CompactDefinitions:
         if self._compact is None:
-            self._compact = read_compact(self.cache_dir)
+            self._compact = read_compact_definitions(self.cache_dir)
         return self._compact
 
     def _shape(self, compact: Any) -> Shape:
@@ -70,14 +72,14 @@ class Schemas:
         return MapOf(self._shape(compact["map"]))
 
 
-SCHEMAS = Schemas()
+SCHEMAS = SchemaRegistry()
 
 
-def use_cache(cache_dir: Path) -> None:
+def set_cache_dir(cache_dir: Path) -> None:
     """Set the cache directory for compiled schemas and OpenAPI documents. Call it once, before the first request."""
     SCHEMAS.cache_dir = cache_dir
 
 
-def of_kind(api_version: str, kind: str) -> Struct | CustomKind | None:
-    """Return the shape of a kind, or None if it has no schema."""
+def shape_for_kind(api_version: str, kind: str) -> Struct | CustomKindShape | None:
+    """Return the compiled schema of a kind, or None if the kind has no schema."""
     return SCHEMAS.of_kind(api_version, kind)

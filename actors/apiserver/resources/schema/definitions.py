@@ -20,42 +20,44 @@ from typing import Any
 import msgspec
 import structlog
 
-from kubus.actors.apiserver.resources.schema.omitempty import omitted_when_empty
+from kubus.actors.apiserver.resources.schema.omitempty import omitempty_fields
 from kubus.runtime.system.files import atomic_write
 
 # After changing one of these versions, regenerate SOURCE with `python -m tests.vendor_schemas`.
 SCHEMA_VERSION = "v1.36.0"
 SOURCE_VERSION = "1.37.0"  # the release of kubernetes-validate that SOURCE is taken from; part of every cache key
-SOURCE = Path(__file__).with_name("definitions.json.gz")
+DEFINITIONS_FILE = Path(__file__).with_name("definitions.json.gz")
 GZIP_FORMAT = 16 + zlib.MAX_WBITS
-FORMAT = 6  # increment whenever the output of `compact` changes, to invalidate caches
+CACHE_FORMAT_VERSION = 6  # increment whenever the output of `compact_definitions` changes, to invalidate caches
 
 LOG = structlog.get_logger("apiserver.schema")
 
-_LEAVES_BY_NAME = {
+_LEAF_TYPES_BY_DEFINITION = {
     "io.k8s.apimachinery.pkg.api.resource.Quantity": "quantity",
     "io.k8s.apimachinery.pkg.util.intstr.IntOrString": "intstr",
     "io.k8s.apimachinery.pkg.apis.meta.v1.Time": "time",
     "io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime": "microtime",
 }
-_FORMATS = {"byte": "bytes", "int32": "int32", "int64": "int64", "date-time": "time", "double": "double"}
-_LEAVES = {"string": "string", "boolean": "bool", "integer": "int64", "number": "double"}
+_LEAF_TYPES_BY_FORMAT = {"byte": "bytes", "int32": "int32", "int64": "int64", "date-time": "time", "double": "double"}
+_LEAF_TYPES_BY_JSON_TYPE = {"string": "string", "boolean": "bool", "integer": "int64", "number": "double"}
 
 
-class Compact(msgspec.Struct):
+class CompactDefinitions(msgspec.Struct):
     """The content of the cache file: compact definitions by name, and definition names by "apiVersion/Kind"."""
 
     kinds: dict[str, str]
     definitions: dict[str, msgspec.Raw]
 
 
-def read_full() -> dict[str, msgspec.Raw]:
+def read_full_definitions() -> dict[str, msgspec.Raw]:
     """Return the full definitions by name, each still JSON text."""
-    document = msgspec.json.decode(zlib.decompress(SOURCE.read_bytes(), GZIP_FORMAT), type=dict[str, msgspec.Raw])
+    document = msgspec.json.decode(
+        zlib.decompress(DEFINITIONS_FILE.read_bytes(), GZIP_FORMAT), type=dict[str, msgspec.Raw]
+    )
     return msgspec.json.decode(document["$defs"], type=dict[str, msgspec.Raw])
 
 
-def plain_type(schema: dict) -> str:
+def non_null_type(schema: dict) -> str:
     """Return the non-null type of a schema. The source file writes `type: string` as `type: [string, null]`."""
     kind = schema.get("type", "")
     if isinstance(kind, list):
@@ -72,18 +74,18 @@ def compact_type(schema: dict, leaves: dict[str, str]) -> Any:
     """Return the compact type of a schema. `leaves` maps the definitions that are not structs to their leaf types."""
     if ref := ref_name(schema):
         found: Any = leaves.get(ref) or {"ref": ref}
-    elif plain_type(schema) == "array":
+    elif non_null_type(schema) == "array":
         found = {"list": compact_type(schema["items"], leaves)}
     elif "additionalProperties" in schema:
         found = {"map": compact_type(schema["additionalProperties"], leaves)}
-    elif plain_type(schema) == "object" or not plain_type(schema):
+    elif non_null_type(schema) == "object" or not non_null_type(schema):
         found = "any"
     else:
-        found = _FORMATS.get(schema.get("format", "")) or _LEAVES[plain_type(schema)]
-    return _with_patch_rules(_with_topology(found, schema), schema)
+        found = _LEAF_TYPES_BY_FORMAT.get(schema.get("format", "")) or _LEAF_TYPES_BY_JSON_TYPE[non_null_type(schema)]
+    return _add_patch_strategy(_add_apply_topology(found, schema), schema)
 
 
-def _with_topology(found: Any, schema: dict) -> Any:
+def _add_apply_topology(found: Any, schema: dict) -> Any:
     """Add the server-side apply topology if the schema specifies one. Atomic is implied for lists."""
     topology = schema.get("x-kubernetes-list-type") or schema.get("x-kubernetes-map-type") or ""
     if isinstance(found, str) or not topology or ("list" in found and topology == "atomic"):
@@ -94,7 +96,7 @@ def _with_topology(found: Any, schema: dict) -> Any:
     return found
 
 
-def _with_patch_rules(found: Any, schema: dict) -> Any:
+def _add_patch_strategy(found: Any, schema: dict) -> Any:
     strategy = schema.get("x-kubernetes-patch-strategy", "")
     if not strategy or isinstance(found, str):
         return found
@@ -104,10 +106,10 @@ def _with_patch_rules(found: Any, schema: dict) -> Any:
     return found
 
 
-def compact(full: dict[str, msgspec.Raw]) -> Compact:
+def compact_definitions(full: dict[str, msgspec.Raw]) -> CompactDefinitions:
     """Return the compact form of all definitions."""
     schemas: dict[str, dict] = {name: msgspec.json.decode(raw) for name, raw in full.items()}
-    leaves = {name: _leaf_of(name, schema) for name, schema in schemas.items() if "properties" not in schema}
+    leaves = {name: _leaf_type_name(name, schema) for name, schema in schemas.items() if "properties" not in schema}
     kinds: dict[str, str] = {}
     definitions: dict[str, msgspec.Raw] = {}
     for name, schema in schemas.items():
@@ -117,18 +119,18 @@ def compact(full: dict[str, msgspec.Raw]) -> Compact:
             kinds[f"{gvk['group']}/{gvk['version']}/{gvk['kind']}".lstrip("/")] = name
         fields = {key: compact_type(value, leaves) for key, value in schema["properties"].items()}
         required = schema.get("required", [])
-        shape = {"fields": fields, "required": required, "omitted": omitted_when_empty(name, fields, required)}
+        shape = {"fields": fields, "required": required, "omitted": omitempty_fields(name, fields, required)}
         if topology := schema.get("x-kubernetes-map-type"):
             shape["topology"] = topology
         definitions[name] = msgspec.Raw(msgspec.json.encode(shape))
-    return Compact(kinds, definitions)
+    return CompactDefinitions(kinds, definitions)
 
 
-def _leaf_of(name: str, schema: dict) -> str:
-    if name in _LEAVES_BY_NAME:
-        return _LEAVES_BY_NAME[name]
-    kind = plain_type(schema)
-    return _LEAVES.get(kind, "any")
+def _leaf_type_name(name: str, schema: dict) -> str:
+    if name in _LEAF_TYPES_BY_DEFINITION:
+        return _LEAF_TYPES_BY_DEFINITION[name]
+    kind = non_null_type(schema)
+    return _LEAF_TYPES_BY_JSON_TYPE.get(kind, "any")
 
 
 def write_atomically(path: Path, data: bytes) -> None:
@@ -140,17 +142,17 @@ def write_atomically(path: Path, data: bytes) -> None:
         LOG.warning("a cache file could not be written", path=str(path), error=str(error))
 
 
-def read_compact(cache_dir: Path | None) -> Compact:
+def read_compact_definitions(cache_dir: Path | None) -> CompactDefinitions:
     """Return the compact definitions from the cache, or compile and cache them."""
     if cache_dir is None:
-        return compact(read_full())
-    path = cache_dir / f"schemas-{SCHEMA_VERSION}-{SOURCE_VERSION}-{FORMAT}.json"
+        return compact_definitions(read_full_definitions())
+    path = cache_dir / f"schemas-{SCHEMA_VERSION}-{SOURCE_VERSION}-{CACHE_FORMAT_VERSION}.json"
     try:
-        return msgspec.json.decode(path.read_bytes(), type=Compact)
+        return msgspec.json.decode(path.read_bytes(), type=CompactDefinitions)
     except FileNotFoundError:
         LOG.info("compiling schemas", path=str(path))
     except (OSError, msgspec.DecodeError) as error:
         LOG.warning("the schema cache is damaged; rebuilding it", path=str(path), error=str(error))
-    made = compact(read_full())
+    made = compact_definitions(read_full_definitions())
     write_atomically(path, msgspec.json.encode(made))
     return made

@@ -9,27 +9,27 @@ from typing import Any
 
 Path = tuple[str, ...]  # field names; "*" matches every list item or map value
 
-_POD_FIELDS: tuple[Path, ...] = (
+_GATED_POD_FIELDS: tuple[Path, ...] = (
     ("schedulingGroup",),  # GenericWorkload
     ("volumes", "*", "projected", "sources", "*", "clusterTrustBundle"),  # ClusterTrustBundleProjection
     ("volumes", "*", "projected", "sources", "*", "podCertificate"),  # PodCertificateRequest
 )
-_SIGNALS: tuple[Path, ...] = tuple(  # ContainerStopSignals
+_STOP_SIGNAL_FIELDS: tuple[Path, ...] = tuple(  # ContainerStopSignals
     (kind, "*", "lifecycle", "stopSignal") for kind in ("containers", "initContainers")
 )
-_TEMPLATE: Path = ("spec", "template", "spec")
-_POD_SPECS: Mapping[str, Path] = {
+_TEMPLATE_SPEC_PATH: Path = ("spec", "template", "spec")
+_POD_SPEC_PATHS: Mapping[str, Path] = {
     "pods": ("spec",),
     "podtemplates": ("template", "spec"),
-    "replicationcontrollers": _TEMPLATE,
-    "deployments.apps": _TEMPLATE,
-    "replicasets.apps": _TEMPLATE,
-    "daemonsets.apps": _TEMPLATE,
-    "statefulsets.apps": _TEMPLATE,
-    "jobs.batch": _TEMPLATE,
-    "cronjobs.batch": ("spec", "jobTemplate", *_TEMPLATE),
+    "replicationcontrollers": _TEMPLATE_SPEC_PATH,
+    "deployments.apps": _TEMPLATE_SPEC_PATH,
+    "replicasets.apps": _TEMPLATE_SPEC_PATH,
+    "daemonsets.apps": _TEMPLATE_SPEC_PATH,
+    "statefulsets.apps": _TEMPLATE_SPEC_PATH,
+    "jobs.batch": _TEMPLATE_SPEC_PATH,
+    "cronjobs.batch": ("spec", "jobTemplate", *_TEMPLATE_SPEC_PATH),
 }
-_OTHER_FIELDS: Mapping[str, tuple[Path, ...]] = {
+_GATED_FIELDS_BY_RESOURCE: Mapping[str, tuple[Path, ...]] = {
     "statefulsets.apps": (("spec", "updateStrategy", "rollingUpdate", "maxUnavailable"),),  # MaxUnavailableStatefulSet
     "leases.coordination.k8s.io": (("spec", "strategy"), ("spec", "preferredHolder")),  # CoordinatedLeaderElection
     "csidrivers.storage.k8s.io": (("spec", "preventPodSchedulingIfMissing"),),  # VolumeLimitScaling
@@ -40,23 +40,23 @@ _OTHER_FIELDS: Mapping[str, tuple[Path, ...]] = {
 }
 
 
-def drop(group_resource: str, obj: dict[str, Any], old: dict[str, Any] | None) -> None:
+def drop_disabled_fields(group_resource: str, obj: dict[str, Any], old: dict[str, Any] | None) -> None:
     """Remove the gated fields from an object, except those that `old` already uses."""
-    for path in _OTHER_FIELDS.get(group_resource, ()):
-        _drop(obj, path, old)
-    at = _POD_SPECS.get(group_resource)
+    for path in _GATED_FIELDS_BY_RESOURCE.get(group_resource, ()):
+        _drop_field(obj, path, old)
+    at = _POD_SPEC_PATHS.get(group_resource)
     if at is None:
         return
     spec: Any = obj
     for name in at:
         spec = spec.get(name) or {}
-    if _may_have_any(spec):
-        before = next(_at(old, at), None)
-        for path in _POD_FIELDS if spec.get("os") else (*_POD_FIELDS, *_SIGNALS):
-            _drop(spec, path, before)
+    if _may_have_gated_fields(spec):
+        before = next(_objects_at_path(old, at), None)
+        for path in _GATED_POD_FIELDS if spec.get("os") else (*_GATED_POD_FIELDS, *_STOP_SIGNAL_FIELDS):
+            _drop_field(spec, path, before)
 
 
-def _may_have_any(spec: dict[str, Any]) -> bool:
+def _may_have_gated_fields(spec: dict[str, Any]) -> bool:
     """Return False if a Pod spec cannot contain gated fields. This is a fast path for the common case."""
     if "volumes" in spec or "initContainers" in spec or "schedulingGroup" in spec:
         return True
@@ -66,23 +66,23 @@ def _may_have_any(spec: dict[str, Any]) -> bool:
     return False
 
 
-def _drop(value: dict[str, Any], path: Path, old: dict[str, Any] | None) -> None:
+def _drop_field(value: dict[str, Any], path: Path, old: dict[str, Any] | None) -> None:
     if path[0] not in value:
         return
     *way, last = path
-    having = [holder for holder in _at(value, tuple(way)) if last in holder]
-    if having and not any(last in holder for holder in _at(old, tuple(way))):
+    having = [holder for holder in _objects_at_path(value, tuple(way)) if last in holder]
+    if having and not any(last in holder for holder in _objects_at_path(old, tuple(way))):
         for holder in having:
             del holder[last]
 
 
-def _at(value: Any, path: Path) -> Iterator[dict[str, Any]]:
+def _objects_at_path(value: Any, path: Path) -> Iterator[dict[str, Any]]:
     """Yield the objects at a path."""
     if not path:
         if isinstance(value, dict):
             yield value
     elif path[0] == "*":
         for part in value.values() if isinstance(value, dict) else value or ():
-            yield from _at(part, path[1:])
+            yield from _objects_at_path(part, path[1:])
     elif isinstance(value, dict):
-        yield from _at(value.get(path[0]), path[1:])
+        yield from _objects_at_path(value.get(path[0]), path[1:])

@@ -13,17 +13,24 @@ from typing import Any
 
 from kubus.actors.apiserver.resources.schema import quantities
 
-INT32 = range(-(2**31), 2**31)
-INT64 = range(-(2**63), 2**63)
+INT32_RANGE = range(-(2**31), 2**31)
+INT64_RANGE = range(-(2**63), 2**63)
 
-_GO_KIND: dict[type, str] = {str: "string", int: "number", float: "number", bool: "bool", list: "array", dict: "object"}
-_TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ").fullmatch
-_MICROTIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z").fullmatch
+_GO_JSON_TYPE_NAMES: dict[type, str] = {
+    str: "string",
+    int: "number",
+    float: "number",
+    bool: "bool",
+    list: "array",
+    dict: "object",
+}
+_match_time = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ").fullmatch
+_match_microtime = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z").fullmatch
 _RFC3339 = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)").fullmatch
 
 
 class LeafTypeError(ValueError):
-    """A value has the wrong type. `at` completes the message with the field name."""
+    """A value has the wrong type. `message_for_field` completes the message with the field name."""
 
     def __init__(self, message: str, go_type: str = "") -> None:
         super().__init__(message)
@@ -40,7 +47,7 @@ class LeafTypeError(ValueError):
 
 def leaf_type_error(value: Any, go_type: str) -> LeafTypeError:
     """Return the error for a value that cannot be decoded into the Go type `go_type`."""
-    kind = _GO_KIND.get(type(value), "null")
+    kind = _GO_JSON_TYPE_NAMES.get(type(value), "null")
     if kind == "number" and go_type not in ("string", "bool") and not go_type.startswith(("[", "map", "v1.")):
         return LeafTypeError(f"number {value}", go_type)
     return LeafTypeError(kind, go_type)
@@ -66,50 +73,50 @@ class Leaf:
         self.exact = exact  # set if every value of this Python type is valid
 
 
-def _exactly(kind: type, go_type: str) -> Callable[[Any], Any]:
-    def conform(value: Any) -> Any:
+def _exact_type_normalizer(kind: type, go_type: str) -> Callable[[Any], Any]:
+    def require_type(value: Any) -> Any:
         if type(value) is not kind:
             raise leaf_type_error(value, go_type)
         return value
 
-    return conform
+    return require_type
 
 
-def _integer(bounds: range, go_type: str) -> tuple[Callable[[Any], bool], Callable[[Any], Any]]:
+def _integer_checkers(bounds: range, go_type: str) -> tuple[Callable[[Any], bool], Callable[[Any], Any]]:
     low, high = bounds.start, bounds.stop
 
-    def fits(value: Any) -> bool:
+    def is_in_range(value: Any) -> bool:
         return type(value) is int and low <= value < high
 
-    def conform(value: Any) -> Any:
-        if not fits(value):
+    def require_in_range(value: Any) -> Any:
+        if not is_in_range(value):
             raise leaf_type_error(value, go_type)
         return value
 
-    return fits, conform
+    return is_in_range, require_in_range
 
 
-def _double_fits(value: Any) -> bool:
+def _is_double(value: Any) -> bool:
     return type(value) is float or type(value) is int
 
 
-def _conform_double(value: Any) -> Any:
-    if not _double_fits(value):
+def _normalize_double(value: Any) -> Any:
+    if not _is_double(value):
         raise leaf_type_error(value, "float64")
     return value
 
 
-def _intstr_fits(value: Any) -> bool:
-    return type(value) is str or (type(value) is int and value in INT32)
+def _is_int_or_string(value: Any) -> bool:
+    return type(value) is str or (type(value) is int and value in INT32_RANGE)
 
 
-def _conform_intstr(value: Any) -> Any:
-    if not _intstr_fits(value):
+def _normalize_int_or_string(value: Any) -> Any:
+    if not _is_int_or_string(value):
         raise leaf_type_error(value, "intstr.IntOrString" if type(value) is not int else "int32")
     return value
 
 
-def _bytes_fit(value: Any) -> bool:
+def _is_canonical_base64(value: Any) -> bool:
     if type(value) is not str:
         return False
     try:
@@ -119,32 +126,32 @@ def _bytes_fit(value: Any) -> bool:
     return len(value) % 4 == 0
 
 
-def _conform_bytes(value: Any) -> str:
+def _normalize_base64(value: Any) -> str:
     if type(value) is not str:
         raise leaf_type_error(value, "[]uint8")
     joined = value.replace("\n", "").replace("\r", "")
-    if not _bytes_fit(joined):
-        raise LeafTypeError(f"illegal base64 data at input byte {_first_bad_byte(joined)}")
+    if not _is_canonical_base64(joined):
+        raise LeafTypeError(f"illegal base64 data at input byte {_first_invalid_base64_offset(joined)}")
     return joined
 
 
-def _first_bad_byte(text: str) -> int:
+def _first_invalid_base64_offset(text: str) -> int:
     found = re.search(r"[^A-Za-z0-9+/=]|=(?!=?$)", text)
     return found.start() if found else len(text) - len(text) % 4
 
 
-def _quantity_fits(value: Any) -> bool:
+def _is_canonical_quantity(value: Any) -> bool:
     try:
-        return type(value) is str and quantities.canonical(value) == value
+        return type(value) is str and quantities.canonicalize(value) == value
     except quantities.BadQuantity:
         return False
 
 
-def _conform_quantity(value: Any) -> str:
+def _normalize_quantity(value: Any) -> str:
     if type(value) not in (str, int, float):
         raise leaf_type_error(value, "resource.Quantity")
     try:
-        return quantities.canonical(value if type(value) is str else repr(value))
+        return quantities.canonicalize(value if type(value) is str else repr(value))
     except quantities.BadQuantity as error:
         raise LeafTypeError(str(error)) from error
 
@@ -170,42 +177,42 @@ def _is_valid_timestamp(value: str) -> bool:
     return True
 
 
-def _time_fits(value: Any) -> bool:
-    return type(value) is str and _TIME(value) is not None and _is_valid_timestamp(value)
+def _is_canonical_time(value: Any) -> bool:
+    return type(value) is str and _match_time(value) is not None and _is_valid_timestamp(value)
 
 
-def _conform_time(value: Any) -> str:
+def _normalize_time(value: Any) -> str:
     return parse_time(value).replace(microsecond=0, tzinfo=None).isoformat() + "Z"
 
 
-def _microtime_fits(value: Any) -> bool:
-    return type(value) is str and _MICROTIME(value) is not None and _is_valid_timestamp(value)
+def _is_canonical_microtime(value: Any) -> bool:
+    return type(value) is str and _match_microtime(value) is not None and _is_valid_timestamp(value)
 
 
-def _conform_microtime(value: Any) -> str:
+def _normalize_microtime(value: Any) -> str:
     return parse_time(value).replace(tzinfo=None).isoformat(timespec="microseconds") + "Z"
 
 
-def _anything(value: Any) -> bool:
+def _accept_any_value(value: Any) -> bool:
     return True
 
 
-_I32, _CONFORM_I32 = _integer(INT32, "int32")
-_I64, _CONFORM_I64 = _integer(INT64, "int64")
+_is_int32, _normalize_int32 = _integer_checkers(INT32_RANGE, "int32")
+_is_int64, _normalize_int64 = _integer_checkers(INT64_RANGE, "int64")
 
-LEAVES: dict[str, Leaf] = {
+LEAF_TYPES: dict[str, Leaf] = {
     leaf.name: leaf
     for leaf in (
-        Leaf("string", "", lambda v: type(v) is str, _exactly(str, "string"), str),
-        Leaf("bool", False, lambda v: type(v) is bool, _exactly(bool, "bool"), bool),
-        Leaf("int32", 0, _I32, _CONFORM_I32),
-        Leaf("int64", 0, _I64, _CONFORM_I64),
-        Leaf("double", 0, _double_fits, _conform_double),
-        Leaf("intstr", 0, _intstr_fits, _conform_intstr),
-        Leaf("bytes", None, _bytes_fit, _conform_bytes),
-        Leaf("quantity", "0", _quantity_fits, _conform_quantity),
-        Leaf("time", None, _time_fits, _conform_time),
-        Leaf("microtime", None, _microtime_fits, _conform_microtime),
-        Leaf("any", None, _anything, lambda v: v),
+        Leaf("string", "", lambda v: type(v) is str, _exact_type_normalizer(str, "string"), str),
+        Leaf("bool", False, lambda v: type(v) is bool, _exact_type_normalizer(bool, "bool"), bool),
+        Leaf("int32", 0, _is_int32, _normalize_int32),
+        Leaf("int64", 0, _is_int64, _normalize_int64),
+        Leaf("double", 0, _is_double, _normalize_double),
+        Leaf("intstr", 0, _is_int_or_string, _normalize_int_or_string),
+        Leaf("bytes", None, _is_canonical_base64, _normalize_base64),
+        Leaf("quantity", "0", _is_canonical_quantity, _normalize_quantity),
+        Leaf("time", None, _is_canonical_time, _normalize_time),
+        Leaf("microtime", None, _is_canonical_microtime, _normalize_microtime),
+        Leaf("any", None, _accept_any_value, lambda v: v),
     )
 }

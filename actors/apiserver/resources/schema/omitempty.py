@@ -1,6 +1,7 @@
 """Determine which fields are dropped when empty, which matches the `omitempty` tags of the upstream Go types.
 
-Optional lists, maps and scalars are dropped, except those in WRITTEN_ALWAYS. Structs and Go pointers are always kept,
+Optional lists, maps and scalars are dropped, except those in ALWAYS_SERIALIZED_FIELDS.
+Structs and Go pointers are always kept,
 as in `emptyDir: {}` and `optional: false`. OpenAPI schemas do not show which scalars are pointers, so the Protobuf
 definitions supply that.
 """
@@ -10,9 +11,9 @@ from typing import Any
 
 from kubus.actors.apiserver.serializer.protobuf import catalog
 
-_SCALARS = frozenset({"string", "bool", "int32", "int64", "double", "bytes"})
+_SCALAR_TYPES = frozenset({"string", "bool", "int32", "int64", "double", "bytes"})
 
-WRITTEN_ALWAYS: Mapping[str, frozenset[str]] = {
+ALWAYS_SERIALIZED_FIELDS: Mapping[str, frozenset[str]] = {
     name: frozenset(fields)
     for name, fields in {
         "io.k8s.api.apps.v1.StatefulSetOrdinals": ("start",),
@@ -50,28 +51,29 @@ MAY_BE_EMPTY: Mapping[str, frozenset[str]] = {  # required strings that may be e
 }
 
 
-def omitted_when_empty(definition: str, fields: Mapping[str, Any], required: Sequence[str]) -> list[str]:
+def omitempty_fields(definition: str, fields: Mapping[str, Any], required: Sequence[str]) -> list[str]:
     """Return the names of a definition's fields that are left out when empty. `fields` are compact types."""
-    written = WRITTEN_ALWAYS.get(definition, frozenset()) | frozenset(required)
-    plain = {field.name for field in _wire_fields(_message_of(definition)) if not field.is_pointer}
+    written = ALWAYS_SERIALIZED_FIELDS.get(definition, frozenset()) | frozenset(required)
+    plain = {field.name for field in _protobuf_fields(_protobuf_message_name(definition)) if not field.is_pointer}
     return [
         name
         for name, kind in fields.items()
-        if name not in written and (kind in _SCALARS and name in plain if isinstance(kind, str) else "ref" not in kind)
+        if name not in written
+        and (kind in _SCALAR_TYPES and name in plain if isinstance(kind, str) else "ref" not in kind)
     ]
 
 
-def _message_of(definition: str) -> str:
+def _protobuf_message_name(definition: str) -> str:
     """Return the Protobuf message name for a definition, such as `rbac_v1.Role` for `io.k8s.api.rbac.v1.Role`."""
     *_, group, version, name = definition.rsplit(".", 3)
     return f"{group}_{version}.{name}"
 
 
-def _wire_fields(name: str) -> Iterator[catalog.Field]:
+def _protobuf_fields(name: str) -> Iterator[catalog.Field]:
     """Yield the fields of a Protobuf message, including those of inline messages."""
     message = catalog.find(name)
     for field in message.fields.values() if message is not None else ():
         if field.is_inline:
-            yield from _wire_fields(field.kind)
+            yield from _protobuf_fields(field.kind)
         else:
             yield field

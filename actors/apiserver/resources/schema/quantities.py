@@ -9,24 +9,24 @@ from functools import lru_cache
 
 from kubus.api.quantity import EXACT, MAX_EXPONENT, BadQuantity, exact
 
-__all__ = ["BadQuantity", "amount", "canonical", "is_multiple", "is_whole"]
+__all__ = ["BadQuantity", "amount", "canonicalize", "is_multiple", "is_integer"]
 
 _DECIMAL_BY_EXPONENT = {-9: "n", -6: "u", -3: "m", 0: "", 3: "k", 6: "M", 9: "G", 12: "T", 15: "P", 18: "E"}
-_BINARY = ("", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")
+_BINARY_SUFFIXES = ("", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")
 
 
 @lru_cache(maxsize=4096)
-def canonical(text: str) -> str:
+def canonicalize(text: str) -> str:
     """Return the canonical form of a quantity. Raises BadQuantity if it is invalid."""
     amount, suffix = exact(text)
     if amount == 0:
         return "0"
-    if suffix in _BINARY and suffix and abs(amount) >= 1024:
-        return _binary(amount)
+    if suffix in _BINARY_SUFFIXES and suffix and abs(amount) >= 1024:
+        return _format_binary(amount)
     if suffix[:1] in ("e", "E") and suffix not in ("E", "Ei"):
-        mantissa, exponent = _mantissa(amount)
+        mantissa, exponent = _mantissa_and_exponent(amount)
         return f"{mantissa}e{exponent}" if exponent else str(mantissa)
-    mantissa, exponent = _mantissa(amount, 18)
+    mantissa, exponent = _mantissa_and_exponent(amount, 18)
     return f"{mantissa}{_DECIMAL_BY_EXPONENT[exponent]}"
 
 
@@ -36,7 +36,7 @@ def amount(text: str) -> Decimal:
     return exact(text)[0]
 
 
-def is_whole(text: str) -> bool:
+def is_integer(text: str) -> bool:
     """Return whether a quantity is an integer. Large values need more precision than the default decimal context
     has.
     """
@@ -49,16 +49,16 @@ def is_multiple(text: str, of: Decimal) -> bool:
     return found > 0 and of > 0 and EXACT.remainder(found, of) == 0
 
 
-def _binary(amount: Decimal) -> str:
+def _format_binary(amount: Decimal) -> str:
     whole = int(amount.to_integral_value(rounding=ROUND_UP))
     power = 0
-    while whole % 1024 == 0 and power < len(_BINARY) - 1:
+    while whole % 1024 == 0 and power < len(_BINARY_SUFFIXES) - 1:
         whole //= 1024
         power += 1
-    return f"{whole}{_BINARY[power]}"
+    return f"{whole}{_BINARY_SUFFIXES[power]}"
 
 
-def _mantissa(amount: Decimal, highest: int = MAX_EXPONENT) -> tuple[int, int]:
+def _mantissa_and_exponent(amount: Decimal, highest: int = MAX_EXPONENT) -> tuple[int, int]:
     """Return (integer, exponent), the exponent the largest multiple of three that leaves an integer."""
     whole, exponent = int(amount.scaleb(9, EXACT)), -9
     while whole % 1000 == 0 and exponent + 3 <= highest:

@@ -13,10 +13,10 @@ Structs are compiled on first use.
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
-from kubus.actors.apiserver.resources.schema.leaves import LEAVES, Leaf, LeafTypeError, leaf_type_error
-from kubus.actors.apiserver.resources.schema.omitempty import MAY_BE_EMPTY, WRITTEN_ALWAYS
+from kubus.actors.apiserver.resources.schema.leaves import LEAF_TYPES, Leaf, LeafTypeError, leaf_type_error
+from kubus.actors.apiserver.resources.schema.omitempty import ALWAYS_SERIALIZED_FIELDS, MAY_BE_EMPTY
 
-_NUMBERS = frozenset({"bool", "int32", "int64", "double"})
+_NUMERIC_LEAF_NAMES = frozenset({"bool", "int32", "int64", "double"})
 
 
 class TypeMismatchError(ValueError):
@@ -46,7 +46,7 @@ class Shape(Protocol):
     def of_null(self) -> Any: ...
 
 
-class CustomKind(Protocol):
+class CustomKindShape(Protocol):
     """The shape of a custom resource, which decodes like a Struct but does not support strategic merge patch.
 
     `structural` is its openAPIV3Schema, and `digest` is a hash of that schema.
@@ -108,7 +108,7 @@ class Struct:
         self.zeros: dict[str, Any] = {}
         self._compact: dict | None = compact
         self._resolve = resolve
-        self.fits = self._fits_first
+        self.fits = self._resolve_and_check
 
     def resolved(self) -> "Struct":
         """Build the fields if necessary and return self. Nested structs are resolved on use, which allows recursive
@@ -118,21 +118,21 @@ class Struct:
         if compact is not None:
             for field, kind in compact["fields"].items():
                 self.fields[field] = Field(self._resolve(kind), kind if isinstance(kind, dict) else {})
-            self.demanding = frozenset(name for name, field in self.fields.items() if _holds_objects(field.shape))
-            always = (*self.required, *WRITTEN_ALWAYS.get(self.name, ()))
-            self.zeros = {name: zero for name in always if (zero := self._zero_of(name)) is not None}
-            self.fits = _compile_struct(self.fields, self.omitted, tuple(self.zeros))
+            self.demanding = frozenset(name for name, field in self.fields.items() if _contains_structs(field.shape))
+            always = (*self.required, *ALWAYS_SERIALIZED_FIELDS.get(self.name, ()))
+            self.zeros = {name: zero for name in always if (zero := self._zero_value(name)) is not None}
+            self.fits = _compile_struct_check(self.fields, self.omitted, tuple(self.zeros))
             self._compact = None  # last, so that a concurrent thread either repeats the work or sees it complete
         return self
 
-    def _zero_of(self, name: str) -> Any:
+    def _zero_value(self, name: str) -> Any:
         shape = self.fields[name].shape if name in self.fields else None
         if not isinstance(shape, LeafShape):
             return None
-        may_be_zero = shape.leaf.name in _NUMBERS or name in MAY_BE_EMPTY.get(self.name, ())
+        may_be_zero = shape.leaf.name in _NUMERIC_LEAF_NAMES or name in MAY_BE_EMPTY.get(self.name, ())
         return shape.leaf.zero if may_be_zero else None
 
-    def _fits_first(self, value: Any) -> bool:
+    def _resolve_and_check(self, value: Any) -> bool:
         return self.resolved().fits(value)
 
     def conform_at(self, value: Any, path: str, field: str, report: DecodeReport) -> dict:
@@ -165,7 +165,7 @@ class ListOf:
 
     def __init__(self, item: Shape) -> None:
         self.item = item
-        self.fits = _compile_list(item)
+        self.fits = _compile_list_check(item)
 
     def conform_at(self, value: Any, path: str, field: str, report: DecodeReport) -> list:
         if type(value) is not list:
@@ -187,7 +187,7 @@ class MapOf:
 
     def __init__(self, value: Shape) -> None:
         self.value = value
-        self.fits = _compile_map(value)
+        self.fits = _compile_map_check(value)
 
     def conform_at(self, value: Any, path: str, field: str, report: DecodeReport) -> dict:
         if type(value) is not dict:
@@ -221,7 +221,7 @@ def _go_type(shape: Shape) -> str:
     return "[]..." if isinstance(shape, ListOf) else "map[string]..."
 
 
-def _holds_objects(shape: Shape) -> bool:
+def _contains_structs(shape: Shape) -> bool:
     """Return whether the shape is a Struct, or a list or map of Structs."""
     if isinstance(shape, ListOf):
         return isinstance(shape.item, Struct)
@@ -230,7 +230,7 @@ def _holds_objects(shape: Shape) -> bool:
     return isinstance(shape, Struct)
 
 
-def _compile_struct(
+def _compile_struct_check(
     fields: dict[str, Field], omitted: frozenset[str], always: tuple[str, ...]
 ) -> Callable[[Any], bool]:
     """Build the `fits` function of a struct, with inline type checks for simple scalar fields."""
@@ -246,7 +246,7 @@ def _compile_struct(
             checks[name] = shape.fits
     exact_of, check_of = exact.get, checks.get
 
-    def fits(value: Any) -> bool:
+    def is_canonical(value: Any) -> bool:
         if type(value) is not dict:
             return False
         for key, part in value.items():
@@ -261,13 +261,13 @@ def _compile_struct(
                 return False
         return True
 
-    return _require_fields(fits, always) if always else fits
+    return _require_fields(is_canonical, always) if always else is_canonical
 
 
 def _require_fields(fits: Callable[[Any], bool], always: tuple[str, ...]) -> Callable[[Any], bool]:
-    """Extend `fits` to require the fields in `always`. It is a wrapper because few structs need it."""
+    """Wrap the type check `fits` so that it also requires the fields in `always`. Few structs need this extra check."""
 
-    def fits_whole(value: Any) -> bool:
+    def is_canonical_and_complete(value: Any) -> bool:
         if not fits(value):
             return False
         for name in always:  # noqa: SIM110 - there are two at the most, and a generator costs more
@@ -275,31 +275,31 @@ def _require_fields(fits: Callable[[Any], bool], always: tuple[str, ...]) -> Cal
                 return False
         return True
 
-    return fits_whole
+    return is_canonical_and_complete
 
 
 def _lazy_check(struct: Struct, checks: dict[str, Callable[[Any], bool]], name: str) -> Callable[[Any], bool]:
     """Return a check that resolves the struct on first use and then replaces itself with the compiled check."""
 
-    def fits(value: Any) -> bool:
+    def resolve_and_check(value: Any) -> bool:
         checks[name] = struct.resolved().fits
         return checks[name](value)
 
-    return fits
+    return resolve_and_check
 
 
-def _compile_list(item: Shape) -> Callable[[Any], bool]:
+def _compile_list_check(item: Shape) -> Callable[[Any], bool]:
     if isinstance(item, LeafShape) and item.leaf.exact is not None:
         kind = item.leaf.exact
         return lambda value: type(value) is list and all(type(part) is kind for part in value)
     return lambda value: type(value) is list and all(part is not None and item.fits(part) for part in value)
 
 
-def _compile_map(inner: Shape) -> Callable[[Any], bool]:
+def _compile_map_check(inner: Shape) -> Callable[[Any], bool]:
     if isinstance(inner, LeafShape) and inner.leaf.exact is not None:
         kind = inner.leaf.exact
 
-        def fits(value: Any) -> bool:
+        def has_valid_values(value: Any) -> bool:
             if type(value) is not dict:
                 return False
             for part in value.values():  # noqa: SIM110 - most maps are small, and cost less than a generator
@@ -307,8 +307,8 @@ def _compile_map(inner: Shape) -> Callable[[Any], bool]:
                     return False
             return True
 
-        return fits
+        return has_valid_values
     return lambda value: type(value) is dict and all(p is not None and inner.fits(p) for p in value.values())
 
 
-LEAF_SHAPES: dict[str, LeafShape] = {name: LeafShape(leaf) for name, leaf in LEAVES.items()}
+LEAF_SHAPES: dict[str, LeafShape] = {name: LeafShape(leaf) for name, leaf in LEAF_TYPES.items()}

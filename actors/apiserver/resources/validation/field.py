@@ -94,7 +94,7 @@ def one_of(path: str, value: Any, supported: Iterable[str]) -> list[Cause]:
 
 
 def required_one_of(path: str, value: Any, supported: Iterable[str]) -> list[Cause]:
-    """Like `one_of`, but report a missing value as required."""
+    """Validate that the value is set and is one of `supported`."""
     if value in (None, ""):
         return [required(path, "supported values: " + ", ".join(f'"{name}"' for name in sorted(supported)))]
     return one_of(path, value, supported)
@@ -106,7 +106,7 @@ def non_negative(path: str, value: int | None) -> list[Cause]:
     return []
 
 
-def within(path: str, value: int, low: int, high: int) -> list[Cause]:
+def validate_range(path: str, value: int, low: int, high: int) -> list[Cause]:
     if low <= value <= high:
         return []
     return [invalid(path, value, f"must be between {low} and {high}, inclusive")]
@@ -121,18 +121,18 @@ def duplicate_indexes(values: Iterable[Hashable]) -> Iterator[int]:
         seen.add(value)
 
 
-def bounded(path: str, items: Sequence[Any], most: int, check: Callable[[Any, str], list[Cause]]) -> list[Cause]:
+def validate_items(path: str, items: Sequence[Any], most: int, check: Callable[[Any, str], list[Cause]]) -> list[Cause]:
     """Validate each item with `check`. If there are more than `most` items, report only that."""
     if len(items) > most:
         return [too_many(path, len(items), most)]
     return [cause for i, item in enumerate(items) for cause in check(item, f"{path}[{i}]")]
 
 
-def distinct(
+def validate_unique_items(
     path: str, items: Sequence[Any], most: int, check: Callable[[Any, str], list[Cause]], key: Callable[[Any], Any]
 ) -> list[Cause]:
-    """Like `bounded`, but also report items with duplicate keys."""
-    causes = bounded(path, items, most, check)
+    """Validate the length of a list and each of its items, and report items with duplicate keys."""
+    causes = validate_items(path, items, most, check)
     if len(items) > most:
         return causes
     seen: set[Any] = set()
@@ -144,6 +144,6 @@ def distinct(
     return causes
 
 
-def messages(path: str, value: Any, details: Iterable[str]) -> list[Cause]:
+def to_causes(path: str, value: Any, details: Iterable[str]) -> list[Cause]:
     """Return an Invalid cause for each message in `details`, such as the result of a check in `names`."""
     return [invalid(path, value, detail) for detail in details] if details else []

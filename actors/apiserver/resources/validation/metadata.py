@@ -11,7 +11,7 @@ from kubus.api import names
 from kubus.api.errors import Cause
 
 
-def remove_duplicates(metadata: dict[str, Any]) -> list[str]:
+def remove_duplicate_owner_references(metadata: dict[str, Any]) -> list[str]:
     """Remove duplicate owner references in place, and return a warning if there were any."""
     owners = metadata.get("ownerReferences")
     if not owners or len(owners) < 2:
@@ -37,7 +37,7 @@ MAX_ANNOTATIONS_BYTES = 256 * 1024  # Kubernetes' limit of all annotations toget
 
 STANDARD_FINALIZERS = ("kubernetes", "orphan", "foregroundDeletion")
 BANNED_OWNERS = (("v1", "Event"),)
-_IMMUTABLE = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
+_IMMUTABLE_FIELDS = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
 
 
 def validate_object_meta(resource: Resource, obj: dict[str, Any], old: dict[str, Any] | None = None) -> list[Cause]:
@@ -48,13 +48,13 @@ def validate_object_meta(resource: Resource, obj: dict[str, Any], old: dict[str,
     if metadata.get("generation", 0) < 0:
         causes.append(field.invalid("metadata.generation", metadata["generation"], "must be non-negative"))
     if "labels" in metadata:
-        causes += validate_label(metadata["labels"], "metadata.labels")
+        causes += validate_labels(metadata["labels"], "metadata.labels")
     if "annotations" in metadata:
-        causes += validate_annotation(metadata["annotations"], "metadata.annotations")
+        causes += validate_annotations(metadata["annotations"], "metadata.annotations")
     if "ownerReferences" in metadata:
-        causes += validate_owner(metadata["ownerReferences"], "metadata.ownerReferences")
+        causes += validate_owner_references(metadata["ownerReferences"], "metadata.ownerReferences")
     if "finalizers" in metadata:
-        causes += validate_finalizer(
+        causes += validate_finalizers(
             metadata["finalizers"], "metadata.finalizers", resource.strategy.finalizers_are_ours
         )
     if old is not None:
@@ -65,10 +65,10 @@ def validate_object_meta(resource: Resource, obj: dict[str, Any], old: dict[str,
 def _validate_name(metadata: dict, check: Callable[..., list[str]]) -> list[Cause]:
     causes = []
     if generate_name := metadata.get("generateName"):
-        causes += field.messages("metadata.generateName", generate_name, check(generate_name, True))
+        causes += field.to_causes("metadata.generateName", generate_name, check(generate_name, True))
     if name := metadata.get("name"):
         if wrong := check(name):
-            causes += field.messages("metadata.name", name, wrong)
+            causes += field.to_causes("metadata.name", name, wrong)
     elif not generate_name:
         causes.append(field.required("metadata.name", "name or generateName is required"))
     return causes
@@ -81,30 +81,30 @@ def _validate_namespace(metadata: dict, namespaced: bool) -> list[Cause]:
     if not namespace:
         return [field.required("metadata.namespace")]
     wrong = names.dns_label(namespace)
-    return field.messages("metadata.namespace", namespace, wrong) if wrong else []
+    return field.to_causes("metadata.namespace", namespace, wrong) if wrong else []
 
 
-def validate_label(labels: dict[str, str] | None, path: str) -> list[Cause]:
+def validate_labels(labels: dict[str, str] | None, path: str) -> list[Cause]:
     causes: list[Cause] = []
     for key, value in (labels or {}).items():
         if wrong := names.qualified_name(key):
-            causes += field.messages(path, key, wrong)
+            causes += field.to_causes(path, key, wrong)
         if wrong := names.label_value(value):
-            causes += field.messages(path, value, wrong)
+            causes += field.to_causes(path, value, wrong)
     return causes
 
 
-def validate_annotation(annotations: dict[str, str] | None, path: str) -> list[Cause]:
+def validate_annotations(annotations: dict[str, str] | None, path: str) -> list[Cause]:
     causes, size = [], 0
     for key, value in (annotations or {}).items():
-        causes += field.messages(path, key, names.qualified_name(key.lower()))
+        causes += field.to_causes(path, key, names.qualified_name(key.lower()))
         size += len(key) + (len(value) if value.isascii() else len(value.encode()))
     if size > MAX_ANNOTATIONS_BYTES:
         causes.append(field.too_long(path, MAX_ANNOTATIONS_BYTES))
     return causes
 
 
-def validate_owner(owners: list[dict] | None, path: str) -> list[Cause]:
+def validate_owner_references(owners: list[dict] | None, path: str) -> list[Cause]:
     causes: list[Cause] = []
     controllers: list[str] = []
     for i, owner in enumerate(owners or ()):
@@ -123,12 +123,12 @@ def validate_owner(owners: list[dict] | None, path: str) -> list[Cause]:
     return causes
 
 
-def validate_finalizer(finalizers: list[str] | None, path: str, are_ours: bool = True) -> list[Cause]:
+def validate_finalizers(finalizers: list[str] | None, path: str, are_ours: bool = True) -> list[Cause]:
     """Validate finalizer names. If `are_ours` is set, a name without a domain must be a standard finalizer."""
     causes = []
     for i, finalizer in enumerate(finalizers or ()):
-        causes += field.messages(path, finalizer, names.qualified_name(finalizer))
-        if are_ours and _is_unqualified(finalizer):
+        causes += field.to_causes(path, finalizer, names.qualified_name(finalizer))
+        if are_ours and _is_unqualified_finalizer(finalizer):
             detail = "name is neither a standard finalizer name nor is it fully qualified"
             causes.append(field.invalid(f"{path}[{i}]", finalizer, detail))
     if finalizers and "orphan" in finalizers and "foregroundDeletion" in finalizers:
@@ -137,7 +137,7 @@ def validate_finalizer(finalizers: list[str] | None, path: str, are_ours: bool =
     return causes
 
 
-def _is_unqualified(finalizer: str) -> bool:
+def _is_unqualified_finalizer(finalizer: str) -> bool:
     return "/" not in finalizer and finalizer not in STANDARD_FINALIZERS
 
 
@@ -148,12 +148,12 @@ def finalizer_warnings(metadata: dict[str, Any], old: dict[str, Any] | None = No
         "prefer a domain-qualified finalizer name including a path (/) to avoid accidental conflicts with other "
         "finalizer writers"
     )
-    return [f'metadata.finalizers: "{name}": {detail}' for name in sorted(added) if _is_unqualified(name)]
+    return [f'metadata.finalizers: "{name}": {detail}' for name in sorted(added) if _is_unqualified_finalizer(name)]
 
 
 def _validate_update(metadata: dict, old: dict) -> list[Cause]:
     causes = []
-    for name in _IMMUTABLE:
+    for name in _IMMUTABLE_FIELDS:
         if metadata.get(name) != old.get(name):
             causes.append(field.immutable(f"metadata.{name}", metadata.get(name)))
     if old.get("deletionTimestamp"):

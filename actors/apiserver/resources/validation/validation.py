@@ -16,14 +16,14 @@ from kubus.api import errors
 from kubus.api.errors import Cause
 from kubus.api.meta import copied
 
-MAX_SHOWN_NAME = 256  # longer names are invalid and are truncated in the error message
-_INDEX = re.compile(r"\[\d+\]")
-_TEXTS = ("string", "bytes")
+MAX_NAME_CHARS_IN_ERROR = 256  # longer names are invalid and are truncated in the error message
+_LIST_INDEX_PATTERN = re.compile(r"\[\d+\]")
+_STRING_LEAF_TYPES = ("string", "bytes")
 
 
 def validate_metadata(resource: Resource, obj: dict[str, Any], old: dict[str, Any] | None = None) -> None:
     """Raise ApiError (Invalid) if the object's metadata is invalid."""
-    _raise(resource, obj, validate_object_meta(resource, obj, old))
+    _raise_if_invalid(resource, obj, validate_object_meta(resource, obj, old))
 
 
 def validate(resource: Resource, obj: dict[str, Any], old: dict[str, Any] | None = None) -> None:
@@ -33,9 +33,9 @@ def validate(resource: Resource, obj: dict[str, Any], old: dict[str, Any] | None
         causes += _validate_content(resource, obj) + resource.strategy.validate_create(obj)
     else:
         if wrong := _validate_content(resource, obj, is_new=False):
-            causes += _drop_preexisting(wrong, resource, old)
+            causes += _drop_preexisting_errors(wrong, resource, old)
         causes += resource.strategy.validate_update(obj, old)
-    _raise(resource, obj, causes)
+    _raise_if_invalid(resource, obj, causes)
 
 
 def _validate_content(resource: Resource, obj: dict[str, Any], *, is_new: bool = True) -> list[Cause]:
@@ -48,7 +48,7 @@ def _validate_content(resource: Resource, obj: dict[str, Any], *, is_new: bool =
     return [cause for cause in missing if cause.field not in named] + own
 
 
-def _drop_preexisting(causes: list[Cause], resource: Resource, old: dict[str, Any]) -> list[Cause]:
+def _drop_preexisting_errors(causes: list[Cause], resource: Resource, old: dict[str, Any]) -> list[Cause]:
     """Drop the causes that the old object also has, ignoring list indexes."""
     stored = copied(old)
     resource.strategy.default(stored)
@@ -57,20 +57,20 @@ def _drop_preexisting(causes: list[Cause], resource: Resource, old: dict[str, An
 
 
 def _ratcheting_key(cause: Cause) -> tuple[str, str]:
-    return _INDEX.sub("[]", cause.field), cause.message
+    return _LIST_INDEX_PATTERN.sub("[]", cause.field), cause.message
 
 
 def validate_status(resource: Resource, obj: dict[str, Any], old: dict[str, Any]) -> None:
     """Raise ApiError (Invalid) if an update of the status subresource is invalid."""
     causes = validate_object_meta(resource, obj, old)
-    _raise(resource, obj, causes + resource.strategy.validate_status_update(obj, old))
+    _raise_if_invalid(resource, obj, causes + resource.strategy.validate_status_update(obj, old))
 
 
 def validate_subresource(resource: Resource, part: str, obj: dict[str, Any], old: dict[str, Any]) -> None:
     """Raise ApiError (Invalid) if an update through another subresource, such as pods/resize, is invalid."""
     validate_metadata(resource, obj, old)
     strategy = resource.strategy
-    _raise(resource, obj, strategy.validate(obj) + strategy.validate_subresource_update(part, obj, old))
+    _raise_if_invalid(resource, obj, strategy.validate(obj) + strategy.validate_subresource_update(part, obj, old))
 
 
 def validate_required_fields(resource: Resource, obj: dict[str, Any]) -> list[Cause]:
@@ -80,33 +80,33 @@ def validate_required_fields(resource: Resource, obj: dict[str, Any]) -> list[Ca
     to zero and are never missing. The strategies check lists, because the schemas mark some lists as required that may
     be empty.
     """
-    shape = schema.of_kind(resource.api_version, resource.kind)
+    shape = schema.shape_for_kind(resource.api_version, resource.kind)
     causes: list[Cause] = []
     if isinstance(shape, Struct):
         demanding = shape.resolved().demanding
         for name, part in obj.items():
             if name in demanding and name not in ("metadata", "status"):
-                _collect(shape.fields[name].shape, part, name, causes)
-        _collect_required(shape, obj, "", causes)
+                _find_missing_fields(shape.fields[name].shape, part, name, causes)
+        _find_missing_in_struct(shape, obj, "", causes)
     return causes
 
 
-def _collect(shape: Shape, value: Any, path: str, causes: list[Cause]) -> None:
+def _find_missing_fields(shape: Shape, value: Any, path: str, causes: list[Cause]) -> None:
     if isinstance(shape, Struct):
-        _collect_required(shape.resolved(), value, path + ".", causes)
+        _find_missing_in_struct(shape.resolved(), value, path + ".", causes)
         for name, part in value.items():
             inner = shape.fields.get(name)
             if inner is not None and (type(part) is dict or type(part) is list):
-                _collect(inner.shape, part, f"{path}.{name}", causes)
+                _find_missing_fields(inner.shape, part, f"{path}.{name}", causes)
     elif isinstance(shape, ListOf) and isinstance(shape.item, Struct):
         for i, part in enumerate(value):
-            _collect(shape.item, part, f"{path}[{i}]", causes)
+            _find_missing_fields(shape.item, part, f"{path}[{i}]", causes)
     elif isinstance(shape, MapOf) and isinstance(shape.value, Struct):
         for key, part in value.items():
-            _collect(shape.value, part, f"{path}[{key}]", causes)
+            _find_missing_fields(shape.value, part, f"{path}[{key}]", causes)
 
 
-def _collect_required(shape: Struct, value: dict, prefix: str, causes: list[Cause]) -> None:
+def _find_missing_in_struct(shape: Struct, value: dict, prefix: str, causes: list[Cause]) -> None:
     for name in shape.required:
         if not value.get(name) and _is_missing(shape, name, value):
             causes.append(field.required(prefix + name))
@@ -117,13 +117,15 @@ def _is_missing(shape: Struct, name: str, value: dict) -> bool:
     if name not in shape.fields or name in shape.zeros:
         return False
     kind = shape.fields[name].shape
-    if isinstance(kind, LeafShape) and kind.leaf.name in _TEXTS:
+    if isinstance(kind, LeafShape) and kind.leaf.name in _STRING_LEAF_TYPES:
         return True
     return name not in value and not isinstance(kind, ListOf)
 
 
-def _raise(resource: Resource, obj: dict[str, Any], causes: list[Cause]) -> None:
+def _raise_if_invalid(resource: Resource, obj: dict[str, Any], causes: list[Cause]) -> None:
     if not causes:
         return
     name = (obj.get("metadata") or {}).get("name") or (obj.get("metadata") or {}).get("generateName", "")
-    raise errors.invalid(resource.kind, name[:MAX_SHOWN_NAME], list(dict.fromkeys(causes)), group=resource.group)
+    raise errors.invalid(
+        resource.kind, name[:MAX_NAME_CHARS_IN_ERROR], list(dict.fromkeys(causes)), group=resource.group
+    )

@@ -8,10 +8,10 @@ from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
 from kubus.actors.apiserver.request.resource_version import wait_for_version
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources.apply.request import apply_configuration, empty_object, is_apply
-from kubus.actors.apiserver.resources.columns.cells import AGE, NAME, number
+from kubus.actors.apiserver.resources.apply.request import apply_configuration, empty_object, is_apply_content_type
+from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLUMN, integer_column
 from kubus.actors.apiserver.resources.kinds.scale import apply_scale, to_scale
-from kubus.actors.apiserver.resources.patch.patch import apply_patch_as
+from kubus.actors.apiserver.resources.patch.patch import apply_patch_for_kind
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.serializer.negotiation import negotiate
 from kubus.actors.apiserver.serializer.representation import Representation
@@ -26,7 +26,8 @@ from kubus.api.meta import copied
 GROUP, VERSION, KIND = "autoscaling", "v1", "Scale"
 SCALES = Resource(  # used to render a Scale
     group=GROUP, version=VERSION, kind=KIND, plural="scales", singular="scale", namespaced=True,
-    columns=(NAME, number("Desired", "spec.replicas"), number("Available", "status.replicas"), AGE),
+    columns=(NAME_COLUMN, integer_column("Desired", "spec.replicas"),
+             integer_column("Available", "status.replicas"), AGE_COLUMN),
 )  # fmt: skip
 
 
@@ -49,14 +50,14 @@ async def update_scale(server: Server, call: ApiCall, info: RequestInfo, resourc
 
 
 async def patch_scale(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
-    check_apply_options(info, is_apply(call.content_type))
-    if is_apply(call.content_type):
+    check_apply_options(info, is_apply_content_type(call.content_type))
+    if is_apply_content_type(call.content_type):
         return await _apply_scale(server, call, info, resource)
     warnings: list[str] = []
 
     def make(current: dict[str, Any]) -> dict[str, Any]:
         seen = to_scale(resource, current)
-        scale, warnings[:] = apply_patch_as(
+        scale, warnings[:] = apply_patch_for_kind(
             f"{GROUP}/{VERSION}", KIND, seen, call.body, call.content_type, field_validation(info)
         )
         return apply_scale(resource, copied(current), scale)

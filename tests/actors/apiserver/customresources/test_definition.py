@@ -7,7 +7,7 @@ import pytest
 
 from kubus.actors.apiserver.customresources import conditions
 from kubus.actors.apiserver.customresources.jsonpath import JsonPathError, compile_path, field_steps
-from kubus.actors.apiserver.resources.discovery.priorities import version_order
+from kubus.actors.apiserver.resources.discovery.priorities import version_sort_key
 from kubus.actors.apiserver.resources.prepare import prepare_for_create
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.validation.validation import validate
@@ -322,7 +322,7 @@ def test_api_approval_annotation_sets_the_condition():
 
 def test_versions_in_kubernetes_order():
     given = ["v1alpha1", "foo1", "v11alpha2", "v2", "v10", "v3beta1", "v12alpha1", "v11beta2", "v1", "foo10"]
-    assert sorted(given, key=version_order) == [
+    assert sorted(given, key=version_sort_key) == [
         "v10", "v2", "v1", "v11beta2", "v3beta1", "v12alpha1", "v11alpha2", "v1alpha1", "foo1", "foo10",
     ]  # fmt: skip
 

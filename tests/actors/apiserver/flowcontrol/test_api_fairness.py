@@ -9,7 +9,7 @@ from kubus.actors.apiserver.flowcontrol import defaults
 from kubus.actors.apiserver.flowcontrol.ensurer import ConfigEnsurer, required_writes
 from kubus.actors.apiserver.flowcontrol.gate import FairnessCollector
 from kubus.actors.apiserver.request.call import AUTHENTICATED, ApiCall, Identity
-from kubus.actors.apiserver.resources.bootstrap.system_objects import send_as_self
+from kubus.actors.apiserver.resources.bootstrap.system_objects import send_loopback_request
 from tests.actors.apiserver.api_harness import config_map, with_api
 from tests.actors.apiserver.flowcontrol.objects import flow_schema, level, priority_level, schema
 
@@ -20,7 +20,7 @@ ANN, BOB = Identity("ann", ("system:masters-not", AUTHENTICATED)), Identity("bob
 
 async def upkept(api) -> None:
     async def send(method: str, path: str, body: dict) -> int:
-        status, answer = await send_as_self(api.handler, method, path, body)
+        status, answer = await send_loopback_request(api.handler, method, path, body)
         assert status < 300, answer
         return status
 

@@ -12,10 +12,10 @@ import orjson
 import pytest
 
 from kubus.actors.apiserver.request.steps import run_steps
-from kubus.actors.apiserver.resources.apply.managers import Writer
+from kubus.actors.apiserver.resources.apply.managers import FieldManager
 from kubus.actors.apiserver.resources.apply.tracking import track_create
 from kubus.actors.apiserver.resources.columns.table import to_table
-from kubus.actors.apiserver.resources.discovery.openapi import Documents
+from kubus.actors.apiserver.resources.discovery.openapi import OpenApiDocuments
 from kubus.actors.apiserver.resources.prepare import prepare_for_create, prepare_for_status_update, prepare_for_update
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import Resource
@@ -37,7 +37,7 @@ RARE = ("deletionTimestamp", "ownerReferences", "finalizers", "creationTimestamp
 
 @pytest.fixture(scope="module")
 def schemas() -> dict[str, Any]:
-    documents, found = Documents(REGISTRY), {}
+    documents, found = OpenApiDocuments(REGISTRY), {}
     for name in run_steps(documents.index()):
         document = run_steps(documents.version_three(name))
         assert document is not None
@@ -110,7 +110,9 @@ def made_of(resource: Resource, obj: dict[str, Any]) -> dict[str, Any] | None:
         return None
     strategy = resource.strategy
     strategy.warnings(made)
-    track_create(copy.deepcopy(made), Writer("m", resource.api_version, "", NOW), "status" in resource.subresources)
+    track_create(
+        copy.deepcopy(made), FieldManager("m", resource.api_version, "", NOW), "status" in resource.subresources
+    )
     shown(resource, made)
     for read in resource.selectable_fields.values():
         assert isinstance(read(made), str)

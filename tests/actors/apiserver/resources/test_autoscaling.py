@@ -6,8 +6,8 @@ from kubus.actors.apiserver.resources.columns.table import to_table
 from kubus.actors.apiserver.resources.kinds.workloads import autoscaling
 from kubus.actors.apiserver.resources.kinds.workloads.autoscaling import (
     HorizontalPodAutoscalerV1Strategy,
-    from_stored,
-    to_stored,
+    convert_to_v1,
+    convert_to_v2,
 )
 from kubus.actors.apiserver.resources.registry import REGISTRY
 
@@ -58,7 +58,7 @@ def test_an_autoscaler_survives_conversion_to_v1_and_back():
     behavior = {"scaleDown": {"stabilizationWindowSeconds": 60}}
     obj = stored(PROCESSOR, *METRICS, status=STATUS)
     obj["spec"]["behavior"] = behavior
-    first = from_stored(obj)
+    first = convert_to_v1(obj)
     assert first["apiVersion"] == "autoscaling/v1"
     assert first["spec"] == {
         "scaleTargetRef": TARGET,
@@ -67,12 +67,12 @@ def test_an_autoscaler_survives_conversion_to_v1_and_back():
         "targetCPUUtilizationPercentage": 50,
     }
     assert first["status"] == {"currentReplicas": 1, "currentCPUUtilizationPercentage": 20}
-    assert to_stored(first) == obj
+    assert convert_to_v2(first) == obj
 
 
 def test_annotations_use_v1_field_names():
-    annotations = from_stored(stored(*METRICS))["metadata"]["annotations"]
-    found = json.loads(annotations[autoscaling.METRICS])
+    annotations = convert_to_v1(stored(*METRICS))["metadata"]["annotations"]
+    found = json.loads(annotations[autoscaling.METRICS_ANNOTATION])
     selector = METRIC["selector"]
     assert found == [
         {"type": "Resource", "resource": {"name": "memory", "targetAverageValue": "1Gi"}},
@@ -93,15 +93,19 @@ def test_annotations_use_v1_field_names():
 
 
 def test_invalid_annotations_are_dropped():
-    obj = from_stored(stored())
-    obj["metadata"]["annotations"] = {autoscaling.METRICS: '[1, {"pods": 2}]', autoscaling.BEHAVIOR: "{", "mine": "x"}
-    found = to_stored(obj)
+    obj = convert_to_v1(stored())
+    obj["metadata"]["annotations"] = {
+        autoscaling.METRICS_ANNOTATION: '[1, {"pods": 2}]',
+        autoscaling.BEHAVIOR_ANNOTATION: "{",
+        "mine": "x",
+    }
+    found = convert_to_v2(obj)
     assert found["metadata"]["annotations"] == {"mine": "x"}
     assert "metrics" not in found["spec"] and "behavior" not in found["spec"]
 
 
 def test_v1_uses_v2_defaults_and_validation():
-    obj = from_stored(stored())
+    obj = convert_to_v1(stored())
     del obj["spec"]["minReplicas"]
     strategy = HorizontalPodAutoscalerV1Strategy()
     strategy.default(obj)
@@ -112,7 +116,7 @@ def test_v1_uses_v2_defaults_and_validation():
 
 def test_v1_and_v2_have_the_same_table_cells():
     cells = []
-    for version, obj in (("v2", stored(PROCESSOR)), ("v1", from_stored(stored(PROCESSOR)))):
+    for version, obj in (("v2", stored(PROCESSOR)), ("v1", convert_to_v1(stored(PROCESSOR)))):
         resource = REGISTRY.lookup("autoscaling", version, "horizontalpodautoscalers")
         assert resource is not None
         cells.append(to_table(resource, [obj], 0.0, "None", {})["rows"][0]["cells"])

@@ -5,7 +5,7 @@ import base64
 
 import pytest
 
-from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import pull_policy
+from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import default_pull_policy
 from tests.actors.apiserver.resources.objects import created, decoded, loaded, resource
 
 
@@ -48,7 +48,7 @@ def test_minimal_pod_gets_defaults():
     ],
 )  # fmt: skip
 def test_pull_policy(image, policy):
-    assert pull_policy(image) == policy
+    assert default_pull_policy(image) == policy
 
 
 def test_host_ports_are_not_defaulted_in_templates():

@@ -5,7 +5,7 @@ import orjson
 from kubus.actors.apiserver.request.steps import run_steps
 from kubus.actors.apiserver.resources.discovery import discovery
 from kubus.actors.apiserver.resources.discovery.discovery import Discovery, version_info
-from kubus.actors.apiserver.resources.discovery.priorities import Priority, in_order
+from kubus.actors.apiserver.resources.discovery.priorities import Priority, sort_by_priority
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import Registry
 
@@ -88,11 +88,11 @@ def test_the_order_follows_the_priorities():
         ("a.io", "v1alpha1"): Priority(1000, 100), ("last.io", "v1"): Priority(10, 1),
         ("first.io", "v1"): Priority(2000, 1), ("first.io", "v9"): Priority(1, 20),
     }  # fmt: skip
-    assert in_order(found) == {
+    assert sort_by_priority(found) == {
         "first.io": ["v9", "v1"], "a.io": ["v1alpha1"], "b.io": ["v1", "v2beta1"], "last.io": ["v1"],
     }  # fmt: skip
-    assert list(in_order(found)) == ["first.io", "a.io", "b.io", "last.io"]
-    assert list(in_order(found, by_api_service=True)) == ["first.io", "b.io", "a.io", "last.io"]
+    assert list(sort_by_priority(found)) == ["first.io", "a.io", "b.io", "last.io"]
+    assert list(sort_by_priority(found, by_api_service=True)) == ["first.io", "b.io", "a.io", "last.io"]
 
 
 def test_short_names_are_unique_within_a_group_version():

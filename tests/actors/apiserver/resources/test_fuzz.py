@@ -10,7 +10,7 @@ from kubus.actors.apiserver.resources.columns.table import to_table
 from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, apply_patch
 from kubus.actors.apiserver.resources.prepare import prepare_for_create, prepare_for_update
 from kubus.actors.apiserver.resources.registry import REGISTRY
-from kubus.actors.apiserver.resources.resource import COMPUTED
+from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS
 from kubus.actors.apiserver.resources.schema.shapes import LeafShape, ListOf, MapOf, Shape, Struct
 from kubus.actors.apiserver.resources.validation.validation import validate
 from kubus.actors.apiserver.serializer.decode import decode
@@ -18,7 +18,7 @@ from kubus.actors.apiserver.storage.stored import encode_stored, stamp
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.objects import MINIMAL, NOW, UID, created
 
-KINDS = sorted((r for r in REGISTRY if r.verbs != COMPUTED), key=lambda r: (r.group, r.kind))
+KINDS = sorted((r for r in REGISTRY if r.verbs != GET_LIST_VERBS), key=lambda r: (r.group, r.kind))
 LEAVES = {
     "string": st.sampled_from(
         ["", "x", "X y", "a/b", "a=b", "-", "None", "ClusterIP", "ExternalName", "1", "è", "a" * 300]
@@ -58,7 +58,7 @@ def values(shape: Shape, level: int = 0) -> st.SearchStrategy:
 @st.composite
 def bodies(draw):
     resource = draw(st.sampled_from(KINDS))
-    shape = schema.of_kind(resource.api_version, resource.kind)
+    shape = schema.shape_for_kind(resource.api_version, resource.kind)
     obj = draw(values(shape))
     obj.pop("kind", None), obj.pop("apiVersion", None)
     obj["metadata"] = {"name": "x", **({"namespace": "default"} if resource.namespaced else {})}

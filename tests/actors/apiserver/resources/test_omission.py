@@ -4,8 +4,8 @@ import orjson
 import pytest
 
 from kubus.actors.apiserver.resources import schema
-from kubus.actors.apiserver.resources.apply.managers import Writer
-from kubus.actors.apiserver.resources.apply.request import apply_configuration, configuration, empty_object
+from kubus.actors.apiserver.resources.apply.managers import FieldManager
+from kubus.actors.apiserver.resources.apply.request import apply_configuration, decode_configuration, empty_object
 from kubus.actors.apiserver.resources.patch.patch import apply_patch
 from kubus.actors.apiserver.resources.prepare import prepare_for_create
 from kubus.actors.apiserver.serializer.decode import decode, decode_as
@@ -59,9 +59,9 @@ def test_fields_without_omitempty_are_kept():
 
 
 def test_names_of_definitions_are_those_of_the_schemas():
-    from kubus.actors.apiserver.resources.schema.omitempty import WRITTEN_ALWAYS
+    from kubus.actors.apiserver.resources.schema.omitempty import ALWAYS_SERIALIZED_FIELDS
 
-    for name, fields in WRITTEN_ALWAYS.items():
+    for name, fields in ALWAYS_SERIALIZED_FIELDS.items():
         struct = schema.SCHEMAS.of_definition(name).resolved()
         assert fields <= struct.fields.keys(), name
         assert not fields & struct.omitted
@@ -87,9 +87,9 @@ def test_patch_that_removes_the_last_item_omits_the_field(media, patch):
 
 def test_applied_empty_map_is_owned_but_omitted():
     body = b'{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"a","labels":{}},"data":{"k":""}}'
-    config, _ = configuration("v1", "ConfigMap", body)
+    config, _ = decode_configuration("v1", "ConfigMap", body)
     made = apply_configuration(
-        empty_object(resource("ConfigMap")), config, Writer("me", "v1", "", "2026-01-01T00:00:00Z"), False
+        empty_object(resource("ConfigMap")), config, FieldManager("me", "v1", "", "2026-01-01T00:00:00Z"), False
     )
     assert "labels" not in made["metadata"]
     assert made["data"] == {"k": ""}

@@ -12,11 +12,11 @@ import orjson
 import pytest
 
 from kubus.actors.apiserver.request.steps import run_steps
-from kubus.actors.apiserver.resources.discovery.openapi import Documents, Form
+from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat, OpenApiDocuments
 from kubus.actors.apiserver.resources.registry import REGISTRY
 
 Object = dict[str, Any]
-DOCUMENTS = Documents(REGISTRY)
+DOCUMENTS = OpenApiDocuments(REGISTRY)
 NEWER = {"shardSelector"}  # parameters that the client's release knows, and ours does not
 
 
@@ -33,7 +33,7 @@ def documents() -> dict[str, Object]:
 
 @pytest.fixture(scope="module")
 def old() -> Object:
-    return orjson.loads(run_steps(DOCUMENTS.version_two(Form.V2)).read())
+    return orjson.loads(run_steps(DOCUMENTS.version_two(DocumentFormat.V2)).read())
 
 
 def strings(value: Any, key: str) -> Iterator[str]:

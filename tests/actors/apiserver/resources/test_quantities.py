@@ -16,8 +16,8 @@ from kubus.actors.apiserver.resources.schema import quantities
     ],
 )  # fmt: skip
 def test_canonical_form(written, canonical):
-    assert quantities.canonical(written) == canonical
-    assert quantities.canonical(canonical) == canonical
+    assert quantities.canonicalize(written) == canonical
+    assert quantities.canonicalize(canonical) == canonical
 
 
 @pytest.mark.parametrize(
@@ -25,7 +25,7 @@ def test_canonical_form(written, canonical):
 )
 def test_invalid_quantity_is_rejected(text):
     with pytest.raises(quantities.BadQuantity):
-        quantities.canonical(text)
+        quantities.canonicalize(text)
 
 
 def test_amount():

@@ -159,7 +159,7 @@ CASES = yaml.safe_load("""
 
 def merged(kind: str, original: dict, patch: dict) -> dict:
     api_version, _, name = kind.rpartition("/")
-    return merge(loaded(original), patch, schema.of_kind(api_version, name))
+    return merge(loaded(original), patch, schema.shape_for_kind(api_version, name))
 
 
 @pytest.mark.parametrize("case", CASES, ids=[case["name"] for case in CASES])

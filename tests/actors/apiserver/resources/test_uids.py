@@ -27,4 +27,4 @@ def test_forked_child_does_not_reuse_parent_uids():
     os.close(reader)
     os.close(writer)
     assert uuid.UUID(of_child).version == 4
-    assert of_child not in {prepare.new_uid() for _ in range(2 * prepare.BATCH_SIZE)}
+    assert of_child not in {prepare.new_uid() for _ in range(2 * prepare.UID_BATCH_SIZE)}

@@ -2,8 +2,8 @@
 
 import pytest
 
-from kubus.actors.apiserver.resources.kinds.pods.pod import bind
-from kubus.actors.apiserver.resources.kinds.scale import apply_scale, selector_text, to_scale
+from kubus.actors.apiserver.resources.kinds.pods.pod import bind_pod
+from kubus.actors.apiserver.resources.kinds.scale import apply_scale, format_selector, to_scale
 from kubus.actors.apiserver.resources.prepare import prepare_for_status_update
 from kubus.actors.apiserver.resources.validation.validation import validate_status
 from kubus.api.errors import ApiError
@@ -149,7 +149,7 @@ class TestPod:
 
     def test_binding(self):
         pod = self.old()
-        bound = bind(pod, {"target": {"kind": "Node", "name": "n"}, "metadata": {"annotations": {"a": "b"}}}, NOW)
+        bound = bind_pod(pod, {"target": {"kind": "Node", "name": "n"}, "metadata": {"annotations": {"a": "b"}}}, NOW)
         assert bound["spec"]["nodeName"] == "n"
         assert bound["metadata"]["annotations"] == {"a": "b"}
         (condition,) = bound["status"]["conditions"]
@@ -161,10 +161,10 @@ class TestPod:
         }
         assert "nodeName" not in pod["spec"]
         with pytest.raises(ApiError) as caught:
-            bind(bound, {"target": {"name": "m"}}, NOW)
+            bind_pod(bound, {"target": {"name": "m"}}, NOW)
         assert (caught.value.code, 'already assigned to node "n"' in caught.value.message) == (409, True)
         with pytest.raises(ApiError) as caught:
-            bind(pod, {"target": {"kind": "Pod"}}, NOW)
+            bind_pod(pod, {"target": {"kind": "Pod"}}, NOW)
         assert set(causes(caught.value)) == {"target.kind", "target.name"}
 
 
@@ -253,5 +253,5 @@ class TestScale:
             {"key": "c", "operator": "DoesNotExist"},
         ]
         selector = {"matchLabels": {"l": "m"}, "matchExpressions": expressions}
-        assert selector_text(selector) == "l=m,a in (x,y),b,!c"
-        assert selector_text({"plain": "map"}) == "plain=map"
+        assert format_selector(selector) == "l=m,a in (x,y),b,!c"
+        assert format_selector({"plain": "map"}) == "plain=map"

@@ -9,7 +9,7 @@ import yaml
 
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResponse
 from kubus.actors.apiserver.resources.registry import REGISTRY
-from kubus.actors.apiserver.resources.resource import COMPUTED
+from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS
 from kubus.actors.apiserver.serializer import encodings
 from kubus.actors.apiserver.serializer.protobuf import catalog, encode, wire
 from tests.actors.apiserver.api_harness import ADMIN, config_map, with_api
@@ -56,7 +56,7 @@ def whole(message: catalog.Message, within: tuple[str, ...]) -> dict[str, Any]:
     return made
 
 
-KINDS = sorted({(one.api_version, one.kind) for one in REGISTRY if one.verbs != COMPUTED})
+KINDS = sorted({(one.api_version, one.kind) for one in REGISTRY if one.verbs != GET_LIST_VERBS})
 
 
 @pytest.mark.parametrize(("api_version", "kind"), KINDS)

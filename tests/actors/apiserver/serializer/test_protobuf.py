@@ -6,7 +6,7 @@ import orjson
 import pytest
 
 from kubus.actors.apiserver.resources.registry import REGISTRY
-from kubus.actors.apiserver.resources.resource import COMPUTED
+from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS
 from kubus.actors.apiserver.resources.schema import definitions
 from kubus.actors.apiserver.serializer.protobuf import catalog, wire
 from kubus.api.errors import ApiError
@@ -136,7 +136,7 @@ def test_catalog_knows_every_built_in_kind_and_every_message_it_uses():
     missing = [
         f"{resource.api_version} {resource.kind}"
         for resource in REGISTRY
-        if resource.verbs != COMPUTED  # nobody writes those, and they are read as JSON
+        if resource.verbs != GET_LIST_VERBS  # nobody writes those, and they are read as JSON
         and catalog.find(f"{catalog.package_of(resource.api_version)}.{resource.kind}") is None
     ]
     assert missing == []
@@ -169,7 +169,7 @@ def names_of(message: catalog.Message) -> set[str]:
 
 
 def test_every_field_of_the_schemas_has_a_number():
-    schemas = {name: orjson.loads(bytes(raw)) for name, raw in definitions.read_full().items()}
+    schemas = {name: orjson.loads(bytes(raw)) for name, raw in definitions.read_full_definitions().items()}
     packages = {catalog.package_of(resource.api_version) for resource in REGISTRY} | {"meta_v1"}
     missing = set()
     for full_name, schema in schemas.items():

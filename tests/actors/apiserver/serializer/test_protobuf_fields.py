@@ -8,8 +8,8 @@ import pytest
 
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.registry import REGISTRY
-from kubus.actors.apiserver.resources.resource import COMPUTED, Resource
-from kubus.actors.apiserver.resources.schema.omitempty import WRITTEN_ALWAYS
+from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS, Resource
+from kubus.actors.apiserver.resources.schema.omitempty import ALWAYS_SERIALIZED_FIELDS
 from kubus.actors.apiserver.resources.schema.shapes import LeafShape, ListOf, MapOf, Shape, Struct
 from kubus.actors.apiserver.serializer.decode import IGNORE, conform_object
 from kubus.actors.apiserver.serializer.protobuf import encode, wire
@@ -24,7 +24,7 @@ ZERO = FULL | {"string": "", "bool": False, "int32": 0, "int64": 0, "double": 0,
 SCHEMAS_WITHIN = "JSONSchemaProps"  # what is `any` in the schema of a schema has a form in Protobuf: test_documents
 TYPES = ("kind", "apiVersion")  # of claim templates: known by their place, and not in Protobuf
 NO_NUMBER = ("nodeAllocatableResourceMappings",)
-KINDS = [resource for resource in REGISTRY if resource.verbs != COMPUTED]
+KINDS = [resource for resource in REGISTRY if resource.verbs != GET_LIST_VERBS]
 
 
 def filled(shape: Shape, leaves: dict[str, Any], within: tuple[str, ...] = ()) -> Any:
@@ -67,7 +67,7 @@ def lean(shape: Shape, value: Any) -> Any:
         return value
     fields = shape.resolved().fields
     parts = {name: lean(fields[name].shape, part) for name, part in value.items()}
-    always = {*shape.required, *WRITTEN_ALWAYS.get(shape.name, ())}
+    always = {*shape.required, *ALWAYS_SERIALIZED_FIELDS.get(shape.name, ())}
     return {
         name: part
         for name, part in parts.items()
@@ -78,7 +78,7 @@ def lean(shape: Shape, value: Any) -> Any:
 @pytest.mark.parametrize("leaves", [FULL, ZERO], ids=["full", "zero"])
 @pytest.mark.parametrize("resource", KINDS, ids=lambda resource: f"{resource.api_version}/{resource.kind}")
 def test_every_field_decodes_the_same_from_json_and_protobuf(resource: Resource, leaves: dict[str, Any]) -> None:
-    shape = schema.of_kind(resource.api_version, resource.kind)
+    shape = schema.shape_for_kind(resource.api_version, resource.kind)
     assert isinstance(shape, Struct)
     obj = filled(shape, leaves) | {"kind": resource.kind, "apiVersion": resource.api_version}
     assert lean(shape, conformed(wire.decode(encode.encode(obj)))) == lean(shape, conformed(obj))

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from kubus.actors.apiserver.resources.bootstrap.system_objects import send_as_self
+from kubus.actors.apiserver.resources.bootstrap.system_objects import send_loopback_request
 from kubus.actors.apiserver.storage.allocation import networks
 from kubus.actors.apiserver.storage.allocation.ip_addresses import ip_address
 from kubus.actors.apiserver.storage.allocation.node_port_repair import (
@@ -40,7 +40,7 @@ def service(name: str, **spec) -> dict:
 
 async def looked_after(api) -> ServiceIPRepair:
     async def send(method: str, path: str, body: dict) -> int:
-        status, _ = await send_as_self(api.handler, method, path, body)
+        status, _ = await send_loopback_request(api.handler, method, path, body)
         await api.server.barrier.fresh()
         return status
 
@@ -299,7 +299,7 @@ async def test_allocations_of_an_earlier_version_are_repaired(api):
     await api.server.barrier.fresh()
 
     async def send(method: str, path: str, body: dict) -> int:
-        return (await send_as_self(api.handler, method, path, body))[0]
+        return (await send_loopback_request(api.handler, method, path, body))[0]
 
     upkeep = NodePortRepair(api.server.state, api.cache, api.clock, node_ports("30000-32767"), send, api.log)
     await upkeep.reconcile()

@@ -4,7 +4,7 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from kubus.actors.apiserver.resources.bootstrap.service_network import service_cidr, with_second_cidr
+from kubus.actors.apiserver.resources.bootstrap.service_network import build_service_cidr, with_second_cidr
 from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig
 from tests.actors.apiserver.api_harness import with_api
 
@@ -117,7 +117,7 @@ def test_service_cidr_grows_with_the_config():
     def config(cidrs: str) -> ClusterConfig:
         return ClusterConfig({"m1": NodeConfig()}, network=NetworkConfig(service_cidr=cidrs))
 
-    before = service_cidr(config(FOUR))
+    before = build_service_cidr(config(FOUR))
     larger = with_second_cidr(before, config(BOTH))
     assert larger is not None and larger["spec"]["cidrs"] == [FOUR, SIX]
     assert with_second_cidr(larger, config(BOTH)) is None

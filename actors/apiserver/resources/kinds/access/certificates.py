@@ -13,17 +13,17 @@ from typing import Any
 
 from cryptography import x509
 
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 
 GROUP = "certificates.k8s.io"
-LEGACY_UNKNOWN = "kubernetes.io/legacy-unknown"
+LEGACY_UNKNOWN_SIGNER = "kubernetes.io/legacy-unknown"
 APPROVED, DENIED, FAILED = "Approved", "Denied", "Failed"
 MIN_EXPIRATION_S = 600  # Kubernetes' minimum
-MAX_SIGNER_NAME = 571  # upstream limit: a 253-character domain, a slash and a 317-character path
-USAGES = frozenset(
+MAX_SIGNER_NAME_CHARS = 571  # upstream limit: a 253-character domain, a slash and a 317-character path
+KEY_USAGES = frozenset(
     (
         "signing", "digital signature", "content commitment", "key encipherment", "key agreement", "data encipherment",
         "cert sign", "crl sign", "encipher only", "decipher only", "any", "server auth", "client auth", "code signing",
@@ -31,11 +31,11 @@ USAGES = frozenset(
         "microsoft sgc", "netscape sgc",
     )
 )  # fmt: skip
-_FROZEN = (APPROVED, DENIED)
-_PEM_MARK = re.compile(rb"-----(BEGIN|END) ([A-Z0-9 ]{1,100})-----")
+_APPROVAL_CONDITION_TYPES = (APPROVED, DENIED)
+_PEM_BOUNDARY_PATTERN = re.compile(rb"-----(BEGIN|END) ([A-Z0-9 ]{1,100})-----")
 
 
-class CertificateSigningRequestStrategy(WithStatus):
+class CertificateSigningRequestStrategy(StatusSubresourceStrategy):
     tracks_generation = False
 
     def validate_name(self, name: str, prefix: bool = False) -> list[str]:
@@ -49,26 +49,26 @@ class CertificateSigningRequestStrategy(WithStatus):
         """Accept the new status but keep the existing Approved and Denied conditions."""
         status = obj.get("status") or {}
         super().prepare_for_status_update(obj, old)
-        frozen = [c for c in _conditions(old) if c.get("type") in _FROZEN]
-        others = [c for c in status.get("conditions") or () if c.get("type") not in _FROZEN]
+        frozen = [c for c in _conditions(old) if c.get("type") in _APPROVAL_CONDITION_TYPES]
+        others = [c for c in status.get("conditions") or () if c.get("type") not in _APPROVAL_CONDITION_TYPES]
         obj["status"] = {**status}
-        _put_conditions(obj["status"], frozen + others)
+        _set_conditions(obj["status"], frozen + others)
 
     def prepare_for_subresource_update(self, subresource: str, obj: dict[str, Any], old: dict[str, Any]) -> None:
         """Accept only the conditions from a request to the `approval` subresource."""
         conditions = _conditions(obj)
         super().prepare_for_status_update(obj, old)
         obj["status"] = {**(old.get("status") or {})}
-        _put_conditions(obj["status"], conditions)
+        _set_conditions(obj["status"], conditions)
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj.get("spec") or {}
         causes = _validate_request(spec.get("request") or "")
-        causes += _validate_usage(spec.get("usages") or [])
+        causes += _validate_usages(spec.get("usages") or [])
         causes += validate_signer_name("spec.signerName", spec.get("signerName", ""))
-        if spec.get("signerName") == LEGACY_UNKNOWN:
+        if spec.get("signerName") == LEGACY_UNKNOWN_SIGNER:
             detail = "the legacy signerName is not allowed via this API version"
-            causes.append(field.invalid("spec.signerName", LEGACY_UNKNOWN, detail))
+            causes.append(field.invalid("spec.signerName", LEGACY_UNKNOWN_SIGNER, detail))
         expiration = spec.get("expirationSeconds")
         if expiration is not None and expiration < MIN_EXPIRATION_S:
             detail = f"may not specify a duration less than {MIN_EXPIRATION_S} seconds (10 minutes)"
@@ -76,7 +76,7 @@ class CertificateSigningRequestStrategy(WithStatus):
         return causes
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        causes = _validate_condition(obj)
+        causes = _validate_conditions(obj)
         certificate = (obj.get("status") or {}).get("certificate") or ""
         before = (old.get("status") or {}).get("certificate") or ""
         if certificate != before:
@@ -86,9 +86,9 @@ class CertificateSigningRequestStrategy(WithStatus):
         return causes
 
     def validate_subresource_update(self, subresource: str, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        causes = _validate_condition(obj)
+        causes = _validate_conditions(obj)
         for kind in (APPROVED, DENIED, FAILED):
-            if [c for c in _conditions(old) if c.get("type") == kind] and not _has(obj, kind):
+            if [c for c in _conditions(old) if c.get("type") == kind] and not _has_condition(obj, kind):
                 causes.append(
                     field.forbidden("status.conditions", f"updates may not remove a condition of type {kind}")
                 )
@@ -99,14 +99,14 @@ def validate_signer_name(path: str, name: str) -> list[Cause]:
     """Validate a signer name of the form domain/path. Both are DNS subdomains, and the domain must contain a dot."""
     if not name:
         return [field.required(path)]
-    if len(name) > MAX_SIGNER_NAME:
-        return [field.too_long(path, MAX_SIGNER_NAME)]
+    if len(name) > MAX_SIGNER_NAME_CHARS:
+        return [field.too_long(path, MAX_SIGNER_NAME_CHARS)]
     domain, slash, rest = name.partition("/")
     if not slash or "/" in rest or not rest or "." not in domain:
         detail = "must be a fully qualified domain and path of the form 'example.com/signer-name'"
         return [field.invalid(path, name, detail)]
-    causes = field.messages(path, domain, names.dns_subdomain(domain))
-    return causes + field.messages(path, rest, names.dns_subdomain(rest))
+    causes = field.to_causes(path, domain, names.dns_subdomain(domain))
+    return causes + field.to_causes(path, rest, names.dns_subdomain(rest))
 
 
 def parse_request(encoded: str) -> x509.CertificateSigningRequest:
@@ -124,7 +124,7 @@ def parse_request(encoded: str) -> x509.CertificateSigningRequest:
 def _pem_blocks(pem: bytes) -> Iterator[tuple[bytes, bytes]]:
     """Yield (type, block) for each PEM block in a single pass, so unterminated blocks cannot cause quadratic time."""
     name, start = b"", 0
-    for mark in _PEM_MARK.finditer(pem):
+    for mark in _PEM_BOUNDARY_PATTERN.finditer(pem):
         if mark[1] == b"BEGIN":
             name, start = mark[2], mark.start()
         elif mark[2] == name:
@@ -140,16 +140,16 @@ def _validate_request(encoded: str) -> list[Cause]:
     return [] if good else [field.invalid("spec.request", encoded, "the signature does not match the public key")]
 
 
-def _validate_usage(usages: list[str]) -> list[Cause]:
+def _validate_usages(usages: list[str]) -> list[Cause]:
     if not usages:
         return [field.required("spec.usages")]
     causes = []
     for i, usage in enumerate(usages):
-        causes += field.one_of(f"spec.usages[{i}]", usage, USAGES)
+        causes += field.one_of(f"spec.usages[{i}]", usage, KEY_USAGES)
     return causes + [field.duplicate(f"spec.usages[{i}]", usages[i]) for i in field.duplicate_indexes(usages)]
 
 
-def _validate_condition(obj: dict[str, Any]) -> list[Cause]:
+def _validate_conditions(obj: dict[str, Any]) -> list[Cause]:
     causes, seen = [], set()
     for i, condition in enumerate(_conditions(obj)):
         kind, at = condition.get("type", ""), f"status.conditions[{i}]"
@@ -185,11 +185,11 @@ def _conditions(obj: dict[str, Any]) -> list[dict[str, Any]]:
     return (obj.get("status") or {}).get("conditions") or []
 
 
-def _has(obj: dict[str, Any], kind: str) -> bool:
+def _has_condition(obj: dict[str, Any], kind: str) -> bool:
     return any(c.get("type") == kind for c in _conditions(obj))
 
 
-def _put_conditions(status: dict[str, Any], conditions: list[dict[str, Any]]) -> None:
+def _set_conditions(status: dict[str, Any], conditions: list[dict[str, Any]]) -> None:
     if conditions:
         status["conditions"] = conditions
     else:

@@ -6,7 +6,7 @@ The objects named `exempt` and `catch-all` are mandatory, and changes to them ar
 import math
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
@@ -14,17 +14,17 @@ from kubus.api.errors import Cause
 GROUP = "flowcontrol.apiserver.k8s.io"
 EXEMPT, CATCH_ALL = "exempt", "catch-all"
 DEFAULT_PRECEDENCE, MAX_PRECEDENCE = 1000, 10_000
-DEFAULT_SHARES = 30
+DEFAULT_CONCURRENCY_SHARES = 30
 DEFAULT_QUEUES, DEFAULT_HAND_SIZE, DEFAULT_QUEUE_LENGTH = 64, 8, 50
 MAX_QUEUES = 10_000_000
-MAX_HAND_BITS = 60  # hash bits available for shuffle sharding
+MAX_HAND_ENTROPY_BITS = 60  # hash bits available for shuffle sharding
 VERBS = frozenset(
     ("get", "list", "create", "update", "patch", "delete", "deletecollection", "watch", "proxy", "post", "put", "head",
      "options", "connect", "*")
 )  # fmt: skip
 
 
-class FlowSchemaStrategy(WithStatus):
+class FlowSchemaStrategy(StatusSubresourceStrategy):
     def validate_name(self, name: str, prefix: bool = False) -> list[str]:
         return names.dns_subdomain(name, prefix)
 
@@ -36,7 +36,7 @@ class FlowSchemaStrategy(WithStatus):
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec, name = obj.get("spec") or {}, obj["metadata"].get("name", "")
         precedence = spec.get("matchingPrecedence", 0)
-        causes = field.within("spec.matchingPrecedence", precedence, 1, MAX_PRECEDENCE)
+        causes = field.validate_range("spec.matchingPrecedence", precedence, 1, MAX_PRECEDENCE)
         if precedence == 1 and name != EXEMPT:
             detail = "only the schema named 'exempt' may have matchingPrecedence 1"
             causes.append(field.invalid("spec.matchingPrecedence", precedence, detail))
@@ -48,15 +48,15 @@ class FlowSchemaStrategy(WithStatus):
             causes.append(field.required("spec.priorityLevelConfiguration.name", "must reference a priority level"))
         else:
             wrong = names.dns_subdomain(level)
-            causes += field.messages("spec.priorityLevelConfiguration.name", level, wrong)
+            causes += field.to_causes("spec.priorityLevelConfiguration.name", level, wrong)
         for i, rule in enumerate(spec.get("rules") or ()):
             causes += _validate_rule(rule, f"spec.rules[{i}]")
-        if name in (EXEMPT, CATCH_ALL) and (level != name or _precedence_of(name) != precedence):
+        if name in (EXEMPT, CATCH_ALL) and (level != name or _mandatory_schema_precedence(name) != precedence):
             causes.append(field.invalid("spec", name, f"spec of '{name}' must equal the fixed value"))
         return causes
 
 
-class PriorityLevelConfigurationStrategy(WithStatus):
+class PriorityLevelConfigurationStrategy(StatusSubresourceStrategy):
     def validate_name(self, name: str, prefix: bool = False) -> list[str]:
         return names.dns_subdomain(name, prefix)
 
@@ -69,7 +69,7 @@ class PriorityLevelConfigurationStrategy(WithStatus):
         limited = spec.get("limited")
         if limited is None:
             return
-        limited.setdefault("nominalConcurrencyShares", DEFAULT_SHARES)
+        limited.setdefault("nominalConcurrencyShares", DEFAULT_CONCURRENCY_SHARES)
         limited.setdefault("lendablePercent", 0)
         queuing = (limited.get("limitResponse") or {}).get("queuing")
         if queuing is not None:
@@ -97,11 +97,11 @@ class PriorityLevelConfigurationStrategy(WithStatus):
             if limited is None:
                 causes.append(field.required("spec.limited", "must not be empty when type is Limited"))
             else:
-                causes += _validate_limited(limited, "spec.limited")
+                causes += _validate_limited_config(limited, "spec.limited")
         return causes
 
 
-def _precedence_of(mandatory: str) -> int:
+def _mandatory_schema_precedence(mandatory: str) -> int:
     return 1 if mandatory == EXEMPT else MAX_PRECEDENCE
 
 
@@ -115,16 +115,16 @@ def _validate_rule(rule: dict[str, Any], at: str) -> list[Cause]:
         causes.append(field.required(at, "at least one of resourceRules and nonResourceRules has to be non-empty"))
     for i, one in enumerate(rule.get("resourceRules") or ()):
         here = f"{at}.resourceRules[{i}]"
-        causes += _validate_list(one, here, "verbs", VERBS)
-        causes += _validate_list(one, here, "apiGroups")
-        causes += _validate_list(one, here, "resources")
+        causes += _validate_wildcard_list(one, here, "verbs", VERBS)
+        causes += _validate_wildcard_list(one, here, "apiGroups")
+        causes += _validate_wildcard_list(one, here, "resources")
         if not one.get("namespaces") and not one.get("clusterScope"):
             detail = "resource rules that are not cluster scoped must supply at least one namespace"
             causes.append(field.required(f"{here}.namespaces", detail))
     for i, one in enumerate(rule.get("nonResourceRules") or ()):
         here = f"{at}.nonResourceRules[{i}]"
-        causes += _validate_list(one, here, "verbs", VERBS)
-        causes += _validate_list(one, here, "nonResourceURLs")
+        causes += _validate_wildcard_list(one, here, "verbs", VERBS)
+        causes += _validate_wildcard_list(one, here, "nonResourceURLs")
         for j, path in enumerate(one.get("nonResourceURLs") or ()):
             if path != "*" and (not path.startswith("/") or "*" in path.removesuffix("/*")):
                 detail = "must start with slash, and may contain a wildcard only as a trailing /*"
@@ -150,7 +150,9 @@ def _validate_subject(subject: dict[str, Any], at: str) -> list[Cause]:
     return causes
 
 
-def _validate_list(rule: dict[str, Any], at: str, name: str, allowed: frozenset[str] | None = None) -> list[Cause]:
+def _validate_wildcard_list(
+    rule: dict[str, Any], at: str, name: str, allowed: frozenset[str] | None = None
+) -> list[Cause]:
     """Validate that a list is not empty and that `*`, if present, is its only item."""
     values = rule.get(name) or []
     if not values:
@@ -164,10 +166,10 @@ def _validate_list(rule: dict[str, Any], at: str, name: str, allowed: frozenset[
 
 def _validate_shares(part: dict[str, Any], at: str) -> list[Cause]:
     causes = field.non_negative(f"{at}.nominalConcurrencyShares", part.get("nominalConcurrencyShares"))
-    return causes + field.within(f"{at}.lendablePercent", part.get("lendablePercent") or 0, 0, 100)
+    return causes + field.validate_range(f"{at}.lendablePercent", part.get("lendablePercent") or 0, 0, 100)
 
 
-def _validate_limited(limited: dict[str, Any], at: str) -> list[Cause]:
+def _validate_limited_config(limited: dict[str, Any], at: str) -> list[Cause]:
     causes = _validate_shares(limited, at)
     causes += field.non_negative(f"{at}.borrowingLimitPercent", limited.get("borrowingLimitPercent"))
     response = limited.get("limitResponse") or {}
@@ -191,13 +193,13 @@ def _validate_queuing(queuing: dict[str, Any], at: str) -> list[Cause]:
     queues, hand, length = (queuing.get(name, 0) for name in ("queues", "handSize", "queueLengthLimit"))
     wrong = {
         "queueLengthLimit": "" if length > 0 else "must be positive",
-        "queues": _queues_error(queues),
+        "queues": _queue_count_error(queues),
         "handSize": _hand_size_error(hand, queues),
     }
     return [field.invalid(f"{at}.{name}", queuing.get(name, 0), detail) for name, detail in wrong.items() if detail]
 
 
-def _queues_error(queues: int) -> str:
+def _queue_count_error(queues: int) -> str:
     if queues <= 0:
         return "must be positive"
     return f"must not be greater than {MAX_QUEUES}" if queues > MAX_QUEUES else ""
@@ -208,6 +210,6 @@ def _hand_size_error(hand: int, queues: int) -> str:
         return "must be positive"
     if hand > queues:
         return f"should not be greater than queues ({queues})"
-    if hand * math.log2(queues) > MAX_HAND_BITS:
+    if hand * math.log2(queues) > MAX_HAND_ENTROPY_BITS:
         return f"required entropy bits of deckSize {queues} and handSize {hand} should not be greater than 60"
     return ""

@@ -85,7 +85,7 @@ class RoleBindingStrategy(_RbacStrategy):
         if not role.get("name"):
             causes.append(field.required("roleRef.name"))
         else:
-            causes += field.messages("roleRef.name", role["name"], names.path_segment(role["name"]))
+            causes += field.to_causes("roleRef.name", role["name"], names.path_segment(role["name"]))
         for i, subject in enumerate(obj.get("subjects") or ()):
             causes += self._validate_subject(subject, f"subjects[{i}]")
         return causes
@@ -95,7 +95,7 @@ class RoleBindingStrategy(_RbacStrategy):
         if not name:
             causes.append(field.required(f"{at}.name"))
         if kind == "ServiceAccount":
-            causes += field.messages(f"{at}.name", name, names.dns_subdomain(name)) if name else []
+            causes += field.to_causes(f"{at}.name", name, names.dns_subdomain(name)) if name else []
             if subject.get("apiGroup"):
                 causes.append(field.not_supported(f"{at}.apiGroup", subject["apiGroup"], ("",)))
             if self.needs_namespaces and not subject.get("namespace"):

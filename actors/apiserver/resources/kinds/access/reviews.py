@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.pods.placement import LABEL_OPERATORS, validate_expression
+from kubus.actors.apiserver.resources.kinds.pods.placement import LABEL_OPERATORS, validate_match_expression
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
@@ -66,7 +66,9 @@ def _validate_requirement(term: dict[str, Any], at: str, is_label: bool) -> list
     """Validate a selector requirement. Unknown operators are allowed because a newer client may send them."""
     key, causes = term.get("key", ""), list[Cause]()
     if is_label:
-        causes += field.messages(f"{at}.key", key, names.qualified_name(key))
+        causes += field.to_causes(f"{at}.key", key, names.qualified_name(key))
     elif not key:
         causes.append(field.required(f"{at}.key", "must be specified"))
-    return causes + (validate_expression(term, at, LABEL_OPERATORS) if term.get("operator") in LABEL_OPERATORS else [])
+    return causes + (
+        validate_match_expression(term, at, LABEL_OPERATORS) if term.get("operator") in LABEL_OPERATORS else []
+    )

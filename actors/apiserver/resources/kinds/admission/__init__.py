@@ -1,1 +1,1 @@
-"""Strategies for webhook configurations, admission policies and RuntimeClasses."""
+"""Strategies for webhook configurations and admission policies."""

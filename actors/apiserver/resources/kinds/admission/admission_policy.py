@@ -5,26 +5,26 @@ from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.admission import admission_rules as rules
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 
-REASONS = ("Forbidden", "Invalid", "RequestEntityTooLarge", "Unauthorized")
-ACTIONS = ("Audit", "Deny", "Warn")
+VALIDATION_REASONS = ("Forbidden", "Invalid", "RequestEntityTooLarge", "Unauthorized")
+VALIDATION_ACTIONS = ("Audit", "Deny", "Warn")
 PATCH_TYPES = ("ApplyConfiguration", "JSONPatch")
-NOT_FOUND_ACTIONS = ("Allow", "Deny")
+PARAM_NOT_FOUND_ACTIONS = ("Allow", "Deny")
 MAX_MESSAGE_BYTES = 20_480  # upstream limit for a message expression or an audit annotation
 MAX_VARIABLES = 1000  # per policy; not an upstream limit, but the type checker fails at a few thousand
-_IDENTIFIER = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*")
+_CEL_IDENTIFIER_PATTERN = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*")
 _CEL_RESERVED = frozenset(
     {"true", "false", "null", "in", "as", "break", "const", "continue", "else", "for", "function", "if", "import",
      "let", "loop", "package", "namespace", "return", "var", "void", "while"}
 )  # fmt: skip
 
 Object = dict[str, Any]
-Known = tuple[tuple[str, ...], tuple[str, ...]]  # (top-level CEL variables, names under `variables`)
+DeclaredVariables = tuple[tuple[str, ...], tuple[str, ...]]  # (top-level CEL variables, names under `variables`)
 
 
 def default_match_resources(constraints: Object | None) -> None:
@@ -37,7 +37,7 @@ def default_match_resources(constraints: Object | None) -> None:
     rules.default_rules(constraints.get("excludeResourceRules"))
 
 
-class ValidatingAdmissionPolicyStrategy(WithStatus):
+class ValidatingAdmissionPolicyStrategy(StatusSubresourceStrategy):
     finalizers_are_ours = False
 
     def default(self, obj: Object) -> None:
@@ -47,15 +47,15 @@ class ValidatingAdmissionPolicyStrategy(WithStatus):
 
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj["spec"]
-        causes = _validate_common(spec)
+        causes = _validate_common_spec(spec)
         validations, annotations = spec.get("validations") or [], spec.get("auditAnnotations") or []
         if not validations and not annotations:
             detail = "validations or auditAnnotations must contain at least one item"
             causes += [field.required("spec.validations", detail), field.required("spec.auditAnnotations", detail)]
-        known = _known_in(spec)
+        known = _declared_variables(spec)
         for i, one in enumerate(validations):
-            causes += _validate_validation(one, f"spec.validations[{i}]", known)
-        return causes + _validate_annotation(annotations, known)
+            causes += _validate_validation_rule(one, f"spec.validations[{i}]", known)
+        return causes + _validate_audit_annotations(annotations, known)
 
 
 class MutatingAdmissionPolicyStrategy(Strategy):
@@ -76,13 +76,13 @@ class MutatingAdmissionPolicyStrategy(Strategy):
 
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj["spec"]
-        causes = _validate_common(spec)
+        causes = _validate_common_spec(spec)
         policy = spec.get("reinvocationPolicy")
         causes += field.required_one_of("spec.reinvocationPolicy", policy, rules.REINVOCATION_POLICIES)
         mutations = spec.get("mutations") or []
         if not mutations:
             causes.append(field.required("spec.mutations", "mutations must contain at least one item"))
-        known = _known_in(spec)
+        known = _declared_variables(spec)
         for i, one in enumerate(mutations):
             causes += _validate_mutation(one, f"spec.mutations[{i}]", known)
         return causes
@@ -109,13 +109,13 @@ class AdmissionPolicyBindingStrategy(Strategy):
         name = spec.get("policyName")
         causes = [] if name else [field.required("spec.policyName")]
         if name:
-            causes += field.messages("spec.policyName", name, names.dns_subdomain(name))
+            causes += field.to_causes("spec.policyName", name, names.dns_subdomain(name))
         causes += _validate_param_ref(spec.get("paramRef"), "spec.paramRef")
-        causes += _validate_match(spec.get("matchResources"), "spec.matchResources", needs_rules=False)
-        return causes if self._mutating else causes + _validate_action(spec.get("validationActions") or [])
+        causes += _validate_match_resources(spec.get("matchResources"), "spec.matchResources", needs_rules=False)
+        return causes if self._mutating else causes + _validate_validation_actions(spec.get("validationActions") or [])
 
 
-def _validate_common(spec: Object) -> list[Cause]:
+def _validate_common_spec(spec: Object) -> list[Cause]:
     causes = field.one_of("spec.failurePolicy", spec.get("failurePolicy", "Fail"), rules.FAILURE_POLICIES)
     kind = spec.get("paramKind")
     if kind is not None:
@@ -124,31 +124,31 @@ def _validate_common(spec: Object) -> list[Cause]:
                 causes.append(field.required(f"spec.paramKind.{name}"))
     if spec.get("matchConstraints") is None:
         causes.append(field.required("spec.matchConstraints"))
-    causes += _validate_match(spec.get("matchConstraints"), "spec.matchConstraints", needs_rules=True)
-    more = tuple(name for name in names_of(spec) if name != "variables")
-    causes += rules.validate_match_condition(spec.get("matchConditions"), "spec.matchConditions", more)
-    return causes + _validate_variable(spec)
+    causes += _validate_match_resources(spec.get("matchConstraints"), "spec.matchConstraints", needs_rules=True)
+    more = tuple(name for name in cel_variable_names(spec) if name != "variables")
+    causes += rules.validate_match_conditions(spec.get("matchConditions"), "spec.matchConditions", more)
+    return causes + _validate_variables(spec)
 
 
-def names_of(spec: Object) -> tuple[str, ...]:
+def cel_variable_names(spec: Object) -> tuple[str, ...]:
     """Return the policy-specific CEL variables. `params` is included only if the policy has a paramKind."""
     return ("namespaceObject", *(("params",) if spec.get("paramKind") is not None else ()), "variables")
 
 
-def variables_of(spec: Object) -> tuple[str, ...]:
+def policy_variable_names(spec: Object) -> tuple[str, ...]:
     """Return the valid names among the first MAX_VARIABLES entries of spec.variables."""
     found = {str(one.get("name")) for one in (spec.get("variables") or ())[:MAX_VARIABLES]}
-    return tuple(sorted(name for name in found if _IDENTIFIER.fullmatch(name)))
+    return tuple(sorted(name for name in found if _CEL_IDENTIFIER_PATTERN.fullmatch(name)))
 
 
-def _known_in(spec: Object) -> Known:
-    return names_of(spec), variables_of(spec)
+def _declared_variables(spec: Object) -> DeclaredVariables:
+    return cel_variable_names(spec), policy_variable_names(spec)
 
 
-def _validate_match(constraints: Object | None, at: str, *, needs_rules: bool) -> list[Cause]:
+def _validate_match_resources(constraints: Object | None, at: str, *, needs_rules: bool) -> list[Cause]:
     if constraints is None:
         return []
-    causes = rules.validate_selector(constraints, at)
+    causes = rules.validate_selectors(constraints, at)
     causes += field.one_of(f"{at}.matchPolicy", constraints.get("matchPolicy", "Equivalent"), rules.MATCH_POLICIES)
     if needs_rules and not constraints.get("resourceRules"):
         causes.append(field.required(f"{at}.resourceRules"))
@@ -158,36 +158,36 @@ def _validate_match(constraints: Object | None, at: str, *, needs_rules: bool) -
     return causes
 
 
-def _validate_variable(spec: Object) -> list[Cause]:
+def _validate_variables(spec: Object) -> list[Cause]:
     causes: list[Cause] = []
     variables = spec.get("variables") or ()
     if len(variables) > MAX_VARIABLES:
         return [field.too_many("spec.variables", len(variables), MAX_VARIABLES)]
-    (names_known, every), seen = _known_in(spec), set[str]()
+    (names_known, every), seen = _declared_variables(spec), set[str]()
     for i, variable in enumerate(variables):
         at, name = f"spec.variables[{i}]", variable.get("name", "")
         if not name:
             causes.append(field.required(f"{at}.name", "name is required"))
-        elif not _IDENTIFIER.fullmatch(name) or name in _CEL_RESERVED:
+        elif not _CEL_IDENTIFIER_PATTERN.fullmatch(name) or name in _CEL_RESERVED:
             causes.append(field.invalid(f"{at}.name", name, "name is not a valid CEL identifier"))
         if name in seen:
             causes.append(field.duplicate(f"{at}.name", name))
-        readable = _readable(variable.get("expression") or "", every, seen - {name})
+        readable = _variables_in_scope(variable.get("expression") or "", every, seen - {name})
         seen.add(name)
         causes += _validate_expression(variable, f"{at}.expression", (), (names_known, readable))
     return causes
 
 
-def _readable(expression: str, every: tuple[str, ...], before: set[str]) -> tuple[str, ...]:
+def _variables_in_scope(expression: str, every: tuple[str, ...], before: set[str]) -> tuple[str, ...]:
     """Return the variables to declare when checking a variable's expression, which may only read earlier variables.
 
     Each distinct set needs an expensive CEL environment, so all are declared unless the expression names a later one.
     """
-    named = set(_IDENTIFIER.findall(expression)).intersection(every)
+    named = set(_CEL_IDENTIFIER_PATTERN.findall(expression)).intersection(every)
     return every if named <= before else tuple(sorted(named & before))
 
 
-def _validate_validation(validation: Object, at: str, known: Known) -> list[Cause]:
+def _validate_validation_rule(validation: Object, at: str, known: DeclaredVariables) -> list[Cause]:
     causes = _validate_expression(validation, f"{at}.expression", rules.BOOL, known)
     message, expression = validation.get("message"), (validation.get("expression") or "").strip()
     if message is not None:
@@ -203,11 +203,11 @@ def _validate_validation(validation: Object, at: str, known: Known) -> list[Caus
         where = f"{at}.messageExpression"
         causes += rules.validate_expression(text, where, rules.STRING, *known)
     if validation.get("reason"):
-        causes += field.one_of(f"{at}.reason", validation["reason"], REASONS)
+        causes += field.one_of(f"{at}.reason", validation["reason"], VALIDATION_REASONS)
     return causes
 
 
-def _validate_annotation(annotations: list[Object], known: Known) -> list[Cause]:
+def _validate_audit_annotations(annotations: list[Object], known: DeclaredVariables) -> list[Cause]:
     causes: list[Cause] = []
     seen: set[str] = set()
     for i, annotation in enumerate(annotations):
@@ -215,7 +215,7 @@ def _validate_annotation(annotations: list[Object], known: Known) -> list[Cause]
         if not key:
             causes.append(field.required(f"{at}.key"))
         else:
-            causes += field.messages(f"{at}.key", key, names.qualified_name(key))
+            causes += field.to_causes(f"{at}.key", key, names.qualified_name(key))
         if key in seen:
             causes.append(field.duplicate(f"{at}.key", key))
         seen.add(key)
@@ -224,7 +224,7 @@ def _validate_annotation(annotations: list[Object], known: Known) -> list[Cause]
     return causes
 
 
-def _validate_mutation(mutation: Object, at: str, known: Known) -> list[Cause]:
+def _validate_mutation(mutation: Object, at: str, known: DeclaredVariables) -> list[Cause]:
     kind = mutation.get("patchType")
     causes = field.required_one_of(f"{at}.patchType", kind, PATCH_TYPES)
     for name, of_kind in (("applyConfiguration", "ApplyConfiguration"), ("jsonPatch", "JSONPatch")):
@@ -239,7 +239,7 @@ def _validate_mutation(mutation: Object, at: str, known: Known) -> list[Cause]:
     return causes
 
 
-def _validate_expression(part: Object, at: str, wanted: tuple[str, ...], known: Known) -> list[Cause]:
+def _validate_expression(part: Object, at: str, wanted: tuple[str, ...], known: DeclaredVariables) -> list[Cause]:
     expression = part.get("expression") or ""
     if not expression.strip():
         return [field.required(at, "expression is not specified")]
@@ -257,18 +257,18 @@ def _validate_param_ref(reference: Object | None, at: str) -> list[Cause]:
     elif not name and selector is None:
         causes.append(field.required(at, "one of name or selector must be specified"))
     elif name:
-        causes += field.messages(f"{at}.name", name, names.path_segment(name))
+        causes += field.to_causes(f"{at}.name", name, names.path_segment(name))
     else:
         causes += validate_label_selector(selector, f"{at}.selector")
     action = reference.get("parameterNotFoundAction")
-    return causes + field.required_one_of(f"{at}.parameterNotFoundAction", action, NOT_FOUND_ACTIONS)
+    return causes + field.required_one_of(f"{at}.parameterNotFoundAction", action, PARAM_NOT_FOUND_ACTIONS)
 
 
-def _validate_action(actions: list[str]) -> list[Cause]:
+def _validate_validation_actions(actions: list[str]) -> list[Cause]:
     at = "spec.validationActions"
     causes = [] if actions else [field.required(at, "at least one validation action is required")]
     for action in actions:
-        causes += field.one_of(at, action, ACTIONS)
+        causes += field.one_of(at, action, VALIDATION_ACTIONS)
     causes += [field.duplicate(f"{at}[{i}]", actions[i]) for i in field.duplicate_indexes(actions)]
     if "Deny" in actions and "Warn" in actions:
         detail = "must not contain both Deny and Warn (repeating the same validation failure information in the API "

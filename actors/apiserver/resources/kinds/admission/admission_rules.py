@@ -41,11 +41,11 @@ def validate_rule(rule: dict[str, Any], at: str) -> list[Cause]:
         if len(values) > 1 and "*" in values:
             detail = f"if '*' is present, must not specify other API {wildcard}"
             causes.append(field.invalid(f"{at}.{name}", values, detail))
-    causes += _validate_resource(rule.get("resources") or [], f"{at}.resources")
+    causes += _validate_resources(rule.get("resources") or [], f"{at}.resources")
     return causes + field.one_of(f"{at}.scope", rule.get("scope", "*"), SCOPES)
 
 
-def _validate_resource(resources: list[str], at: str) -> list[Cause]:
+def _validate_resources(resources: list[str], at: str) -> list[Cause]:
     causes = [] if resources else [field.required(at)]
     if len(resources) > 1 and "*/*" in resources:
         causes.append(field.invalid(at, resources, "if '*/*' is present, must not specify other resources"))
@@ -65,12 +65,12 @@ def _overlaps_wildcard(ordered: list[str], one: str) -> bool:
     return any(other != one and other.startswith(one[:-1]) for other in ordered[first : first + 2])
 
 
-def validate_selector(part: dict[str, Any], at: str) -> list[Cause]:
+def validate_selectors(part: dict[str, Any], at: str) -> list[Cause]:
     causes = validate_label_selector(part.get("namespaceSelector"), f"{at}.namespaceSelector")
     return causes + validate_label_selector(part.get("objectSelector"), f"{at}.objectSelector")
 
 
-def validate_match_condition(
+def validate_match_conditions(
     conditions: list[dict[str, Any]] | None, at: str, more_names: tuple[str, ...] = ()
 ) -> list[Cause]:
     """Validate match conditions. `more_names` lists CEL variables in addition to the standard ones."""
@@ -83,7 +83,7 @@ def validate_match_condition(
         if not name:
             causes.append(field.required(f"{at}[{i}].name"))
         else:
-            causes += field.messages(f"{at}[{i}].name", name, names.qualified_name(name))
+            causes += field.to_causes(f"{at}[{i}].name", name, names.qualified_name(name))
         if name in seen:
             causes.append(field.duplicate(f"{at}[{i}].name", name))
         seen.add(name)

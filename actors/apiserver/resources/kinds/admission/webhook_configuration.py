@@ -53,14 +53,14 @@ class WebhookConfigurationStrategy(Strategy):
         seen: set[str] = set()
         for i, hook in enumerate(obj.get("webhooks") or ()):
             at = f"webhooks[{i}]"
-            causes += self._validate_hook(hook, at)
+            causes += self._validate_webhook(hook, at)
             name = hook.get("name", "")
             if name in seen:
                 causes.append(field.duplicate(f"{at}.name", name))
             seen.add(name)
         return causes
 
-    def _validate_hook(self, hook: Object, at: str) -> list[Cause]:
+    def _validate_webhook(self, hook: Object, at: str) -> list[Cause]:
         causes = _validate_name(hook.get("name", ""), f"{at}.name")
         for i, rule in enumerate(hook.get("rules") or ()):
             causes += rules.validate_rule(rule, f"{at}.rules[{i}]")
@@ -74,9 +74,9 @@ class WebhookConfigurationStrategy(Strategy):
         if self._mutating:
             policy = hook.get("reinvocationPolicy", "Never")
             causes += field.one_of(f"{at}.reinvocationPolicy", policy, rules.REINVOCATION_POLICIES)
-        causes += rules.validate_selector(hook, at)
-        causes += rules.validate_match_condition(hook.get("matchConditions"), f"{at}.matchConditions")
-        causes += _validate_version(hook.get("admissionReviewVersions") or [], f"{at}.admissionReviewVersions")
+        causes += rules.validate_selectors(hook, at)
+        causes += rules.validate_match_conditions(hook.get("matchConditions"), f"{at}.matchConditions")
+        causes += _validate_review_versions(hook.get("admissionReviewVersions") or [], f"{at}.admissionReviewVersions")
         return causes + validate_client_config(hook.get("clientConfig") or {}, f"{at}.clientConfig")
 
 
@@ -103,18 +103,18 @@ def validate_client_config(config: Object, at: str) -> list[Cause]:
 def _validate_name(name: str, at: str) -> list[Cause]:
     if not name:
         return [field.required(at)]
-    causes = field.messages(at, name, names.dns_subdomain(name))
+    causes = field.to_causes(at, name, names.dns_subdomain(name))
     if name.count(".") + 1 < MIN_NAME_SEGMENTS:
         causes.append(field.invalid(at, name, "should be a domain with at least three segments separated by dots"))
     return causes
 
 
-def _validate_version(versions: list[str], at: str) -> list[Cause]:
+def _validate_review_versions(versions: list[str], at: str) -> list[Cause]:
     if not versions:
         return [field.required(at, f"must specify one of {', '.join(REVIEW_VERSIONS)}")]
     causes = [field.invalid(f"{at}[{i}]", versions[i], "duplicate version") for i in field.duplicate_indexes(versions)]
     for i, version in enumerate(versions):
-        causes += field.messages(f"{at}[{i}]", version, names.dns_label_1035(version))
+        causes += field.to_causes(f"{at}[{i}]", version, names.dns_label_1035(version))
     if not any(version in REVIEW_VERSIONS for version in versions):
         causes.append(field.invalid(at, versions, f"must include at least one of {', '.join(REVIEW_VERSIONS)}"))
     return causes
@@ -147,7 +147,7 @@ def _validate_service(service: Object, at: str) -> list[Cause]:
         if not service.get(name):
             causes.append(field.required(f"{at}.{name}", what))
     port = service.get("port", HTTPS_PORT)
-    causes += field.messages(f"{at}.port", port, names.port_number(port))
+    causes += field.to_causes(f"{at}.port", port, names.port_number(port))
     path = service.get("path")
     if path is None or path == "/":
         return causes
@@ -159,5 +159,5 @@ def _validate_service(service: Object, at: str) -> list[Cause]:
             causes.append(field.invalid(f"{at}.path", path, f"segment[{i}] may not be empty"))
         else:
             wrong = (f"segment[{i}]: {detail}" for detail in names.dns_subdomain(step))
-            causes += field.messages(f"{at}.path", path, wrong)
+            causes += field.to_causes(f"{at}.path", path, wrong)
     return causes

@@ -6,23 +6,23 @@ from kubus.actors.apiserver.resources.kinds.devices.device_common import (
     Object,
     validate_class_name,
     validate_configuration,
-    validate_full_name,
-    validate_label,
-    validate_selector,
+    validate_dns_label,
+    validate_fully_qualified_name,
+    validate_selectors,
     validate_toleration,
 )
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 
 MAX_CONSTRAINTS = 32
-MAX_ALTERNATIVES = 8  # subrequests per request
+MAX_SUBREQUESTS = 8  # subrequests per request
 _ALLOCATION_MODES = ("ExactCount", "All")
-_ONE_KIND = "exactly one of `exactly` or `firstAvailable` is required"
+_ONE_REQUEST_TYPE_MESSAGE = "exactly one of `exactly` or `firstAvailable` is required"
 
 RequestNames = dict[str, set[str]]  # request name -> names of its subrequests
 
 
-def default_claim(spec: Object) -> None:
+def set_claim_defaults(spec: Object) -> None:
     for request in (spec.get("devices") or {}).get("requests") or ():
         exactly = request.get("exactly")
         for part in (*(() if exactly is None else (exactly,)), *(request.get("firstAvailable") or ())):
@@ -44,20 +44,20 @@ def request_names(spec: Object) -> RequestNames:
 def validate_claim(spec: Object, path: str) -> list[Cause]:
     devices, path = spec.get("devices") or {}, f"{path}.devices"
     known = request_names(spec)
-    causes = field.distinct(
+    causes = field.validate_unique_items(
         f"{path}.requests", devices.get("requests") or [], MAX_REQUESTS, _validate_request, _name_of
     )
-    causes += field.bounded(
+    causes += field.validate_items(
         f"{path}.constraints",
         devices.get("constraints") or [],
         MAX_CONSTRAINTS,
         lambda constraint, at: _validate_constraint(constraint, at, known),
     )
-    return causes + field.bounded(
+    return causes + field.validate_items(
         f"{path}.config",
         devices.get("config") or [],
         MAX_CONFIGURATIONS,
-        lambda config, at: validate_references(config, at, known) + validate_configuration(config, at),
+        lambda config, at: validate_request_references(config, at, known) + validate_configuration(config, at),
     )
 
 
@@ -68,25 +68,25 @@ def _name_of(part: Object) -> str:
 
 def _validate_request(request: Object, path: str) -> list[Cause]:
     exactly, alternatives = request.get("exactly"), request.get("firstAvailable") or []
-    causes = validate_label(_name_of(request), f"{path}.name")
+    causes = validate_dns_label(_name_of(request), f"{path}.name")
     if exactly is None and not alternatives:
-        return [*causes, field.required(path, _ONE_KIND)]
+        return [*causes, field.required(path, _ONE_REQUEST_TYPE_MESSAGE)]
     if exactly is not None and alternatives:
-        return [*causes, field.invalid(path, None, f"{_ONE_KIND}, but multiple fields are set")]
+        return [*causes, field.invalid(path, None, f"{_ONE_REQUEST_TYPE_MESSAGE}, but multiple fields are set")]
     if exactly is not None:
         return causes + _validate_devices(exactly, f"{path}.exactly")
     at = f"{path}.firstAvailable"
-    return causes + field.distinct(at, alternatives, MAX_ALTERNATIVES, _validate_alternative, _name_of)
+    return causes + field.validate_unique_items(at, alternatives, MAX_SUBREQUESTS, _validate_subrequest, _name_of)
 
 
-def _validate_alternative(part: Object, path: str) -> list[Cause]:
-    return validate_label(_name_of(part), f"{path}.name") + _validate_devices(part, path)
+def _validate_subrequest(part: Object, path: str) -> list[Cause]:
+    return validate_dns_label(_name_of(part), f"{path}.name") + _validate_devices(part, path)
 
 
 def _validate_devices(part: Object, path: str) -> list[Cause]:
     mode, count = part["allocationMode"], part.get("count") or 0
     causes = validate_class_name(part.get("deviceClassName", ""), f"{path}.deviceClassName")
-    causes += validate_selector(part.get("selectors") or [], f"{path}.selectors")
+    causes += validate_selectors(part.get("selectors") or [], f"{path}.selectors")
     causes += field.one_of(f"{path}.allocationMode", mode, _ALLOCATION_MODES)
     if mode == "ExactCount" and count <= 0:
         causes.append(field.invalid(f"{path}.count", count, "must be greater than zero"))
@@ -99,28 +99,28 @@ def _validate_devices(part: Object, path: str) -> list[Cause]:
 
 
 def _validate_constraint(constraint: Object, path: str, known: RequestNames) -> list[Cause]:
-    causes = validate_references(constraint, path, known)
+    causes = validate_request_references(constraint, path, known)
     for name in ("matchAttribute", "distinctAttribute"):
         if constraint.get(name) is not None:
-            return causes + validate_full_name(constraint[name], f"{path}.{name}")
+            return causes + validate_fully_qualified_name(constraint[name], f"{path}.{name}")
     detail = 'exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set'
     return [*causes, field.required(path, detail)]
 
 
-def validate_references(part: Object, path: str, known: RequestNames) -> list[Cause]:
+def validate_request_references(part: Object, path: str, known: RequestNames) -> list[Cause]:
     """Validate the request names that a constraint or configuration refers to."""
     names = part.get("requests") or []
-    return field.distinct(
-        f"{path}.requests", names, MAX_REQUESTS, lambda name, at: validate_reference(name, at, known), str
+    return field.validate_unique_items(
+        f"{path}.requests", names, MAX_REQUESTS, lambda name, at: validate_request_reference(name, at, known), str
     )
 
 
-def validate_reference(name: str, path: str, known: RequestNames) -> list[Cause]:
+def validate_request_reference(name: str, path: str, known: RequestNames) -> list[Cause]:
     detail = "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'"
     request, slash, alternative = name.partition("/")
     if "/" in alternative:
         return [field.invalid(path, name, detail)]
-    causes = validate_label(request, path) + (validate_label(alternative, path) if slash else [])
+    causes = validate_dns_label(request, path) + (validate_dns_label(alternative, path) if slash else [])
     if request not in known or (slash and alternative not in known[request]):
         causes.append(field.invalid(path, name, detail))
     return causes

@@ -19,27 +19,27 @@ MAX_CONFIGURATIONS = 32
 MAX_SELECTORS = 32
 MAX_PARAMETERS_BYTES = 10 << 10
 MAX_BINDING_CONDITIONS = 4
-MAX_POOL_NAME = 253
-MAX_IDENTIFIER = 32
-_EFFECTS = ("NoExecute", "NoSchedule", "None")
-_OPERATORS = ("Equal", "Exists")
+MAX_POOL_NAME_CHARS = 253
+MAX_IDENTIFIER_CHARS = 32
+_TAINT_EFFECTS = ("NoExecute", "NoSchedule", "None")
+_TOLERATION_OPERATORS = ("Equal", "Exists")
 
 
-def validate_label(name: str, path: str) -> list[Cause]:
-    return field.messages(path, name, names.dns_label(name))
+def validate_dns_label(name: str, path: str) -> list[Cause]:
+    return field.to_causes(path, name, names.dns_label(name))
 
 
 def validate_pool_name(name: str, path: str) -> list[Cause]:
     if not name:
         return [field.required(path)]
-    causes = [field.too_long(path, MAX_POOL_NAME)] if len(name) > MAX_POOL_NAME else []
-    for part in name[: MAX_POOL_NAME + 1].split("/"):
-        causes += field.messages(path, part, names.dns_subdomain(part))
+    causes = [field.too_long(path, MAX_POOL_NAME_CHARS)] if len(name) > MAX_POOL_NAME_CHARS else []
+    for part in name[: MAX_POOL_NAME_CHARS + 1].split("/"):
+        causes += field.to_causes(path, part, names.dns_subdomain(part))
     return causes
 
 
 def validate_class_name(name: str, path: str) -> list[Cause]:
-    return field.messages(path, name, names.dns_subdomain(name)) if name else [field.required(path)]
+    return field.to_causes(path, name, names.dns_subdomain(name)) if name else [field.required(path)]
 
 
 def validate_qualified_name(name: str, path: str) -> list[Cause]:
@@ -55,7 +55,7 @@ def validate_qualified_name(name: str, path: str) -> list[Cause]:
     return causes + _validate_identifier(identifier, path)
 
 
-def validate_full_name(name: str, path: str) -> list[Cause]:
+def validate_fully_qualified_name(name: str, path: str) -> list[Cause]:
     """Validate an attribute or capacity name that must include a domain."""
     causes = validate_qualified_name(name, path)
     if "/" not in name:
@@ -65,12 +65,12 @@ def validate_full_name(name: str, path: str) -> list[Cause]:
 
 
 def _validate_identifier(name: str, path: str) -> list[Cause]:
-    causes = [field.too_long(path, MAX_IDENTIFIER)] if len(name) > MAX_IDENTIFIER else []
-    return causes + field.messages(path, name, names.c_identifier(name))
+    causes = [field.too_long(path, MAX_IDENTIFIER_CHARS)] if len(name) > MAX_IDENTIFIER_CHARS else []
+    return causes + field.to_causes(path, name, names.c_identifier(name))
 
 
-def validate_selector(selectors: list[Object], path: str) -> list[Cause]:
-    return field.bounded(path, selectors, MAX_SELECTORS, _validate_selector)
+def validate_selectors(selectors: list[Object], path: str) -> list[Cause]:
+    return field.validate_items(path, selectors, MAX_SELECTORS, _validate_selector)
 
 
 def _validate_selector(selector: Object, path: str) -> list[Cause]:
@@ -92,10 +92,10 @@ def validate_configuration(config: Object, path: str) -> list[Cause]:
     if opaque is None:
         return [field.required(f"{path}.opaque")]
     causes = validate_driver_name(opaque.get("driver", ""), f"{path}.opaque.driver")
-    return causes + validate_raw(opaque.get("parameters"), f"{path}.opaque.parameters", MAX_PARAMETERS_BYTES)
+    return causes + validate_opaque_data(opaque.get("parameters"), f"{path}.opaque.parameters", MAX_PARAMETERS_BYTES)
 
 
-def validate_raw(value: Any, path: str, most_bytes: int) -> list[Cause]:
+def validate_opaque_data(value: Any, path: str, most_bytes: int) -> list[Cause]:
     """Validate opaque driver data, which must be a JSON object of at most `most_bytes` bytes."""
     if value is None:
         return [field.required(path)]
@@ -108,31 +108,37 @@ def validate_raw(value: Any, path: str, most_bytes: int) -> list[Cause]:
 
 def validate_toleration(toleration: Object, path: str) -> list[Cause]:
     key, operator, value = (toleration.get(name, "") for name in ("key", "operator", "value"))
-    causes = field.messages(f"{path}.key", key, names.qualified_name(key)) if key else []
+    causes = field.to_causes(f"{path}.key", key, names.qualified_name(key)) if key else []
     if operator == "Exists" and value:
         causes.append(field.invalid(f"{path}.value", value, "must be empty for operator `Exists`"))
     elif operator == "Equal":
-        causes += field.messages(f"{path}.value", value, names.label_value(value))
+        causes += field.to_causes(f"{path}.value", value, names.label_value(value))
     elif not operator:
         causes.append(field.required(f"{path}.operator"))
     else:
-        causes += field.one_of(f"{path}.operator", operator, _OPERATORS)
-    return causes + (field.one_of(f"{path}.effect", toleration["effect"], _EFFECTS) if toleration.get("effect") else [])
+        causes += field.one_of(f"{path}.operator", operator, _TOLERATION_OPERATORS)
+    return causes + (
+        field.one_of(f"{path}.effect", toleration["effect"], _TAINT_EFFECTS) if toleration.get("effect") else []
+    )
 
 
 def validate_taint(taint: Object, path: str) -> list[Cause]:
     key, value, effect = (taint.get(name, "") for name in ("key", "value", "effect"))
-    causes = field.messages(f"{path}.key", key, names.qualified_name(key))
-    causes += field.messages(f"{path}.value", value, names.label_value(value))
-    return causes + (field.one_of(f"{path}.effect", effect, _EFFECTS) if effect else [field.required(f"{path}.effect")])
+    causes = field.to_causes(f"{path}.key", key, names.qualified_name(key))
+    causes += field.to_causes(f"{path}.value", value, names.label_value(value))
+    return causes + (
+        field.one_of(f"{path}.effect", effect, _TAINT_EFFECTS) if effect else [field.required(f"{path}.effect")]
+    )
 
 
-def validate_binding(part: Object, path: str) -> list[Cause]:
+def validate_binding_conditions(part: Object, path: str) -> list[Cause]:
     """Validate the bindingConditions and bindingFailureConditions of a device."""
     awaited, failures = (part.get(name) or [] for name in ("bindingConditions", "bindingFailureConditions"))
-    causes = field.distinct(f"{path}.bindingConditions", awaited, MAX_BINDING_CONDITIONS, _validate_condition, str)
+    causes = field.validate_unique_items(
+        f"{path}.bindingConditions", awaited, MAX_BINDING_CONDITIONS, _validate_condition, str
+    )
     at = f"{path}.bindingFailureConditions"
-    causes += field.distinct(at, failures, MAX_BINDING_CONDITIONS, _validate_condition, str)
+    causes += field.validate_unique_items(at, failures, MAX_BINDING_CONDITIONS, _validate_condition, str)
     for i, name in enumerate(failures):
         if name in awaited:
             detail = "bindingFailureConditions must not overlap with bindingConditions"
@@ -146,4 +152,4 @@ def validate_binding(part: Object, path: str) -> list[Cause]:
 
 
 def _validate_condition(name: str, path: str) -> list[Cause]:
-    return field.messages(path, name, names.qualified_name(name))
+    return field.to_causes(path, name, names.qualified_name(name))

@@ -14,41 +14,41 @@ from kubus.cel.declared import Declared, map_of
 from kubus.cel.environment import Environment
 from kubus.cel.errors import CompileError
 
-MAX_COST = 1_000_000  # CELSelectorExpressionMaxCost
-MAX_CHARS = 10 * 1024  # CELSelectorExpressionMaxLength
+MAX_SELECTOR_COST = 1_000_000  # CELSelectorExpressionMaxCost
+MAX_EXPRESSION_CHARS = 10 * 1024  # CELSelectorExpressionMaxLength
 MAX_ATTRIBUTES = 32  # attributes and capacities per device
 MAX_VALUE_CHARS = 64  # per attribute value
 MAX_DRIVER_CHARS = 63
 
-_ATTRIBUTE = Declared(declared.DYN, MAX_VALUE_CHARS, 1)
-_QUANTITY = Declared(declared.OPAQUE, 1, 1, name="kubernetes.Quantity")
-_DEVICE = Declared(
+_ATTRIBUTE_TYPE = Declared(declared.DYN, MAX_VALUE_CHARS, 1)
+_QUANTITY_TYPE = Declared(declared.OPAQUE, 1, 1, name="kubernetes.Quantity")
+_DEVICE_TYPE = Declared(
     declared.OBJECT,
     fields={
         "driver": Declared(declared.STRING, MAX_DRIVER_CHARS),
-        "attributes": map_of(map_of(_ATTRIBUTE, MAX_ATTRIBUTES), MAX_ATTRIBUTES),
-        "capacity": map_of(map_of(_QUANTITY, MAX_ATTRIBUTES), MAX_ATTRIBUTES),
+        "attributes": map_of(map_of(_ATTRIBUTE_TYPE, MAX_ATTRIBUTES), MAX_ATTRIBUTES),
+        "capacity": map_of(map_of(_QUANTITY_TYPE, MAX_ATTRIBUTES), MAX_ATTRIBUTES),
         "allowMultipleAllocations": Declared(declared.BOOL),
     },
 )
 
 
 @cache
-def _environment() -> Environment:
-    return typecheck.checked({"device": _DEVICE})
+def _cel_environment() -> Environment:
+    return typecheck.checked({"device": _DEVICE_TYPE})
 
 
 def validate_expression(expression: str, path: str) -> list[Cause]:
     """Validate a CEL device selector expression."""
-    if len(expression) > MAX_CHARS:
-        return [field.too_long(path, MAX_CHARS)]
+    if len(expression) > MAX_EXPRESSION_CHARS:
+        return [field.too_long(path, MAX_EXPRESSION_CHARS)]
     try:
-        program = _environment().compile(expression)
+        program = _cel_environment().compile(expression)
     except CompileError as error:
         return [field.invalid(path, expression, f"compilation failed: {error}")]
     if program.result_type() not in ("BOOL", "DYN"):
         detail = f"must evaluate to bool or the unknown type, not {program.result_type().lower()}"
         return [field.invalid(path, expression, detail)]
-    if cost.estimate(program.serialized(), {"device": _DEVICE}) > MAX_COST:
+    if cost.estimate(program.serialized(), {"device": _DEVICE_TYPE}) > MAX_SELECTOR_COST:
         return [field.forbidden(path, "too complex, exceeds cost limit")]
     return []

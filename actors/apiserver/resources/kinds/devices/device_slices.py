@@ -5,8 +5,8 @@ from functools import partial
 
 from kubus.actors.apiserver.resources.kinds.devices.device_common import (
     Object,
-    validate_binding,
-    validate_label,
+    validate_binding_conditions,
+    validate_dns_label,
     validate_pool_name,
     validate_qualified_name,
     validate_taint,
@@ -26,18 +26,21 @@ MAX_VALUE_BYTES = 64  # per attribute value
 MAX_TAINTS = 16
 MAX_COUNTER_SETS = 8
 MAX_COUNTERS = 32  # per counter set
-MAX_CONSUMED_SETS = 2  # per device
+MAX_CONSUMED_COUNTER_SETS = 2  # per device
 MAX_POLICY_VALUES = 10
 _NODE_SELECTION_FIELDS = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
-_OF_SLICE = f"exactly one of {', '.join(f'`{name}`' for name in _NODE_SELECTION_FIELDS)} is required"
-_OF_DEVICE = (
+_SLICE_NODE_SELECTION_MESSAGE = (
+    f"exactly one of {', '.join(f'`{name}`' for name in _NODE_SELECTION_FIELDS)} is required"
+)
+_DEVICE_NODE_SELECTION_MESSAGE = (
     "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when `perDeviceNodeSelection` is set to true "
     "in the ResourceSlice spec"
 )
-_LISTS = ("bools", "ints", "strings", "versions")
-_NUMBER, _WORD = r"(0|[1-9]\d*)", r"(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)"
+_LIST_ATTRIBUTE_FIELDS = ("bools", "ints", "strings", "versions")
+_SEMVER_NUMBER, _SEMVER_IDENTIFIER = r"(0|[1-9]\d*)", r"(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)"
 _is_semver = re.compile(
-    rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}(-{_WORD}(\.{_WORD})*)?(\+[0-9a-zA-Z-]+(\.[0-9a-zA-Z-]+)*)?", re.ASCII
+    rf"{_SEMVER_NUMBER}\.{_SEMVER_NUMBER}\.{_SEMVER_NUMBER}(-{_SEMVER_IDENTIFIER}(\.{_SEMVER_IDENTIFIER})*)?(\+[0-9a-zA-Z-]+(\.[0-9a-zA-Z-]+)*)?",
+    re.ASCII,
 ).fullmatch
 
 
@@ -52,7 +55,11 @@ def validate_slice(spec: Object) -> list[Cause]:
         detail = "must be greater than or equal to zero"
         causes.append(field.invalid("spec.pool.generation", pool["generation"], detail))
     causes += _validate_node_selection(
-        spec, "spec", _NODE_SELECTION_FIELDS, _OF_SLICE, f"{_OF_SLICE}, but multiple fields are set"
+        spec,
+        "spec",
+        _NODE_SELECTION_FIELDS,
+        _SLICE_NODE_SELECTION_MESSAGE,
+        f"{_SLICE_NODE_SELECTION_MESSAGE}, but multiple fields are set",
     )
     terms = (spec.get("nodeSelector") or {}).get("nodeSelectorTerms") or []
     if len(terms) > 1:
@@ -62,15 +69,19 @@ def validate_slice(spec: Object) -> list[Cause]:
         causes.append(field.invalid("spec", "", "only one of `sharedCounters` or `devices` is allowed"))
     most = MAX_ADVANCED_DEVICES if any(map(_uses_advanced_features, devices)) else MAX_DEVICES
     check = partial(_validate_device, placed=bool(spec.get("perDeviceNodeSelection")))
-    causes += field.distinct("spec.devices", devices, most, check, lambda device: device.get("name", ""))
+    causes += field.validate_unique_items("spec.devices", devices, most, check, lambda device: device.get("name", ""))
     at, sets = "spec.sharedCounters", spec.get("sharedCounters") or []
-    return causes + field.distinct(at, sets, MAX_COUNTER_SETS, _validate_counter_set, lambda one: one.get("name", ""))
+    return causes + field.validate_unique_items(
+        at, sets, MAX_COUNTER_SETS, _validate_counter_set, lambda one: one.get("name", "")
+    )
 
 
 def _uses_advanced_features(device: Object) -> bool:
     values = (device.get("attributes") or {}).values()
     return bool(
-        device.get("taints") or device.get("consumesCounters") or any(name in one for one in values for name in _LISTS)
+        device.get("taints")
+        or device.get("consumesCounters")
+        or any(name in one for one in values for name in _LIST_ATTRIBUTE_FIELDS)
     )
 
 
@@ -89,7 +100,7 @@ def _validate_node_selection(part: Object, path: str, places: tuple[str, ...], n
             continue
         taken.append(f"`{name}`")
         if name == "nodeName":
-            causes += field.messages(at, value, names.dns_subdomain(value))
+            causes += field.to_causes(at, value, names.dns_subdomain(value))
         elif name == "nodeSelector":
             causes += validate_node_selector(value, at)
     if not taken:
@@ -101,7 +112,7 @@ def _validate_node_selection(part: Object, path: str, places: tuple[str, ...], n
 
 def _validate_device(device: Object, path: str, placed: bool) -> list[Cause]:
     attributes, capacity = device.get("attributes") or {}, device.get("capacity") or {}
-    causes = validate_label(device.get("name", ""), f"{path}.name")
+    causes = validate_dns_label(device.get("name", ""), f"{path}.name")
     if len(attributes) + len(capacity) > MAX_ATTRIBUTES:
         detail = f"the total number of attributes and capacities must not exceed {MAX_ATTRIBUTES}"
         return [*causes, field.invalid(path, len(attributes) + len(capacity), detail)]
@@ -112,42 +123,44 @@ def _validate_device(device: Object, path: str, placed: bool) -> list[Cause]:
     for name, value in capacity.items():
         causes += validate_qualified_name(name, f"{path}.capacity")
         causes += _validate_capacity(value, f"{path}.capacity[{name}]", shared)
-    causes += field.bounded(f"{path}.taints", device.get("taints") or [], MAX_TAINTS, validate_taint)
+    causes += field.validate_items(f"{path}.taints", device.get("taints") or [], MAX_TAINTS, validate_taint)
     at, consumed = f"{path}.consumesCounters", device.get("consumesCounters") or []
     key = "counterSet"
     check = partial(_validate_counters, key=key)
-    causes += field.distinct(at, consumed, MAX_CONSUMED_SETS, check, lambda one: one.get(key, ""))
+    causes += field.validate_unique_items(at, consumed, MAX_CONSUMED_COUNTER_SETS, check, lambda one: one.get(key, ""))
     own = tuple(name for name in _NODE_SELECTION_FIELDS[:3] if device.get(name) is not None)
     if placed:
-        causes += _validate_node_selection(device, path, _NODE_SELECTION_FIELDS[:3], _OF_DEVICE, _OF_DEVICE)
+        causes += _validate_node_selection(
+            device, path, _NODE_SELECTION_FIELDS[:3], _DEVICE_NODE_SELECTION_MESSAGE, _DEVICE_NODE_SELECTION_MESSAGE
+        )
     elif own:
         detail = (
             "`nodeName`, `nodeSelector` and `allNodes` can only be set if `perDeviceNodeSelection` is set to true in "
             "the ResourceSlice spec"
         )
         causes.append(field.invalid(path, None, detail))
-    return causes + validate_binding(device, path)
+    return causes + validate_binding_conditions(device, path)
 
 
 def _validate_attribute(attribute: Object, path: str) -> list[Cause]:
     causes: list[Cause] = []
     for name in ("string", "version"):
         if name in attribute:
-            causes += _validate_value(attribute[name], f"{path}.{name}", is_version=name == "version")
-    for name in _LISTS:
+            causes += _validate_attribute_value(attribute[name], f"{path}.{name}", is_version=name == "version")
+    for name in _LIST_ATTRIBUTE_FIELDS:
         if name not in attribute:
             continue
         if not attribute[name]:
             causes.append(field.invalid(f"{path}.{name}", attribute[name], "must not be empty if specified"))
         if name in ("strings", "versions"):
             for i, value in enumerate(attribute[name]):
-                causes += _validate_value(value, f"{path}.{name}[{i}]", is_version=name == "versions")
+                causes += _validate_attribute_value(value, f"{path}.{name}[{i}]", is_version=name == "versions")
     if len(attribute) != 1:
         causes.append(field.invalid(path, attribute or "", "exactly one value must be specified"))
     return causes
 
 
-def _validate_value(value: str, path: str, is_version: bool) -> list[Cause]:
+def _validate_attribute_value(value: str, path: str, is_version: bool) -> list[Cause]:
     causes: list[Cause] = []
     if len(value.encode()) > MAX_VALUE_BYTES:
         causes.append(field.too_long(path, MAX_VALUE_BYTES))
@@ -171,7 +184,7 @@ def _validate_capacity(capacity: Object, path: str, shared: bool) -> list[Cause]
         named = "validValues" if values else "validRange"
         return [field.required(f"{path}.default", f"required when {named} is defined")]
     if values:
-        return _validate_values(policy["default"], values, capacity.get("value", "0"), f"{path}.validValues")
+        return _validate_valid_values(policy["default"], values, capacity.get("value", "0"), f"{path}.validValues")
     return (
         []
         if limits is None
@@ -179,7 +192,7 @@ def _validate_capacity(capacity: Object, path: str, shared: bool) -> list[Cause]
     )
 
 
-def _validate_values(default: str, values: list[str], most: str, path: str) -> list[Cause]:
+def _validate_valid_values(default: str, values: list[str], most: str, path: str) -> list[Cause]:
     amounts = [quantities.amount(value) for value in values]
     causes = [
         field.invalid(f"{path}[{i + 1}]", values[i + 1], "values must be sorted in ascending order")
@@ -187,11 +200,13 @@ def _validate_values(default: str, values: list[str], most: str, path: str) -> l
         if amounts[i] > amounts[i + 1]
     ]
 
-    def too_large(value: str, at: str) -> list[Cause]:
+    def validate_within_capacity(value: str, at: str) -> list[Cause]:
         fits = quantities.amount(value) <= quantities.amount(most)
         return [] if fits else [field.invalid(at, value, f"option is larger than capacity value: {most}")]
 
-    causes += field.distinct(path, values, MAX_POLICY_VALUES, too_large, quantities.canonical)
+    causes += field.validate_unique_items(
+        path, values, MAX_POLICY_VALUES, validate_within_capacity, quantities.canonicalize
+    )
     if quantities.amount(default) not in amounts:
         detail = "default value is not valid according to the requestPolicy"
         causes.append(field.invalid(path, default, detail))
@@ -216,12 +231,12 @@ def _validate_range(default: str, limits: Object, most: str, path: str) -> list[
         positive = amount(step) > 0
         wrong.append(("step", step, not positive, "must be greater than zero"))
         for value in (default, high) if positive else ():
-            if value is not None and not _in_steps(value, low, step):
+            if value is not None and not _is_multiple_of_step(value, low, step):
                 wrong.append(("step", value, True, f"value is not a multiple of a given step ({step}) from ({low})"))
     return [field.invalid(f"{path}.{name}", value, detail) for name, value, holds, detail in wrong if holds]
 
 
-def _in_steps(value: str, low: str, step: str) -> bool:
+def _is_multiple_of_step(value: str, low: str, step: str) -> bool:
     above = EXACT.subtract(quantities.amount(value), quantities.amount(low))
     return EXACT.remainder(above, quantities.amount(step)) == 0
 
@@ -233,12 +248,12 @@ def _validate_counter_set(counters: Object, path: str) -> list[Cause]:
 def _validate_counters(part: Object, path: str, key: str) -> list[Cause]:
     """Validate a counter set or a device's consumption of one. `key` is the field that holds the set's name."""
     name, counters = part.get(key, ""), part.get("counters") or {}
-    causes = validate_label(name, f"{path}.{key}") if name else [field.required(f"{path}.{key}")]
+    causes = validate_dns_label(name, f"{path}.{key}") if name else [field.required(f"{path}.{key}")]
     at = f"{path}.counters"
     if not counters:
         return [*causes, field.required(at)]
     if len(counters) > MAX_COUNTERS:
         return [*causes, field.too_many(at, len(counters), MAX_COUNTERS)]
     for counter in counters:
-        causes += validate_label(counter, at)
+        causes += validate_dns_label(counter, at)
     return causes

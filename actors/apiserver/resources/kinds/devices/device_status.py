@@ -7,22 +7,22 @@ from typing import Any
 from kubus.actors.apiserver.resources.kinds.devices.device_claims import (
     RequestNames,
     request_names,
-    validate_reference,
-    validate_references,
+    validate_request_reference,
+    validate_request_references,
 )
 from kubus.actors.apiserver.resources.kinds.devices.device_common import (
     MAX_CONFIGURATIONS,
     MAX_REQUESTS,
     Object,
-    validate_binding,
+    validate_binding_conditions,
     validate_configuration,
-    validate_label,
+    validate_dns_label,
+    validate_opaque_data,
     validate_pool_name,
-    validate_raw,
     validate_toleration,
 )
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_node_selector
-from kubus.actors.apiserver.resources.kinds.status_strategy import validate_condition
+from kubus.actors.apiserver.resources.kinds.status_strategy import validate_conditions
 from kubus.actors.apiserver.resources.kinds.storage.csi import validate_driver_name
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
@@ -30,11 +30,11 @@ from kubus.api.errors import Cause
 MAX_RESERVATIONS = 256
 MAX_CONDITIONS = 8  # per device
 MAX_DATA_BYTES = 10 << 10
-MAX_INTERFACE_NAME = 256
-MAX_HARDWARE_ADDRESS = 128
+MAX_INTERFACE_NAME_CHARS = 256
+MAX_HARDWARE_ADDRESS_CHARS = 128
 MAX_ADDRESSES = 16
-_ANY_NUMBER = 1 << 30  # status.devices is limited only by the number of allocated devices
-_SOURCES = ("FromClaim", "FromClass")
+_UNLIMITED = 1 << 30  # status.devices is limited only by the number of allocated devices
+_CONFIG_SOURCES = ("FromClaim", "FromClass")
 _is_uid = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}").fullmatch
 
 
@@ -42,15 +42,17 @@ def validate_claim_status(obj: Object, old: Object) -> list[Cause]:
     status, before, path = obj.get("status") or {}, old.get("status") or {}, "status"
     allocation, reserved = status.get("allocation"), status.get("reservedFor") or []
     at = f"{path}.reservedFor"
-    causes = field.distinct(at, reserved, MAX_RESERVATIONS, _validate_consumer, lambda one: one.get("uid", ""))
+    causes = field.validate_unique_items(
+        at, reserved, MAX_RESERVATIONS, _validate_consumer, lambda one: one.get("uid", "")
+    )
     results = ((allocation or {}).get("devices") or {}).get("results") or ()
-    allocated = {_identity(result) for result in results}
-    causes += field.distinct(
+    allocated = {_device_identity(result) for result in results}
+    causes += field.validate_unique_items(
         f"{path}.devices",
         status.get("devices") or [],
-        _ANY_NUMBER,
+        _UNLIMITED,
         lambda device, where: _validate_device(device, where, allocated),
-        _identity,
+        _device_identity,
     )
     if reserved and allocation is None:
         causes.append(field.forbidden(at, "may not be specified when `allocated` is not set"))
@@ -67,7 +69,7 @@ def validate_claim_status(obj: Object, old: Object) -> list[Cause]:
     return causes + _validate_allocation(allocation, f"{path}.allocation", request_names(obj.get("spec") or {}))
 
 
-def _identity(device: Object) -> tuple[Any, ...]:
+def _device_identity(device: Object) -> tuple[Any, ...]:
     return tuple(device.get(name) or "" for name in ("driver", "pool", "device", "shareID"))
 
 
@@ -77,13 +79,13 @@ def _validate_consumer(consumer: Object, path: str) -> list[Cause]:
 
 def _validate_allocation(allocation: Object, path: str, known: RequestNames) -> list[Cause]:
     devices = allocation.get("devices") or {}
-    causes = field.bounded(
+    causes = field.validate_items(
         f"{path}.devices.results",
         devices.get("results") or [],
         MAX_REQUESTS,
-        lambda result, at: _validate_result(result, at, known),
+        lambda result, at: _validate_allocation_result(result, at, known),
     )
-    causes += field.bounded(
+    causes += field.validate_items(
         f"{path}.devices.config",
         devices.get("config") or [],
         2 * MAX_CONFIGURATIONS,  # from the DeviceClass and from the claim
@@ -94,9 +96,9 @@ def _validate_allocation(allocation: Object, path: str, known: RequestNames) -> 
     return causes
 
 
-def _validate_result(result: Object, path: str, known: RequestNames) -> list[Cause]:
-    causes = validate_reference(result.get("request", ""), f"{path}.request", known)
-    causes += _validate_device_id(result, path) + validate_binding(result, path)
+def _validate_allocation_result(result: Object, path: str, known: RequestNames) -> list[Cause]:
+    causes = validate_request_reference(result.get("request", ""), f"{path}.request", known)
+    causes += _validate_device_id(result, path) + validate_binding_conditions(result, path)
     for i, toleration in enumerate(result.get("tolerations") or ()):
         causes += validate_toleration(toleration, f"{path}.tolerations[{i}]")
     return causes
@@ -106,7 +108,7 @@ def _validate_device_id(part: Object, path: str) -> list[Cause]:
     """Validate the driver, pool, device name and share ID that identify a device."""
     causes = validate_driver_name(part.get("driver", ""), f"{path}.driver")
     causes += validate_pool_name(part.get("pool", ""), f"{path}.pool")
-    causes += validate_label(part.get("device", ""), f"{path}.device")
+    causes += validate_dns_label(part.get("device", ""), f"{path}.device")
     share = part.get("shareID")
     if share is not None and not _is_uid(share):
         detail = (
@@ -120,33 +122,35 @@ def _validate_device_id(part: Object, path: str) -> list[Cause]:
 def _validate_configuration(config: Object, path: str, known: RequestNames) -> list[Cause]:
     source = config.get("source", "")
     at = f"{path}.source"
-    causes = field.one_of(at, source, _SOURCES) if source else [field.required(at)]
-    return causes + validate_references(config, path, known) + validate_configuration(config, path)
+    causes = field.one_of(at, source, _CONFIG_SOURCES) if source else [field.required(at)]
+    return causes + validate_request_references(config, path, known) + validate_configuration(config, path)
 
 
 def _validate_device(device: Object, path: str, allocated: set[tuple[Any, ...]]) -> list[Cause]:
     causes = _validate_device_id(device, path)
-    if _identity(device) not in allocated:
-        shown = "/".join(part for part in _identity(device) if part)
+    if _device_identity(device) not in allocated:
+        shown = "/".join(part for part in _device_identity(device) if part)
         causes.append(field.invalid(path, shown, "must be an allocated device in the claim"))
     conditions = device.get("conditions") or []
     if len(conditions) > MAX_CONDITIONS:
         causes.append(field.too_many(f"{path}.conditions", len(conditions), MAX_CONDITIONS))
-    causes += validate_condition(conditions, f"{path}.conditions")
+    causes += validate_conditions(conditions, f"{path}.conditions")
     if device.get("data") is not None:
-        causes += validate_raw(device["data"], f"{path}.data", MAX_DATA_BYTES)
-    return causes + _validate_network(device.get("networkData") or {}, f"{path}.networkData")
+        causes += validate_opaque_data(device["data"], f"{path}.data", MAX_DATA_BYTES)
+    return causes + _validate_network_data(device.get("networkData") or {}, f"{path}.networkData")
 
 
-def _validate_network(data: Object, path: str) -> list[Cause]:
+def _validate_network_data(data: Object, path: str) -> list[Cause]:
     causes: list[Cause] = []
-    for name, most in (("interfaceName", MAX_INTERFACE_NAME), ("hardwareAddress", MAX_HARDWARE_ADDRESS)):
+    for name, most in (("interfaceName", MAX_INTERFACE_NAME_CHARS), ("hardwareAddress", MAX_HARDWARE_ADDRESS_CHARS)):
         if len(data.get(name, "")) > most:
             causes.append(field.too_long(f"{path}.{name}", most))
-    return causes + field.distinct(f"{path}.ips", data.get("ips") or [], MAX_ADDRESSES, _validate_interface, str)
+    return causes + field.validate_unique_items(
+        f"{path}.ips", data.get("ips") or [], MAX_ADDRESSES, _validate_interface_address, str
+    )
 
 
-def _validate_interface(address: str, path: str) -> list[Cause]:
+def _validate_interface_address(address: str, path: str) -> list[Cause]:
     """Validate an interface address with a prefix length, such as 192.0.2.5/24."""
     try:
         found = ipaddress.ip_interface(address) if "/" in address else None

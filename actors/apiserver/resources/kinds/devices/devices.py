@@ -2,17 +2,17 @@
 
 import time
 
-from kubus.actors.apiserver.resources.kinds.devices.device_claims import default_claim, validate_claim
+from kubus.actors.apiserver.resources.kinds.devices.device_claims import set_claim_defaults, validate_claim
 from kubus.actors.apiserver.resources.kinds.devices.device_common import (
     MAX_CONFIGURATIONS,
     Object,
     validate_configuration,
-    validate_selector,
+    validate_selectors,
 )
 from kubus.actors.apiserver.resources.kinds.devices.device_slices import validate_slice
 from kubus.actors.apiserver.resources.kinds.devices.device_status import validate_claim_status
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
-from kubus.actors.apiserver.resources.kinds.storage.csi import fixed
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
+from kubus.actors.apiserver.resources.kinds.storage.csi import validate_immutable_fields
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
@@ -20,14 +20,14 @@ from kubus.api.errors import Cause
 from kubus.api.meta import rfc3339
 
 
-def _is_extended(name: str) -> bool:
+def _is_extended_resource_name(name: str) -> bool:
     """Return whether the name is a valid extended resource name."""
     if "/" not in name or "kubernetes.io/" in name or name.startswith("requests."):
         return False
     return not names.qualified_name(f"requests.{name}")
 
 
-class DeviceClassStrategy(WithStatus):
+class DeviceClassStrategy(StatusSubresourceStrategy):
     def default(self, obj: Object) -> None:
         obj.setdefault("spec", {})
 
@@ -36,27 +36,29 @@ class DeviceClassStrategy(WithStatus):
 
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj["spec"]
-        causes = validate_selector(spec.get("selectors") or [], "spec.selectors")
-        causes += field.bounded("spec.config", spec.get("config") or [], MAX_CONFIGURATIONS, validate_configuration)
+        causes = validate_selectors(spec.get("selectors") or [], "spec.selectors")
+        causes += field.validate_items(
+            "spec.config", spec.get("config") or [], MAX_CONFIGURATIONS, validate_configuration
+        )
         name = spec.get("extendedResourceName")
-        if name is not None and not _is_extended(name):
+        if name is not None and not _is_extended_resource_name(name):
             detail = "must be a valid extended resource name"
             causes.append(field.invalid("spec.extendedResourceName", name, detail))
         return causes
 
 
-class ResourceClaimStrategy(WithStatus):
+class ResourceClaimStrategy(StatusSubresourceStrategy):
     tracks_generation = False
     ratchets = True
 
     def default(self, obj: Object) -> None:
-        default_claim(obj.setdefault("spec", {}))
+        set_claim_defaults(obj.setdefault("spec", {}))
 
     def validate(self, obj: Object) -> list[Cause]:
         return validate_claim(obj["spec"], "spec")
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return fixed(obj, old, ("spec",))
+        return validate_immutable_fields(obj, old, ("spec",))
 
     def validate_status_update(self, obj: Object, old: Object) -> list[Cause]:
         return validate_claim_status(obj, old)
@@ -66,16 +68,16 @@ class ResourceClaimTemplateStrategy(Strategy):
     ratchets = True
 
     def default(self, obj: Object) -> None:
-        default_claim(obj.setdefault("spec", {}).setdefault("spec", {}))
+        set_claim_defaults(obj.setdefault("spec", {}).setdefault("spec", {}))
 
     def validate(self, obj: Object) -> list[Cause]:
         return validate_claim(obj["spec"]["spec"], "spec.spec")
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return fixed(obj, old, ("spec",))
+        return validate_immutable_fields(obj, old, ("spec",))
 
 
-class ResourceSliceStrategy(WithStatus):
+class ResourceSliceStrategy(StatusSubresourceStrategy):
     def default(self, obj: Object) -> None:
         spec = obj.setdefault("spec", {})
         spec.setdefault("pool", {}).setdefault("generation", 0)
@@ -90,5 +92,7 @@ class ResourceSliceStrategy(WithStatus):
         return validate_slice(obj["spec"])
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        causes = fixed(obj["spec"], old["spec"], ("driver", "nodeName"), "spec.")
-        return causes + fixed(obj["spec"].get("pool") or {}, old["spec"].get("pool") or {}, ("name",), "spec.pool.")
+        causes = validate_immutable_fields(obj["spec"], old["spec"], ("driver", "nodeName"), "spec.")
+        return causes + validate_immutable_fields(
+            obj["spec"].get("pool") or {}, old["spec"].get("pool") or {}, ("name",), "spec.pool."
+        )

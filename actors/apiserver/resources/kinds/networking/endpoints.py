@@ -12,7 +12,7 @@ MAX_ENDPOINTS = 1000  # upstream limit per EndpointSlice
 MAX_ADDRESSES = 100  # per endpoint
 MAX_PORTS = 20_000
 
-_LOCAL_MULTICAST = {4: ipaddress.ip_network("224.0.0.0/24"), 6: ipaddress.ip_network("ff02::/16")}
+_LINK_LOCAL_MULTICAST = {4: ipaddress.ip_network("224.0.0.0/24"), 6: ipaddress.ip_network("ff02::/16")}
 _PROTOCOLS = ("TCP", "UDP", "SCTP")
 _ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")
 
@@ -20,13 +20,16 @@ _ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")
 def validate_address(address: str, path: str) -> list[Cause]:
     """Validate an endpoint IP, which must not be unspecified, loopback or link-local."""
     if wrong := names.ip_address(address):
-        return field.messages(path, address, wrong)
+        return field.to_causes(path, address, wrong)
     ip = ipaddress.ip_address(address)
     for is_so, what in (
         (ip.is_unspecified, "may not be unspecified"),
         (ip.is_loopback, "may not be in the loopback range (127.0.0.0/8, ::1/128)"),
         (ip.is_link_local, "may not be in the link-local range (169.254.0.0/16, fe80::/10)"),
-        (ip in _LOCAL_MULTICAST[ip.version], "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)"),
+        (
+            ip in _LINK_LOCAL_MULTICAST[ip.version],
+            "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)",
+        ),
     ):
         if is_so:
             return [field.invalid(path, address, what)]
@@ -36,9 +39,9 @@ def validate_address(address: str, path: str) -> list[Cause]:
 def _validate_port(port: dict[str, Any], at: str, number_needed: bool) -> list[Cause]:
     causes = []
     if number_needed or port.get("port") is not None:
-        causes += field.messages(f"{at}.port", port.get("port", 0), names.port_number(port.get("port", 0)))
+        causes += field.to_causes(f"{at}.port", port.get("port", 0), names.port_number(port.get("port", 0)))
     if name := port.get("name"):
-        causes += field.messages(f"{at}.name", name, names.dns_label(name))
+        causes += field.to_causes(f"{at}.name", name, names.dns_label(name))
     return causes + field.required_one_of(f"{at}.protocol", port.get("protocol", ""), _PROTOCOLS)
 
 
@@ -108,14 +111,14 @@ class EndpointSliceStrategy(Strategy):
         for i, address in enumerate(addresses[:MAX_ADDRESSES]):
             path = f"{at}.addresses[{i}]"
             if kind == "FQDN":
-                causes += field.messages(path, address, names.dns_subdomain(address))
+                causes += field.to_causes(path, address, names.dns_subdomain(address))
                 continue
             wrong = validate_address(address, path)
             if not wrong and (":" in address) != (kind == "IPv6"):
                 wrong = [field.invalid(path, address, f"must be an {kind} address")]
             causes += wrong
         if hostname := endpoint.get("hostname"):
-            causes += field.messages(f"{at}.hostname", hostname, names.dns_label(hostname))
+            causes += field.to_causes(f"{at}.hostname", hostname, names.dns_label(hostname))
         return causes
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:

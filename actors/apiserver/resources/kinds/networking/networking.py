@@ -3,10 +3,10 @@
 import ipaddress
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.networking.service import validate_ingress
+from kubus.actors.apiserver.resources.kinds.networking.service import validate_ingress_load_balancer
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
 from kubus.actors.apiserver.resources.kinds.pods.probes import validate_port
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
@@ -14,17 +14,17 @@ from kubus.api.errors import Cause
 
 _PATH_TYPES = ("Exact", "ImplementationSpecific", "Prefix")
 _PROTOCOLS = ("TCP", "UDP", "SCTP")
-_CLASS = "kubernetes.io/ingress.class"
+_INGRESS_CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 _INVALID_PATH_SEQUENCES = ("//", "/./", "/../", "%2f", "%2F")  # forbidden in Exact and Prefix paths
 _INVALID_PATH_SUFFIXES = ("/..", "/.")
 
 
-class IngressStrategy(WithStatus):
+class IngressStrategy(StatusSubresourceStrategy):
     def initial_status(self, obj: dict[str, Any]) -> dict[str, Any]:
         return {"loadBalancer": {}}
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        return validate_ingress(obj)
+        return validate_ingress_load_balancer(obj)
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj.get("spec") or {}
@@ -42,34 +42,34 @@ class IngressStrategy(WithStatus):
                 causes += _validate_path(path, f"{at}.http.paths[{j}]")
         for i, tls in enumerate(spec.get("tls") or ()):
             for j, host in enumerate(tls.get("hosts") or ()):
-                causes += field.messages(
+                causes += field.to_causes(
                     f"spec.tls[{i}].hosts[{j}]", host, names.dns_subdomain(host.removeprefix("*."))
                 )
         if name := spec.get("ingressClassName"):
-            causes += field.messages("spec.ingressClassName", name, names.dns_subdomain(name))
+            causes += field.to_causes("spec.ingressClassName", name, names.dns_subdomain(name))
         return causes
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
-        if _CLASS not in (obj["metadata"].get("annotations") or {}):
+        if _INGRESS_CLASS_ANNOTATION not in (obj["metadata"].get("annotations") or {}):
             return []
-        return [f"annotation \"{_CLASS}\" is deprecated, please use 'spec.ingressClassName' instead"]
+        return [f"annotation \"{_INGRESS_CLASS_ANNOTATION}\" is deprecated, please use 'spec.ingressClassName' instead"]
 
     def update_warnings(self, obj: dict[str, Any], old: dict[str, Any]) -> list[str]:
         return []
 
     def validate_create(self, obj: dict[str, Any]) -> list[Cause]:
-        given = (obj["metadata"].get("annotations") or {}).get(_CLASS)
+        given = (obj["metadata"].get("annotations") or {}).get(_INGRESS_CLASS_ANNOTATION)
         named = (obj.get("spec") or {}).get("ingressClassName")
         if given is None or named is None or given == named:
             return []
         detail = "must match `ingressClassName` when both are specified"
-        return [field.invalid(f"metadata.annotations[{_CLASS}]", given, detail)]
+        return [field.invalid(f"metadata.annotations[{_INGRESS_CLASS_ANNOTATION}]", given, detail)]
 
 
 def _validate_host(host: str, at: str) -> list[Cause]:
     if names.parsed_address(host) is not None:
         return [field.invalid(at, host, "must be a DNS name, not an IP address")]
-    return field.messages(at, host, names.dns_subdomain(host.removeprefix("*.")))
+    return field.to_causes(at, host, names.dns_subdomain(host.removeprefix("*.")))
 
 
 def _validate_path(path: dict[str, Any], at: str) -> list[Cause]:
@@ -102,7 +102,7 @@ def _validate_backend(backend: dict[str, Any], at: str) -> list[Cause]:
     if service is None:
         return []
     name, where = service.get("name", ""), f"{at}.service.name"
-    causes = field.messages(where, name, names.dns_label(name)) if name else [field.required(where)]
+    causes = field.to_causes(where, name, names.dns_label(name)) if name else [field.required(where)]
     port = service.get("port") or {}
     if not port.get("name") and not port.get("number"):
         return [*causes, field.required(f"{at}.service.port", "port name or number is required")]
@@ -120,7 +120,7 @@ class IngressClassStrategy(Strategy):
         controller, parameters = spec.get("controller", ""), spec.get("parameters")
         if not controller:
             return [field.required("spec.controller")]
-        causes = field.messages("spec.controller", controller, names.domain_prefixed_path(controller))
+        causes = field.to_causes("spec.controller", controller, names.domain_prefixed_path(controller))
         return causes if parameters is None else causes + _validate_parameters(parameters, "spec.parameters")
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
@@ -141,7 +141,7 @@ def _validate_parameters(parameters: dict[str, Any], at: str) -> list[Cause]:
     return causes
 
 
-class NetworkPolicyStrategy(WithStatus):
+class NetworkPolicyStrategy(StatusSubresourceStrategy):
     """The strategy for NetworkPolicies, which have a generation but no status."""
 
     def default(self, obj: dict[str, Any]) -> None:
@@ -188,7 +188,7 @@ def _validate_end_port(port: dict[str, Any], at: str) -> list[Cause]:
         what = "not specified" if first is None else "non-numeric"
         return [field.invalid(at, end, f"may not be specified when `port` is {what}")]
     below = [field.invalid(at, end, "must be greater than or equal to `port`")] if end < first else []
-    return below + field.messages(at, end, names.port_number(end))
+    return below + field.to_causes(at, end, names.port_number(end))
 
 
 def _validate_peer(peer: dict[str, Any], at: str) -> list[Cause]:
@@ -207,13 +207,13 @@ def _validate_peer(peer: dict[str, Any], at: str) -> list[Cause]:
     for i, text in enumerate([whole, *(block.get("except") or ())]):
         where = f"{at}.ipBlock.cidr" if i == 0 else f"{at}.ipBlock.except[{i - 1}]"
         wrong = names.cidr(text)
-        causes += field.messages(where, text, wrong)
-        if i and not wrong and not names.cidr(whole) and not _is_within(text, whole):
+        causes += field.to_causes(where, text, wrong)
+        if i and not wrong and not names.cidr(whole) and not _is_strict_subnet(text, whole):
             causes.append(field.invalid(where, text, "must be a strict subset of `cidr`"))
     return causes
 
 
-def _is_within(block: str, whole: str) -> bool:
+def _is_strict_subnet(block: str, whole: str) -> bool:
     """Return whether the CIDR `block` is a strict subset of the CIDR `whole`."""
     part, of = ipaddress.ip_network(block, strict=False), ipaddress.ip_network(whole, strict=False)
     if part.version != of.version or part.prefixlen <= of.prefixlen:

@@ -11,70 +11,74 @@ from typing import Any
 from kubus.actors.apiserver.resources.kinds.networking import service_families
 from kubus.actors.apiserver.resources.kinds.networking.endpoints import validate_address
 from kubus.actors.apiserver.resources.kinds.pods.probes import validate_port
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus, validate_condition
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy, validate_conditions
 from kubus.actors.apiserver.resources.validation import field
-from kubus.actors.apiserver.resources.validation.metadata import validate_label
+from kubus.actors.apiserver.resources.validation.metadata import validate_labels
 from kubus.api import names
 from kubus.api.errors import Cause
 
-DEFAULT_MODE = "VIP"
-_MODES = (DEFAULT_MODE, "Proxy")
-_AT = "status.loadBalancer.ingress"
+DEFAULT_IP_MODE = "VIP"
+_IP_MODES = (DEFAULT_IP_MODE, "Proxy")
+_LOAD_BALANCER_INGRESS_PATH = "status.loadBalancer.ingress"
 
 
-def _points(obj: dict[str, Any]) -> list[dict[str, Any]]:
+def _load_balancer_ingress(obj: dict[str, Any]) -> list[dict[str, Any]]:
     return ((obj.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
 
 
-def default_modes(service: dict[str, Any]) -> None:
-    for point in _points(service):
+def set_default_ip_modes(service: dict[str, Any]) -> None:
+    for point in _load_balancer_ingress(service):
         if point.get("ip"):
-            point.setdefault("ipMode", DEFAULT_MODE)
+            point.setdefault("ipMode", DEFAULT_IP_MODE)
 
 
-def validate_ingress(obj: dict[str, Any]) -> list[Cause]:
+def validate_ingress_load_balancer(obj: dict[str, Any]) -> list[Cause]:
     """Validate the load balancer status of an Ingress."""
-    return [cause for i, point in enumerate(_points(obj)) for cause in _validate_ingress_point(point, f"{_AT}[{i}]")]
+    return [
+        cause
+        for i, point in enumerate(_load_balancer_ingress(obj))
+        for cause in _validate_ingress_point(point, f"{_LOAD_BALANCER_INGRESS_PATH}[{i}]")
+    ]
 
 
-def validate_service(obj: dict[str, Any]) -> list[Cause]:
+def validate_service_load_balancer(obj: dict[str, Any]) -> list[Cause]:
     """Validate the load balancer status of a Service."""
-    points = _points(obj)
+    points = _load_balancer_ingress(obj)
     if points and obj["spec"].get("type") != "LoadBalancer":
-        return [field.forbidden(_AT, 'may only be used when `spec.type` is "LoadBalancer"')]
-    causes = validate_ingress(obj)
+        return [field.forbidden(_LOAD_BALANCER_INGRESS_PATH, 'may only be used when `spec.type` is "LoadBalancer"')]
+    causes = validate_ingress_load_balancer(obj)
     for i, point in enumerate(points):
-        mode, at = point.get("ipMode"), f"{_AT}[{i}].ipMode"
+        mode, at = point.get("ipMode"), f"{_LOAD_BALANCER_INGRESS_PATH}[{i}].ipMode"
         if point.get("ip") and mode is None:
             causes.append(field.required(at, "must be specified when `ip` is set"))
         elif mode is not None and not point.get("ip"):
             causes.append(field.forbidden(at, "may not be specified when `ip` is not set"))
         elif mode is not None:
-            causes += field.one_of(at, mode, _MODES)
+            causes += field.one_of(at, mode, _IP_MODES)
     return causes
 
 
 def _validate_ingress_point(point: dict[str, Any], at: str) -> list[Cause]:
     address, host = point.get("ip", ""), point.get("hostname", "")
-    causes = field.messages(f"{at}.ip", address, names.ip_address(address)) if address else []
+    causes = field.to_causes(f"{at}.ip", address, names.ip_address(address)) if address else []
     if not host:
         return causes
-    causes += field.messages(f"{at}.hostname", host, names.dns_subdomain(host))
+    causes += field.to_causes(f"{at}.hostname", host, names.dns_subdomain(host))
     if names.parsed_address(host) is not None:
         causes.append(field.invalid(f"{at}.hostname", host, "must be a DNS name, not an IP address"))
     return causes
 
 
-HEADLESS = "None"
-_TYPES = ("ClusterIP", "NodePort", "LoadBalancer", "ExternalName")
-_WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
-_DISTRIBUTIONS = ("PreferClose", "PreferSameNode", "PreferSameZone")
+HEADLESS_CLUSTER_IP = "None"
+_SERVICE_TYPES = ("ClusterIP", "NodePort", "LoadBalancer", "ExternalName")
+_TYPES_WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
+_TRAFFIC_DISTRIBUTIONS = ("PreferClose", "PreferSameNode", "PreferSameZone")
 _PROTOCOLS = ("TCP", "UDP", "SCTP")
 _CLIENT_IP_TIMEOUT_S = 10800  # three hours, as Kubernetes documents
 _MAX_CLIENT_IP_TIMEOUT_S = 86400
 
-_HINTS = "service.kubernetes.io/topology-aware-hints"
-_MODE = "service.kubernetes.io/topology-mode"
+_TOPOLOGY_HINTS_ANNOTATION = "service.kubernetes.io/topology-aware-hints"
+_TOPOLOGY_MODE_ANNOTATION = "service.kubernetes.io/topology-mode"
 
 
 def needs_cluster_ip(spec: dict[str, Any]) -> bool:
@@ -82,10 +86,10 @@ def needs_cluster_ip(spec: dict[str, Any]) -> bool:
 
 
 def is_headless(spec: dict[str, Any]) -> bool:
-    return spec.get("clusterIP") == HEADLESS
+    return spec.get("clusterIP") == HEADLESS_CLUSTER_IP
 
 
-class ServiceStrategy(WithStatus):
+class ServiceStrategy(StatusSubresourceStrategy):
     tracks_generation = False
     allow_create_on_update = True
     # Cloud controllers add their finalizer through the status subresource.
@@ -113,16 +117,18 @@ class ServiceStrategy(WithStatus):
             port.setdefault("protocol", "TCP")
             if port.get("targetPort", 0) in (0, ""):
                 port["targetPort"] = port.get("port", 0)
-        if kind in _WITH_NODE_PORTS or (kind == "ClusterIP" and spec.get("externalIPs")):
+        if kind in _TYPES_WITH_NODE_PORTS or (kind == "ClusterIP" and spec.get("externalIPs")):
             spec.setdefault("externalTrafficPolicy", "Cluster")
         if kind != "ExternalName":
             spec.setdefault("internalTrafficPolicy", "Cluster")
         if kind == "LoadBalancer":
             spec.setdefault("allocateLoadBalancerNodePorts", True)
-            default_modes(obj)
+            set_default_ip_modes(obj)
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        return validate_service(obj) + validate_condition(obj["status"].get("conditions"), "status.conditions")
+        return validate_service_load_balancer(obj) + validate_conditions(
+            obj["status"].get("conditions"), "status.conditions"
+        )
 
     def initial_status(self, obj: dict[str, Any]) -> dict[str, Any]:
         return {"loadBalancer": {}}
@@ -137,24 +143,24 @@ class ServiceStrategy(WithStatus):
         spec, before = obj["spec"], old["spec"]
         _sync_cluster_ips(spec, before)
         if needs_cluster_ip(spec) and needs_cluster_ip(before):
-            _keep_addresses(spec, before)
-        if spec["type"] in _WITH_NODE_PORTS and before.get("type") in _WITH_NODE_PORTS:
-            _keep_node_ports(spec, before)
+            _preserve_cluster_ips(spec, before)
+        if spec["type"] in _TYPES_WITH_NODE_PORTS and before.get("type") in _TYPES_WITH_NODE_PORTS:
+            _preserve_node_ports(spec, before)
         _drop_type_dependent_fields(spec, before)
         service_families.default_ip_families(spec, before, self._families)
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj["spec"]
         kind = spec["type"]
-        causes = field.one_of("spec.type", kind, _TYPES)
-        causes += validate_label(spec.get("selector"), "spec.selector")
-        causes += _validate_address(spec, self._families)
+        causes = field.one_of("spec.type", kind, _SERVICE_TYPES)
+        causes += validate_labels(spec.get("selector"), "spec.selector")
+        causes += _validate_cluster_ips(spec, self._families)
         causes += _validate_ports(spec)
-        causes += _validate_affinity(spec)
-        causes += _validate_policy(spec)
+        causes += _validate_session_affinity(spec)
+        causes += _validate_traffic_policies(spec)
         if kind == "ExternalName":
             name = spec.get("externalName", "").removesuffix(".")
-            causes += field.messages("spec.externalName", name, names.dns_subdomain(name)) if name else []
+            causes += field.to_causes("spec.externalName", name, names.dns_subdomain(name)) if name else []
             if not name:
                 causes.append(field.required("spec.externalName"))
         for i, address in enumerate(spec.get("externalIPs") or ()):
@@ -192,7 +198,7 @@ def _sync_cluster_ips(spec: dict, before: dict | None) -> None:
         spec.pop("clusterIPs", None)
 
 
-def _keep_addresses(spec: dict, before: dict) -> None:
+def _preserve_cluster_ips(spec: dict, before: dict) -> None:
     if not spec.get("clusterIP") and not spec.get("clusterIPs"):
         for name in ("clusterIP", "clusterIPs"):
             if name in before:
@@ -201,7 +207,7 @@ def _keep_addresses(spec: dict, before: dict) -> None:
         spec.setdefault("ipFamilies", before["ipFamilies"])
 
 
-def _keep_node_ports(spec: dict, before: dict) -> None:
+def _preserve_node_ports(spec: dict, before: dict) -> None:
     """Keep the previous node port of each port that the update leaves without one."""
     had = {(port.get("protocol"), port.get("port")): port.get("nodePort") for port in before.get("ports") or ()}
     used = {port.get("nodePort") for port in spec.get("ports") or () if port.get("nodePort")}
@@ -216,7 +222,7 @@ def _keep_node_ports(spec: dict, before: dict) -> None:
 def _drop_type_dependent_fields(spec: dict, before: dict) -> None:
     """Drop the fields that applied only to the previous Service type, unless the update also changed them."""
     kind, was = spec["type"], before.get("type")
-    is_reached = kind in _WITH_NODE_PORTS or spec.get("externalIPs")
+    is_reached = kind in _TYPES_WITH_NODE_PORTS or spec.get("externalIPs")
     if not is_reached and spec.get("externalTrafficPolicy") == before.get("externalTrafficPolicy"):
         spec.pop("externalTrafficPolicy", None)
     if kind == was:
@@ -226,7 +232,7 @@ def _drop_type_dependent_fields(spec: dict, before: dict) -> None:
             for name in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"):
                 spec.pop(name, None)
         spec.pop("internalTrafficPolicy", None)
-    if kind not in _WITH_NODE_PORTS:
+    if kind not in _TYPES_WITH_NODE_PORTS:
         had = {port.get("nodePort") for port in before.get("ports") or ()}
         for port in spec.get("ports") or ():
             if port.get("nodePort") in had:
@@ -237,7 +243,7 @@ def _drop_type_dependent_fields(spec: dict, before: dict) -> None:
                 spec.pop(name, None)
 
 
-def _validate_address(spec: dict, families: Sequence[str]) -> list[Cause]:
+def _validate_cluster_ips(spec: dict, families: Sequence[str]) -> list[Cause]:
     single, many = spec.get("clusterIP", ""), spec.get("clusterIPs") or []
     if spec["type"] == "ExternalName":
         return [
@@ -246,7 +252,7 @@ def _validate_address(spec: dict, families: Sequence[str]) -> list[Cause]:
             if spec.get(name)
         ]
     causes = []
-    if single == HEADLESS and spec["type"] in _WITH_NODE_PORTS:
+    if single == HEADLESS_CLUSTER_IP and spec["type"] in _TYPES_WITH_NODE_PORTS:
         detail = f"may not be set to 'None' for {spec['type']} services"
         causes.append(field.invalid("spec.clusterIPs[0]", single, detail))
     if many and many[0] != single:
@@ -266,15 +272,15 @@ def _validate_ports(spec: dict) -> list[Cause]:
         if not name and len(ports) > 1:
             causes.append(field.required(f"{at}.name"))
         elif name:
-            causes += field.messages(f"{at}.name", name, names.dns_label(name))
+            causes += field.to_causes(f"{at}.name", name, names.dns_label(name))
             if name in seen_names:
                 causes.append(field.duplicate(f"{at}.name", name))
             seen_names.add(name)
-        causes += field.messages(f"{at}.port", number, names.port_number(number))
+        causes += field.to_causes(f"{at}.port", number, names.port_number(number))
         causes += field.required_one_of(f"{at}.protocol", port.get("protocol", ""), _PROTOCOLS)
         causes += validate_port(port.get("targetPort", 0), f"{at}.targetPort")
         if (protocol := port.get("appProtocol")) is not None:
-            causes += field.messages(f"{at}.appProtocol", protocol, names.qualified_name(protocol))
+            causes += field.to_causes(f"{at}.appProtocol", protocol, names.qualified_name(protocol))
         identity = (port.get("protocol"), number)
         if identity in seen:
             causes.append(field.duplicate(at, {"protocol": identity[0], "port": number}))
@@ -287,13 +293,13 @@ def _validate_node_port(spec: dict, port: dict, at: str, seen: set[tuple]) -> li
     number = port.get("nodePort", 0)
     if not number:
         return []
-    if spec["type"] not in _WITH_NODE_PORTS:
+    if spec["type"] not in _TYPES_WITH_NODE_PORTS:
         return [field.forbidden(f"{at}.nodePort", f"may not be used when `type` is '{spec['type']}'")]
     identity = (port.get("protocol"), number)
     if identity in seen:
         return [field.duplicate(f"{at}.nodePort", number)]
     seen.add(identity)
-    return field.messages(f"{at}.nodePort", number, names.port_number(number))
+    return field.to_causes(f"{at}.nodePort", number, names.port_number(number))
 
 
 def _validate_load_balancer(spec: dict) -> list[Cause]:
@@ -303,13 +309,13 @@ def _validate_load_balancer(spec: dict) -> list[Cause]:
             if spec.get(name) is not None:
                 causes.append(field.forbidden(f"spec.{name}", "may only be used when `type` is 'LoadBalancer'"))
     elif (kind := spec.get("loadBalancerClass")) is not None:
-        causes += field.messages("spec.loadBalancerClass", kind, names.qualified_name(kind))
+        causes += field.to_causes("spec.loadBalancerClass", kind, names.qualified_name(kind))
     if (distribution := spec.get("trafficDistribution")) is not None:
-        causes += field.one_of("spec.trafficDistribution", distribution, _DISTRIBUTIONS)
+        causes += field.one_of("spec.trafficDistribution", distribution, _TRAFFIC_DISTRIBUTIONS)
     return causes
 
 
-def _validate_affinity(spec: dict) -> list[Cause]:
+def _validate_session_affinity(spec: dict) -> list[Cause]:
     causes = field.one_of("spec.sessionAffinity", spec["sessionAffinity"], ("ClientIP", "None"))
     timeout = ((spec.get("sessionAffinityConfig") or {}).get("clientIP") or {}).get("timeoutSeconds")
     if timeout is not None and not 0 < timeout <= _MAX_CLIENT_IP_TIMEOUT_S:
@@ -318,10 +324,10 @@ def _validate_affinity(spec: dict) -> list[Cause]:
     return causes
 
 
-def _validate_policy(spec: dict) -> list[Cause]:
+def _validate_traffic_policies(spec: dict) -> list[Cause]:
     causes = []
     external, internal = spec.get("externalTrafficPolicy"), spec.get("internalTrafficPolicy")
-    if external and not (spec["type"] in _WITH_NODE_PORTS or spec.get("externalIPs")):
+    if external and not (spec["type"] in _TYPES_WITH_NODE_PORTS or spec.get("externalIPs")):
         detail = "may only be set for externally-accessible services"
         causes.append(field.invalid("spec.externalTrafficPolicy", external, detail))
     elif external:
@@ -337,14 +343,18 @@ def _validate_policy(spec: dict) -> list[Cause]:
             field.forbidden("spec.LoadBalancerSourceRanges", "may only be used when `type` is 'LoadBalancer'")
         )
     for i, source in enumerate(spec.get("loadBalancerSourceRanges") or ()):
-        causes += field.messages(f"spec.loadBalancerSourceRanges[{i}]", source, names.cidr(source.strip()))
+        causes += field.to_causes(f"spec.loadBalancerSourceRanges[{i}]", source, names.cidr(source.strip()))
     return causes
 
 
 def _service_warnings(obj: dict[str, Any]) -> list[str]:
     spec, annotations = obj["spec"], obj["metadata"].get("annotations") or {}
     kind, external = spec.get("type"), spec.get("externalIPs") or ()
-    found = [f"annotation {_HINTS} is deprecated, please use {_MODE} instead"] if _HINTS in annotations else []
+    found = (
+        [f"annotation {_TOPOLOGY_HINTS_ANNOTATION} is deprecated, please use {_TOPOLOGY_MODE_ANNOTATION} instead"]
+        if _TOPOLOGY_HINTS_ANNOTATION in annotations
+        else []
+    )
     if kind == "ClusterIP" and spec.get("clusterIP") == "None":
         found += _headless_warnings(spec)
     else:

@@ -13,11 +13,11 @@ from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 
-FAMILIES = ("IPv4", "IPv6")
-DEFAULT_FAMILIES = FAMILIES[:1]  # the families of a single-stack cluster
-SINGLE, PREFER, REQUIRE = "SingleStack", "PreferDualStack", "RequireDualStack"
-MAX_VALUES = 2
-_NONE = "None"
+IP_FAMILIES = ("IPv4", "IPv6")
+DEFAULT_FAMILIES = IP_FAMILIES[:1]  # the families of a single-stack cluster
+SINGLE_STACK, PREFER_DUAL_STACK, REQUIRE_DUAL_STACK = "SingleStack", "PreferDualStack", "RequireDualStack"
+MAX_IP_FAMILIES = 2
+_HEADLESS_CLUSTER_IP = "None"
 
 
 def default_ip_families(spec: dict[str, Any], before: dict[str, Any], own: Sequence[str] = DEFAULT_FAMILIES) -> None:
@@ -25,51 +25,53 @@ def default_ip_families(spec: dict[str, Any], before: dict[str, Any], own: Seque
 
     `before` is the previous spec, or {} for a new Service. `own` lists the cluster's families.
     """
-    if spec.get("type") == "ExternalName" or _still_prefers(spec, before):
+    if spec.get("type") == "ExternalName" or _is_unchanged_prefer_dual_stack(spec, before):
         return
     is_open = _is_headless_without_selector(spec)
     if not spec.get("ipFamilyPolicy"):
-        spec["ipFamilyPolicy"] = before.get("ipFamilyPolicy") or (REQUIRE if is_open else SINGLE)
-    if spec["ipFamilyPolicy"] == SINGLE:
+        spec["ipFamilyPolicy"] = before.get("ipFamilyPolicy") or (REQUIRE_DUAL_STACK if is_open else SINGLE_STACK)
+    if spec["ipFamilyPolicy"] == SINGLE_STACK:
         for name in ("clusterIPs", "ipFamilies"):
             if len(spec.get(name) or ()) > 1 and spec[name] == before.get(name):
                 spec[name] = spec[name][:1]
     families = list(spec.get("ipFamilies") or ())
     is_less = 0 < len(families) < len(before.get("ipFamilies") or ())  # left as it is for validation to reject
     for address in () if is_less else (spec.get("clusterIPs") or ())[len(families) :]:
-        if address and address != _NONE and _family_of(address) in own:
-            families.append(_family_of(address))
-    given = [address for address in spec.get("clusterIPs") or () if address not in ("", _NONE)]
+        if address and address != _HEADLESS_CLUSTER_IP and _ip_family(address) in own:
+            families.append(_ip_family(address))
+    given = [address for address in spec.get("clusterIPs") or () if address not in ("", _HEADLESS_CLUSTER_IP)]
     families = families or ([] if given else [own[0]])  # validation reports an IP of another family
-    if len(families) == 1 and spec["ipFamilyPolicy"] != SINGLE and (is_open or (len(own) > 1 and not is_less)):
-        families += [other for other in FAMILIES if other not in families][:1]
+    if len(families) == 1 and spec["ipFamilyPolicy"] != SINGLE_STACK and (is_open or (len(own) > 1 and not is_less)):
+        families += [other for other in IP_FAMILIES if other not in families][:1]
     spec["ipFamilies"] = families
 
 
-def _still_prefers(spec: dict[str, Any], before: dict[str, Any]) -> bool:
+def _is_unchanged_prefer_dual_stack(spec: dict[str, Any], before: dict[str, Any]) -> bool:
     """Return whether the Service was already PreferDualStack and its type, families and cluster IPs are unchanged."""
     compared = ("type", "ipFamilyPolicy", "ipFamilies", "clusterIPs")
-    return spec.get("ipFamilyPolicy") == PREFER and all(spec.get(name) == before.get(name) for name in compared)
+    return spec.get("ipFamilyPolicy") == PREFER_DUAL_STACK and all(
+        spec.get(name) == before.get(name) for name in compared
+    )
 
 
 def validate_ip_families(spec: dict[str, Any], own: Sequence[str] = DEFAULT_FAMILIES) -> list[Cause]:
     """Validate the clusterIPs, ipFamilies and ipFamilyPolicy of a Service that is not of type ExternalName."""
-    causes = _validate_policy(spec) + _validate_family(spec) + _validate_address(spec)
+    causes = _validate_ip_family_policy(spec) + _validate_family_list(spec) + _validate_cluster_ips(spec)
     if causes:
         return causes
     policy, families, addresses = spec["ipFamilyPolicy"], spec["ipFamilies"], spec.get("clusterIPs") or []
     at = "spec.ipFamilyPolicy"
-    if policy == SINGLE:
+    if policy == SINGLE_STACK:
         for values, what in ((addresses, "cluster IPs"), (families, "IP families")):
             if len(values) > 1:
-                detail = f"must be '{REQUIRE}' or '{PREFER}' when multiple {what} are specified"
+                detail = f"must be '{REQUIRE_DUAL_STACK}' or '{PREFER_DUAL_STACK}' when multiple {what} are specified"
                 causes.append(field.invalid(at, policy, detail))
     if _is_headless_without_selector(spec):
         return causes
-    if policy == REQUIRE and len(own) == 1:
+    if policy == REQUIRE_DUAL_STACK and len(own) == 1:
         causes.append(field.invalid(at, policy, "this cluster is not configured for dual-stack services"))
     for i, address in enumerate(addresses[len(families) :], len(families)):
-        if (family := _family_of(address)) not in own:
+        if (family := _ip_family(address)) not in own:
             detail = f"{family} is not configured on this cluster"
             causes.append(field.invalid(f"spec.clusterIPs[{i}]", addresses, detail))
     for i, family in enumerate(families):
@@ -82,53 +84,57 @@ def validate_ip_families_update(spec: dict[str, Any], before: dict[str, Any]) ->
     """Validate an update. The primary IP and family are immutable, and only SingleStack releases the secondary ones."""
     causes = []
     # headless Services may change their families
-    is_headless = spec.get("clusterIPs") == before.get("clusterIPs") == [_NONE]
+    is_headless = spec.get("clusterIPs") == before.get("clusterIPs") == [_HEADLESS_CLUSTER_IP]
     for name, what in (("clusterIPs", "clusterIP"), ("ipFamilies", "ipFamily")):
         was, now = before.get(name) or [], spec.get(name) or []
         for i in range(len(was) if len(was) == len(now) else min(len(was), 1)):
             if now[i : i + 1] != was[i : i + 1] and not (is_headless and name == "ipFamilies"):
                 causes.append(field.invalid(f"spec.{name}[{i}]", now, "may not change once set"))
-        if len(was) > len(now) == 1 and spec["ipFamilyPolicy"] != SINGLE:
-            detail = f"must be set to '{SINGLE}' when releasing the secondary {what}"
+        if len(was) > len(now) == 1 and spec["ipFamilyPolicy"] != SINGLE_STACK:
+            detail = f"must be set to '{SINGLE_STACK}' when releasing the secondary {what}"
             causes.append(field.invalid("spec.ipFamilyPolicy", spec["ipFamilyPolicy"], detail))
     return causes
 
 
-def _validate_policy(spec: dict[str, Any]) -> list[Cause]:
-    return field.one_of("spec.ipFamilyPolicy", spec.get("ipFamilyPolicy", SINGLE), (PREFER, REQUIRE, SINGLE))
+def _validate_ip_family_policy(spec: dict[str, Any]) -> list[Cause]:
+    return field.one_of(
+        "spec.ipFamilyPolicy",
+        spec.get("ipFamilyPolicy", SINGLE_STACK),
+        (PREFER_DUAL_STACK, REQUIRE_DUAL_STACK, SINGLE_STACK),
+    )
 
 
-def _validate_family(spec: dict[str, Any]) -> list[Cause]:
+def _validate_family_list(spec: dict[str, Any]) -> list[Cause]:
     families, at = spec.get("ipFamilies") or [], "spec.ipFamilies"
-    causes = [field.invalid(at, families, "may only hold up to 2 values")] if len(families) > MAX_VALUES else []
+    causes = [field.invalid(at, families, "may only hold up to 2 values")] if len(families) > MAX_IP_FAMILIES else []
     for i, family in enumerate(families):
-        causes += field.one_of(f"{at}[{i}]", family, FAMILIES)
+        causes += field.one_of(f"{at}[{i}]", family, IP_FAMILIES)
     return causes + [field.duplicate(f"{at}[{i}]", families[i]) for i in field.duplicate_indexes(families)]
 
 
-def _validate_address(spec: dict[str, Any]) -> list[Cause]:
+def _validate_cluster_ips(spec: dict[str, Any]) -> list[Cause]:
     addresses, families, at = spec.get("clusterIPs") or [], spec.get("ipFamilies") or [], "spec.clusterIPs"
-    if _NONE in addresses and len(addresses) > 1:
+    if _HEADLESS_CLUSTER_IP in addresses and len(addresses) > 1:
         return [field.invalid(at, addresses, "'None' must be the first and only value")]
-    causes = [field.invalid(at, addresses, "may only hold up to 2 values")] if len(addresses) > MAX_VALUES else []
+    causes = [field.invalid(at, addresses, "may only hold up to 2 values")] if len(addresses) > MAX_IP_FAMILIES else []
     for i, address in enumerate(addresses):
-        if address in ("", _NONE):
+        if address in ("", _HEADLESS_CLUSTER_IP):
             continue
         wrong = names.ip_address(address)
-        causes += field.messages(f"{at}[{i}]", address, wrong)
-        if not wrong and i < len(families) and families[i] in FAMILIES and families[i] != _family_of(address):
+        causes += field.to_causes(f"{at}[{i}]", address, wrong)
+        if not wrong and i < len(families) and families[i] in IP_FAMILIES and families[i] != _ip_family(address):
             detail = f"expected an {families[i]} value as indicated by `ipFamilies[{i}]`"
             causes.append(field.invalid(f"{at}[{i}]", address, detail))
-    if not causes and len(addresses) == MAX_VALUES and len({_family_of(address) for address in addresses}) == 1:
+    if not causes and len(addresses) == MAX_IP_FAMILIES and len({_ip_family(address) for address in addresses}) == 1:
         causes.append(field.invalid(at, addresses, "may specify no more than one IP for each IP family"))
     return causes
 
 
 def _is_headless_without_selector(spec: dict[str, Any]) -> bool:
-    return spec.get("clusterIP") == _NONE and not spec.get("selector")
+    return spec.get("clusterIP") == _HEADLESS_CLUSTER_IP and not spec.get("selector")
 
 
-def _family_of(address: str) -> str:
+def _ip_family(address: str) -> str:
     try:
         return "IPv6" if ipaddress.ip_address(address).version == 6 else "IPv4"
     except ValueError:

@@ -7,7 +7,7 @@ per IP family, and the only allowed update is to add the second family.
 import ipaddress
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
@@ -37,9 +37,9 @@ class IPAddressStrategy(Strategy):
             if not value:
                 causes += [] if may_be_empty else [field.required(f"{at}.{name}")]
             elif name == "group":
-                causes += field.messages(f"{at}.group", value, names.dns_subdomain(value))
+                causes += field.to_causes(f"{at}.group", value, names.dns_subdomain(value))
             else:
-                causes += field.messages(f"{at}.{name}", value, names.path_segment(value))
+                causes += field.to_causes(f"{at}.{name}", value, names.path_segment(value))
         return causes
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
@@ -47,7 +47,7 @@ class IPAddressStrategy(Strategy):
         return [] if parent == (old.get("spec") or {}).get("parentRef") else [field.immutable("spec.parentRef", parent)]
 
 
-class ServiceCIDRStrategy(WithStatus):
+class ServiceCIDRStrategy(StatusSubresourceStrategy):
     tracks_generation = False
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
@@ -71,6 +71,6 @@ class ServiceCIDRStrategy(WithStatus):
 def _validate_cidr(text: str, at: str) -> list[Cause]:
     wrong = names.cidr(text)
     if wrong:
-        return field.messages(at, text, wrong)
+        return field.to_causes(at, text, wrong)
     canonical = str(ipaddress.ip_network(text, strict=False))
     return [] if text == canonical else [field.invalid(at, text, f'must be in canonical form ("{canonical}")')]

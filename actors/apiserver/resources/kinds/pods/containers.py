@@ -11,9 +11,9 @@ from kubus.api.errors import Cause
 _PROTOCOLS = ("TCP", "UDP", "SCTP")
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
 _TERMINATION_POLICIES = ("File", "FallbackToLogsOnError")
-_EPHEMERAL_FORBIDDEN = ("ports", "livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "resources")
-_VARIABLE_SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
-_FIELD_PATHS = (
+_FORBIDDEN_EPHEMERAL_FIELDS = ("ports", "livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "resources")
+_ENV_VAR_SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
+_ENV_FIELD_PATHS = (
     "metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName", "spec.serviceAccountName", "status.hostIP",
     "status.hostIPs", "status.podIP", "status.podIPs",
 )  # fmt: skip
@@ -68,7 +68,7 @@ def _validate_container(
     if not name:
         causes.append(field.required(f"{path}.name"))
     else:
-        causes += field.messages(f"{path}.name", name, names.dns_label(name))
+        causes += field.to_causes(f"{path}.name", name, names.dns_label(name))
     if not image:
         causes.append(field.required(f"{path}.image"))
     elif image != image.strip():
@@ -79,9 +79,9 @@ def _validate_container(
     causes += validate_ports(container.get("ports"), f"{path}.ports")
     causes += _validate_env(container, mounted, path)
     causes += volumes.validate_mounts(container, mounted, path)
-    causes += probes.validate_container(container, path, spec)
+    causes += probes.validate_probes_and_hooks(container, path, spec)
     causes += _validate_resize_policy(container.get("resizePolicy"), f"{path}.resizePolicy", spec)
-    causes += _validate_security(container.get("securityContext"), f"{path}.securityContext")
+    causes += _validate_security_context(container.get("securityContext"), f"{path}.securityContext")
     proc_mount = (container.get("securityContext") or {}).get("procMount")
     if proc_mount == "Unmasked" and spec.get("hostUsers") is not False:
         detail = "`hostUsers` must be false to use `Unmasked`"
@@ -115,7 +115,7 @@ def validate_ports(ports: list[dict] | None, path: str) -> list[Cause]:
     for i, port in enumerate(ports or ()):
         at, name = f"{path}[{i}]", port.get("name", "")
         if name:
-            causes += field.messages(f"{at}.name", name, names.port_name(name))
+            causes += field.to_causes(f"{at}.name", name, names.port_name(name))
             if name in seen:
                 causes.append(field.duplicate(f"{at}.name", name))
             seen.add(name)
@@ -123,9 +123,9 @@ def validate_ports(ports: list[dict] | None, path: str) -> list[Cause]:
         if number == 0:
             causes.append(field.required(f"{at}.containerPort"))
         else:
-            causes += field.messages(f"{at}.containerPort", number, names.port_number(number))
+            causes += field.to_causes(f"{at}.containerPort", number, names.port_number(number))
         if port.get("hostPort"):
-            causes += field.messages(f"{at}.hostPort", port["hostPort"], names.port_number(port["hostPort"]))
+            causes += field.to_causes(f"{at}.hostPort", port["hostPort"], names.port_number(port["hostPort"]))
         causes += field.required_one_of(f"{at}.protocol", port.get("protocol", ""), _PROTOCOLS)
     return causes
 
@@ -154,13 +154,13 @@ def _validate_env(container: dict[str, Any], mounted: dict[str, dict], path: str
         if not name:
             causes.append(field.required(f"{at}.name"))
         else:
-            causes += field.messages(f"{at}.name", name, names.env_name(name))
+            causes += field.to_causes(f"{at}.name", name, names.env_name(name))
         if "valueFrom" in variable:
             causes += _validate_env_source(variable, mounted, f"{at}.valueFrom")
     for i, source in enumerate(container.get("envFrom") or ()):
         at = f"{path}.envFrom[{i}]"
         if prefix := source.get("prefix"):
-            causes += field.messages(f"{at}.prefix", prefix, names.env_name(prefix))
+            causes += field.to_causes(f"{at}.prefix", prefix, names.env_name(prefix))
         given = [kind for kind in ("configMapRef", "secretRef") if kind in source]
         if len(given) != 1:
             detail = "must specify one of: `configMapRef` or `secretRef`" if not given else "may not have both"
@@ -175,14 +175,14 @@ def _validate_reference_name(
 ) -> list[Cause]:
     """Validate a required name field of a reference."""
     value = reference.get(name, "")
-    return field.messages(f"{at}.{name}", value, check(value)) if value else [field.required(f"{at}.{name}")]
+    return field.to_causes(f"{at}.{name}", value, check(value)) if value else [field.required(f"{at}.{name}")]
 
 
 def _validate_env_source(variable: dict[str, Any], mounted: dict[str, dict], at: str) -> list[Cause]:
     source = variable["valueFrom"]
-    given = [kind for kind in _VARIABLE_SOURCES if kind in source]
+    given = [kind for kind in _ENV_VAR_SOURCES if kind in source]
     if not given:
-        return [field.invalid(at, "", "must specify one of: " + ", ".join(f"`{kind}`" for kind in _VARIABLE_SOURCES))]
+        return [field.invalid(at, "", "must specify one of: " + ", ".join(f"`{kind}`" for kind in _ENV_VAR_SOURCES))]
     causes = []
     if variable.get("value"):
         causes.append(field.invalid(at, "", "may not be specified when `value` is not empty"))
@@ -192,7 +192,7 @@ def _validate_env_source(variable: dict[str, Any], mounted: dict[str, dict], at:
         reference = source[kind]
         if kind == "fieldRef":
             causes += volumes.validate_field_path(
-                reference.get("fieldPath", ""), f"{at}.fieldRef.fieldPath", _FIELD_PATHS
+                reference.get("fieldPath", ""), f"{at}.fieldRef.fieldPath", _ENV_FIELD_PATHS
             )
         elif kind == "resourceFieldRef":
             causes += validate_resource_field(reference, f"{at}.{kind}")
@@ -200,11 +200,11 @@ def _validate_env_source(variable: dict[str, Any], mounted: dict[str, dict], at:
             causes += _validate_reference_name(reference, "name", f"{at}.{kind}", names.dns_subdomain)
             causes += _validate_reference_name(reference, "key", f"{at}.{kind}", names.config_key)
         elif kind == "fileKeyRef":
-            causes += _validate_file_key(reference, mounted, f"{at}.{kind}")
+            causes += _validate_file_key_selector(reference, mounted, f"{at}.{kind}")
     return causes
 
 
-def _validate_file_key(reference: dict[str, Any], mounted: dict[str, dict], at: str) -> list[Cause]:
+def _validate_file_key_selector(reference: dict[str, Any], mounted: dict[str, dict], at: str) -> list[Cause]:
     """Validate a FileKeySelector, which must refer to a file in an emptyDir volume of the Pod."""
     causes = [field.required(f"{at}.{needed}") for needed in ("volumeName", "path", "key") if not reference.get(needed)]
     if volume := reference.get("volumeName"):
@@ -218,7 +218,7 @@ def _validate_file_key(reference: dict[str, Any], mounted: dict[str, dict], at: 
             wrong = [field.invalid(f"{at}.path", path, "must not start with '..'")]
         causes += wrong
     if key := reference.get("key"):
-        causes += field.messages(f"{at}.key", key, names.env_name(key))
+        causes += field.to_causes(f"{at}.key", key, names.env_name(key))
     return causes
 
 
@@ -232,7 +232,7 @@ def validate_resource_field(reference: dict[str, Any], at: str) -> list[Cause]:
     return field.one_of(f"{at}.resource", resource, _RESOURCE_FIELDS)
 
 
-def _validate_security(security: dict[str, Any] | None, path: str) -> list[Cause]:
+def _validate_security_context(security: dict[str, Any] | None, path: str) -> list[Cause]:
     if not security:
         return []
     causes = validate_common_security_context(security, path)
@@ -256,13 +256,15 @@ def validate_common_security_context(security: dict[str, Any], path: str) -> lis
         if value is not None and not 0 <= value <= 2**31 - 1:
             causes.append(field.invalid(f"{path}.{name}", value, "must be between 0 and 2147483647, inclusive"))
     if profile := security.get("seccompProfile"):
-        causes += _validate_profile(profile, "seccomp", f"{path}.seccompProfile", volumes.validate_relative_path)
+        causes += _validate_security_profile(
+            profile, "seccomp", f"{path}.seccompProfile", volumes.validate_relative_path
+        )
     if profile := security.get("appArmorProfile"):
-        causes += _validate_profile(profile, "AppArmor", f"{path}.appArmorProfile", _validate_apparmor_name)
+        causes += _validate_security_profile(profile, "AppArmor", f"{path}.appArmorProfile", _validate_apparmor_name)
     return causes
 
 
-def _validate_profile(
+def _validate_security_profile(
     profile: dict[str, Any], kind: str, path: str, check: Callable[[str, str], list[Cause]]
 ) -> list[Cause]:
     causes = field.required_one_of(f"{path}.type", profile.get("type", ""), _PROFILE_TYPES)
@@ -297,7 +299,7 @@ def _validate_init_container(container: dict[str, Any], at: str) -> list[Cause]:
 
 def _validate_ephemeral_container(container: dict[str, Any], at: str) -> list[Cause]:
     causes = []
-    for name in _EPHEMERAL_FORBIDDEN:
+    for name in _FORBIDDEN_EPHEMERAL_FIELDS:
         if container.get(name):
             causes.append(field.forbidden(f"{at}.{name}", "cannot be set for an Ephemeral Container"))
     return causes

@@ -5,7 +5,7 @@ from typing import Any
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 
-_SYSTEMS = ("linux", "windows")
+_OS_NAMES = ("linux", "windows")
 _LINUX_POD_FIELDS = (
     "appArmorProfile", "fsGroup", "fsGroupChangePolicy", "runAsGroup", "runAsUser", "seLinuxChangePolicy",
     "seLinuxOptions", "seccompProfile", "supplementalGroups", "supplementalGroupsPolicy", "sysctls",
@@ -14,7 +14,7 @@ _LINUX_CONTAINER_FIELDS = (
     "allowPrivilegeEscalation", "appArmorProfile", "capabilities", "privileged", "procMount", "readOnlyRootFilesystem",
     "runAsGroup", "runAsUser", "seLinuxOptions", "seccompProfile",
 )  # fmt: skip
-_CONTAINERS = ("containers", "initContainers", "ephemeralContainers")
+_CONTAINER_LISTS = ("containers", "initContainers", "ephemeralContainers")
 
 Object = dict[str, Any]
 
@@ -25,17 +25,17 @@ def validate_operating_system(spec: Object, path: str) -> list[Cause]:
     if not spec.get("os"):
         return causes
     name = spec["os"].get("name", "")
-    causes += field.required_one_of(f"{path}.os.name", name, _SYSTEMS)
+    causes += field.required_one_of(f"{path}.os.name", name, _OS_NAMES)
     if name == "linux":
         for at, security in _security_contexts(spec, path):
             if security.get("windowsOptions"):
                 causes.append(field.forbidden(f"{at}.windowsOptions", "windows options cannot be set for a linux pod"))
     if name == "windows":
-        causes += _validate_windows(spec, path)
+        causes += _validate_windows_pod(spec, path)
     return causes
 
 
-def _validate_windows(spec: Object, path: str) -> list[Cause]:
+def _validate_windows_pod(spec: Object, path: str) -> list[Cause]:
     detail = "cannot be set for a windows pod"
     whole = ("hostPID", "hostIPC", "hostUsers", "shareProcessNamespace")
     causes = [field.forbidden(f"{path}.{name}", detail) for name in whole if spec.get(name) is not None]
@@ -49,7 +49,7 @@ def _validate_windows(spec: Object, path: str) -> list[Cause]:
 def _security_contexts(spec: Object, path: str) -> list[tuple[str, Object]]:
     """Return (path, security context) for the Pod and each of its containers."""
     found = [(f"{path}.securityContext", spec.get("securityContext") or {})]
-    for kind in _CONTAINERS:
+    for kind in _CONTAINER_LISTS:
         for i, container in enumerate(spec.get(kind) or ()):
             found.append((f"{path}.{kind}[{i}].securityContext", container.get("securityContext") or {}))
     return found

@@ -3,41 +3,46 @@
 from typing import Any
 
 from kubus.actors.apiserver.resources.validation import field
-from kubus.actors.apiserver.resources.validation.metadata import validate_label
+from kubus.actors.apiserver.resources.validation.metadata import validate_labels
 from kubus.api import names
 from kubus.api.errors import Cause
 
 _NODE_OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt")
 LABEL_OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist")
-_EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
+_TAINT_EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 _TOLERATION_OPERATORS = ("", "Equal", "Exists")
-_UNSATISFIABLE = ("DoNotSchedule", "ScheduleAnyway")
-_HARD, _SOFT = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
+_WHEN_UNSATISFIABLE_VALUES = ("DoNotSchedule", "ScheduleAnyway")
+_REQUIRED_TERMS, _PREFERRED_TERMS = (
+    "requiredDuringSchedulingIgnoredDuringExecution",
+    "preferredDuringSchedulingIgnoredDuringExecution",
+)
 
 
-def validate_placement(spec: dict[str, Any], path: str) -> list[Cause]:
-    causes = validate_label(spec.get("nodeSelector"), f"{path}.nodeSelector")
+def validate_scheduling_constraints(spec: dict[str, Any], path: str) -> list[Cause]:
+    causes = validate_labels(spec.get("nodeSelector"), f"{path}.nodeSelector")
     affinity = spec.get("affinity") or {}
     causes += _validate_node_affinity(affinity.get("nodeAffinity") or {}, f"{path}.affinity.nodeAffinity")
     for name in ("podAffinity", "podAntiAffinity"):
         causes += _validate_pod_affinity(affinity.get(name) or {}, f"{path}.affinity.{name}")
     causes += validate_tolerations(spec.get("tolerations"), f"{path}.tolerations")
-    return causes + _validate_spread(spec.get("topologySpreadConstraints"), f"{path}.topologySpreadConstraints")
+    return causes + _validate_topology_spread(
+        spec.get("topologySpreadConstraints"), f"{path}.topologySpreadConstraints"
+    )
 
 
 def validate_label_selector(selector: dict[str, Any] | None, path: str) -> list[Cause]:
     """Validate a LabelSelector."""
     if not selector:
         return []
-    causes = validate_label(selector.get("matchLabels"), f"{path}.matchLabels")
+    causes = validate_labels(selector.get("matchLabels"), f"{path}.matchLabels")
     for i, term in enumerate(selector.get("matchExpressions") or ()):
         at = f"{path}.matchExpressions[{i}]"
-        causes += validate_expression(term, at, LABEL_OPERATORS)
-        causes += field.messages(f"{at}.key", term.get("key", ""), names.qualified_name(term.get("key", "")))
+        causes += validate_match_expression(term, at, LABEL_OPERATORS)
+        causes += field.to_causes(f"{at}.key", term.get("key", ""), names.qualified_name(term.get("key", "")))
     return causes
 
 
-def validate_expression(term: dict[str, Any], at: str, operators: tuple[str, ...]) -> list[Cause]:
+def validate_match_expression(term: dict[str, Any], at: str, operators: tuple[str, ...]) -> list[Cause]:
     operator, values = term.get("operator", ""), term.get("values") or ()
     if operator not in operators:
         return [field.invalid(f"{at}.operator", operator, "not a valid selector operator")]
@@ -57,17 +62,17 @@ def validate_node_selector(selector: dict[str, Any], path: str) -> list[Cause]:
         return [field.required(f"{path}.nodeSelectorTerms", "must have at least one node selector term")]
     causes = []
     for i, term in enumerate(terms):
-        causes += _validate_node_term(term, f"{path}.nodeSelectorTerms[{i}]")
+        causes += _validate_node_selector_term(term, f"{path}.nodeSelectorTerms[{i}]")
     return causes
 
 
-def _validate_node_term(term: dict[str, Any], path: str) -> list[Cause]:
+def _validate_node_selector_term(term: dict[str, Any], path: str) -> list[Cause]:
     causes = []
     for i, expression in enumerate(term.get("matchExpressions") or ()):
         at = f"{path}.matchExpressions[{i}]"
-        causes += validate_expression(expression, at, _NODE_OPERATORS)
+        causes += validate_match_expression(expression, at, _NODE_OPERATORS)
         key = expression.get("key", "")
-        causes += field.messages(f"{at}.key", key, names.qualified_name(key))
+        causes += field.to_causes(f"{at}.key", key, names.qualified_name(key))
     for i, expression in enumerate(term.get("matchFields") or ()):
         at = f"{path}.matchFields[{i}]"
         if expression.get("key") != "metadata.name":
@@ -81,12 +86,12 @@ def _validate_node_term(term: dict[str, Any], path: str) -> list[Cause]:
 
 def _validate_node_affinity(affinity: dict[str, Any], path: str) -> list[Cause]:
     causes = []
-    if _HARD in affinity:
-        causes += validate_node_selector(affinity[_HARD], f"{path}.{_HARD}")
-    for i, term in enumerate(affinity.get(_SOFT) or ()):
-        at = f"{path}.{_SOFT}[{i}]"
+    if _REQUIRED_TERMS in affinity:
+        causes += validate_node_selector(affinity[_REQUIRED_TERMS], f"{path}.{_REQUIRED_TERMS}")
+    for i, term in enumerate(affinity.get(_PREFERRED_TERMS) or ()):
+        at = f"{path}.{_PREFERRED_TERMS}[{i}]"
         causes += _validate_weight(term, at)
-        causes += _validate_node_term(term.get("preference") or {}, f"{at}.preference")
+        causes += _validate_node_selector_term(term.get("preference") or {}, f"{at}.preference")
     return causes
 
 
@@ -97,20 +102,20 @@ def _validate_weight(term: dict[str, Any], at: str) -> list[Cause]:
 
 def _validate_pod_affinity(affinity: dict[str, Any], path: str) -> list[Cause]:
     causes = []
-    for i, term in enumerate(affinity.get(_HARD) or ()):
-        causes += _validate_pod_term(term, f"{path}.{_HARD}[{i}]")
-    for i, term in enumerate(affinity.get(_SOFT) or ()):
-        at = f"{path}.{_SOFT}[{i}]"
+    for i, term in enumerate(affinity.get(_REQUIRED_TERMS) or ()):
+        causes += _validate_pod_affinity_term(term, f"{path}.{_REQUIRED_TERMS}[{i}]")
+    for i, term in enumerate(affinity.get(_PREFERRED_TERMS) or ()):
+        at = f"{path}.{_PREFERRED_TERMS}[{i}]"
         causes += _validate_weight(term, at)
-        causes += _validate_pod_term(term.get("podAffinityTerm") or {}, f"{at}.podAffinityTerm")
+        causes += _validate_pod_affinity_term(term.get("podAffinityTerm") or {}, f"{at}.podAffinityTerm")
     return causes
 
 
-def _validate_pod_term(term: dict[str, Any], at: str) -> list[Cause]:
+def _validate_pod_affinity_term(term: dict[str, Any], at: str) -> list[Cause]:
     causes = validate_label_selector(term.get("labelSelector"), f"{at}.labelSelector")
     causes += validate_label_selector(term.get("namespaceSelector"), f"{at}.namespaceSelector")
     for i, namespace in enumerate(term.get("namespaces") or ()):
-        causes += field.messages(f"{at}.namespaces[{i}]", namespace, names.dns_label(namespace))
+        causes += field.to_causes(f"{at}.namespaces[{i}]", namespace, names.dns_label(namespace))
     selector, keys, others = term.get("labelSelector"), term.get("matchLabelKeys"), term.get("mismatchLabelKeys")
     causes += _validate_label_keys(keys, f"{at}.matchLabelKeys", selector)
     causes += _validate_label_keys(others, f"{at}.mismatchLabelKeys", selector)
@@ -122,7 +127,7 @@ def _validate_pod_term(term: dict[str, Any], at: str) -> list[Cause]:
     key = term.get("topologyKey", "")
     if not key:
         return [*causes, field.required(f"{at}.topologyKey", "can not be empty")]
-    return causes + field.messages(f"{at}.topologyKey", key, names.qualified_name(key))
+    return causes + field.to_causes(f"{at}.topologyKey", key, names.qualified_name(key))
 
 
 def _validate_label_keys(keys: list[str] | None, at: str, selector: dict[str, Any] | None) -> list[Cause]:
@@ -132,7 +137,7 @@ def _validate_label_keys(keys: list[str] | None, at: str, selector: dict[str, An
         [] if selector is not None else [field.forbidden(at, "must not be specified when labelSelector is not set")]
     )
     for i, key in enumerate(keys):
-        causes += field.messages(f"{at}[{i}]", key, names.qualified_name(key))
+        causes += field.to_causes(f"{at}[{i}]", key, names.qualified_name(key))
     return causes
 
 
@@ -162,15 +167,15 @@ def merge_label_keys(spec: dict[str, Any], labels: dict[str, str]) -> None:
     affinity = spec.get("affinity") or {}
     for name in ("podAffinity", "podAntiAffinity"):
         of_kind = affinity.get(name) or {}
-        weighted = [one.get("podAffinityTerm") or {} for one in of_kind.get(_SOFT) or ()]
-        for term in (*weighted, *(of_kind.get(_HARD) or ())):
-            _merge_keys(term, "matchLabelKeys", "In", labels)
-            _merge_keys(term, "mismatchLabelKeys", "NotIn", labels)
+        weighted = [one.get("podAffinityTerm") or {} for one in of_kind.get(_PREFERRED_TERMS) or ()]
+        for term in (*weighted, *(of_kind.get(_REQUIRED_TERMS) or ())):
+            _merge_keys_into_selector(term, "matchLabelKeys", "In", labels)
+            _merge_keys_into_selector(term, "mismatchLabelKeys", "NotIn", labels)
     for constraint in spec.get("topologySpreadConstraints") or ():
-        _merge_keys(constraint, "matchLabelKeys", "In", labels)
+        _merge_keys_into_selector(constraint, "matchLabelKeys", "In", labels)
 
 
-def _merge_keys(term: dict[str, Any], name: str, operator: str, labels: dict[str, str]) -> None:
+def _merge_keys_into_selector(term: dict[str, Any], name: str, operator: str, labels: dict[str, str]) -> None:
     """Add an expression for each key to the term's selector. A term without one matches nothing and is unchanged."""
     selector, keys = term.get("labelSelector"), [key for key in term.get(name) or () if key in labels]
     if selector is None or not keys:
@@ -185,7 +190,7 @@ def validate_tolerations(tolerations: list[dict] | None, path: str) -> list[Caus
         at, key = f"{path}[{i}]", toleration.get("key", "")
         operator, effect = toleration.get("operator", ""), toleration.get("effect", "")
         if key:
-            causes += field.messages(f"{at}.key", key, names.qualified_name(key))
+            causes += field.to_causes(f"{at}.key", key, names.qualified_name(key))
         elif operator != "Exists":
             detail = 'operator must be Exists when `key` is empty, which means "match all values and all keys"'
             causes.append(field.invalid(f"{at}.operator", operator, detail))
@@ -198,13 +203,13 @@ def validate_tolerations(tolerations: list[dict] | None, path: str) -> list[Caus
             causes.append(field.invalid(f"{at}.operator", toleration, detail))
         elif operator in ("", "Equal"):
             value = toleration.get("value", "")
-            causes += field.messages(f"{at}.value", value, names.label_value(value))
+            causes += field.to_causes(f"{at}.value", value, names.label_value(value))
         if effect:
-            causes += field.one_of(f"{at}.effect", effect, _EFFECTS)
+            causes += field.one_of(f"{at}.effect", effect, _TAINT_EFFECTS)
     return causes
 
 
-def _validate_spread(constraints: list[dict] | None, path: str) -> list[Cause]:
+def _validate_topology_spread(constraints: list[dict] | None, path: str) -> list[Cause]:
     causes: list[Cause] = []
     seen: set[tuple[str, str]] = set()
     for i, constraint in enumerate(constraints or ()):
@@ -214,7 +219,7 @@ def _validate_spread(constraints: list[dict] | None, path: str) -> list[Cause]:
         if not constraint.get("topologyKey"):
             causes.append(field.required(f"{at}.topologyKey", "can not be empty"))
         when = constraint.get("whenUnsatisfiable", "")
-        causes += field.one_of(f"{at}.whenUnsatisfiable", when, _UNSATISFIABLE)
+        causes += field.one_of(f"{at}.whenUnsatisfiable", when, _WHEN_UNSATISFIABLE_VALUES)
         if constraint.get("minDomains", 1) <= 0:
             causes.append(field.invalid(f"{at}.minDomains", constraint["minDomains"], "must be greater than zero"))
         elif "minDomains" in constraint and when != "DoNotSchedule":
@@ -243,9 +248,9 @@ def validate_taints(taints: list[dict] | None, path: str) -> list[Cause]:
     seen: set[tuple] = set()
     for i, taint in enumerate(taints or ()):
         at, key = f"{path}[{i}]", taint.get("key", "")
-        causes += field.messages(f"{at}.key", key, names.qualified_name(key))
-        causes += field.messages(f"{at}.value", taint.get("value", ""), names.label_value(taint.get("value", "")))
-        causes += field.required_one_of(f"{at}.effect", taint.get("effect", ""), _EFFECTS)
+        causes += field.to_causes(f"{at}.key", key, names.qualified_name(key))
+        causes += field.to_causes(f"{at}.value", taint.get("value", ""), names.label_value(taint.get("value", "")))
+        causes += field.required_one_of(f"{at}.effect", taint.get("effect", ""), _TAINT_EFFECTS)
         identity = (key, taint.get("effect"))
         if identity in seen:
             causes.append(field.duplicate(at, {"key": key, "effect": taint.get("effect")}))

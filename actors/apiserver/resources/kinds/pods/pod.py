@@ -5,13 +5,13 @@ from typing import Any
 from kubus.actors.apiserver.resources.kinds.pods.placement import merge_label_keys, validate_tolerations
 from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import (
     DEFAULT_GRACE_PERIOD_S,
-    default_container,
-    default_pod,
+    set_container_defaults,
+    set_pod_defaults,
 )
-from kubus.actors.apiserver.resources.kinds.pods.pod_gates import mutable_gated_fields, validate_gate
+from kubus.actors.apiserver.resources.kinds.pods.pod_gates import mutable_gated_fields, validate_gated_pod_update
 from kubus.actors.apiserver.resources.kinds.pods.pod_spec import validate_pod_spec
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import name_warnings, pod_warnings
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors, names
@@ -19,10 +19,11 @@ from kubus.api.errors import Cause
 from kubus.api.meta import copied
 from kubus.api.objects.qos import qos_class
 
-RESIZABLE = frozenset({"cpu", "memory"})
+RESIZABLE_RESOURCES = frozenset({"cpu", "memory"})
 
 
 def validate_resize(spec: dict[str, Any], before: dict[str, Any]) -> list[Cause]:
+    """Validate an update through pods/resize, which can change CPU and memory values but cannot remove them."""
     causes: list[Cause] = []
     for kind in ("containers", "initContainers"):
         for i, (container, old) in enumerate(zip(spec.get(kind) or (), before.get(kind) or (), strict=True)):
@@ -33,12 +34,14 @@ def validate_resize(spec: dict[str, Any], before: dict[str, Any]) -> list[Cause]
             if kind == "initContainers" and container.get("restartPolicy") != "Always":
                 causes.append(field.forbidden(f"{path}.resources", "only sidecar init containers can be resized"))
             for which in ("requests", "limits"):
-                causes += _validate_list(after.get(which) or {}, was.get(which) or {}, f"{path}.resources.{which}")
-            causes += _validate_restart(spec, container, after, was, path)
-    return causes + _validate_pod_level(spec.get("resources") or {}, before.get("resources") or {})
+                causes += _validate_resized_resources(
+                    after.get(which) or {}, was.get(which) or {}, f"{path}.resources.{which}"
+                )
+            causes += _validate_resize_restart(spec, container, after, was, path)
+    return causes + _validate_pod_level_resize(spec.get("resources") or {}, before.get("resources") or {})
 
 
-def _validate_pod_level(after: dict[str, Any], was: dict[str, Any]) -> list[Cause]:
+def _validate_pod_level_resize(after: dict[str, Any], was: dict[str, Any]) -> list[Cause]:
     """Validate a resize of Pod-level resources, which follows the same rules as container resources."""
     if after == was:
         return []
@@ -46,28 +49,30 @@ def _validate_pod_level(after: dict[str, Any], was: dict[str, Any]) -> list[Caus
         return [field.forbidden("spec.resources", "pod-level resources cannot be added to an existing pod")]
     causes = []
     for which in ("requests", "limits"):
-        causes += _validate_list(after.get(which) or {}, was.get(which) or {}, f"spec.resources.{which}")
+        causes += _validate_resized_resources(after.get(which) or {}, was.get(which) or {}, f"spec.resources.{which}")
     return causes
 
 
-def _validate_list(after: dict[str, Any], was: dict[str, Any], path: str) -> list[Cause]:
+def _validate_resized_resources(after: dict[str, Any], was: dict[str, Any], path: str) -> list[Cause]:
     causes = []
     for name in sorted(after.keys() | was.keys()):
         if name not in after:
             causes.append(field.forbidden(path, f"resource {path.rpartition('.')[2]} cannot be removed"))
-        elif name not in RESIZABLE and _amount(after[name]) != _amount(was.get(name)):
+        elif name not in RESIZABLE_RESOURCES and _parse_optional_quantity(after[name]) != _parse_optional_quantity(
+            was.get(name)
+        ):
             causes.append(field.forbidden(f"{path}[{name}]", "only cpu and memory resources are mutable"))
     return causes
 
 
-def _validate_restart(
+def _validate_resize_restart(
     spec: dict[str, Any], container: dict[str, Any], after: dict[str, Any], was: dict[str, Any], path: str
 ) -> list[Cause]:
     """Reject a resize that needs a container restart if the Pod's restartPolicy is Never."""
     if spec.get("restartPolicy") != "Never":
         return []
     policies = {item["resourceName"]: item["restartPolicy"] for item in container.get("resizePolicy") or ()}
-    for name in sorted(RESIZABLE):
+    for name in sorted(RESIZABLE_RESOURCES):
         before, now = ([(part.get(which) or {}).get(name) for which in ("requests", "limits")] for part in (was, after))
         if policies.get(name) == "RestartContainer" and before != now:
             return [field.forbidden(f"{path}.resources", "a container of a pod that never restarts can't be resized "
@@ -75,23 +80,23 @@ def _validate_restart(
     return []
 
 
-def _amount(value: Any) -> Any:
+def _parse_optional_quantity(value: Any) -> Any:
     return None if value is None else quantities.amount(value)
 
 
-_FINISHED = ("Succeeded", "Failed")
-_UPDATE_DETAIL = (
+_TERMINAL_PHASES = ("Succeeded", "Failed")
+_FORBIDDEN_UPDATE_MESSAGE = (
     "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,"
     "`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),"
     "`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)"
 )
 
 
-class PodStrategy(WithStatus):
+class PodStrategy(StatusSubresourceStrategy):
     metadata_with_status = ("annotations", "labels", "managedFields")
 
     def default(self, obj: dict[str, Any]) -> None:
-        default_pod(obj)
+        set_pod_defaults(obj)
 
     def settle(self, obj: dict[str, Any]) -> None:
         merge_label_keys(obj["spec"], obj["metadata"].get("labels") or {})
@@ -119,12 +124,15 @@ class PodStrategy(WithStatus):
         spec, before = obj["spec"], old["spec"]
         if spec == before:
             return []
-        causes = _validate_deadline(spec, before)
-        causes += _validate_toleration(spec.get("tolerations") or [], before.get("tolerations") or [])
-        causes += _validate_container_count(spec, before) + validate_gate(spec, before)
+        causes = _validate_deadline_update(spec, before)
+        causes += _validate_tolerations_update(spec.get("tolerations") or [], before.get("tolerations") or [])
+        causes += _validate_container_count(spec, before) + validate_gated_pod_update(spec, before)
         if not causes and _revert_mutable_fields(spec, before) != before:
             causes.append(
-                field.forbidden("spec", _UPDATE_DETAIL + _difference(_revert_mutable_fields(spec, before), before))
+                field.forbidden(
+                    "spec",
+                    _FORBIDDEN_UPDATE_MESSAGE + _describe_changed_fields(_revert_mutable_fields(spec, before), before),
+                )
             )
         return causes
 
@@ -139,7 +147,7 @@ class PodStrategy(WithStatus):
     def default_grace_period_s(self, obj: dict[str, Any]) -> int:
         """Return the Pod's termination grace period, or 0 if the Pod is unscheduled or has finished."""
         spec, status = obj.get("spec") or {}, obj.get("status") or {}
-        if not spec.get("nodeName") or status.get("phase") in _FINISHED:
+        if not spec.get("nodeName") or status.get("phase") in _TERMINAL_PHASES:
             return 0
         period = spec.get("terminationGracePeriodSeconds", DEFAULT_GRACE_PERIOD_S)
         return period if period >= 0 else 1
@@ -151,11 +159,11 @@ class PodStrategy(WithStatus):
         status, before = obj["status"], old.get("status") or {}
         nominated, causes = status.get("nominatedNodeName", ""), []
         if nominated and nominated != before.get("nominatedNodeName"):
-            causes += field.messages("status.nominatedNodeName", nominated, names.dns_subdomain(nominated))
+            causes += field.to_causes("status.nominatedNodeName", nominated, names.dns_subdomain(nominated))
         for name in ("podIPs", "hostIPs"):
             addresses = [one.get("ip", "") for one in status.get(name) or ()]
             if addresses != [one.get("ip", "") for one in before.get(name) or ()]:
-                causes += _validate_address(addresses, f"status.{name}")
+                causes += _validate_ip_list(addresses, f"status.{name}")
         return causes
 
     def prepare_for_subresource_update(self, subresource: str, obj: dict[str, Any], old: dict[str, Any]) -> None:
@@ -166,7 +174,7 @@ class PodStrategy(WithStatus):
             if containers := given.get("ephemeralContainers"):
                 spec["ephemeralContainers"] = containers
                 for container in containers:
-                    default_container(container)
+                    set_container_defaults(container)
         else:
             assert subresource == "resize", subresource
             for kind in ("containers", "initContainers"):
@@ -193,17 +201,17 @@ class PodStrategy(WithStatus):
         return causes
 
 
-def _validate_address(addresses: list[str], path: str) -> list[Cause]:
+def _validate_ip_list(addresses: list[str], path: str) -> list[Cause]:
     """Validate podIPs or hostIPs, which may have at most one address per IP family."""
     causes: list[Cause] = []
     for i, address in enumerate(addresses):
-        causes += field.messages(f"{path}[{i}]", address, names.ip_address(address))
+        causes += field.to_causes(f"{path}[{i}]", address, names.ip_address(address))
     if not causes and len({":" in address for address in addresses}) < len(addresses):
         causes.append(field.invalid(path, addresses, "may specify no more than one IP for each IP family"))
     return causes
 
 
-def _validate_deadline(spec: dict, before: dict) -> list[Cause]:
+def _validate_deadline_update(spec: dict, before: dict) -> list[Cause]:
     after, was, path = (
         spec.get("activeDeadlineSeconds"),
         before.get("activeDeadlineSeconds"),
@@ -216,14 +224,14 @@ def _validate_deadline(spec: dict, before: dict) -> list[Cause]:
     return []
 
 
-def _validate_toleration(after: list[dict], before: list[dict]) -> list[Cause]:
+def _validate_tolerations_update(after: list[dict], before: list[dict]) -> list[Cause]:
     """Validate that all existing tolerations remain, with changes only to tolerationSeconds."""
 
-    def identity(toleration: dict) -> frozenset:
+    def comparison_key(toleration: dict) -> frozenset:
         return frozenset((key, value) for key, value in toleration.items() if key != "tolerationSeconds")
 
-    kept = {identity(toleration) for toleration in after}
-    if any(identity(toleration) not in kept for toleration in before):
+    kept = {comparison_key(toleration) for toleration in after}
+    if any(comparison_key(toleration) not in kept for toleration in before):
         return [
             field.forbidden("spec.tolerations", "existing toleration can not be modified except its tolerationSeconds")
         ]
@@ -264,13 +272,13 @@ def _restore_field(frozen: dict, before: dict, name: str) -> None:
         frozen.pop(name, None)
 
 
-def _difference(after: dict, before: dict) -> str:
+def _describe_changed_fields(after: dict, before: dict) -> str:
     """Return an error message suffix that lists the changed spec fields."""
     changed = [name for name in sorted({*after, *before}) if after.get(name) != before.get(name)]
     return "; changed: " + ", ".join(f"spec.{name}" for name in changed)
 
 
-def bind(pod: dict[str, Any], binding: dict[str, Any], now: str) -> dict[str, Any]:
+def bind_pod(pod: dict[str, Any], binding: dict[str, Any], now: str) -> dict[str, Any]:
     """Return the Pod bound to the Binding's target Node. Raises ApiError if the Pod cannot be bound.
 
     The Binding's labels and annotations are copied to the Pod, and PodScheduled is set to True at `now`.
@@ -297,10 +305,10 @@ def bind(pod: dict[str, Any], binding: dict[str, Any], now: str) -> dict[str, An
         )
     if why:
         raise errors.conflict("pods/binding", name, why)
-    return _bound(pod, binding, now)
+    return _apply_binding(pod, binding, now)
 
 
-def _bound(pod: dict[str, Any], binding: dict[str, Any], now: str) -> dict[str, Any]:
+def _apply_binding(pod: dict[str, Any], binding: dict[str, Any], now: str) -> dict[str, Any]:
     metadata = dict(pod["metadata"])
     for kind in ("annotations", "labels"):
         if added := (binding.get("metadata") or {}).get(kind):

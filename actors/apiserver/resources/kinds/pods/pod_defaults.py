@@ -13,7 +13,7 @@ DEFAULT_FILE_MODE = 0o644
 DEFAULT_TOKEN_EXPIRATION_S = 3600
 
 _CONTAINER_LISTS = ("initContainers", "containers", "ephemeralContainers")
-_FILE_VOLUMES = ("secret", "configMap", "downwardAPI", "projected")
+_VOLUME_TYPES_WITH_FILE_MODE = ("secret", "configMap", "downwardAPI", "projected")
 _VOLUME_DEFAULTS: dict[str, dict[str, Any]] = {
     "hostPath": {"type": ""},
     "iscsi": {"iscsiInterface": "default"},
@@ -23,49 +23,49 @@ _VOLUME_DEFAULTS: dict[str, dict[str, Any]] = {
 }
 
 
-def default_pod(obj: dict[str, Any]) -> None:
+def set_pod_defaults(obj: dict[str, Any]) -> None:
     """Set the defaults of a Pod's spec, including those that templates do not get."""
     spec = obj.setdefault("spec", {})
-    default_pod_spec(spec)
+    set_pod_spec_defaults(spec)
     spec.setdefault("enableServiceLinks", True)
     for name in _CONTAINER_LISTS[:2]:
         for container in spec.get(name) or ():
-            requests_from_limits(container.get("resources"))
+            default_requests_to_limits(container.get("resources"))
             if spec.get("hostNetwork"):
                 for port in container.get("ports") or ():
                     port.setdefault("hostPort", port.get("containerPort", 0))
     default_pod_level_resources(spec)
 
 
-def default_template(template: dict[str, Any] | None) -> None:
+def set_template_defaults(template: dict[str, Any] | None) -> None:
     """Set the defaults of a Pod template. A missing template is left for validation to report."""
     if template is not None and "spec" in template:
-        default_pod_spec(template["spec"])
+        set_pod_spec_defaults(template["spec"])
 
 
-def default_pod_spec(spec: dict[str, Any]) -> None:
+def set_pod_spec_defaults(spec: dict[str, Any]) -> None:
     spec.setdefault("restartPolicy", "Always")
     spec.setdefault("dnsPolicy", "ClusterFirst")
     spec.setdefault("schedulerName", "default-scheduler")
     spec.setdefault("terminationGracePeriodSeconds", DEFAULT_GRACE_PERIOD_S)
     spec.setdefault("securityContext", {})
-    _mirror_service_account(spec)
+    _sync_deprecated_service_account(spec)
     for name in _CONTAINER_LISTS:
         for container in spec.get(name) or ():
-            default_container(container)
+            set_container_defaults(container)
     for volume in spec.get("volumes") or ():
-        default_volume(volume)
+        set_volume_defaults(volume)
 
 
-def _mirror_service_account(spec: dict[str, Any]) -> None:
+def _sync_deprecated_service_account(spec: dict[str, Any]) -> None:
     """Keep the deprecated serviceAccount field equal to serviceAccountName."""
     name = spec.get("serviceAccountName") or spec.get("serviceAccount")
     if name:
         spec["serviceAccountName"] = spec["serviceAccount"] = name
 
 
-def default_container(container: dict[str, Any]) -> None:
-    container.setdefault("imagePullPolicy", pull_policy(container.get("image", "")))
+def set_container_defaults(container: dict[str, Any]) -> None:
+    container.setdefault("imagePullPolicy", default_pull_policy(container.get("image", "")))
     container.setdefault("terminationMessagePath", "/dev/termination-log")
     container.setdefault("terminationMessagePolicy", "File")
     container.setdefault("resources", {})
@@ -74,16 +74,16 @@ def default_container(container: dict[str, Any]) -> None:
     for variable in container.get("env") or ():
         source = variable.get("valueFrom")
         if source:
-            _default_source(source)
+            _set_field_ref_defaults(source)
     for name in ("livenessProbe", "readinessProbe", "startupProbe"):
         if name in container:
-            default_probe(container[name])
+            set_probe_defaults(container[name])
     for handler in (container.get("lifecycle") or {}).values():
         if type(handler) is dict and "httpGet" in handler:
-            _default_http_get(handler["httpGet"])
+            _set_http_get_defaults(handler["httpGet"])
 
 
-def pull_policy(image: str) -> str:
+def default_pull_policy(image: str) -> str:
     """Return Always for an image with the tag latest or with neither tag nor digest, and IfNotPresent otherwise."""
     _, _, last = image.rpartition("/")
     name, _, digest = last.partition("@")
@@ -93,7 +93,7 @@ def pull_policy(image: str) -> str:
     return "Always" if tag == "latest" else "IfNotPresent"
 
 
-def _default_source(source: dict[str, Any]) -> None:
+def _set_field_ref_defaults(source: dict[str, Any]) -> None:
     """Set the defaults of the fieldRef or resourceFieldRef in an environment variable or a downward API item."""
     if "fieldRef" in source:
         source["fieldRef"].setdefault("apiVersion", "v1")
@@ -101,25 +101,25 @@ def _default_source(source: dict[str, Any]) -> None:
         source["resourceFieldRef"].setdefault("divisor", "0")
 
 
-def default_probe(probe: dict[str, Any]) -> None:
+def set_probe_defaults(probe: dict[str, Any]) -> None:
     for name, value in (("timeoutSeconds", 1), ("periodSeconds", 10), ("successThreshold", 1), ("failureThreshold", 3)):
         if not probe.get(name):
             probe[name] = value
     if "httpGet" in probe:
-        _default_http_get(probe["httpGet"])
+        _set_http_get_defaults(probe["httpGet"])
     if "grpc" in probe:
         probe["grpc"].setdefault("service", "")
 
 
-def _default_http_get(action: dict[str, Any]) -> None:
+def _set_http_get_defaults(action: dict[str, Any]) -> None:
     action["path"] = action.get("path") or "/"
     action["scheme"] = action.get("scheme") or "HTTP"
 
 
-def default_volume(volume: dict[str, Any]) -> None:
+def set_volume_defaults(volume: dict[str, Any]) -> None:
     if len(volume) == 1 and "name" in volume:
         volume["emptyDir"] = {}
-    for name in _FILE_VOLUMES:
+    for name in _VOLUME_TYPES_WITH_FILE_MODE:
         if name in volume:
             volume[name].setdefault("defaultMode", DEFAULT_FILE_MODE)
     for name, values in _VOLUME_DEFAULTS.items():
@@ -130,17 +130,17 @@ def default_volume(volume: dict[str, Any]) -> None:
         if "serviceAccountToken" in source:
             source["serviceAccountToken"].setdefault("expirationSeconds", DEFAULT_TOKEN_EXPIRATION_S)
         for item in (source.get("downwardAPI") or {}).get("items") or ():
-            _default_source(item)
+            _set_field_ref_defaults(item)
     for item in (volume.get("downwardAPI") or {}).get("items") or ():
-        _default_source(item)
+        _set_field_ref_defaults(item)
     if "image" in volume:
-        volume["image"].setdefault("pullPolicy", pull_policy(volume["image"].get("reference", "")))
+        volume["image"].setdefault("pullPolicy", default_pull_policy(volume["image"].get("reference", "")))
     template = (volume.get("ephemeral") or {}).get("volumeClaimTemplate")
     if template and "spec" in template:
         template["spec"].setdefault("volumeMode", "Filesystem")
 
 
-def requests_from_limits(resources: dict[str, Any] | None) -> None:
+def default_requests_to_limits(resources: dict[str, Any] | None) -> None:
     """Default each missing resource request to its limit."""
     limits = (resources or {}).get("limits")
     if resources is not None and limits:

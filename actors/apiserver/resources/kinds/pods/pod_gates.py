@@ -9,36 +9,40 @@ from typing import Any
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 
-_REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
-_TERMS = f"spec.affinity.nodeAffinity.{_REQUIRED}.nodeSelectorTerms"
+_REQUIRED_AFFINITY_FIELD = "requiredDuringSchedulingIgnoredDuringExecution"
+_TERMS_PATH = f"spec.affinity.nodeAffinity.{_REQUIRED_AFFINITY_FIELD}.nodeSelectorTerms"
 
 
-def validate_gate(spec: dict[str, Any], before: dict[str, Any]) -> list[Cause]:
+def validate_gated_pod_update(spec: dict[str, Any], before: dict[str, Any]) -> list[Cause]:
     """Reject new scheduling gates, and changes that would allow a gated Pod on additional Nodes."""
-    had = _gates(before)
+    had = _gate_names(before)
     causes = [
-        field.forbidden(f"spec.schedulingGates[{i}].name", _new_gate(name))
-        for i, name in enumerate(_gates(spec))
+        field.forbidden(f"spec.schedulingGates[{i}].name", _new_gate_message(name))
+        for i, name in enumerate(_gate_names(spec))
         if name not in had
     ]
-    return causes + _validate_selector(spec, before) + _validate_term(spec, before) if had else causes
+    return (
+        causes + _validate_node_selector_update(spec, before) + _validate_node_affinity_update(spec, before)
+        if had
+        else causes
+    )
 
 
 def mutable_gated_fields(spec: dict[str, Any], before: dict[str, Any]) -> list[str]:
-    """Return the spec fields of a gated Pod that may change, subject to `validate_gate`."""
+    """Return the spec fields of a gated Pod that may change, subject to `validate_gated_pod_update`."""
     names = ["schedulingGates", "nodeSelector"]
     return [*names, "affinity"] if _inter_pod_affinity(spec) == _inter_pod_affinity(before) else names
 
 
-def _gates(spec: dict[str, Any]) -> list[str]:
+def _gate_names(spec: dict[str, Any]) -> list[str]:
     return [gate.get("name", "") for gate in spec.get("schedulingGates") or ()]
 
 
-def _new_gate(name: str) -> str:
+def _new_gate_message(name: str) -> str:
     return f"only deletion is allowed, but found new scheduling gate '{name}'"
 
 
-def _validate_selector(spec: dict[str, Any], before: dict[str, Any]) -> list[Cause]:
+def _validate_node_selector_update(spec: dict[str, Any], before: dict[str, Any]) -> list[Cause]:
     selector = spec.get("nodeSelector") or {}
     if (before.get("nodeSelector") or {}).items() <= selector.items():
         return []
@@ -46,16 +50,18 @@ def _validate_selector(spec: dict[str, Any], before: dict[str, Any]) -> list[Cau
     return [field.invalid("spec.nodeSelector", selector, detail)]
 
 
-def _validate_term(spec: dict[str, Any], before: dict[str, Any]) -> list[Cause]:
+def _validate_node_affinity_update(spec: dict[str, Any], before: dict[str, Any]) -> list[Cause]:
     """Validate a node affinity update. Terms are ORed, so none may be added, and each may only gain requirements."""
-    terms, old = _terms(spec), _terms(before)
+    terms, old = _required_node_selector_terms(spec), _required_node_selector_terms(before)
     if not old:
         return []
     if len(terms) != len(old):
-        return [field.invalid(_TERMS, terms, "no additions/deletions to non-empty NodeSelectorTerms list are allowed")]
+        return [
+            field.invalid(_TERMS_PATH, terms, "no additions/deletions to non-empty NodeSelectorTerms list are allowed")
+        ]
     detail = "only additions are allowed (no mutations or deletions)"
     return [
-        field.invalid(f"{_TERMS}[{i}]", term, detail)
+        field.invalid(f"{_TERMS_PATH}[{i}]", term, detail)
         for i, (term, was) in enumerate(zip(terms, old, strict=True))
         if not _only_adds_requirements(term, was)
     ]
@@ -68,8 +74,8 @@ def _only_adds_requirements(term: dict[str, Any], was: dict[str, Any]) -> bool:
     return all(new[: len(old)] == old for new, old in parts)
 
 
-def _terms(spec: dict[str, Any]) -> list[dict[str, Any]]:
-    required = ((spec.get("affinity") or {}).get("nodeAffinity") or {}).get(_REQUIRED) or {}
+def _required_node_selector_terms(spec: dict[str, Any]) -> list[dict[str, Any]]:
+    required = ((spec.get("affinity") or {}).get("nodeAffinity") or {}).get(_REQUIRED_AFFINITY_FIELD) or {}
     return required.get("nodeSelectorTerms") or []
 
 

@@ -22,7 +22,7 @@ def default_pod_level_resources(spec: dict[str, Any]) -> None:
     except ValueError:
         return  # validation reports the invalid quantity
     for name, amount in of_containers.items():
-        if _is_supported(name):
+        if _is_pod_level_resource(name):
             requests.setdefault(name, amount)
     for name, amount in resources["limits"].items():
         requests.setdefault(name, amount)
@@ -33,7 +33,7 @@ def validate_pod_level_resources(spec: dict[str, Any], path: str) -> list[Cause]
     causes = resource_lists.validate_requirements(resources or None, path)
     for kind in ("limits", "requests"):
         for name in resources.get(kind) or ():
-            if not _is_supported(name):
+            if not _is_pod_level_resource(name):
                 causes.append(field.not_supported(f"{path}.{kind}[{name}]", name, ("cpu", "hugepages-", "memory")))
     if resources.get("claims"):
         causes.append(field.forbidden(f"{path}.claims", "claims may not be set for Resources at pod-level"))
@@ -66,5 +66,5 @@ def _container_requests(spec: dict[str, Any]) -> Amounts:
     return pod_requests({"spec": {kind: spec.get(kind) for kind in _CONTAINER_LISTS}})
 
 
-def _is_supported(name: str) -> bool:
+def _is_pod_level_resource(name: str) -> bool:
     return name in ("cpu", "memory") or name.startswith("hugepages-")

@@ -5,21 +5,21 @@ from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods import containers
 from kubus.actors.apiserver.resources.kinds.pods.operating_systems import validate_operating_system
-from kubus.actors.apiserver.resources.kinds.pods.placement import validate_placement
+from kubus.actors.apiserver.resources.kinds.pods.placement import validate_scheduling_constraints
 from kubus.actors.apiserver.resources.kinds.pods.pod_level_resources import validate_pod_level_resources
 from kubus.actors.apiserver.resources.kinds.pods.volumes import validate_volumes
 from kubus.actors.apiserver.resources.validation import field
-from kubus.actors.apiserver.resources.validation.metadata import validate_annotation, validate_label
+from kubus.actors.apiserver.resources.validation.metadata import validate_annotations, validate_labels
 from kubus.api import names
 from kubus.api.errors import Cause
 
 _RESTART_POLICIES = ("Always", "OnFailure", "Never")
 _DNS_POLICIES = ("ClusterFirstWithHostNet", "ClusterFirst", "Default", "None")
-_MAX_SECONDS = 2**31 - 1
+_MAX_DEADLINE_SECONDS = 2**31 - 1
 _MAX_NAMESERVERS = 3  # the limit of resolv.conf
-_MAX_SEARCHES = 32
+_MAX_DNS_SEARCH_PATHS = 32
 _MAX_SEARCH_CHARS = 2048
-_SECURITY_ENUMS = {
+_SECURITY_CONTEXT_ENUMS = {
     "fsGroupChangePolicy": ("Always", "OnRootMismatch"),
     "supplementalGroupsPolicy": ("Merge", "Strict"),
     "seLinuxChangePolicy": ("MountOption", "Recursive"),
@@ -37,30 +37,30 @@ def validate_pod_spec(spec: dict[str, Any], path: str = "spec") -> list[Cause]:
     causes += field.required_one_of(f"{path}.restartPolicy", spec.get("restartPolicy", ""), _RESTART_POLICIES)
     causes += field.required_one_of(f"{path}.dnsPolicy", spec.get("dnsPolicy", ""), _DNS_POLICIES)
     causes += _validate_dns_config(spec, path)
-    causes += validate_placement(spec, path)
-    causes += _validate_security(spec, path)
-    causes += _validate_name(spec, path)
-    causes += _validate_duration(spec, path)
+    causes += validate_scheduling_constraints(spec, path)
+    causes += _validate_security_context(spec, path)
+    causes += _validate_names_and_references(spec, path)
+    causes += _validate_active_deadline(spec, path)
     causes += validate_operating_system(spec, path)
-    causes += _validate_gate(spec.get("schedulingGates"), f"{path}.schedulingGates")
-    causes += _validate_claim(spec.get("resourceClaims"), f"{path}.resourceClaims")
+    causes += _validate_scheduling_gates(spec.get("schedulingGates"), f"{path}.schedulingGates")
+    causes += _validate_resource_claims(spec.get("resourceClaims"), f"{path}.resourceClaims")
     causes += validate_pod_level_resources(spec, f"{path}.resources")
-    return causes + _validate_host_alias(spec, path)
+    return causes + _validate_host_aliases(spec, path)
 
 
-def _validate_gate(gates: list[dict] | None, path: str) -> list[Cause]:
+def _validate_scheduling_gates(gates: list[dict] | None, path: str) -> list[Cause]:
     causes: list[Cause] = []
     seen: set[str] = set()
     for i, gate in enumerate(gates or ()):
         at, name = f"{path}[{i}]", gate.get("name", "")
-        causes += field.messages(at, name, names.qualified_name(name))
+        causes += field.to_causes(at, name, names.qualified_name(name))
         if name in seen:
             causes.append(field.duplicate(at, name))
         seen.add(name)
     return causes
 
 
-def _validate_claim(claims: list[dict] | None, path: str) -> list[Cause]:
+def _validate_resource_claims(claims: list[dict] | None, path: str) -> list[Cause]:
     causes: list[Cause] = []
     seen: set[str] = set()
     for i, claim in enumerate(claims or ()):
@@ -70,7 +70,7 @@ def _validate_claim(claims: list[dict] | None, path: str) -> list[Cause]:
         elif name in seen:
             causes.append(field.duplicate(f"{at}.name", name))
         else:
-            causes += field.messages(f"{at}.name", name, names.dns_label(name))
+            causes += field.to_causes(f"{at}.name", name, names.dns_label(name))
         seen.add(name)
         given = [one for one in ("resourceClaimName", "resourceClaimTemplateName") if claim.get(one) is not None]
         if len(given) != 1:
@@ -78,34 +78,38 @@ def _validate_claim(claims: list[dict] | None, path: str) -> list[Cause]:
             many = "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified"
             causes.append(field.invalid(at, claim, many if given else few))
         for one in given:
-            causes += field.messages(f"{at}.{one}", claim[one], names.dns_subdomain(claim[one]))
+            causes += field.to_causes(f"{at}.{one}", claim[one], names.dns_subdomain(claim[one]))
     return causes
 
 
-def _validate_duration(spec: dict[str, Any], path: str) -> list[Cause]:
+def _validate_active_deadline(spec: dict[str, Any], path: str) -> list[Cause]:
     """Validate activeDeadlineSeconds. A negative grace period is accepted and treated as one second."""
     deadline = spec.get("activeDeadlineSeconds")
-    return [] if deadline is None else field.within(f"{path}.activeDeadlineSeconds", deadline, 1, _MAX_SECONDS)
+    return (
+        []
+        if deadline is None
+        else field.validate_range(f"{path}.activeDeadlineSeconds", deadline, 1, _MAX_DEADLINE_SECONDS)
+    )
 
 
-def _validate_name(spec: dict[str, Any], path: str) -> list[Cause]:
+def _validate_names_and_references(spec: dict[str, Any], path: str) -> list[Cause]:
     """Validate the host names, readiness gates and references to other objects in a Pod spec."""
     causes = []
     for name in ("serviceAccountName", "nodeName", "priorityClassName", "runtimeClassName"):
         if value := spec.get(name):
-            causes += field.messages(f"{path}.{name}", value, names.dns_subdomain(value))
+            causes += field.to_causes(f"{path}.{name}", value, names.dns_subdomain(value))
     for name in ("hostname", "subdomain"):
         if value := spec.get(name):
-            causes += field.messages(f"{path}.{name}", value, names.dns_label(value))
+            causes += field.to_causes(f"{path}.{name}", value, names.dns_label(value))
     if override := spec.get("hostnameOverride"):
-        causes += field.messages(f"{path}.hostnameOverride", override, names.dns_subdomain(override))
+        causes += field.to_causes(f"{path}.hostnameOverride", override, names.dns_subdomain(override))
         if spec.get("hostNetwork"):
             causes.append(field.forbidden(f"{path}.hostnameOverride", "may not be set when `hostNetwork` is true"))
     if not spec.get("schedulerName", "x"):
         causes.append(field.required(f"{path}.schedulerName"))
     for i, gate in enumerate(spec.get("readinessGates") or ()):
         kind = gate.get("conditionType", "")
-        causes += field.messages(f"{path}.readinessGates[{i}].conditionType", kind, names.qualified_name(kind))
+        causes += field.to_causes(f"{path}.readinessGates[{i}].conditionType", kind, names.qualified_name(kind))
     return causes
 
 
@@ -121,13 +125,13 @@ def _validate_dns_config(spec: dict[str, Any], path: str) -> list[Cause]:
             field.invalid(f"{at}.nameservers", servers, f"must not have more than {_MAX_NAMESERVERS} nameservers")
         )
     for i, server in enumerate(servers):
-        causes += field.messages(f"{at}.nameservers[{i}]", server, names.ip_address(server))
-    if len(searches) > _MAX_SEARCHES:
+        causes += field.to_causes(f"{at}.nameservers[{i}]", server, names.ip_address(server))
+    if len(searches) > _MAX_DNS_SEARCH_PATHS:
         causes.append(
-            field.invalid(f"{at}.searches", searches, f"must not have more than {_MAX_SEARCHES} search paths")
+            field.invalid(f"{at}.searches", searches, f"must not have more than {_MAX_DNS_SEARCH_PATHS} search paths")
         )
     for i, search in enumerate(searches):
-        causes += field.messages(f"{at}.searches[{i}]", search, names.search_domain(search))
+        causes += field.to_causes(f"{at}.searches[{i}]", search, names.search_domain(search))
     if len(" ".join(searches)) > _MAX_SEARCH_CHARS:
         detail = f"must not have more than {_MAX_SEARCH_CHARS} characters (including spaces) in the search list"
         causes.append(field.invalid(f"{at}.searches", searches, detail))
@@ -137,7 +141,7 @@ def _validate_dns_config(spec: dict[str, Any], path: str) -> list[Cause]:
     return causes
 
 
-def _validate_security(spec: dict[str, Any], path: str) -> list[Cause]:
+def _validate_security_context(spec: dict[str, Any], path: str) -> list[Cause]:
     security, at = spec.get("securityContext") or {}, f"{path}.securityContext"
     causes = containers.validate_common_security_context(security, at) + _validate_sysctls(
         security.get("sysctls"), f"{at}.sysctls"
@@ -149,7 +153,7 @@ def _validate_security(spec: dict[str, Any], path: str) -> list[Cause]:
     if spec.get("shareProcessNamespace") and spec.get("hostPID"):
         detail = "ShareProcessNamespace and HostPID cannot both be enabled"
         causes.append(field.invalid(f"{path}.shareProcessNamespace", True, detail))
-    for name, supported in _SECURITY_ENUMS.items():
+    for name, supported in _SECURITY_CONTEXT_ENUMS.items():
         if name in security:
             causes += field.one_of(f"{at}.{name}", security[name], supported)
     if spec.get("hostUsers") is False:
@@ -159,13 +163,13 @@ def _validate_security(spec: dict[str, Any], path: str) -> list[Cause]:
     return causes
 
 
-def _validate_host_alias(spec: dict[str, Any], path: str) -> list[Cause]:
+def _validate_host_aliases(spec: dict[str, Any], path: str) -> list[Cause]:
     causes = []
     for i, alias in enumerate(spec.get("hostAliases") or ()):
         at = f"{path}.hostAliases[{i}]"
-        causes += field.messages(f"{at}.ip", alias.get("ip", ""), names.ip_address(alias.get("ip", "")))
+        causes += field.to_causes(f"{at}.ip", alias.get("ip", ""), names.ip_address(alias.get("ip", "")))
         for j, name in enumerate(alias.get("hostnames") or ()):
-            causes += field.messages(f"{at}.hostnames[{j}]", name, names.dns_subdomain(name))
+            causes += field.to_causes(f"{at}.hostnames[{j}]", name, names.dns_subdomain(name))
     return causes
 
 
@@ -174,8 +178,8 @@ def validate_template(template: dict[str, Any] | None, path: str) -> list[Cause]
     if not template:
         return [field.required(path)]
     metadata = template.get("metadata") or {}
-    causes = validate_label(metadata.get("labels"), f"{path}.metadata.labels")
-    causes += validate_annotation(metadata.get("annotations"), f"{path}.metadata.annotations")
+    causes = validate_labels(metadata.get("labels"), f"{path}.metadata.labels")
+    causes += validate_annotations(metadata.get("annotations"), f"{path}.metadata.annotations")
     spec = template.get("spec")
     if spec is None:
         return [*causes, field.required(f"{path}.spec.containers")]

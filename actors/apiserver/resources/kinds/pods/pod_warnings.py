@@ -36,15 +36,15 @@ DEPRECATED_VOLUMES = {
     "cephfs": "deprecated in v1.28, non-functional in v1.31+",
     "rbd": "deprecated in v1.28, non-functional in v1.31+",
 }
-_SECCOMP_POD = "seccomp.security.alpha.kubernetes.io/pod"
-_SECCOMP_CONTAINER = "container.seccomp.security.alpha.kubernetes.io/"
-_APPARMOR = "container.apparmor.security.beta.kubernetes.io/"
-_USE_SECCOMP = 'non-functional in v1.27+; use the "seccompProfile" field instead'
-_USE_APPARMOR = 'deprecated since v1.30; use the "appArmorProfile" field instead'
-_NO_POD = "a null labelSelector results in matching no pod"
+_SECCOMP_POD_ANNOTATION = "seccomp.security.alpha.kubernetes.io/pod"
+_SECCOMP_CONTAINER_PREFIX = "container.seccomp.security.alpha.kubernetes.io/"
+_APPARMOR_ANNOTATION_PREFIX = "container.apparmor.security.beta.kubernetes.io/"
+_SECCOMP_WARNING = 'non-functional in v1.27+; use the "seccompProfile" field instead'
+_APPARMOR_WARNING = 'deprecated since v1.30; use the "appArmorProfile" field instead'
+_NULL_SELECTOR_WARNING = "a null labelSelector results in matching no pod"
 # source type -> its name in warnings
-_PROJECTED = {"configMap": "configMap", "secret": "secrets", "downwardAPI": "downwardAPI"}
-_BYTES = ("memory", "ephemeral-storage")
+_PROJECTED_SOURCE_NAMES = {"configMap": "configMap", "secret": "secrets", "downwardAPI": "downwardAPI"}
+_BYTE_RESOURCES = ("memory", "ephemeral-storage")
 _REQUIRED, _PREFERRED = (
     "requiredDuringSchedulingIgnoredDuringExecution",
     "preferredDuringSchedulingIgnoredDuringExecution",
@@ -79,21 +79,21 @@ def pod_warnings(spec: Object, metadata: Object, at: str = "") -> list[str]:
     if affinity := spec.get("affinity"):
         found += _affinity_warnings(affinity, f"{at}spec.affinity")
     for i, constraint in enumerate(spec.get("topologySpreadConstraints") or ()):
-        found += _spread_warnings(constraint, f"{at}spec.topologySpreadConstraints[{i}]")
+        found += _topology_spread_warnings(constraint, f"{at}spec.topologySpreadConstraints[{i}]")
     if annotations:
         found += _annotation_warnings(spec, annotations, at)
     if volumes := spec.get("volumes"):
         found += _volume_warnings(volumes, f"{at}spec.volumes")
     for name, key in (("hostAliases", "ip"), ("imagePullSecrets", "name")):
         if name in spec:
-            found += _duplicates(spec[name], key, f"{at}spec.{name}")
+            found += _duplicate_warnings(spec[name], key, f"{at}spec.{name}")
     for i, reference in enumerate(spec.get("imagePullSecrets") or ()):
         if not reference.get("name"):
             found.append(f'{at}spec.imagePullSecrets[{i}].name: invalid empty name ""')
     if "overhead" in spec:
         found += _fractional_byte_warnings(spec["overhead"], f"{at}spec.overhead")
     ports: dict[tuple[Any, Any], list[tuple[str, Object]]] = {}
-    for where, container in _containers(spec, f"{at}spec"):
+    for where, container in _containers_with_paths(spec, f"{at}spec"):
         found += _container_warnings(container, where)
         for i, port in enumerate(container.get("ports") or ()):
             found += _port_warnings(port, f"{where}.ports[{i}]", ports)
@@ -103,7 +103,7 @@ def pod_warnings(spec: Object, metadata: Object, at: str = "") -> list[str]:
     return found
 
 
-def _containers(spec: Object, path: str) -> Iterator[tuple[str, Object]]:
+def _containers_with_paths(spec: Object, path: str) -> Iterator[tuple[str, Object]]:
     for kind in ("initContainers", "containers", "ephemeralContainers"):
         for i, container in enumerate(spec.get(kind) or ()):
             yield f"{path}.{kind}[{i}]", container
@@ -113,15 +113,15 @@ def _affinity_warnings(affinity: Object, path: str) -> list[str]:
     nodes, at = affinity.get("nodeAffinity") or {}, f"{path}.nodeAffinity"
     found = node_selector_warnings(nodes.get(_REQUIRED), f"{at}.{_REQUIRED}")
     for i, term in enumerate(nodes.get(_PREFERRED) or ()):
-        found += _term_warnings(term.get("preference") or {}, f"{at}.{_PREFERRED}[{i}].preference")
+        found += _node_selector_term_warnings(term.get("preference") or {}, f"{at}.{_PREFERRED}[{i}].preference")
     for kind in ("podAffinity", "podAntiAffinity"):
         terms = affinity.get(kind) or {}
         for i, term in enumerate(terms.get(_REQUIRED) or ()):
             if term.get("labelSelector") is None:
-                found.append(f"{path}.{kind}.{_REQUIRED}[{i}].labelSelector: {_NO_POD}")
+                found.append(f"{path}.{kind}.{_REQUIRED}[{i}].labelSelector: {_NULL_SELECTOR_WARNING}")
         for i, term in enumerate(terms.get(_PREFERRED) or ()):
             if (term.get("podAffinityTerm") or {}).get("labelSelector") is None:
-                found.append(f"{path}.{kind}.{_PREFERRED}[{i}].podAffinityTerm.labelSelector: {_NO_POD}")
+                found.append(f"{path}.{kind}.{_PREFERRED}[{i}].podAffinityTerm.labelSelector: {_NULL_SELECTOR_WARNING}")
     return found
 
 
@@ -129,11 +129,11 @@ def node_selector_warnings(selector: Object | None, path: str) -> list[str]:
     """Return warnings for deprecated Node labels in a NodeSelector."""
     found: list[str] = []
     for i, term in enumerate((selector or {}).get("nodeSelectorTerms") or ()):
-        found += _term_warnings(term, f"{path}.nodeSelectorTerms[{i}]")
+        found += _node_selector_term_warnings(term, f"{path}.nodeSelectorTerms[{i}]")
     return found
 
 
-def _term_warnings(term: Object, path: str) -> list[str]:
+def _node_selector_term_warnings(term: Object, path: str) -> list[str]:
     return [
         f"{path}.matchExpressions[{i}].key: {key} is {DEPRECATED_LABELS[key]}"
         for i, expression in enumerate(term.get("matchExpressions") or ())
@@ -141,27 +141,27 @@ def _term_warnings(term: Object, path: str) -> list[str]:
     ]
 
 
-def _spread_warnings(constraint: Object, path: str) -> list[str]:
+def _topology_spread_warnings(constraint: Object, path: str) -> list[str]:
     key, found = constraint.get("topologyKey", ""), []
     if key in DEPRECATED_LABELS:
         found.append(f"{path}.topologyKey: {key} is {DEPRECATED_LABELS[key]}")
     if constraint.get("labelSelector") is None:
-        found.append(f"{path}.labelSelector: {_NO_POD}")
+        found.append(f"{path}.labelSelector: {_NULL_SELECTOR_WARNING}")
     return found
 
 
 def _annotation_warnings(spec: Object, annotations: dict[str, str], at: str) -> list[str]:
     where, security = f"{at}metadata.annotations", spec.get("securityContext") or {}
     found = [f"{where}[{key}]: {text}" for key, text in _DEPRECATED_ANNOTATIONS.items() if key in annotations]
-    if _SECCOMP_POD in annotations and not security.get("seccompProfile"):
-        found.append(f"{where}[{_SECCOMP_POD}]: {_USE_SECCOMP}")
-    for _, container in _containers(spec, ""):
+    if _SECCOMP_POD_ANNOTATION in annotations and not security.get("seccompProfile"):
+        found.append(f"{where}[{_SECCOMP_POD_ANNOTATION}]: {_SECCOMP_WARNING}")
+    for _, container in _containers_with_paths(spec, ""):
         own, name = container.get("securityContext") or {}, container.get("name", "")
-        if (key := f"{_SECCOMP_CONTAINER}{name}") in annotations and not own.get("seccompProfile"):
-            found.append(f"{where}[{key}]: {_USE_SECCOMP}")
+        if (key := f"{_SECCOMP_CONTAINER_PREFIX}{name}") in annotations and not own.get("seccompProfile"):
+            found.append(f"{where}[{key}]: {_SECCOMP_WARNING}")
         has_profile = security.get("appArmorProfile") or own.get("appArmorProfile")
-        if at and (key := f"{_APPARMOR}{name}") in annotations and not has_profile:
-            found.append(f"{where}[{key}]: {_USE_APPARMOR}")
+        if at and (key := f"{_APPARMOR_ANNOTATION_PREFIX}{name}") in annotations and not has_profile:
+            found.append(f"{where}[{key}]: {_APPARMOR_WARNING}")
     return found
 
 
@@ -187,7 +187,7 @@ def _token_path_warnings(source: Object, tokens: set[Any], path: str) -> list[st
     """Return warnings for projected files that have the same path as a service account token."""
     found = []
     for kind in source:
-        shown = _PROJECTED.get(kind, "")
+        shown = _PROJECTED_SOURCE_NAMES.get(kind, "")
         for i, item in enumerate((source[kind] or {}).get("items") or ()) if shown else ():
             if item.get("path") in tokens:
                 found.append(f'{path}.{shown}[{i}]: has duplicated path with ServiceAccountToken "{item["path"]}"')
@@ -197,7 +197,7 @@ def _token_path_warnings(source: Object, tokens: set[Any], path: str) -> list[st
     return found
 
 
-def _duplicates(items: list[Object] | None, key: str, path: str) -> list[str]:
+def _duplicate_warnings(items: list[Object] | None, key: str, path: str) -> list[str]:
     if not items or len(items) < 2:
         return []
     found, seen = [], set()
@@ -213,7 +213,7 @@ def _fractional_byte_warnings(amounts: dict[str, str] | None, path: str) -> list
     """Return warnings for fractional byte quantities, whose canonical form ends in m, u or n."""
     return [
         f'{path}[{name}]: fractional byte value "{amounts[name]}" is invalid, must be an integer'
-        for name in _BYTES
+        for name in _BYTE_RESOURCES
         if amounts and name in amounts and str(amounts[name])[-1:] in ("m", "u", "n")
     ]
 

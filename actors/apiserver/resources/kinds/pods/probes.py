@@ -6,11 +6,11 @@ from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 
-_HANDLERS = ("exec", "httpGet", "tcpSocket", "grpc")
+_PROBE_HANDLERS = ("exec", "httpGet", "tcpSocket", "grpc")
 _HOOK_HANDLERS = ("exec", "httpGet", "tcpSocket", "sleep")
-_SCHEMES = ("HTTP", "HTTPS")
+_HTTP_SCHEMES = ("HTTP", "HTTPS")
 _WINDOWS_SIGNALS = ("SIGKILL", "SIGTERM")
-_SIGNALS = frozenset(
+_STOP_SIGNALS = frozenset(
     {
         "SIGABRT", "SIGALRM", "SIGBUS", "SIGCHLD", "SIGCLD", "SIGCONT", "SIGFPE", "SIGHUP", "SIGILL", "SIGINT", "SIGIO",
         "SIGIOT", "SIGKILL", "SIGPIPE", "SIGPOLL", "SIGPROF", "SIGPWR", "SIGQUIT", "SIGSEGV", "SIGSTKFLT", "SIGSTOP",
@@ -19,10 +19,16 @@ _SIGNALS = frozenset(
         *(f"SIGRTMIN+{i}" for i in range(1, 16)), *(f"SIGRTMAX-{i}" for i in range(1, 15)),
     }
 )  # fmt: skip
-_NUMBERS = ("initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold")
+_NUMERIC_PROBE_FIELDS = (
+    "initialDelaySeconds",
+    "timeoutSeconds",
+    "periodSeconds",
+    "successThreshold",
+    "failureThreshold",
+)
 
 
-def validate_container(container: dict[str, Any], path: str, spec: dict[str, Any]) -> list[Cause]:
+def validate_probes_and_hooks(container: dict[str, Any], path: str, spec: dict[str, Any]) -> list[Cause]:
     """Validate the probes and lifecycle hooks of a container. `spec` is the Pod's spec."""
     causes = []
     for name in ("livenessProbe", "readinessProbe", "startupProbe"):
@@ -34,7 +40,7 @@ def validate_container(container: dict[str, Any], path: str, spec: dict[str, Any
             causes += _validate_handler(handler, f"{path}.lifecycle.{name}", _HOOK_HANDLERS)
             causes += _validate_sleep(handler.get("sleep"), f"{path}.lifecycle.{name}.sleep", spec)
     signal = (container.get("lifecycle") or {}).get("stopSignal")
-    return causes if signal is None else causes + _validate_signal(signal, f"{path}.lifecycle.stopSignal", spec)
+    return causes if signal is None else causes + _validate_stop_signal(signal, f"{path}.lifecycle.stopSignal", spec)
 
 
 def _validate_sleep(action: dict[str, Any] | None, path: str, spec: dict[str, Any]) -> list[Cause]:
@@ -45,18 +51,18 @@ def _validate_sleep(action: dict[str, Any] | None, path: str, spec: dict[str, An
     return [field.invalid(path, seconds, detail)]
 
 
-def _validate_signal(signal: str, path: str, spec: dict[str, Any]) -> list[Cause]:
+def _validate_stop_signal(signal: str, path: str, spec: dict[str, Any]) -> list[Cause]:
     system = (spec.get("os") or {}).get("name")
     if not system:
         return [field.forbidden(path, "may not be set for containers with empty `spec.os.name`")]
     if system == "windows" and signal not in _WINDOWS_SIGNALS:
         return [field.not_supported(path, signal, _WINDOWS_SIGNALS)]
-    return field.one_of(path, signal, _SIGNALS)
+    return field.one_of(path, signal, _STOP_SIGNALS)
 
 
 def _validate_probe(probe: dict[str, Any], path: str, once: bool) -> list[Cause]:
-    causes = _validate_handler({k: v for k, v in probe.items() if k in _HANDLERS}, path, _HANDLERS)
-    for name in _NUMBERS:
+    causes = _validate_handler({k: v for k, v in probe.items() if k in _PROBE_HANDLERS}, path, _PROBE_HANDLERS)
+    for name in _NUMERIC_PROBE_FIELDS:
         causes += field.non_negative(f"{path}.{name}", probe.get(name))
     if once and probe.get("successThreshold", 1) != 1:
         causes.append(field.invalid(f"{path}.successThreshold", probe["successThreshold"], "must be 1"))
@@ -88,15 +94,15 @@ def _validate_handler(handler: dict[str, Any], path: str, supported: tuple[str, 
 def _validate_http_get(action: dict[str, Any], at: str) -> list[Cause]:
     causes = [] if action.get("path") else [field.required(f"{at}.path")]
     causes += validate_port(action.get("port", 0), f"{at}.port")
-    causes += field.one_of(f"{at}.scheme", action.get("scheme", ""), _SCHEMES)
+    causes += field.one_of(f"{at}.scheme", action.get("scheme", ""), _HTTP_SCHEMES)
     for i, header in enumerate(action.get("httpHeaders") or ()):
         name = header.get("name", "")
-        causes += field.messages(f"{at}.httpHeaders[{i}].name", name, names.http_header_name(name))
+        causes += field.to_causes(f"{at}.httpHeaders[{i}].name", name, names.http_header_name(name))
     return causes
 
 
 def validate_port(port: int | str, path: str) -> list[Cause]:
     """Validate a port number or port name."""
     if isinstance(port, int):
-        return field.messages(path, port, names.port_number(port))
-    return field.messages(path, port, names.port_name(port))
+        return field.to_causes(path, port, names.port_number(port))
+    return field.to_causes(path, port, names.port_name(port))

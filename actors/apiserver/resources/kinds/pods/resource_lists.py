@@ -8,8 +8,8 @@ from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 
-STANDARD = ("cpu", "memory", "ephemeral-storage")
-_HUGE_PAGES = "hugepages-"
+STANDARD_RESOURCES = ("cpu", "memory", "ephemeral-storage")
+_HUGE_PAGES_PREFIX = "hugepages-"
 
 
 def validate_requirements(resources: dict[str, Any] | None, path: str, claims: Iterable[str] = ()) -> list[Cause]:
@@ -17,26 +17,26 @@ def validate_requirements(resources: dict[str, Any] | None, path: str, claims: I
     if not resources:
         return []
     limits, requests = resources.get("limits") or {}, resources.get("requests") or {}
-    causes = _validate_list(limits, f"{path}.limits") + _validate_list(requests, f"{path}.requests")
+    causes = _validate_resource_list(limits, f"{path}.limits") + _validate_resource_list(requests, f"{path}.requests")
     named = {*limits, *requests}
-    if any(name.startswith(_HUGE_PAGES) for name in named) and not named & {"cpu", "memory"}:
+    if any(name.startswith(_HUGE_PAGES_PREFIX) for name in named) and not named & {"cpu", "memory"}:
         causes.append(field.forbidden(path, "HugePages require cpu or memory"))
-    causes += _validate_claim(resources.get("claims"), f"{path}.claims", sorted(claims))
+    causes += _validate_claim_references(resources.get("claims"), f"{path}.claims", sorted(claims))
     for name, request in requests.items():
         limit = limits.get(name)
         if limit is None:
-            if not _overcommits(name):
+            if not _is_overcommit_allowed(name):
                 causes.append(field.required(f"{path}.limits", "Limit must be set for non overcommitable resources"))
-        elif _overcommits(name) and quantities.amount(request) > quantities.amount(limit):
+        elif _is_overcommit_allowed(name) and quantities.amount(request) > quantities.amount(limit):
             detail = f"must be less than or equal to {name} limit of {limit}"
             causes.append(field.invalid(f"{path}.requests", request, detail))
-        elif not _overcommits(name) and quantities.amount(request) != quantities.amount(limit):
+        elif not _is_overcommit_allowed(name) and quantities.amount(request) != quantities.amount(limit):
             detail = f"must be equal to {name} limit of {limit}"
             causes.append(field.invalid(f"{path}.requests", request, detail))
     return causes
 
 
-def _validate_claim(used: list[dict] | None, path: str, known: list[str]) -> list[Cause]:
+def _validate_claim_references(used: list[dict] | None, path: str, known: list[str]) -> list[Cause]:
     causes: list[Cause] = []
     seen: set[str] = set()
     for i, claim in enumerate(used or ()):
@@ -55,31 +55,31 @@ def _validate_claim(used: list[dict] | None, path: str, known: list[str]) -> lis
     return causes
 
 
-def _validate_list(amounts: dict[str, str], path: str) -> list[Cause]:
+def _validate_resource_list(amounts: dict[str, str], path: str) -> list[Cause]:
     causes = []
     for name, amount in amounts.items():
         at = f"{path}[{name}]"
-        causes += _validate_name(name, at)
+        causes += _validate_resource_name(name, at)
         causes += validate_non_negative_quantity(amount, at)
-        if "/" in name and not quantities.is_whole(amount):
+        if "/" in name and not quantities.is_integer(amount):
             causes.append(field.invalid(at, amount, "must be an integer"))
-        if name.startswith(_HUGE_PAGES) and not _is_divisible(name, amount):
+        if name.startswith(_HUGE_PAGES_PREFIX) and not _is_multiple_of_page_size(name, amount):
             causes.append(field.invalid(at, amount, f"{amount} is not positive integer multiple of {name}"))
     return causes
 
 
-def _is_divisible(name: str, amount: str) -> bool:
+def _is_multiple_of_page_size(name: str, amount: str) -> bool:
     """Return whether the quantity is a positive multiple of the huge page size in the resource name."""
     try:
-        page = quantities.amount(name.removeprefix(_HUGE_PAGES))
+        page = quantities.amount(name.removeprefix(_HUGE_PAGES_PREFIX))
     except ValueError:
         return False
     return quantities.is_multiple(amount, page)
 
 
-def _validate_name(name: str, path: str) -> list[Cause]:
-    causes = field.messages(path, name, names.qualified_name(name))
-    if not causes and "/" not in name and name not in STANDARD and not name.startswith(_HUGE_PAGES):
+def _validate_resource_name(name: str, path: str) -> list[Cause]:
+    causes = field.to_causes(path, name, names.qualified_name(name))
+    if not causes and "/" not in name and name not in STANDARD_RESOURCES and not name.startswith(_HUGE_PAGES_PREFIX):
         causes.append(field.invalid(path, name, "must be a standard resource type or fully qualified"))
         causes.append(field.invalid(path, name, "must be a standard resource for containers"))
     return causes
@@ -92,6 +92,6 @@ def validate_non_negative_quantity(amount: str, path: str) -> list[Cause]:
     return []
 
 
-def _overcommits(name: str) -> bool:
+def _is_overcommit_allowed(name: str) -> bool:
     """Return whether a request may be lower than the limit. Extended resources and huge pages do not allow this."""
-    return ("/" not in name or "kubernetes.io/" in name) and not name.startswith(_HUGE_PAGES)
+    return ("/" not in name or "kubernetes.io/" in name) and not name.startswith(_HUGE_PAGES_PREFIX)

@@ -3,25 +3,31 @@
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
-from kubus.actors.apiserver.resources.kinds.storage.storage import validate_claim
+from kubus.actors.apiserver.resources.kinds.storage.storage import validate_pvc_spec
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 
 MAX_FILE_MODE = 0o777
-_MODES = range(MAX_FILE_MODE + 1)
+_VALID_FILE_MODES = range(MAX_FILE_MODE + 1)
 _HOST_PATH_TYPES = (
     "", "DirectoryOrCreate", "Directory", "FileOrCreate", "File", "Socket", "CharDevice", "BlockDevice"
 )  # fmt: skip
-_FIELDS = ("metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid")
-_REQUIRED = {
+_DOWNWARD_API_FIELDS = (
+    "metadata.annotations",
+    "metadata.labels",
+    "metadata.name",
+    "metadata.namespace",
+    "metadata.uid",
+)
+_REQUIRED_FIELDS_BY_SOURCE = {
     "hostPath": ("path",), "secret": ("secretName",), "configMap": ("name",), "nfs": ("server", "path"),
     "persistentVolumeClaim": ("claimName",), "csi": ("driver",), "gcePersistentDisk": ("pdName",),
     "awsElasticBlockStore": ("volumeID",), "iscsi": ("targetPortal", "iqn"), "ephemeral": ("volumeClaimTemplate",),
 }  # fmt: skip
 _RECURSIVE_READ_ONLY = ("Disabled", "IfPossible", "Enabled")
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
-_PROPAGATIONS = ("None", "HostToContainer", "Bidirectional")
+_MOUNT_PROPAGATION_MODES = ("None", "HostToContainer", "Bidirectional")
 
 
 def validate_volumes(volumes: list[dict] | None, path: str) -> list[Cause]:
@@ -32,7 +38,7 @@ def validate_volumes(volumes: list[dict] | None, path: str) -> list[Cause]:
         if not name:
             causes.append(field.required(f"{at}.name"))
         else:
-            causes += field.messages(f"{at}.name", name, names.dns_label(name))
+            causes += field.to_causes(f"{at}.name", name, names.dns_label(name))
         if name in seen:
             causes.append(field.duplicate(f"{at}.name", name))
         seen.add(name)
@@ -47,11 +53,11 @@ def _validate_source(volume: dict[str, Any], at: str) -> list[Cause]:
     causes = [field.forbidden(f"{at}.{name}", "may not specify more than 1 volume type") for name in sources[1:]]
     name = sources[0]
     source, where = volume[name], f"{at}.{name}"
-    for needed in _REQUIRED.get(name, ()):
+    for needed in _REQUIRED_FIELDS_BY_SOURCE.get(name, ()):
         if not source.get(needed):
             causes.append(field.required(f"{where}.{needed}"))
-    causes += _validate_mode(source, "defaultMode", where)
-    causes += validate_items(source.get("items"), f"{where}.items", downward=name == "downwardAPI")
+    causes += _validate_file_mode(source, "defaultMode", where)
+    causes += validate_file_items(source.get("items"), f"{where}.items", downward=name == "downwardAPI")
     if name == "hostPath":
         causes += field.one_of(f"{where}.type", source.get("type", ""), _HOST_PATH_TYPES)
         if ".." in source.get("path", "").split("/"):
@@ -59,11 +65,13 @@ def _validate_source(volume: dict[str, Any], at: str) -> list[Cause]:
     if name == "emptyDir" and "sizeLimit" in source:
         causes += validate_non_negative_quantity(source["sizeLimit"], f"{where}.sizeLimit")
     if name == "ephemeral" and source.get("volumeClaimTemplate"):
-        causes += validate_claim(source["volumeClaimTemplate"].get("spec") or {}, f"{where}.volumeClaimTemplate.spec")
+        causes += validate_pvc_spec(
+            source["volumeClaimTemplate"].get("spec") or {}, f"{where}.volumeClaimTemplate.spec"
+        )
     if name == "image":
         causes += _validate_image(source, where, of_pod=at.startswith("spec.volumes"))
     if name == "projected":
-        causes += _validate_projected(source.get("sources"), where)
+        causes += _validate_projected_sources(source.get("sources"), where)
     if name == "nfs" and not source.get("path", "/").startswith("/"):
         causes.append(field.invalid(f"{where}.path", source["path"], "must be an absolute path"))
     return causes
@@ -79,7 +87,7 @@ def _validate_image(source: dict[str, Any], where: str, *, of_pod: bool) -> list
     return causes
 
 
-def _validate_projected(sources: list[dict] | None, path: str) -> list[Cause]:
+def _validate_projected_sources(sources: list[dict] | None, path: str) -> list[Cause]:
     causes: list[Cause] = []
     taken: set[str] = set()
     for i, source in enumerate(sources or ()):
@@ -90,9 +98,9 @@ def _validate_projected(sources: list[dict] | None, path: str) -> list[Cause]:
             where = f"{at}.{name}"
             if name in ("secret", "configMap") and not part.get("name"):
                 causes.append(field.required(f"{where}.name"))
-            causes += validate_items(part.get("items"), f"{where}.items", downward=name == "downwardAPI")
+            causes += validate_file_items(part.get("items"), f"{where}.items", downward=name == "downwardAPI")
             if name == "serviceAccountToken":
-                causes += _validate_token(part, where)
+                causes += _validate_token_projection(part, where)
             paths = [item.get("path", "") for item in part.get("items") or ()]
             paths += [part["path"]] if part.get("path") else []
             if any(one in taken for one in paths):
@@ -101,7 +109,7 @@ def _validate_projected(sources: list[dict] | None, path: str) -> list[Cause]:
     return causes
 
 
-def _validate_token(part: dict[str, Any], where: str) -> list[Cause]:
+def _validate_token_projection(part: dict[str, Any], where: str) -> list[Cause]:
     causes = []
     if part.get("expirationSeconds", 3600) < 600:
         detail = "may not specify a duration less than 10 minutes"
@@ -111,7 +119,7 @@ def _validate_token(part: dict[str, Any], where: str) -> list[Cause]:
     return causes + validate_file_path(part.get("path", ""), f"{where}.path")
 
 
-def validate_items(items: list[dict] | None, path: str, downward: bool = False) -> list[Cause]:
+def validate_file_items(items: list[dict] | None, path: str, downward: bool = False) -> list[Cause]:
     """Validate the file items of a ConfigMap, Secret, downward API or projected volume."""
     causes = []
     for i, item in enumerate(items or ()):
@@ -121,13 +129,15 @@ def validate_items(items: list[dict] | None, path: str, downward: bool = False) 
         if not item.get("path"):
             causes.append(field.required(f"{at}.path"))
         causes += validate_file_path(item.get("path", ""), f"{at}.path")
-        causes += _validate_mode(item, "mode", at)
+        causes += _validate_file_mode(item, "mode", at)
         if downward and not ("fieldRef" in item) ^ ("resourceFieldRef" in item):
             causes.append(field.required(at, "one of fieldRef and resourceFieldRef is required"))
         elif "resourceFieldRef" in item and not item["resourceFieldRef"].get("containerName"):
             causes.append(field.required(f"{at}.resourceFieldRef.containerName"))
         if "fieldRef" in item:
-            causes += validate_field_path(item["fieldRef"].get("fieldPath", ""), f"{at}.fieldRef.fieldPath", _FIELDS)
+            causes += validate_field_path(
+                item["fieldRef"].get("fieldPath", ""), f"{at}.fieldRef.fieldPath", _DOWNWARD_API_FIELDS
+            )
     return causes
 
 
@@ -159,9 +169,9 @@ def validate_path_no_backsteps(path: str, at: str) -> list[Cause]:
     return [field.invalid(at, path, "must not contain '..'")] if ".." in path.split("/") else []
 
 
-def _validate_mode(source: dict[str, Any], name: str, where: str) -> list[Cause]:
+def _validate_file_mode(source: dict[str, Any], name: str, where: str) -> list[Cause]:
     mode = source.get(name)
-    if mode is None or mode in _MODES:
+    if mode is None or mode in _VALID_FILE_MODES:
         return []
     return [field.invalid(f"{where}.{name}", mode, "must be a number between 0 and 0777 (octal), both inclusive")]
 
@@ -184,22 +194,22 @@ def validate_mounts(container: dict[str, Any], volumes: dict[str, dict], path: s
         elif where in seen:
             causes.append(field.invalid(f"{at}.mountPath", where, "must be unique"))
         seen.add(where)
-        causes += _validate_mount_form(mount, at)
+        causes += _validate_mount_options(mount, at)
         privileged = (container.get("securityContext") or {}).get("privileged")
         if mount.get("mountPropagation") == "Bidirectional" and not privileged:
             detail = "Bidirectional mount propagation is available only to privileged containers"
             causes.append(field.forbidden(f"{at}.mountPropagation", detail))
-    return causes + _validate_device(container, volumes, path, seen)
+    return causes + _validate_volume_devices(container, volumes, path, seen)
 
 
-def _validate_mount_form(mount: dict[str, Any], at: str) -> list[Cause]:
+def _validate_mount_options(mount: dict[str, Any], at: str) -> list[Cause]:
     causes = validate_relative_path(mount.get("subPath", ""), f"{at}.subPath")
     causes += validate_relative_path(mount.get("subPathExpr", ""), f"{at}.subPathExpr")
     if mount.get("subPath") and mount.get("subPathExpr"):
         detail = "subPathExpr and subPath are mutually exclusive"
         causes.append(field.invalid(f"{at}.subPathExpr", mount["subPathExpr"], detail))
     if mount.get("mountPropagation"):
-        causes += field.one_of(f"{at}.mountPropagation", mount["mountPropagation"], _PROPAGATIONS)
+        causes += field.one_of(f"{at}.mountPropagation", mount["mountPropagation"], _MOUNT_PROPAGATION_MODES)
     if mount.get("recursiveReadOnly"):
         causes += _validate_recursive_read_only(mount, f"{at}.recursiveReadOnly")
     return causes
@@ -217,7 +227,9 @@ def _validate_recursive_read_only(mount: dict[str, Any], where: str) -> list[Cau
     return causes
 
 
-def _validate_device(container: dict[str, Any], volumes: dict[str, dict], path: str, mounted: set[str]) -> list[Cause]:
+def _validate_volume_devices(
+    container: dict[str, Any], volumes: dict[str, dict], path: str, mounted: set[str]
+) -> list[Cause]:
     """Validate the volumeDevices of a container. `mounted` holds its mount paths."""
     causes = []
     taken: set[str] = set()

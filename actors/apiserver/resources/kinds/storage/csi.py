@@ -3,7 +3,7 @@
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
@@ -16,7 +16,7 @@ _FS_GROUP_POLICIES = ("ReadWriteOnceWithFSType", "File", "None")
 _LIFECYCLE_MODES = ("Persistent", "Ephemeral")
 _MAX_DRIVER_NAME = 63
 _MAX_NODE_ID = 256
-_DRIVER_FIXED = ("attachRequired", "volumeLifecycleModes")
+_IMMUTABLE_DRIVER_FIELDS = ("attachRequired", "volumeLifecycleModes")
 
 
 def validate_driver_name(name: str, path: str) -> list[Cause]:
@@ -25,10 +25,10 @@ def validate_driver_name(name: str, path: str) -> list[Cause]:
         return [field.required(path)]
     if len(name) > _MAX_DRIVER_NAME:
         return [field.too_long(path, _MAX_DRIVER_NAME)]
-    return field.messages(path, name, names.dns_subdomain(name.lower()))
+    return field.to_causes(path, name, names.dns_subdomain(name.lower()))
 
 
-def fixed(obj: Object, old: Object, paths: tuple[str, ...], at: str = "") -> list[Cause]:
+def validate_immutable_fields(obj: Object, old: Object, paths: tuple[str, ...], at: str = "") -> list[Cause]:
     """Return an error for each of the immutable fields in `paths` that changed."""
     changed = [name for name in paths if obj.get(name) != old.get(name)]
     return [field.immutable(f"{at}{name}", obj.get(name)) for name in changed]
@@ -57,7 +57,7 @@ class CSIDriverStrategy(Strategy):
         ]
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return fixed(obj["spec"], old["spec"], _DRIVER_FIXED, "spec.")
+        return validate_immutable_fields(obj["spec"], old["spec"], _IMMUTABLE_DRIVER_FIELDS, "spec.")
 
 
 class CSINodeStrategy(Strategy):
@@ -79,7 +79,7 @@ class CSINodeStrategy(Strategy):
                 causes.append(field.too_long(f"{at}.nodeID", _MAX_NODE_ID))
             causes += field.non_negative(f"{at}.allocatable.count", (driver.get("allocatable") or {}).get("count"))
             for j, key in enumerate(driver.get("topologyKeys") or ()):
-                causes += field.messages(f"{at}.topologyKeys[{j}]", key, names.qualified_name(key))
+                causes += field.to_causes(f"{at}.topologyKeys[{j}]", key, names.qualified_name(key))
         return causes
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
@@ -89,14 +89,14 @@ class CSINodeStrategy(Strategy):
         for i, driver in enumerate(obj["spec"]["drivers"]):
             known = before.get(driver.get("name", ""))
             if known is not None:
-                causes += fixed(driver, known, ("nodeID", "topologyKeys"), f"spec.drivers[{i}].")
+                causes += validate_immutable_fields(driver, known, ("nodeID", "topologyKeys"), f"spec.drivers[{i}].")
         return causes
 
 
 class CSIStorageCapacityStrategy(Strategy):
     def validate(self, obj: Object) -> list[Cause]:
         class_name = obj.get("storageClassName", "")
-        causes = field.messages("storageClassName", class_name, names.dns_subdomain(class_name))
+        causes = field.to_causes("storageClassName", class_name, names.dns_subdomain(class_name))
         causes += validate_label_selector(obj.get("nodeTopology"), "nodeTopology")
         for name in ("capacity", "maximumVolumeSize"):
             amount = obj.get(name)
@@ -105,10 +105,10 @@ class CSIStorageCapacityStrategy(Strategy):
         return causes
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return fixed(obj, old, ("nodeTopology", "storageClassName"))
+        return validate_immutable_fields(obj, old, ("nodeTopology", "storageClassName"))
 
 
-class VolumeAttachmentStrategy(WithStatus):
+class VolumeAttachmentStrategy(StatusSubresourceStrategy):
     tracks_generation = False
 
     def default(self, obj: Object) -> None:
@@ -121,7 +121,7 @@ class VolumeAttachmentStrategy(WithStatus):
         spec = obj["spec"]
         causes = validate_driver_name(spec.get("attacher", ""), "spec.attacher")
         node = spec.get("nodeName", "")
-        causes += field.messages("spec.nodeName", node, names.dns_subdomain(node))
+        causes += field.to_causes("spec.nodeName", node, names.dns_subdomain(node))
         source = spec.get("source") or {}
         if not source.get("persistentVolumeName") and not source.get("inlineVolumeSpec"):
             causes.append(
@@ -147,4 +147,4 @@ class VolumeAttributesClassStrategy(Strategy):
         return causes
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
-        return fixed(obj, old, ("driverName", "parameters"))
+        return validate_immutable_fields(obj, old, ("driverName", "parameters"))

@@ -9,7 +9,7 @@ from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import (
     node_selector_warnings,
 )
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
@@ -19,13 +19,13 @@ from kubus.api.errors import Cause
 _ACCESS_MODES = ("ReadWriteOnce", "ReadOnlyMany", "ReadWriteMany", "ReadWriteOncePod")
 _VOLUME_MODES = ("Filesystem", "Block")
 _RECLAIM_POLICIES = ("Retain", "Delete", "Recycle")
-_NOT_SOURCES = (
+_NON_SOURCE_FIELDS = (
     "accessModes", "capacity", "claimRef", "mountOptions", "nodeAffinity", "persistentVolumeReclaimPolicy",
     "storageClassName", "volumeAttributesClassName", "volumeMode",
 )  # fmt: skip
-_OLD_SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
+_LEGACY_DATA_SOURCE_KINDS = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
 _MAX_PARAMETERS_BYTES = 256 << 10  # total size of the keys and values in a StorageClass
-_CLASS_FIXED = ("parameters", "provisioner", "reclaimPolicy", "volumeBindingMode")
+_IMMUTABLE_STORAGE_CLASS_FIELDS = ("parameters", "provisioner", "reclaimPolicy", "volumeBindingMode")
 
 
 def _validate_access_mode(spec: dict[str, Any], at: str = "spec") -> list[Cause]:
@@ -48,16 +48,21 @@ def normalize_data_sources(spec: dict[str, Any], before: dict[str, Any] | None =
     if (spec.get("dataSourceRef") or {}).get("namespace") and "dataSourceRef" not in (before or {}):
         del spec["dataSourceRef"]
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
-    if source is not None and _kind_of(source) not in _OLD_SOURCES:
+    if source is not None and _group_and_kind(source) not in _LEGACY_DATA_SOURCE_KINDS:
         del spec["dataSource"]
         source = None
     if source is not None and reference is None:
         spec["dataSourceRef"] = dict(source)
-    elif source is None and reference and not reference.get("namespace") and _kind_of(reference) in _OLD_SOURCES:
+    elif (
+        source is None
+        and reference
+        and not reference.get("namespace")
+        and _group_and_kind(reference) in _LEGACY_DATA_SOURCE_KINDS
+    ):
         spec["dataSource"] = {name: value for name, value in reference.items() if name != "namespace"}
 
 
-def _kind_of(source: dict[str, Any]) -> tuple[str, str]:
+def _group_and_kind(source: dict[str, Any]) -> tuple[str, str]:
     return source.get("apiGroup") or "", source.get("kind", "")
 
 
@@ -76,15 +81,15 @@ def validate_data_source(spec: dict[str, Any], path: str = "spec") -> list[Cause
     if reference.get("namespace"):
         detail = "may not be specified when dataSourceRef.namespace is specified"
         causes.append(field.invalid(path, f"{path}.dataSource", detail))
-    elif (*_kind_of(source), source.get("name")) != (*_kind_of(reference), reference.get("name")):
+    elif (*_group_and_kind(source), source.get("name")) != (*_group_and_kind(reference), reference.get("name")):
         causes.append(field.invalid(path, f"{path}.dataSource", "must match dataSourceRef"))
     return causes
 
 
-def _validate_csi(source: dict[str, Any], at: str) -> list[Cause]:
+def _validate_csi_source(source: dict[str, Any], at: str) -> list[Cause]:
     driver = source.get("driver", "")
     causes = (
-        field.messages(f"{at}.driver", driver, names.dns_subdomain(driver.lower()))
+        field.to_causes(f"{at}.driver", driver, names.dns_subdomain(driver.lower()))
         if driver
         else [field.required(f"{at}.driver")]
     )
@@ -95,21 +100,21 @@ def _validate_topology(terms: list[dict] | None, path: str) -> list[Cause]:
     causes = []
     for i, term in enumerate(terms or ()):
         key, values = term.get("key", ""), term.get("values") or ()
-        causes += field.messages(f"{path}[{i}].key", key, names.qualified_name(key))
+        causes += field.to_causes(f"{path}[{i}].key", key, names.qualified_name(key))
         if not values:
             causes.append(field.required(f"{path}[{i}].values"))
         causes += [field.duplicate(f"{path}[{i}].values[{j}]", values[j]) for j in field.duplicate_indexes(values)]
     return causes
 
 
-_OLD_CLASS = "volume.beta.kubernetes.io/storage-class"
-_OLD_ANNOTATIONS = {
-    _OLD_CLASS: 'deprecated since v1.8; use "storageClassName" attribute instead',
+_BETA_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
+_DEPRECATED_ANNOTATIONS = {
+    _BETA_CLASS_ANNOTATION: 'deprecated since v1.8; use "storageClassName" attribute instead',
     "volume.beta.kubernetes.io/mount-options": 'deprecated since v1.31; use "mountOptions" attribute instead',
 }
 
 
-def validate_claim(spec: dict[str, Any], path: str) -> list[Cause]:
+def validate_pvc_spec(spec: dict[str, Any], path: str) -> list[Cause]:
     """Validate the spec of a PersistentVolumeClaim or of a PVC template."""
     causes = _validate_access_mode(spec, path) + validate_label_selector(spec.get("selector"), f"{path}.selector")
     storage, at = ((spec.get("resources") or {}).get("requests") or {}).get("storage"), f"{path}.resources[storage]"
@@ -120,17 +125,19 @@ def validate_claim(spec: dict[str, Any], path: str) -> list[Cause]:
     causes += field.one_of(f"{path}.volumeMode", spec.get("volumeMode", "Filesystem"), _VOLUME_MODES)
     for part in ("storageClassName", "volumeAttributesClassName"):
         if name := spec.get(part):
-            causes += field.messages(f"{path}.{part}", name, names.dns_subdomain(name))
+            causes += field.to_causes(f"{path}.{part}", name, names.dns_subdomain(name))
     return causes + validate_data_source(spec, path)
 
 
-class PersistentVolumeClaimStrategy(WithStatus):
+class PersistentVolumeClaimStrategy(StatusSubresourceStrategy):
     tracks_generation = False
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
         found = []
-        if _OLD_CLASS in (obj["metadata"].get("annotations") or {}):
-            found.append(f"metadata.annotations[{_OLD_CLASS}]: {_OLD_ANNOTATIONS[_OLD_CLASS]}")
+        if _BETA_CLASS_ANNOTATION in (obj["metadata"].get("annotations") or {}):
+            found.append(
+                f"metadata.annotations[{_BETA_CLASS_ANNOTATION}]: {_DEPRECATED_ANNOTATIONS[_BETA_CLASS_ANNOTATION]}"
+            )
         return found + claim_spec_warnings(obj["spec"], "spec")
 
     def default(self, obj: dict[str, Any]) -> None:
@@ -148,7 +155,7 @@ class PersistentVolumeClaimStrategy(WithStatus):
         return {"phase": "Pending"}
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
-        return validate_claim(obj["spec"], "spec")
+        return validate_pvc_spec(obj["spec"], "spec")
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         spec, before = dict(obj["spec"]), dict(old["spec"])
@@ -172,12 +179,16 @@ class PersistentVolumeClaimStrategy(WithStatus):
         return []
 
 
-class PersistentVolumeStrategy(WithStatus):
+class PersistentVolumeStrategy(StatusSubresourceStrategy):
     tracks_generation = False
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
         spec, annotations = obj["spec"], obj["metadata"].get("annotations") or {}
-        found = [f"metadata.annotations[{key}]: {text}" for key, text in _OLD_ANNOTATIONS.items() if key in annotations]
+        found = [
+            f"metadata.annotations[{key}]: {text}"
+            for key, text in _DEPRECATED_ANNOTATIONS.items()
+            if key in annotations
+        ]
         if spec.get("persistentVolumeReclaimPolicy") == "Recycle":
             detail = "Instead, the recommended approach is to use dynamic provisioning."
             found.append(f"spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. {detail}")
@@ -205,7 +216,7 @@ class PersistentVolumeStrategy(WithStatus):
         policy = spec["persistentVolumeReclaimPolicy"]
         causes += field.one_of("spec.persistentVolumeReclaimPolicy", policy, _RECLAIM_POLICIES)
         causes += field.one_of("spec.volumeMode", spec["volumeMode"], _VOLUME_MODES)
-        sources = [name for name in spec if name not in _NOT_SOURCES]
+        sources = [name for name in spec if name not in _NON_SOURCE_FIELDS]
         if not sources:
             causes.append(field.required("spec", "must specify a volume type"))
         for name in sources[1:]:
@@ -215,9 +226,9 @@ class PersistentVolumeStrategy(WithStatus):
             causes.append(field.forbidden("spec.persistentVolumeReclaimPolicy", detail))
         for part in ("storageClassName", "volumeAttributesClassName"):
             if name := spec.get(part):
-                causes += field.messages(f"spec.{part}", name, names.dns_subdomain(name))
+                causes += field.to_causes(f"spec.{part}", name, names.dns_subdomain(name))
         if "csi" in spec:
-            causes += _validate_csi(spec["csi"], "spec.csi")
+            causes += _validate_csi_source(spec["csi"], "spec.csi")
         affinity = (spec.get("nodeAffinity") or {}).get("required")
         if affinity is not None:
             causes += validate_node_selector(affinity, "spec.nodeAffinity.required")
@@ -236,7 +247,7 @@ class PersistentVolumeStrategy(WithStatus):
             detail = "field is immutable, except for updating from beta label to GA"
             causes.append(field.invalid("spec.nodeAffinity", affinity, detail))
         after, before = (
-            {name: part for name, part in o["spec"].items() if name not in _NOT_SOURCES} for o in (obj, old)
+            {name: part for name, part in o["spec"].items() if name not in _NON_SOURCE_FIELDS} for o in (obj, old)
         )
         if after != before:
             detail = "spec.persistentvolumesource is immutable after creation"
@@ -251,7 +262,7 @@ class StorageClassStrategy(Strategy):
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         provisioner = obj.get("provisioner", "").lower()
-        causes = field.messages("provisioner", provisioner, names.qualified_name(provisioner)) if provisioner else []
+        causes = field.to_causes("provisioner", provisioner, names.qualified_name(provisioner)) if provisioner else []
         causes += [] if provisioner else [field.required("provisioner")]
         causes += field.one_of("reclaimPolicy", obj["reclaimPolicy"], ("Delete", "Retain"))
         modes = ("Immediate", "WaitForFirstConsumer")
@@ -270,6 +281,6 @@ class StorageClassStrategy(Strategy):
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         return [
             field.forbidden(name, f"updates to {name} are forbidden.")
-            for name in _CLASS_FIXED
+            for name in _IMMUTABLE_STORAGE_CLASS_FIELDS
             if obj.get(name) != old.get(name)
         ]

@@ -14,37 +14,42 @@ from kubus.api.errors import Cause
 
 Object = dict[str, Any]
 
-PREFIX = "autoscaling.alpha.kubernetes.io/"
-METRICS, CURRENT_METRICS = PREFIX + "metrics", PREFIX + "current-metrics"
-CONDITIONS, BEHAVIOR = PREFIX + "conditions", PREFIX + "behavior"
-_ANNOTATIONS = (METRICS, CURRENT_METRICS, CONDITIONS, BEHAVIOR)
-_SOURCES = ("resource", "containerResource", "pods", "object", "external")
-_SELECTORS = {"external": "metricSelector"}  # the v1 name of a metric's selector field, where it is not `selector`
+ANNOTATION_PREFIX = "autoscaling.alpha.kubernetes.io/"
+METRICS_ANNOTATION, CURRENT_METRICS_ANNOTATION = ANNOTATION_PREFIX + "metrics", ANNOTATION_PREFIX + "current-metrics"
+CONDITIONS_ANNOTATION, BEHAVIOR_ANNOTATION = ANNOTATION_PREFIX + "conditions", ANNOTATION_PREFIX + "behavior"
+_ROUND_TRIP_ANNOTATIONS = (METRICS_ANNOTATION, CURRENT_METRICS_ANNOTATION, CONDITIONS_ANNOTATION, BEHAVIOR_ANNOTATION)
+_METRIC_SOURCES = ("resource", "containerResource", "pods", "object", "external")
+_V1_SELECTOR_FIELDS = {
+    "external": "metricSelector"
+}  # the v1 name of a metric's selector field, where it is not `selector`
 
 # v1 field -> v2 field, for metric targets and current values
-_TARGETS = {
+_V1_TARGET_FIELDS = {
     "targetAverageUtilization": "averageUtilization",
     "targetAverageValue": "averageValue",
     "targetValue": "value",
 }
-_CURRENTS = {
+_V1_CURRENT_FIELDS = {
     "currentAverageUtilization": "averageUtilization",
     "currentAverageValue": "averageValue",
     "currentValue": "value",
 }
-_OF_OBJECT = {"averageValue": "averageValue"}  # has no prefix in a v1 object metric
-_TYPES = {"averageUtilization": "Utilization", "averageValue": "AverageValue", "value": "Value"}
+_V1_OBJECT_METRIC_FIELDS = {"averageValue": "averageValue"}  # has no prefix in a v1 object metric
+_TARGET_TYPES = {"averageUtilization": "Utilization", "averageValue": "AverageValue", "value": "Value"}
 
 
 def _metric_to_v1(metric: Object, part: str, names: dict[str, str]) -> Object:
     """Convert a metric from v2 to v1. `part` is `target` or `current`."""
     made: Object = {"type": metric.get("type", "")}
-    for source in _SOURCES:
+    for source in _METRIC_SOURCES:
         if source not in metric:
             continue
         inner = metric[source]
         values = inner.get(part) or {}
-        known = {**{value: name for name, value in names.items()}, **(_OF_OBJECT if source == "object" else {})}
+        known = {
+            **{value: name for name, value in names.items()},
+            **(_V1_OBJECT_METRIC_FIELDS if source == "object" else {}),
+        }
         old = {known[name]: value for name, value in values.items() if name in known}
         old |= {name: inner[name] for name in ("name", "container") if name in inner}
         if "describedObject" in inner:
@@ -52,7 +57,7 @@ def _metric_to_v1(metric: Object, part: str, names: dict[str, str]) -> Object:
         if "metric" in inner:
             old["metricName"] = inner["metric"].get("name", "")
             if "selector" in inner["metric"]:
-                old[_SELECTORS.get(source, "selector")] = inner["metric"]["selector"]
+                old[_V1_SELECTOR_FIELDS.get(source, "selector")] = inner["metric"]["selector"]
         made[source] = old
     return made
 
@@ -60,20 +65,20 @@ def _metric_to_v1(metric: Object, part: str, names: dict[str, str]) -> Object:
 def _metric_to_v2(metric: Object, part: str, names: dict[str, str]) -> Object:
     """Convert a metric from v1 to v2."""
     made: Object = {"type": metric.get("type", "")}
-    for source in _SOURCES:
+    for source in _METRIC_SOURCES:
         if source not in metric:
             continue
         old = metric[source]
-        known = names | (_OF_OBJECT if source == "object" else {})
+        known = names | (_V1_OBJECT_METRIC_FIELDS if source == "object" else {})
         values = {new: old[name] for name, new in known.items() if name in old}
         inner = {name: old[name] for name in ("name", "container") if name in old}
         if "target" in old:
             inner["describedObject"] = old["target"]
         if "metricName" in old:
-            selector = old.get(_SELECTORS.get(source, "selector"))
+            selector = old.get(_V1_SELECTOR_FIELDS.get(source, "selector"))
             inner["metric"] = {"name": old["metricName"], **({"selector": selector} if selector else {})}
         if part == "target":
-            values = {"type": next((_TYPES[name] for name in _TYPES if name in values), ""), **values}
+            values = {"type": next((_TARGET_TYPES[name] for name in _TARGET_TYPES if name in values), ""), **values}
         made[source] = {**inner, part: values}
     return made
 
@@ -92,53 +97,57 @@ def _split_cpu_utilization(metrics: list[Object], part: str) -> tuple[int | None
     return None, metrics
 
 
-def from_stored(obj: Object) -> Object:
+def convert_to_v1(obj: Object) -> Object:
     spec, status = dict(obj.get("spec") or {}), dict(obj.get("status") or {})
-    annotations = {k: v for k, v in (obj["metadata"].get("annotations") or {}).items() if k not in _ANNOTATIONS}
+    annotations = {
+        k: v for k, v in (obj["metadata"].get("annotations") or {}).items() if k not in _ROUND_TRIP_ANNOTATIONS
+    }
 
-    def keep(name: str, value: Any) -> None:
+    def store_in_annotation(name: str, value: Any) -> None:
         if value:
             annotations[name] = orjson.dumps(value).decode()
 
     percent, others = _split_cpu_utilization(spec.pop("metrics", None) or [], "target")
-    keep(METRICS, [_metric_to_v1(metric, "target", _TARGETS) for metric in others])
-    keep(BEHAVIOR, spec.pop("behavior", None))
+    store_in_annotation(METRICS_ANNOTATION, [_metric_to_v1(metric, "target", _V1_TARGET_FIELDS) for metric in others])
+    store_in_annotation(BEHAVIOR_ANNOTATION, spec.pop("behavior", None))
     if percent is not None:
         spec["targetCPUUtilizationPercentage"] = percent
     current, others = _split_cpu_utilization(status.pop("currentMetrics", None) or [], "current")
-    keep(CURRENT_METRICS, [_metric_to_v1(metric, "current", _CURRENTS) for metric in others])
-    keep(CONDITIONS, status.pop("conditions", None))
+    store_in_annotation(
+        CURRENT_METRICS_ANNOTATION, [_metric_to_v1(metric, "current", _V1_CURRENT_FIELDS) for metric in others]
+    )
+    store_in_annotation(CONDITIONS_ANNOTATION, status.pop("conditions", None))
     if current is not None:
         status["currentCPUUtilizationPercentage"] = current
-    return _assemble(obj, "autoscaling/v1", annotations, spec, status)
+    return _build_autoscaler(obj, "autoscaling/v1", annotations, spec, status)
 
 
-def to_stored(obj: Object) -> Object:
+def convert_to_v2(obj: Object) -> Object:
     spec, status = dict(obj.get("spec") or {}), dict(obj.get("status") or {})
     annotations = dict(obj["metadata"].get("annotations") or {})
-    kept = {name: _read(annotations.pop(name, "")) for name in _ANNOTATIONS}
-    metrics = _metrics(kept[METRICS], "target", _TARGETS)
+    kept = {name: _parse_annotation(annotations.pop(name, "")) for name in _ROUND_TRIP_ANNOTATIONS}
+    metrics = _metrics_to_v2(kept[METRICS_ANNOTATION], "target", _V1_TARGET_FIELDS)
     percent = spec.pop("targetCPUUtilizationPercentage", None)
     if percent is not None:
         target = {"type": "Utilization", "averageUtilization": percent}
         metrics.insert(0, {"type": "Resource", "resource": {"name": "cpu", "target": target}})
     if metrics:
         spec["metrics"] = metrics
-    if isinstance(kept[BEHAVIOR], dict):
-        spec["behavior"] = kept[BEHAVIOR]
-    currents = _metrics(kept[CURRENT_METRICS], "current", _CURRENTS)
+    if isinstance(kept[BEHAVIOR_ANNOTATION], dict):
+        spec["behavior"] = kept[BEHAVIOR_ANNOTATION]
+    currents = _metrics_to_v2(kept[CURRENT_METRICS_ANNOTATION], "current", _V1_CURRENT_FIELDS)
     current = status.pop("currentCPUUtilizationPercentage", None)
     if current is not None:
         now = {"averageUtilization": current}
         currents.insert(0, {"type": "Resource", "resource": {"name": "cpu", "current": now}})
     if currents:
         status["currentMetrics"] = currents
-    if isinstance(kept[CONDITIONS], list):
-        status["conditions"] = kept[CONDITIONS]
-    return _assemble(obj, "autoscaling/v2", annotations, spec, status)
+    if isinstance(kept[CONDITIONS_ANNOTATION], list):
+        status["conditions"] = kept[CONDITIONS_ANNOTATION]
+    return _build_autoscaler(obj, "autoscaling/v2", annotations, spec, status)
 
 
-def _read(text: str) -> Any:
+def _parse_annotation(text: str) -> Any:
     """Parse the JSON in an annotation. Return None if it is invalid, because clients can write anything there."""
     try:
         return orjson.loads(text)
@@ -146,17 +155,17 @@ def _read(text: str) -> Any:
         return None
 
 
-def _metrics(found: Any, part: str, names: dict[str, str]) -> list[Object]:
+def _metrics_to_v2(found: Any, part: str, names: dict[str, str]) -> list[Object]:
     metrics = found if isinstance(found, list) else []
     well_formed = [
         metric
         for metric in metrics
-        if isinstance(metric, dict) and all(isinstance(metric.get(source, {}), dict) for source in _SOURCES)
+        if isinstance(metric, dict) and all(isinstance(metric.get(source, {}), dict) for source in _METRIC_SOURCES)
     ]
     return [_metric_to_v2(metric, part, names) for metric in well_formed]
 
 
-def _assemble(obj: Object, api_version: str, annotations: Object, spec: Object, status: Object) -> Object:
+def _build_autoscaler(obj: Object, api_version: str, annotations: Object, spec: Object, status: Object) -> Object:
     metadata = {name: value for name, value in obj["metadata"].items() if name != "annotations"}
     if annotations:
         metadata["annotations"] = annotations
@@ -164,19 +173,19 @@ def _assemble(obj: Object, api_version: str, annotations: Object, spec: Object, 
     return {**made, "status": status} if "status" in obj else made
 
 
-AS_V2 = Conversion("autoscaling", "v2", to_stored, from_stored)
+HPA_V1_CONVERSION = Conversion("autoscaling", "v2", convert_to_v2, convert_to_v1)
 
 
 class HorizontalPodAutoscalerV1Strategy(HorizontalPodAutoscalerStrategy):
     """The strategy for autoscaling/v1, which defaults and validates the object in its v2 form."""
 
     def default(self, obj: Object) -> None:
-        stored = to_stored(obj)
+        stored = convert_to_v2(obj)
         super().default(stored)
-        made = from_stored(stored)
+        made = convert_to_v1(stored)
         obj["spec"] = made["spec"]
         if "annotations" in made["metadata"]:
             obj["metadata"]["annotations"] = made["metadata"]["annotations"]
 
     def validate(self, obj: Object) -> list[Cause]:
-        return super().validate(to_stored(obj))
+        return super().validate(convert_to_v2(obj))

@@ -4,41 +4,41 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
-from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import default_template
+from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import set_template_defaults
 from kubus.actors.apiserver.resources.kinds.pods.pod_spec import validate_template
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import name_warnings, template_warnings
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
-from kubus.actors.apiserver.resources.kinds.workloads.job_policies import validate_policy
-from kubus.actors.apiserver.resources.kinds.workloads.job_status import MANY_COMPLETIONS, validate_status
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
+from kubus.actors.apiserver.resources.kinds.workloads.job_policies import validate_job_policies
+from kubus.actors.apiserver.resources.kinds.workloads.job_status import COMPLETIONS_SOFT_LIMIT, validate_status
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.objects.cron import cron_error
 
 MAX_INDEXED_PARALLELISM = 100_000
-MAX_MANAGER_CHARS = 63
+MAX_MANAGED_BY_CHARS = 63
 MAX_CRON_JOB_NAME = 52  # leaves space for the timestamp suffix in its Job names
 
-_PREFIX = "batch.kubernetes.io/"
-_NO_LIMIT = 2**31 - 1
-_NUMBERS = (
+_JOB_LABEL_PREFIX = "batch.kubernetes.io/"
+_UNLIMITED_BACKOFF = 2**31 - 1
+_NUMERIC_SPEC_FIELDS = (
     "parallelism", "completions", "backoffLimit", "backoffLimitPerIndex", "maxFailedIndexes", "activeDeadlineSeconds",
     "ttlSecondsAfterFinished",
 )  # fmt: skip
 HIGH_PARALLELISM = 10_000
-_HOSTNAMES = "Pod names and hostnames"
-_COUNTS = ("active", "failed", "ready", "succeeded", "terminating")
-_PLACEMENT = frozenset({"affinity", "nodeSelector", "schedulingGates", "tolerations"})
+_NAME_USAGE_TEXT = "Pod names and hostnames"
+_STATUS_COUNT_FIELDS = ("active", "failed", "ready", "succeeded", "terminating")
+_SCHEDULING_FIELDS = frozenset({"affinity", "nodeSelector", "schedulingGates", "tolerations"})
 _MUTABLE_METADATA = frozenset({"annotations", "labels"})
 
 
-class JobStrategy(WithStatus):
+class JobStrategy(StatusSubresourceStrategy):
     def default(self, obj: dict[str, Any]) -> None:
         spec = obj.setdefault("spec", {})
         if spec.get("completions") is None and spec.get("parallelism") is None:
             spec["completions"] = spec["parallelism"] = 1
         spec.setdefault("parallelism", 1)
-        spec.setdefault("backoffLimit", _NO_LIMIT if "backoffLimitPerIndex" in spec else 6)
+        spec.setdefault("backoffLimit", _UNLIMITED_BACKOFF if "backoffLimitPerIndex" in spec else 6)
         spec.setdefault("completionMode", "NonIndexed")
         spec.setdefault("suspend", False)
         spec.setdefault("podReplacementPolicy", "Failed" if "podFailurePolicy" in spec else "TerminatingOrFailed")
@@ -46,7 +46,7 @@ class JobStrategy(WithStatus):
         labels = (spec["template"].get("metadata") or {}).get("labels")
         if labels and not obj["metadata"].get("labels"):
             obj["metadata"]["labels"] = dict(labels)
-        default_template(spec.get("template"))
+        set_template_defaults(spec.get("template"))
 
     def prepare_for_create(self, obj: dict[str, Any]) -> None:
         super().prepare_for_create(obj)
@@ -56,16 +56,16 @@ class JobStrategy(WithStatus):
         uid, name = metadata.get("uid", ""), metadata.get("name", "")
         labels = spec["template"].setdefault("metadata", {}).setdefault("labels", {})
         labels |= {"controller-uid": uid, "job-name": name}
-        labels |= {f"{_PREFIX}controller-uid": uid, f"{_PREFIX}job-name": name}
+        labels |= {f"{_JOB_LABEL_PREFIX}controller-uid": uid, f"{_JOB_LABEL_PREFIX}job-name": name}
         selector = spec.setdefault("selector", {})
-        selector["matchLabels"] = {**(selector.get("matchLabels") or {}), f"{_PREFIX}controller-uid": uid}
+        selector["matchLabels"] = {**(selector.get("matchLabels") or {}), f"{_JOB_LABEL_PREFIX}controller-uid": uid}
         if not metadata.get("labels"):
             metadata["labels"] = dict(labels)  # as `default` would do at the next write
 
     def validate_create(self, obj: dict[str, Any]) -> list[Cause]:
         """Reject a selector that was not generated, unless manualSelector is set."""
         spec = obj["spec"]
-        own = {f"{_PREFIX}controller-uid": obj["metadata"].get("uid", "")}
+        own = {f"{_JOB_LABEL_PREFIX}controller-uid": obj["metadata"].get("uid", "")}
         selector = spec.get("selector") or {}
         if spec.get("manualSelector") or (selector.get("matchLabels") == own and not selector.get("matchExpressions")):
             return []
@@ -98,14 +98,16 @@ class JobStrategy(WithStatus):
         return [field.immutable(f"spec.{name}", spec.get(name)) for name in fixed if spec.get(name) != before.get(name)]
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
-        return name_warnings(obj["metadata"].get("name", ""), _HOSTNAMES) + _spec_warnings(obj["spec"], "spec")
+        return name_warnings(obj["metadata"].get("name", ""), _NAME_USAGE_TEXT) + _spec_warnings(obj["spec"], "spec")
 
     def update_warnings(self, obj: dict[str, Any], old: dict[str, Any]) -> list[str]:
         return _spec_warnings(obj["spec"], "spec")
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         status = obj["status"]
-        causes = [cause for name in _COUNTS for cause in field.non_negative(f"status.{name}", status.get(name))]
+        causes = [
+            cause for name in _STATUS_COUNT_FIELDS for cause in field.non_negative(f"status.{name}", status.get(name))
+        ]
         return causes + validate_status(obj, old)
 
 
@@ -119,7 +121,7 @@ def _validate_hostname(name: str, spec: dict[str, Any]) -> list[Cause]:
 
 def _spec_warnings(spec: dict[str, Any], path: str) -> list[str]:
     found = template_warnings(spec["template"], f"{path}.template")
-    many = (spec.get("completions") or 0) > MANY_COMPLETIONS and (spec.get("parallelism") or 0) > HIGH_PARALLELISM
+    many = (spec.get("completions") or 0) > COMPLETIONS_SOFT_LIMIT and (spec.get("parallelism") or 0) > HIGH_PARALLELISM
     if many and spec.get("completionMode") == "Indexed":
         detail = (
             "In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, "
@@ -134,7 +136,7 @@ def _immutable_template_part(template: dict[str, Any]) -> dict[str, Any]:
 
     Scheduling directives, container resources, labels and annotations are excluded.
     """
-    spec = {name: value for name, value in template["spec"].items() if name not in _PLACEMENT}
+    spec = {name: value for name, value in template["spec"].items() if name not in _SCHEDULING_FIELDS}
     for kind in ("containers", "initContainers"):
         if kind in spec:
             spec[kind] = [{key: part for key, part in one.items() if key != "resources"} for one in spec[kind]]
@@ -147,7 +149,7 @@ def _immutable_template_part(template: dict[str, Any]) -> dict[str, Any]:
 def validate_job_spec(spec: dict[str, Any], path: str) -> list[Cause]:
     """Validate the spec of a Job or of a CronJob's job template."""
     causes: list[Cause] = []
-    for name in _NUMBERS:
+    for name in _NUMERIC_SPEC_FIELDS:
         causes += field.non_negative(f"{path}.{name}", spec.get(name))
     mode = spec.get("completionMode", "NonIndexed")
     causes += field.one_of(f"{path}.completionMode", mode, ("NonIndexed", "Indexed"))
@@ -157,18 +159,18 @@ def validate_job_spec(spec: dict[str, Any], path: str) -> list[Cause]:
         detail = f"must be less than or equal to {MAX_INDEXED_PARALLELISM} when completion mode is Indexed"
         causes.append(field.invalid(f"{path}.parallelism", spec["parallelism"], detail))
     if (manager := spec.get("managedBy")) is not None:
-        causes += field.messages(f"{path}.managedBy", manager, names.domain_prefixed_path(manager))
-        if len(manager) > MAX_MANAGER_CHARS:
-            causes.append(field.too_long(f"{path}.managedBy", MAX_MANAGER_CHARS))
+        causes += field.to_causes(f"{path}.managedBy", manager, names.domain_prefixed_path(manager))
+        if len(manager) > MAX_MANAGED_BY_CHARS:
+            causes.append(field.too_long(f"{path}.managedBy", MAX_MANAGED_BY_CHARS))
     causes += validate_template(spec.get("template"), f"{path}.template")
     policy = ((spec.get("template") or {}).get("spec") or {}).get("restartPolicy", "Always")
     where = f"{path}.template.spec.restartPolicy"
     if policy == "Always":
         causes.append(field.required(where, 'valid values: "OnFailure", "Never"'))
-    return causes + validate_policy(spec, path)
+    return causes + validate_job_policies(spec, path)
 
 
-class CronJobStrategy(WithStatus):
+class CronJobStrategy(StatusSubresourceStrategy):
     def validate_name(self, name: str, prefix: bool = False) -> list[str]:
         wrong = super().validate_name(name, prefix)
         if len(name) > MAX_CRON_JOB_NAME:
@@ -183,7 +185,7 @@ class CronJobStrategy(WithStatus):
         spec.setdefault("failedJobsHistoryLimit", 1)
         job = spec.setdefault("jobTemplate", {}).setdefault("spec", {})
         job.setdefault("template", {}).setdefault("spec", {})
-        default_template(job["template"])
+        set_template_defaults(job["template"])
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj["spec"]
@@ -201,7 +203,7 @@ class CronJobStrategy(WithStatus):
         return causes + _validate_job_template(spec["jobTemplate"]["spec"], "spec.jobTemplate.spec")
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
-        return name_warnings(obj["metadata"].get("name", ""), _HOSTNAMES) + self.update_warnings(obj, obj)
+        return name_warnings(obj["metadata"].get("name", ""), _NAME_USAGE_TEXT) + self.update_warnings(obj, obj)
 
     def update_warnings(self, obj: dict[str, Any], old: dict[str, Any]) -> list[str]:
         return _spec_warnings(obj["spec"]["jobTemplate"]["spec"], "spec.jobTemplate.spec")

@@ -15,31 +15,31 @@ MAX_RULES = 20
 MAX_EXIT_CODES = 255
 MAX_CONDITIONS = 20
 MAX_INDEXES_CHARS = 64 * 1024  # length of succeededIndexes in one rule
-_ACTIONS = ("Count", "FailIndex", "FailJob", "Ignore")
-_STATUSES = ("False", "True", "Unknown")
+_FAILURE_POLICY_ACTIONS = ("Count", "FailIndex", "FailJob", "Ignore")
+_CONDITION_STATUSES = ("False", "True", "Unknown")
 
 Object = dict[str, Any]
 
 
-def validate_policy(spec: Object, path: str) -> list[Cause]:
+def validate_job_policies(spec: Object, path: str) -> list[Cause]:
     """Validate the failure, success and replacement policies in a Job spec."""
-    causes = _validate_index(spec, path)
+    causes = _validate_per_index_limits(spec, path)
     if (policy := spec.get("podFailurePolicy")) is not None:
         causes += _require_restart_never(spec, path, "podFailurePolicy")
         rules = policy.get("rules") or []
         if len(rules) > MAX_RULES:
             causes.append(field.too_many(f"{path}.podFailurePolicy.rules", len(rules), MAX_RULES))
         for i, rule in enumerate(rules):
-            causes += _validate_failure(spec, rule, f"{path}.podFailurePolicy.rules[{i}]")
+            causes += _validate_failure_rule(spec, rule, f"{path}.podFailurePolicy.rules[{i}]")
     if (policy := spec.get("successPolicy")) is not None:
-        causes += _validate_success(spec, policy, f"{path}.successPolicy")
+        causes += _validate_success_policy(spec, policy, f"{path}.successPolicy")
     if replacement := spec.get("podReplacementPolicy"):
         supported = ("Failed",) if spec.get("podFailurePolicy") is not None else ("Failed", "TerminatingOrFailed")
         causes += field.one_of(f"{path}.podReplacementPolicy", replacement, supported)
     return causes
 
 
-def _validate_index(spec: Object, path: str) -> list[Cause]:
+def _validate_per_index_limits(spec: Object, path: str) -> list[Cause]:
     limit, most, completions = (spec.get(name) for name in ("backoffLimitPerIndex", "maxFailedIndexes", "completions"))
     causes: list[Cause] = []
     if limit is not None:
@@ -62,9 +62,9 @@ def _require_restart_never(spec: Object, path: str, name: str) -> list[Cause]:
     return [field.invalid(f"{path}.template.spec.restartPolicy", policy, detail)]
 
 
-def _validate_failure(spec: Object, rule: Object, at: str) -> list[Cause]:
+def _validate_failure_rule(spec: Object, rule: Object, at: str) -> list[Cause]:
     action, codes, conditions = rule.get("action"), rule.get("onExitCodes"), rule.get("onPodConditions") or []
-    causes = field.required_one_of(f"{at}.action", action, _ACTIONS)
+    causes = field.required_one_of(f"{at}.action", action, _FAILURE_POLICY_ACTIONS)
     if action == "FailIndex" and spec.get("backoffLimitPerIndex") is None:
         causes.append(field.invalid(f"{at}.action", action, "requires the backoffLimitPerIndex to be set"))
     if codes is not None:
@@ -73,8 +73,10 @@ def _validate_failure(spec: Object, rule: Object, at: str) -> list[Cause]:
         causes.append(field.too_many(f"{at}.onPodConditions", len(conditions), MAX_CONDITIONS))
     for i, pattern in enumerate(conditions):
         kind = pattern.get("type", "")
-        causes += field.messages(f"{at}.onPodConditions[{i}].type", kind, names.qualified_name(kind))
-        causes += field.required_one_of(f"{at}.onPodConditions[{i}].status", pattern.get("status", "True"), _STATUSES)
+        causes += field.to_causes(f"{at}.onPodConditions[{i}].type", kind, names.qualified_name(kind))
+        causes += field.required_one_of(
+            f"{at}.onPodConditions[{i}].status", pattern.get("status", "True"), _CONDITION_STATUSES
+        )
     if codes is not None and conditions:
         causes.append(_invalid_without_value(at, "specifying both OnExitCodes and OnPodConditions is not supported"))
     elif codes is None and not conditions:
@@ -103,7 +105,7 @@ def _validate_exit_code(spec: Object, codes: Object, at: str) -> list[Cause]:
     return causes
 
 
-def _validate_success(spec: Object, policy: Object, at: str) -> list[Cause]:
+def _validate_success_policy(spec: Object, policy: Object, at: str) -> list[Cause]:
     rules = policy.get("rules") or []
     if spec.get("completionMode") != "Indexed":
         return [_invalid_without_value(at, "requires indexed completion mode")]

@@ -11,8 +11,8 @@ from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 from kubus.api.meta import parse_time
 
-MANY_COMPLETIONS = 100_000  # above this, stricter limits keep the index lists in the status small
-MAX_FAILED = 100_000
+COMPLETIONS_SOFT_LIMIT = 100_000  # above this, stricter limits keep the index lists in the status small
+MAX_FAILED_INDEXES = 100_000
 HIGH_SCALE_LIMIT = 10_000
 
 Object = dict[str, Any]
@@ -40,13 +40,13 @@ def _parse_interval(part: str, completions: int) -> tuple[int, int]:
     if len(ends) > 2:
         rule = "violates the requirement that an index interval can have at most two parts separated by '-'"
         raise InvalidIndexesError(f'the fragment "{part}" {rule}')
-    numbers = [_index(end, completions) for end in ends]
+    numbers = [_parse_index(end, completions) for end in ends]
     if len(numbers) == 2:
         _check_increasing(*numbers)
     return numbers[0], numbers[-1]
 
 
-def _index(text: str, completions: int) -> int:
+def _parse_index(text: str, completions: int) -> int:
     if not (text.isascii() and text.isdecimal()):
         raise InvalidIndexesError(f'cannot convert string to integer for index: "{text}"')
     if int(text) >= completions:
@@ -63,32 +63,36 @@ def validate_failure_limit(spec: Object, path: str) -> list[Cause]:
     """Validate the limits on maxFailedIndexes and parallelism of an Indexed Job."""
     most, completions, at_once = (spec.get(name) for name in ("maxFailedIndexes", "completions", "parallelism"))
     causes: list[Cause] = []
-    if most is not None and most > MAX_FAILED:
-        causes.append(field.invalid(f"{path}.maxFailedIndexes", most, f"must be less than or equal to {MAX_FAILED}"))
-    if (completions or 0) <= MANY_COMPLETIONS or spec.get("backoffLimitPerIndex") is None:
+    if most is not None and most > MAX_FAILED_INDEXES:
+        causes.append(
+            field.invalid(f"{path}.maxFailedIndexes", most, f"must be less than or equal to {MAX_FAILED_INDEXES}")
+        )
+    if (completions or 0) <= COMPLETIONS_SOFT_LIMIT or spec.get("backoffLimitPerIndex") is None:
         return causes
     if most is None:
-        detail = f"must be specified when completions is above {MANY_COMPLETIONS}"
+        detail = f"must be specified when completions is above {COMPLETIONS_SOFT_LIMIT}"
         causes.append(field.required(f"{path}.maxFailedIndexes", detail))
     for name, number in (("parallelism", at_once), ("maxFailedIndexes", most)):
         if number is not None and number > HIGH_SCALE_LIMIT:
-            limit = f"must be less than or equal to {HIGH_SCALE_LIMIT} when completions are above {MANY_COMPLETIONS}"
+            limit = (
+                f"must be less than or equal to {HIGH_SCALE_LIMIT} when completions are above {COMPLETIONS_SOFT_LIMIT}"
+            )
             causes.append(field.invalid(f"{path}.{name}", number, f"{limit} and used with backoff limit per index"))
     return causes
 
 
-COMPLETE, FAILED, FAILURE_TARGET, SUCCESS = "Complete", "Failed", "FailureTarget", "SuccessCriteriaMet"
-FINISHED = (COMPLETE, FAILED)
-_KINDS = (*FINISHED, FAILURE_TARGET, SUCCESS)
+COMPLETE, FAILED, FAILURE_TARGET, SUCCESS_CRITERIA_MET = "Complete", "Failed", "FailureTarget", "SuccessCriteriaMet"
+FINISHED_CONDITIONS = (COMPLETE, FAILED)
+_CONDITION_TYPES = (*FINISHED_CONDITIONS, FAILURE_TARGET, SUCCESS_CRITERIA_MET)
 
 
-class _Status:
+class _JobStatus:
     """A Job's status, with the types of the conditions that are true."""
 
     def __init__(self, job: Object):
         self.spec, self.fields = job["spec"], job.get("status") or {}
         self.true = {one.get("type") for one in self.fields.get("conditions") or () if one.get("status") == "True"}
-        self.is_finished = not self.true.isdisjoint(FINISHED)
+        self.is_finished = not self.true.isdisjoint(FINISHED_CONDITIONS)
 
     def number(self, name: str) -> int:
         return self.fields.get(name) or 0
@@ -97,69 +101,75 @@ class _Status:
         return self.true.issuperset(kinds)
 
 
-class _Rule(NamedTuple):
+class _StatusRule(NamedTuple):
     """A status invariant. It is checked only if a field or condition type in `about` has changed."""
 
     about: tuple[str, ...]
     at: str
-    is_broken: Callable[[_Status], object]
+    is_broken: Callable[[_JobStatus], object]
     detail: str
 
 
-def _exclusive(one: str, other: str, detail: str) -> _Rule:
-    return _Rule((one, other), "conditions", lambda status: status.has(one, other), detail)
+def _mutual_exclusion_rule(one: str, other: str, detail: str) -> _StatusRule:
+    return _StatusRule((one, other), "conditions", lambda status: status.has(one, other), detail)
 
 
-def _zero_when_finished(name: str) -> _Rule:
+def _zero_when_finished_rule(name: str) -> _StatusRule:
     detail = f"{name}>0 is invalid for finished job"
-    return _Rule((*FINISHED, name), name, lambda status: status.is_finished and status.number(name), detail)
+    return _StatusRule(
+        (*FINISHED_CONDITIONS, name), name, lambda status: status.is_finished and status.number(name), detail
+    )
 
 
-def _requires(kind: str, needed: str) -> _Rule:
+def _prerequisite_condition_rule(kind: str, needed: str) -> _StatusRule:
     detail = f"cannot set {kind}=True condition without the {needed}=true condition"
-    return _Rule((kind, needed), "conditions", lambda status: status.has(kind) and not status.has(needed), detail)
+    return _StatusRule((kind, needed), "conditions", lambda status: status.has(kind) and not status.has(needed), detail)
 
 
-_RULES = (
-    _exclusive(COMPLETE, FAILED, "cannot set Complete=True and Failed=true conditions"),
-    _exclusive(COMPLETE, FAILURE_TARGET, "cannot set Complete=True and FailureTarget=true conditions"),
-    _exclusive(SUCCESS, FAILED, "cannot set SuccessCriteriaMet=True and Failed=true conditions"),
-    _exclusive(SUCCESS, FAILURE_TARGET, "cannot set SuccessCriteriaMet=True and FailureTarget=true conditions"),
-    _requires(FAILED, FAILURE_TARGET),
-    _requires(COMPLETE, SUCCESS),
-    _zero_when_finished("active"),
-    _zero_when_finished("terminating"),
-    _Rule(
-        (*FINISHED, "uncountedTerminatedPods"),
+_STATUS_RULES = (
+    _mutual_exclusion_rule(COMPLETE, FAILED, "cannot set Complete=True and Failed=true conditions"),
+    _mutual_exclusion_rule(COMPLETE, FAILURE_TARGET, "cannot set Complete=True and FailureTarget=true conditions"),
+    _mutual_exclusion_rule(
+        SUCCESS_CRITERIA_MET, FAILED, "cannot set SuccessCriteriaMet=True and Failed=true conditions"
+    ),
+    _mutual_exclusion_rule(
+        SUCCESS_CRITERIA_MET, FAILURE_TARGET, "cannot set SuccessCriteriaMet=True and FailureTarget=true conditions"
+    ),
+    _prerequisite_condition_rule(FAILED, FAILURE_TARGET),
+    _prerequisite_condition_rule(COMPLETE, SUCCESS_CRITERIA_MET),
+    _zero_when_finished_rule("active"),
+    _zero_when_finished_rule("terminating"),
+    _StatusRule(
+        (*FINISHED_CONDITIONS, "uncountedTerminatedPods"),
         "uncountedTerminatedPods",
         lambda status: status.is_finished and any((status.fields.get("uncountedTerminatedPods") or {}).values()),
         "must be empty for finished job",
     ),
-    _Rule(
+    _StatusRule(
         ("ready", "active"),
         "ready",
         lambda status: status.number("ready") > status.number("active"),
         "cannot set more ready pods than active",
     ),
-    _Rule(
+    _StatusRule(
         (COMPLETE, "completionTime"),
         "completionTime",
         lambda status: status.fields.get("completionTime") and not status.has(COMPLETE),
         "cannot set completionTime when there is no Complete=True condition",
     ),
-    _Rule(
+    _StatusRule(
         ("startTime", "completionTime"),
         "completionTime",
-        lambda status: _ends_too_early(status.fields),
+        lambda status: _is_completion_before_start(status.fields),
         "must be equal to or after `startTime`",
     ),
-    _Rule(
+    _StatusRule(
         ("completedIndexes",),
         "completedIndexes",
         lambda status: status.fields.get("completedIndexes") and status.spec.get("completionMode") != "Indexed",
         "cannot set non-empty completedIndexes when non-indexed completion mode",
     ),
-    _Rule(
+    _StatusRule(
         ("failedIndexes",),
         "failedIndexes",
         lambda status: (
@@ -172,35 +182,35 @@ _RULES = (
 
 def validate_status(job: Object, old: Object) -> list[Cause]:
     """Validate a Job's new status against its previous status."""
-    status, before = _Status(job), _Status(old)
+    status, before = _JobStatus(job), _JobStatus(old)
     names = {*status.fields, *before.fields}
     changed = {name for name in names if status.fields.get(name) != before.fields.get(name)}
-    changed |= {kind for kind in _KINDS if status.has(kind) != before.has(kind)}
+    changed |= {kind for kind in _CONDITION_TYPES if status.has(kind) != before.has(kind)}
     causes = [
         _invalid_status(status, rule.at, rule.detail)
-        for rule in _RULES
+        for rule in _STATUS_RULES
         if not changed.isdisjoint(rule.about) and rule.is_broken(status)
     ]
     return (
         causes
         + _validate_required_times(status, changed)
-        + _validate_index(status, changed)
+        + _validate_indexes(status, changed)
         + _validate_no_regression(status, before)
     )
 
 
-def _invalid_status(status: _Status, name: str, detail: str) -> Cause:
+def _invalid_status(status: _JobStatus, name: str, detail: str) -> Cause:
     if name == "conditions":
         return Cause("FieldValueInvalid", f"Invalid value: {detail}", "status.conditions")
     return field.invalid(f"status.{name}", status.fields.get(name), detail)
 
 
-def _ends_too_early(fields: Object) -> bool:
+def _is_completion_before_start(fields: Object) -> bool:
     start, end = fields.get("startTime"), fields.get("completionTime")
     return start is not None and end is not None and parse_time(end) < parse_time(start)
 
 
-def _validate_required_times(status: _Status, changed: set[str]) -> list[Cause]:
+def _validate_required_times(status: _JobStatus, changed: set[str]) -> list[Cause]:
     """Validate that a finished Job has its timestamps. A suspended Job with zero completions needs no startTime."""
     causes = []
     was_idle = status.spec.get("suspend") and status.spec.get("completions") == 0
@@ -208,7 +218,7 @@ def _validate_required_times(status: _Status, changed: set[str]) -> list[Cause]:
         status.is_finished
         and not status.fields.get("startTime")
         and not was_idle
-        and changed & {*FINISHED, "startTime"}
+        and changed & {*FINISHED_CONDITIONS, "startTime"}
     ):
         causes.append(field.required("status.startTime", "startTime is required for finished job"))
     if status.has(COMPLETE) and not status.fields.get("completionTime") and changed & {COMPLETE, "completionTime"}:
@@ -216,7 +226,7 @@ def _validate_required_times(status: _Status, changed: set[str]) -> list[Cause]:
     return causes
 
 
-def _validate_index(status: _Status, changed: set[str]) -> list[Cause]:
+def _validate_indexes(status: _JobStatus, changed: set[str]) -> list[Cause]:
     completions = status.spec.get("completions")
     names = ("completedIndexes", "failedIndexes")
     if completions is None or changed.isdisjoint(names):
@@ -228,14 +238,14 @@ def _validate_index(status: _Status, changed: set[str]) -> list[Cause]:
         except InvalidIndexesError as error:
             if name in changed:
                 causes.append(_invalid_status(status, name, f"error parsing {name}: {error}"))
-    if len(runs) == 2 and (index := _first_shared(*runs)) is not None:
+    if len(runs) == 2 and (index := _first_common_index(*runs)) is not None:
         causes.append(
             _invalid_status(status, "failedIndexes", f"failedIndexes and completedIndexes overlap at index: {index}")
         )
     return causes
 
 
-def _first_shared(left: list[tuple[int, int]], right: list[tuple[int, int]]) -> int | None:
+def _first_common_index(left: list[tuple[int, int]], right: list[tuple[int, int]]) -> int | None:
     """Return the lowest index that is in both sorted lists of intervals, or None."""
     i = j = 0
     while i < len(left) and j < len(right):
@@ -246,14 +256,14 @@ def _first_shared(left: list[tuple[int, int]], right: list[tuple[int, int]]) -> 
     return None
 
 
-def _validate_no_regression(status: _Status, before: _Status) -> list[Cause]:
+def _validate_no_regression(status: _JobStatus, before: _JobStatus) -> list[Cause]:
     """Reject updates that clear a terminal condition, decrease a counter or change a final timestamp."""
     causes = [
         _invalid_status(status, "conditions", f"cannot disable the terminal {kind}=True condition")
         for kind in (FAILED, COMPLETE, FAILURE_TARGET)
         if before.has(kind) and not status.has(kind)
     ]
-    if before.has(SUCCESS) and not status.has(SUCCESS):
+    if before.has(SUCCESS_CRITERIA_MET) and not status.has(SUCCESS_CRITERIA_MET):
         causes.append(_invalid_status(status, "conditions", "cannot disable the SuccessCriteriaMet=True condition"))
     spec = status.spec
     is_elastic = spec.get("completionMode") == "Indexed" and spec.get("completions") == spec.get("parallelism")
@@ -266,7 +276,7 @@ def _validate_no_regression(status: _Status, before: _Status) -> list[Cause]:
     return causes + _validate_start_time(status, before)
 
 
-def _validate_start_time(status: _Status, before: _Status) -> list[Cause]:
+def _validate_start_time(status: _JobStatus, before: _JobStatus) -> list[Cause]:
     """Reject a change of startTime unless the Job is suspended or being resumed."""
     began, now = (one.fields.get("startTime") for one in (before, status))
     resumes = before.has("Suspended") and not status.has("Suspended")

@@ -9,35 +9,40 @@ from kubus.api import names
 from kubus.api.errors import Cause
 
 _LIMIT_TYPES = ("Container", "Pod", "PersistentVolumeClaim")
-_COUNTED = frozenset(
+_OBJECT_COUNT_RESOURCES = frozenset(
     {
         "configmaps", "persistentvolumeclaims", "pods", "replicationcontrollers", "resourcequotas", "secrets",
         "services", "services.loadbalancers", "services.nodeports",
     }
 )  # fmt: skip
-_MEASURED = frozenset(
+_QUANTITY_RESOURCES = frozenset(
     {"cpu", "memory", "ephemeral-storage", "requests.storage"}
     | {f"{kind}.{name}" for kind in ("limits", "requests") for name in ("cpu", "memory", "ephemeral-storage")}
 )
-_HUGE_PAGES = ("hugepages-", "requests.hugepages-", "limits.hugepages-")
+_HUGE_PAGES_PREFIXES = ("hugepages-", "requests.hugepages-", "limits.hugepages-")
 
-Item = dict[str, Any]
+LimitRangeItem = dict[str, Any]
 
 
-def validate_quota(name: str, amount: str, at: str) -> list[Cause]:
+def validate_quota_limit(name: str, amount: str, at: str) -> list[Cause]:
     """Validate one entry in spec.hard of a ResourceQuota."""
-    causes = field.messages(at, name, names.qualified_name(name))
-    if not causes and "/" not in name and name not in _COUNTED | _MEASURED and not name.startswith(_HUGE_PAGES):
+    causes = field.to_causes(at, name, names.qualified_name(name))
+    if (
+        not causes
+        and "/" not in name
+        and name not in _OBJECT_COUNT_RESOURCES | _QUANTITY_RESOURCES
+        and not name.startswith(_HUGE_PAGES_PREFIXES)
+    ):
         causes.append(field.invalid(at, name, "must be a standard resource type or fully qualified"))
         causes.append(field.invalid(at, name, "must be a standard resource for quota"))
     causes += validate_non_negative_quantity(amount, at)
-    is_whole = name in _COUNTED or ("/" in name and "kubernetes.io/" not in name)
-    if is_whole and "storageclass.storage.k8s.io" not in name and not quantities.is_whole(amount):
+    is_whole = name in _OBJECT_COUNT_RESOURCES or ("/" in name and "kubernetes.io/" not in name)
+    if is_whole and "storageclass.storage.k8s.io" not in name and not quantities.is_integer(amount):
         causes.append(field.invalid(at, amount, "must be an integer"))
     return causes
 
 
-def validate_limit(item: Item, at: str) -> list[Cause]:
+def validate_limit_range_item(item: LimitRangeItem, at: str) -> list[Cause]:
     """Validate one item of a LimitRange."""
     kind = item.get("type", "")
     causes = field.required_one_of(f"{at}.type", kind, _LIMIT_TYPES)
@@ -50,13 +55,13 @@ def validate_limit(item: Item, at: str) -> list[Cause]:
         detail = "either minimum or maximum storage value is required, but neither was provided"
         causes.append(field.required(f"{at}.limits", detail))
     for name in sorted({*low, *high, *(item.get("default") or ()), *(item.get("defaultRequest") or ())}):
-        causes += _validate_order(item, name, at)
+        causes += _validate_min_default_max(item, name, at)
     for name, ratio in (item.get("maxLimitRequestRatio") or {}).items():
-        causes += _validate_ratio(item, name, ratio, f"{at}.maxLimitRequestRatio[{name}]")
+        causes += _validate_limit_request_ratio(item, name, ratio, f"{at}.maxLimitRequestRatio[{name}]")
     return causes
 
 
-def _validate_order(item: Item, name: str, at: str) -> list[Cause]:
+def _validate_min_default_max(item: LimitRangeItem, name: str, at: str) -> list[Cause]:
     """Validate that min <= defaultRequest <= default <= max for one resource."""
     low, requested, default, high = (
         (item.get(part) or {}).get(name) for part in ("min", "defaultRequest", "default", "max")
@@ -93,7 +98,7 @@ def _validate_order(item: Item, name: str, at: str) -> list[Cause]:
     return causes
 
 
-def _validate_ratio(item: Item, name: str, ratio: str, at: str) -> list[Cause]:
+def _validate_limit_request_ratio(item: LimitRangeItem, name: str, ratio: str, at: str) -> list[Cause]:
     amount = quantities.amount(ratio)
     if amount < 1:
         return [field.invalid(at, ratio, f"ratio {ratio} is less than 1")]

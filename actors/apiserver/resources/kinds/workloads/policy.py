@@ -3,55 +3,58 @@
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus, validate_condition
-from kubus.actors.apiserver.resources.kinds.workloads.limit_validation import validate_limit, validate_quota
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy, validate_conditions
+from kubus.actors.apiserver.resources.kinds.workloads.limit_validation import (
+    validate_limit_range_item,
+    validate_quota_limit,
+)
 from kubus.actors.apiserver.resources.kinds.workloads.scaling_rules import (
     validate_metric,
+    validate_path_segment_name,
     validate_rules,
-    validate_segment,
 )
 from kubus.actors.apiserver.resources.kinds.workloads.workloads import validate_int_or_percent
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 
-_CONFLICTING = ({"BestEffort", "NotBestEffort"}, {"Terminating", "NotTerminating"})
-_EXISTS_ONLY = frozenset({"CrossNamespacePodAffinity"}).union(
-    *_CONFLICTING
+_CONFLICTING_SCOPES = ({"BestEffort", "NotBestEffort"}, {"Terminating", "NotTerminating"})
+_EXISTS_ONLY_SCOPES = frozenset({"CrossNamespacePodAffinity"}).union(
+    *_CONFLICTING_SCOPES
 )  # scopes that allow only the Exists operator
-_SCOPES = _EXISTS_ONLY | {"PriorityClass", "VolumeAttributesClass"}
-_COMPUTE = frozenset({"cpu", "memory", "limits.cpu", "limits.memory", "requests.cpu", "requests.memory"})
-_OF_PODS = _COMPUTE | {"pods"}
-_COUNTED = {
-    **dict.fromkeys(("Terminating", "NotTerminating", "NotBestEffort", "PriorityClass"), _OF_PODS),
-    "CrossNamespacePodAffinity": _OF_PODS,
+_QUOTA_SCOPES = _EXISTS_ONLY_SCOPES | {"PriorityClass", "VolumeAttributesClass"}
+_COMPUTE_RESOURCES = frozenset({"cpu", "memory", "limits.cpu", "limits.memory", "requests.cpu", "requests.memory"})
+_POD_QUOTA_RESOURCES = _COMPUTE_RESOURCES | {"pods"}
+_RESOURCES_BY_SCOPE = {
+    **dict.fromkeys(("Terminating", "NotTerminating", "NotBestEffort", "PriorityClass"), _POD_QUOTA_RESOURCES),
+    "CrossNamespacePodAffinity": _POD_QUOTA_RESOURCES,
     "BestEffort": frozenset({"pods"}),
     "VolumeAttributesClass": frozenset({"persistentvolumeclaims", "requests.storage"}),
 }
-_STANDARD = _OF_PODS | {
+_STANDARD_QUOTA_RESOURCES = _POD_QUOTA_RESOURCES | {
     "ephemeral-storage", "requests.ephemeral-storage", "limits.ephemeral-storage", "requests.storage", "resourcequotas",
     "services", "replicationcontrollers", "secrets", "persistentvolumeclaims", "configmaps", "services.nodeports",
     "services.loadbalancers",
 }  # fmt: skip
 
 
-def validate_scope(spec: dict[str, Any]) -> list[Cause]:
+def validate_quota_scopes(spec: dict[str, Any]) -> list[Cause]:
     """Validate the scopes and scopeSelector of a ResourceQuota."""
-    hard, scopes = sorted(_STANDARD.intersection(spec.get("hard") or ())), spec.get("scopes") or []
+    hard, scopes = sorted(_STANDARD_QUOTA_RESOURCES.intersection(spec.get("hard") or ())), spec.get("scopes") or []
     at = "spec.scopes"
     causes: list[Cause] = []
-    unsupported, uncounted = _shared_causes(at, scopes)
+    unsupported, uncounted = _build_scope_errors(at, scopes)
     for scope in scopes:
-        if scope not in _SCOPES:
+        if scope not in _QUOTA_SCOPES:
             causes.append(unsupported)
         causes += _validate_scope_resources(scope, hard, uncounted)
-    if _conflict(scopes):
+    if _has_conflicting_scopes(scopes):
         causes.append(field.invalid(at, scopes, "conflicting scopes"))
-    return causes + _validate_selector(spec.get("scopeSelector") or {}, hard)
+    return causes + _validate_scope_selector(spec.get("scopeSelector") or {}, hard)
 
 
-def _shared_causes(at: str, shown: Any) -> tuple[Cause, Cause]:
-    """Build the causes that quote the whole scope list once, because each scope in a long list may need them."""
+def _build_scope_errors(at: str, shown: Any) -> tuple[Cause, Cause]:
+    """Build the errors that quote the whole scope list. They are built once, because every scope may need them."""
     return (
         field.invalid(at, shown, "unsupported scope"),
         field.invalid(at, shown, "unsupported scope applied to resource"),
@@ -59,36 +62,36 @@ def _shared_causes(at: str, shown: Any) -> tuple[Cause, Cause]:
 
 
 def _validate_scope_resources(scope: str, hard: list[str], uncounted: Cause) -> list[Cause]:
-    counted = _COUNTED.get(scope, _STANDARD)
+    counted = _RESOURCES_BY_SCOPE.get(scope, _STANDARD_QUOTA_RESOURCES)
     return [uncounted for name in hard if name not in counted]
 
 
-def _conflict(scopes: list[str]) -> bool:
-    return any(pair <= set(scopes) for pair in _CONFLICTING)
+def _has_conflicting_scopes(scopes: list[str]) -> bool:
+    return any(pair <= set(scopes) for pair in _CONFLICTING_SCOPES)
 
 
-def _validate_selector(selector: dict[str, Any], hard: list[str]) -> list[Cause]:
+def _validate_scope_selector(selector: dict[str, Any], hard: list[str]) -> list[Cause]:
     at, terms = "spec.scopeSelector.matchExpressions", selector.get("matchExpressions") or []
     causes: list[Cause] = []
-    _, uncounted = _shared_causes(at, selector)
+    _, uncounted = _build_scope_errors(at, selector)
     for term in terms:
         scope, operator, values = term.get("scopeName", ""), term.get("operator", ""), term.get("values") or []
-        if scope not in _SCOPES:
+        if scope not in _QUOTA_SCOPES:
             causes.append(field.invalid(f"{at}.scopeName", scope, "unsupported scope"))
         causes += _validate_scope_resources(scope, hard, uncounted)
-        if scope in _EXISTS_ONLY and operator != "Exists":
+        if scope in _EXISTS_ONLY_SCOPES and operator != "Exists":
             detail = "must be 'Exist' when scope is any of ResourceQuotaScopeTerminating, " + (
                 "ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or "
                 "ResourceQuotaScopeCrossNamespacePodAffinity"
             )
             causes.append(field.invalid(f"{at}.operator", operator, detail))
-        causes += _validate_value(operator, values, at)
-    if _conflict([term.get("scopeName", "") for term in terms]):
+        causes += _validate_scope_values(operator, values, at)
+    if _has_conflicting_scopes([term.get("scopeName", "") for term in terms]):
         causes.append(field.invalid(at, selector, "conflicting scopes"))
     return causes
 
 
-def _validate_value(operator: str, values: list[str], at: str) -> list[Cause]:
+def _validate_scope_values(operator: str, values: list[str], at: str) -> list[Cause]:
     if operator in ("In", "NotIn"):
         detail = "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector"
         return [] if values else [field.required(f"{at}.values", detail)]
@@ -101,7 +104,7 @@ def _validate_value(operator: str, values: list[str], at: str) -> list[Cause]:
 HIGHEST_USER_PRIORITY = 1_000_000_000  # higher priorities are reserved for the system
 _SYSTEM_PRIORITIES = {"system-cluster-critical": 2_000_000_000, "system-node-critical": 2_000_001_000}
 _DEFAULT_UTILIZATION_PERCENT = 80
-_SCALE_UP = {
+_DEFAULT_SCALE_UP = {
     "stabilizationWindowSeconds": 0,
     "selectPolicy": "Max",
     "policies": [
@@ -109,10 +112,10 @@ _SCALE_UP = {
         {"type": "Percent", "value": 100, "periodSeconds": 15},
     ],
 }
-_SCALE_DOWN = {"selectPolicy": "Max", "policies": [{"type": "Percent", "value": 100, "periodSeconds": 15}]}
+_DEFAULT_SCALE_DOWN = {"selectPolicy": "Max", "policies": [{"type": "Percent", "value": 100, "periodSeconds": 15}]}
 
 
-class PodDisruptionBudgetStrategy(WithStatus):
+class PodDisruptionBudgetStrategy(StatusSubresourceStrategy):
     finalizers_are_ours = False
     counts = ("currentHealthy", "desiredHealthy", "disruptionsAllowed", "expectedPods")
 
@@ -130,7 +133,7 @@ class PodDisruptionBudgetStrategy(WithStatus):
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         status = obj["status"]
         causes = [cause for name in self.counts for cause in field.non_negative(f"status.{name}", status[name])]
-        return causes + validate_condition(status.get("conditions"), "status.conditions")
+        return causes + validate_conditions(status.get("conditions"), "status.conditions")
 
 
 class PriorityClassStrategy(Strategy):
@@ -165,14 +168,14 @@ class PriorityClassStrategy(Strategy):
         ]
 
 
-class ResourceQuotaStrategy(WithStatus):
+class ResourceQuotaStrategy(StatusSubresourceStrategy):
     tracks_generation = False
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         causes: list[Cause] = []
         for name, amount in ((obj.get("spec") or {}).get("hard") or {}).items():
-            causes += validate_quota(name, amount, f"spec.hard[{name}]")
-        return causes + validate_scope(obj.get("spec") or {})
+            causes += validate_quota_limit(name, amount, f"spec.hard[{name}]")
+        return causes + validate_quota_scopes(obj.get("spec") or {})
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         after, before = (obj.get("spec") or {}).get("scopes"), (old.get("spec") or {}).get("scopes")
@@ -202,11 +205,11 @@ class LimitRangeStrategy(Strategy):
             if kind in seen:
                 causes.append(field.duplicate(f"{at}.type", kind))
             seen.add(kind)
-            causes += validate_limit(item, at)
+            causes += validate_limit_range_item(item, at)
         return causes
 
 
-class HorizontalPodAutoscalerStrategy(WithStatus):
+class HorizontalPodAutoscalerStrategy(StatusSubresourceStrategy):
     """The strategy for autoscaling/v2 HorizontalPodAutoscalers."""
 
     tracks_generation = False
@@ -220,7 +223,7 @@ class HorizontalPodAutoscalerStrategy(WithStatus):
             spec["metrics"] = [{"type": "Resource", "resource": {"name": "cpu", "target": target}}]
         behavior = spec.get("behavior")
         if behavior is not None:
-            for name, rules in (("scaleUp", _SCALE_UP), ("scaleDown", _SCALE_DOWN)):
+            for name, rules in (("scaleUp", _DEFAULT_SCALE_UP), ("scaleDown", _DEFAULT_SCALE_DOWN)):
                 chosen = behavior.setdefault(name, {})
                 for key, value in rules.items():
                     chosen.setdefault(key, value)
@@ -237,7 +240,7 @@ class HorizontalPodAutoscalerStrategy(WithStatus):
             causes.append(field.invalid("spec.maxReplicas", most, "must be greater than or equal to `minReplicas`"))
         target = spec.get("scaleTargetRef") or {}
         for name in ("kind", "name"):
-            causes += validate_segment(target.get(name, ""), f"spec.scaleTargetRef.{name}")
+            causes += validate_path_segment_name(target.get(name, ""), f"spec.scaleTargetRef.{name}")
         for i, metric in enumerate(spec.get("metrics") or ()):
             causes += validate_metric(metric, f"spec.metrics[{i}]")
         for name, rules in (spec.get("behavior") or {}).items():

@@ -8,20 +8,20 @@ from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 
-MAX_WINDOW_S = 3600
+MAX_STABILIZATION_WINDOW_S = 3600
 MAX_PERIOD_S = 1800
-_SOURCES = {
+_METRIC_SOURCES = {
     "ContainerResource": "containerResource", "External": "external", "Object": "object", "Pods": "pods",
     "Resource": "resource",
 }  # fmt: skip
-_TARGETS = ("AverageValue", "Utilization", "Value")
+_TARGET_TYPES = ("AverageValue", "Utilization", "Value")
 
 Object = dict[str, Any]
 
 
-def validate_segment(name: str, path: str, missing: str = "") -> list[Cause]:
+def validate_path_segment_name(name: str, path: str, missing: str = "") -> list[Cause]:
     """Validate a required name that is used as a URL path segment."""
-    return field.messages(path, name, names.path_segment(name)) if name else [field.required(path, missing)]
+    return field.to_causes(path, name, names.path_segment(name)) if name else [field.required(path, missing)]
 
 
 def validate_metric(metric: Object, at: str) -> list[Cause]:
@@ -29,21 +29,21 @@ def validate_metric(metric: Object, at: str) -> list[Cause]:
     kind = metric.get("type", "")
     if not kind:
         return [field.required(f"{at}.type", "must specify a metric source type")]
-    if kind not in _SOURCES:
-        return [field.not_supported(f"{at}.type", kind, _SOURCES)]
-    wanted = _SOURCES[kind]
+    if kind not in _METRIC_SOURCES:
+        return [field.not_supported(f"{at}.type", kind, _METRIC_SOURCES)]
+    wanted = _METRIC_SOURCES[kind]
     causes = [
         field.forbidden(f"{at}.{name}", "must populate the given metric source only")
-        for name in _SOURCES.values()
+        for name in _METRIC_SOURCES.values()
         if name != wanted and metric.get(name) is not None
     ]
     source = metric.get(wanted)
     if source is None:
         return [*causes, field.required(f"{at}.{wanted}", "must populate information for the given metric source")]
-    return causes + _validate_source(wanted, source, f"{at}.{wanted}")
+    return causes + _validate_metric_source(wanted, source, f"{at}.{wanted}")
 
 
-def _validate_source(name: str, source: Object, at: str) -> list[Cause]:
+def _validate_metric_source(name: str, source: Object, at: str) -> list[Cause]:
     target = source.get("target") or {}
     causes: list[Cause] = []
     if name in ("resource", "containerResource"):
@@ -53,12 +53,12 @@ def _validate_source(name: str, source: Object, at: str) -> list[Cause]:
             causes.append(field.required(f"{at}.container", "must specify a container"))
         return causes + _validate_target(target, f"{at}.target") + _validate_resource_target(target, f"{at}.target")
     metric = (source.get("metric") or {}).get("name", "")
-    causes += validate_segment(metric, f"{at}.metric.name", "must specify a metric name")
+    causes += validate_path_segment_name(metric, f"{at}.metric.name", "must specify a metric name")
     causes += validate_label_selector((source.get("metric") or {}).get("selector"), f"{at}.metric.selector")
     if name == "object":
         described = source.get("describedObject") or {}
         for part in ("kind", "name"):
-            causes += validate_segment(described.get(part, ""), f"{at}.describedObject.{part}")
+            causes += validate_path_segment_name(described.get(part, ""), f"{at}.describedObject.{part}")
     causes += _validate_target(target, f"{at}.target")
     value, average = target.get("value"), target.get("averageValue")
     if name == "pods" and average is None:
@@ -80,7 +80,7 @@ def _validate_target(target: Object, at: str) -> list[Cause]:
     kind = target.get("type", "")
     if not kind:
         return [field.required(f"{at}.type", "must specify a metric target type")]
-    causes = field.one_of(f"{at}.type", kind, _TARGETS)
+    causes = field.one_of(f"{at}.type", kind, _TARGET_TYPES)
     for name in ("value", "averageValue"):
         if target.get(name) is not None and quantities.amount(target[name]) <= 0:
             causes.append(field.invalid(f"{at}.{name}", target[name], "must be positive"))
@@ -109,8 +109,8 @@ def validate_rules(rules: Object, at: str) -> list[Cause]:
         causes.append(
             field.invalid(f"{at}.stabilizationWindowSeconds", window, "must be greater than or equal to zero")
         )
-    if window is not None and window > MAX_WINDOW_S:
-        detail = f"must be less than or equal to {MAX_WINDOW_S}"
+    if window is not None and window > MAX_STABILIZATION_WINDOW_S:
+        detail = f"must be less than or equal to {MAX_STABILIZATION_WINDOW_S}"
         causes.append(field.invalid(f"{at}.stabilizationWindowSeconds", window, detail))
     if rules.get("selectPolicy") is not None:
         causes += field.one_of(f"{at}.selectPolicy", rules["selectPolicy"], ("Disabled", "Max", "Min"))

@@ -3,24 +3,24 @@
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
-from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import default_template
+from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import set_template_defaults
 from kubus.actors.apiserver.resources.kinds.pods.pod_spec import validate_template
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import (
     claim_spec_warnings,
     name_warnings,
     template_warnings,
 )
-from kubus.actors.apiserver.resources.kinds.status_strategy import WithStatus
-from kubus.actors.apiserver.resources.kinds.storage.storage import validate_claim
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
+from kubus.actors.apiserver.resources.kinds.storage.storage import validate_pvc_spec
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names, selectors
 from kubus.api.errors import Cause
 
-_HOSTNAMES = "Pod names and hostnames"
-_QUARTER = "25%"
+_NAME_USAGE_TEXT = "Pod names and hostnames"
+_DEFAULT_ROLLING_UPDATE_PERCENT = "25%"
 _SET_BY_STATEFUL_SET = ("hostname", "subdomain")  # the StatefulSet controller sets these on each Pod
-_PERCENT_DIGITS = 9  # bounds the input, because int() rejects thousands of digits
+_MAX_PERCENT_DIGITS = 9  # bounds the input, because int() rejects thousands of digits
 
 
 def validate_selector(spec: dict[str, Any], kind: str) -> list[Cause]:
@@ -58,7 +58,7 @@ def validate_int_or_percent(value: int | str | None, path: str, most_percent: in
     if isinstance(value, int):
         return field.non_negative(path, value)
     number = value.removesuffix("%")
-    if not value.endswith("%") or not number.isascii() or not number.isdigit() or len(number) > _PERCENT_DIGITS:
+    if not value.endswith("%") or not number.isascii() or not number.isdigit() or len(number) > _MAX_PERCENT_DIGITS:
         detail = "a valid percent string must be a numeric string followed by an ending '%'"
         return [field.invalid(path, value, f"{detail} (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')")]
     if most_percent and int(number) > most_percent:
@@ -70,7 +70,7 @@ def _is_zero(value: int | str | None) -> bool:
     return value in (0, "0%", None)
 
 
-class TemplateStrategy(WithStatus):
+class WorkloadStrategy(StatusSubresourceStrategy):
     """The base strategy for workloads with replicas, a Pod template and an immutable selector."""
 
     kind = ""
@@ -86,7 +86,7 @@ class TemplateStrategy(WithStatus):
             spec.setdefault("replicas", 1)
         if self.template_is_value:
             spec.setdefault("template", {}).setdefault("spec", {})
-        default_template(spec.get("template"))
+        set_template_defaults(spec.get("template"))
         self.default_spec(spec)
 
     def default_spec(self, spec: dict[str, Any]) -> None:
@@ -118,7 +118,7 @@ class TemplateStrategy(WithStatus):
         return []
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
-        named = name_warnings(obj["metadata"].get("name", ""), _HOSTNAMES) if self.names_pods else []
+        named = name_warnings(obj["metadata"].get("name", ""), _NAME_USAGE_TEXT) if self.names_pods else []
         return named + template_warnings(obj["spec"].get("template"), "spec.template")
 
     def update_warnings(self, obj: dict[str, Any], old: dict[str, Any]) -> list[str]:
@@ -161,7 +161,7 @@ class TemplateStrategy(WithStatus):
         return causes
 
 
-class DeploymentStrategy(TemplateStrategy):
+class DeploymentStrategy(WorkloadStrategy):
     kind, selector_kind = "ReplicaSet", "deployment"
     collisions_only_grow = True
 
@@ -170,8 +170,8 @@ class DeploymentStrategy(TemplateStrategy):
         strategy.setdefault("type", "RollingUpdate")
         if strategy["type"] == "RollingUpdate":
             rolling = strategy.setdefault("rollingUpdate", {})
-            rolling.setdefault("maxUnavailable", _QUARTER)
-            rolling.setdefault("maxSurge", _QUARTER)
+            rolling.setdefault("maxUnavailable", _DEFAULT_ROLLING_UPDATE_PERCENT)
+            rolling.setdefault("maxSurge", _DEFAULT_ROLLING_UPDATE_PERCENT)
         spec.setdefault("revisionHistoryLimit", 10)
         spec.setdefault("progressDeadlineSeconds", 600)
 
@@ -206,12 +206,12 @@ class DeploymentStrategy(TemplateStrategy):
         return causes
 
 
-class ReplicaSetStrategy(TemplateStrategy):
+class ReplicaSetStrategy(WorkloadStrategy):
     kind, selector_kind = "ReplicaSet", "deployment"
     counts = ("replicas",)
 
 
-class ReplicationControllerStrategy(TemplateStrategy):
+class ReplicationControllerStrategy(WorkloadStrategy):
     kind, selector_kind = "ReplicationController", "replicationcontroller"
     template_is_value = False
     counts = ("replicas",)
@@ -240,7 +240,7 @@ class ReplicationControllerStrategy(TemplateStrategy):
         return []
 
 
-class DaemonSetStrategy(TemplateStrategy):
+class DaemonSetStrategy(WorkloadStrategy):
     kind, selector_kind, scales = "DaemonSet", "daemonset", False
     names_pods = False
     collisions_only_grow = True
@@ -271,7 +271,7 @@ class DaemonSetStrategy(TemplateStrategy):
         return causes
 
 
-class StatefulSetStrategy(TemplateStrategy):
+class StatefulSetStrategy(WorkloadStrategy):
     """The strategy for StatefulSets, whose Pods get stable hostnames and the volumes of volumeClaimTemplates."""
 
     kind, selector_kind = "StatefulSet", "statefulset"
@@ -323,9 +323,9 @@ class StatefulSetStrategy(TemplateStrategy):
             causes += field.one_of(f"spec.persistentVolumeClaimRetentionPolicy.{name}", value, ("Retain", "Delete"))
         causes += field.non_negative("spec.ordinals.start", (spec.get("ordinals") or {}).get("start"))
         if name := spec.get("serviceName"):
-            causes += field.messages("spec.serviceName", name, names.dns_label(name))
+            causes += field.to_causes("spec.serviceName", name, names.dns_label(name))
         for i, claim in enumerate(spec.get("volumeClaimTemplates") or ()):
-            causes += validate_claim(claim["spec"], f"spec.volumeClaimTemplates[{i}].spec")
+            causes += validate_pvc_spec(claim["spec"], f"spec.volumeClaimTemplates[{i}].spec")
         return causes
 
     @staticmethod
@@ -373,7 +373,7 @@ class ControllerRevisionStrategy(Strategy):
 
 class PodTemplateStrategy(Strategy):
     def default(self, obj: dict[str, Any]) -> None:
-        default_template(obj.get("template"))
+        set_template_defaults(obj.get("template"))
 
     def prepare_for_create(self, obj: dict[str, Any]) -> None:
         obj["metadata"]["generation"] = 1

@@ -6,9 +6,13 @@ import orjson
 import yaml
 
 from kubus.actors.apiserver.resources.apply import field_set
-from kubus.actors.apiserver.resources.apply.kind_types import KINDS, of_structural
-from kubus.actors.apiserver.resources.apply.managers import Writer
-from kubus.actors.apiserver.resources.apply.request import apply_configuration, configuration, writable_part
+from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES, merge_type_from_schema
+from kubus.actors.apiserver.resources.apply.managers import FieldManager
+from kubus.actors.apiserver.resources.apply.request import (
+    apply_configuration,
+    decode_configuration,
+    drop_unwritable_fields,
+)
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps, track_create, track_update
 from tests.actors.apiserver.resources.objects import UID, resource
 
@@ -47,12 +51,12 @@ STRUCTURAL = {
         }
     },
 }
-KINDS.add(*WIDGET, of_structural(STRUCTURAL))
-WIDGETS = KINDS.of(*WIDGET)
+MERGE_TYPES.add(*WIDGET, merge_type_from_schema(STRUCTURAL))
+WIDGETS = MERGE_TYPES.of(*WIDGET)
 
 
-def writer(manager: str, now: int = 0, subresource: str = "", api_version: str = "v1") -> Writer:
-    return Writer(manager, api_version, subresource, f"2026-05-01T12:{now // 60:02d}:{now % 60:02d}Z")
+def writer(manager: str, now: int = 0, subresource: str = "", api_version: str = "v1") -> FieldManager:
+    return FieldManager(manager, api_version, subresource, f"2026-05-01T12:{now // 60:02d}:{now % 60:02d}Z")
 
 
 def parsed(text: str | dict[str, Any]) -> dict[str, Any]:
@@ -68,7 +72,7 @@ class Applied:
         self.obj: dict[str, Any] | None = None
         self.now = 0
 
-    def _writer(self, manager: str, subresource: str = "") -> Writer:
+    def _writer(self, manager: str, subresource: str = "") -> FieldManager:
         self.now += 1
         return writer(manager, self.now, subresource, self.api_version)
 
@@ -81,8 +85,8 @@ class Applied:
         self, manager: str, text: str | dict[str, Any], *, force: bool = False, subresource: str = ""
     ) -> dict[str, Any]:
         body = orjson.dumps(self._whole(text))
-        config, _ = configuration(self.api_version, self.kind, body)
-        config = writable_part(self.resource, config, subresource)
+        config, _ = decode_configuration(self.api_version, self.kind, body)
+        config = drop_unwritable_fields(self.resource, config, subresource)
         live = self.obj or {"kind": self.kind, "apiVersion": self.api_version, "metadata": {}}
         self._take(apply_configuration(live, config, self._writer(manager, subresource), force))
         return self.obj or {}
@@ -123,5 +127,5 @@ class Applied:
         wanted = (manager, operation, subresource)
         for entry in self.entries:
             if (entry["manager"], entry["operation"], entry.get("subresource", "")) == wanted:
-                return [field_set.path_text(path) for path in field_set.paths(entry["fieldsV1"])]
+                return [field_set.format_path(path) for path in field_set.member_paths(entry["fieldsV1"])]
         return []

@@ -6,13 +6,13 @@ from hypothesis import strategies as st
 
 from kubus.actors.apiserver.resources.apply import field_set
 from kubus.actors.apiserver.resources.apply.field_set import (
-    EMPTY,
+    EMPTY_SET,
     InvalidFieldsError,
     decode_field_set,
     difference,
+    format_path,
     intersection,
-    path_text,
-    paths,
+    member_paths,
     union,
 )
 
@@ -37,13 +37,13 @@ def simple(node: field_set.Fields) -> field_set.Fields:
 @given(PATHS, PATHS)
 def test_field_set_operations_match_path_sets(a, b):
     one, other = of_paths(a), of_paths(b)
-    assert set(paths(one)) == a
+    assert set(member_paths(one)) == a
     for found, wanted in (
         (union(one, other), a | b),
         (difference(one, other), a - b),
         (intersection(one, other), a & b),
     ):
-        assert set(paths(found)) == wanted
+        assert set(member_paths(found)) == wanted
         assert found == of_paths(wanted), "there is one form of a set"
     assert of_paths(a) == one and of_paths(b) == other, "arguments stay as they are"
 
@@ -64,7 +64,7 @@ def test_decoding_a_canonical_field_set_changes_nothing(a):
 def test_non_canonical_field_set_is_normalized():
     given = {"f:spec": {".": {}}, "f:ports": {'k:{"protocol": "TCP", "port":80}': {}}}
     assert decode_field_set(given) == {"f:spec": {}, "f:ports": {'k:{"port":80,"protocol":"TCP"}': {}}}
-    assert decode_field_set(None) == EMPTY
+    assert decode_field_set(None) == EMPTY_SET
 
 
 @pytest.mark.parametrize("bad", [1, [1], "f:a", {"spec": {}}, {"k:[]": {}}, {"k:{": {}}, {"i:x": {}}, {"f:a": [1]}])
@@ -75,12 +75,12 @@ def test_invalid_fields_v1_is_rejected(bad):
 
 def test_field_paths_are_formatted_for_messages():
     path = ("f:spec", 'k:{"containerPort":80,"protocol":"TCP"}', "f:name")
-    assert path_text(path) == '.spec[containerPort=80,protocol="TCP"].name'
-    assert path_text(("f:finalizers", 'v:"a/b"')) == '.finalizers[="a/b"]'
-    assert path_text(("f:list", "i:3")) == ".list[3]"
+    assert format_path(path) == '.spec[containerPort=80,protocol="TCP"].name'
+    assert format_path(("f:finalizers", 'v:"a/b"')) == '.finalizers[="a/b"]'
+    assert format_path(("f:list", "i:3")) == ".list[3]"
 
 
 @pytest.mark.parametrize("value", ["x", 'say "hi"', "back\\slash", "tab\t", "ü", "\x7f", "", "<&>"])
 def test_key_element_fast_path_matches_slow_path(value):
-    quick = field_set.of_key({"name": value}, ("name",), {})
-    assert quick == field_set.canonical(quick)
+    quick = field_set.key_element({"name": value}, ("name",), {})
+    assert quick == field_set.canonicalize_element(quick)

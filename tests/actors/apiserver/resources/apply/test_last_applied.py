@@ -3,7 +3,7 @@
 import orjson
 import pytest
 
-from kubus.actors.apiserver.resources.apply.request import ANNOTATION
+from kubus.actors.apiserver.resources.apply.request import LAST_APPLIED_ANNOTATION
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.apply.appliers import Applied
 
@@ -15,12 +15,12 @@ def client_side(data: dict[str, str], annotation: str | None = None) -> Applied:
     live = Applied()
     last = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": "x", "annotations": {}}, "data": data}
     text = orjson.dumps(last).decode() if annotation is None else annotation
-    live.create(CLIENT, {"metadata": {"annotations": {ANNOTATION: text}}, "data": data})
+    live.create(CLIENT, {"metadata": {"annotations": {LAST_APPLIED_ANNOTATION: text}}, "data": data})
     return live
 
 
 def annotation(live: Applied) -> dict:
-    return orjson.loads(live.obj["metadata"]["annotations"][ANNOTATION])
+    return orjson.loads(live.obj["metadata"]["annotations"][LAST_APPLIED_ANNOTATION])
 
 
 def test_kubectl_takes_over_without_force():
@@ -59,7 +59,7 @@ def test_invalid_annotation_allows_no_takeover(text):
 def test_oversized_annotation_is_removed():
     live = client_side({"a": "1"})
     live.apply("kubectl", {"data": {"a": "1", "b": "x" * 300_000}})
-    assert ANNOTATION not in live.obj["metadata"].get("annotations", {})
+    assert LAST_APPLIED_ANNOTATION not in live.obj["metadata"].get("annotations", {})
 
 
 def test_annotation_update_is_idempotent():

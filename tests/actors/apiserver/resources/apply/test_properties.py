@@ -6,10 +6,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubus.actors.apiserver.resources.apply import field_set, managers
-from kubus.actors.apiserver.resources.apply.field_set import EMPTY
+from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET
 from kubus.actors.apiserver.resources.apply.server_side import ApplyConflictError, apply
 from kubus.actors.apiserver.resources.apply.tracking import MANAGED_FIELDS, differs_only_in_timestamps, track_update
-from kubus.actors.apiserver.resources.apply.values import fields_of, merge
+from kubus.actors.apiserver.resources.apply.values import merge, to_field_set
 from tests.actors.apiserver.resources.apply.appliers import WIDGET, WIDGETS, writer
 from tests.actors.apiserver.resources.objects import UID
 
@@ -71,18 +71,20 @@ def walk(steps: list) -> dict[str, Any]:
     return live
 
 
-def is_applied(live: dict[str, Any], before: dict[str, Any], config: dict[str, Any], who: managers.Writer) -> None:
+def is_applied(
+    live: dict[str, Any], before: dict[str, Any], config: dict[str, Any], who: managers.FieldManager
+) -> None:
     _, lost = WIDGETS.compare(config, merge(WIDGETS, live, config))
     assert lost is None and merge(WIDGETS, live, config) == live, "the object is as applied"
     again = apply(
-        WIDGETS, live, config, managers.Writer(who.manager, who.api_version, "", "2027-01-01T00:00:00Z"), False
+        WIDGETS, live, config, managers.FieldManager(who.manager, who.api_version, "", "2027-01-01T00:00:00Z"), False
     )
     assert differs_only_in_timestamps(again, live) and again == live, "twice is once"
-    timed_out = field_set.difference(own_fields(before, who), fields_of(WIDGETS, config))
+    timed_out = field_set.difference(own_fields(before, who), to_field_set(WIDGETS, config))
     for entry in live["metadata"].get(MANAGED_FIELDS, ()):
         timed_out = field_set.difference(timed_out, entry["fieldsV1"])
     leaves = leaves_of(timed_out)
-    assert field_set.intersection(fields_of(WIDGETS, live), leaves) == EMPTY, "what nobody owns any more is gone"
+    assert field_set.intersection(to_field_set(WIDGETS, live), leaves) == EMPTY_SET, "what nobody owns any more is gone"
 
 
 def leaves_of(fields: field_set.Fields) -> field_set.Fields:
@@ -91,22 +93,22 @@ def leaves_of(fields: field_set.Fields) -> field_set.Fields:
     for element, node in fields.items():
         if not node:
             found[element] = node
-        elif inner := leaves_of({k: v for k, v in node.items() if k != field_set.SELF}):
+        elif inner := leaves_of({k: v for k, v in node.items() if k != field_set.SELF_ELEMENT}):
             found[element] = inner
     return {k: v for k, v in found.items() if not k.startswith("k:") or v}
 
 
-def own_fields(obj: dict[str, Any], who: managers.Writer) -> field_set.Fields:
+def own_fields(obj: dict[str, Any], who: managers.FieldManager) -> field_set.Fields:
     for entry in obj["metadata"].get(MANAGED_FIELDS, ()):
-        if managers.identity_of(entry) == who.identity(managers.APPLY):
+        if managers.entry_identity(entry) == who.identity(managers.APPLY):
             return entry["fieldsV1"]
-    return EMPTY
+    return EMPTY_SET
 
 
 def check_entries(live: dict[str, Any]) -> None:
     entries = live["metadata"].get(MANAGED_FIELDS, [])
-    assert entries == managers.in_order(entries)
-    assert len({managers.identity_of(entry) for entry in entries}) == len(entries)
+    assert entries == managers.sort_entries(entries)
+    assert len({managers.entry_identity(entry) for entry in entries}) == len(entries)
     assert all(entry["fieldsV1"] for entry in entries)
     assert all(field_set.decode_field_set(entry["fieldsV1"]) == entry["fieldsV1"] for entry in entries)
 
@@ -129,8 +131,8 @@ def test_reverting_an_apply_restores_the_object(steps, parts):
     except ApplyConflictError:
         return
     after = apply(WIDGETS, applied, whole({"metadata": {"name": "x"}}), who, False)
-    owned = EMPTY
+    owned = EMPTY_SET
     for entry in live["metadata"].get(MANAGED_FIELDS, ()):
         owned = field_set.union(owned, entry["fieldsV1"])
-    present = fields_of(WIDGETS, after)
-    assert field_set.difference(field_set.intersection(fields_of(WIDGETS, live), owned), present) == EMPTY
+    present = to_field_set(WIDGETS, after)
+    assert field_set.difference(field_set.intersection(to_field_set(WIDGETS, live), owned), present) == EMPTY_SET

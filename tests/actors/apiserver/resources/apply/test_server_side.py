@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubus.actors.apiserver.resources.apply.request import configuration
+from kubus.actors.apiserver.resources.apply.request import decode_configuration
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.apply.appliers import Applied
 
@@ -234,7 +234,7 @@ def test_quantities_are_compared_by_value():
     ],
 )
 def test_invalid_configuration_is_rejected(body, message):
-    error = refused(configuration, "v1", "Pod", body)
+    error = refused(decode_configuration, "v1", "Pod", body)
     assert (error.code, error.reason) == (400, "BadRequest")
     assert message in error.message
 
@@ -258,23 +258,25 @@ def test_invalid_configuration_is_rejected(body, message):
 )
 def test_values_of_wrong_type_are_rejected(spec, said):
     body = f"{{apiVersion: v1, kind: Pod, metadata: {{name: x, namespace: n}}, spec: {{{spec}}}}}".encode()
-    message = refused(configuration, "v1", "Pod", body).message
+    message = refused(decode_configuration, "v1", "Pod", body).message
     assert message == f"failed to create typed patch object (n/x; /v1, Kind=Pod): .spec{said}"
 
 
 def test_all_type_errors_are_reported_with_truncated_values():
     body = b"{apiVersion: v1, kind: ConfigMap, data: {a: 1, b: 2, c: [" + b"x," * 5000 + b"]}}"
-    message = refused(configuration, "v1", "ConfigMap", body).message
+    message = refused(decode_configuration, "v1", "ConfigMap", body).message
     assert "errors:\n  .data.a: expected string" in message and "\n  .data.b: expected string" in message
     assert len(message) < 2000
 
 
 def test_duplicate_fields_follow_field_validation():
     body = b'{"apiVersion": "v1", "kind": "ConfigMap", "data": {"a": "1", "a": "2"}}'
-    assert configuration("v1", "ConfigMap", body)[1] == ['duplicate field "data.a"']
-    assert configuration("v1", "ConfigMap", body, "Ignore")[1] == []
-    assert "error strict decoding YAML" in refused(configuration, "v1", "ConfigMap", body, "Strict").message
+    assert decode_configuration("v1", "ConfigMap", body)[1] == ['duplicate field "data.a"']
+    assert decode_configuration("v1", "ConfigMap", body, "Ignore")[1] == []
+    assert "error strict decoding YAML" in refused(decode_configuration, "v1", "ConfigMap", body, "Strict").message
 
 
 def test_a_body_may_be_yaml_that_looks_like_json():
-    assert configuration("v1", "ConfigMap", b"{apiVersion: v1, kind: ConfigMap, data: {a: b}}")[0]["data"] == {"a": "b"}
+    assert decode_configuration("v1", "ConfigMap", b"{apiVersion: v1, kind: ConfigMap, data: {a: b}}")[0]["data"] == {
+        "a": "b"
+    }

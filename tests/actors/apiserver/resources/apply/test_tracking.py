@@ -3,7 +3,7 @@
 import pytest
 
 from kubus.actors.apiserver.resources.apply import managers
-from kubus.actors.apiserver.resources.apply.kind_types import KINDS, blank
+from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES, zero_value
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.apply.appliers import Applied
@@ -159,8 +159,8 @@ def test_oldest_update_entries_are_merged():
     for i in range(1, 15):
         live.update(f"m{i:02}", data={**live.obj["data"], f"k{i:02}": "0"})
     names = [entry["manager"] for entry in live.entries]
-    assert names == [managers.ANCIENT, *(f"m{i:02}" for i in range(6, 15))]
-    assert live.owned(managers.ANCIENT, "Update") == [".data", *(f".data.k{i:02}" for i in range(6))]
+    assert names == [managers.ANCIENT_CHANGES_MANAGER, *(f"m{i:02}" for i in range(6, 15))]
+    assert live.owned(managers.ANCIENT_CHANGES_MANAGER, "Update") == [".data", *(f".data.k{i:02}" for i in range(6))]
     assert live.entries[0]["time"] == "2026-05-01T12:00:06Z"
 
 
@@ -192,8 +192,8 @@ def test_creator_owns_fields_that_differ_from_a_blank_object(kind):
     obj = created(kind)
     obj["metadata"] |= {"labels": {"a": "b"}, "finalizers": ["x/y"], "annotations": {}}
     obj["status"] = {"conditions": [{"type": "Ready"}]}
-    of = KINDS.of(obj["apiVersion"], kind)
-    assert of.created(blank(of), obj) == of.compare(blank(of), obj)[0]
-    assert of.created(blank(of), blank(of)) == {}
+    of = MERGE_TYPES.of(obj["apiVersion"], kind)
+    assert of.created(zero_value(of), obj) == of.compare(zero_value(of), obj)[0]
+    assert of.created(zero_value(of), zero_value(of)) == {}
     odd = {**obj, "metadata": {**obj["metadata"], "labels": None}, "status": 1}
-    assert of.created(blank(of), odd) == of.compare(blank(of), odd)[0]
+    assert of.created(zero_value(of), odd) == of.compare(zero_value(of), odd)[0]

@@ -2,10 +2,16 @@
 
 import pytest
 
-from kubus.actors.apiserver.resources.apply.field_set import EMPTY, path_text, paths
-from kubus.actors.apiserver.resources.apply.kind_types import KINDS, of_structural
-from kubus.actors.apiserver.resources.apply.merge_types import DEDUCED, Granular, Items
-from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check, fields_of, merge, remove
+from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET, format_path, member_paths
+from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES, merge_type_from_schema
+from kubus.actors.apiserver.resources.apply.merge_types import DEDUCED_TYPE, AssociativeList, GranularObject
+from kubus.actors.apiserver.resources.apply.values import (
+    InvalidConfigurationError,
+    check_list_keys,
+    merge,
+    remove_fields,
+    to_field_set,
+)
 from tests.actors.apiserver.resources.apply.appliers import STRUCTURAL, WIDGETS
 
 SPEC = WIDGETS.fields["spec"]
@@ -16,7 +22,7 @@ def spec(**parts):
 
 
 def texts(fields) -> list[str]:
-    return [path_text(path) for path in paths(fields or EMPTY)]
+    return [format_path(path) for path in member_paths(fields or EMPTY_SET)]
 
 
 def taken(old, new) -> list[str]:
@@ -28,36 +34,38 @@ def removed(old, new) -> list[str]:
 
 
 def test_built_in_merge_types_match_the_schemas():
-    pod = KINDS.of("v1", "Pod").fields
+    pod = MERGE_TYPES.of("v1", "Pod").fields
     containers = pod["spec"].fields["containers"]
-    assert isinstance(containers, Items) and containers.keys == ("name",)
+    assert isinstance(containers, AssociativeList) and containers.keys == ("name",)
     assert containers.item.fields["ports"].keys == ("containerPort", "protocol")
     assert containers.item.fields["ports"].defaults == {"protocol": "TCP"}
     assert containers.item.fields["command"] is None, "an atomic list is a leaf"
     assert pod["spec"].fields["nodeSelector"] is None, "an atomic map is a leaf"
-    assert isinstance(pod["metadata"].fields["labels"], Granular)
+    assert isinstance(pod["metadata"].fields["labels"], GranularObject)
     assert pod["metadata"].fields["finalizers"].keys == (), "a set"
-    assert KINDS.of("apps/v1", "Deployment").fields["spec"].fields["selector"] is None, "an atomic struct is a leaf"
+    assert MERGE_TYPES.of("apps/v1", "Deployment").fields["spec"].fields["selector"] is None, (
+        "an atomic struct is a leaf"
+    )
 
 
 def test_merge_type_of_unknown_kind_is_deduced():
-    of = KINDS.of("example.com/v1", "Never")
+    of = MERGE_TYPES.of("example.com/v1", "Never")
     assert texts(of.compare({}, {"spec": {"a": {"b": 1}, "l": [1]}})[0]) == [".spec", ".spec.a", ".spec.a.b", ".spec.l"]
 
 
 def test_recursive_schema_has_a_merge_type():
-    definition = KINDS.of("apiextensions.k8s.io/v1", "CustomResourceDefinition")
+    definition = MERGE_TYPES.of("apiextensions.k8s.io/v1", "CustomResourceDefinition")
     version = definition.fields["spec"].fields["versions"]
     assert version is None, "the versions are atomic"
-    assert of_structural({"type": "string"}) is DEDUCED
+    assert merge_type_from_schema({"type": "string"}) is DEDUCED_TYPE
 
 
 def test_list_types_come_from_structural_schemas():
     assert SPEC.fields["whole"] is None and SPEC.fields["plain"] is None
     assert SPEC.fields["ports"].keys == ("port", "protocol") and SPEC.fields["ports"].defaults == {"protocol": "TCP"}
     assert SPEC.fields["tags"].keys == ()
-    assert SPEC.fields["free"].other is DEDUCED and not SPEC.is_open
-    assert of_structural(STRUCTURAL).fields.keys() == {"spec"}
+    assert SPEC.fields["free"].other is DEDUCED_TYPE and not SPEC.is_open
+    assert merge_type_from_schema(STRUCTURAL).fields.keys() == {"spec"}
 
 
 @pytest.mark.parametrize(
@@ -95,12 +103,12 @@ def test_server_set_fields_have_no_owner():
     new = {**old, "metadata": {"name": "b", "uid": "u", "resourceVersion": "2", "labels": {"a": "b"}}}
     assert taken(old, new) == [".metadata.labels", ".metadata.labels.a"]
     assert removed(old, new) == []
-    assert texts(fields_of(WIDGETS, new)) == [".metadata.labels.a"]
+    assert texts(to_field_set(WIDGETS, new)) == [".metadata.labels.a"]
 
 
 def test_field_set_is_computed_from_a_configuration():
     config = spec(size=None, free={}, labels={"a": "b"}, tags=["x"], ports=[{"port": 1, "tags": ["t"]}])
-    assert texts(fields_of(WIDGETS, config)) == [
+    assert texts(to_field_set(WIDGETS, config)) == [
         ".spec.free",
         ".spec.labels.a",
         '.spec.ports[port=1,protocol="TCP"]',
@@ -142,11 +150,11 @@ def test_a_configuration_is_merged_into_the_live_object(live, config, merged):
 
 def test_owned_fields_are_removed():
     value = spec(size=1, labels={"a": "b"}, tags=["x", "y"], ports=[{"port": 1, "name": "n"}])
-    gone = fields_of(WIDGETS, spec(labels={"a": "b"}, tags=["x"]))
-    assert remove(WIDGETS, value, gone) == spec(size=1, tags=["y"], ports=[{"port": 1, "name": "n"}])
+    gone = to_field_set(WIDGETS, spec(labels={"a": "b"}, tags=["x"]))
+    assert remove_fields(WIDGETS, value, gone) == spec(size=1, tags=["y"], ports=[{"port": 1, "name": "n"}])
     name = {"f:spec": {"f:ports": {'k:{"port":1,"protocol":"TCP"}': {"f:name": {}}}}}
-    assert remove(WIDGETS, value, name)["spec"]["ports"] == [{"port": 1}]
-    assert remove(WIDGETS, spec(size=1), {"f:spec": {"f:size": {}}}) is None
+    assert remove_fields(WIDGETS, value, name)["spec"]["ports"] == [{"port": 1}]
+    assert remove_fields(WIDGETS, spec(size=1), {"f:spec": {"f:size": {}}}) is None
 
 
 @pytest.mark.parametrize(
@@ -165,7 +173,7 @@ def test_owned_fields_are_removed():
 )
 def test_unmergeable_lists_are_rejected(config, message):
     with pytest.raises(InvalidConfigurationError) as refused:
-        check(WIDGETS, config)
+        check_list_keys(WIDGETS, config)
     assert str(refused.value) == message
 
 
@@ -173,4 +181,4 @@ def test_an_item_without_its_keys():
     with pytest.raises(
         InvalidConfigurationError, match="element 0: associative list with keys has an element that omits all"
     ):
-        check(KINDS.of("v1", "Pod"), {"spec": {"containers": [{"image": "nginx"}]}})
+        check_list_keys(MERGE_TYPES.of("v1", "Pod"), {"spec": {"containers": [{"image": "nginx"}]}})

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_all
+from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_system_objects
 from kubus.api.cluster_dns import is_own_dns
 from kubus.api.config import ClusterConfig, DnsConfig, NetworkConfig, NodeConfig
 from tests.actors.apiserver.api_harness import Api, with_api
@@ -17,7 +17,7 @@ SERVICES = "/api/v1/namespaces/kube-system/services"
 async def started(api: Api, config: ClusterConfig) -> None:
     """Do what each start of an API server does."""
     api.server.config = config
-    await ensure_all(api.server, api.handler, ("127.0.0.1", 6443))
+    await ensure_system_objects(api.server, api.handler, ("127.0.0.1", 6443))
     await api.server.barrier.fresh()
 
 

@@ -1,13 +1,13 @@
 """Tests for the endpoints of the default/kubernetes Service."""
 
 from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import (
-    OtherServer,
-    changed,
-    hosts_of,
-    others_of,
-    wanted_hosts,
+    PeerApiServer,
+    desired_hosts,
+    endpoint_addresses,
+    peer_api_servers,
+    with_desired_endpoints,
 )
-from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import endpoints
+from kubus.actors.apiserver.resources.bootstrap.kubernetes_service import build_endpoint_objects
 from kubus.api.addresses import Address, address_for_pods
 from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig
 
@@ -16,9 +16,9 @@ def test_other_api_servers_must_be_reachable_from_pods():
     nodes = {f"m{n}": NodeConfig(["apiserver"], address=f"10.0.0.{n}") for n in (1, 2, 3)}
     config = ClusterConfig(nodes, apiserver=ApiServerConfig(port=6444))
     own = Address("10.0.0.2", 6444)
-    assert [each.host for each in others_of(config, "m2", own)] == ["10.0.0.1", "10.0.0.3"]
+    assert [each.host for each in peer_api_servers(config, "m2", own)] == ["10.0.0.1", "10.0.0.3"]
     alone = ClusterConfig({f"m{n}": NodeConfig(["apiserver"]) for n in (1, 2, 3)})
-    assert others_of(alone, "m1", Address("127.0.0.1", 6443)) == []
+    assert peer_api_servers(alone, "m1", Address("127.0.0.1", 6443)) == []
 
 
 def test_api_servers_on_the_loopback_have_addresses_for_the_pods_of_their_machine():
@@ -26,9 +26,9 @@ def test_api_servers_on_the_loopback_have_addresses_for_the_pods_of_their_machin
     config = ClusterConfig(masters | {"w1": NodeConfig(["kubelet", "proxy"])}, apiserver=ApiServerConfig(port=7000))
     own = address_for_pods(config, "m2")
     assert own == Address("10.244.255.253", 6443)
-    assert others_of(config, "m2", own) == [
-        OtherServer("10.244.255.254", Address("127.0.0.1", 7000)),
-        OtherServer("10.244.255.252", Address("127.0.0.1", 7002)),
+    assert peer_api_servers(config, "m2", own) == [
+        PeerApiServer("10.244.255.254", Address("127.0.0.1", 7000)),
+        PeerApiServer("10.244.255.252", Address("127.0.0.1", 7002)),
     ]
     simulated = NodeConfig(["kubelet", "proxy"], runtime="simulated")
     assert address_for_pods(ClusterConfig(masters | {"w1": simulated}), "m1") is None
@@ -37,23 +37,27 @@ def test_api_servers_on_the_loopback_have_addresses_for_the_pods_of_their_machin
 
 
 def test_only_changed_endpoints_are_written():
-    for before, after in zip(endpoints(["10.0.0.1"], 6444), endpoints(["10.0.0.1", "10.0.0.2"], 6444), strict=True):
+    for before, after in zip(
+        build_endpoint_objects(["10.0.0.1"], 6444), build_endpoint_objects(["10.0.0.1", "10.0.0.2"], 6444), strict=True
+    ):
         stored = {**before, "metadata": {**before["metadata"], "resourceVersion": "7"}}
-        assert changed(stored, before) is None
-        update = changed(stored, after)
+        assert with_desired_endpoints(stored, before) is None
+        update = with_desired_endpoints(stored, after)
         assert update is not None and update["metadata"]["resourceVersion"] == "7"
-        assert "10.0.0.2" in str(update) and changed(update, after) is None
+        assert "10.0.0.2" in str(update) and with_desired_endpoints(update, after) is None
 
 
 def test_hosts_are_read_from_both_kinds_of_endpoints():
-    assert [hosts_of(each) for each in endpoints(["10.0.0.1", "10.0.0.2"], 6444)] == [{"10.0.0.1", "10.0.0.2"}] * 2
-    assert hosts_of({}) == hosts_of({"subsets": [{}], "endpoints": None}) == set()
+    assert [endpoint_addresses(each) for each in build_endpoint_objects(["10.0.0.1", "10.0.0.2"], 6444)] == [
+        {"10.0.0.1", "10.0.0.2"}
+    ] * 2
+    assert endpoint_addresses({}) == endpoint_addresses({"subsets": [{}], "endpoints": None}) == set()
 
 
 def test_an_api_server_adds_only_itself_and_removes_dead_ones():
-    assert wanted_hosts({"b", "dead"}, {"b", "stopping"}, "a", is_leaving=False) == ["a", "b"]
+    assert desired_hosts({"b", "dead"}, {"b", "stopping"}, "a", is_leaving=False) == ["a", "b"]
 
 
 def test_a_stopping_api_server_removes_itself_unless_it_is_the_last():
-    assert wanted_hosts({"a", "b"}, {"b"}, "a", is_leaving=True) == ["b"]
-    assert wanted_hosts({"a"}, {"b"}, "a", is_leaving=True) == ["a"]
+    assert desired_hosts({"a", "b"}, {"b"}, "a", is_leaving=True) == ["b"]
+    assert desired_hosts({"a"}, {"b"}, "a", is_leaving=True) == ["a"]

@@ -10,13 +10,13 @@ from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.actors.apiserver.resources.bootstrap import policy, rbac_reconciliation
 from kubus.actors.apiserver.resources.bootstrap.controller_roles import CONTROLLER_ROLES
 from kubus.actors.apiserver.resources.bootstrap.policy import (
-    CONTROLLER_MANAGER,
-    DNS,
-    METRICS_READER,
-    OWN_ROLES,
-    PROXY,
+    CONTROLLER_MANAGER_ROLE,
+    DNS_ROLE,
+    KUBUS_ROLES,
+    METRICS_READER_ROLE,
+    PROXY_ROLE,
 )
-from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_all
+from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_system_objects
 from kubus.actors.apiserver.resources.bootstrap.system_roles import SYSTEM_ROLES
 from tests.actors.apiserver.api_harness import with_api
 
@@ -48,12 +48,18 @@ def allowed(rules: list[dict]) -> dict[str, str]:
 
 
 def made(*kinds: str) -> dict[str, dict]:
-    return {full_name(obj): obj for obj in policy.objects() if obj["kind"] in kinds}
+    return {full_name(obj): obj for obj in policy.default_roles_and_bindings() if obj["kind"] in kinds}
 
 
 def test_roles_are_kubernetes_own():
     found = {name: allowed(role["rules"]) for name, role in made("Role", "ClusterRole").items()}
-    assert set(found) - set(FACTS["roles"]) == {*PEOPLE, CONTROLLER_MANAGER, DNS, METRICS_READER, PROXY}
+    assert set(found) - set(FACTS["roles"]) == {
+        *PEOPLE,
+        CONTROLLER_MANAGER_ROLE,
+        DNS_ROLE,
+        METRICS_READER_ROLE,
+        PROXY_ROLE,
+    }
     for name, facts in FACTS["roles"].items():
         assert found[name] == facts, name
 
@@ -66,9 +72,9 @@ def test_bindings_are_kubernetes_own():
         ]
         found[name] = ", ".join([f"{binding['roleRef']['kind']} {binding['roleRef']['name']}", *subjects])
     own = {
-        CONTROLLER_MANAGER: f"ClusterRole {CONTROLLER_MANAGER}, User system:kube-controller-manager",
-        DNS: f"ClusterRole {DNS}, User system:kube-dns",
-        PROXY: f"ClusterRole {PROXY}, User system:kube-proxy",
+        CONTROLLER_MANAGER_ROLE: f"ClusterRole {CONTROLLER_MANAGER_ROLE}, User system:kube-controller-manager",
+        DNS_ROLE: f"ClusterRole {DNS_ROLE}, User system:kube-dns",
+        PROXY_ROLE: f"ClusterRole {PROXY_ROLE}, User system:kube-proxy",
     }
     assert found == FACTS["bindings"] | own
 
@@ -88,7 +94,7 @@ def test_our_controllers_may_no_more_than_kubernetes_together():
     held = [rule for rules in CONTROLLER_ROLES.values() for rule in rules] + SYSTEM_ROLES[
         "system:kube-controller-manager"
     ]
-    beyond = uncovered_permissions(compile_rules(OWN_ROLES[CONTROLLER_MANAGER]), compile_rules(held))
+    beyond = uncovered_permissions(compile_rules(KUBUS_ROLES[CONTROLLER_MANAGER_ROLE]), compile_rules(held))
     assert allowed(beyond) == {
         "nodes": "create",
         "pods/eviction": "create",
@@ -105,39 +111,43 @@ ROLE = made("ClusterRole")["system:kube-dns"]
 BINDING = made("ClusterRoleBinding")["system:kube-dns"]
 VIEW = made("ClusterRole")["view"]
 MORE = {"verbs": ["get"], "apiGroups": [""], "resources": ["secrets"]}
-SOMEBODY = {"kind": "User", "apiGroup": policy.GROUP, "name": "somebody"}
+SOMEBODY = {"kind": "User", "apiGroup": policy.RBAC_GROUP, "name": "somebody"}
 
 
 def test_up_to_date_policy_is_not_rewritten():
-    for obj in policy.objects():
-        assert rbac_reconciliation.reconciled(obj, obj) is None, full_name(obj)
+    for obj in policy.default_roles_and_bindings():
+        assert rbac_reconciliation.reconcile_rbac_object(obj, obj) is None, full_name(obj)
 
 
 def test_reconciliation_adds_missing_parts_and_removes_none():
-    found = rbac_reconciliation.reconciled(changed(ROLE, rules=[MORE]), ROLE)
+    found = rbac_reconciliation.reconcile_rbac_object(changed(ROLE, rules=[MORE]), ROLE)
     assert found is not None and allowed(found["rules"]) == allowed([MORE, *ROLE["rules"]])
-    found = rbac_reconciliation.reconciled(changed(BINDING, subjects=[SOMEBODY]), BINDING)
+    found = rbac_reconciliation.reconcile_rbac_object(changed(BINDING, subjects=[SOMEBODY]), BINDING)
     assert found is not None and found["subjects"] == [SOMEBODY, *BINDING["subjects"]]
     selector = {"matchLabels": {"mine": "yes"}}
-    found = rbac_reconciliation.reconciled(changed(VIEW, aggregationRule={"clusterRoleSelectors": [selector]}), VIEW)
+    found = rbac_reconciliation.reconcile_rbac_object(
+        changed(VIEW, aggregationRule={"clusterRoleSelectors": [selector]}), VIEW
+    )
     assert found is not None and found["aggregationRule"]["clusterRoleSelectors"][0] == selector
     assert found["aggregationRule"]["clusterRoleSelectors"][1:] == VIEW["aggregationRule"]["clusterRoleSelectors"]
-    found = rbac_reconciliation.reconciled(changed(VIEW, metadata={"name": "view", "labels": {"a": "b"}}), VIEW)
+    found = rbac_reconciliation.reconcile_rbac_object(
+        changed(VIEW, metadata={"name": "view", "labels": {"a": "b"}}), VIEW
+    )
     assert found is not None and found["metadata"]["labels"] == {"a": "b"} | VIEW["metadata"]["labels"]
 
 
 def test_autoupdate_false_disables_reconciliation():
-    metadata = {"name": "system:kube-dns", "annotations": {policy.AUTOUPDATE: "false"}}
-    assert rbac_reconciliation.reconciled(changed(ROLE, rules=[], metadata=metadata), ROLE) is None
+    metadata = {"name": "system:kube-dns", "annotations": {policy.AUTOUPDATE_ANNOTATION: "false"}}
+    assert rbac_reconciliation.reconcile_rbac_object(changed(ROLE, rules=[], metadata=metadata), ROLE) is None
 
 
 def old_binding(name: str, group: str, **metadata) -> dict:
     """As versions before this one made it."""
-    marks = {"labels": policy.BOOTSTRAPPING, "annotations": {policy.AUTOUPDATE: "true"}} | metadata
+    marks = {"labels": policy.BOOTSTRAP_LABELS, "annotations": {policy.AUTOUPDATE_ANNOTATION: "true"}} | metadata
     return {
         "kind": "ClusterRoleBinding", "apiVersion": policy.API_VERSION, "metadata": {"name": name, **marks},
-        "roleRef": {"apiGroup": policy.GROUP, "kind": "ClusterRole", "name": name},
-        "subjects": [{"kind": "Group", "apiGroup": policy.GROUP, "name": group}],
+        "roleRef": {"apiGroup": policy.RBAC_GROUP, "kind": "ClusterRole", "name": name},
+        "subjects": [{"kind": "Group", "apiGroup": policy.RBAC_GROUP, "name": group}],
     }  # fmt: skip
 
 
@@ -145,23 +155,27 @@ def old_binding(name: str, group: str, **metadata) -> dict:
 async def test_bootstrap_tokens_have_no_default_bindings(api):
     may = Attributes("create", "certificates.k8s.io", "certificatesigningrequests", "nodeclient")
     assert not api.server.authorizer.allows(BOOTSTRAPPER, may)
-    for name, group in rbac_reconciliation.RETIRED.items():
+    for name, group in rbac_reconciliation.OBSOLETE_BINDINGS.items():
         await api.must("POST", f"{RBAC}/clusterrolebindings", old_binding(name, group))
     await api.server.barrier.fresh()
     assert api.server.authorizer.allows(BOOTSTRAPPER, may)
-    await ensure_all(api.server, api.handler, ("127.0.0.1", 6443))
+    await ensure_system_objects(api.server, api.handler, ("127.0.0.1", 6443))
     await api.server.barrier.fresh()
     assert not api.server.authorizer.allows(BOOTSTRAPPER, may)
-    for name in rbac_reconciliation.RETIRED:
+    for name in rbac_reconciliation.OBSOLETE_BINDINGS:
         assert (await api.get(f"{RBAC}/clusterrolebindings/{name}"))[0] == 404
 
 
 @pytest.mark.parametrize(
-    "changes", [{"labels": {}}, {"annotations": {policy.AUTOUPDATE: "false"}}], ids=["another's", "kept on purpose"]
+    "changes",
+    [{"labels": {}}, {"annotations": {policy.AUTOUPDATE_ANNOTATION: "false"}}],
+    ids=["another's", "kept on purpose"],
 )
 def test_customized_retired_bindings_are_kept(changes):
-    assert rbac_reconciliation.is_retired(old_binding("system:node-bootstrapper", "system:bootstrappers"))
-    assert not rbac_reconciliation.is_retired(
+    assert rbac_reconciliation.is_obsolete_binding(old_binding("system:node-bootstrapper", "system:bootstrappers"))
+    assert not rbac_reconciliation.is_obsolete_binding(
         old_binding("system:node-bootstrapper", "system:bootstrappers", **changes)
     )
-    assert not rbac_reconciliation.is_retired(old_binding("system:node-bootstrapper", "system:bootstrappers:mine"))
+    assert not rbac_reconciliation.is_obsolete_binding(
+        old_binding("system:node-bootstrapper", "system:bootstrappers:mine")
+    )
