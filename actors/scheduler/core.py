@@ -34,8 +34,7 @@ from kubus.actors.scheduler.decisions import (
 from kubus.actors.scheduler.devices.requests import AllocationError
 from kubus.actors.scheduler.diagnosis import Diagnosis, diagnose
 from kubus.actors.scheduler.filters import ALL_FILTERS, node_resources_fit
-from kubus.actors.scheduler.plan import NOWHERE
-from kubus.actors.scheduler.plans import Plans
+from kubus.actors.scheduler.plans import NOWHERE, Plans
 from kubus.actors.scheduler.pod_info.requirements import Requirements, compile_requirements, signature
 from kubus.actors.scheduler.preemption.budgets import Budgets
 from kubus.actors.scheduler.preemption.candidates import suitable_nodes

@@ -7,10 +7,142 @@ from collections import OrderedDict
 from collections.abc import Iterator
 from random import Random
 
-from kubus.actors.scheduler.cache.arrays import NodeArrays
+import numpy as np
+
+from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
 from kubus.actors.scheduler.diagnosis import Diagnosis, diagnose
-from kubus.actors.scheduler.plan import NOWHERE, Plan, fits_row
+from kubus.actors.scheduler.filters import NODE_FILTERS, POD_FILTERS, USAGE_FILTERS
 from kubus.actors.scheduler.pod_info.requirements import Requirements
+from kubus.actors.scheduler.scores import NODE_SCORES, NORMALIZED_SCORES, POD_SCORES, USAGE_SCORES
+
+NOWHERE = -1  # result if no node is feasible, and the rank of an infeasible node
+FEW_ROWS = 12  # up to this many stale rows, scalar updates are faster than array operations
+
+
+class Plan:
+    """The feasibility and score of every node for one set of Pod requirements."""
+
+    def __init__(self, arrays: NodeArrays, requirements: Requirements) -> None:
+        self.requirements = requirements
+        self._arrays = arrays
+        self._node_position = NOWHERE
+        self._usage_position = NOWHERE
+        self._rebuild()
+
+    def choose(self, random: Random) -> int:
+        """Return the row of the best node, breaking ties randomly, or NOWHERE if no node passes the filters."""
+        self._refresh()
+        ranked = self._ranked_among_pods() if self._pods_matter() else self._ranked
+        if not ranked.size:
+            return NOWHERE
+        best = ranked.max()
+        if best == NOWHERE:
+            return NOWHERE
+        equals = (ranked == best).nonzero()[0]
+        return int(equals[0] if len(equals) == 1 else equals[random.randrange(len(equals))])
+
+    def ranks(self) -> np.ndarray:
+        """Return the total score of each row, NOWHERE for rows that cannot take the pod."""
+        self._refresh()
+        return self._ranked_among_pods() if self._pods_matter() else self._ranked
+
+    def _pods_matter(self) -> bool:
+        pods = self._arrays.pods
+        return self.requirements.depends_on_pods or bool(pods.anti_owners or pods.weight_owners)
+
+    def _refresh(self) -> None:
+        arrays = self._arrays
+        if self._node_position != arrays.node_changes.position:
+            self._rebuild()
+            return
+        position = arrays.usage_changes.position
+        if position == self._usage_position:
+            return
+        stale = arrays.usage_changes.since(self._usage_position)
+        self._usage_position = position
+        if stale is None:
+            self._refresh_usage(arrays.all_rows)
+        elif len(stale) > FEW_ROWS:
+            self._refresh_usage(np.array(stale))
+        else:
+            for row in stale:
+                self._refresh_row(row)
+
+    def _rebuild(self) -> None:
+        arrays, rows, requirements = self._arrays, self._arrays.all_rows, self.requirements
+        self._passes_node_filters = arrays.valid[rows].copy()
+        for node_filter in NODE_FILTERS:
+            self._passes_node_filters &= node_filter.passes(arrays, requirements, rows)
+        self._fixed = np.zeros(arrays.size, dtype=np.int64)
+        for score in NODE_SCORES:
+            self._fixed += score.WEIGHT * score.score(arrays, requirements, rows)
+        self._raw = [score.score(arrays, requirements, rows) for score in NORMALIZED_SCORES]
+        self._flat = not any(raw.any() for raw in self._raw)
+        self._feasible = self._passes_node_filters.copy()
+        self._usage = np.zeros(arrays.size, dtype=np.int64)
+        self._ranked = np.full(arrays.size, NOWHERE, dtype=np.int64)
+        self._node_scores = self._normalized(self._feasible)
+        self._refresh_usage(rows)
+        self._node_position = arrays.node_changes.position
+        self._usage_position = arrays.usage_changes.position
+
+    def _refresh_usage(self, rows: Rows) -> None:
+        arrays, requirements = self._arrays, self.requirements
+        feasible = self._passes_node_filters[rows]
+        for usage_filter in USAGE_FILTERS:
+            feasible = feasible & usage_filter.passes(arrays, requirements, rows)
+        usage = sum(score.WEIGHT * score.score(arrays, requirements, rows) for score in USAGE_SCORES)
+        self._usage[rows] = usage
+        if not self._flat and (self._feasible[rows] != feasible).any():
+            self._feasible[rows] = feasible
+            self._node_scores = self._normalized(self._feasible)
+            rows = arrays.all_rows
+            usage, feasible = self._usage, self._feasible
+        else:
+            self._feasible[rows] = feasible
+        self._ranked[rows] = np.where(feasible, usage + self._node_scores[rows], NOWHERE)
+
+    def _refresh_row(self, row: int) -> None:
+        arrays, requirements = self._arrays, self.requirements
+        feasible, usage = self._passes_node_filters.item(row), 0
+        for usage_filter in USAGE_FILTERS:
+            feasible = feasible and usage_filter.passes_row(arrays, requirements, row)
+        for score in USAGE_SCORES:
+            usage += score.WEIGHT * score.score_row(arrays, requirements, row)
+        if not self._flat and self._feasible.item(row) != feasible:
+            self._refresh_usage(arrays.all_rows)
+            return
+        self._usage[row] = usage
+        self._feasible[row] = feasible
+        self._ranked[row] = usage + self._node_scores.item(row) if feasible else NOWHERE
+
+    def _normalized(self, feasible: np.ndarray) -> np.ndarray:
+        """Return the sum of the scores that depend only on Node objects, normalized over the feasible nodes."""
+        total = self._fixed.copy()
+        for score, raw in zip(NORMALIZED_SCORES, self._raw, strict=True):
+            total += score.WEIGHT * score.normalize(raw, feasible)
+        return total
+
+    def _ranked_among_pods(self) -> np.ndarray:
+        arrays, requirements, rows = self._arrays, self.requirements, self._arrays.all_rows
+        feasible = self._feasible.copy()
+        for pod_filter in POD_FILTERS:
+            if pod_filter.concerns(arrays, requirements):
+                feasible &= pod_filter.passes(arrays, requirements, rows)
+        total = self._usage + (self._node_scores if self._flat else self._normalized(feasible))
+        for score in POD_SCORES:
+            if score.concerns(arrays, requirements):
+                total += score.WEIGHT * score.normalize(score.score(arrays, requirements, rows), feasible)
+        return np.where(feasible, total, NOWHERE)
+
+
+def fits_row(arrays: NodeArrays, requirements: Requirements, row: int) -> bool:
+    """Return whether the node in `row` passes all filters for the Pod."""
+    rows = np.array([row])
+    return bool(arrays.valid[row]) and all(
+        f.passes(arrays, requirements, rows)[0] for f in (*NODE_FILTERS, *USAGE_FILTERS, *POD_FILTERS)
+    )
+
 
 MAX_PLANS = 128  # size of the LRU cache of plans
 NOMINATED_RANK = 1 << 40  # rank of a Pod's nominated node, above any score

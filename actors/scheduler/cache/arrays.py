@@ -11,13 +11,42 @@ from typing import Any, TypeVar
 
 import numpy as np
 
-from kubus.actors.scheduler.cache.changes import ChangeLog
 from kubus.actors.scheduler.cache.host_ports import HostPorts
 from kubus.actors.scheduler.cache.labels import LabelColumns
 from kubus.actors.scheduler.cache.node_info import NodeInfo, Taint
 from kubus.actors.scheduler.cache.node_volumes import NodeVolumes
 from kubus.actors.scheduler.cache.pod_index import PodIndex
 from kubus.actors.scheduler.pod_info.requirements import Requirements
+
+LOG_ROWS = 8192  # entries kept; beyond this, recomputing all rows is cheaper than replaying the log
+
+
+class ChangeLog:
+    """An append-only log of row numbers that discards its oldest entries."""
+
+    def __init__(self, limit: int = LOG_ROWS) -> None:
+        self._limit = limit
+        self._start = 0
+        self._rows: list[int] = []
+
+    @property
+    def position(self) -> int:
+        return self._start + len(self._rows)
+
+    def mark(self, row: int) -> None:
+        self._rows.append(row)
+        if len(self._rows) > 2 * self._limit:
+            self._start += self._limit
+            del self._rows[: self._limit]
+
+    def since(self, position: int) -> list[int] | None:
+        """Return the distinct rows changed since `position`, or None if those entries were discarded."""
+        if position < self._start:
+            return None
+        rows = self._rows[position - self._start :]
+        return rows if len(rows) < 2 else list(dict.fromkeys(rows))
+
+
 
 CPU, MEMORY, EPHEMERAL_STORAGE, PODS = range(4)
 FIXED_RESOURCES = ("cpu", "memory", "ephemeral-storage", "pods")

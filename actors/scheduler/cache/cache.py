@@ -9,8 +9,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
-from kubus.actors.scheduler.cache.arrays import NodeArrays
-from kubus.actors.scheduler.cache.changes import ChangeLog
+from kubus.actors.scheduler.cache.arrays import ChangeLog, NodeArrays
 from kubus.actors.scheduler.cache.node_info import NodeInfo
 from kubus.actors.scheduler.cache.node_volumes import Volume
 from kubus.actors.scheduler.pod_info.requirements import Requirements

@@ -9,7 +9,7 @@ from kubus.actors.scheduler.claims.extended_resources import ExtendedResources
 from kubus.actors.scheduler.claims.volumes import with_node_affinity
 from kubus.actors.scheduler.devices.allocator import Allocated, Attempt
 from kubus.actors.scheduler.devices.requests import AllocationError
-from kubus.actors.scheduler.plan import NOWHERE
+from kubus.actors.scheduler.plans import NOWHERE
 from kubus.api.objects.node_selector import matches_selector
 
 NOT_ENOUGH = "cannot allocate all claims"

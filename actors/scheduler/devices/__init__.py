@@ -5,7 +5,6 @@
     in_use        devices that are already allocated
     capacity      consumable capacity; `constraints` has matchAttribute and distinctAttribute
     search        the backtracking search; `tentative` holds its provisional choices
-    results       builds the AllocationResult
     allocator     the entry point
 
 The behavior follows dynamic-resource-allocation/structured in Kubernetes.

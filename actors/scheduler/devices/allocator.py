@@ -1,18 +1,109 @@
 """The device allocator, which tries to allocate all ResourceClaims of a Pod on one node at a time."""
 
-from collections.abc import Sequence
+import uuid
+from collections.abc import Iterator, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
-from kubus.actors.scheduler.devices import requests, results
+from kubus.actors.scheduler.devices import requests
 from kubus.actors.scheduler.devices.device_classes import DeviceClasses
 from kubus.actors.scheduler.devices.in_use import DevicesInUse
 from kubus.actors.scheduler.devices.pools import Pools
 from kubus.actors.scheduler.devices.requests import PendingClaim
 from kubus.actors.scheduler.devices.search import Search
-from kubus.actors.scheduler.devices.tentative import FreeCounters, TentativeAllocations
+from kubus.actors.scheduler.devices.tentative import ChosenDevice, FreeCounters, TentativeAllocations
+
+MAX_ALTERNATIVES = 8  # of a request
 
 Object = dict[str, Any]
+
+
+def allocation(claim: PendingClaim, chosen: Sequence[ChosenDevice], node: str, random: Random) -> Object:
+    devices: Object = {"results": [_result(one, random) for one in chosen]}
+    if config := [*_class_configs(claim, chosen), *_claim_configs(claim, chosen)]:
+        devices["config"] = config
+    made: Object = {"devices": devices}
+    if selector := _node_selector(chosen, node):
+        made["nodeSelector"] = selector
+    return made
+
+
+def preference(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> int:
+    """Return a score for the `firstAvailable` alternatives that were chosen. Earlier alternatives score higher."""
+    names = {one.wanted.name for one in chosen}
+    return sum(
+        MAX_ALTERNATIVES - i
+        for alternatives in claim.requests
+        for i, wanted in enumerate(alternatives)
+        if wanted.name in names and wanted.name != wanted.request
+    )
+
+
+def best_preference(claim: PendingClaim) -> int:
+    return sum(MAX_ALTERNATIVES for alternatives in claim.requests if alternatives[0].name != alternatives[0].request)
+
+
+def _result(chosen: ChosenDevice, random: Random) -> Object:
+    wanted, device = chosen.wanted, chosen.device
+    result: Object = {
+        "request": wanted.name,
+        "driver": device.id.driver,
+        "pool": device.id.pool,
+        "device": device.id.name,
+    }
+    if wanted.is_admin:
+        result["adminAccess"] = True
+    if wanted.tolerations:
+        result["tolerations"] = list(wanted.tolerations)
+    if device.is_shared:
+        result["shareID"] = str(uuid.UUID(int=random.getrandbits(128), version=4))
+    if chosen.consumed:
+        result["consumedCapacity"] = chosen.consumed
+    conditions = {name: device.spec.get(name) for name in ("bindingConditions", "bindingFailureConditions")}
+    return result | {name: value for name, value in conditions.items() if value}
+
+
+def _class_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Iterator[Object]:
+    """Yield each DeviceClass's configuration once, with the requests that it applies to."""
+    requests: dict[str, dict[str, None]] = {}
+    classes = {}
+    for one in chosen:
+        name = one.wanted.device_class["metadata"]["name"]
+        classes[name] = one.wanted.device_class
+        requests.setdefault(name, {})[one.wanted.name] = None
+    for name, device_class in classes.items():
+        for config in device_class["spec"].get("config") or ():
+            yield _config("FromClass", config, list(requests[name]), claim)
+
+
+def _claim_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Iterator[Object]:
+    """Yield the claim's own configuration, except entries for alternatives that were not chosen."""
+    served = {name for one in chosen for name in (one.wanted.name, one.wanted.request)}
+    for config in (claim.obj["spec"].get("devices") or {}).get("config") or ():
+        requests = config.get("requests") or []
+        if not requests or not served.isdisjoint(requests):
+            yield _config("FromClaim", config, requests, claim)
+
+
+def _config(source: str, config: Object, requests: list[str], claim: PendingClaim) -> Object:
+    is_for_all = len(requests) == len(claim.requests)
+    made = {"source": source, **{name: value for name, value in config.items() if name != "requests"}}
+    return made | ({"requests": requests} if requests and not is_for_all else {})
+
+
+def _node_selector(chosen: Sequence[ChosenDevice], node: str) -> Object | None:
+    """Return a selector for the nodes that can access all chosen devices, or None if every node can."""
+    term: dict[str, list[Object]] = {"matchFields": [], "matchExpressions": []}
+    for one in chosen:
+        place = one.device.place
+        if place.get("nodeName") or one.device.spec.get("bindsToNode"):
+            named = {"key": "metadata.name", "operator": "In", "values": [node]}
+            return {"nodeSelectorTerms": [{"matchFields": [named]}]}
+        for required in (place.get("nodeSelector") or {}).get("nodeSelectorTerms") or ():
+            for kind, known in term.items():
+                known += [item for item in required.get(kind) or () if item not in known]
+    term = {kind: known for kind, known in term.items() if known}
+    return {"nodeSelectorTerms": [term]} if term else None
 
 
 class Allocated(NamedTuple):
@@ -43,7 +134,7 @@ class Attempt:
         self._claims = claims
         self._free = FreeCounters(allocator.in_use)
         self._hopeless: set[tuple[int, ...]] = set()
-        self.best_preference = sum(map(results.best_preference, claims))
+        self.best_preference = sum(map(best_preference, claims))
 
     def on(self, node: Object, random: Random) -> Allocated | None:
         """Allocate devices for all claims on a node, or return None if there are not enough. Raises AllocationError."""
@@ -58,6 +149,6 @@ class Attempt:
         served = list(zip(self._claims, chosen, strict=True))
         name = node["metadata"]["name"]
         return Allocated(
-            {claim.key: results.allocation(claim, devices, name, random) for claim, devices in served},
-            sum(results.preference(claim, devices) for claim, devices in served),
+            {claim.key: allocation(claim, devices, name, random) for claim, devices in served},
+            sum(preference(claim, devices) for claim, devices in served),
         )

@@ -1,10 +1,8 @@
 """Preemption, which deletes lower-priority Pods (victims) to make space for a Pod that fits on no node.
 
     nominations      capacity reserved for preempting Pods while their victims terminate
-    lower_priority   per-node requests of the Pods below a priority
     budgets          PodDisruptionBudgets (PDBs)
     victims          victim selection on one node
-    other_pods       port, volume, affinity and spread checks during victim selection
     candidates       the search for candidate nodes
     preemption       eligibility and the final choice
     victim_deletion  marking and deleting the victims

@@ -9,10 +9,14 @@ from kubus.actors.scheduler import diagnosis
 from kubus.actors.scheduler.cache.cache import Cache, PlacedPod
 from kubus.actors.scheduler.pod_info.requirements import Requirements
 from kubus.actors.scheduler.preemption.budgets import Budgets
-from kubus.actors.scheduler.preemption.candidates import NO_VICTIMS, NOT_HELPFUL, Candidates, suitable_nodes
-from kubus.actors.scheduler.preemption.lower_priority import LowerPriorityRequests
-from kubus.actors.scheduler.preemption.other_pods import OtherPods
-from kubus.actors.scheduler.preemption.victims import Victims, select_victims_on_node
+from kubus.actors.scheduler.preemption.candidates import (
+    NO_VICTIMS,
+    NOT_HELPFUL,
+    Candidates,
+    LowerPriorityRequests,
+    suitable_nodes,
+)
+from kubus.actors.scheduler.preemption.victims import OtherPods, Victims, select_victims_on_node
 
 MAX_KINDS = 32  # size of the LRU cache of candidates, keyed by requirements and priority
 MAX_PRIORITIES = 8  # size of the LRU cache of per-priority sums; a miss scans all Pods

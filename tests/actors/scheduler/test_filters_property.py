@@ -8,7 +8,7 @@ from kubus.actors.scheduler.cache.cache import Cache, placed_pod
 from kubus.actors.scheduler.cache.node_info import node_info
 from kubus.actors.scheduler.core import NotScheduled, SchedulerCore
 from kubus.actors.scheduler.filters import NODE_FILTERS, USAGE_FILTERS
-from kubus.actors.scheduler.plan import NOWHERE, Plan, fits_row
+from kubus.actors.scheduler.plans import NOWHERE, Plan, fits_row
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements
 from kubus.actors.scheduler.scores import USAGE_SCORES
 from tests.actors.scheduler import naive

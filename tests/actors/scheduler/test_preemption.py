@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from kubus.actors.scheduler.cache.cache import Cache, PlacedPod
 from kubus.actors.scheduler.core import Bind, NotScheduled
-from kubus.actors.scheduler.plan import fits_row
+from kubus.actors.scheduler.plans import fits_row
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements
 from kubus.actors.scheduler.preemption.preemption import MAX_PRIORITIES, NEVER, UNDER_WAY
 from tests.actors.scheduler import naive

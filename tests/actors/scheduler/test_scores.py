@@ -5,7 +5,7 @@ import pytest
 from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.cache.cache import Cache, placed_pod
 from kubus.actors.scheduler.cache.node_info import node_info
-from kubus.actors.scheduler.plan import Plan
+from kubus.actors.scheduler.plans import Plan
 from kubus.actors.scheduler.pod_info.pod_requests import nonzero_requests, pod_requests
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements, signature
 from kubus.actors.scheduler.scores import (
