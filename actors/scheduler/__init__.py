@@ -4,7 +4,7 @@ queue                 the scheduling queue; `cluster_events` requeue unschedulab
 core                  the scheduling cycle, without I/O
 cache/, pod_info/     node state as NumPy arrays, and parsed Pod requirements
 filters/, scores/     the filter and score plugins
-plan, plans           filter and score results, cached for Pods with identical requirements
+plans                 filter and score results, cached for Pods with identical requirements
 preemption/           selection and deletion of lower-priority Pods
 claims/, devices/     PersistentVolumeClaims, ResourceClaims and device allocation
 binding               writes Bindings; `diagnosis` builds FailedScheduling messages

@@ -16,14 +16,14 @@ from typing import Any
 
 from prometheus_client import Counter, Gauge, Histogram
 
-from kubus.actors.scheduler.binding import BindingError, bind, status_patch
+from kubus.actors.scheduler.binding import BindingError, bind, unschedulable_status_patch
 from kubus.actors.scheduler.claims import device_claims, volumes
-from kubus.actors.scheduler.claims.claim_binding import CLAIMS, ClaimBinding
-from kubus.actors.scheduler.claims.device_binding import DeviceBinding
+from kubus.actors.scheduler.claims.device_binding import ResourceClaimBinder
 from kubus.actors.scheduler.claims.extended_resources import extended_claim_status
+from kubus.actors.scheduler.claims.pvc_binding import PVC_RESOURCE, PvcBinder
 from kubus.actors.scheduler.core import SCHEDULER_NAME, SchedulerCore
-from kubus.actors.scheduler.decisions import SCHEDULER_ERROR, UNSCHEDULABLE, Bind, NotScheduled
-from kubus.actors.scheduler.preemption.victim_deletion import VictimDeletion
+from kubus.actors.scheduler.decisions import SCHEDULER_ERROR, UNSCHEDULABLE, BindDecision, NotScheduledDecision
+from kubus.actors.scheduler.preemption.victim_deletion import VictimDeleter
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector, NotLeader
 from kubus.api.client.events import EventBroadcaster, EventRecorder
@@ -35,11 +35,11 @@ from kubus.bus import BusError
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.informer import Informer
 
-LEASE = "kube-scheduler"
-MAX_IN_FLIGHT = 128  # concurrent Binding requests; more would delay other requests at the API server
-BATCH = 64  # decisions before yielding to the event loop, about 3 ms
-MAX_REPORTS_IN_FLIGHT = 32  # concurrent Pod status updates; this limit does not delay bindings
-LIVE_PODS = "status.phase!=Succeeded,status.phase!=Failed"  # finished Pods use no resources
+LEADER_LEASE_NAME = "kube-scheduler"
+MAX_CONCURRENT_BINDINGS = 128  # concurrent Binding requests; more would delay other requests at the API server
+DECISIONS_PER_BATCH = 64  # decisions before yielding to the event loop, about 3 ms
+MAX_CONCURRENT_STATUS_UPDATES = 32  # concurrent Pod status updates; this limit does not delay bindings
+NON_TERMINAL_PODS_SELECTOR = "status.phase!=Succeeded,status.phase!=Failed"  # finished Pods use no resources
 
 Object = dict[str, Any]
 
@@ -54,7 +54,7 @@ class SchedulerActor(Actor):
         controllers = of_settings(setup.settings).controllers
         self.elector = LeaderElector(
             self.api,
-            LEASE,
+            LEADER_LEASE_NAME,
             self.name,  # no PID, so a restarted process resumes leadership immediately; names are unique
             self.clock,
             self.log,
@@ -64,13 +64,15 @@ class SchedulerActor(Actor):
         )
         self._wake = asyncio.Event()
         self._binding_slot_freed = asyncio.Event()
-        self._reports = asyncio.Semaphore(MAX_REPORTS_IN_FLIGHT)
+        self._reports = asyncio.Semaphore(MAX_CONCURRENT_STATUS_UPDATES)
         self._in_flight = 0
         self._informers = self._make_informers()
-        self._claims = ClaimBinding(self.api, self.core.volumes, self._pods.get, self._nodes.get)
+        self._claims = PvcBinder(self.api, self.core.volumes, self._pods.get, self._nodes.get)
         claims, handlers = self.core.device_claims, self._on_claim_written
-        self._devices = DeviceBinding(self.api, claims.claim, self._pods.get, handlers, self.elector.fence, self.clock)
-        self._victim_deletion = VictimDeletion(self.api, self.recorder, self.clock, self._pods.get, SCHEDULER_NAME)
+        self._devices = ResourceClaimBinder(
+            self.api, claims.claim, self._pods.get, handlers, self.elector.fence, self.clock
+        )
+        self._victim_deletion = VictimDeleter(self.api, self.recorder, self.clock, self._pods.get, SCHEDULER_NAME)
         self._make_metrics()
 
     async def start(self) -> None:
@@ -98,7 +100,7 @@ class SchedulerActor(Actor):
     def _make_informers(self) -> list[Informer]:
         self._nodes = Informer(self.api.source("nodes"), name="nodes", log=self.log, clock=self.clock)
         namespaces = Informer(self.api.source("namespaces"), name="namespaces", log=self.log, clock=self.clock)
-        source = self.api.source("pods", field_selector=LIVE_PODS)
+        source = self.api.source("pods", field_selector=NON_TERMINAL_PODS_SELECTOR)
         self._pods = Informer(source, name="pods", log=self.log, clock=self.clock)
         self._nodes.on_change(self._on_node)
         namespaces.on_change(self._on_namespace)
@@ -112,8 +114,8 @@ class SchedulerActor(Actor):
     def _make_device_informers(self) -> list[Informer]:
         allocator = self.core.device_claims.allocator
         handlers: dict[str, Callable[[str, Object | None, Object | None], None]] = {
-            device_claims.CLAIMS: self._on_device_claim,
-            "resourceslices.resource.k8s.io": functools.partial(self._on_devices, allocator.pools.changed),
+            device_claims.RESOURCE_CLAIMS_RESOURCE: self._on_resource_claim_event,
+            "resourceslices.resource.k8s.io": functools.partial(self._on_resource_slice_event, allocator.pools.changed),
             "deviceclasses.resource.k8s.io": self._on_device_class,
         }
         informers = []
@@ -126,48 +128,48 @@ class SchedulerActor(Actor):
     def _make_volume_informers(self) -> list[Informer]:
         view = self.core.volumes
         handlers: dict[str, Callable[[str, Object | None], None]] = {
-            CLAIMS: view.claim_changed,
+            PVC_RESOURCE: view.claim_changed,
             "persistentvolumes": view.volume_changed,
             "storageclasses.storage.k8s.io": view.class_changed,
         }
         informers = []
         for resource, handler in handlers.items():
             informer = Informer(self.api.source(resource), name=resource, log=self.log, clock=self.clock)
-            informer.on_change(functools.partial(self._on_volumes, handler))
+            informer.on_change(functools.partial(self._on_storage_event, handler))
             informers.append(informer)
         claims, volumes, _ = informers
-        claims.on_change(lambda key, old, new: self._claims.changed(CLAIMS, key))
-        volumes.on_change(self._on_volume_of_claim)
+        claims.on_change(lambda key, old, new: self._claims.changed(PVC_RESOURCE, key))
+        volumes.on_change(self._notify_claim_of_volume_change)
         limits = self.core.volume_limits
         claims.on_change(lambda key, old, new: limits.claim_changed(key))
         volumes.on_change(lambda key, old, new: limits.volume_changed(key, new))
-        return [*informers, *self._make_limit_informers()]
+        return [*informers, *self._make_volume_limit_informers()]
 
-    def _make_limit_informers(self) -> list[Informer]:
+    def _make_volume_limit_informers(self) -> list[Informer]:
         handlers = {"csinodes.storage.k8s.io": self.core.csi_node_changed, ATTACHMENTS: self.core.attachment_changed}
         informers = []
         for resource, handler in handlers.items():
             informer = Informer(self.api.source(resource), name=resource, log=self.log, clock=self.clock)
-            informer.on_change(functools.partial(self._on_limits, handler))
+            informer.on_change(functools.partial(self._on_volume_limit_event, handler))
             informers.append(informer)
         return informers
 
-    def _on_limits(
+    def _on_volume_limit_event(
         self, handler: Callable[[str, Object | None, float], None], key: str, old: Object | None, new: Object | None
     ) -> None:
         handler(key, new, self.clock.monotonic())
         self._wake.set()
 
-    def _on_volumes(
+    def _on_storage_event(
         self, handler: Callable[[str, Object | None], None], key: str, old: Object | None, new: Object | None
     ) -> None:
         handler(key, new)
         self.core.volumes_changed(self.clock.monotonic())
         self._wake.set()
 
-    def _on_device_claim(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_resource_claim_event(self, key: str, old: Object | None, new: Object | None) -> None:
         self.core.device_claim_changed(key, new, self.clock.monotonic())
-        self._devices.changes.notify(device_claims.CLAIMS, key)
+        self._devices.changes.notify(device_claims.RESOURCE_CLAIMS_RESOURCE, key)
         self._wake.set()
 
     def _on_claim_written(self, key: str, claim: Object) -> None:
@@ -175,7 +177,7 @@ class SchedulerActor(Actor):
         self.core.device_claim_changed(key, claim, self.clock.monotonic())
         self._wake.set()
 
-    def _on_devices(
+    def _on_resource_slice_event(
         self, handler: Callable[[str, Object | None], None], key: str, old: Object | None, new: Object | None
     ) -> None:
         handler(key, new)
@@ -186,10 +188,10 @@ class SchedulerActor(Actor):
         self.core.device_class_changed(key, new, self.clock.monotonic())
         self._wake.set()
 
-    def _on_volume_of_claim(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _notify_claim_of_volume_change(self, key: str, old: Object | None, new: Object | None) -> None:
         reference = (new or {}).get("spec", {}).get("claimRef")
         if reference:
-            self._claims.changed(CLAIMS, f"{reference.get('namespace')}/{reference.get('name')}")
+            self._claims.changed(PVC_RESOURCE, f"{reference.get('namespace')}/{reference.get('name')}")
 
     def _make_metrics(self) -> None:
         registry = self.metrics
@@ -235,7 +237,7 @@ class SchedulerActor(Actor):
             self._wake.clear()
             for key in self.core.expire(now_s):
                 self.log.warning("an acknowledged binding did not appear in the watch", pod=key)
-            decided = self._decide(now_s, min(BATCH, MAX_IN_FLIGHT - self._in_flight))
+            decided = self._decide(now_s, min(DECISIONS_PER_BATCH, MAX_CONCURRENT_BINDINGS - self._in_flight))
             if decided:
                 await asyncio.sleep(0)  # process responses and watch events between batches
             else:
@@ -244,7 +246,7 @@ class SchedulerActor(Actor):
     def _decide(self, now_s: float, limit: int) -> int:
         decisions = self.core.schedule(now_s, limit)
         for decision in decisions:
-            if isinstance(decision, Bind):
+            if isinstance(decision, BindDecision):
                 self._attempts.labels("scheduled").inc()
                 self._start_binding(decision)
             else:
@@ -254,15 +256,15 @@ class SchedulerActor(Actor):
             self._decision_s.observe((self.clock.monotonic() - now_s) / len(decisions))
         return len(decisions)
 
-    def _start_binding(self, decision: Bind) -> None:
+    def _start_binding(self, decision: BindDecision) -> None:
         if decision.claims or decision.devices or decision.note != extended_claim_status(decision.pod):
-            self.spawn(self._bind_claims_first(decision), f"bind claims of {decision.key}")
+            self.spawn(self._bind_claims_then_pod(decision), f"bind claims of {decision.key}")
         else:
             self._in_flight += 1
             self.spawn(self._bind(decision), f"bind {decision.key}")
 
     async def _wait_for_binding_slot(self) -> None:
-        while self._in_flight >= MAX_IN_FLIGHT:
+        while self._in_flight >= MAX_CONCURRENT_BINDINGS:
             self._binding_slot_freed.clear()
             await self._binding_slot_freed.wait()
 
@@ -275,8 +277,8 @@ class SchedulerActor(Actor):
         except TimeoutError:
             return
 
-    async def _bind_claims_first(self, decision: Bind) -> None:
-        """Bind the Pod's volumes and devices, then the Pod. The wait can be long and is outside MAX_IN_FLIGHT."""
+    async def _bind_claims_then_pod(self, decision: BindDecision) -> None:
+        """Bind the Pod's volumes and devices, then the Pod. The long wait does not occupy a binding slot."""
         plugin = volumes.NAME
         try:
             self.elector.fence()
@@ -288,12 +290,12 @@ class SchedulerActor(Actor):
             self.core.devices_settled(decision.devices, self.clock.monotonic())
             self._handle_binding_failure(decision, error)
             message = f'running PreBind plugin "{plugin}": {error}'
-            await self._report(NotScheduled(decision.key, decision.pod, SCHEDULER_ERROR, message))
+            await self._report(NotScheduledDecision(decision.key, decision.pod, SCHEDULER_ERROR, message))
         else:
             self._in_flight += 1
             await self._bind(decision)
 
-    async def _reserve_devices(self, decision: Bind) -> None:
+    async def _reserve_devices(self, decision: BindDecision) -> None:
         """Reserve the Pod's ResourceClaims and wait until their devices are ready. Release them on failure."""
         is_reserved = False
         try:
@@ -312,7 +314,7 @@ class SchedulerActor(Actor):
             await self._release_devices(decision, deallocate=is_reserved)
             raise
 
-    async def _release_devices(self, decision: Bind, deallocate: bool) -> None:
+    async def _release_devices(self, decision: BindDecision, deallocate: bool) -> None:
         await self._release_claims(decision.pod, [key for key, _ in decision.devices], deallocate)
 
     async def _release_claims(self, pod: Object, claims: Iterable[str], deallocate: bool) -> None:
@@ -322,7 +324,7 @@ class SchedulerActor(Actor):
         except (ApiError, BusError, NotLeader) as error:
             self.log.info("could not release ResourceClaims", pod=key_of(pod), error=str(error))
 
-    async def _bind(self, decision: Bind) -> None:
+    async def _bind(self, decision: BindDecision) -> None:
         try:
             self.elector.fence()
             await bind(self.api, decision.pod, decision.node)
@@ -339,7 +341,7 @@ class SchedulerActor(Actor):
             self._binding_slot_freed.set()
             self._wake.set()
 
-    def _handle_binding_failure(self, decision: Bind, error: Exception) -> None:
+    def _handle_binding_failure(self, decision: BindDecision, error: Exception) -> None:
         """Requeue a Pod whose binding failed, unless it has been replaced by a new Pod with the same name."""
         self.log.info("could not bind the Pod", pod=decision.key, node=decision.node, error=str(error))
         pod = self._pods.get(decision.key)
@@ -347,7 +349,7 @@ class SchedulerActor(Actor):
             self.core.binding_failed(decision.key, self.clock.monotonic())
             self._wake.set()
 
-    async def _handle_unscheduled(self, decision: NotScheduled) -> None:
+    async def _handle_unscheduled(self, decision: NotScheduledDecision) -> None:
         if decision.victims:
             await self._preempt(decision)
             return
@@ -355,7 +357,7 @@ class SchedulerActor(Actor):
         if decision.idle:
             await self._release_claims(decision.pod, decision.idle, deallocate=True)
 
-    async def _preempt(self, decision: NotScheduled) -> None:
+    async def _preempt(self, decision: NotScheduledDecision) -> None:
         """Nominate a node for the Pod, then delete the preemption victims.
 
         If the process crashes in between, the next leader finds a nomination without victims and chooses again.
@@ -382,7 +384,7 @@ class SchedulerActor(Actor):
         except (ApiError, BusError) as error:
             self.log.debug("could not clear nominatedNodeName", pod=key, error=str(error))
 
-    async def _report(self, decision: NotScheduled) -> None:
+    async def _report(self, decision: NotScheduledDecision) -> None:
         """Report an unscheduled Pod in its status and an Event. This is best effort; the next attempt reports again."""
         async with self._reports:
             pod = self._pods.get(decision.key)
@@ -390,7 +392,7 @@ class SchedulerActor(Actor):
                 return
             if pod["metadata"]["uid"] != decision.pod["metadata"]["uid"]:
                 return
-            patch = status_patch(pod, decision.reason, decision.message, decision.nominated, self.clock)
+            patch = unschedulable_status_patch(pod, decision.reason, decision.message, decision.nominated, self.clock)
             if decision.reason in (UNSCHEDULABLE, SCHEDULER_ERROR):
                 self.recorder.event(pod, "Warning", "FailedScheduling", decision.message)
             if patch is None:

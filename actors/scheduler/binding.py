@@ -21,7 +21,7 @@ class BindingError(Exception):
     """The Pod was not bound. The message gives the reason."""
 
 
-def binding_of(pod: Object, node: str) -> Object:
+def build_binding(pod: Object, node: str) -> Object:
     metadata = pod["metadata"]
     return {
         "apiVersion": "v1",
@@ -36,7 +36,7 @@ async def bind(api: ApiClient, pod: Object, node: str) -> None:
     metadata = pod["metadata"]
     name, namespace = metadata["name"], metadata["namespace"]
     try:
-        await api.create("pods", binding_of(pod, node), namespace, subresource="binding", name=name)
+        await api.create("pods", build_binding(pod, node), namespace, subresource="binding", name=name)
     except ApiError as error:
         raise BindingError(error.message) from error
     except BusError as error:
@@ -53,7 +53,9 @@ async def _is_bound(api: ApiClient, pod: Object, node: str) -> bool:
     return found["metadata"]["uid"] == metadata["uid"] and found["spec"].get("nodeName") == node
 
 
-def status_patch(pod: Object, reason: str, message: str, nominated: str | None, clock: Clock) -> Object | None:
+def unschedulable_status_patch(
+    pod: Object, reason: str, message: str, nominated: str | None, clock: Clock
+) -> Object | None:
     """Return the status patch that explains why the Pod is not scheduled, or None if the status is up to date.
 
     `nominated` sets nominatedNodeName. An empty string clears it, and None leaves it unchanged.

@@ -3,16 +3,16 @@
 from typing import Any
 
 NODE_ADDED = "NodeAdded"
-NODE_ALLOCATABLE = "NodeAllocatableChanged"
-NODE_LABEL = "NodeLabelChanged"
-NODE_TAINT = "NodeTaintChanged"  # taints or spec.unschedulable
+NODE_ALLOCATABLE_CHANGED = "NodeAllocatableChanged"
+NODE_LABEL_CHANGED = "NodeLabelChanged"
+NODE_TAINT_CHANGED = "NodeTaintChanged"  # taints or spec.unschedulable
 POD_ADDED = "AssignedPodAdded"
 POD_UPDATED = "AssignedPodUpdated"
 POD_DELETED = "AssignedPodDeleted"
 VOLUMES_CHANGED = "VolumesChanged"  # a PersistentVolumeClaim, PersistentVolume or StorageClass changed
 VOLUME_LIMITS_CHANGED = "VolumeLimitsChanged"  # the limits in a CSINode changed
 VOLUME_DETACHED = "VolumeDetached"  # a VolumeAttachment was deleted
-DEVICES_OFFERED = "DevicesOffered"  # a ResourceSlice changed
+RESOURCE_SLICE_CHANGED = "DevicesOffered"  # a ResourceSlice changed
 DEVICE_CLASS_CHANGED = "DeviceClassChanged"
 DEVICES_FREED = "DevicesFreed"  # a ResourceClaim was deallocated
 NAMESPACE_CHANGED = "NamespaceChanged"
@@ -20,16 +20,16 @@ NAMESPACE_CHANGED = "NamespaceChanged"
 POD_EVENTS = frozenset({POD_ADDED, POD_UPDATED, POD_DELETED})
 
 
-def of_node(old: dict[str, Any] | None, new: dict[str, Any]) -> list[str]:
+def events_for_node_change(old: dict[str, Any] | None, new: dict[str, Any]) -> list[str]:
     """Return the cluster events for a Node that was added (`old` is None) or updated."""
     if old is None:
         return [NODE_ADDED]
     old_spec, new_spec = old.get("spec") or {}, new.get("spec") or {}
     events = []
     if (old.get("status") or {}).get("allocatable") != (new.get("status") or {}).get("allocatable"):
-        events.append(NODE_ALLOCATABLE)
+        events.append(NODE_ALLOCATABLE_CHANGED)
     if old["metadata"].get("labels") != new["metadata"].get("labels"):
-        events.append(NODE_LABEL)
+        events.append(NODE_LABEL_CHANGED)
     if any(old_spec.get(field) != new_spec.get(field) for field in ("taints", "unschedulable")):
-        events.append(NODE_TAINT)
+        events.append(NODE_TAINT_CHANGED)
     return events

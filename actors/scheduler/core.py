@@ -12,31 +12,31 @@ from weakref import WeakValueDictionary
 
 from kubus.actors.scheduler import cluster_events
 from kubus.actors.scheduler.cache.arrays import NodeArrays
-from kubus.actors.scheduler.cache.cache import Cache, placed_pod
-from kubus.actors.scheduler.cache.node_info import node_info, same_for_scheduling
+from kubus.actors.scheduler.cache.cache import Cache, build_placed_pod
+from kubus.actors.scheduler.cache.node_info import has_same_scheduling_fields, node_info
 from kubus.actors.scheduler.cache.node_volumes import VolumeRequest
 from kubus.actors.scheduler.claims import device_claims, lost_node_volumes, volume_restrictions, volumes
-from kubus.actors.scheduler.claims.device_claims import DeviceClaimView, claim_keys, claim_statuses
-from kubus.actors.scheduler.claims.extended_resources import classes_of
-from kubus.actors.scheduler.claims.lost_node_volumes import LostNodeVolumes
-from kubus.actors.scheduler.claims.pod_devices import NOT_ENOUGH, PodDevices, Reservation
+from kubus.actors.scheduler.claims.device_claims import ResourceClaimCache, claim_keys, claim_statuses
+from kubus.actors.scheduler.claims.extended_resources import device_classes_by_resource
+from kubus.actors.scheduler.claims.lost_node_volumes import LostNodeVolumeGuard
+from kubus.actors.scheduler.claims.pod_devices import CANNOT_ALLOCATE_MESSAGE, PodDevices, Reservation
 from kubus.actors.scheduler.claims.volume_limits import VolumeLimits
-from kubus.actors.scheduler.claims.volume_restrictions import ClaimUsers
-from kubus.actors.scheduler.claims.volumes import VolumeView, claim_keys_of, node_name_term, with_node_affinity
+from kubus.actors.scheduler.claims.volume_restrictions import PvcUsageIndex
+from kubus.actors.scheduler.claims.volumes import StorageCache, node_name_term, pvc_keys_of_pod, with_node_affinity
 from kubus.actors.scheduler.decisions import (
     SCHEDULER_ERROR,
     SCHEDULING_GATED,
     UNSCHEDULABLE,
-    Bind,
+    BindDecision,
     Decision,
-    NotScheduled,
+    NotScheduledDecision,
 )
 from kubus.actors.scheduler.devices.requests import AllocationError
 from kubus.actors.scheduler.diagnosis import Diagnosis, diagnose
 from kubus.actors.scheduler.filters import ALL_FILTERS, node_resources_fit
-from kubus.actors.scheduler.plans import NOWHERE, Plans
-from kubus.actors.scheduler.pod_info.requirements import Requirements, compile_requirements, signature
-from kubus.actors.scheduler.preemption.budgets import Budgets
+from kubus.actors.scheduler.plans import NO_FEASIBLE_NODE, NodeRankingCache
+from kubus.actors.scheduler.pod_info.requirements import Requirements, compile_requirements, requirements_cache_key
+from kubus.actors.scheduler.preemption.budgets import DisruptionBudgets
 from kubus.actors.scheduler.preemption.candidates import suitable_nodes
 from kubus.actors.scheduler.preemption.nominations import Nomination, Nominations
 from kubus.actors.scheduler.preemption.preemption import Preemption
@@ -48,7 +48,7 @@ SCHEDULER_NAME = "default-scheduler"
 DECISION_CPU_LIMIT_S = (
     0.5  # CPU time limit per decision; one normally takes microseconds, or milliseconds with preemption
 )
-GATED_MESSAGE = "Scheduling is blocked due to non-empty scheduling gates"
+SCHEDULING_GATED_MESSAGE = "Scheduling is blocked due to non-empty scheduling gates"
 
 Object = dict[str, Any]
 
@@ -57,22 +57,22 @@ class SchedulerCore:
     def __init__(self, seed: int) -> None:
         self.arrays = NodeArrays()
         self.cache = Cache(self.arrays)
-        self.volumes = VolumeView()
-        self.device_claims = DeviceClaimView()
-        self._claim_users = ClaimUsers()
+        self.volumes = StorageCache()
+        self.device_claims = ResourceClaimCache()
+        self._claim_users = PvcUsageIndex()
         self.volume_limits = VolumeLimits(self.cache, self.volumes, self._claim_users)
-        self._lost_volumes = LostNodeVolumes(self.volumes)
+        self._lost_volumes = LostNodeVolumeGuard(self.volumes)
         claim_plugins = (volumes, volume_restrictions, lost_node_volumes, device_claims)
         about_claims = {module.NAME: module.EVENTS for module in claim_plugins}
         self.queue = SchedulingQueue({f.NAME: f.EVENTS for f in ALL_FILTERS} | about_claims)
-        self.budgets = Budgets()
+        self.budgets = DisruptionBudgets()
         self._preemption = Preemption(self.cache, self.budgets)
         self._nominations = Nominations(self.arrays)
         self._random = Random(seed)
         self._pending: dict[str, Object] = {}
         self._gated: dict[str, Object] = {}  # newly gated, to be reported
         self._compiled: WeakValueDictionary[bytes, Requirements] = WeakValueDictionary()
-        self._plans = Plans(self.arrays, self._random)
+        self._plans = NodeRankingCache(self.arrays, self._random)
         self._limit = CpuLimit(DECISION_CPU_LIMIT_S)
 
     def node_changed(self, old: Object | None, new: Object | None, now_s: float) -> None:
@@ -83,13 +83,13 @@ class SchedulerCore:
                 self.cache.remove_node(old["metadata"]["name"])
                 self._lost_volumes.node_changed(old["metadata"]["name"], None)
             return
-        if old is not None and same_for_scheduling(old, new):
+        if old is not None and has_same_scheduling_fields(old, new):
             return
         self.cache.put_node(node_info(new))
         self._lost_volumes.node_changed(new["metadata"]["name"], new)
         if old is None:
             self._nominations.node_added()
-        for event in cluster_events.of_node(old, new):
+        for event in cluster_events.events_for_node_change(old, new):
             self.queue.move(event, now_s)
 
     def namespace_changed(self, name: str, labels: Mapping[str, str] | None, now_s: float) -> None:
@@ -112,11 +112,11 @@ class SchedulerCore:
 
     def device_claim_changed(self, key: str, claim: Object | None, now_s: float) -> None:
         """Handle a ResourceClaim from a watch event or a write response."""
-        self._claims_changed((key,), self.device_claims.changed(key, claim), now_s)
+        self._requeue_claim_waiters((key,), self.device_claims.changed(key, claim), now_s)
 
     def devices_offered(self, now_s: float) -> None:
         """Requeue the Pods that wait for devices. Call this after updating `self.device_claims.allocator`."""
-        self.queue.move(cluster_events.DEVICES_OFFERED, now_s)
+        self.queue.move(cluster_events.RESOURCE_SLICE_CHANGED, now_s)
 
     def device_class_changed(self, name: str, device_class: Object | None, now_s: float) -> None:
         self.device_claims.allocator.classes.changed(name, device_class)
@@ -125,24 +125,25 @@ class SchedulerCore:
     def devices_settled(self, reservations: Iterable[Reservation], now_s: float) -> None:
         """Drop a Pod's pending device allocations after their writes have succeeded or failed."""
         freed = self.device_claims.settled(reservations)
-        self._claims_changed([key for key, _ in reservations], freed, now_s)
+        self._requeue_claim_waiters([key for key, _ in reservations], freed, now_s)
 
     def pod_changed(self, key: str, old: Object | None, new: Object | None, now_s: float) -> None:
         """Handle a Pod that was added, updated or deleted (`new` is None)."""
         if new is not None and old is not None and old["metadata"].get("uid") != new["metadata"].get("uid"):
-            self._pod_gone(key, now_s)
+            self._on_pod_removed(key, now_s)
             old = None
         if new is None or _is_terminal(new):
-            self._pod_gone(key, now_s)
+            self._on_pod_removed(key, now_s)
         elif new["spec"].get("nodeName"):
-            self._pod_assigned(key, new, now_s)
+            self._on_pod_assigned(key, new, now_s)
         else:
-            self._pod_pending(key, old, new, now_s)
+            self._on_pod_pending(key, old, new, now_s)
 
     def schedule(self, now_s: float, limit: int) -> list[Decision]:
         """Return scheduling decisions for up to `limit` Pods from the active queue."""
         decisions: list[Decision] = [
-            NotScheduled(key, pod, SCHEDULING_GATED, GATED_MESSAGE) for key, pod in self._gated.items()
+            NotScheduledDecision(key, pod, SCHEDULING_GATED, SCHEDULING_GATED_MESSAGE)
+            for key, pod in self._gated.items()
         ]
         self._gated.clear()
         with self._limit:
@@ -151,9 +152,9 @@ class SchedulerCore:
                 key = self.queue.pop(now_s)
                 if key is None:
                     break
-                decision = self._decide_in_time(key, self._pending[key], now_s)
+                decision = self._schedule_pod_with_cpu_limit(key, self._pending[key], now_s)
                 decisions.append(decision)
-                if isinstance(decision, NotScheduled) and decision.victims:
+                if isinstance(decision, NotScheduledDecision) and decision.victims:
                     break  # preemption takes as long as many ordinary decisions
         return decisions
 
@@ -187,7 +188,7 @@ class SchedulerCore:
         """Return when the next timer for `schedule` or `expire` is due, or None if there is none."""
         return min((at_s for at_s in (self.queue.next_wake_s(), self.cache.next_expiry_s()) if at_s), default=None)
 
-    def _decide_in_time(self, key: str, pod: Object, now_s: float) -> Decision:
+    def _schedule_pod_with_cpu_limit(self, key: str, pod: Object, now_s: float) -> Decision:
         """Schedule one Pod within the CPU limit. On timeout, requeue it and discard partly computed caches."""
         try:
             self._limit.renew()
@@ -196,22 +197,22 @@ class SchedulerCore:
             self._plans.clear()
             self._preemption = Preemption(self.cache, self.budgets)
             self.queue.retry(key, now_s)
-            return NotScheduled(key, pod, SCHEDULER_ERROR, f"scheduling exceeded its CPU time limit: {error}")
+            return NotScheduledDecision(key, pod, SCHEDULER_ERROR, f"scheduling exceeded its CPU time limit: {error}")
         except AllocationError as refused:
             self._limit.lift()
             self.queue.retry(key, now_s)
             message = f'running "{device_claims.NAME}" filter plugin: {refused}'
-            return NotScheduled(key, pod, SCHEDULER_ERROR, message)
+            return NotScheduledDecision(key, pod, SCHEDULER_ERROR, message)
 
     def _decide(self, key: str, pod: Object, now_s: float) -> Decision:
         """Choose a node for the Pod. The CPU limit is lifted before any state is changed."""
         placement = self.volumes.place(pod)
         if placement.why:
             return self._mark_unschedulable(key, pod, volumes.NAME, placement.why, now_s)
-        if (claims := claim_keys_of(pod)) and (why := self._lost_volumes.conflict(pod, self._claim_users.of(claims))):
+        if (claims := pvc_keys_of_pod(pod)) and (why := self._lost_volumes.conflict(pod, self._claim_users.of(claims))):
             return self._mark_unschedulable(key, pod, lost_node_volumes.NAME, why, now_s)
         devices = None
-        classes = classes_of(pod, self.device_claims.allocator.classes)
+        classes = device_classes_by_resource(pod, self.device_claims.allocator.classes)
         if classes or pod["spec"].get("resourceClaims"):
             devices = self.device_claims.place(placement.pod, classes, self.arrays)
             with uninterrupted():
@@ -228,16 +229,16 @@ class SchedulerCore:
         single_pod_claims = self.volumes.single_pod_claims(pod)
         if single_pod_claims and (holders := self._claim_users.of(single_pod_claims)):
             count = len(self.arrays)
-            why = f"0/{count} nodes are available: {count} {volume_restrictions.CONFLICT}."
+            why = f"0/{count} nodes are available: {count} {volume_restrictions.READ_WRITE_ONCE_POD_CONFLICT_MESSAGE}."
             refused = Diagnosis(why, frozenset({volume_restrictions.NAME}))
             return self._try_preemption(key, pod, requirements, refused, now_s, holders)
         if devices is not None and devices.needs_devices:
             row = devices.choose(self._plans.ranked(requirements, nominated_node), self.arrays.infos, self._random)
         else:
             row = self._plans.choose(requirements, nominated_node)
-        if row == NOWHERE and devices is not None:
-            return self._lacks_devices(key, pod, devices, requirements, now_s)
-        if row == NOWHERE:
+        if row == NO_FEASIBLE_NODE and devices is not None:
+            return self._handle_insufficient_devices(key, pod, devices, requirements, now_s)
+        if row == NO_FEASIBLE_NODE:
             refused = self._plans.diagnosis(requirements)
             if placement.pod is not pod:
                 missing = self.volumes.missing_data(pod, self._any_node_has_label)
@@ -252,24 +253,26 @@ class SchedulerCore:
                 self.queue.move(cluster_events.POD_DELETED, now_s)  # frees the capacity reserved on the nominated node
         if classes:
             requirements = self._requirements_of(pod, requirements.volumes)  # account for the extended resources too
-        self.cache.assume(key, placed_pod(pod, node, requirements, self.volume_limits.volumes_of(pod)))
+        self.cache.assume(key, build_placed_pod(pod, node, requirements, self.volume_limits.volumes_of(pod)))
         self._claim_users.placed(key, pod)
         if placement.unbound:
             self.volumes.select(placement.unbound, key, node)
         if devices is None:
-            return Bind(key, pod, node, placement.unbound)
+            return BindDecision(key, pod, node, placement.unbound)
         self.device_claims.take(devices.reservations())
-        return Bind(key, pod, node, placement.unbound, devices.reservations(), devices.made(), devices.note())
+        return BindDecision(key, pod, node, placement.unbound, devices.reservations(), devices.made(), devices.note())
 
     def _any_node_has_label(self, key: str) -> bool:
         return any(key in info.labels for info in self.arrays.infos.values())
 
-    def _mark_unschedulable(self, key: str, pod: Object, plugin: str, why: str, now_s: float) -> NotScheduled:
+    def _mark_unschedulable(self, key: str, pod: Object, plugin: str, why: str, now_s: float) -> NotScheduledDecision:
         """Mark the Pod as unschedulable for a reason that preemption cannot fix."""
         self._limit.lift()
         self.queue.unschedulable(key, frozenset({plugin}), now_s)
         message = f"0/{len(self.arrays)} nodes are available: {why}."
-        return NotScheduled(key, pod, UNSCHEDULABLE, f"{message} preemption: {self._preemption.not_helpful_message()}")
+        return NotScheduledDecision(
+            key, pod, UNSCHEDULABLE, f"{message} preemption: {self._preemption.not_helpful_message()}"
+        )
 
     def _try_preemption(
         self,
@@ -279,13 +282,16 @@ class SchedulerCore:
         refused: Diagnosis,
         now_s: float,
         holders: frozenset[str] = frozenset(),
-    ) -> NotScheduled:
-        """Attempt preemption for a Pod that fits on no node. `holders` use its ReadWriteOncePod claims and must go."""
+    ) -> NotScheduledDecision:
+        """Attempt preemption for a Pod that fits on no node.
+
+        `holders` are the Pods that use its ReadWriteOncePod claims, which must be preempted.
+        """
         message, plugins = refused
         if not len(self.arrays):
             self._limit.lift()
             self.queue.unschedulable(key, plugins, now_s)
-            return NotScheduled(key, pod, UNSCHEDULABLE, message)
+            return NotScheduledDecision(key, pod, UNSCHEDULABLE, message)
         nominated_node = self._nominations.node_of(key)
         attempt = self._preemption.attempt(pod, requirements, nominated_node, self._random, holders)
         self._limit.lift()
@@ -294,17 +300,19 @@ class SchedulerCore:
             if attempt.is_hopeless and self._nominations.drop(key):
                 self.queue.move(cluster_events.POD_DELETED, now_s)
             taken_back = "" if attempt.is_hopeless and (pod.get("status") or {}).get("nominatedNodeName") else None
-            return NotScheduled(key, pod, UNSCHEDULABLE, f"{message} preemption: {attempt.message}", taken_back)
-        displaced = self._nominate(key, Nomination(attempt.node, pod["spec"].get("priority") or 0, requirements), now_s)
-        return NotScheduled(key, pod, UNSCHEDULABLE, message, attempt.node, attempt.victims, displaced)
+            return NotScheduledDecision(key, pod, UNSCHEDULABLE, f"{message} preemption: {attempt.message}", taken_back)
+        displaced = self._nominate_node(
+            key, Nomination(attempt.node, pod["spec"].get("priority") or 0, requirements), now_s
+        )
+        return NotScheduledDecision(key, pod, UNSCHEDULABLE, message, attempt.node, attempt.victims, displaced)
 
-    def _lacks_devices(
+    def _handle_insufficient_devices(
         self, key: str, pod: Object, devices: PodDevices, requirements: Requirements, now_s: float
-    ) -> NotScheduled:
+    ) -> NotScheduledDecision:
         """Deallocate a claim that ties the Pod to unsuitable nodes, or else attempt preemption on nodes with
         devices.
         """
-        refused = diagnose(self.arrays, requirements, NOT_ENOUGH)
+        refused = diagnose(self.arrays, requirements, CANNOT_ALLOCATE_MESSAGE)
         plugins = refused.plugins | {volumes.NAME, device_claims.NAME}
         refused = refused._replace(plugins=plugins | ({node_resources_fit.NAME} if devices.has_extended else set()))
         idle = devices.idle(self.arrays.infos)
@@ -322,16 +330,16 @@ class SchedulerCore:
             return self._try_preemption(key, pod, requirements, refused, now_s)
         self._limit.lift()
         self.queue.unschedulable(key, refused.plugins, now_s)
-        return NotScheduled(key, pod, UNSCHEDULABLE, refused.message, idle=idle)
+        return NotScheduledDecision(key, pod, UNSCHEDULABLE, refused.message, idle=idle)
 
-    def _claims_changed(self, claims: Iterable[str], is_any_free: bool, now_s: float) -> None:
+    def _requeue_claim_waiters(self, claims: Iterable[str], is_any_free: bool, now_s: float) -> None:
         if is_any_free:
             self.queue.move(cluster_events.DEVICES_FREED, now_s)
         for claim in claims:
             for pod in self.device_claims.waiting_for(claim):
                 self.queue.requeue(pod, now_s)
 
-    def _nominate(self, key: str, nomination: Nomination, now_s: float) -> tuple[str, ...]:
+    def _nominate_node(self, key: str, nomination: Nomination, now_s: float) -> tuple[str, ...]:
         """Nominate a node for the Pod and return the lower-priority Pods that lose their nomination there."""
         displaced = tuple(self._nominations.below(nomination.priority, nomination.node))
         for other in displaced:
@@ -342,25 +350,25 @@ class SchedulerCore:
 
     def _requirements_of(self, pod: Object, volumes: VolumeRequest | None = None) -> Requirements:
         pods = self.arrays.pods
-        digest = signature(pod, with_labels=bool(pods.anti_owners or pods.weight_owners), volumes=volumes)
+        digest = requirements_cache_key(pod, with_labels=bool(pods.anti_owners or pods.weight_owners), volumes=volumes)
         requirements = self._compiled.get(digest)
         if requirements is None:
             requirements = self._compiled[digest] = compile_requirements(pod, volumes)
         return requirements
 
-    def _pod_gone(self, key: str, now_s: float) -> None:
-        self._drop_pending(key, now_s)
+    def _on_pod_removed(self, key: str, now_s: float) -> None:
+        self._remove_pending_pod(key, now_s)
         self.volumes.release(key)
         self._claim_users.gone(key)
         self._lost_volumes.pod_gone(key)
         if self.cache.remove(key) is not None:
             self.queue.move(cluster_events.POD_DELETED, now_s)
 
-    def _pod_assigned(self, key: str, pod: Object, now_s: float) -> None:
-        self._drop_pending(key, now_s)
+    def _on_pod_assigned(self, key: str, pod: Object, now_s: float) -> None:
+        self._remove_pending_pod(key, now_s)
         is_new = self.cache.get(key) is None or self.cache.is_assumed(key)
         requirements = self._requirements_of({**pod, "spec": held_spec(pod)})
-        placed = placed_pod(pod, pod["spec"]["nodeName"], requirements, self.volume_limits.volumes_of(pod))
+        placed = build_placed_pod(pod, pod["spec"]["nodeName"], requirements, self.volume_limits.volumes_of(pod))
         changed = self.cache.confirm(key, placed)
         self._claim_users.placed(key, pod)
         self._lost_volumes.pod_assigned(key, pod)
@@ -369,10 +377,10 @@ class SchedulerCore:
         elif changed:
             self.queue.move(cluster_events.POD_UPDATED, now_s)
 
-    def _pod_pending(self, key: str, old: Object | None, new: Object, now_s: float) -> None:
+    def _on_pod_pending(self, key: str, old: Object | None, new: Object, now_s: float) -> None:
         spec = new["spec"]
         if spec.get("schedulerName", SCHEDULER_NAME) != SCHEDULER_NAME or "deletionTimestamp" in new["metadata"]:
-            self._pod_gone(key, now_s)
+            self._on_pod_removed(key, now_s)
             return
         known = key in self._pending
         self._pending[key] = new
@@ -398,7 +406,7 @@ class SchedulerCore:
             requirements = self._requirements_of(new, self.volume_limits.wanted(new))
             self._nominations.put(key, Nomination(said, priority, requirements))
 
-    def _drop_pending(self, key: str, now_s: float) -> None:
+    def _remove_pending_pod(self, key: str, now_s: float) -> None:
         self._pending.pop(key, None)
         self.device_claims.unregister_waiter(key)
         if self._nominations.drop(key):

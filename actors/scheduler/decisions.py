@@ -14,7 +14,7 @@ Object = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Bind:
+class BindDecision:
     """A decision to bind a Pod to a node. The Pod is already assumed in the cache.
 
     claims   PersistentVolumeClaims to bind for the node first
@@ -33,7 +33,7 @@ class Bind:
 
 
 @dataclass(frozen=True, slots=True)
-class NotScheduled:
+class NotScheduledDecision:
     """A decision to leave a Pod pending. `reason` is used for its PodScheduled condition.
 
     nominated  the node to nominate; "" clears the nomination and None leaves it unchanged
@@ -52,4 +52,4 @@ class NotScheduled:
     idle: tuple[str, ...] = ()
 
 
-Decision = Bind | NotScheduled
+Decision = BindDecision | NotScheduledDecision

@@ -14,7 +14,7 @@ from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.filters import ALL_FILTERS
 from kubus.actors.scheduler.pod_info.requirements import Requirements
 
-NO_NODES = "no nodes available to schedule pods"
+NO_NODES_MESSAGE = "no nodes available to schedule pods"
 
 
 class Diagnosis(NamedTuple):
@@ -25,14 +25,14 @@ class Diagnosis(NamedTuple):
 def diagnose(arrays: NodeArrays, requirements: Requirements, otherwise: str = "") -> Diagnosis:
     """Return the message and the plugins that rejected the Pod. `otherwise` is the reason for nodes that pass."""
     if not len(arrays):
-        return Diagnosis(NO_NODES, frozenset(f.NAME for f in ALL_FILTERS))
+        return Diagnosis(NO_NODES_MESSAGE, frozenset(f.NAME for f in ALL_FILTERS))
     counts: Counter[str] = Counter()
     plugins = set()
     remaining = np.flatnonzero(arrays.valid)
     for node_filter in ALL_FILTERS:
-        passed = node_filter.passes(arrays, requirements, remaining)
+        passed = node_filter.feasible_mask(arrays, requirements, remaining)
         if not passed.all():
-            counts.update(node_filter.reasons(arrays, requirements, remaining[~passed]))
+            counts.update(node_filter.count_failure_reasons(arrays, requirements, remaining[~passed]))
             plugins.add(node_filter.NAME)
         remaining = remaining[passed]
         if not remaining.size:

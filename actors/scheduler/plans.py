@@ -1,6 +1,12 @@
-"""Chooses the node for a Pod, using an LRU cache with one `Plan` per set of Pod requirements.
+"""Chooses the node for a Pod from cached filter and score results (a ranking), shared by Pods with the same
+requirements.
 
-No plan is needed for a Pod that fits on its nominated node or is pinned to one node. Only that node is checked.
+Building a ranking runs every filter and score over all nodes. Placing a Pod changes one node, so the next identical Pod
+needs only an update of that node's row and a search for the maximum. The ranking is rebuilt when a Node changes.
+Inter-Pod affinity and topology spread are recomputed for every Pod, because one placement can affect all nodes.
+
+Rankings are kept in an LRU cache. No ranking is needed for a Pod that fits on its nominated node or is pinned to one
+node. Only that node is checked.
 """
 
 from collections import OrderedDict
@@ -15,38 +21,39 @@ from kubus.actors.scheduler.filters import NODE_FILTERS, POD_FILTERS, USAGE_FILT
 from kubus.actors.scheduler.pod_info.requirements import Requirements
 from kubus.actors.scheduler.scores import NODE_SCORES, NORMALIZED_SCORES, POD_SCORES, USAGE_SCORES
 
-NOWHERE = -1  # result if no node is feasible, and the rank of an infeasible node
-FEW_ROWS = 12  # up to this many stale rows, scalar updates are faster than array operations
+NO_FEASIBLE_NODE = -1  # result if no node is feasible, and the rank of an infeasible node
+MAX_ROWS_FOR_SCALAR_UPDATE = 12  # up to this many stale rows, scalar updates are faster than array operations
 
 
-class Plan:
+class NodeRanking:
     """The feasibility and score of every node for one set of Pod requirements."""
 
     def __init__(self, arrays: NodeArrays, requirements: Requirements) -> None:
         self.requirements = requirements
         self._arrays = arrays
-        self._node_position = NOWHERE
-        self._usage_position = NOWHERE
+        self._node_position = NO_FEASIBLE_NODE
+        self._usage_position = NO_FEASIBLE_NODE
         self._rebuild()
 
     def choose(self, random: Random) -> int:
-        """Return the row of the best node, breaking ties randomly, or NOWHERE if no node passes the filters."""
+        """Return the row of the best node, breaking ties randomly, or NO_FEASIBLE_NODE if no node passes the filters.
+        """
         self._refresh()
-        ranked = self._ranked_among_pods() if self._pods_matter() else self._ranked
+        ranked = self._scores_with_inter_pod_plugins() if self._has_inter_pod_constraints() else self._ranked
         if not ranked.size:
-            return NOWHERE
+            return NO_FEASIBLE_NODE
         best = ranked.max()
-        if best == NOWHERE:
-            return NOWHERE
+        if best == NO_FEASIBLE_NODE:
+            return NO_FEASIBLE_NODE
         equals = (ranked == best).nonzero()[0]
         return int(equals[0] if len(equals) == 1 else equals[random.randrange(len(equals))])
 
     def ranks(self) -> np.ndarray:
-        """Return the total score of each row, NOWHERE for rows that cannot take the pod."""
+        """Return the total score of each node, or NO_FEASIBLE_NODE for nodes that fail a filter."""
         self._refresh()
-        return self._ranked_among_pods() if self._pods_matter() else self._ranked
+        return self._scores_with_inter_pod_plugins() if self._has_inter_pod_constraints() else self._ranked
 
-    def _pods_matter(self) -> bool:
+    def _has_inter_pod_constraints(self) -> bool:
         pods = self._arrays.pods
         return self.requirements.depends_on_pods or bool(pods.anti_owners or pods.weight_owners)
 
@@ -62,7 +69,7 @@ class Plan:
         self._usage_position = position
         if stale is None:
             self._refresh_usage(arrays.all_rows)
-        elif len(stale) > FEW_ROWS:
+        elif len(stale) > MAX_ROWS_FOR_SCALAR_UPDATE:
             self._refresh_usage(np.array(stale))
         else:
             for row in stale:
@@ -72,7 +79,7 @@ class Plan:
         arrays, rows, requirements = self._arrays, self._arrays.all_rows, self.requirements
         self._passes_node_filters = arrays.valid[rows].copy()
         for node_filter in NODE_FILTERS:
-            self._passes_node_filters &= node_filter.passes(arrays, requirements, rows)
+            self._passes_node_filters &= node_filter.feasible_mask(arrays, requirements, rows)
         self._fixed = np.zeros(arrays.size, dtype=np.int64)
         for score in NODE_SCORES:
             self._fixed += score.WEIGHT * score.score(arrays, requirements, rows)
@@ -80,8 +87,8 @@ class Plan:
         self._flat = not any(raw.any() for raw in self._raw)
         self._feasible = self._passes_node_filters.copy()
         self._usage = np.zeros(arrays.size, dtype=np.int64)
-        self._ranked = np.full(arrays.size, NOWHERE, dtype=np.int64)
-        self._node_scores = self._normalized(self._feasible)
+        self._ranked = np.full(arrays.size, NO_FEASIBLE_NODE, dtype=np.int64)
+        self._node_scores = self._normalized_scores(self._feasible)
         self._refresh_usage(rows)
         self._node_position = arrays.node_changes.position
         self._usage_position = arrays.usage_changes.position
@@ -90,23 +97,23 @@ class Plan:
         arrays, requirements = self._arrays, self.requirements
         feasible = self._passes_node_filters[rows]
         for usage_filter in USAGE_FILTERS:
-            feasible = feasible & usage_filter.passes(arrays, requirements, rows)
+            feasible = feasible & usage_filter.feasible_mask(arrays, requirements, rows)
         usage = sum(score.WEIGHT * score.score(arrays, requirements, rows) for score in USAGE_SCORES)
         self._usage[rows] = usage
         if not self._flat and (self._feasible[rows] != feasible).any():
             self._feasible[rows] = feasible
-            self._node_scores = self._normalized(self._feasible)
+            self._node_scores = self._normalized_scores(self._feasible)
             rows = arrays.all_rows
             usage, feasible = self._usage, self._feasible
         else:
             self._feasible[rows] = feasible
-        self._ranked[rows] = np.where(feasible, usage + self._node_scores[rows], NOWHERE)
+        self._ranked[rows] = np.where(feasible, usage + self._node_scores[rows], NO_FEASIBLE_NODE)
 
     def _refresh_row(self, row: int) -> None:
         arrays, requirements = self._arrays, self.requirements
         feasible, usage = self._passes_node_filters.item(row), 0
         for usage_filter in USAGE_FILTERS:
-            feasible = feasible and usage_filter.passes_row(arrays, requirements, row)
+            feasible = feasible and usage_filter.is_row_feasible(arrays, requirements, row)
         for score in USAGE_SCORES:
             usage += score.WEIGHT * score.score_row(arrays, requirements, row)
         if not self._flat and self._feasible.item(row) != feasible:
@@ -114,69 +121,71 @@ class Plan:
             return
         self._usage[row] = usage
         self._feasible[row] = feasible
-        self._ranked[row] = usage + self._node_scores.item(row) if feasible else NOWHERE
+        self._ranked[row] = usage + self._node_scores.item(row) if feasible else NO_FEASIBLE_NODE
 
-    def _normalized(self, feasible: np.ndarray) -> np.ndarray:
+    def _normalized_scores(self, feasible: np.ndarray) -> np.ndarray:
         """Return the sum of the scores that depend only on Node objects, normalized over the feasible nodes."""
         total = self._fixed.copy()
         for score, raw in zip(NORMALIZED_SCORES, self._raw, strict=True):
             total += score.WEIGHT * score.normalize(raw, feasible)
         return total
 
-    def _ranked_among_pods(self) -> np.ndarray:
+    def _scores_with_inter_pod_plugins(self) -> np.ndarray:
         arrays, requirements, rows = self._arrays, self.requirements, self._arrays.all_rows
         feasible = self._feasible.copy()
         for pod_filter in POD_FILTERS:
-            if pod_filter.concerns(arrays, requirements):
-                feasible &= pod_filter.passes(arrays, requirements, rows)
-        total = self._usage + (self._node_scores if self._flat else self._normalized(feasible))
+            if pod_filter.applies_to_pod(arrays, requirements):
+                feasible &= pod_filter.feasible_mask(arrays, requirements, rows)
+        total = self._usage + (self._node_scores if self._flat else self._normalized_scores(feasible))
         for score in POD_SCORES:
-            if score.concerns(arrays, requirements):
+            if score.applies_to_pod(arrays, requirements):
                 total += score.WEIGHT * score.normalize(score.score(arrays, requirements, rows), feasible)
-        return np.where(feasible, total, NOWHERE)
+        return np.where(feasible, total, NO_FEASIBLE_NODE)
 
 
-def fits_row(arrays: NodeArrays, requirements: Requirements, row: int) -> bool:
+def pod_fits_node(arrays: NodeArrays, requirements: Requirements, row: int) -> bool:
     """Return whether the node in `row` passes all filters for the Pod."""
     rows = np.array([row])
     return bool(arrays.valid[row]) and all(
-        f.passes(arrays, requirements, rows)[0] for f in (*NODE_FILTERS, *USAGE_FILTERS, *POD_FILTERS)
+        f.feasible_mask(arrays, requirements, rows)[0] for f in (*NODE_FILTERS, *USAGE_FILTERS, *POD_FILTERS)
     )
 
 
-MAX_PLANS = 128  # size of the LRU cache of plans
-NOMINATED_RANK = 1 << 40  # rank of a Pod's nominated node, above any score
+MAX_CACHED_RANKINGS = 128  # size of the LRU cache of rankings
+NOMINATED_NODE_RANK = 1 << 40  # rank of a Pod's nominated node, above any score
 
 
-class Plans:
+class NodeRankingCache:
     def __init__(self, arrays: NodeArrays, random: Random) -> None:
         self._arrays = arrays
         self._random = random
-        self._plans: OrderedDict[Requirements, Plan] = OrderedDict()
+        self._plans: OrderedDict[Requirements, NodeRanking] = OrderedDict()
         self._diagnoses: dict[Requirements, tuple[tuple[int, int], Diagnosis]] = {}
 
     def choose(self, requirements: Requirements, nominated_node: str) -> int:
-        """Return the row of the best node, or NOWHERE if none fits. A nominated node that fits is always chosen."""
-        row = self._arrays.rows.get(nominated_node, NOWHERE) if nominated_node else NOWHERE
-        if row != NOWHERE and fits_row(self._arrays, requirements, row):
+        """Return the row of the best node, or NO_FEASIBLE_NODE if none fits. A nominated node that fits is always
+        chosen.
+        """
+        row = self._arrays.rows.get(nominated_node, NO_FEASIBLE_NODE) if nominated_node else NO_FEASIBLE_NODE
+        if row != NO_FEASIBLE_NODE and pod_fits_node(self._arrays, requirements, row):
             return row
         pinned = requirements.pinned_nodes
         if pinned is not None and len(pinned) <= 1:
             rows = [self._arrays.rows[name] for name in pinned if name in self._arrays.rows]
-            return rows[0] if rows and fits_row(self._arrays, requirements, rows[0]) else NOWHERE
+            return rows[0] if rows and pod_fits_node(self._arrays, requirements, rows[0]) else NO_FEASIBLE_NODE
         return self._plan(requirements).choose(self._random)
 
     def ranked(self, requirements: Requirements, nominated_node: str) -> Iterator[tuple[int, int]]:
         """Yield (row, rank) for all feasible nodes, starting with the chosen node and then in descending rank."""
         first = self.choose(requirements, nominated_node)
-        if first == NOWHERE:
+        if first == NO_FEASIBLE_NODE:
             return
         if requirements.pinned_nodes is not None and len(requirements.pinned_nodes) <= 1:
             yield first, 0
             return
         ranks = self._plan(requirements).ranks()
-        yield first, NOMINATED_RANK if self._arrays.names[first] == nominated_node else ranks.item(first)
-        rows = [row for row in (ranks != NOWHERE).nonzero()[0].tolist() if row != first]
+        yield first, NOMINATED_NODE_RANK if self._arrays.names[first] == nominated_node else ranks.item(first)
+        rows = [row for row in (ranks != NO_FEASIBLE_NODE).nonzero()[0].tolist() if row != first]
         self._random.shuffle(rows)
         yield from sorted(((row, ranks.item(row)) for row in rows), key=lambda one: -one[1])
 
@@ -192,15 +201,17 @@ class Plans:
         return diagnosis
 
     def clear(self) -> None:
-        """Discard all plans, because an interrupted computation may have left one incomplete."""
+        """Discard all cached filter and score results, because an interrupted computation may have left some
+        incomplete.
+        """
         self._plans.clear()
         self._diagnoses.clear()
 
-    def _plan(self, requirements: Requirements) -> Plan:
+    def _plan(self, requirements: Requirements) -> NodeRanking:
         plan = self._plans.get(requirements)
         if plan is None:
-            plan = self._plans[requirements] = Plan(self._arrays, requirements)
-            if len(self._plans) > MAX_PLANS:
+            plan = self._plans[requirements] = NodeRanking(self._arrays, requirements)
+            if len(self._plans) > MAX_CACHED_RANKINGS:
                 dropped, _ = self._plans.popitem(last=False)
                 self._diagnoses.pop(dropped, None)
         else:

@@ -16,10 +16,10 @@ from enum import Enum
 
 INITIAL_BACKOFF_S = 1.0
 MAX_BACKOFF_S = 10.0
-UNSCHEDULABLE_FLUSH_S = 300.0  # limits how long a missed event can delay a Pod
+MAX_UNSCHEDULABLE_WAIT_S = 300.0  # limits how long a missed event can delay a Pod
 
 
-class State(Enum):
+class QueueState(Enum):
     ACTIVE = "active"
     BACKOFF = "backoff"
     UNSCHEDULABLE = "unschedulable"
@@ -33,7 +33,7 @@ class State(Enum):
 class QueuedPod:
     key: str
     priority: int
-    state: State
+    state: QueueState
     since_s: float  # when it entered its state
     attempts: int = 0
     backoff_until_s: float = 0.0
@@ -50,13 +50,13 @@ class SchedulingQueue:
         self._active: list[tuple[int, float, int, str]] = []
         self._waiting: list[tuple[float, int, str]] = []  # backoff ends and unschedulable flushes
         self._unschedulable: dict[frozenset[str], set[str]] = {}
-        self._counts = dict.fromkeys(State, 0)
+        self._counts = dict.fromkeys(QueueState, 0)
         self._tickets = 0
 
     def __contains__(self, key: str) -> bool:
         return key in self._pods
 
-    def state(self, key: str) -> State | None:
+    def state(self, key: str) -> QueueState | None:
         pod = self._pods.get(key)
         return pod.state if pod else None
 
@@ -67,13 +67,13 @@ class SchedulingQueue:
         """Add a new or updated Pod and make it active immediately, unless it is gated or in flight."""
         pod = self._pods.get(key)
         if pod is not None:
-            if pod.state is State.IN_FLIGHT:
+            if pod.state is QueueState.IN_FLIGHT:
                 pod.priority = priority
                 return
             self._leave(pod)
             self._counts[pod.state] -= 1
-        pod = self._pods[key] = QueuedPod(key, priority, State.GATED, now_s, attempts=pod.attempts if pod else 0)
-        self._counts[State.GATED] += 1
+        pod = self._pods[key] = QueuedPod(key, priority, QueueState.GATED, now_s, attempts=pod.attempts if pod else 0)
+        self._counts[QueueState.GATED] += 1
         if not gated:
             self._activate(pod, now_s)
 
@@ -91,7 +91,7 @@ class SchedulingQueue:
             _, _, ticket, key = heapq.heappop(self._active)
             pod = self._pods.get(key)
             if pod is not None and pod.ticket == ticket:
-                self._set_state(pod, State.IN_FLIGHT)
+                self._set_state(pod, QueueState.IN_FLIGHT)
                 pod.ticket = 0
                 pod.attempts += 1
                 return key
@@ -105,11 +105,11 @@ class SchedulingQueue:
         pod = self._pods.get(key)
         if pod is None:
             return
-        self._enter(pod, State.UNSCHEDULABLE, now_s)
+        self._enter(pod, QueueState.UNSCHEDULABLE, now_s)
         pod.plugins = plugins
         pod.backoff_until_s = now_s + backoff_s(pod.attempts) if backs_off else now_s
         self._unschedulable.setdefault(plugins, set()).add(key)
-        heapq.heappush(self._waiting, (now_s + UNSCHEDULABLE_FLUSH_S, pod.ticket, key))
+        heapq.heappush(self._waiting, (now_s + MAX_UNSCHEDULABLE_WAIT_S, pod.ticket, key))
 
     def retry(self, key: str, now_s: float) -> None:
         """Move a Pod whose attempt failed to the backoff queue."""
@@ -121,20 +121,20 @@ class SchedulingQueue:
     def reconsider(self, key: str, now_s: float) -> None:
         """Move an unschedulable Pod to the backoff queue, because the event it waits for will not occur."""
         pod = self._pods.get(key)
-        if pod is not None and pod.state is State.UNSCHEDULABLE:
+        if pod is not None and pod.state is QueueState.UNSCHEDULABLE:
             self._leave(pod)
             self.retry(key, now_s)
 
     def requeue(self, key: str, now_s: float) -> None:
         """Requeue one unschedulable Pod, because the event it waits for may have occurred."""
         pod = self._pods.get(key)
-        if pod is not None and pod.state is State.UNSCHEDULABLE:
+        if pod is not None and pod.state is QueueState.UNSCHEDULABLE:
             self._leave(pod)
             self._requeue(pod, now_s)
 
     def move(self, event: str, now_s: float) -> int:
         """Requeue the unschedulable Pods that this cluster event may help, and return their number."""
-        helped = [plugins for plugins in self._unschedulable if self._helps(event, plugins)]
+        helped = [plugins for plugins in self._unschedulable if self._event_affects_plugins(event, plugins)]
         moved = 0
         for plugins in helped:
             for key in sorted(self._unschedulable.pop(plugins)):
@@ -178,9 +178,9 @@ class SchedulingQueue:
         assert sum(self._counts.values()) == len(self._pods)
         assert all(count == sum(p.state is s for p in self._pods.values()) for s, count in self._counts.items())
         waiting = {key for keys in self._unschedulable.values() for key in keys}
-        assert waiting == {key for key, pod in self._pods.items() if pod.state is State.UNSCHEDULABLE}
+        assert waiting == {key for key, pod in self._pods.items() if pod.state is QueueState.UNSCHEDULABLE}
 
-    def _helps(self, event: str, plugins: frozenset[str]) -> bool:
+    def _event_affects_plugins(self, event: str, plugins: frozenset[str]) -> bool:
         return any(event in self._events_of[plugin] for plugin in plugins)
 
     def _requeue(self, pod: QueuedPod, now_s: float) -> None:
@@ -190,19 +190,19 @@ class SchedulingQueue:
             self._activate(pod, now_s)
 
     def _back_off(self, pod: QueuedPod, now_s: float) -> None:
-        self._enter(pod, State.BACKOFF, now_s)
+        self._enter(pod, QueueState.BACKOFF, now_s)
         heapq.heappush(self._waiting, (pod.backoff_until_s, pod.ticket, pod.key))
 
     def _activate(self, pod: QueuedPod, now_s: float) -> None:
-        self._enter(pod, State.ACTIVE, now_s)
+        self._enter(pod, QueueState.ACTIVE, now_s)
         heapq.heappush(self._active, (-pod.priority, now_s, pod.ticket, pod.key))
 
-    def _enter(self, pod: QueuedPod, state: State, now_s: float) -> None:
+    def _enter(self, pod: QueuedPod, state: QueueState, now_s: float) -> None:
         self._tickets += 1
         pod.since_s, pod.ticket = now_s, self._tickets
         self._set_state(pod, state)
 
-    def _set_state(self, pod: QueuedPod, state: State) -> None:
+    def _set_state(self, pod: QueuedPod, state: QueueState) -> None:
         self._counts[pod.state] -= 1
         self._counts[state] += 1
         pod.state = state
@@ -217,5 +217,5 @@ class SchedulingQueue:
 
 
 def backoff_s(attempts: int) -> float:
-    """Return how long a pod waits after that many attempts."""
+    """Return the backoff in seconds for a Pod after the given number of scheduling attempts."""
     return min(MAX_BACKOFF_S, INITIAL_BACKOFF_S * 2.0 ** min(max(attempts - 1, 0), 10))

@@ -15,7 +15,7 @@ from random import Random
 from typing import Any
 
 from kubus.actors.scheduler.binding import BindingError
-from kubus.actors.scheduler.claims.device_binding import DeviceBinding
+from kubus.actors.scheduler.claims.device_binding import ResourceClaimBinder
 from kubus.actors.scheduler.claims.extended_resources import extended_claim_status
 from kubus.actors.scheduler.core import Bind, SchedulerCore
 from kubus.api.errors import ApiError, conflict, not_found
@@ -120,7 +120,9 @@ class Scheduler:
         self._seen = 0
         self._pods: dict[str, Object] = {}
         self._tasks: set[asyncio.Task[None]] = set()
-        self._binding = DeviceBinding(store, self.core.device_claims.claim, self._pods.get, self._learn, _leads, clock)
+        self._binding = ResourceClaimBinder(
+            store, self.core.device_claims.claim, self._pods.get, self._learn, _leads, clock
+        )
         for name in ("n1", "n2"):
             self.core.node_changed(None, node(name, pods="3"), 0.0)
         self.core.device_class_changed("gpu", device_class(extendedResourceName=GPU), 0.0)

@@ -14,7 +14,7 @@ SEEDS_A_TEST = 10
 
 @pytest.mark.parametrize("first", seeds("0:30", SEEDS_A_TEST))
 def test_no_device_is_given_twice(first: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(device_binding, "PAUSE_S", 0)
+    monkeypatch.setattr(device_binding, "RETRY_DELAY_S", 0)
     crashes = 0
     for seed in range(first, first + SEEDS_A_TEST):
         world = DeviceWorld(seed)

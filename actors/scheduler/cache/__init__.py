@@ -2,5 +2,4 @@
 
 cache               the Pods on each node, both assumed and confirmed
 arrays, node_info   node state; `labels`, `host_ports`, `pod_index` and `topology` are parts of it
-changes             a log of changed rows for incremental updates
 """

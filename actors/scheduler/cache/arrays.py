@@ -18,13 +18,17 @@ from kubus.actors.scheduler.cache.node_volumes import NodeVolumes
 from kubus.actors.scheduler.cache.pod_index import PodIndex
 from kubus.actors.scheduler.pod_info.requirements import Requirements
 
-LOG_ROWS = 8192  # entries kept; beyond this, recomputing all rows is cheaper than replaying the log
+CHANGE_LOG_SIZE = 8192  # entries kept; beyond this, recomputing all rows is cheaper than replaying the log
 
 
 class ChangeLog:
-    """An append-only log of row numbers that discards its oldest entries."""
+    """An append-only log of changed node rows, which lets cached results be updated incrementally.
 
-    def __init__(self, limit: int = LOG_ROWS) -> None:
+    Each reader stores its position and requests the rows changed since then. The oldest entries are discarded, so a
+    reader that has fallen too far behind must recompute all rows.
+    """
+
+    def __init__(self, limit: int = CHANGE_LOG_SIZE) -> None:
         self._limit = limit
         self._start = 0
         self._rows: list[int] = []
@@ -47,31 +51,30 @@ class ChangeLog:
         return rows if len(rows) < 2 else list(dict.fromkeys(rows))
 
 
-
 CPU, MEMORY, EPHEMERAL_STORAGE, PODS = range(4)
-FIXED_RESOURCES = ("cpu", "memory", "ephemeral-storage", "pods")
-FIRST_CAPACITY = 64  # initial number of rows
-MAX_REMEMBERED = 512  # size of the LRU cache for values that depend only on Node objects
+BUILTIN_RESOURCES = ("cpu", "memory", "ephemeral-storage", "pods")
+INITIAL_NODE_CAPACITY = 64  # initial number of rows
+MAX_MEMOIZED_VALUES = 512  # size of the LRU cache for values that depend only on Node objects
 
-Remembered = TypeVar("Remembered")
+MemoizedValue = TypeVar("MemoizedValue")
 Rows = Any  # a row selector: slice(0, size) or an array of row numbers
 
 
 class NodeArrays:
     """The state of all nodes and the total requests of their Pods."""
 
-    def __init__(self, capacity: int = FIRST_CAPACITY) -> None:
+    def __init__(self, capacity: int = INITIAL_NODE_CAPACITY) -> None:
         self.capacity = capacity
         self.size = 0  # rows [0, size) have been used; `valid` marks those that hold a node
         self.rows: dict[str, int] = {}
         self.names: list[str] = []
         self.infos: dict[int, NodeInfo] = {}
         self._free: list[int] = []
-        self.resources = {name: column for column, name in enumerate(FIXED_RESOURCES)}
+        self.resources = {name: column for column, name in enumerate(BUILTIN_RESOURCES)}
         self.valid = np.zeros(capacity, dtype=bool)
         self.unschedulable = np.zeros(capacity, dtype=bool)
-        self.allocatable = np.zeros((len(FIXED_RESOURCES), capacity), dtype=np.int64)
-        self.requested = np.zeros((len(FIXED_RESOURCES), capacity), dtype=np.int64)
+        self.allocatable = np.zeros((len(BUILTIN_RESOURCES), capacity), dtype=np.int64)
+        self.requested = np.zeros((len(BUILTIN_RESOURCES), capacity), dtype=np.int64)
         self.nonzero = np.zeros((2, capacity), dtype=np.int64)  # CPU and memory, with defaults for missing requests
         self.labels = LabelColumns(capacity)
         self.taints: dict[Taint, np.ndarray] = {}
@@ -101,7 +104,7 @@ class NodeArrays:
             self.requested = np.concatenate([self.requested, row])
         return column
 
-    def remember(self, key: Hashable, make: Callable[[], Remembered]) -> Remembered:
+    def remember(self, key: Hashable, make: Callable[[], MemoizedValue]) -> MemoizedValue:
         """Return the result of `make()`, cached under `key` until any Node changes."""
         if self._remembered_at != self.node_changes.position:
             self._remembered.clear()
@@ -109,18 +112,18 @@ class NodeArrays:
         found = self._remembered.get(key)
         if found is None:
             found = self._remembered[key] = make()
-            if len(self._remembered) > MAX_REMEMBERED:
+            if len(self._remembered) > MAX_MEMOIZED_VALUES:
                 self._remembered.popitem(last=False)
         else:
             self._remembered.move_to_end(key)
         return found
 
     def put_node(self, info: NodeInfo) -> int:
-        """Add or update a node and return its row. The requests of its Pods are preserved."""
+        """Add or update a node and return its array index (row). The requests of its Pods are preserved."""
         row = self.rows.get(info.name)
         old = self.infos.get(row) if row is not None else None
         if row is None:
-            row = self._take_row(info.name)
+            row = self._allocate_row(info.name)
         self.infos[row] = info
         self.valid[row] = True
         self.unschedulable[row] = info.unschedulable
@@ -136,10 +139,12 @@ class NodeArrays:
         return row
 
     def remove_node(self, name: str) -> None:
-        """Free a node's row. Its Pods must be removed first."""
+        """Remove a node and free its array row for reuse. The node's Pods must be removed first."""
         row = self.rows.pop(name)
         info = self.infos.pop(row)
-        assert not self.requested[:, row].any(), f"row of node {name} is freed while pods are on it"
+        assert not self.requested[:, row].any(), (
+            f"cannot remove node {name} from the scheduler cache: it still has Pods"
+        )
         self.labels.replace(row, info.labels, {})
         self._replace_taints(row, info.taints, ())
         self._replace_images(row, info.images, {})
@@ -181,7 +186,7 @@ class NodeArrays:
         self.nonzero[MEMORY, row] += sign * requirements.nonzero_memory_bytes
         self.usage_changes.mark(row)
 
-    def _take_row(self, name: str) -> int:
+    def _allocate_row(self, name: str) -> int:
         if self._free:
             row = self._free.pop()
             self.names[row] = name

@@ -16,9 +16,9 @@ from kubus.actors.scheduler.pod_info.requirements import Requirements
 from kubus.api.meta import get_condition
 from kubus.api.objects.disruption import DISRUPTION_TARGET
 
-ASSUMED_EXPIRY_S = 30.0  # counted from the binding's acknowledgement; the watch normally lags by milliseconds
+ASSUMED_POD_TTL_S = 30.0  # counted from the binding's acknowledgement; the watch normally lags by milliseconds
 
-PREEMPTED = "PreemptionByScheduler"  # DisruptionTarget reason of a preempted Pod
+PREEMPTION_REASON = "PreemptionByScheduler"  # DisruptionTarget reason of a preempted Pod
 
 
 @dataclass(slots=True)
@@ -40,7 +40,7 @@ class PlacedPod:
         return f"{self.namespace}/{self.name}"
 
 
-def placed_pod(
+def build_placed_pod(
     pod: dict[str, Any], node: str, requirements: Requirements, volumes: tuple[Volume, ...] = ()
 ) -> PlacedPod:
     metadata, terminating = pod["metadata"], "deletionTimestamp" in pod["metadata"]
@@ -61,7 +61,7 @@ def placed_pod(
 
 def _is_preempted(pod: dict[str, Any]) -> bool:
     target = get_condition((pod.get("status") or {}).get("conditions"), DISRUPTION_TARGET)
-    return target is not None and target.get("reason") == PREEMPTED
+    return target is not None and target.get("reason") == PREEMPTION_REASON
 
 
 class Cache:
@@ -93,8 +93,10 @@ class Cache:
         return any(other < priority for other in self._priorities)
 
     def lift(self, row: int, pod: PlacedPod) -> None:
-        """Temporarily remove a Pod from its node's row to simulate preemption. Undo this with `put_back`."""
-        self._discharge(row, pod)
+        """Temporarily remove a Pod's resource usage from its node to simulate preemption. Undo this with
+        `restore_pod`.
+        """
+        self._remove_pod_usage(row, pod)
 
     def put_back(self, row: int, pod: PlacedPod) -> None:
         self._charge(row, pod)
@@ -111,7 +113,7 @@ class Cache:
         if row is None:
             return
         for pod in self._by_node.get(name, {}).values():
-            self._discharge(row, pod)
+            self._remove_pod_usage(row, pod)
         self.arrays.remove_node(name)
 
     def assume(self, key: str, pod: PlacedPod) -> None:
@@ -122,7 +124,7 @@ class Cache:
 
     def binding_acknowledged(self, key: str, now_s: float) -> None:
         if key in self._assumed:
-            self._expiring[key] = now_s + ASSUMED_EXPIRY_S
+            self._expiring[key] = now_s + ASSUMED_POD_TTL_S
 
     def forget(self, key: str) -> bool:
         """Remove an assumed Pod from its node and return whether it was assumed."""
@@ -134,9 +136,9 @@ class Cache:
     def confirm(self, key: str, pod: PlacedPod) -> bool:
         """Record a bound Pod from the watch and return whether the cached state changed."""
         old = self._pods.get(key)
-        if old is not None and old.node == pod.node and old.uid == pod.uid and _same_charge(old, pod):
+        if old is not None and old.node == pod.node and old.uid == pod.uid and _has_same_usage(old, pod):
             self._settle(key)
-            self._note_start(old, pod.started)
+            self._update_start_time(old, pod.started)
             return False
         if old is not None:
             self.remove(key)
@@ -169,7 +171,7 @@ class Cache:
             del self._by_node[pod.node]
         row = self.arrays.rows.get(pod.node)
         if row is not None:
-            self._discharge(row, pod)
+            self._remove_pod_usage(row, pod)
         return pod
 
     def expired(self, now_s: float) -> list[str]:
@@ -196,7 +198,7 @@ class Cache:
         if row is not None:
             self._charge(row, pod)
 
-    def _note_start(self, pod: PlacedPod, started: str) -> None:
+    def _update_start_time(self, pod: PlacedPod, started: str) -> None:
         if pod.started != started:
             pod.started = started
             row = self.arrays.rows.get(pod.node)
@@ -209,14 +211,14 @@ class Cache:
         if pod.volumes:
             self.arrays.volumes.add(pod.node, pod.volumes)
 
-    def _discharge(self, row: int, pod: PlacedPod) -> None:
+    def _remove_pod_usage(self, row: int, pod: PlacedPod) -> None:
         self.arrays.remove_pod(row, pod.requirements)
         self.arrays.pods.remove(row, pod.namespace, pod.labels, pod.requirements.affinity, pod.terminating)
         if pod.volumes:
             self.arrays.volumes.remove(pod.node, pod.volumes)
 
 
-def _same_charge(old: PlacedPod, new: PlacedPod) -> bool:
+def _has_same_usage(old: PlacedPod, new: PlacedPod) -> bool:
     return (
         old.requirements is new.requirements
         and old.labels == new.labels

@@ -6,7 +6,7 @@ Two host ports conflict if they have the same protocol and number, and their add
 from collections import Counter
 from typing import NamedTuple
 
-WILDCARD = "0.0.0.0"
+WILDCARD_IP = "0.0.0.0"
 
 
 class HostPort(NamedTuple):
@@ -15,10 +15,10 @@ class HostPort(NamedTuple):
     port: int
 
 
-def clash(one: HostPort, other: HostPort) -> bool:
+def ports_conflict(one: HostPort, other: HostPort) -> bool:
     """Return whether two host ports conflict on the same node."""
     same = (one.protocol, one.port) == (other.protocol, other.port)
-    return same and (one.ip == other.ip or WILDCARD in (one.ip, other.ip))
+    return same and (one.ip == other.ip or WILDCARD_IP in (one.ip, other.ip))
 
 
 class HostPorts:
@@ -44,10 +44,10 @@ class HostPorts:
                 del self._rows[(protocol, port)]
 
     def conflicts(self, ports: tuple[HostPort, ...]) -> set[int]:
-        """Return the rows where any of these ports is taken."""
+        """Return the rows of the nodes on which any of these host ports is in use."""
         taken: set[int] = set()
         for ip, protocol, port in ports:
             for row, addresses in self._rows.get((protocol, port), {}).items():
-                if ip == WILDCARD or ip in addresses or WILDCARD in addresses:
+                if ip == WILDCARD_IP or ip in addresses or WILDCARD_IP in addresses:
                     taken.add(row)
         return taken

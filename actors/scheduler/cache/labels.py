@@ -8,26 +8,26 @@ from collections.abc import Callable, Iterable, Mapping
 
 import numpy as np
 
-ABSENT = -1
-STALE_VALUES = 4  # compact a column that has more than this many value IDs per row
+LABEL_ABSENT = -1
+MAX_VALUE_IDS_PER_NODE = 4  # compact a column that has more than this many value IDs per row
 
 
 class LabelColumn:
-    """The values of one label key over all rows."""
+    """The value of one label key for every node, stored as an array of value IDs."""
 
     def __init__(self, capacity: int) -> None:
-        self.ids = np.full(capacity, ABSENT, dtype=np.int32)
+        self.ids = np.full(capacity, LABEL_ABSENT, dtype=np.int32)
         self.values: dict[str, int] = {}
         self.used = 0  # rows that carry the key
 
     def grow(self, capacity: int) -> None:
-        grown = np.full(capacity, ABSENT, dtype=np.int32)
+        grown = np.full(capacity, LABEL_ABSENT, dtype=np.int32)
         grown[: len(self.ids)] = self.ids
         self.ids = grown
 
     def set(self, row: int, value: str | None) -> None:
-        self.used += (value is not None) - bool(self.ids[row] != ABSENT)
-        self.ids[row] = ABSENT if value is None else self._number(value)
+        self.used += (value is not None) - bool(self.ids[row] != LABEL_ABSENT)
+        self.ids[row] = LABEL_ABSENT if value is None else self._number(value)
 
     def accepting(self, values: Iterable[str], absent: bool = False) -> np.ndarray:
         """Return a boolean lookup table for these values. Index it with `ids`; the last entry means "no label"."""
@@ -36,7 +36,7 @@ class LabelColumn:
             number = self.values.get(value)
             if number is not None:
                 table[number] = True
-        table[ABSENT] = absent
+        table[LABEL_ABSENT] = absent
         return table
 
     def accepting_where(self, predicate: Callable[[str], bool]) -> np.ndarray:
@@ -45,15 +45,15 @@ class LabelColumn:
     def _number(self, value: str) -> int:
         number = self.values.get(value)
         if number is None:
-            if len(self.values) > STALE_VALUES * len(self.ids):
-                self._renumber()
+            if len(self.values) > MAX_VALUE_IDS_PER_NODE * len(self.ids):
+                self._compact_value_ids()
             number = self.values[value] = len(self.values)
         return number
 
-    def _renumber(self) -> None:
+    def _compact_value_ids(self) -> None:
         names = {number: value for value, number in self.values.items()}
-        live = [int(number) for number in np.unique(self.ids) if number != ABSENT]
-        renumbered = np.full(len(names) + 1, ABSENT, dtype=np.int32)
+        live = [int(number) for number in np.unique(self.ids) if number != LABEL_ABSENT]
+        renumbered = np.full(len(names) + 1, LABEL_ABSENT, dtype=np.int32)
         renumbered[live] = np.arange(len(live), dtype=np.int32)
         self.values = {names[number]: place for place, number in enumerate(live)}
         self.ids = renumbered[self.ids]

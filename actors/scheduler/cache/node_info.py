@@ -7,8 +7,8 @@ from typing import Any, NamedTuple
 
 from kubus.api.quantity import bytes_of, cpu_millis
 
-DEFAULT_TAG = ":latest"
-LARGEST_AMOUNT = 2**52  # amounts are capped at 4 Pi so that sums and percentages fit in 64 bits
+DEFAULT_IMAGE_TAG = ":latest"
+MAX_RESOURCE_AMOUNT = 2**52  # amounts are capped at 4 Pi so that sums and percentages fit in 64 bits
 
 
 class Taint(NamedTuple):
@@ -28,14 +28,14 @@ class NodeInfo(NamedTuple):
     images: dict[str, int]  # normalised name -> size in bytes
 
 
-def amount(resource: str, quantity: Any) -> int:
+def parse_resource_amount(resource: str, quantity: Any) -> int:
     """Return a quantity in the unit in which the scheduler counts that resource, rounded up."""
-    return min(LARGEST_AMOUNT, cpu_millis(quantity) if resource == "cpu" else bytes_of(quantity))
+    return min(MAX_RESOURCE_AMOUNT, cpu_millis(quantity) if resource == "cpu" else bytes_of(quantity))
 
 
 def normalized_image_name(name: str) -> str:
     """Return an image name with a tag: `busybox` and `registry:5000/app` get the default one."""
-    return name if name.rfind(":") > name.rfind("/") else name + DEFAULT_TAG
+    return name if name.rfind(":") > name.rfind("/") else name + DEFAULT_IMAGE_TAG
 
 
 def node_info(node: dict[str, Any]) -> NodeInfo:
@@ -49,14 +49,14 @@ def node_info(node: dict[str, Any]) -> NodeInfo:
     return NodeInfo(
         name=metadata["name"],
         unschedulable=bool(spec.get("unschedulable")),
-        allocatable={r: amount(r, q) for r, q in (status.get("allocatable") or {}).items()},
+        allocatable={r: parse_resource_amount(r, q) for r, q in (status.get("allocatable") or {}).items()},
         labels=metadata.get("labels") or {},
         taints=tuple(Taint(t["key"], t.get("value") or "", t["effect"]) for t in spec.get("taints") or ()),
         images=images,
     )
 
 
-def same_for_scheduling(old: dict[str, Any], new: dict[str, Any]) -> bool:
+def has_same_scheduling_fields(old: dict[str, Any], new: dict[str, Any]) -> bool:
     """Return whether two versions of a Node have the same scheduling-related fields, without parsing quantities."""
     old_spec, new_spec = old.get("spec") or {}, new.get("spec") or {}
     old_status, new_status = old.get("status") or {}, new.get("status") or {}

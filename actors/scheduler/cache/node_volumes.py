@@ -15,7 +15,7 @@ class Volume(NamedTuple):
 
 
 class VolumeRequest(NamedTuple):
-    """The CSI volumes that a Pod needs. Unattached volumes are only counted, so that replicas share one plan."""
+    """The CSI volumes that a Pod needs. Unattached volumes are only counted, so that replicas share cached results."""
 
     new: tuple[tuple[str, int], ...]  # (driver, number of volumes that are not on any node)
     known: tuple[Volume, ...]  # volumes already on some node, where they need no extra slot

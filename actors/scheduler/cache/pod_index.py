@@ -17,12 +17,12 @@ from kubus.actors.scheduler.pod_info.pod_affinity import (
     PodSelector,
 )
 
-MAX_COUNTS = 256  # size of the LRU cache of count arrays
+MAX_CACHED_SELECTOR_COUNTS = 256  # size of the LRU cache of count arrays
 
 Selectors = tuple[PodSelector, ...]  # a Pod is counted if it matches all selectors
 
 
-class Group:
+class PodLabelGroup:
     """Pods with equal namespace and labels."""
 
     __slots__ = ("labels", "namespace", "rows", "terminating")
@@ -34,16 +34,16 @@ class Group:
         self.rows: dict[int, int] = {}
 
 
-class _Count:
+class _MatchingPodCounts:
     """The number of Pods on each node that match all `selectors`."""
 
     def __init__(self, selectors: Selectors, capacity: int, without_terminating: bool) -> None:
         self.selectors = selectors
         self.rows = np.zeros(capacity, dtype=np.int64)
         self.without_terminating = without_terminating
-        self._verdicts: dict[Group, bool] = {}
+        self._verdicts: dict[PodLabelGroup, bool] = {}
 
-    def wants(self, group: Group, namespaces: NamespaceLabels) -> bool:
+    def wants(self, group: PodLabelGroup, namespaces: NamespaceLabels) -> bool:
         verdict = self._verdicts.get(group)
         if verdict is None:
             verdict = not (group.terminating and self.without_terminating) and all(
@@ -52,11 +52,11 @@ class _Count:
             self._verdicts[group] = verdict
         return verdict
 
-    def forget(self, group: Group) -> None:
+    def forget(self, group: PodLabelGroup) -> None:
         self._verdicts.pop(group, None)
 
 
-class TermWeights:
+class AffinityTermWeights:
     """The per-node weight of placed Pods that have one affinity term. The array is built lazily."""
 
     __slots__ = ("_array", "_rows", "held")
@@ -85,10 +85,14 @@ class TermWeights:
 class PodIndex:
     def __init__(self, capacity: int) -> None:
         self._capacity = capacity
-        self._groups: dict[tuple[str, frozenset[tuple[str, str]], bool], Group] = {}
-        self._counts: OrderedDict[tuple[Selectors, bool], _Count] = OrderedDict()
-        self.anti_owners: dict[AffinityTerm, TermWeights] = {}  # Pods per node with each required anti-affinity term
-        self.weight_owners: dict[AffinityTerm, TermWeights] = {}  # score weight per node from placed Pods' terms
+        self._groups: dict[tuple[str, frozenset[tuple[str, str]], bool], PodLabelGroup] = {}
+        self._counts: OrderedDict[tuple[Selectors, bool], _MatchingPodCounts] = OrderedDict()
+        self.anti_owners: dict[
+            AffinityTerm, AffinityTermWeights
+        ] = {}  # Pods per node with each required anti-affinity term
+        self.weight_owners: dict[
+            AffinityTerm, AffinityTermWeights
+        ] = {}  # score weight per node from placed Pods' terms
         self.namespace_labels: dict[str, Mapping[str, str]] = {}
 
     def grow(self, capacity: int) -> None:
@@ -113,7 +117,7 @@ class PodIndex:
         key = (namespace, frozenset(labels.items()), terminating)
         group = self._groups.get(key)
         if group is None:
-            group = self._groups[key] = Group(namespace, labels, terminating)
+            group = self._groups[key] = PodLabelGroup(namespace, labels, terminating)
         group.rows[row] = group.rows.get(row, 0) + 1
         self._follow(group, row, 1)
         if not affinity.empty:
@@ -140,36 +144,38 @@ class PodIndex:
         key = (selectors, without_terminating)
         count = self._counts.get(key)
         if count is None:
-            count = _Count(selectors, self._capacity, without_terminating)
+            count = _MatchingPodCounts(selectors, self._capacity, without_terminating)
             for group in self._groups.values():
                 if count.wants(group, self.namespace_labels):
                     for row, pods in group.rows.items():
                         count.rows[row] += pods
             self._counts[key] = count
-            if len(self._counts) > MAX_COUNTS:
+            if len(self._counts) > MAX_CACHED_SELECTOR_COUNTS:
                 self._counts.popitem(last=False)
         else:
             self._counts.move_to_end(key)
         return count.rows
 
-    def _follow(self, group: Group, row: int, change: int) -> None:
+    def _follow(self, group: PodLabelGroup, row: int, change: int) -> None:
         for count in self._counts.values():
             if count.wants(group, self.namespace_labels):
                 count.rows[row] += change
 
     def _hold(self, row: int, affinity: PodAffinity, sign: int) -> None:
         for term in affinity.required_anti:
-            _charge(self.anti_owners, term, row, sign, sign)
+            _adjust_term_weight(self.anti_owners, term, row, sign, sign)
         for term in affinity.required:
-            _charge(self.weight_owners, term, row, sign * HARD_AFFINITY_WEIGHT, sign)
+            _adjust_term_weight(self.weight_owners, term, row, sign * HARD_AFFINITY_WEIGHT, sign)
         for weight, term in affinity.preferred:
-            _charge(self.weight_owners, term, row, sign * weight, sign)
+            _adjust_term_weight(self.weight_owners, term, row, sign * weight, sign)
 
 
-def _charge(owners: dict[AffinityTerm, TermWeights], term: AffinityTerm, row: int, amount: int, pods: int) -> None:
+def _adjust_term_weight(
+    owners: dict[AffinityTerm, AffinityTermWeights], term: AffinityTerm, row: int, amount: int, pods: int
+) -> None:
     found = owners.get(term)
     if found is None:
-        found = owners[term] = TermWeights()
+        found = owners[term] = AffinityTermWeights()
     found.add(row, amount, pods)
     if not found.held:
         del owners[term]

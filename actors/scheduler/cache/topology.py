@@ -3,39 +3,39 @@
 import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays
-from kubus.actors.scheduler.cache.labels import ABSENT
+from kubus.actors.scheduler.cache.labels import LABEL_ABSENT
 
 
-class Domains:
-    """The domains of one topology key over the rows [0, size)."""
+class TopologyDomains:
+    """The topology domains (such as zones) of all nodes for one topology key."""
 
     def __init__(self, ids: np.ndarray) -> None:
         self.of_row = ids.astype(np.int64) + 1  # 0: the row is in no domain
-        self.present = ids != ABSENT
+        self.present = ids != LABEL_ABSENT
         self._one_row_each = len(np.unique(ids[self.present])) == int(self.present.sum())
 
     def sums(self, per_row: np.ndarray) -> np.ndarray:
-        """Return the sum of `per_row` by domain; index it with `of_row`."""
+        """Sum per-node values by topology domain. Index the result with `of_row` to get the sum for a node's domain."""
         sums = np.bincount(self.of_row, weights=per_row, minlength=1).astype(np.int64)
         sums[0] = 0
         return sums
 
     def near(self, per_row: np.ndarray) -> np.ndarray:
-        """Return for each row the sum over its own domain; 0 where it is in none."""
+        """Return, for each node, the sum of `per_row` over its topology domain, or 0 if it lacks the topology label."""
         if self._one_row_each:
             return per_row * self.present
         return self.sums(per_row)[self.of_row]
 
 
-def is_on_nodes(arrays: NodeArrays, topology_key: str) -> bool:
+def any_node_has_topology_key(arrays: NodeArrays, topology_key: str) -> bool:
     """Return whether any node has the label. This cheap check matters if a Pod lists thousands of unused keys."""
     return arrays.labels.get(topology_key) is not None
 
 
-def domains(arrays: NodeArrays, topology_key: str) -> Domains:
-    def make() -> Domains:
+def topology_domains(arrays: NodeArrays, topology_key: str) -> TopologyDomains:
+    def compute_domains() -> TopologyDomains:
         column = arrays.labels.get(topology_key)
-        absent = np.full(arrays.size, ABSENT, dtype=np.int32)
-        return Domains(absent if column is None else column.ids[: arrays.size])
+        absent = np.full(arrays.size, LABEL_ABSENT, dtype=np.int32)
+        return TopologyDomains(absent if column is None else column.ids[: arrays.size])
 
-    return arrays.remember(topology_key, make)
+    return arrays.remember(topology_key, compute_domains)

@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from kubus.actors.scheduler.binding import BindingError
-from kubus.actors.scheduler.claims.changes import ChangeNotifier
-from kubus.actors.scheduler.claims.device_claims import CLAIMS
-from kubus.actors.scheduler.claims.extended_resources import CLAIM_STATUS_FIELD, is_made_for
-from kubus.actors.scheduler.claims.pod_devices import Reservation, allocation_of, is_idle
+from kubus.actors.scheduler.claims.change_notifier import ChangeNotifier
+from kubus.actors.scheduler.claims.device_claims import RESOURCE_CLAIMS_RESOURCE
+from kubus.actors.scheduler.claims.extended_resources import CLAIM_STATUS_FIELD, is_claim_created_for_pod
+from kubus.actors.scheduler.claims.pod_devices import Reservation, allocation_of, is_unused_by_other_pods
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import get_condition, key_of, now_rfc3339, parse_time, split_key
@@ -23,15 +23,18 @@ from kubus.bus import BusError
 from kubus.runtime.clock import Clock
 
 FINALIZER = "resource.kubernetes.io/delete-protection"  # set on allocated claims
-READY_TIMEOUT_S = 600.0  # for binding conditions, counted from allocation, as in kube-scheduler
-MAX_TRIES = 5  # write attempts per claim; its driver and controller can cause conflicts
-PAUSE_S = 0.5  # retry delay after the API server did not respond
+BINDING_CONDITIONS_TIMEOUT_S = 600.0  # for binding conditions, counted from allocation, as in kube-scheduler
+MAX_WRITE_ATTEMPTS = 5  # write attempts per claim; its driver and controller can cause conflicts
+RETRY_DELAY_S = 0.5  # retry delay after the API server did not respond
 
 Object = dict[str, Any]
 
 
-class DeviceBinding:
-    """A binder for ResourceClaims. `claim_of` and `pod_of` read the caches, and `learn` receives updated claims."""
+class ResourceClaimBinder:
+    """Writes allocations and reservations to ResourceClaims.
+
+    `claim_of` and `pod_of` read the informer caches, and the `learn` callback receives each updated claim.
+    """
 
     def __init__(
         self,
@@ -56,7 +59,7 @@ class DeviceBinding:
             claim = self._known(key)
             tries, failed = 0, ""
             while not _is_reserved(claim, pod, allocation):
-                if tries == MAX_TRIES:
+                if tries == MAX_WRITE_ATTEMPTS:
                     raise BindingError(f"add reservation to claim {key}: {failed}")
                 tries += 1
                 self._fence()
@@ -73,7 +76,7 @@ class DeviceBinding:
         """Create the claim for extended resources. Raises BindingError, or BusError if the outcome is unknown."""
         self._fence()
         try:
-            made = await self._api.create(CLAIMS, claim, claim["metadata"]["namespace"])
+            made = await self._api.create(RESOURCE_CLAIMS_RESOURCE, claim, claim["metadata"]["namespace"])
         except ApiError as error:
             raise BindingError(f"create claim for extended resources {key_of(claim)}: {error.message}") from error
         self._learn(key_of(claim), made)
@@ -91,15 +94,17 @@ class DeviceBinding:
     async def until_ready(self, pod: Object, reservations: Iterable[Reservation], waits: Callable[[], None]) -> None:
         """Wait for the devices' binding conditions, calling `waits` once if any is pending. Raises BindingError."""
         keys, is_told = [key for key, _ in reservations], False
-        with self.changes.of(("pods", key_of(pod)), *((CLAIMS, key) for key in keys)) as changed:
-            while begun := [at_s for key in keys if (at_s := _waits_since(key, self._known(key))) is not None]:
+        with self.changes.of(("pods", key_of(pod)), *((RESOURCE_CLAIMS_RESOURCE, key) for key in keys)) as changed:
+            while begun := [
+                at_s for key in keys if (at_s := _conditions_pending_since(key, self._known(key))) is not None
+            ]:
                 if not self._pod_exists(pod):
                     raise BindingError(f"pod {key_of(pod)} is gone")
                 if not is_told:
                     is_told = True
                     waits()
                 try:
-                    async with asyncio.timeout(min(begun) + READY_TIMEOUT_S - self._clock.wall()):
+                    async with asyncio.timeout(min(begun) + BINDING_CONDITIONS_TIMEOUT_S - self._clock.wall()):
                         await changed.wait()
                 except TimeoutError:
                     raise BindingError("device binding timeout") from None
@@ -114,7 +119,7 @@ class DeviceBinding:
         for key in keys:
             claim = self._claim_of(key)
             users = ((claim or {}).get("status") or {}).get("reservedFor") or []
-            frees = deallocate and claim is not None and is_idle(claim, pod)
+            frees = deallocate and claim is not None and is_unused_by_other_pods(claim, pod)
             if claim is None or not (frees or any(one["uid"] == uid for one in users)):
                 continue
             gone = {"reservedFor", "allocation", "devices"} if frees else {"reservedFor"}
@@ -122,17 +127,17 @@ class DeviceBinding:
             if left := [one for one in users if one["uid"] != uid]:
                 status["reservedFor"] = left
             self._fence()
-            claim = await self._api.update(CLAIMS, {**claim, "status": status}, "status")
+            claim = await self._api.update(RESOURCE_CLAIMS_RESOURCE, {**claim, "status": status}, "status")
             self._learn(key, claim)
-            if frees and is_made_for(pod, claim):
+            if frees and is_claim_created_for_pod(pod, claim):
                 await self._remove(claim)
 
     async def _remove(self, claim: Object) -> None:
         metadata = claim["metadata"]
         if FINALIZER in (metadata.get("finalizers") or ()):
             left = [one for one in metadata["finalizers"] if one != FINALIZER]
-            await self._api.update(CLAIMS, {**claim, "metadata": {**metadata, "finalizers": left}})
-        await self._api.delete(CLAIMS, metadata["name"], metadata["namespace"], uid=metadata["uid"])
+            await self._api.update(RESOURCE_CLAIMS_RESOURCE, {**claim, "metadata": {**metadata, "finalizers": left}})
+        await self._api.delete(RESOURCE_CLAIMS_RESOURCE, metadata["name"], metadata["namespace"], uid=metadata["uid"])
 
     async def _write(self, key: str, claim: Object, pod: Object, allocation: Object | None) -> Object:
         metadata, status = claim["metadata"], claim.get("status") or {}
@@ -145,11 +150,11 @@ class DeviceBinding:
             finalizers = metadata.get("finalizers") or []
             if FINALIZER not in finalizers:
                 held = {**claim, "metadata": {**metadata, "finalizers": [*finalizers, FINALIZER]}}
-                claim = await self._api.update(CLAIMS, held)
+                claim = await self._api.update(RESOURCE_CLAIMS_RESOURCE, held)
             status = {**status, "allocation": {**allocation, "allocationTimestamp": now_rfc3339(self._clock)}}
         user = {"resource": "pods", "name": pod["metadata"]["name"], "uid": pod["metadata"]["uid"]}
         status = {**status, "reservedFor": [*(status.get("reservedFor") or ()), user]}
-        return await self._api.update(CLAIMS, {**claim, "status": status}, "status")
+        return await self._api.update(RESOURCE_CLAIMS_RESOURCE, {**claim, "status": status}, "status")
 
     async def _read(self, key: str, before: Object) -> Object:
         """Read the claim from the API server, retrying until it responds."""
@@ -157,11 +162,11 @@ class DeviceBinding:
         while True:
             self._fence()
             try:
-                claim = await self._api.get(CLAIMS, name, namespace)
+                claim = await self._api.get(RESOURCE_CLAIMS_RESOURCE, name, namespace)
             except ApiError as error:
                 raise BindingError(f"get updated claim {key}: {error.message}") from error
             except BusError:
-                await asyncio.sleep(PAUSE_S)
+                await asyncio.sleep(RETRY_DELAY_S)
                 continue
             if claim["metadata"]["uid"] != before["metadata"]["uid"]:
                 raise BindingError(f"claim {key} got deleted in the meantime")
@@ -189,11 +194,11 @@ def _is_reserved(claim: Object, pod: Object, allocation: Object | None) -> bool:
     return allocation is None or found["devices"] == allocation["devices"]
 
 
-def _waits_since(key: str, claim: Object) -> float | None:
+def _conditions_pending_since(key: str, claim: Object) -> float | None:
     """Return the allocation time if binding conditions are pending, else None. Raises BindingError if one failed."""
     allocation = allocation_of(claim) or {}
     waits = False
-    for result, conditions in _conditions(claim, allocation):
+    for result, conditions in _devices_with_binding_conditions(claim, allocation):
         for name in result.get("bindingFailureConditions") or ():
             failed = get_condition(conditions, name)
             if failed is not None and failed["status"] == "True":
@@ -204,7 +209,7 @@ def _waits_since(key: str, claim: Object) -> float | None:
     return parse_time(allocation["allocationTimestamp"]) if waits else None
 
 
-def _conditions(claim: Object, allocation: Object) -> Iterator[tuple[Object, list[Object]]]:
+def _devices_with_binding_conditions(claim: Object, allocation: Object) -> Iterator[tuple[Object, list[Object]]]:
     """Yield each allocated device that has binding conditions, together with its current conditions."""
     named = ("driver", "pool", "device")
     told = {tuple(one[name] for name in named): one.get("conditions") or [] for one in _device_statuses(claim)}

@@ -10,27 +10,27 @@ from typing import Any
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.claims.extended_resources import ExtendedResources, claim_name
-from kubus.actors.scheduler.claims.pod_devices import Extended, PodDevices, Reservation, allocation_of
+from kubus.actors.scheduler.claims.pod_devices import ExtendedResourceClaim, PodDevices, Reservation, allocation_of
 from kubus.actors.scheduler.cluster_events import (
     DEVICE_CLASS_CHANGED,
     DEVICES_FREED,
-    DEVICES_OFFERED,
     NODE_ADDED,
-    NODE_LABEL,
+    NODE_LABEL_CHANGED,
+    RESOURCE_SLICE_CHANGED,
 )
 from kubus.actors.scheduler.devices.allocator import Allocator
 from kubus.actors.scheduler.devices.requests import AllocationError
 from kubus.api.meta import is_controlled_by
 
 NAME = "DynamicResources"
-EVENTS = frozenset({DEVICE_CLASS_CHANGED, DEVICES_FREED, DEVICES_OFFERED, NODE_ADDED, NODE_LABEL})
-CLAIMS = "resourceclaims.resource.k8s.io"
-MAX_RESERVATIONS = 256  # maximum number of Pods that can use one claim
+EVENTS = frozenset({DEVICE_CLASS_CHANGED, DEVICES_FREED, RESOURCE_SLICE_CHANGED, NODE_ADDED, NODE_LABEL_CHANGED})
+RESOURCE_CLAIMS_RESOURCE = "resourceclaims.resource.k8s.io"
+MAX_PODS_PER_CLAIM = 256  # maximum number of Pods that can use one claim
 
 Object = dict[str, Any]
 
 
-class DeviceClaimView:
+class ResourceClaimCache:
     """The scheduler's cache of ResourceClaims and available devices."""
 
     def __init__(self) -> None:
@@ -48,12 +48,12 @@ class DeviceClaimView:
         known = self._claims.get(key)
         if claim is None:
             self._claims.pop(key, None)
-        elif known is None or _version(known) <= _version(claim):
+        elif known is None or _resource_version(known) <= _resource_version(claim):
             self._claims[key] = claim
         return self._count(key)
 
     def take(self, reservations: Iterable[Reservation]) -> None:
-        """Mark the devices of pending allocations as in use until `settled` is called."""
+        """Mark the devices of pending allocations as in use until `drop_pending_allocations` is called."""
         for key, allocation in reservations:
             if allocation is not None:
                 self._pending[key] = allocation
@@ -89,14 +89,14 @@ class DeviceClaimView:
         `classes` maps the Pod's extended resources to DeviceClasses. These are allocated through one more claim.
         """
         claims: dict[str, Object] = {}
-        names = [*_names(pod)]
-        if classes and _key(pod, claim_name(pod)) in self._claims:
+        names = [*_claim_names(pod)]
+        if classes and _claim_key(pod, claim_name(pod)) in self._claims:
             names.append((claim_name(pod), True))
         for name, is_generated in names:
             if name is None:
-                why = f'pod "{_key(pod, pod["metadata"]["name"])}": ResourceClaim not created yet'
+                why = f'pod "{_claim_key(pod, pod["metadata"]["name"])}": ResourceClaim not created yet'
                 return PodDevices(pod, {}, None, why)
-            key = _key(pod, name)
+            key = _claim_key(pod, name)
             claim = self._claims.get(key)
             if claim is None or (why := self._obstacle(key, claim, pod, is_generated)):
                 return PodDevices(pod, {}, None, why if claim else f'resourceclaim.resource.k8s.io "{name}" not found')
@@ -108,21 +108,21 @@ class DeviceClaimView:
             return PodDevices(pod, {}, None, str(refused))
         if not classes:
             return PodDevices(pod, claims, attempt)
-        key = _key(pod, claim_name(pod))
+        key = _claim_key(pod, claim_name(pod))
         resources = ExtendedResources(pod, classes, claims.get(key), arrays)
-        extended = Extended(resources, key, lambda claim: self.allocator.attempt([*wanting, (key, claim)]))
+        extended = ExtendedResourceClaim(resources, key, lambda claim: self.allocator.attempt([*wanting, (key, claim)]))
         return PodDevices(pod, claims, attempt, extended=extended)
 
     def _obstacle(self, key: str, claim: Object, pod: Object, is_generated: bool) -> str:
         if "deletionTimestamp" in claim["metadata"]:
             return f'resourceclaim "{claim["metadata"]["name"]}" is being deleted'
         if is_generated and not is_controlled_by(claim, pod):
-            owner = _key(pod, pod["metadata"]["name"])
+            owner = _claim_key(pod, pod["metadata"]["name"])
             return f"ResourceClaim {key} was not created for pod {owner} (pod is not owner)"
         if key in self._pending and not allocation_of(claim):
             return f"resource claim {key} is in the process of being allocated"
         users = [one.get("uid") for one in (claim.get("status") or {}).get("reservedFor") or ()]
-        is_full = len(users) >= MAX_RESERVATIONS and pod["metadata"].get("uid") not in users
+        is_full = len(users) >= MAX_PODS_PER_CLAIM and pod["metadata"].get("uid") not in users
         return "resourceclaim in use" if is_full else ""
 
     def _count(self, key: str) -> bool:
@@ -138,10 +138,10 @@ def claim_statuses(pod: Object) -> list[Object]:
 
 def claim_keys(pod: Object) -> list[str]:
     """Return the keys of the Pod's known ResourceClaims, including its potential claim for extended resources."""
-    return [*(_key(pod, name) for name, _ in _names(pod) if name), _key(pod, claim_name(pod))]
+    return [*(_claim_key(pod, name) for name, _ in _claim_names(pod) if name), _claim_key(pod, claim_name(pod))]
 
 
-def _names(pod: Object) -> Iterator[tuple[str | None, bool]]:
+def _claim_names(pod: Object) -> Iterator[tuple[str | None, bool]]:
     """Yield (name, is_generated) for each of the Pod's claims. The name is None if the claim is not created yet."""
     noted = {one["name"]: one.get("resourceClaimName") for one in claim_statuses(pod)}
     for asked in pod["spec"].get("resourceClaims") or ():
@@ -153,9 +153,9 @@ def _names(pod: Object) -> Iterator[tuple[str | None, bool]]:
             yield noted[asked["name"]], True
 
 
-def _key(pod: Object, name: str) -> str:
+def _claim_key(pod: Object, name: str) -> str:
     return f"{pod['metadata']['namespace']}/{name}"
 
 
-def _version(claim: Object) -> int:
+def _resource_version(claim: Object) -> int:
     return int(claim["metadata"].get("resourceVersion") or 0)

@@ -15,10 +15,10 @@ from kubus.actors.scheduler.pod_info.pod_requests import pod_requests
 from kubus.api.meta import is_controlled_by, owner_reference
 from kubus.api.quantity import whole
 
-ANNOTATION = "resource.kubernetes.io/extended-resource-claim"
+EXTENDED_CLAIM_ANNOTATION = "resource.kubernetes.io/extended-resource-claim"
 CLAIM_STATUS_FIELD = "extendedResourceClaimStatus"  # field in the Pod's status
-LONGEST_PREFIX = 57  # of the claim's name, leaving space for a five-character suffix
-KINDS = ("initContainers", "containers")
+MAX_CLAIM_NAME_PREFIX_LENGTH = 57  # of the claim's name, leaving space for a five-character suffix
+CONTAINER_LIST_FIELDS = ("initContainers", "containers")
 
 Object = dict[str, Any]
 
@@ -30,11 +30,11 @@ class ContainerRequest(NamedTuple):
     amount: int
 
 
-def classes_of(pod: Object, classes: DeviceClasses) -> dict[str, str]:
+def device_classes_by_resource(pod: Object, classes: DeviceClasses) -> dict[str, str]:
     """Map the extended resources that a Pod requests to the DeviceClasses that provide them."""
     if not len(classes):
         return {}
-    requests = (pair for one in _containers(pod) for pair in _requests(one).items())
+    requests = (pair for one in _containers(pod) for pair in _container_requests(one).items())
     asked = {name for name, amount in requests if "/" in name and whole(amount)}
     found = ((name, classes.class_for_resource(name)) for name in sorted(asked))
     return {name: of for name, of in found if of is not None}
@@ -43,10 +43,12 @@ def classes_of(pod: Object, classes: DeviceClasses) -> dict[str, str]:
 def claim_name(pod: Object) -> str:
     metadata = pod["metadata"]
     suffix = hashlib.sha256(metadata["uid"].encode()).hexdigest()[:5]
-    return f"{metadata['name'][: LONGEST_PREFIX - len('-extended-resources-')]}-extended-resources-{suffix}"
+    return (
+        f"{metadata['name'][: MAX_CLAIM_NAME_PREFIX_LENGTH - len('-extended-resources-')]}-extended-resources-{suffix}"
+    )
 
 
-def is_made_for(pod: Object, claim: Object) -> bool:
+def is_claim_created_for_pod(pod: Object, claim: Object) -> bool:
     """Return whether the claim was created for this Pod's extended resources."""
     return claim["metadata"]["name"] == claim_name(pod) and is_controlled_by(claim, pod)
 
@@ -76,7 +78,10 @@ class ExtendedResources:
 
     def others(self, pod: Object) -> Object:
         """Return a copy of the Pod without its requests for these resources."""
-        spec = {kind: [self._without(one) for one in pod["spec"].get(kind) or ()] for kind in KINDS}
+        spec = {
+            kind: [self._strip_extended_requests(one) for one in pod["spec"].get(kind) or ()]
+            for kind in CONTAINER_LIST_FIELDS
+        }
         return {**pod, "spec": {**pod["spec"], **spec}}
 
     def lacking(self, row: int) -> frozenset[str] | None:
@@ -97,7 +102,7 @@ class ExtendedResources:
         metadata = {
             "name": claim_name(self._pod),
             "namespace": self._pod["metadata"]["namespace"],
-            "annotations": {ANNOTATION: "true"},
+            "annotations": {EXTENDED_CLAIM_ANNOTATION: "true"},
             "ownerReferences": [owner_reference({"apiVersion": "v1", "kind": "Pod", **self._pod})],
         }
         spec = {"devices": {"requests": self.requests(lacking)[0]}}
@@ -131,36 +136,42 @@ class ExtendedResources:
         containers = [*_containers(self._pod)]
         initial = len(self._pod["spec"].get("initContainers") or ())
         for i, container in enumerate(containers):
-            if (count := whole(_requests(container).get(resource, 0))) and not _runs_to_completion(
+            if (count := whole(_container_requests(container).get(resource, 0))) and not _runs_to_completion(
                 container, i < initial
             ):
-                staying[i] = ContainerRequest(_name(i, container, resource), count)
-                mappings.append(_mapping(container, resource, staying[i]))
+                staying[i] = ContainerRequest(_device_request_name(i, container, resource), count)
+                mappings.append(_request_mapping(container, resource, staying[i]))
         for i, container in enumerate(containers):
-            count = whole(_requests(container).get(resource, 0)) if _runs_to_completion(container, i < initial) else 0
+            count = (
+                whole(_container_requests(container).get(resource, 0))
+                if _runs_to_completion(container, i < initial)
+                else 0
+            )
             for part in (part for later, part in staying.items() if later > i):
                 if count > 0:
-                    mappings.append(_mapping(container, resource, part))
+                    mappings.append(_request_mapping(container, resource, part))
                     count -= part.amount
             if count > 0:
-                passing.append((container["name"], ContainerRequest(_name(i, container, resource), count)))
+                passing.append(
+                    (container["name"], ContainerRequest(_device_request_name(i, container, resource), count))
+                )
         if not passing:
             return [*staying.values()]
         largest = max((part for _, part in passing), key=lambda part: part.amount)
-        mappings += [_mapping({"name": name}, resource, largest) for name, _ in passing]
+        mappings += [_request_mapping({"name": name}, resource, largest) for name, _ in passing]
         return [largest, *staying.values()]
 
-    def _without(self, container: Object) -> Object:
-        left = {name: amount for name, amount in _requests(container).items() if name not in self._classes}
+    def _strip_extended_requests(self, container: Object) -> Object:
+        left = {name: amount for name, amount in _container_requests(container).items() if name not in self._classes}
         return {**container, "resources": {**(container.get("resources") or {}), "requests": left}}
 
 
 def _containers(pod: Object) -> Iterator[Object]:
-    for kind in KINDS:
+    for kind in CONTAINER_LIST_FIELDS:
         yield from pod["spec"].get(kind) or ()
 
 
-def _requests(container: Object) -> Object:
+def _container_requests(container: Object) -> Object:
     return (container.get("resources") or {}).get("requests") or {}
 
 
@@ -168,11 +179,11 @@ def _runs_to_completion(container: Object, is_initial: bool) -> bool:
     return is_initial and container.get("restartPolicy") != "Always"
 
 
-def _name(i: int, container: Object, resource: str) -> str:
-    return f"container-{i}-request-{sorted(_requests(container)).index(resource)}"
+def _device_request_name(i: int, container: Object, resource: str) -> str:
+    return f"container-{i}-request-{sorted(_container_requests(container)).index(resource)}"
 
 
-def _mapping(container: Object, resource: str, part: ContainerRequest) -> Object:
+def _request_mapping(container: Object, resource: str, part: ContainerRequest) -> Object:
     return {"containerName": container["name"], "resourceName": resource, "requestName": part.name}
 
 

@@ -7,22 +7,22 @@ the node has been removed with its containers. CSI volumes are protected by the 
 
 from typing import Any
 
-from kubus.actors.scheduler.claims.volumes import VolumeView, claim_keys_of
-from kubus.actors.scheduler.cluster_events import NODE_TAINT, POD_DELETED, VOLUMES_CHANGED
+from kubus.actors.scheduler.claims.volumes import StorageCache, pvc_keys_of_pod
+from kubus.actors.scheduler.cluster_events import NODE_TAINT_CHANGED, POD_DELETED, VOLUMES_CHANGED
 from kubus.api.meta import get_condition
 from kubus.api.objects.disruption import DISRUPTION_TARGET
 
 NAME = "LostNodeVolumes"
-EVENTS = frozenset({POD_DELETED, NODE_TAINT, VOLUMES_CHANGED})
-LOST_TAINTS = frozenset({"node.kubernetes.io/unreachable", "node.kubernetes.io/not-ready"})
-SHARED_MODES = frozenset({"ReadWriteMany", "ReadOnlyMany"})
-EVICTED_BY_TAINT = "DeletionByTaintManager"
+EVENTS = frozenset({POD_DELETED, NODE_TAINT_CHANGED, VOLUMES_CHANGED})
+LOST_NODE_TAINTS = frozenset({"node.kubernetes.io/unreachable", "node.kubernetes.io/not-ready"})
+MULTI_NODE_ACCESS_MODES = frozenset({"ReadWriteMany", "ReadOnlyMany"})
+TAINT_EVICTION_REASON = "DeletionByTaintManager"
 
 Object = dict[str, Any]
 
 
-class LostNodeVolumes:
-    def __init__(self, volumes: VolumeView) -> None:
+class LostNodeVolumeGuard:
+    def __init__(self, volumes: StorageCache) -> None:
         self._volumes = volumes
         self._lost: set[str] = set()  # names of nodes
         self._users: dict[str, Object] = {}  # assigned Pods that have claims, by key
@@ -32,13 +32,13 @@ class LostNodeVolumes:
         if node is None:
             if not any(pod["spec"]["nodeName"] == name for pod in self._users.values()):
                 self._lost.discard(name)
-        elif any(taint["key"] in LOST_TAINTS for taint in (node.get("spec") or {}).get("taints") or ()):
+        elif any(taint["key"] in LOST_NODE_TAINTS for taint in (node.get("spec") or {}).get("taints") or ()):
             self._lost.add(name)
         else:
             self._lost.discard(name)
 
     def pod_assigned(self, key: str, pod: Object) -> None:
-        if claim_keys_of(pod):
+        if pvc_keys_of_pod(pod):
             self._users[key] = pod
 
     def pod_gone(self, key: str) -> None:
@@ -46,21 +46,23 @@ class LostNodeVolumes:
 
     def conflict(self, pod: Object, users: frozenset[str]) -> str:
         """Return why a Pod has to wait, or an empty string. `users` are the keys of the Pods that share its claims."""
-        exclusive = {key for key in claim_keys_of(pod) if self._is_exclusive(key)}
+        exclusive = {key for key in pvc_keys_of_pod(pod) if self._is_single_node_local_claim(key)}
         for key in sorted(users):
             user = self._users.get(key)
-            if user is not None and self._is_stranded(user) and (claims := exclusive & set(claim_keys_of(user))):
+            if user is not None and self._is_on_lost_node(user) and (claims := exclusive & set(pvc_keys_of_pod(user))):
                 claim, node = min(claims).partition("/")[2], user["spec"]["nodeName"]
                 return f'persistentvolumeclaim "{claim}" may still be in use by pod {key} on the lost node {node}'
         return ""
 
-    def _is_stranded(self, pod: Object) -> bool:
+    def _is_on_lost_node(self, pod: Object) -> bool:
         """Return whether the Pod is on a lost node, or was evicted from one and has not terminated yet."""
         target = get_condition((pod.get("status") or {}).get("conditions"), DISRUPTION_TARGET) or {}
-        return pod["spec"]["nodeName"] in self._lost or target.get("reason") == EVICTED_BY_TAINT
+        return pod["spec"]["nodeName"] in self._lost or target.get("reason") == TAINT_EVICTION_REASON
 
-    def _is_exclusive(self, key: str) -> bool:
-        """Return whether a claim is for one node only, and bound to a directory of a machine."""
+    def _is_single_node_local_claim(self, key: str) -> bool:
+        """Return whether a PVC allows only single-node access and is bound to a local directory volume."""
         spec = (self._volumes.claim(key) or {}).get("spec") or {}
         source = (self._volumes.volume(spec.get("volumeName") or "") or {}).get("spec") or {}
-        return SHARED_MODES.isdisjoint(spec.get("accessModes") or ()) and ("hostPath" in source or "local" in source)
+        return MULTI_NODE_ACCESS_MODES.isdisjoint(spec.get("accessModes") or ()) and (
+            "hostPath" in source or "local" in source
+        )

@@ -7,17 +7,17 @@ from typing import Any, NamedTuple
 from kubus.actors.scheduler.cache.node_info import NodeInfo
 from kubus.actors.scheduler.claims.extended_resources import ExtendedResources
 from kubus.actors.scheduler.claims.volumes import with_node_affinity
-from kubus.actors.scheduler.devices.allocator import Allocated, Attempt
+from kubus.actors.scheduler.devices.allocator import AllocationAttempt, AllocationOutcome
 from kubus.actors.scheduler.devices.requests import AllocationError
-from kubus.actors.scheduler.plans import NOWHERE
+from kubus.actors.scheduler.plans import NO_FEASIBLE_NODE
 from kubus.api.objects.node_selector import matches_selector
 
-NOT_ENOUGH = "cannot allocate all claims"
-WEIGHT = 2  # score weight for satisfying the preferred alternatives of prioritized requests
+CANNOT_ALLOCATE_MESSAGE = "cannot allocate all claims"
+DEVICE_SCORE_WEIGHT = 2  # score weight for satisfying the preferred alternatives of prioritized requests
 MAX_COMPARED_NODES = 100  # maximum nodes compared for that score; kube-scheduler's minimum number of scored nodes
 
 Object = dict[str, Any]
-Infos = Mapping[int, NodeInfo]
+NodeInfosByRow = Mapping[int, NodeInfo]
 
 
 class Reservation(NamedTuple):
@@ -27,12 +27,12 @@ class Reservation(NamedTuple):
     allocation: Object | None
 
 
-class Extended(NamedTuple):
+class ExtendedResourceClaim(NamedTuple):
     """A Pod's extended resources and their claim's key. `attempt` allocates that claim with the Pod's other claims."""
 
     resources: ExtendedResources
     key: str
-    attempt: Callable[[Object], Attempt]
+    attempt: Callable[[Object], AllocationAttempt]
 
 
 class PodDevices:
@@ -42,9 +42,9 @@ class PodDevices:
         self,
         pod: Object,
         claims: Mapping[str, Object],
-        attempt: Attempt | None,
+        attempt: AllocationAttempt | None,
         why: str = "",
-        extended: Extended | None = None,
+        extended: ExtendedResourceClaim | None = None,
     ) -> None:
         selectors = [selector for claim in claims.values() if (selector := _node_selector(claim))]
         terms = [selector.get("nodeSelectorTerms") or [] for selector in selectors]
@@ -57,9 +57,9 @@ class PodDevices:
         self._claims = claims
         self._attempt = attempt
         self._extended = extended
-        self._with_extended: dict[frozenset[str], Attempt] = {}
+        self._with_extended: dict[frozenset[str], AllocationAttempt] = {}
         self._lacking: frozenset[str] = frozenset()  # extended resources that DRA provides on the chosen node
-        self._allocated: Allocated | None = None
+        self._allocated: AllocationOutcome | None = None
 
     @property
     def needs_devices(self) -> bool:
@@ -69,29 +69,31 @@ class PodDevices:
     def has_extended(self) -> bool:
         return self._extended is not None
 
-    def choose(self, ranked: Iterable[tuple[int, int]], infos: Infos, random: Random) -> int:
-        """Return the row of the best node with devices for all claims, or NOWHERE. Raises AllocationError.
+    def choose(self, ranked: Iterable[tuple[int, int]], infos: NodeInfosByRow, random: Random) -> int:
+        """Return the row of the best node with devices for all claims, or NO_FEASIBLE_NODE. Raises AllocationError.
 
         `ranked` yields (row, rank), best first.
         """
-        found: list[tuple[int, int, Allocated]] = []
+        found: list[tuple[int, int, AllocationOutcome]] = []
         best = self._attempt.best_preference if self._attempt else 0
-        for row, rank, allocated in self._with_devices(ranked, infos, random):
+        for row, rank, allocated in self._allocations_by_node(ranked, infos, random):
             found.append((row, rank, allocated))
             if allocated.preference == best or len(found) == MAX_COMPARED_NODES:
                 break
         if not found:
-            return NOWHERE
+            return NO_FEASIBLE_NODE
         most = max(allocated.preference for _, _, allocated in found) or 1
-        row, _, self._allocated = max(found, key=lambda one: one[1] + WEIGHT * 100 * one[2].preference // most)
+        row, _, self._allocated = max(
+            found, key=lambda one: one[1] + DEVICE_SCORE_WEIGHT * 100 * one[2].preference // most
+        )
         if self._extended is not None:
             self._lacking = self._extended.resources.lacking(row) or frozenset()
         return row
 
-    def nodes_with_devices(self, rows: Iterable[int], infos: Infos, random: Random) -> list[str]:
+    def nodes_with_devices(self, rows: Iterable[int], infos: NodeInfosByRow, random: Random) -> list[str]:
         """Return nodes that have devices for all claims, ignoring other constraints. Raises AllocationError."""
         found = []
-        for row, _, _ in self._with_devices(((row, 0) for row in rows), infos, random):
+        for row, _, _ in self._allocations_by_node(((row, 0) for row in rows), infos, random):
             found.append(infos[row].name)
             if len(found) == MAX_COMPARED_NODES:
                 break
@@ -111,26 +113,26 @@ class PodDevices:
         """Return the extendedResourceClaimStatus to write to the Pod, or None."""
         return self._extended.resources.note(self._lacking) if self._extended is not None else None
 
-    def idle(self, infos: Infos) -> tuple[str, ...]:
-        """Return at most one claim to deallocate, because it excludes some nodes and no other Pod uses it."""
+    def idle(self, infos: NodeInfosByRow) -> tuple[str, ...]:
+        """Return at most one ResourceClaim to deallocate: one that excludes some nodes and that no other Pod uses."""
         if self._extended is not None and self._extended.resources.is_made:
             return (self._extended.key,)
         for key, claim in self._claims.items():
             selector = _node_selector(claim)
-            if selector is None or not is_idle(claim, self.pod):
+            if selector is None or not is_unused_by_other_pods(claim, self.pod):
                 continue
-            if any(not matches_selector(selector, _node(info)) for info in infos.values()):
+            if any(not matches_selector(selector, _minimal_node_object(info)) for info in infos.values()):
                 return (key,)
         return ()
 
-    def _with_devices(
-        self, ranked: Iterable[tuple[int, int]], infos: Infos, random: Random
-    ) -> Iterator[tuple[int, int, Allocated]]:
+    def _allocations_by_node(
+        self, ranked: Iterable[tuple[int, int]], infos: NodeInfosByRow, random: Random
+    ) -> Iterator[tuple[int, int, AllocationOutcome]]:
         """Yield the nodes where allocation succeeds. A selector error is raised only if it succeeds on no node."""
         refused, is_any = None, False
         for row, rank in ranked if self.needs_devices else ():
             try:
-                allocated = self._allocate_on(row, infos[row], random)
+                allocated = self._allocate_on_node(row, infos[row], random)
             except AllocationError as error:
                 refused = refused or error
                 continue
@@ -140,7 +142,7 @@ class PodDevices:
         if refused is not None and not is_any:
             raise refused
 
-    def _allocate_on(self, row: int, info: NodeInfo, random: Random) -> Allocated | None:
+    def _allocate_on_node(self, row: int, info: NodeInfo, random: Random) -> AllocationOutcome | None:
         attempt = self._attempt
         if self._extended is not None:
             resources, lacking = self._extended.resources, self._extended.resources.lacking(row)
@@ -150,10 +152,10 @@ class PodDevices:
                 if lacking not in self._with_extended:
                     self._with_extended[lacking] = self._extended.attempt(resources.claim(lacking))
                 attempt = self._with_extended[lacking]
-        return attempt.on(_node(info), random) if attempt is not None else Allocated({}, 0)
+        return attempt.on(_minimal_node_object(info), random) if attempt is not None else AllocationOutcome({}, 0)
 
 
-def is_idle(claim: Object, pod: Object) -> bool:
+def is_unused_by_other_pods(claim: Object, pod: Object) -> bool:
     """Return whether the claim is reserved for no Pod other than this one."""
     users = {one.get("uid") for one in (claim.get("status") or {}).get("reservedFor") or ()}
     return users <= {pod["metadata"].get("uid")}
@@ -167,5 +169,5 @@ def _node_selector(claim: Object) -> Object | None:
     return (allocation_of(claim) or {}).get("nodeSelector")
 
 
-def _node(info: NodeInfo) -> Object:
+def _minimal_node_object(info: NodeInfo) -> Object:
     return {"metadata": {"name": info.name, "labels": info.labels}}

@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 
 from kubus.actors.scheduler.cache.cache import Cache
 from kubus.actors.scheduler.cache.node_volumes import Volume, VolumeRequest
-from kubus.actors.scheduler.claims.volume_restrictions import ClaimUsers
-from kubus.actors.scheduler.claims.volumes import VolumeView, claim_keys_of
+from kubus.actors.scheduler.claims.volume_restrictions import PvcUsageIndex
+from kubus.actors.scheduler.claims.volumes import StorageCache, pvc_keys_of_pod
 
 Object = dict[str, Any]
 
@@ -23,7 +23,7 @@ class Attachment(NamedTuple):
 
 
 class VolumeLimits:
-    def __init__(self, cache: Cache, view: VolumeView, users: ClaimUsers) -> None:
+    def __init__(self, cache: Cache, view: StorageCache, users: PvcUsageIndex) -> None:
         self._cache = cache
         self._view = view
         self._users = users
@@ -34,18 +34,18 @@ class VolumeLimits:
 
     def volumes_of(self, pod: Object) -> tuple[Volume, ...]:
         """Return the CSI volumes that a Pod uses or will use."""
-        return self._volumes(claim_keys_of(pod)) if self._limits else ()
+        return self._volumes(pvc_keys_of_pod(pod)) if self._limits else ()
 
     def wanted(self, pod: Object) -> VolumeRequest | None:
         return self._cache.arrays.volumes.wanted(self.volumes_of(pod)) if self._limits else None
 
     def csi_node_changed(self, name: str, csi_node: Object | None) -> bool:
         """Update a node's volume limits from its CSINode and return whether they changed."""
-        limits = _limits_of(csi_node)
+        limits = _limits_by_driver(csi_node)
         if limits == self._limits.get(name, {}):
             return False
         if not self._limits:
-            self._count_pods(self._users.pods())
+            self._recount_pod_volumes(self._users.pods())
         self._limits[name] = limits
         if not limits:
             del self._limits[name]
@@ -56,7 +56,7 @@ class VolumeLimits:
     def claim_changed(self, key: str) -> None:
         """Recount the volumes of the Pods that use a changed PersistentVolumeClaim."""
         if self._limits:
-            self._count_pods(self._users.of((key,)))
+            self._recount_pod_volumes(self._users.of((key,)))
 
     def volume_changed(self, name: str, volume: Object | None) -> None:
         """Recount the Pods and attachments that use a changed PersistentVolume."""
@@ -105,7 +105,7 @@ class VolumeLimits:
         if node in arrays.rows:
             arrays.usage_changes.mark(arrays.rows[node])
 
-    def _count_pods(self, keys: Iterable[str]) -> None:
+    def _recount_pod_volumes(self, keys: Iterable[str]) -> None:
         for key in keys:
             self._cache.set_volumes(key, self._volumes(self._users.claims(key)))
 
@@ -126,7 +126,7 @@ class VolumeLimits:
         return Volume(storage_class["provisioner"], f"of claim {key}") if storage_class is not None else None
 
 
-def _limits_of(csi_node: Object | None) -> dict[str, int]:
+def _limits_by_driver(csi_node: Object | None) -> dict[str, int]:
     drivers = ((csi_node or {}).get("spec") or {}).get("drivers") or ()
     counts = {driver["name"]: (driver.get("allocatable") or {}).get("count") for driver in drivers}
     return {name: count for name, count in counts.items() if count is not None}

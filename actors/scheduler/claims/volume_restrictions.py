@@ -7,24 +7,26 @@ PVCs of placed Pods are tracked, because a PVC may reach the cache after its Pod
 from collections.abc import Iterable
 from typing import Any
 
-from kubus.actors.scheduler.claims.volumes import claim_keys_of
+from kubus.actors.scheduler.claims.volumes import pvc_keys_of_pod
 from kubus.actors.scheduler.cluster_events import POD_DELETED, VOLUMES_CHANGED
 
 NAME = "VolumeRestrictions"
 EVENTS = frozenset({POD_DELETED, VOLUMES_CHANGED})
-CONFLICT = "node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode"
+READ_WRITE_ONCE_POD_CONFLICT_MESSAGE = (
+    "node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode"
+)
 
 Object = dict[str, Any]
 
 
-class ClaimUsers:
+class PvcUsageIndex:
     def __init__(self) -> None:
         self._users: dict[str, set[str]] = {}  # claim -> keys of placed pods
         self._claims: dict[str, list[str]] = {}  # key of a placed pod -> its claims
 
     def placed(self, key: str, pod: Object) -> None:
         """Record the PersistentVolumeClaims of an assumed or bound Pod."""
-        claims = claim_keys_of(pod)
+        claims = pvc_keys_of_pod(pod)
         if not claims and key not in self._claims:
             return
         self.gone(key)

@@ -4,7 +4,7 @@ A bound PVC restricts the Pod to the nodes that can access its volume. A WaitFor
 nodes of matching volumes, or to the StorageClass's allowedTopologies. So does an unused volume of the default
 StorageClass, which is created on its first Pod's machine. An unbound Immediate PVC keeps the Pod pending.
 
-The restrictions are added to a copy of the Pod's required node affinity, so filters and plans need no volume logic. The
+The restrictions are added to a copy of the Pod's required node affinity, so filters need no volume logic. The
 node chosen for an unbound PVC is kept in memory until the binding finishes, and in the PVC's annotation afterwards.
 Other Pods that use the PVC go to the same node.
 """
@@ -19,16 +19,16 @@ from kubus.api.quantity import bytes_of
 
 NAME = "VolumeBinding"
 EVENTS = frozenset({VOLUMES_CHANGED})
-ONE_POD = "ReadWriteOncePod"
+READ_WRITE_ONCE_POD = "ReadWriteOncePod"
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
-SELECTED_NODE = "volume.kubernetes.io/selected-node"
-MAX_TERMS = 256  # maximum number of terms in the combined node affinity; further combinations are dropped
+SELECTED_NODE_ANNOTATION = "volume.kubernetes.io/selected-node"
+MAX_NODE_SELECTOR_TERMS = 256  # maximum number of terms in the combined node affinity; further combinations are dropped
 
 Object = dict[str, Any]
-Terms = list[Object]
+NodeSelectorTerms = list[Object]
 
 
-class Placement(NamedTuple):
+class VolumePlacement(NamedTuple):
     """A Pod with its volume constraints added, or the reason (`why`) that it must wait.
 
     `unbound` has the namespace/name keys of the PersistentVolumeClaims that must be bound before the Pod is.
@@ -39,7 +39,7 @@ class Placement(NamedTuple):
     unbound: tuple[str, ...] = ()
 
 
-class VolumeView:
+class StorageCache:
     """The scheduler's cache of PersistentVolumeClaims, PersistentVolumes and StorageClasses."""
 
     def __init__(self) -> None:
@@ -75,79 +75,83 @@ class VolumeView:
                 del self._selected[claim]
 
     def claim_changed(self, key: str, claim: Object | None) -> None:
-        _keep(self._claims, key, claim)
+        _set_or_delete(self._claims, key, claim)
 
     def volume_changed(self, key: str, volume: Object | None) -> None:
-        _keep(self._volumes, key, volume)
+        _set_or_delete(self._volumes, key, volume)
 
     def class_changed(self, key: str, storage_class: Object | None) -> None:
-        _keep(self._classes, key, storage_class)
+        _set_or_delete(self._classes, key, storage_class)
 
     def single_pod_claims(self, pod: Object) -> list[str]:
         """Return the namespace/name keys of the Pod's ReadWriteOncePod claims."""
-        keys = claim_keys_of(pod)
-        return [key for key in keys if ONE_POD in (self._claims.get(key, {}).get("spec", {}).get("accessModes") or ())]
+        keys = pvc_keys_of_pod(pod)
+        return [
+            key
+            for key in keys
+            if READ_WRITE_ONCE_POD in (self._claims.get(key, {}).get("spec", {}).get("accessModes") or ())
+        ]
 
-    def place(self, pod: Object) -> Placement:
+    def place(self, pod: Object) -> VolumePlacement:
         """Return the Pod with node affinity added for its PersistentVolumeClaims, or the reason why it must wait."""
-        names = claims_of(pod)
+        names = pvc_names_of_pod(pod)
         if not names:
-            return Placement(pod)
-        alternatives: list[Terms] = []
+            return VolumePlacement(pod)
+        alternatives: list[NodeSelectorTerms] = []
         unbound: list[str] = []
         for name in names:
             key = f"{pod['metadata']['namespace']}/{name}"
             claim = self._claims.get(key)
             if claim is None:
-                return Placement(pod, f'persistentvolumeclaim "{name}" not found')
+                return VolumePlacement(pod, f'persistentvolumeclaim "{name}" not found')
             if "deletionTimestamp" in claim["metadata"]:
-                return Placement(pod, f'persistentvolumeclaim "{name}" is being deleted')
-            terms, why = self._terms(key, claim)
+                return VolumePlacement(pod, f'persistentvolumeclaim "{name}" is being deleted')
+            terms, why = self._node_terms_for_claim(key, claim)
             if why:
-                return Placement(pod, why)
+                return VolumePlacement(pod, why)
             volume = self._volumes.get(claim["spec"].get("volumeName") or "")
-            more, why = self._local_terms(key, claim, volume) if volume is not None else (None, "")
+            more, why = self._local_volume_node_terms(key, claim, volume) if volume is not None else (None, "")
             if why:
-                return Placement(pod, why)
+                return VolumePlacement(pod, why)
             alternatives += [each for each in (terms, more) if each is not None]
-            if volume is None or is_unplaced(volume):
+            if volume is None or is_unused_local_volume(volume):
                 unbound.append(key)
-        return Placement(with_node_affinity(pod, alternatives) if alternatives else pod, unbound=tuple(unbound))
+        return VolumePlacement(with_node_affinity(pod, alternatives) if alternatives else pod, unbound=tuple(unbound))
 
-    def _terms(self, key: str, claim: Object) -> tuple[Terms | None, str]:
+    def _node_terms_for_claim(self, key: str, claim: Object) -> tuple[NodeSelectorTerms | None, str]:
         """Return a PVC's node selector terms (None for any node) and the reason, if any, why the Pod must wait."""
         spec = claim["spec"]
         if spec.get("volumeName"):
             volume = self._volumes.get(spec["volumeName"])
             if volume is None:
                 return None, f'persistentvolume "{spec["volumeName"]}" not found'
-            return _terms_of(volume), ""
+            return _node_affinity_terms(volume), ""
         storage_class = self._classes.get(spec.get("storageClassName") or "")
         if storage_class is None or storage_class.get("volumeBindingMode") != "WaitForFirstConsumer":
             return None, "pod has unbound immediate PersistentVolumeClaims"
-        if node := self._node_for(key, claim):
+        if node := self._selected_node_for_claim(key, claim):
             return [node_name_term([node])], ""
         if storage_class.get("provisioner") != NO_PROVISIONER:
             return _allowed_topologies(storage_class), ""
-        free = [volume for volume in self._volumes.values() if _could_serve(claim, volume)]
+        free = [volume for volume in self._volumes.values() if _volume_matches_claim(claim, volume)]
         if not free:
             return None, "node(s) didn't find available persistent volumes to bind"
-        found = [_terms_of(volume) for volume in free]
+        found = [_node_affinity_terms(volume) for volume in free]
         if any(terms is None for terms in found):
             return None, ""
         return [term for terms in found for term in terms or ()], ""
 
-    def _local_terms(self, key: str, claim: Object, volume: Object) -> tuple[Terms | None, str]:
-        """Like `_terms`, for what a volume of the default StorageClass requires besides its node affinity."""
-        if is_unplaced(volume):
-            node = self._node_for(key, claim)
+    def _local_volume_node_terms(self, key: str, claim: Object, volume: Object) -> tuple[NodeSelectorTerms | None, str]:
+        """Return the extra node selector terms for a volume of the default StorageClass, and why the Pod must wait."""
+        if is_unused_local_volume(volume):
+            node = self._selected_node_for_claim(key, claim)
             storage_class = self._classes.get(claim["spec"].get("storageClassName") or "") or {}
             return [node_name_term([node])] if node else _allowed_topologies(storage_class), ""
         if not local_volumes.is_local(volume) or not local_volumes.is_confined(volume):
             return None, ""
         if nodes := local_volumes.nodes_of(volume):
             return [node_name_term([node]) for node in nodes], ""
-        if _terms_of(volume) is not None:
+        if _node_affinity_terms(volume) is not None:
             return None, ""
         name = volume["metadata"]["name"]
         return (
@@ -157,7 +161,7 @@ class VolumeView:
 
     def missing_data(self, pod: Object, has_label: Callable[[str], bool]) -> str:
         """Return an error message if no node has the data of one of the Pod's local volumes, otherwise ""."""
-        for name in claims_of(pod):
+        for name in pvc_names_of_pod(pod):
             namespace = pod["metadata"]["namespace"]
             claim = self._claims.get(f"{namespace}/{name}") or {"spec": {}}
             volume = self._volumes.get(claim["spec"].get("volumeName") or "")
@@ -167,21 +171,21 @@ class VolumeView:
                 return f'The data of volume "{volume["metadata"]["name"]}" is missing: {why}. {remedy}'
         return ""
 
-    def _node_for(self, key: str, claim: Object) -> str:
+    def _selected_node_for_claim(self, key: str, claim: Object) -> str:
         """Return the node selected for an unbound PersistentVolumeClaim, or "" if there is none."""
         underway = self._selected.get(key)
         return next(iter(underway.values())) if underway else selected_node(claim)
 
 
-def is_unplaced(volume: Object) -> bool:
+def is_unused_local_volume(volume: Object) -> bool:
     return local_volumes.is_unused(volume) and local_volumes.is_local(volume)
 
 
 def selected_node(claim: Object) -> str:
-    return (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE) or ""
+    return (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE_ANNOTATION) or ""
 
 
-def claims_of(pod: Object) -> list[str]:
+def pvc_names_of_pod(pod: Object) -> list[str]:
     found = []
     for volume in pod["spec"].get("volumes") or ():
         if volume.get("persistentVolumeClaim"):
@@ -191,25 +195,25 @@ def claims_of(pod: Object) -> list[str]:
     return found
 
 
-def claim_keys_of(pod: Object) -> list[str]:
+def pvc_keys_of_pod(pod: Object) -> list[str]:
     """Return a pod's claims as namespace/name."""
-    names = claims_of(pod)
+    names = pvc_names_of_pod(pod)
     return [f"{pod['metadata']['namespace']}/{name}" for name in names] if names else names
 
 
-def _keep(known: dict[str, Object], key: str, obj: Object | None) -> None:
+def _set_or_delete(known: dict[str, Object], key: str, obj: Object | None) -> None:
     if obj is None:
         known.pop(key, None)
     else:
         known[key] = obj
 
 
-def _terms_of(volume: Object) -> Terms | None:
+def _node_affinity_terms(volume: Object) -> NodeSelectorTerms | None:
     required = (volume["spec"].get("nodeAffinity") or {}).get("required")
     return None if required is None else required.get("nodeSelectorTerms") or []
 
 
-def _allowed_topologies(storage_class: Object) -> Terms | None:
+def _allowed_topologies(storage_class: Object) -> NodeSelectorTerms | None:
     """Convert a StorageClass's allowedTopologies to node selector terms, or return None if it has none."""
     allowed = storage_class.get("allowedTopologies")
     if not allowed:
@@ -225,7 +229,7 @@ def _allowed_topologies(storage_class: Object) -> Terms | None:
     ]
 
 
-def _could_serve(claim: Object, volume: Object) -> bool:
+def _volume_matches_claim(claim: Object, volume: Object) -> bool:
     spec, offered = claim["spec"], volume["spec"]
     reference = offered.get("claimRef")
     if reference:
@@ -245,20 +249,20 @@ def node_name_term(nodes: list[str]) -> Object:
     return {"matchFields": [{"key": "metadata.name", "operator": "In", "values": nodes}]}
 
 
-def with_node_affinity(pod: Object, alternatives: list[Terms]) -> Object:
+def with_node_affinity(pod: Object, alternatives: list[NodeSelectorTerms]) -> Object:
     """Return a copy of the Pod whose required node affinity also needs one term from each list in `alternatives`."""
     spec = pod["spec"]
     affinity = spec.get("affinity") or {}
     of_node = affinity.get("nodeAffinity") or {}
     own = of_node.get("requiredDuringSchedulingIgnoredDuringExecution")
     groups = alternatives if own is None else [own.get("nodeSelectorTerms") or [], *alternatives]
-    combined = itertools.islice(itertools.product(*groups), MAX_TERMS)
-    required = {"nodeSelectorTerms": [_joined(terms) for terms in combined]}
+    combined = itertools.islice(itertools.product(*groups), MAX_NODE_SELECTOR_TERMS)
+    required = {"nodeSelectorTerms": [_merge_terms(terms) for terms in combined]}
     of_node = {**of_node, "requiredDuringSchedulingIgnoredDuringExecution": required}
     return {**pod, "spec": {**spec, "affinity": {**affinity, "nodeAffinity": of_node}}}
 
 
-def _joined(terms: tuple[Object, ...]) -> Object:
+def _merge_terms(terms: tuple[Object, ...]) -> Object:
     made = {
         field: [item for term in terms for item in term.get(field) or ()]
         for field in ("matchExpressions", "matchFields")

@@ -1,4 +1,7 @@
-"""The device allocator, which tries to allocate all ResourceClaims of a Pod on one node at a time."""
+"""The device allocator, which tries to allocate all ResourceClaims of a Pod on one node at a time.
+
+The result for each claim is its `status.allocation`: the devices, their configuration and a node selector.
+"""
 
 import uuid
 from collections.abc import Iterator, Sequence
@@ -10,16 +13,16 @@ from kubus.actors.scheduler.devices.device_classes import DeviceClasses
 from kubus.actors.scheduler.devices.in_use import DevicesInUse
 from kubus.actors.scheduler.devices.pools import Pools
 from kubus.actors.scheduler.devices.requests import PendingClaim
-from kubus.actors.scheduler.devices.search import Search
-from kubus.actors.scheduler.devices.tentative import ChosenDevice, FreeCounters, TentativeAllocations
+from kubus.actors.scheduler.devices.search import DeviceSearch
+from kubus.actors.scheduler.devices.tentative import ChosenDevice, FreePoolCounters, TentativeAllocations
 
 MAX_ALTERNATIVES = 8  # of a request
 
 Object = dict[str, Any]
 
 
-def allocation(claim: PendingClaim, chosen: Sequence[ChosenDevice], node: str, random: Random) -> Object:
-    devices: Object = {"results": [_result(one, random) for one in chosen]}
+def build_allocation_result(claim: PendingClaim, chosen: Sequence[ChosenDevice], node: str, random: Random) -> Object:
+    devices: Object = {"results": [_device_allocation_result(one, random) for one in chosen]}
     if config := [*_class_configs(claim, chosen), *_claim_configs(claim, chosen)]:
         devices["config"] = config
     made: Object = {"devices": devices}
@@ -28,7 +31,7 @@ def allocation(claim: PendingClaim, chosen: Sequence[ChosenDevice], node: str, r
     return made
 
 
-def preference(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> int:
+def preference_score(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> int:
     """Return a score for the `firstAvailable` alternatives that were chosen. Earlier alternatives score higher."""
     names = {one.wanted.name for one in chosen}
     return sum(
@@ -39,11 +42,11 @@ def preference(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> int:
     )
 
 
-def best_preference(claim: PendingClaim) -> int:
+def max_preference_score(claim: PendingClaim) -> int:
     return sum(MAX_ALTERNATIVES for alternatives in claim.requests if alternatives[0].name != alternatives[0].request)
 
 
-def _result(chosen: ChosenDevice, random: Random) -> Object:
+def _device_allocation_result(chosen: ChosenDevice, random: Random) -> Object:
     wanted, device = chosen.wanted, chosen.device
     result: Object = {
         "request": wanted.name,
@@ -73,7 +76,7 @@ def _class_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Itera
         requests.setdefault(name, {})[one.wanted.name] = None
     for name, device_class in classes.items():
         for config in device_class["spec"].get("config") or ():
-            yield _config("FromClass", config, list(requests[name]), claim)
+            yield _allocation_config("FromClass", config, list(requests[name]), claim)
 
 
 def _claim_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Iterator[Object]:
@@ -82,10 +85,10 @@ def _claim_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Itera
     for config in (claim.obj["spec"].get("devices") or {}).get("config") or ():
         requests = config.get("requests") or []
         if not requests or not served.isdisjoint(requests):
-            yield _config("FromClaim", config, requests, claim)
+            yield _allocation_config("FromClaim", config, requests, claim)
 
 
-def _config(source: str, config: Object, requests: list[str], claim: PendingClaim) -> Object:
+def _allocation_config(source: str, config: Object, requests: list[str], claim: PendingClaim) -> Object:
     is_for_all = len(requests) == len(claim.requests)
     made = {"source": source, **{name: value for name, value in config.items() if name != "requests"}}
     return made | ({"requests": requests} if requests and not is_for_all else {})
@@ -106,7 +109,7 @@ def _node_selector(chosen: Sequence[ChosenDevice], node: str) -> Object | None:
     return {"nodeSelectorTerms": [term]} if term else None
 
 
-class Allocated(NamedTuple):
+class AllocationOutcome(NamedTuple):
     """The allocation for each claim key. `preference` is higher when earlier `firstAvailable` alternatives were
     used.
     """
@@ -121,34 +124,36 @@ class Allocator:
         self.in_use = DevicesInUse()
         self.classes = DeviceClasses()
 
-    def attempt(self, claims: Sequence[tuple[str, Object]]) -> "Attempt":
+    def attempt(self, claims: Sequence[tuple[str, Object]]) -> "AllocationAttempt":
         """Start an allocation attempt for these claims. Raises AllocationError if a DeviceClass does not exist."""
-        return Attempt(self, [requests.read(key, claim, self.classes.get) for key, claim in claims])
+        return AllocationAttempt(self, [requests.parse_claim(key, claim, self.classes.get) for key, claim in claims])
 
 
-class Attempt:
+class AllocationAttempt:
     """An allocation attempt for one Pod. A failure is cached for all nodes that can access the same devices."""
 
     def __init__(self, allocator: Allocator, claims: Sequence[PendingClaim]) -> None:
         self._allocator = allocator
         self._claims = claims
-        self._free = FreeCounters(allocator.in_use)
+        self._free = FreePoolCounters(allocator.in_use)
         self._hopeless: set[tuple[int, ...]] = set()
-        self.best_preference = sum(map(best_preference, claims))
+        self.best_preference = sum(map(max_preference_score, claims))
 
-    def on(self, node: Object, random: Random) -> Allocated | None:
+    def on(self, node: Object, random: Random) -> AllocationOutcome | None:
         """Allocate devices for all claims on a node, or return None if there are not enough. Raises AllocationError."""
         offers = self._allocator.pools.offers(node)
         reached = tuple(id(offer) for offer in offers)
         if reached in self._hopeless:
             return None
-        chosen = Search(offers, self._claims, TentativeAllocations(offers, self._allocator.in_use, self._free)).run()
+        chosen = DeviceSearch(
+            offers, self._claims, TentativeAllocations(offers, self._allocator.in_use, self._free)
+        ).run()
         if chosen is None:
             self._hopeless.add(reached)
             return None
         served = list(zip(self._claims, chosen, strict=True))
         name = node["metadata"]["name"]
-        return Allocated(
-            {claim.key: allocation(claim, devices, name, random) for claim, devices in served},
-            sum(preference(claim, devices) for claim, devices in served),
+        return AllocationOutcome(
+            {claim.key: build_allocation_result(claim, devices, name, random) for claim, devices in served},
+            sum(preference_score(claim, devices) for claim, devices in served),
         )

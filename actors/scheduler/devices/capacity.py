@@ -8,53 +8,59 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any
 
-from kubus.actors.scheduler.devices.device import NANOS, Device, full_name, nanos
+from kubus.actors.scheduler.devices.device import QUANTITY_DECIMAL_PLACES, Device, qualified_name, to_nano_units
 from kubus.api.quantity import format_quantity
 
 Object = dict[str, Any]
 Amounts = Mapping[str, int]  # qualified capacity name -> amount in nano-units
 
 
-def consumption(device: Device, requested: Object, used: Amounts) -> Object | None:
+def consumed_capacity(device: Device, requested: Object, used: Amounts) -> Object | None:
     """Return the amount that a request consumes of each of the device's capacities, or None if one is insufficient."""
     offered: Object = device.spec.get("capacity") or {}
-    asked = {full_name(name, device.id.driver): amount for name, amount in requested.items()}
-    if asked.keys() - {full_name(name, device.id.driver) for name in offered}:
+    asked = {qualified_name(name, device.id.driver): amount for name, amount in requested.items()}
+    if asked.keys() - {qualified_name(name, device.id.driver) for name in offered}:
         return None
     taken = {}
     for name, capacity in offered.items():
-        whole = full_name(name, device.id.driver)
-        amount = _amount(asked.get(whole), capacity)
-        if amount is None or used.get(whole, 0) + nanos(amount) > nanos(capacity["value"]):
+        whole = qualified_name(name, device.id.driver)
+        amount = _apply_request_policy(asked.get(whole), capacity)
+        if amount is None or used.get(whole, 0) + to_nano_units(amount) > to_nano_units(capacity["value"]):
             return None
         taken[name] = amount
     return taken
 
 
-def amounts_of(consumed: Object, device: Device) -> dict[str, int]:
-    return {full_name(name, device.id.driver): nanos(amount) for name, amount in consumed.items()}
+def parse_consumed_capacity(consumed: Object, device: Device) -> dict[str, int]:
+    return {qualified_name(name, device.id.driver): to_nano_units(amount) for name, amount in consumed.items()}
 
 
-def _amount(asked: str | None, capacity: Object) -> str | None:
+def _apply_request_policy(asked: str | None, capacity: Object) -> str | None:
     """Return the consumed amount of one capacity, or None if the request policy does not allow the request."""
     policy: Object = capacity.get("requestPolicy") or {}
     if asked is None:
         return str(policy.get("default") or capacity["value"])
     if policy.get("validValues"):
-        return next((value for value in policy["validValues"] if nanos(value) >= nanos(asked)), None)
-    return _within(asked, policy["validRange"]) if policy.get("validRange") else asked
+        return next((value for value in policy["validValues"] if to_nano_units(value) >= to_nano_units(asked)), None)
+    return _round_to_valid_range(asked, policy["validRange"]) if policy.get("validRange") else asked
 
 
-def _within(asked: str, limits: Object) -> str | None:
+def _round_to_valid_range(asked: str, limits: Object) -> str | None:
     least, step = limits["min"], limits.get("step")
-    amount = least if nanos(asked) <= nanos(least) else _in_steps(asked, least, step) if step else asked
-    return None if limits.get("max") is not None and nanos(amount) > nanos(limits["max"]) else amount
+    amount = (
+        least
+        if to_nano_units(asked) <= to_nano_units(least)
+        else _round_up_to_step(asked, least, step)
+        if step
+        else asked
+    )
+    return None if limits.get("max") is not None and to_nano_units(amount) > to_nano_units(limits["max"]) else amount
 
 
-def _in_steps(asked: str, least: str, step: str) -> str:
-    steps = -(-(nanos(asked) - nanos(least)) // nanos(step))
-    return _format_nanos(nanos(least) + steps * nanos(step), like=step)
+def _round_up_to_step(asked: str, least: str, step: str) -> str:
+    steps = -(-(to_nano_units(asked) - to_nano_units(least)) // to_nano_units(step))
+    return _format_nanos(to_nano_units(least) + steps * to_nano_units(step), like=step)
 
 
 def _format_nanos(amount: int, like: str) -> str:
-    return format_quantity(Decimal(amount).scaleb(-NANOS), binary=like.endswith("i"))
+    return format_quantity(Decimal(amount).scaleb(-QUANTITY_DECIMAL_PLACES), binary=like.endswith("i"))

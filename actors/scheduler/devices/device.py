@@ -7,7 +7,7 @@ from kubus.api.quantity import parse_quantity
 Object = dict[str, Any]
 Counters = dict[tuple[str, str], int]  # set, counter -> amount
 
-NANOS = 9  # decimal places of a quantity
+QUANTITY_DECIMAL_PLACES = 9  # decimal places of a quantity
 
 
 class DeviceId(NamedTuple):
@@ -29,23 +29,23 @@ class Device:
         self.spec = spec
         self.place = spec if of_slice.get("perDeviceNodeSelection") else of_slice
         self.is_shared = bool(spec.get("allowMultipleAllocations"))
-        self.consumes = counters_of(spec.get("consumesCounters") or (), "counterSet")
+        self.consumes = parse_counter_sets(spec.get("consumesCounters") or (), "counterSet")
         self.answers: dict[str, bool] = {}
 
 
-def counters_of(sets: Any, name: str) -> Counters:
+def parse_counter_sets(sets: Any, name: str) -> Counters:
     return {
-        (one[name], counter): nanos(amount["value"])
+        (one[name], counter): to_nano_units(amount["value"])
         for one in sets
         for counter, amount in (one.get("counters") or {}).items()
     }
 
 
-def nanos(quantity: Any) -> int:
+def to_nano_units(quantity: Any) -> int:
     """Return a quantity as an integer number of nano-units, so that sums are exact."""
-    return int(parse_quantity(quantity).scaleb(NANOS))
+    return int(parse_quantity(quantity).scaleb(QUANTITY_DECIMAL_PLACES))
 
 
-def full_name(name: str, driver: str) -> str:
+def qualified_name(name: str, driver: str) -> str:
     """Qualify an attribute or capacity name with the driver's domain, unless it already has a domain."""
     return name if "/" in name else f"{driver}/{name}"

@@ -7,10 +7,10 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any
 
-from kubus.actors.scheduler.devices.device import Device, DeviceId, full_name, nanos
+from kubus.actors.scheduler.devices.device import Device, DeviceId, qualified_name, to_nano_units
 
 Object = dict[str, Any]
-_NOTHING: Mapping[str, int] = {}
+_NO_CONSUMED_CAPACITY: Mapping[str, int] = {}
 
 
 class DevicesInUse:
@@ -41,7 +41,7 @@ class DevicesInUse:
 
     def consumed(self, device: Device) -> Mapping[str, int]:
         """Return the consumed capacity of a shared device."""
-        return self._consumed.get(device.id, _NOTHING)
+        return self._consumed.get(device.id, _NO_CONSUMED_CAPACITY)
 
     def _count(self, devices: Object, by: int) -> None:
         for result in devices.get("results") or ():
@@ -49,17 +49,17 @@ class DevicesInUse:
                 continue
             device = DeviceId(result["driver"], result["pool"], result["device"])
             if not result.get("shareID"):
-                _add(self._exclusive, device, by)
+                _adjust_count(self._exclusive, device, by)
                 continue
-            _add(self._shares, device, by)
+            _adjust_count(self._shares, device, by)
             consumed = self._consumed.setdefault(device, Counter())
             for name, amount in (result.get("consumedCapacity") or {}).items():
-                _add(consumed, full_name(name, device.driver), by * nanos(amount))
+                _adjust_count(consumed, qualified_name(name, device.driver), by * to_nano_units(amount))
             if not consumed:
                 del self._consumed[device]
 
 
-def _add(counts: Counter[Any], key: Any, by: int) -> None:
+def _adjust_count(counts: Counter[Any], key: Any, by: int) -> None:
     counts[key] += by
     if not counts[key]:
         del counts[key]

@@ -9,15 +9,15 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from kubus.actors.scheduler.devices.device import Counters, Device, counters_of
+from kubus.actors.scheduler.devices.device import Counters, Device, parse_counter_sets
 from kubus.api.objects.node_selector import matches_selector
 
 Object = dict[str, Any]
 PoolId = tuple[str, str]  # driver, name
-EVERYWHERE = ""  # index key for slices that are not tied to a single node
+ANY_NODE_KEY = ""  # index key for slices that are not tied to a single node
 
 
-class Offer(NamedTuple):
+class AccessibleDevices(NamedTuple):
     """The devices of a pool that a node can access. Nodes with the same access share one instance.
 
     If `wrong` is set, it explains why nothing can be allocated from the pool.
@@ -29,45 +29,45 @@ class Offer(NamedTuple):
 
 
 class Pool:
-    """The newest generation of a pool's slices."""
+    """A resource pool, built from the newest generation of its ResourceSlices."""
 
     def __init__(self, slices: Iterable[Object]) -> None:
         known = sorted(slices, key=lambda one: str(one["metadata"]["name"]))
         newest = max(one["spec"]["pool"].get("generation") or 0 for one in known)
         specs = [one["spec"] for one in known if (one["spec"]["pool"].get("generation") or 0) == newest]
-        self.id: PoolId = _pool_of(specs[0])
+        self.id: PoolId = _pool_id(specs[0])
         self.is_complete = len(specs) == specs[0]["pool"]["resourceSliceCount"]
         sets = [one for spec in specs for one in spec.get("sharedCounters") or ()]
-        self.counters: Counters = counters_of(sets, "name")
+        self.counters: Counters = parse_counter_sets(sets, "name")
         self._slices = [(spec, [Device(one, spec) for one in spec["devices"]]) for spec in specs if spec.get("devices")]
         self._at: dict[str, list[int]] = {}  # node, or EVERYWHERE -> its slices
         for i, (spec, _) in enumerate(self._slices):
-            self._at.setdefault(spec.get("nodeName") or EVERYWHERE, []).append(i)
+            self._at.setdefault(spec.get("nodeName") or ANY_NODE_KEY, []).append(i)
         every = [device for _, devices in self._slices for device in devices]
         self.consumers = [device for device in every if device.consumes]
         self.binds_late = any(device.spec.get("bindingConditions") for device in every)
-        self._contradicts_itself = self._has_contradiction([one["name"] for one in sets])
-        self._offers: dict[tuple[Any, ...], Offer] = {}
+        self._contradicts_itself = self._has_invalid_counter_sets([one["name"] for one in sets])
+        self._offers: dict[tuple[Any, ...], AccessibleDevices] = {}
 
-    def offer(self, node: Object) -> Offer | None:
+    def offer(self, node: Object) -> AccessibleDevices | None:
         """Return the pool's devices that the node can access, or None if there are none."""
         reached: dict[int, tuple[int, ...]] = dict.fromkeys(self._at.get(node["metadata"]["name"], ()), ())
-        for i in self._at.get(EVERYWHERE, ()):
+        for i in self._at.get(ANY_NODE_KEY, ()):
             spec, devices = self._slices[i]
             if not spec.get("perDeviceNodeSelection"):
-                if _matches(spec, node):
+                if _is_accessible_from_node(spec, node):
                     reached[i] = ()
-            elif some := tuple(n for n, device in enumerate(devices) if _matches(device.spec, node)):
+            elif some := tuple(n for n, device in enumerate(devices) if _is_accessible_from_node(device.spec, node)):
                 reached[i] = some
         if not reached:
             return None
         key = tuple(sorted(reached.items()))
         if key not in self._offers:
-            devices = [device for i, some in key for device in self._some_of(i, some)]
-            self._offers[key] = Offer(self, tuple(devices), self._unusable_reason(devices))
+            devices = [device for i, some in key for device in self._devices_of_slice(i, some)]
+            self._offers[key] = AccessibleDevices(self, tuple(devices), self._unusable_reason(devices))
         return self._offers[key]
 
-    def _some_of(self, number: int, some: tuple[int, ...]) -> list[Device]:
+    def _devices_of_slice(self, number: int, some: tuple[int, ...]) -> list[Device]:
         devices = self._slices[number][1]
         return [devices[n] for n in some] or devices
 
@@ -78,7 +78,7 @@ class Pool:
             return f"resource pool {'/'.join(self.id)} is currently invalid"
         return ""
 
-    def _has_contradiction(self, sets: list[str]) -> bool:
+    def _has_invalid_counter_sets(self, sets: list[str]) -> bool:
         return len(set(sets)) < len(sets) or any(one.consumes.keys() - self.counters.keys() for one in self.consumers)
 
 
@@ -96,16 +96,16 @@ class Pools:
             self._drop(name, old["spec"])
         if new is not None:
             self._slices[name] = new
-            pool = _pool_of(new["spec"])
+            pool = _pool_id(new["spec"])
             self._of_pool.setdefault(pool, {})[name] = new
-            self._at.setdefault(new["spec"].get("nodeName") or EVERYWHERE, Counter())[pool] += 1
+            self._at.setdefault(new["spec"].get("nodeName") or ANY_NODE_KEY, Counter())[pool] += 1
             self._made.pop(pool, None)
 
-    def offers(self, node: Object) -> list[Offer]:
+    def offers(self, node: Object) -> list[AccessibleDevices]:
         """Return the devices that a node can access in allocation order, with pools that have binding conditions
         last.
         """
-        near = {*self._at.get(node["metadata"]["name"], ()), *self._at.get(EVERYWHERE, ())}
+        near = {*self._at.get(node["metadata"]["name"], ()), *self._at.get(ANY_NODE_KEY, ())}
         pools = sorted((self._pool(pool) for pool in near), key=lambda pool: (pool.binds_late, pool.id))
         return [offer for pool in pools if (offer := pool.offer(node)) is not None]
 
@@ -115,7 +115,7 @@ class Pools:
         return self._made[pool]
 
     def _drop(self, name: str, spec: Object) -> None:
-        pool, place = _pool_of(spec), spec.get("nodeName") or EVERYWHERE
+        pool, place = _pool_id(spec), spec.get("nodeName") or ANY_NODE_KEY
         del self._of_pool[pool][name]
         if not self._of_pool[pool]:
             del self._of_pool[pool]
@@ -127,11 +127,11 @@ class Pools:
         self._made.pop(pool, None)
 
 
-def _pool_of(spec: Object) -> PoolId:
+def _pool_id(spec: Object) -> PoolId:
     return spec["driver"], spec["pool"]["name"]
 
 
-def _matches(place: Object, node: Object) -> bool:
+def _is_accessible_from_node(place: Object, node: Object) -> bool:
     """Return whether a slice or device is accessible from the node, by nodeName, nodeSelector or allNodes."""
     if place.get("nodeName"):
         return bool(place["nodeName"] == node["metadata"]["name"])

@@ -54,13 +54,13 @@ class PendingClaim(NamedTuple):
         return (self.obj["spec"].get("devices") or {}).get("constraints") or []
 
 
-def read(key: str, claim: Object, class_of: Callable[[str], Object | None]) -> PendingClaim:
+def parse_claim(key: str, claim: Object, class_of: Callable[[str], Object | None]) -> PendingClaim:
     """Parse a claim's device requests. Raises AllocationError if a DeviceClass does not exist."""
     requests = (claim["spec"].get("devices") or {}).get("requests") or ()
-    return PendingClaim(key, claim, tuple(tuple(_alternatives(key, one, class_of)) for one in requests))
+    return PendingClaim(key, claim, tuple(tuple(_parse_alternatives(key, one, class_of)) for one in requests))
 
 
-def _alternatives(key: str, request: Object, class_of: Callable[[str], Object | None]) -> Iterator[DeviceRequest]:
+def _parse_alternatives(key: str, request: Object, class_of: Callable[[str], Object | None]) -> Iterator[DeviceRequest]:
     if request.get("exactly") is not None:
         yield _parse_request(key, request["name"], request["exactly"], class_of)
     for part in request.get("firstAvailable") or ():
@@ -71,11 +71,11 @@ def _parse_request(key: str, name: str, part: Object, class_of: Callable[[str], 
     device_class = class_of(part["deviceClassName"])
     if device_class is None:
         raise AllocationError(f"request {name}: device class {part['deviceClassName']} does not exist", is_error=False)
-    of_class = _selectors(device_class["spec"], f"class {part['deviceClassName']}")
+    of_class = _parse_selectors(device_class["spec"], f"class {part['deviceClassName']}")
     return DeviceRequest(
         name,
         device_class,
-        (*of_class, *_selectors(part, f"claim {key}")),
+        (*of_class, *_parse_selectors(part, f"claim {key}")),
         0 if part.get("allocationMode") == "All" else part.get("count") or 1,
         bool(part.get("adminAccess")),
         tuple(part.get("tolerations") or ()),
@@ -83,6 +83,6 @@ def _parse_request(key: str, name: str, part: Object, class_of: Callable[[str], 
     )
 
 
-def _selectors(part: Object, owner: str) -> Iterator[Selector]:
+def _parse_selectors(part: Object, owner: str) -> Iterator[Selector]:
     for number, selector in enumerate(part.get("selectors") or ()):
         yield Selector(selector["cel"]["expression"], owner, number)

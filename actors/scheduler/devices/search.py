@@ -9,17 +9,20 @@ from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from kubus.actors.scheduler.devices.device import Device
-from kubus.actors.scheduler.devices.pools import Offer
+from kubus.actors.scheduler.devices.pools import AccessibleDevices
 from kubus.actors.scheduler.devices.requests import AllocationError, DeviceRequest, PendingClaim
-from kubus.actors.scheduler.devices.selectors import selects
+from kubus.actors.scheduler.devices.selectors import device_matches_selectors
 from kubus.actors.scheduler.devices.tentative import ChosenDevice, TentativeAllocations
 from kubus.api.objects.device_taints import tolerates
 
 Object = dict[str, Any]
 
 
-class Constraint:
-    """The state of one constraint during a search. Adding devices never makes a rejected device acceptable."""
+class AttributeConstraint:
+    """The state of one matchAttribute or distinctAttribute constraint during a device search.
+
+    Adding devices never makes a rejected device acceptable.
+    """
 
     def __init__(self, spec: Object) -> None:
         self._requests = frozenset(spec.get("requests") or ())
@@ -29,27 +32,27 @@ class Constraint:
 
     def allows(self, wanted: DeviceRequest, device: Device) -> bool:
         """Return whether the device is compatible with the devices added so far."""
-        if not self._concerns(wanted):
+        if not self._applies_to_request(wanted):
             return True
-        value = _attribute(device, self._name)
+        value = _get_device_attribute(device, self._name)
         if value is None:
             return False
         return value not in self._values if self._is_distinct else not self._values or value == self._values[0]
 
     def add(self, wanted: DeviceRequest, device: Device) -> None:
-        if self._concerns(wanted):
-            self._values.append(_attribute(device, self._name) or {})
+        if self._applies_to_request(wanted):
+            self._values.append(_get_device_attribute(device, self._name) or {})
 
     def take_back(self, wanted: DeviceRequest) -> None:
         """Forget the device that was added last."""
-        if self._concerns(wanted):
+        if self._applies_to_request(wanted):
             self._values.pop()
 
-    def _concerns(self, wanted: DeviceRequest) -> bool:
+    def _applies_to_request(self, wanted: DeviceRequest) -> bool:
         return not self._requests or not self._requests.isdisjoint((wanted.name, wanted.request))
 
 
-def _attribute(device: Device, name: str) -> Object | None:
+def _get_device_attribute(device: Device, name: str) -> Object | None:
     """Return a device attribute by its qualified name. A driver may omit its own domain from the name."""
     attributes = device.spec.get("attributes") or {}
     domain, _, identifier = name.partition("/")
@@ -57,8 +60,8 @@ def _attribute(device: Device, name: str) -> Object | None:
     return attributes.get(identifier) if found is None and domain == device.id.driver else found
 
 
-MAX_RESULTS = 32  # the API limit on devices per claim
-_BLOCKING_EFFECTS = ("NoSchedule", "NoExecute")
+MAX_DEVICES_PER_CLAIM = 32  # the API limit on devices per claim
+_BLOCKING_TAINT_EFFECTS = ("NoSchedule", "NoExecute")
 
 
 class SearchPosition(NamedTuple):
@@ -71,12 +74,14 @@ class SearchPosition(NamedTuple):
     begin: int = 0
 
 
-class Search:
-    def __init__(self, offers: Sequence[Offer], claims: Sequence[PendingClaim], held: TentativeAllocations) -> None:
+class DeviceSearch:
+    def __init__(
+        self, offers: Sequence[AccessibleDevices], claims: Sequence[PendingClaim], held: TentativeAllocations
+    ) -> None:
         self._offers = offers
         self._claims = claims
         self._held = held
-        self._constraints = [[Constraint(one) for one in claim.constraints] for claim in claims]
+        self._constraints = [[AttributeConstraint(one) for one in claim.constraints] for claim in claims]
         self._candidates: dict[tuple[int, int, int], list[Device]] = {}
         self._chosen: list[list[ChosenDevice]] = [[] for _ in claims]
         self._selector_error: AllocationError | None = None  # first selector error; raised only if the search fails
@@ -89,9 +94,9 @@ class Search:
         return found
 
     def _run(self) -> list[list[ChosenDevice]] | None:
-        if not all([self._may_be_met(i, claim) for i, claim in enumerate(self._claims)]):
+        if not all([self._has_enough_candidates(i, claim) for i, claim in enumerate(self._claims)]):
             return None
-        way = [self._steps(SearchPosition())]
+        way = [self._next_positions(SearchPosition())]
         while way:
             following = next(way[-1], None)
             if following is None:
@@ -99,10 +104,10 @@ class Search:
             elif following.claim == len(self._claims):
                 return self._chosen
             else:
-                way.append(self._steps(following))
+                way.append(self._next_positions(following))
         return None
 
-    def _may_be_met(self, number: int, claim: PendingClaim) -> bool:
+    def _has_enough_candidates(self, number: int, claim: PendingClaim) -> bool:
         """Return whether each request, on its own, has enough candidates. Raises AllocationError."""
         least, is_met = 0, True
         for request, alternatives in enumerate(claim.requests):
@@ -112,12 +117,12 @@ class Search:
             wanted = [one.device_count or count for one, count in zip(alternatives, found, strict=True)]
             is_met &= any(count >= max(one.device_count, 1) for one, count in zip(alternatives, found, strict=True))
             least += min(wanted)
-        if least > MAX_RESULTS:
-            why = f"number of requested devices {least} exceeds the claim limit of {MAX_RESULTS}"
+        if least > MAX_DEVICES_PER_CLAIM:
+            why = f"number of requested devices {least} exceeds the claim limit of {MAX_DEVICES_PER_CLAIM}"
             raise AllocationError(f"claim {claim.key}: {why}")
         return is_met
 
-    def _steps(self, at: SearchPosition) -> Iterator[SearchPosition]:
+    def _next_positions(self, at: SearchPosition) -> Iterator[SearchPosition]:
         """Yield the possible next positions. Each step's device is released before the next step is tried."""
         requests = self._claims[at.claim].requests
         if at.request == len(requests):
@@ -132,7 +137,7 @@ class Search:
         left = (wanted.device_count or len(candidates)) - at.taken
         if not left and at.taken:
             yield SearchPosition(at.claim, at.request + 1)
-        if not left or len(self._chosen[at.claim]) + left > MAX_RESULTS:
+        if not left or len(self._chosen[at.claim]) + left > MAX_DEVICES_PER_CLAIM:
             return
         for i in range(at.begin, len(candidates) - left + 1):
             if self._take(at.claim, wanted, candidates[i]):
@@ -141,7 +146,7 @@ class Search:
 
     def _take(self, claim: int, wanted: DeviceRequest, device: Device) -> bool:
         constraints = self._constraints[claim]
-        if not _tolerates(wanted, device) or not all(one.allows(wanted, device) for one in constraints):
+        if not _tolerates_device_taints(wanted, device) or not all(one.allows(wanted, device) for one in constraints):
             return False
         chosen = self._held.take(claim, wanted, device)
         if chosen is None:
@@ -160,7 +165,7 @@ class Search:
     def _candidates_for(self, at: SearchPosition, wanted: DeviceRequest) -> list[Device]:
         key = at.claim, at.request, at.alternative
         if key not in self._candidates:
-            find = self._free if wanted.device_count else self._all_matching
+            find = self._free if wanted.device_count else self._all_matching_devices
             self._candidates[key] = list(find(self._claims[at.claim], wanted))
         return self._candidates[key]
 
@@ -168,18 +173,18 @@ class Search:
         """Yield the matching devices that would be available if this were the only request."""
         for offer in self._offers:
             for device in () if offer.wrong else offer.devices:
-                may_be_taken = self._held.is_available(device, wanted) and _tolerates(wanted, device)
+                may_be_taken = self._held.is_available(device, wanted) and _tolerates_device_taints(wanted, device)
                 if may_be_taken and self._is_selected(device, wanted):
                     yield device
 
     def _is_selected(self, device: Device, wanted: DeviceRequest) -> bool:
         try:
-            return selects(wanted.selectors, device)
+            return device_matches_selectors(wanted.selectors, device)
         except AllocationError as error:
             self._selector_error = self._selector_error or error
             return False
 
-    def _all_matching(self, claim: PendingClaim, wanted: DeviceRequest) -> Iterator[Device]:
+    def _all_matching_devices(self, claim: PendingClaim, wanted: DeviceRequest) -> Iterator[Device]:
         """Yield all matching devices, allocated or not, because allocationMode All fails if any of them is in use."""
         for offer in self._offers:
             if offer.wrong:
@@ -187,10 +192,12 @@ class Search:
                     f"claim {claim.key}, request {wanted.name}: asks for all devices, but {offer.wrong}"
                 )
             yield from (
-                one for one in offer.devices if selects(wanted.selectors, one) and self._held.suffices(one, wanted)
+                one
+                for one in offer.devices
+                if device_matches_selectors(wanted.selectors, one) and self._held.suffices(one, wanted)
             )
 
 
-def _tolerates(wanted: DeviceRequest, device: Device) -> bool:
-    taints = [taint for taint in device.spec.get("taints") or () if taint["effect"] in _BLOCKING_EFFECTS]
+def _tolerates_device_taints(wanted: DeviceRequest, device: Device) -> bool:
+    taints = [taint for taint in device.spec.get("taints") or () if taint["effect"] in _BLOCKING_TAINT_EFFECTS]
     return all(any(tolerates(one, taint) for one in wanted.tolerations) for taint in taints)

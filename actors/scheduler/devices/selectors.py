@@ -8,15 +8,17 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Any
 
-from kubus.actors.scheduler.devices.device import Device, full_name
+from kubus.actors.scheduler.devices.device import Device, qualified_name
 from kubus.actors.scheduler.devices.requests import AllocationError, Selector
 
-MAX_ANSWERS = 32  # cached results per device; bounded because claims can contain arbitrary expressions
+MAX_CACHED_RESULTS_PER_DEVICE = (
+    32  # cached results per device; bounded because claims can contain arbitrary expressions
+)
 
 Object = dict[str, Any]
 
 
-def selects(selectors: tuple[Selector, ...], device: Device) -> bool:
+def device_matches_selectors(selectors: tuple[Selector, ...], device: Device) -> bool:
     """Return whether the device matches all selectors. Raises AllocationError if one fails to compile or evaluate."""
     return all(_cached_result(selector, device) for selector in selectors)
 
@@ -24,7 +26,7 @@ def selects(selectors: tuple[Selector, ...], device: Device) -> bool:
 def _cached_result(selector: Selector, device: Device) -> bool:
     known = device.answers.get(selector.expression)
     if known is None:
-        if len(device.answers) >= MAX_ANSWERS:
+        if len(device.answers) >= MAX_CACHED_RESULTS_PER_DEVICE:
             device.answers.clear()
         known = device.answers[selector.expression] = _evaluate(selector, device)
     return known
@@ -49,34 +51,36 @@ def _evaluate(selector: Selector, device: Device) -> bool:
 
 def _cel_device(device: Device) -> Object:
     """Return the value of the CEL variable `device`."""
-    version_of, quantity_of = _opaque()
+    version_of, quantity_of = _load_version_and_quantity_parsers()
     attributes, capacity = device.spec.get("attributes") or {}, device.spec.get("capacity") or {}
-    plain = {name: next(_values(one, version_of), None) for name, one in attributes.items()}
+    plain = {name: next(_attribute_values(one, version_of), None) for name, one in attributes.items()}
     return {
         "driver": device.id.driver,
         "allowMultipleAllocations": device.is_shared,
-        "attributes": _by_domain(plain, device.id.driver),
-        "capacity": _by_domain({name: quantity_of(one["value"]) for name, one in capacity.items()}, device.id.driver),
+        "attributes": _group_by_domain(plain, device.id.driver),
+        "capacity": _group_by_domain(
+            {name: quantity_of(one["value"]) for name, one in capacity.items()}, device.id.driver
+        ),
     }
 
 
 @cache
-def _opaque() -> tuple[Any, Any]:
+def _load_version_and_quantity_parsers() -> tuple[Any, Any]:
     from kubus.cel.library import quantities, semantic_versions
 
     return semantic_versions.parse, quantities.parse
 
 
-def _values(attribute: Object, version_of: Any) -> Iterator[Any]:
+def _attribute_values(attribute: Object, version_of: Any) -> Iterator[Any]:
     for kind, value in attribute.items():
         yield version_of(value) if kind == "version" else value
 
 
-def _by_domain(values: Object, driver: str) -> Object:
+def _group_by_domain(values: Object, driver: str) -> Object:
     from kubus.cel.values import Domains
 
     found: Object = Domains()
     for name, value in values.items():
-        domain, _, identifier = full_name(name, driver).partition("/")
+        domain, _, identifier = qualified_name(name, driver).partition("/")
         found.setdefault(domain, {})[identifier] = value
     return found

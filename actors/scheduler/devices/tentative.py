@@ -8,10 +8,10 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from kubus.actors.scheduler.devices.capacity import amounts_of, consumption
+from kubus.actors.scheduler.devices.capacity import consumed_capacity, parse_consumed_capacity
 from kubus.actors.scheduler.devices.device import Counters, Device, DeviceId
 from kubus.actors.scheduler.devices.in_use import DevicesInUse
-from kubus.actors.scheduler.devices.pools import Offer, Pool, PoolId
+from kubus.actors.scheduler.devices.pools import AccessibleDevices, Pool, PoolId
 from kubus.actors.scheduler.devices.requests import DeviceRequest
 
 Object = dict[str, Any]
@@ -31,7 +31,7 @@ class ChosenDevice(NamedTuple):
     counters: Counters
 
 
-class FreeCounters:
+class FreePoolCounters:
     """The pool counters left by existing allocations, cached across all nodes tried for a Pod."""
 
     def __init__(self, in_use: DevicesInUse) -> None:
@@ -50,7 +50,7 @@ class FreeCounters:
 
 
 class TentativeAllocations:
-    def __init__(self, offers: Iterable[Offer], in_use: DevicesInUse, free: FreeCounters) -> None:
+    def __init__(self, offers: Iterable[AccessibleDevices], in_use: DevicesInUse, free: FreePoolCounters) -> None:
         self._pools = {device.id: offer.pool for offer in offers for device in offer.devices if device.consumes}
         self._in_use = in_use
         self._free = free
@@ -64,13 +64,13 @@ class TentativeAllocations:
 
     def suffices(self, device: Device, wanted: DeviceRequest) -> bool:
         """Return whether the device has enough remaining capacity for the request."""
-        return consumption(device, wanted.capacity, self._used(device)) is not None
+        return consumed_capacity(device, wanted.capacity, self._used(device)) is not None
 
     def take(self, claim: int, wanted: DeviceRequest, device: Device) -> ChosenDevice | None:
         """Tentatively allocate a device to a claim, or return None if it is unavailable."""
         if not self.is_free(device, wanted, claim):
             return None
-        consumed = consumption(device, wanted.capacity, self._used(device))
+        consumed = consumed_capacity(device, wanted.capacity, self._used(device))
         counters = self._needed(device, wanted)
         if consumed is None or not self._has(device, counters):
             return None
@@ -120,5 +120,5 @@ class TentativeAllocations:
                 spent[counter] += by * amount
         if chosen.consumed:
             consumed = self._consumed.setdefault(device.id, Counter())
-            for name, amount in amounts_of(chosen.consumed, device).items():
+            for name, amount in parse_consumed_capacity(chosen.consumed, device).items():
                 consumed[name] += by * amount

@@ -2,16 +2,15 @@
 
 Each filter is a module that defines:
 
-    NAME                                    the plugin's name in Kubernetes
-    EVENTS                                  the cluster events that can make a rejected Pod schedulable
-    passes(arrays, requirements, rows)      a boolean for each of `rows`
-    reasons(arrays, requirements, rows)     the number of rejected nodes for each Kubernetes failure message
+    NAME                     the plugin's name in Kubernetes
+    EVENTS                   the cluster events that can make a rejected Pod schedulable
+    feasible_mask            returns a boolean for each of the given node rows
+    count_failure_reasons    returns the number of rejected nodes for each Kubernetes failure message
 
 `NODE_FILTERS` depend only on Node objects. `USAGE_FILTERS` depend on what a node's Pods use, and also define
-`passes_row` for fast single-node updates. `POD_FILTERS` depend on where other Pods run, and also define `concerns`,
-which returns whether the filter applies at all. A plan recomputes each group only when its inputs change.
-
-The order matches kube-scheduler, because a node is reported under the first filter that rejects it.
+`is_row_feasible` for fast single-node updates. `POD_FILTERS` depend on where other Pods run, and also define
+`applies_to_pod`. Cached results are recomputed for each group only when its inputs change. The order matches
+kube-scheduler, because a node is reported under the first filter that rejects it.
 """
 
 from typing import Protocol
@@ -36,16 +35,18 @@ class Filter(Protocol):
     NAME: str
     EVENTS: frozenset[str]
 
-    def passes(self, arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray: ...
-    def reasons(self, arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]: ...
+    def feasible_mask(self, arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray: ...
+    def count_failure_reasons(
+        self, arrays: NodeArrays, requirements: Requirements, rows: np.ndarray
+    ) -> dict[str, int]: ...
 
 
 class UsageFilter(Filter, Protocol):
-    def passes_row(self, arrays: NodeArrays, requirements: Requirements, row: int) -> bool: ...
+    def is_row_feasible(self, arrays: NodeArrays, requirements: Requirements, row: int) -> bool: ...
 
 
 class PodFilter(Filter, Protocol):
-    def concerns(self, arrays: NodeArrays, requirements: Requirements) -> bool: ...
+    def applies_to_pod(self, arrays: NodeArrays, requirements: Requirements) -> bool: ...
 
 
 NODE_FILTERS: tuple[Filter, ...] = (node_unschedulable, taint_toleration, node_affinity)

@@ -7,30 +7,30 @@ matches its own terms. Anti-affinity applies in both directions, so the terms of
 import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
-from kubus.actors.scheduler.cache.topology import domains, is_on_nodes
-from kubus.actors.scheduler.cluster_events import NAMESPACE_CHANGED, NODE_ADDED, NODE_LABEL, POD_EVENTS
+from kubus.actors.scheduler.cache.topology import any_node_has_topology_key, topology_domains
+from kubus.actors.scheduler.cluster_events import NAMESPACE_CHANGED, NODE_ADDED, NODE_LABEL_CHANGED, POD_EVENTS
 from kubus.actors.scheduler.pod_info.pod_affinity import PodSelector
 from kubus.actors.scheduler.pod_info.requirements import Requirements
 
 NAME = "InterPodAffinity"
-EVENTS = frozenset({NODE_ADDED, NODE_LABEL, NAMESPACE_CHANGED}) | POD_EVENTS
+EVENTS = frozenset({NODE_ADDED, NODE_LABEL_CHANGED, NAMESPACE_CHANGED}) | POD_EVENTS
 
 
-def concerns(arrays: NodeArrays, requirements: Requirements) -> bool:
+def applies_to_pod(arrays: NodeArrays, requirements: Requirements) -> bool:
     affinity = requirements.affinity
     return bool(affinity.required or affinity.required_anti or arrays.pods.anti_owners)
 
 
-def passes(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
-    allowed = _affinity(arrays, requirements)
-    allowed &= _anti_affinity(arrays, requirements)
-    allowed &= _placed_anti_affinity(arrays, requirements)
+def feasible_mask(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
+    allowed = _affinity_mask(arrays, requirements)
+    allowed &= _anti_affinity_mask(arrays, requirements)
+    allowed &= _existing_pods_anti_affinity_mask(arrays, requirements)
     return allowed[rows]
 
 
-def reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]:
-    near = _affinity(arrays, requirements)[rows]
-    apart = _anti_affinity(arrays, requirements)[rows]
+def count_failure_reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]:
+    near = _affinity_mask(arrays, requirements)[rows]
+    apart = _anti_affinity_mask(arrays, requirements)[rows]
     return {
         "node(s) didn't match pod affinity rules": int((~near).sum()),
         "node(s) didn't match pod anti-affinity rules": int((near & ~apart).sum()),
@@ -38,39 +38,41 @@ def reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) ->
     }
 
 
-def _affinity(arrays: NodeArrays, requirements: Requirements) -> np.ndarray:
+def _affinity_mask(arrays: NodeArrays, requirements: Requirements) -> np.ndarray:
     terms = requirements.affinity.required
     allowed = np.ones(arrays.size, dtype=bool)
     if not terms:
         return allowed
     selectors = tuple(dict.fromkeys(term.selector for term in terms))
     wanted = arrays.pods.count(selectors)[: arrays.size]
-    first_of_its_kind = not wanted.any() and all(_selects(arrays, s, requirements) for s in selectors)
+    first_of_its_kind = not wanted.any() and all(_selects_incoming_pod(arrays, s, requirements) for s in selectors)
     for key in dict.fromkeys(term.topology_key for term in terms):
-        topology = domains(arrays, key)
+        topology = topology_domains(arrays, key)
         allowed &= topology.present & (first_of_its_kind | (topology.near(wanted) > 0))
         if not allowed.any():
             break
     return allowed
 
 
-def _anti_affinity(arrays: NodeArrays, requirements: Requirements) -> np.ndarray:
+def _anti_affinity_mask(arrays: NodeArrays, requirements: Requirements) -> np.ndarray:
     allowed = np.ones(arrays.size, dtype=bool)
     for term in dict.fromkeys(requirements.affinity.required_anti):
-        if is_on_nodes(arrays, term.topology_key):
+        if any_node_has_topology_key(arrays, term.topology_key):
             unwanted = arrays.pods.count((term.selector,))[: arrays.size]
-            allowed &= domains(arrays, term.topology_key).near(unwanted) == 0
+            allowed &= topology_domains(arrays, term.topology_key).near(unwanted) == 0
     return allowed
 
 
-def _placed_anti_affinity(arrays: NodeArrays, requirements: Requirements) -> np.ndarray:
+def _existing_pods_anti_affinity_mask(arrays: NodeArrays, requirements: Requirements) -> np.ndarray:
     allowed = np.ones(arrays.size, dtype=bool)
     for term, owners in arrays.pods.anti_owners.items():
-        if is_on_nodes(arrays, term.topology_key) and _selects(arrays, term.selector, requirements):
-            near = domains(arrays, term.topology_key).near(owners.by_row(arrays.capacity)[: arrays.size])
+        if any_node_has_topology_key(arrays, term.topology_key) and _selects_incoming_pod(
+            arrays, term.selector, requirements
+        ):
+            near = topology_domains(arrays, term.topology_key).near(owners.by_row(arrays.capacity)[: arrays.size])
             allowed &= near == 0
     return allowed
 
 
-def _selects(arrays: NodeArrays, selector: PodSelector, requirements: Requirements) -> bool:
+def _selects_incoming_pod(arrays: NodeArrays, selector: PodSelector, requirements: Requirements) -> bool:
     return selector.selects(requirements.namespace, requirements.labels, arrays.pods.namespace_labels)

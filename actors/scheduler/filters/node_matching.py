@@ -9,31 +9,31 @@ from collections.abc import Iterable
 import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
-from kubus.actors.scheduler.pod_info.node_selector import NAME_FIELD, NodeSelectorTerm, Requirement
+from kubus.actors.scheduler.pod_info.node_selector import NODE_NAME_FIELD, NodeSelectorTerm, Requirement
 
-_NEED_LABEL = frozenset({"In", "Exists", "Gt", "Lt"})  # operators that match only nodes with the label
+_OPERATORS_REQUIRING_LABEL = frozenset({"In", "Exists", "Gt", "Lt"})  # operators that match only nodes with the label
 
 
-def match_any(arrays: NodeArrays, terms: Iterable[NodeSelectorTerm], rows: Rows) -> np.ndarray:
-    """Return for each row whether it matches any term. Impossible terms are skipped, as there may be thousands."""
+def match_any_term(arrays: NodeArrays, terms: Iterable[NodeSelectorTerm], rows: Rows) -> np.ndarray:
+    """Return a mask of the nodes that match any term. Impossible terms are skipped, as there may be thousands."""
     matched = np.zeros_like(arrays.valid[rows])
     for term in dict.fromkeys(terms):
-        if may_match(arrays, term):
+        if can_any_node_match(arrays, term):
             matched |= match_term(arrays, term, rows)
             if matched.all():
                 break
     return matched
 
 
-def may_match(arrays: NodeArrays, term: NodeSelectorTerm) -> bool:
+def can_any_node_match(arrays: NodeArrays, term: NodeSelectorTerm) -> bool:
     """Return False if no node can match the term. This is much cheaper than evaluating it on all nodes."""
-    return bool(term.expressions or term.fields) and _may_be_met(arrays, term.expressions)
+    return bool(term.expressions or term.fields) and _can_any_node_satisfy(arrays, term.expressions)
 
 
-def _may_be_met(arrays: NodeArrays, requirements: tuple[Requirement, ...]) -> bool:
+def _can_any_node_satisfy(arrays: NodeArrays, requirements: tuple[Requirement, ...]) -> bool:
     """Return False if a requirement needs a label or value that no node has."""
     for key, operator, values in requirements:
-        if operator in _NEED_LABEL:
+        if operator in _OPERATORS_REQUIRING_LABEL:
             column = arrays.labels.get(key)
             if column is None or (operator == "In" and column.values.keys().isdisjoint(values)):
                 return False
@@ -41,15 +41,15 @@ def _may_be_met(arrays: NodeArrays, requirements: tuple[Requirement, ...]) -> bo
 
 
 def match_term(arrays: NodeArrays, term: NodeSelectorTerm, rows: Rows) -> np.ndarray:
-    """Return for each of `rows` whether it matches the term."""
+    """Return a mask of the nodes in `rows` that match the node selector term."""
     if not term.expressions and not term.fields:
         return np.zeros_like(arrays.valid[rows])
-    return match_all(arrays, term.expressions, rows) & _match_fields(arrays, term.fields, rows)
+    return match_all_requirements(arrays, term.expressions, rows) & _match_fields(arrays, term.fields, rows)
 
 
-def match_all(arrays: NodeArrays, requirements: tuple[Requirement, ...], rows: Rows) -> np.ndarray:
-    """Return for each of `rows` whether its labels meet every requirement."""
-    if not _may_be_met(arrays, requirements):
+def match_all_requirements(arrays: NodeArrays, requirements: tuple[Requirement, ...], rows: Rows) -> np.ndarray:
+    """Return a mask of the nodes in `rows` whose labels meet every requirement."""
+    if not _can_any_node_satisfy(arrays, requirements):
         return np.zeros_like(arrays.valid[rows])
     matched = np.ones_like(arrays.valid[rows])
     for requirement in requirements:
@@ -73,11 +73,11 @@ def _match_label(arrays: NodeArrays, requirement: Requirement, rows: Rows) -> np
     elif operator == "DoesNotExist":
         table = column.accepting((), absent=True)
     else:
-        table = column.accepting_where(lambda value: _compares(value, operator, values))
+        table = column.accepting_where(lambda value: _matches_gt_or_lt(value, operator, values))
     return table[column.ids[rows]]
 
 
-def _compares(value: str, operator: str, operands: tuple[str, ...]) -> bool:
+def _matches_gt_or_lt(value: str, operator: str, operands: tuple[str, ...]) -> bool:
     try:
         number, operand = int(value), int(operands[0])
     except (ValueError, IndexError):
@@ -90,5 +90,5 @@ def _match_fields(arrays: NodeArrays, fields: tuple[Requirement, ...], rows: Row
     for key, operator, values in fields:
         named = np.zeros(arrays.capacity, dtype=bool)
         named[[arrays.rows[name] for name in values if name in arrays.rows]] = True
-        matched &= (named if operator == "In" else ~named) & (key == NAME_FIELD)
+        matched &= (named if operator == "In" else ~named) & (key == NODE_NAME_FIELD)
     return matched[rows]

@@ -10,7 +10,7 @@ NAME = "NodePorts"
 EVENTS = frozenset({NODE_ADDED, POD_DELETED})
 
 
-def passes(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
+def feasible_mask(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
     if not requirements.host_ports:
         return np.ones_like(arrays.valid[rows])
     free = np.ones(arrays.capacity, dtype=bool)
@@ -18,9 +18,9 @@ def passes(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.nda
     return free[rows]
 
 
-def passes_row(arrays: NodeArrays, requirements: Requirements, row: int) -> bool:
+def is_row_feasible(arrays: NodeArrays, requirements: Requirements, row: int) -> bool:
     return not requirements.host_ports or row not in arrays.ports.conflicts(requirements.host_ports)
 
 
-def reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]:
+def count_failure_reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]:
     return {"node(s) didn't have free ports for the requested pod ports": len(rows)}

@@ -8,7 +8,7 @@ from kubus.actors.scheduler.cache.arrays import PODS, NodeArrays, Rows
 from kubus.actors.scheduler.cluster_events import (
     DEVICE_CLASS_CHANGED,
     NODE_ADDED,
-    NODE_ALLOCATABLE,
+    NODE_ALLOCATABLE_CHANGED,
     POD_DELETED,
     POD_UPDATED,
 )
@@ -16,13 +16,13 @@ from kubus.actors.scheduler.pod_info.requirements import Requirements
 
 NAME = "NodeResourcesFit"
 # A DeviceClass can provide an extended resource that no node advertises.
-EVENTS = frozenset({DEVICE_CLASS_CHANGED, NODE_ADDED, NODE_ALLOCATABLE, POD_DELETED, POD_UPDATED})
+EVENTS = frozenset({DEVICE_CLASS_CHANGED, NODE_ADDED, NODE_ALLOCATABLE_CHANGED, POD_DELETED, POD_UPDATED})
 MAX_REPORTED_RESOURCES = (
     100  # maximum number of resources named in the failure message, which is stored in the Pod's status
 )
 
 
-def passes(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
+def feasible_mask(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
     allocatable, requested = arrays.allocatable, arrays.requested
     fits = requested[PODS, rows] < allocatable[PODS, rows]
     for resource, quantity in requirements.requests.items():
@@ -33,8 +33,8 @@ def passes(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.nda
     return fits
 
 
-def passes_row(arrays: NodeArrays, requirements: Requirements, row: int) -> bool:
-    """Evaluate `passes` for one row with plain integers, about ten times faster than a one-element array."""
+def is_row_feasible(arrays: NodeArrays, requirements: Requirements, row: int) -> bool:
+    """Return whether one node has enough free resources. Plain integers are about ten times faster than an array."""
     allocatable, requested = arrays.allocatable.item, arrays.requested.item
     if requested(PODS, row) >= allocatable(PODS, row):
         return False
@@ -45,7 +45,7 @@ def passes_row(arrays: NodeArrays, requirements: Requirements, row: int) -> bool
     return True
 
 
-def reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]:
+def count_failure_reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]:
     found = {"Too many pods": int((arrays.requested[PODS, rows] >= arrays.allocatable[PODS, rows]).sum())}
     for resource, quantity in islice(requirements.requests.items(), MAX_REPORTED_RESOURCES):
         column = arrays.resources.get(resource)

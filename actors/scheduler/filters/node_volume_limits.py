@@ -10,7 +10,7 @@ NAME = "NodeVolumeLimits"
 EVENTS = frozenset({NODE_ADDED, POD_DELETED, VOLUME_DETACHED, VOLUME_LIMITS_CHANGED})
 
 
-def passes(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
+def feasible_mask(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
     if requirements.volumes is None:
         return np.ones_like(arrays.valid[rows])
     free = np.ones(arrays.capacity, dtype=bool)
@@ -18,9 +18,9 @@ def passes(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.nda
     return free[rows]
 
 
-def passes_row(arrays: NodeArrays, requirements: Requirements, row: int) -> bool:
+def is_row_feasible(arrays: NodeArrays, requirements: Requirements, row: int) -> bool:
     return requirements.volumes is None or arrays.volumes.takes(arrays.names[row], requirements.volumes)
 
 
-def reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]:
+def count_failure_reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]:
     return {"node(s) exceed max volume count": len(rows)}

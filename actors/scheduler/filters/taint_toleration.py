@@ -7,32 +7,32 @@ import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
 from kubus.actors.scheduler.cache.node_info import Taint
-from kubus.actors.scheduler.cluster_events import NODE_ADDED, NODE_TAINT
+from kubus.actors.scheduler.cluster_events import NODE_ADDED, NODE_TAINT_CHANGED
 from kubus.actors.scheduler.pod_info.requirements import Requirements
 from kubus.actors.scheduler.pod_info.toleration import tolerated
 
 NAME = "TaintToleration"
-EVENTS = frozenset({NODE_ADDED, NODE_TAINT})
-EFFECTS = frozenset({"NoSchedule", "NoExecute"})
+EVENTS = frozenset({NODE_ADDED, NODE_TAINT_CHANGED})
+BLOCKING_TAINT_EFFECTS = frozenset({"NoSchedule", "NoExecute"})
 
 
-def passes(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
+def feasible_mask(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
     refused = np.zeros_like(arrays.valid[rows])
     for taint, carriers in arrays.taints.items():
-        if taint.effect in EFFECTS and not tolerated(taint, requirements.tolerations):
+        if taint.effect in BLOCKING_TAINT_EFFECTS and not tolerated(taint, requirements.tolerations):
             refused |= carriers[rows]
     return ~refused
 
 
-def reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]:
+def count_failure_reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]:
     """Count the rejected nodes by their first untolerated taint."""
 
     @functools.cache
-    def is_refused(taint: Taint) -> bool:
-        return taint.effect in EFFECTS and not tolerated(taint, requirements.tolerations)
+    def is_untolerated(taint: Taint) -> bool:
+        return taint.effect in BLOCKING_TAINT_EFFECTS and not tolerated(taint, requirements.tolerations)
 
     found: Counter[str] = Counter()
     for row in rows:
-        taint = next(filter(is_refused, arrays.infos[row].taints))
+        taint = next(filter(is_untolerated, arrays.infos[row].taints))
         found[f"node(s) had untolerated taint {{{taint.key}: {taint.value}}}"] += 1
     return found

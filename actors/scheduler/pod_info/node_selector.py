@@ -2,7 +2,7 @@
 
 from typing import Any, NamedTuple
 
-NAME_FIELD = "metadata.name"
+NODE_NAME_FIELD = "metadata.name"
 
 
 class Requirement(NamedTuple):
@@ -18,12 +18,12 @@ class NodeSelectorTerm(NamedTuple):
     @property
     def node_names(self) -> frozenset[str] | None:
         """Return the node names that the term's matchFields allow, or None if the term does not list names."""
-        listed = [set(f.values) for f in self.fields if f.key == NAME_FIELD and f.operator == "In"]
+        listed = [set(f.values) for f in self.fields if f.key == NODE_NAME_FIELD and f.operator == "In"]
         return frozenset(set.intersection(*listed)) if listed else None
 
 
-def selector_term(obj: dict[str, Any]) -> NodeSelectorTerm:
-    def requirements(field: str) -> tuple[Requirement, ...]:
+def parse_selector_term(obj: dict[str, Any]) -> NodeSelectorTerm:
+    def parse_requirements(field: str) -> tuple[Requirement, ...]:
         return tuple(Requirement(r["key"], r["operator"], tuple(r.get("values") or ())) for r in obj.get(field) or ())
 
-    return NodeSelectorTerm(requirements("matchExpressions"), requirements("matchFields"))
+    return NodeSelectorTerm(parse_requirements("matchExpressions"), parse_requirements("matchFields"))

@@ -12,9 +12,9 @@ from kubus.api.selectors import Selector, from_label_selector, from_labels
 
 NamespaceLabels = Mapping[str, Mapping[str, str]]
 
-DEFAULT_SKEWS = (("kubernetes.io/hostname", 3), ("topology.kubernetes.io/zone", 5))  # kube-scheduler's own defaults
-SPREAD_CONTROLLERS = frozenset({"ReplicaSet", "ReplicationController", "StatefulSet"})
-LABELS_OF_ONE_POD = frozenset({"statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"})
+DEFAULT_MAX_SKEWS = (("kubernetes.io/hostname", 3), ("topology.kubernetes.io/zone", 5))  # kube-scheduler's own defaults
+DEFAULT_SPREAD_OWNER_KINDS = frozenset({"ReplicaSet", "ReplicationController", "StatefulSet"})
+PER_POD_LABEL_KEYS = frozenset({"statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"})
 HARD_AFFINITY_WEIGHT = 1  # score added to the domain of a placed Pod whose required affinity matches
 
 
@@ -30,9 +30,9 @@ class PodSelector:
     namespace_selector: Selector | None = None
 
     def selects(self, namespace: str, labels: Mapping[str, str], namespaces: NamespaceLabels) -> bool:
-        return self._covers(namespace, namespaces) and self.labels.matches(labels)
+        return self._matches_namespace(namespace, namespaces) and self.labels.matches(labels)
 
-    def _covers(self, namespace: str, namespaces: NamespaceLabels) -> bool:
+    def _matches_namespace(self, namespace: str, namespaces: NamespaceLabels) -> bool:
         if namespace in self.namespaces:
             return True
         chosen = self.namespace_selector
@@ -79,29 +79,29 @@ class SpreadConstraint(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Section:
+class _AffinityTerms:
     required: tuple[AffinityTerm, ...] = ()
     preferred: list[WeightedTerm] = field(default_factory=list)
 
 
 def pod_affinity(affinity: Mapping[str, Any], namespace: str) -> PodAffinity:
     """Return the parsed podAffinity and podAntiAffinity of a pod in `namespace`."""
-    near = _section(affinity.get("podAffinity") or {}, namespace, 1)
-    apart = _section(affinity.get("podAntiAffinity") or {}, namespace, -1)
+    near = _parse_affinity_terms(affinity.get("podAffinity") or {}, namespace, 1)
+    apart = _parse_affinity_terms(affinity.get("podAntiAffinity") or {}, namespace, -1)
     return PodAffinity(near.required, apart.required, (*near.preferred, *apart.preferred))
 
 
-def _section(obj: Mapping[str, Any], namespace: str, sign: int) -> _Section:
-    section = _Section()
+def _parse_affinity_terms(obj: Mapping[str, Any], namespace: str, sign: int) -> _AffinityTerms:
+    section = _AffinityTerms()
     required = obj.get("requiredDuringSchedulingIgnoredDuringExecution") or ()
-    section.required = tuple(_term(term, namespace) for term in required)
+    section.required = tuple(_parse_term(term, namespace) for term in required)
     for preferred in obj.get("preferredDuringSchedulingIgnoredDuringExecution") or ():
-        term = _term(preferred["podAffinityTerm"], namespace)
+        term = _parse_term(preferred["podAffinityTerm"], namespace)
         section.preferred.append(WeightedTerm(sign * preferred["weight"], term))
     return section
 
 
-def _term(obj: Mapping[str, Any], namespace: str) -> AffinityTerm:
+def _parse_term(obj: Mapping[str, Any], namespace: str) -> AffinityTerm:
     listed, chosen = obj.get("namespaces") or (), obj.get("namespaceSelector")
     own = () if listed or chosen is not None else (namespace,)
     selector = pod_selector(
@@ -114,19 +114,19 @@ def _term(obj: Mapping[str, Any], namespace: str) -> AffinityTerm:
 
 def spread_constraints(constraints: Any, namespace: str, labels: Mapping[str, str]) -> tuple[SpreadConstraint, ...]:
     """Parse the topology spread constraints of a Pod with `labels`, merging matchLabelKeys into the selectors."""
-    return tuple(_constraint(obj, namespace, labels) for obj in constraints)
+    return tuple(_parse_spread_constraint(obj, namespace, labels) for obj in constraints)
 
 
-def siblings_labels(pod: Mapping[str, Any]) -> dict[str, str]:
+def shared_replica_labels(pod: Mapping[str, Any]) -> dict[str, str]:
     """Return the labels that a Pod shares with the other replicas of its controller, or {} if it is not a replica.
 
     Kubernetes uses the selectors of the controller and of Services. Using the labels avoids watching those objects.
     """
     metadata = pod["metadata"]
     owners = metadata.get("ownerReferences") or ()
-    if not any(owner.get("controller") and owner.get("kind") in SPREAD_CONTROLLERS for owner in owners):
+    if not any(owner.get("controller") and owner.get("kind") in DEFAULT_SPREAD_OWNER_KINDS for owner in owners):
         return {}
-    return {key: value for key, value in (metadata.get("labels") or {}).items() if key not in LABELS_OF_ONE_POD}
+    return {key: value for key, value in (metadata.get("labels") or {}).items() if key not in PER_POD_LABEL_KEYS}
 
 
 def default_constraints(namespace: str, labels: Mapping[str, str]) -> tuple[SpreadConstraint, ...]:
@@ -136,11 +136,11 @@ def default_constraints(namespace: str, labels: Mapping[str, str]) -> tuple[Spre
     selector = pod_selector(from_labels(labels), frozenset({namespace}))
     return tuple(
         SpreadConstraint(skew, key, False, selector, 1, honor_affinity=True, honor_taints=False, requires_key=False)
-        for key, skew in DEFAULT_SKEWS
+        for key, skew in DEFAULT_MAX_SKEWS
     )
 
 
-def _constraint(obj: Mapping[str, Any], namespace: str, labels: Mapping[str, str]) -> SpreadConstraint:
+def _parse_spread_constraint(obj: Mapping[str, Any], namespace: str, labels: Mapping[str, str]) -> SpreadConstraint:
     selector = obj.get("labelSelector")
     own = [
         {"key": key, "operator": "In", "values": [labels[key]]}

@@ -7,7 +7,7 @@ total, and Pod overhead is added last. Units are as in `NodeInfo`.
 
 from typing import Any
 
-from kubus.actors.scheduler.cache.node_info import amount
+from kubus.actors.scheduler.cache.node_info import parse_resource_amount
 
 DEFAULT_CPU_MILLIS = 100  # used for scoring containers without a CPU request, so that such Pods also spread
 DEFAULT_MEMORY_BYTES = 200 * 1024 * 1024
@@ -22,21 +22,21 @@ def pod_requests(spec: dict[str, Any], defaults: Amounts | None = None) -> Amoun
     """
     total: Amounts = {}
     for container in spec.get("containers") or ():
-        _add(total, _container_requests(container, defaults))
+        _add_amounts(total, _container_requests(container, defaults))
     sidecars: Amounts = {}
     initial: Amounts = {}
     for container in spec.get("initContainers") or ():
         requests = _container_requests(container, defaults)
         if container.get("restartPolicy") == "Always":
-            _add(total, requests)
-            _add(sidecars, requests)
-            _raise(initial, sidecars)
+            _add_amounts(total, requests)
+            _add_amounts(sidecars, requests)
+            _raise_to_maximum(initial, sidecars)
         else:
-            _add(requests, sidecars)
-            _raise(initial, requests)
-    _raise(total, initial)
-    total.update(_amounts((spec.get("resources") or {}).get("requests"), defaults))
-    _add(total, _amounts(spec.get("overhead"), defaults))
+            _add_amounts(requests, sidecars)
+            _raise_to_maximum(initial, requests)
+    _raise_to_maximum(total, initial)
+    total.update(_parse_quantities((spec.get("resources") or {}).get("requests"), defaults))
+    _add_amounts(total, _parse_quantities(spec.get("overhead"), defaults))
     return {resource: quantity for resource, quantity in total.items() if quantity}
 
 
@@ -46,22 +46,24 @@ def nonzero_requests(spec: dict[str, Any]) -> tuple[int, int]:
     return requests.get("cpu", 0), requests.get("memory", 0)
 
 
-def _amounts(quantities: dict[str, Any] | None, defaults: Amounts | None) -> Amounts:
+def _parse_quantities(quantities: dict[str, Any] | None, defaults: Amounts | None) -> Amounts:
     counted = (quantities or {}).items()
     return {
-        resource: amount(resource, quantity) for resource, quantity in counted if not defaults or resource in defaults
+        resource: parse_resource_amount(resource, quantity)
+        for resource, quantity in counted
+        if not defaults or resource in defaults
     }
 
 
 def _container_requests(container: dict[str, Any], defaults: Amounts | None) -> Amounts:
-    return {**(defaults or {}), **_amounts((container.get("resources") or {}).get("requests"), defaults)}
+    return {**(defaults or {}), **_parse_quantities((container.get("resources") or {}).get("requests"), defaults)}
 
 
-def _add(total: Amounts, more: Amounts) -> None:
+def _add_amounts(total: Amounts, more: Amounts) -> None:
     for resource, quantity in more.items():
         total[resource] = total.get(resource, 0) + quantity
 
 
-def _raise(total: Amounts, other: Amounts) -> None:
+def _raise_to_maximum(total: Amounts, other: Amounts) -> None:
     for resource, quantity in other.items():
         total[resource] = max(total.get(resource, 0), quantity)

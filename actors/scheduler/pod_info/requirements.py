@@ -1,7 +1,8 @@
 """Compiles a Pod's scheduling requirements into a form that is shared by all Pods with the same requirements.
 
-Pods with the same `signature` share one `Requirements` object and one plan. The signature must cover every field that
-`compile_requirements` reads, or Pods could be placed on the wrong nodes. Keep the two functions in sync.
+Pods with the same `requirements_cache_key` share one `Requirements` object and one node ranking. The key must cover
+every field that `compile_requirements` reads, or Pods could be placed on the wrong nodes. Keep the two functions in
+sync.
 """
 
 from collections.abc import Iterator
@@ -10,23 +11,23 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from kubus.actors.scheduler.cache.host_ports import WILDCARD, HostPort
+from kubus.actors.scheduler.cache.host_ports import WILDCARD_IP, HostPort
 from kubus.actors.scheduler.cache.node_info import normalized_image_name
 from kubus.actors.scheduler.cache.node_volumes import VolumeRequest
-from kubus.actors.scheduler.pod_info.node_selector import NodeSelectorTerm, Requirement, selector_term
+from kubus.actors.scheduler.pod_info.node_selector import NodeSelectorTerm, Requirement, parse_selector_term
 from kubus.actors.scheduler.pod_info.pod_affinity import (
     PodAffinity,
     SpreadConstraint,
     default_constraints,
     pod_affinity,
-    siblings_labels,
+    shared_replica_labels,
     spread_constraints,
 )
 from kubus.actors.scheduler.pod_info.pod_requests import nonzero_requests, pod_requests
 from kubus.actors.scheduler.pod_info.toleration import Toleration, toleration
 
 
-class Preferred(NamedTuple):
+class PreferredNodeTerm(NamedTuple):
     weight: int
     term: NodeSelectorTerm
 
@@ -42,7 +43,7 @@ class Requirements:
     nonzero_memory_bytes: int
     node_selector: tuple[Requirement, ...]
     required_terms: tuple[NodeSelectorTerm, ...] | None
-    preferred: tuple[Preferred, ...]
+    preferred: tuple[PreferredNodeTerm, ...]
     tolerations: tuple[Toleration, ...]
     host_ports: tuple[HostPort, ...]
     images: tuple[str, ...]
@@ -66,7 +67,7 @@ class Requirements:
         return frozenset().union(*(names for names in named if names is not None))
 
 
-def signature(pod: dict[str, Any], with_labels: bool, volumes: VolumeRequest | None = None) -> bytes:
+def requirements_cache_key(pod: dict[str, Any], with_labels: bool, volumes: VolumeRequest | None = None) -> bytes:
     """Return a key that is equal for Pods with the same scheduling requirements.
 
     Set `with_labels` if another Pod's affinity could select this Pod, so that its namespace and labels are included.
@@ -84,7 +85,7 @@ def signature(pod: dict[str, Any], with_labels: bool, volumes: VolumeRequest | N
         [_container_fields(container) for container in spec["containers"]],
         [_container_fields(container) for container in spec.get("initContainers") or ()],
     ]
-    if not spread and (siblings := siblings_labels(pod)):
+    if not spread and (siblings := shared_replica_labels(pod)):
         fields += ["siblings", pod["metadata"].get("namespace"), siblings]
     if with_labels or affinity or spread:
         metadata = pod["metadata"]
@@ -98,11 +99,11 @@ def _container_fields(container: dict[str, Any]) -> tuple[Any, ...]:
     return container.get("image"), container.get("resources"), container.get("ports"), container.get("restartPolicy")
 
 
-def _terms(selector: dict[str, Any]) -> Iterator[NodeSelectorTerm]:
+def _parse_node_selector_terms(selector: dict[str, Any]) -> Iterator[NodeSelectorTerm]:
     """Yield the terms of a node selector, skipping empty terms because they match nothing."""
     for term in selector.get("nodeSelectorTerms") or ():
         if term.get("matchExpressions") or term.get("matchFields"):
-            yield selector_term(term)
+            yield parse_selector_term(term)
 
 
 def compile_requirements(pod: dict[str, Any], volumes: VolumeRequest | None = None) -> Requirements:
@@ -121,14 +122,16 @@ def compile_requirements(pod: dict[str, Any], volumes: VolumeRequest | None = No
         nonzero_cpu_millis=cpu_millis,
         nonzero_memory_bytes=memory_bytes,
         node_selector=tuple(Requirement(k, "In", (v,)) for k, v in (spec.get("nodeSelector") or {}).items()),
-        required_terms=None if required is None else tuple(_terms(required)),
-        preferred=tuple(Preferred(p["weight"], selector_term(p.get("preference") or {})) for p in preferred),
+        required_terms=None if required is None else tuple(_parse_node_selector_terms(required)),
+        preferred=tuple(
+            PreferredNodeTerm(p["weight"], parse_selector_term(p.get("preference") or {})) for p in preferred
+        ),
         tolerations=tuple(toleration(t) for t in spec.get("tolerations") or ()),
         host_ports=tuple(_host_ports(spec)),
         images=tuple(normalized_image_name(c.get("image") or "") for c in _all_containers(spec)),
         affinity=pod_affinity(affinity, namespace),
         spread=spread_constraints(spec.get("topologySpreadConstraints") or (), namespace, labels)
-        or default_constraints(namespace, siblings_labels(pod)),
+        or default_constraints(namespace, shared_replica_labels(pod)),
         volumes=volumes,
     )
 
@@ -144,7 +147,7 @@ def _long_running_containers(spec: dict[str, Any]) -> list[dict[str, Any]]:
 def _host_ports(spec: dict[str, Any]) -> list[HostPort]:
     """Return the host ports of the Pod's regular containers and sidecars."""
     return [
-        HostPort(port.get("hostIP") or WILDCARD, port.get("protocol") or "TCP", port["hostPort"])
+        HostPort(port.get("hostIP") or WILDCARD_IP, port.get("protocol") or "TCP", port["hostPort"])
         for container in _long_running_containers(spec)
         for port in container.get("ports") or ()
         if port.get("hostPort")

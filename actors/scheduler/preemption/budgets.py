@@ -9,15 +9,15 @@ from kubus.api.selectors import Selector, from_label_selector
 Object = dict[str, Any]
 
 
-class Budget(NamedTuple):
+class DisruptionBudget(NamedTuple):
     selector: Selector
     allowed: int
     evicted: frozenset[str]  # names of the Pods in status.disruptedPods, which are already accounted for
 
 
-class Budgets:
+class DisruptionBudgets:
     def __init__(self) -> None:
-        self._by_namespace: dict[str, dict[str, Budget]] = {}
+        self._by_namespace: dict[str, dict[str, DisruptionBudget]] = {}
         self.version = 0  # incremented on every change
 
     def changed(self, key: str, budget: Object | None) -> None:
@@ -28,7 +28,7 @@ class Budgets:
             status = budget.get("status") or {}
             selector = from_label_selector((budget.get("spec") or {}).get("selector"))
             evicted = frozenset(status.get("disruptedPods") or ())
-            found = Budget(selector, status.get("disruptionsAllowed") or 0, evicted)
+            found = DisruptionBudget(selector, status.get("disruptionsAllowed") or 0, evicted)
             self._by_namespace.setdefault(namespace, {})[key] = found
         elif key in self._by_namespace.get(namespace, {}):
             del self._by_namespace[namespace][key]
@@ -43,10 +43,10 @@ class Budgets:
         violating: list[PlacedPod] = []
         others: list[PlacedPod] = []
         for pod in pods:
-            (violating if self._violates(pod, spent) else others).append(pod)
+            (violating if self._violates_budget(pod, spent) else others).append(pod)
         return violating, others
 
-    def _violates(self, pod: PlacedPod, spent: dict[str, int]) -> bool:
+    def _violates_budget(self, pod: PlacedPod, spent: dict[str, int]) -> bool:
         violated = False
         for key, budget in self._by_namespace.get(pod.namespace, {}).items():
             if pod.key.partition("/")[2] not in budget.evicted and budget.selector.matches(pod.labels):

@@ -13,11 +13,16 @@ from kubus.actors.scheduler.cache.arrays import PODS, NodeArrays
 from kubus.actors.scheduler.cache.cache import Cache
 from kubus.actors.scheduler.filters import NODE_FILTERS
 from kubus.actors.scheduler.pod_info.requirements import Requirements
-from kubus.actors.scheduler.preemption.budgets import Budgets
-from kubus.actors.scheduler.preemption.victims import OtherPods, Victims, select_victims_on_node
+from kubus.actors.scheduler.preemption.budgets import DisruptionBudgets
+from kubus.actors.scheduler.preemption.victims import PodRemovalSimulation, Victims, select_victims_on_node
 
 
 class LowerPriorityRequests:
+    """The total requests of lower-priority Pods per node, used to skip nodes where preemption cannot free enough.
+
+    The sums are updated incrementally from the change log.
+    """
+
     def __init__(self, cache: Cache, priority: int) -> None:
         self._cache = cache
         self._priority = priority
@@ -33,10 +38,10 @@ class LowerPriorityRequests:
             rows = list(range(arrays.size))
         self._position = arrays.usage_changes.position
         for row in rows:
-            self._sums[:, row] = self._of_row(row)
+            self._sums[:, row] = self._requests_on_node(row)
         return self._sums
 
-    def _of_row(self, row: int) -> list[int]:
+    def _requests_on_node(self, row: int) -> list[int]:
         arrays = self._cache.arrays
         found = [0] * len(arrays.resources)
         for pod in self._cache.on_node(arrays.names[row]):
@@ -51,13 +56,18 @@ MIN_CANDIDATES = 100  # minimum number of candidate nodes to compare, as in kube
 MIN_CANDIDATES_PERCENT = 10  # percentage of all nodes to compare, if that is more than the minimum
 MAX_SEARCH_COST = 5000  # work limit per search, in simulated Pod removals (about 50 ms)
 
-NOT_HELPFUL = "Preemption is not helpful for scheduling"
-NO_VICTIMS = "No preemption victims found for incoming pod"
+NOT_HELPFUL_MESSAGE = "Preemption is not helpful for scheduling"
+NO_VICTIMS_MESSAGE = "No preemption victims found for incoming pod"
 
 
-class Candidates:
+class PreemptionCandidates:
     def __init__(
-        self, cache: Cache, budgets: Budgets, lower: LowerPriorityRequests, requirements: Requirements, priority: int
+        self,
+        cache: Cache,
+        budgets: DisruptionBudgets,
+        lower: LowerPriorityRequests,
+        requirements: Requirements,
+        priority: int,
     ) -> None:
         self._cache = cache
         self._budgets = budgets
@@ -66,7 +76,7 @@ class Candidates:
         self._priority = priority
         self._known: dict[int, Victims | None] = {}
         self._seen = (0, 0, 0)  # change log positions and PDB version for which `_known` is valid
-        self._other_pods = OtherPods(cache, requirements)
+        self._other_pods = PodRemovalSimulation(cache, requirements)
         self._begin = -1  # row at which the search starts; chosen again after a failed search
 
     def best(self, random: Random) -> Victims | None:
@@ -87,15 +97,15 @@ class Candidates:
             if resource in arrays.resources:
                 lacking[f"Insufficient {resource}"] = has_lower & (free[arrays.resources[resource]] < quantity)
         counts = Counter({reason: int(rows.sum()) for reason, rows in lacking.items()})
-        counts[NOT_HELPFUL] = int((arrays.valid[rows] & ~suits).sum())
-        counts[NO_VICTIMS] = int((suits & ~np.logical_or.reduce(list(lacking.values()))).sum())
+        counts[NOT_HELPFUL_MESSAGE] = int((arrays.valid[rows] & ~suits).sum())
+        counts[NO_VICTIMS_MESSAGE] = int((suits & ~np.logical_or.reduce(list(lacking.values()))).sum())
         return +counts
 
     def _find_candidates(self, random: Random) -> list[Victims]:
-        rows = np.flatnonzero(self._possible())
+        rows = np.flatnonzero(self._nodes_with_enough_resources())
         if not len(rows):
             return []
-        self._forget_changed()
+        self._invalidate_changed_nodes()
         if self._begin < 0:
             self._begin = random.randrange(len(self._cache.arrays.valid))
         enough = max(MIN_CANDIDATES, len(self._cache.arrays) * MIN_CANDIDATES_PERCENT // 100)
@@ -116,7 +126,7 @@ class Candidates:
             self._known[row] = select_victims_on_node(self._cache, row, self._other_pods, self._priority, self._budgets)
         return self._known[row]
 
-    def _forget_changed(self) -> None:
+    def _invalidate_changed_nodes(self) -> None:
         arrays, cache = self._cache.arrays, self._cache
         usage, order, budgets = self._seen
         self._seen = arrays.usage_changes.position, cache.order_changes.position, self._budgets.version
@@ -126,7 +136,7 @@ class Candidates:
         for row in (row for rows in changed for row in rows or ()):
             self._known.pop(row, None)
 
-    def _possible(self) -> np.ndarray:
+    def _nodes_with_enough_resources(self) -> np.ndarray:
         """Return a mask of the nodes that have enough resources once all lower-priority Pods are removed."""
         arrays, rows, free = self._cache.arrays, self._cache.arrays.all_rows, self._free()
         has_lower = self._lower.sums()[PODS, rows] > 0
@@ -145,14 +155,14 @@ class Candidates:
 def suitable_nodes(arrays: NodeArrays, requirements: Requirements) -> np.ndarray:
     """Return a mask of the nodes that pass the Node filters and whose allocatable resources could fit the Pod."""
 
-    def make() -> np.ndarray:
+    def compute_mask() -> np.ndarray:
         rows = arrays.all_rows
         suits = arrays.valid[rows].copy()
         for node_filter in NODE_FILTERS:
-            suits &= node_filter.passes(arrays, requirements, rows)
+            suits &= node_filter.feasible_mask(arrays, requirements, rows)
         for resource, quantity in requirements.requests.items():
             column = arrays.resources.get(resource)
             suits &= False if column is None else arrays.allocatable[column, rows] >= quantity
         return suits
 
-    return arrays.remember((requirements, "suits"), make)
+    return arrays.remember((requirements, "suits"), compute_mask)

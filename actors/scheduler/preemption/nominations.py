@@ -60,7 +60,7 @@ class Nominations:
         self._priority = None
 
     def hold_for(self, key: str, priority: int) -> None:
-        """Apply exactly the reservations that this Pod must respect."""
+        """Reserve capacity for exactly the other nominated Pods whose priority is at least `priority`."""
         if not self._pods:
             return
         if priority != self._priority:

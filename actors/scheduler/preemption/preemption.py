@@ -8,27 +8,27 @@ from typing import Any
 from kubus.actors.scheduler import diagnosis
 from kubus.actors.scheduler.cache.cache import Cache, PlacedPod
 from kubus.actors.scheduler.pod_info.requirements import Requirements
-from kubus.actors.scheduler.preemption.budgets import Budgets
+from kubus.actors.scheduler.preemption.budgets import DisruptionBudgets
 from kubus.actors.scheduler.preemption.candidates import (
-    NO_VICTIMS,
-    NOT_HELPFUL,
-    Candidates,
+    NO_VICTIMS_MESSAGE,
+    NOT_HELPFUL_MESSAGE,
     LowerPriorityRequests,
+    PreemptionCandidates,
     suitable_nodes,
 )
-from kubus.actors.scheduler.preemption.victims import OtherPods, Victims, select_victims_on_node
+from kubus.actors.scheduler.preemption.victims import PodRemovalSimulation, Victims, select_victims_on_node
 
-MAX_KINDS = 32  # size of the LRU cache of candidates, keyed by requirements and priority
-MAX_PRIORITIES = 8  # size of the LRU cache of per-priority sums; a miss scans all Pods
+MAX_CACHED_CANDIDATE_SETS = 32  # size of the LRU cache of candidates, keyed by requirements and priority
+MAX_CACHED_PRIORITY_SUMS = 8  # size of the LRU cache of per-priority sums; a miss scans all Pods
 
-NEVER = "not eligible due to preemptionPolicy=Never."
-UNDER_WAY = "not eligible due to a terminating pod on the nominated node."
+POLICY_NEVER_MESSAGE = "not eligible due to preemptionPolicy=Never."
+VICTIMS_TERMINATING_MESSAGE = "not eligible due to a terminating pod on the nominated node."
 
 Object = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Attempt:
+class PreemptionResult:
     """The result of a preemption attempt: the `victims` on `node`, or a `message` that explains why there are none.
 
     `is_waiting` means that victims are terminating. `is_hopeless` means that preemption cannot help, so an earlier
@@ -43,45 +43,47 @@ class Attempt:
 
 
 class Preemption:
-    def __init__(self, cache: Cache, budgets: Budgets) -> None:
+    def __init__(self, cache: Cache, budgets: DisruptionBudgets) -> None:
         self._cache = cache
         self._budgets = budgets
-        self._candidates: OrderedDict[tuple[Requirements, int], Candidates] = OrderedDict()
+        self._candidates: OrderedDict[tuple[Requirements, int], PreemptionCandidates] = OrderedDict()
         self._lower: OrderedDict[int, LowerPriorityRequests] = OrderedDict()
 
     def attempt(
         self, pod: Object, requirements: Requirements, nominated: str, random: Random, holders: frozenset[str]
-    ) -> Attempt:
-        """Choose a node and victims for the Pod.
+    ) -> PreemptionResult:
+        """Choose a node and victims for the Pod, whose current nominated node is `nominated`.
 
-        `nominated` is its current nominated node. `holders` are Pods that must be preempted whichever node is chosen.
+        `holders` are the Pods that use its ReadWriteOncePod claims. They must be preempted whichever node is chosen.
         """
         priority = pod["spec"].get("priority") or 0
         if pod["spec"].get("preemptionPolicy") == "Never":
-            return Attempt(message=NEVER)
-        if nominated in self._cache.arrays.rows and self._is_under_way(nominated, requirements, priority):
-            return Attempt(message=UNDER_WAY, is_waiting=True)
+            return PreemptionResult(message=POLICY_NEVER_MESSAGE)
+        if nominated in self._cache.arrays.rows and self._has_terminating_victims(nominated, requirements, priority):
+            return PreemptionResult(message=VICTIMS_TERMINATING_MESSAGE, is_waiting=True)
         arrays = self._cache.arrays
         if not self._cache.has_below(priority):
-            return Attempt(message=self._no_victims_message(requirements), is_hopeless=True)
+            return PreemptionResult(message=self._no_victims_message(requirements), is_hopeless=True)
         if holders:
-            victims = self._victims_including(holders, requirements, priority)
+            victims = self._victims_including_claim_holders(holders, requirements, priority)
             return (
-                self._attempt_with(victims)
+                self._result_for_victims(victims)
                 if victims
-                else Attempt(message=self.not_helpful_message(), is_hopeless=True)
+                else PreemptionResult(message=self.not_helpful_message(), is_hopeless=True)
             )
         candidates = self._candidates_for(requirements, priority)
         victims = candidates.best(random)
         if victims is None:
-            return Attempt(message=diagnosis.message(len(arrays), candidates.refusals()), is_hopeless=True)
-        return self._attempt_with(victims)
+            return PreemptionResult(message=diagnosis.message(len(arrays), candidates.refusals()), is_hopeless=True)
+        return self._result_for_victims(victims)
 
-    def _attempt_with(self, victims: Victims) -> Attempt:
-        return Attempt(self._cache.arrays.names[victims.row], victims.pods, is_waiting=True)
+    def _result_for_victims(self, victims: Victims) -> PreemptionResult:
+        return PreemptionResult(self._cache.arrays.names[victims.row], victims.pods, is_waiting=True)
 
-    def _victims_including(self, holders: frozenset[str], requirements: Requirements, priority: int) -> Victims | None:
-        """Return the victims on the node that runs all `holders`, or None if they span nodes or cannot be preempted."""
+    def _victims_including_claim_holders(
+        self, holders: frozenset[str], requirements: Requirements, priority: int
+    ) -> Victims | None:
+        """Return victims that include all Pods in `holders`, or None if those span nodes or cannot be preempted."""
         arrays = self._cache.arrays
         placed = [self._cache.get(key) for key in holders]
         nodes = {pod.node if pod is not None and pod.priority < priority else "" for pod in placed}
@@ -89,39 +91,39 @@ class Preemption:
         if row is None or not suitable_nodes(arrays, requirements)[row]:
             return None
         return select_victims_on_node(
-            self._cache, row, OtherPods(self._cache, requirements, holders), priority, self._budgets
+            self._cache, row, PodRemovalSimulation(self._cache, requirements, holders), priority, self._budgets
         )
 
     def not_helpful_message(self) -> str:
         """Return the message that preemption is not helpful on any node."""
         count = len(self._cache.arrays)
-        return diagnosis.message(count, {NOT_HELPFUL: count})
+        return diagnosis.message(count, {NOT_HELPFUL_MESSAGE: count})
 
     def _no_victims_message(self, requirements: Requirements) -> str:
         """Return the failure message for a cluster with no lower-priority Pods."""
         count, suiting = len(self._cache.arrays), int(suitable_nodes(self._cache.arrays, requirements).sum())
-        return diagnosis.message(count, {NO_VICTIMS: suiting, NOT_HELPFUL: count - suiting})
+        return diagnosis.message(count, {NO_VICTIMS_MESSAGE: suiting, NOT_HELPFUL_MESSAGE: count - suiting})
 
-    def _is_under_way(self, node: str, requirements: Requirements, priority: int) -> bool:
+    def _has_terminating_victims(self, node: str, requirements: Requirements, priority: int) -> bool:
         """Return whether earlier victims are still terminating on a nominated node that remains suitable."""
         arrays = self._cache.arrays
         if not suitable_nodes(arrays, requirements)[arrays.rows[node]]:
             return False
         return any(pod.preempted and pod.priority < priority for pod in self._cache.on_node(node))
 
-    def _candidates_for(self, requirements: Requirements, priority: int) -> Candidates:
+    def _candidates_for(self, requirements: Requirements, priority: int) -> PreemptionCandidates:
         key = requirements, priority
         if key not in self._candidates:
             lower = self._lower.setdefault(priority, LowerPriorityRequests(self._cache, priority))
-            self._candidates[key] = Candidates(self._cache, self._budgets, lower, requirements, priority)
+            self._candidates[key] = PreemptionCandidates(self._cache, self._budgets, lower, requirements, priority)
         if priority in self._lower:  # the candidates can outlive it, because their cache is larger
             self._lower.move_to_end(priority)
         self._candidates.move_to_end(key)
-        _limit(self._lower, MAX_PRIORITIES)
-        _limit(self._candidates, MAX_KINDS)
+        _evict_oldest_if_full(self._lower, MAX_CACHED_PRIORITY_SUMS)
+        _evict_oldest_if_full(self._candidates, MAX_CACHED_CANDIDATE_SETS)
         return self._candidates[key]
 
 
-def _limit(kept: OrderedDict[Any, Any], most: int) -> None:
+def _evict_oldest_if_full(kept: OrderedDict[Any, Any], most: int) -> None:
     if len(kept) > most:
         kept.popitem(last=False)

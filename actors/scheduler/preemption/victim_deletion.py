@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from kubus.actors.scheduler.cache.cache import PREEMPTED, PlacedPod
+from kubus.actors.scheduler.cache.cache import PREEMPTION_REASON, PlacedPod
 from kubus.api.client import ApiClient
 from kubus.api.client.events import EventRecorder
 from kubus.api.errors import ApiError
@@ -15,12 +15,12 @@ from kubus.api.meta import get_condition
 from kubus.api.objects.disruption import DISRUPTION_TARGET, disruption_target
 from kubus.runtime.clock import Clock
 
-IN_FLIGHT = 16  # concurrent deletions per preemptor
+MAX_CONCURRENT_DELETIONS = 16  # concurrent deletions per preemptor
 
 Object = dict[str, Any]
 
 
-class VictimDeletion:
+class VictimDeleter:
     """A deleter for preemption victims. `cached(key)` returns a Pod from the informer cache."""
 
     def __init__(
@@ -34,13 +34,13 @@ class VictimDeletion:
 
     async def end(self, victims: tuple[PlacedPod, ...], preemptor: Object, node: str) -> None:
         """Delete all victims. If some deletions fail, finish the others and raise the first ApiError or BusError."""
-        places = asyncio.Semaphore(IN_FLIGHT)
+        places = asyncio.Semaphore(MAX_CONCURRENT_DELETIONS)
 
-        async def one(victim: PlacedPod) -> None:
+        async def delete_with_concurrency_limit(victim: PlacedPod) -> None:
             async with places:
                 await self._delete_victim(victim, preemptor, node)
 
-        results = await asyncio.gather(*map(one, victims), return_exceptions=True)
+        results = await asyncio.gather(*map(delete_with_concurrency_limit, victims), return_exceptions=True)
         for failure in results:
             if isinstance(failure, BaseException):
                 raise failure
@@ -60,7 +60,7 @@ class VictimDeletion:
         self._recorder.event(pod, "Normal", "Preempted", message)
 
     async def _set_disruption_target(self, pod: Object) -> None:
-        status = disruption_target(pod, PREEMPTED, self._message, self._clock.wall())
+        status = disruption_target(pod, PREEMPTION_REASON, self._message, self._clock.wall())
         if status is None:
             return
         metadata, target = pod["metadata"], get_condition(status["conditions"], DISRUPTION_TARGET)

@@ -12,19 +12,24 @@ import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import PODS, NodeArrays
 from kubus.actors.scheduler.cache.cache import Cache, PlacedPod
-from kubus.actors.scheduler.cache.host_ports import HostPort, clash
-from kubus.actors.scheduler.cache.topology import domains
+from kubus.actors.scheduler.cache.host_ports import HostPort, ports_conflict
+from kubus.actors.scheduler.cache.topology import topology_domains
 from kubus.actors.scheduler.filters import POD_FILTERS, node_ports, node_volume_limits
 from kubus.actors.scheduler.pod_info.pod_affinity import AffinityTerm, PodSelector
 from kubus.actors.scheduler.pod_info.requirements import Requirements
-from kubus.actors.scheduler.preemption.budgets import Budgets
+from kubus.actors.scheduler.preemption.budgets import DisruptionBudgets
 from kubus.runtime.process.cpu_limit import uninterrupted
 
 FILTER_RUN_COST = 10  # cost of one filter run, in simulated Pod removals
 
 
-class OtherPods:
-    """A simulation of removing Pods from a node. The Pods in `unwanted` always become victims."""
+class PodRemovalSimulation:
+    """Checks host ports, volume limits, affinity and topology spread while simulating the removal of Pods from a node.
+
+    A Pod that conflicts directly with the preemptor, by port or anti-affinity, is put in `unwanted` and is always a
+    victim. For other relevant Pods, the filters are rerun with the Pod removed. Each run covers all nodes, so the work
+    is counted in `spent`.
+    """
 
     def __init__(self, cache: Cache, requirements: Requirements, unwanted: frozenset[str] = frozenset()) -> None:
         self.requirements = requirements
@@ -39,7 +44,9 @@ class OtherPods:
     def matters(self) -> bool:
         """Return whether the preemptor has port, volume, affinity or spread constraints that involve other Pods."""
         arrays, wanted = self._cache.arrays, self.requirements
-        return bool(wanted.host_ports or wanted.volumes) or any(one.concerns(arrays, wanted) for one in POD_FILTERS)
+        return bool(wanted.host_ports or wanted.volumes) or any(
+            one.applies_to_pod(arrays, wanted) for one in POD_FILTERS
+        )
 
     @contextmanager
     def without(self, row: int, lower: Iterable[PlacedPod]) -> Iterator[None]:
@@ -66,8 +73,8 @@ class OtherPods:
         self.spent += FILTER_RUN_COST
         arrays, rows = self._cache.arrays, np.array([self._row])
         return all(
-            one.passes_row(arrays, self.requirements, self._row) for one in (node_ports, node_volume_limits)
-        ) and all(one.passes(arrays, self.requirements, rows)[0] for one in POD_FILTERS)
+            one.is_row_feasible(arrays, self.requirements, self._row) for one in (node_ports, node_volume_limits)
+        ) and all(one.feasible_mask(arrays, self.requirements, rows)[0] for one in POD_FILTERS)
 
     def try_restore(self, pod: PlacedPod) -> bool:
         """Restore a removed Pod if the preemptor still passes the filters with it. Return whether the Pod can stay."""
@@ -85,11 +92,11 @@ class OtherPods:
     def _conflicts(self, pod: PlacedPod) -> bool:
         """Return whether this Pod and the preemptor can never share the node."""
         wanted, held = self.requirements, pod.requirements
-        if _clash(wanted.host_ports, held.host_ports):
+        if _any_ports_conflict(wanted.host_ports, held.host_ports):
             return True
-        mine = (term for term in wanted.affinity.required_anti if self._selects(term.selector, pod))
-        its = (term for term in held.affinity.required_anti if self._selects_new(term.selector))
-        return any(self._has_domain(term) for terms in (mine, its) for term in terms)
+        mine = (term for term in wanted.affinity.required_anti if self._selects_placed_pod(term.selector, pod))
+        its = (term for term in held.affinity.required_anti if self._selects_preemptor(term.selector))
+        return any(self._node_has_topology_key(term) for terms in (mine, its) for term in terms)
 
     def _counts(self, pod: PlacedPod) -> bool:
         wanted = self.requirements
@@ -97,25 +104,25 @@ class OtherPods:
             return True
         selectors = [term.selector for term in wanted.affinity.required]
         selectors += [constraint.pods for constraint in wanted.spread if constraint.hard]
-        return any(self._selects(selector, pod) for selector in selectors)
+        return any(self._selects_placed_pod(selector, pod) for selector in selectors)
 
-    def _selects(self, selector: PodSelector, pod: PlacedPod) -> bool:
+    def _selects_placed_pod(self, selector: PodSelector, pod: PlacedPod) -> bool:
         return selector.selects(pod.namespace, pod.labels, self._cache.arrays.pods.namespace_labels)
 
-    def _selects_new(self, selector: PodSelector) -> bool:
+    def _selects_preemptor(self, selector: PodSelector) -> bool:
         wanted = self.requirements
         return selector.selects(wanted.namespace, wanted.labels, self._cache.arrays.pods.namespace_labels)
 
-    def _has_domain(self, term: AffinityTerm) -> bool:
-        return bool(domains(self._cache.arrays, term.topology_key).present[self._row])
+    def _node_has_topology_key(self, term: AffinityTerm) -> bool:
+        return bool(topology_domains(self._cache.arrays, term.topology_key).present[self._row])
 
 
-def _clash(some: tuple[HostPort, ...], others: tuple[HostPort, ...]) -> bool:
-    return any(clash(one, other) for one in some for other in others)
+def _any_ports_conflict(some: tuple[HostPort, ...], others: tuple[HostPort, ...]) -> bool:
+    return any(ports_conflict(one, other) for one in some for other in others)
 
 
-NOT_STARTED = "~"  # sorts after all timestamps
-LOWEST = -(2**31)  # lowest priority; used as an offset so that every victim increases the sum
+UNSTARTED_POD_SORT_KEY = "~"  # sorts after all timestamps
+MIN_POD_PRIORITY = -(2**31)  # lowest priority; used as an offset so that every victim increases the sum
 
 
 class Victims(NamedTuple):
@@ -127,24 +134,26 @@ class Victims(NamedTuple):
 
     def cost(self) -> tuple[int, int, int, int]:
         priorities = [pod.priority for pod in self.pods]
-        return self.violations, max(priorities), sum(one - LOWEST for one in priorities), len(priorities)
+        return self.violations, max(priorities), sum(one - MIN_POD_PRIORITY for one in priorities), len(priorities)
 
     def since(self) -> str:
         """Return the earliest start time among the highest-priority victims."""
         highest = max(pod.priority for pod in self.pods)
-        return min(pod.started or NOT_STARTED for pod in self.pods if pod.priority == highest)
+        return min(pod.started or UNSTARTED_POD_SORT_KEY for pod in self.pods if pod.priority == highest)
 
 
-def importance(pod: PlacedPod) -> tuple[int, str]:
+def importance_sort_key(pod: PlacedPod) -> tuple[int, str]:
     """Return a sort key that puts higher-priority Pods first, and then older Pods."""
-    return -pod.priority, pod.started or NOT_STARTED
+    return -pod.priority, pod.started or UNSTARTED_POD_SORT_KEY
 
 
 def select_victims_on_node(
-    cache: Cache, row: int, other_pods: OtherPods, priority: int, budgets: Budgets
+    cache: Cache, row: int, other_pods: PodRemovalSimulation, priority: int, budgets: DisruptionBudgets
 ) -> Victims | None:
     """Return the Pods to preempt on a node, or None if preemption does not make the Pod fit."""
-    lower = sorted((pod for pod in cache.on_node(cache.arrays.names[row]) if pod.priority < priority), key=importance)
+    lower = sorted(
+        (pod for pod in cache.on_node(cache.arrays.names[row]) if pod.priority < priority), key=importance_sort_key
+    )
     room = _SpareCapacity(cache.arrays, other_pods.requirements, row, lower)
     if not lower or not room.is_enough:
         return None
@@ -152,12 +161,12 @@ def select_victims_on_node(
         if not other_pods.suits():
             return None
         violating, others = budgets.split(lower)
-        protected = [pod for pod in violating if not _reprieve(pod, room, other_pods)]
-        gone = protected + [pod for pod in others if not _reprieve(pod, room, other_pods)]
-    return Victims(row, tuple(sorted(gone, key=importance)), len(protected)) if gone else None
+        protected = [pod for pod in violating if not _try_reprieve_pod(pod, room, other_pods)]
+        gone = protected + [pod for pod in others if not _try_reprieve_pod(pod, room, other_pods)]
+    return Victims(row, tuple(sorted(gone, key=importance_sort_key)), len(protected)) if gone else None
 
 
-def _reprieve(pod: PlacedPod, room: "_SpareCapacity", other_pods: OtherPods) -> bool:
+def _try_reprieve_pod(pod: PlacedPod, room: "_SpareCapacity", other_pods: PodRemovalSimulation) -> bool:
     if not room.has(pod) or not other_pods.try_restore(pod):
         return False
     room.take(pod)

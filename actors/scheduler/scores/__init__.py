@@ -39,7 +39,7 @@ class NormalizedScore(Score, Protocol):
 
 
 class PodScore(NormalizedScore, Protocol):
-    def concerns(self, arrays: NodeArrays, requirements: Requirements) -> bool: ...
+    def applies_to_pod(self, arrays: NodeArrays, requirements: Requirements) -> bool: ...
 
 
 USAGE_SCORES: tuple[UsageScore, ...] = (least_allocated, balanced_allocation)

@@ -12,7 +12,7 @@ from kubus.actors.scheduler.pod_info.requirements import Requirements
 NAME = "NodeResourcesBalancedAllocation"
 WEIGHT = 1
 MAX_SCORE = 100
-HALF = MAX_SCORE // 2
+HALF_MAX_SCORE = MAX_SCORE // 2
 
 
 def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
@@ -22,34 +22,37 @@ def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndar
     allocatable, requested = arrays.allocatable, arrays.requested
     cpus, memories = allocatable[CPU, rows], allocatable[MEMORY, rows]
     used_cpu, used_memory = requested[CPU, rows], requested[MEMORY, rows]
-    with_pod = _balance(used_cpu + cpu, cpus, used_memory + memory, memories)
-    without = _balance(used_cpu, cpus, used_memory, memories)
-    return HALF + (HALF + with_pod - without) // 2
+    with_pod = _balance_scores(used_cpu + cpu, cpus, used_memory + memory, memories)
+    without = _balance_scores(used_cpu, cpus, used_memory, memories)
+    return HALF_MAX_SCORE + (HALF_MAX_SCORE + with_pod - without) // 2
 
 
-def _balance(cpu: np.ndarray, cpus: np.ndarray, memory: np.ndarray, memories: np.ndarray) -> np.ndarray:
-    difference = np.abs(_fraction(cpu, cpus) - _fraction(memory, memories)) / 2
+def _balance_scores(cpu: np.ndarray, cpus: np.ndarray, memory: np.ndarray, memories: np.ndarray) -> np.ndarray:
+    difference = np.abs(_used_fraction(cpu, cpus) - _used_fraction(memory, memories)) / 2
     if not (cpus.all() and memories.all()):  # a node with only one of the resources counts as balanced
         difference = np.where((cpus > 0) & (memories > 0), difference, 0.0)
     return ((1.0 - difference) * MAX_SCORE).astype(np.int64)
 
 
-def _fraction(used: np.ndarray, allocatable: np.ndarray) -> np.ndarray:
+def _used_fraction(used: np.ndarray, allocatable: np.ndarray) -> np.ndarray:
     return np.minimum(used / np.maximum(allocatable, 1), 1.0)
 
 
 def score_row(arrays: NodeArrays, requirements: Requirements, row: int) -> int:
-    """Compute `score` for one row without NumPy operations."""
+    """Compute the balanced allocation score of a single node without NumPy operations."""
     cpu, memory = requirements.requests.get("cpu", 0), requirements.requests.get("memory", 0)
     if not cpu and not memory:
         return 0
     cpus, memories = arrays.allocatable.item(CPU, row), arrays.allocatable.item(MEMORY, row)
     if not cpus or not memories:
-        return HALF + HALF // 2
+        return HALF_MAX_SCORE + HALF_MAX_SCORE // 2
     used_cpu, used_memory = arrays.requested.item(CPU, row), arrays.requested.item(MEMORY, row)
-    with_pod = _balance_row((used_cpu + cpu) / cpus, (used_memory + memory) / memories)
-    return HALF + (HALF + with_pod - _balance_row(used_cpu / cpus, used_memory / memories)) // 2
+    with_pod = _balance_score_of_node((used_cpu + cpu) / cpus, (used_memory + memory) / memories)
+    return (
+        HALF_MAX_SCORE
+        + (HALF_MAX_SCORE + with_pod - _balance_score_of_node(used_cpu / cpus, used_memory / memories)) // 2
+    )
 
 
-def _balance_row(cpu: float, memory: float) -> int:
+def _balance_score_of_node(cpu: float, memory: float) -> int:
     return int((1.0 - abs(min(cpu, 1.0) - min(memory, 1.0)) / 2) * MAX_SCORE)

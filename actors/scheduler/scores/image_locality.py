@@ -13,8 +13,8 @@ NAME = "ImageLocality"
 WEIGHT = 1
 MAX_SCORE = 100
 MEGABYTE = 1024 * 1024
-MIN_BYTES = 23 * MEGABYTE
-MAX_BYTES_A_CONTAINER = 1000 * MEGABYTE
+MIN_IMAGE_BYTES = 23 * MEGABYTE
+MAX_IMAGE_BYTES_PER_CONTAINER = 1000 * MEGABYTE
 
 
 def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
@@ -26,6 +26,6 @@ def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndar
         spread = len(sizes) / len(arrays)
         for row, size in sizes.items():
             held[row] += int(size * spread)
-    most = MAX_BYTES_A_CONTAINER * len(requirements.images)
-    worth = np.clip(held[rows], MIN_BYTES, most) - MIN_BYTES
-    return worth * MAX_SCORE // (most - MIN_BYTES)
+    most = MAX_IMAGE_BYTES_PER_CONTAINER * len(requirements.images)
+    worth = np.clip(held[rows], MIN_IMAGE_BYTES, most) - MIN_IMAGE_BYTES
+    return worth * MAX_SCORE // (most - MIN_IMAGE_BYTES)

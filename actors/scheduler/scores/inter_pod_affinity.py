@@ -3,7 +3,7 @@
 import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
-from kubus.actors.scheduler.cache.topology import domains, is_on_nodes
+from kubus.actors.scheduler.cache.topology import any_node_has_topology_key, topology_domains
 from kubus.actors.scheduler.pod_info.requirements import Requirements
 
 NAME = "InterPodAffinity"
@@ -11,21 +11,21 @@ WEIGHT = 2
 MAX_SCORE = 100
 
 
-def concerns(arrays: NodeArrays, requirements: Requirements) -> bool:
+def applies_to_pod(arrays: NodeArrays, requirements: Requirements) -> bool:
     return bool(requirements.affinity.preferred or arrays.pods.weight_owners)
 
 
 def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
     total = np.zeros(arrays.size, dtype=np.int64)
     for weight, term in requirements.affinity.preferred:
-        if is_on_nodes(arrays, term.topology_key):
+        if any_node_has_topology_key(arrays, term.topology_key):
             pods = arrays.pods.count((term.selector,))[: arrays.size]
-            total += weight * domains(arrays, term.topology_key).near(pods)
+            total += weight * topology_domains(arrays, term.topology_key).near(pods)
     for term, weights in arrays.pods.weight_owners.items():
-        if is_on_nodes(arrays, term.topology_key) and term.selector.selects(
+        if any_node_has_topology_key(arrays, term.topology_key) and term.selector.selects(
             requirements.namespace, requirements.labels, arrays.pods.namespace_labels
         ):
-            total += domains(arrays, term.topology_key).near(weights.by_row(arrays.capacity)[: arrays.size])
+            total += topology_domains(arrays, term.topology_key).near(weights.by_row(arrays.capacity)[: arrays.size])
     return total[rows]
 
 

@@ -14,20 +14,20 @@ MAX_SCORE = 100
 
 
 def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
-    cpu, cpu_offered = _free(arrays, CPU, requirements.nonzero_cpu_millis, rows)
-    memory, memory_offered = _free(arrays, MEMORY, requirements.nonzero_memory_bytes, rows)
+    cpu, cpu_offered = _free_percentage(arrays, CPU, requirements.nonzero_cpu_millis, rows)
+    memory, memory_offered = _free_percentage(arrays, MEMORY, requirements.nonzero_memory_bytes, rows)
     return (cpu + memory) // np.maximum(cpu_offered + memory_offered, 1)
 
 
-def _free(arrays: NodeArrays, resource: int, wanted: int, rows: Rows) -> tuple[np.ndarray, np.ndarray]:
-    """Return (percentage left, 1 where the node offers the resource at all)."""
+def _free_percentage(arrays: NodeArrays, resource: int, wanted: int, rows: Rows) -> tuple[np.ndarray, np.ndarray]:
+    """Return two per-node arrays: the percentage of the resource left free, and 1 if the node has the resource."""
     allocatable = arrays.allocatable[resource, rows]
     left = np.maximum(allocatable - arrays.nonzero[resource, rows] - wanted, 0)
     return left * MAX_SCORE // np.maximum(allocatable, 1), (allocatable > 0).astype(np.int64)
 
 
 def score_row(arrays: NodeArrays, requirements: Requirements, row: int) -> int:
-    """Compute `score` for one row without NumPy operations."""
+    """Compute the LeastAllocated score of a single node without NumPy operations."""
     total = offered = 0
     for resource, wanted in (
         (CPU, requirements.nonzero_cpu_millis),

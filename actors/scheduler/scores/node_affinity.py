@@ -5,10 +5,10 @@ from collections import Counter
 import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
-from kubus.actors.scheduler.filters.node_matching import match_term, may_match
+from kubus.actors.scheduler.filters.node_matching import can_any_node_match, match_term
 from kubus.actors.scheduler.pod_info.node_selector import NodeSelectorTerm
 from kubus.actors.scheduler.pod_info.requirements import Requirements
-from kubus.actors.scheduler.scores.normalize import by_maximum
+from kubus.actors.scheduler.scores.normalize import normalize_by_maximum
 
 NAME = "NodeAffinity"
 WEIGHT = 2
@@ -20,10 +20,10 @@ def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndar
     for weight, term in requirements.preferred:
         of_terms[term] += weight
     for term, weight in of_terms.items():
-        if may_match(arrays, term):
+        if can_any_node_match(arrays, term):
             weights += weight * match_term(arrays, term, rows)
     return weights
 
 
 def normalize(raw: np.ndarray, feasible: np.ndarray) -> np.ndarray:
-    return by_maximum(raw, feasible, reverse=False)
+    return normalize_by_maximum(raw, feasible, reverse=False)

@@ -5,7 +5,7 @@ import numpy as np
 MAX_SCORE = 100
 
 
-def by_maximum(raw: np.ndarray, feasible: np.ndarray, reverse: bool) -> np.ndarray:
+def normalize_by_maximum(raw: np.ndarray, feasible: np.ndarray, reverse: bool) -> np.ndarray:
     """Return raw scores as percentages of the largest one. With `reverse`, the smallest raw score ranks highest."""
     highest = int(raw[feasible].max(initial=0))
     if highest == 0:

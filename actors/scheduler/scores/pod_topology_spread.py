@@ -9,42 +9,42 @@ import math
 import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
-from kubus.actors.scheduler.cache.topology import domains, is_on_nodes
-from kubus.actors.scheduler.filters.pod_topology_spread import counted, selected_pods
+from kubus.actors.scheduler.cache.topology import any_node_has_topology_key, topology_domains
+from kubus.actors.scheduler.filters.pod_topology_spread import eligible_nodes_and_domains, matching_pod_counts
 from kubus.actors.scheduler.pod_info.requirements import Requirements
 
 NAME = "PodTopologySpread"
 WEIGHT = 2
 MAX_SCORE = 100
-IGNORED = -1  # raw score of a row that lacks a key
+MISSING_TOPOLOGY_KEY_SCORE = -1  # raw score of a row that lacks a key
 
 
-def concerns(arrays: NodeArrays, requirements: Requirements) -> bool:
+def applies_to_pod(arrays: NodeArrays, requirements: Requirements) -> bool:
     return any(not c.hard for c in requirements.spread)
 
 
 def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
     soft = tuple(c for c in requirements.spread if not c.hard)
-    if not all(is_on_nodes(arrays, c.topology_key) for c in soft if c.requires_key):
-        return np.full(arrays.size, IGNORED, dtype=np.int64)[rows]
+    if not all(any_node_has_topology_key(arrays, c.topology_key) for c in soft if c.requires_key):
+        return np.full(arrays.size, MISSING_TOPOLOGY_KEY_SCORE, dtype=np.int64)[rows]
     total = np.zeros(arrays.size, dtype=np.float64)
     ignored = None
     for constraint in soft:
-        taking_part, existing = counted(arrays, requirements, constraint, soft)
-        topology = domains(arrays, constraint.topology_key)
+        taking_part, existing = eligible_nodes_and_domains(arrays, requirements, constraint, soft)
+        topology = topology_domains(arrays, constraint.topology_key)
         if constraint.requires_key and not topology.present.all():
             ignored = ~topology.present if ignored is None else ignored | ~topology.present
         if existing.size:
-            pods = topology.near(selected_pods(arrays, constraint) * taking_part)
+            pods = topology.near(matching_pod_counts(arrays, constraint) * taking_part)
             total += (pods * math.log(existing.size + 2) + (constraint.max_skew - 1)) * topology.present
     rounded = np.rint(total).astype(np.int64)
     if ignored is not None:
-        rounded[ignored] = IGNORED
+        rounded[ignored] = MISSING_TOPOLOGY_KEY_SCORE
     return rounded[rows]
 
 
 def normalize(raw: np.ndarray, feasible: np.ndarray) -> np.ndarray:
-    taken_in = raw != IGNORED
+    taken_in = raw != MISSING_TOPOLOGY_KEY_SCORE
     considered = raw[feasible & taken_in]
     if not considered.size:
         return np.zeros_like(raw)

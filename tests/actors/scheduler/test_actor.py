@@ -195,7 +195,7 @@ def test_pods_survive_the_death_of_the_scheduler_and_of_the_api_server(tmp_path)
 
 def test_binding_for_recreated_pod_is_rejected(tmp_path):
     """The API server honours the uid that the scheduler puts into a Binding: an old decision binds no new pod."""
-    from kubus.actors.scheduler.binding import binding_of
+    from kubus.actors.scheduler.binding import build_binding
 
     async def scenario():
         async with control_plane(tmp_path, []) as plane:
@@ -204,7 +204,7 @@ def test_binding_for_recreated_pod_is_rejected(tmp_path):
             await plane.api.delete("pods", "a", "default", grace_period_s=0)
             await plane.api.create("pods", a_pod("a", "1"))
             with pytest.raises(ApiError) as refusal:
-                await plane.api.create("pods", binding_of(old, "n1"), "default", subresource="binding", name="a")
+                await plane.api.create("pods", build_binding(old, "n1"), "default", subresource="binding", name="a")
             assert refusal.value.reason == "Conflict"
             assert not await bound_to(plane, "a")
 

@@ -80,10 +80,10 @@ def test_unconfirmed_assumed_pod_expires():
     cluster.pod(pod("a", "1"))
     cluster.schedule()
     cluster.core.binding_acknowledged("default/a", 0.0)
-    assert cluster.core.expire(ASSUMED_EXPIRY_S - 1) == []
-    assert cluster.core.next_wake_s() == ASSUMED_EXPIRY_S
-    assert cluster.core.expire(ASSUMED_EXPIRY_S) == ["default/a"]
-    assert cluster.core.queue.state("default/a") is State.BACKOFF
+    assert cluster.core.expire(ASSUMED_POD_TTL_S - 1) == []
+    assert cluster.core.next_wake_s() == ASSUMED_POD_TTL_S
+    assert cluster.core.expire(ASSUMED_POD_TTL_S) == ["default/a"]
+    assert cluster.core.queue.state("default/a") is QueueState.BACKOFF
 
 
 @pytest.mark.parametrize("phase", ["Succeeded", "Failed"])
@@ -138,7 +138,7 @@ def test_a_gated_pod_is_reported_once_and_scheduled_when_its_gates_are_gone():
     cluster.pod(pod("a", schedulingGates=[{"name": "wait"}]))
     (decision,) = cluster.core.schedule(0.0, 10)
     assert isinstance(decision, NotScheduled)
-    assert (decision.reason, decision.message) == ("SchedulingGated", GATED_MESSAGE)
+    assert (decision.reason, decision.message) == ("SchedulingGated", SCHEDULING_GATED_MESSAGE)
     assert cluster.schedule() == {}
     cluster.pod(pod("a"))
     assert cluster.schedule() == {"a": "n1"}

@@ -4,11 +4,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays
-from kubus.actors.scheduler.cache.cache import Cache, placed_pod
+from kubus.actors.scheduler.cache.cache import Cache, build_placed_pod
 from kubus.actors.scheduler.cache.node_info import node_info
 from kubus.actors.scheduler.core import NotScheduled, SchedulerCore
 from kubus.actors.scheduler.filters import NODE_FILTERS, USAGE_FILTERS
-from kubus.actors.scheduler.plans import NOWHERE, Plan, fits_row
+from kubus.actors.scheduler.plans import NO_FEASIBLE_NODE, NodeRanking, pod_fits_node
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements
 from kubus.actors.scheduler.scores import USAGE_SCORES
 from tests.actors.scheduler import naive
@@ -108,7 +108,7 @@ def build(all_nodes: list[Object], placed: dict[str, list[Object]]) -> tuple[Nod
         cache.put_node(node_info(obj))
     for on, pods in placed.items():
         for obj in pods:
-            cache.confirm(obj["metadata"]["name"], placed_pod(obj, on, compile_requirements(obj)))
+            cache.confirm(obj["metadata"]["name"], build_placed_pod(obj, on, compile_requirements(obj)))
     arrays.validate()
     return arrays, cache
 
@@ -119,13 +119,13 @@ def test_arrays_agree_with_the_naive_filters(cluster, new):
     all_nodes, placed = cluster
     arrays, _ = build(all_nodes, placed)
     requirements = compile_requirements(new)
-    plan = Plan(arrays, requirements)
+    plan = NodeRanking(arrays, requirements)
     for obj in all_nodes:
         name = obj["metadata"]["name"]
         row = arrays.rows[name]
         expected = naive.feasible(new, obj, placed.get(name, []))
-        assert (plan.ranks()[row] != NOWHERE) == expected
-        assert fits_row(arrays, requirements, row) == expected
+        assert (plan.ranks()[row] != NO_FEASIBLE_NODE) == expected
+        assert pod_fits_node(arrays, requirements, row) == expected
 
 
 @settings(max_examples=100, deadline=None)
@@ -134,13 +134,13 @@ def test_incremental_plan_equals_rebuilt_plan(cluster, new, later):
     all_nodes, placed = cluster
     arrays, cache = build(all_nodes, placed)
     requirements = compile_requirements(new)
-    kept = Plan(arrays, requirements)
+    kept = NodeRanking(arrays, requirements)
     for number, (place, obj) in enumerate(later):
         on = all_nodes[place % len(all_nodes)]["metadata"]["name"]
-        cache.confirm(f"later-{number}", placed_pod(obj, on, compile_requirements(obj)))
+        cache.confirm(f"later-{number}", build_placed_pod(obj, on, compile_requirements(obj)))
         if number == 3:
             cache.remove("later-1")
-        assert kept.ranks().tolist() == Plan(arrays, requirements).ranks().tolist()
+        assert kept.ranks().tolist() == NodeRanking(arrays, requirements).ranks().tolist()
         arrays.validate()
 
 
@@ -151,8 +151,8 @@ def test_single_row_result_matches_vector_result(cluster, new):
     requirements = compile_requirements(new)
     for row in range(arrays.size):
         for usage_filter in USAGE_FILTERS:
-            among_all = usage_filter.passes(arrays, requirements, arrays.all_rows)[row]
-            assert usage_filter.passes_row(arrays, requirements, row) == among_all
+            among_all = usage_filter.feasible_mask(arrays, requirements, arrays.all_rows)[row]
+            assert usage_filter.is_row_feasible(arrays, requirements, row) == among_all
         for score in USAGE_SCORES:
             assert score.score_row(arrays, requirements, row) == score.score(arrays, requirements, arrays.all_rows)[row]
 
@@ -183,8 +183,8 @@ def test_node_filters_and_usage_filters_are_separate():
     """What Node objects decide must not depend on pods: a plan rebuilds it only when a node changes."""
     arrays, cache = build([node("n0")], {})
     requirements = compile_requirements(pod("new"))
-    before = [f.passes(arrays, requirements, arrays.all_rows).tolist() for f in NODE_FILTERS]
+    before = [f.feasible_mask(arrays, requirements, arrays.all_rows).tolist() for f in NODE_FILTERS]
     for number in range(200):
         obj = pod(f"p{number}", "1", on="n0")
-        cache.confirm(f"p{number}", placed_pod(obj, "n0", compile_requirements(obj)))
-    assert [f.passes(arrays, requirements, arrays.all_rows).tolist() for f in NODE_FILTERS] == before
+        cache.confirm(f"p{number}", build_placed_pod(obj, "n0", compile_requirements(obj)))
+    assert [f.feasible_mask(arrays, requirements, arrays.all_rows).tolist() for f in NODE_FILTERS] == before

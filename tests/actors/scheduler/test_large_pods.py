@@ -77,12 +77,12 @@ def test_large_pod_is_scheduled_quickly(spec):
 def test_unused_labels_are_not_evaluated_per_node(spec, monkeypatch):
     made = []
 
-    class Counted(topology.Domains):
+    class Counted(topology.TopologyDomains):
         def __init__(self, ids) -> None:
             made.append(len(ids))
             super().__init__(ids)
 
-    monkeypatch.setattr(topology, "Domains", Counted)
+    monkeypatch.setattr(topology, "TopologyDomains", Counted)
     core = SchedulerCore(1)
     core.node_changed(None, node("n1"), 0.0)
     for name, wants in (("large", spec), ("other", {})):

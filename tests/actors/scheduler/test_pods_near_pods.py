@@ -132,6 +132,6 @@ def test_stateful_set_replicas_are_siblings_despite_per_pod_labels():
         }
         return replica(f"{app}-{n}", "StatefulSet", labels=labels)
 
-    assert signature(numbered(0), False) == signature(numbered(1), False)
-    assert signature(numbered(0), False) != signature(numbered(0, "y"), False)
-    assert signature(numbered(0), True) != signature(numbered(1), True)
+    assert requirements_cache_key(numbered(0), False) == requirements_cache_key(numbered(1), False)
+    assert requirements_cache_key(numbered(0), False) != requirements_cache_key(numbered(0, "y"), False)
+    assert requirements_cache_key(numbered(0), True) != requirements_cache_key(numbered(1), True)

@@ -6,9 +6,13 @@ from hypothesis import strategies as st
 
 from kubus.actors.scheduler.cache.cache import Cache, PlacedPod
 from kubus.actors.scheduler.core import Bind, NotScheduled
-from kubus.actors.scheduler.plans import fits_row
+from kubus.actors.scheduler.plans import pod_fits_node
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements
-from kubus.actors.scheduler.preemption.preemption import MAX_PRIORITIES, NEVER, UNDER_WAY
+from kubus.actors.scheduler.preemption.preemption import (
+    MAX_CACHED_PRIORITY_SUMS,
+    POLICY_NEVER_MESSAGE,
+    VICTIMS_TERMINATING_MESSAGE,
+)
 from tests.actors.scheduler import naive
 from tests.actors.scheduler.core_cluster import Cluster
 from tests.actors.scheduler.objects import Object, node, pod
@@ -105,7 +109,7 @@ def test_preemption_policy_never_does_not_preempt():
     cluster = Cluster(node("n1", cpu="1"))
     cluster.pod(placed("low", "n1"))
     cluster.pod(pod("p", "1", priority=5, preemptionPolicy="Never"))
-    assert message(cluster) == f"0/1 nodes are available: 1 Insufficient cpu. preemption: {NEVER}"
+    assert message(cluster) == f"0/1 nodes are available: 1 Insufficient cpu. preemption: {POLICY_NEVER_MESSAGE}"
 
 
 def test_no_further_preemption_while_victims_terminate():
@@ -117,7 +121,7 @@ def test_no_further_preemption_while_victims_terminate():
     ending = {"meta": {"deletionTimestamp": "2026-01-01T01:00:00Z"}, "status": {"conditions": [PREEMPTED]}}
     cluster.pod(placed(victim, "n1", **ending))
     cluster.now_s = 400.0  # the pod is tried again, whatever happened
-    assert UNDER_WAY in message(cluster)
+    assert VICTIMS_TERMINATING_MESSAGE in message(cluster)
     cluster.delete_pod(victim)
     assert cluster.schedule() == {"p": "n1"}
 
@@ -320,10 +324,10 @@ def test_victim_set_is_sufficient_and_minimal(placements, keeps_off, spreads, pr
     row = arrays.rows[decision.nominated]
     for victim in decision.victims:
         cache.lift(row, victim)
-    assert fits_row(arrays, requirements, row)
+    assert pod_fits_node(arrays, requirements, row)
     for victim in decision.victims:
         cache.put_back(row, victim)
-        assert not fits_row(arrays, requirements, row)
+        assert not pod_fits_node(arrays, requirements, row)
         cache.lift(row, victim)
 
 
@@ -357,6 +361,6 @@ def test_identical_pods_reuse_candidate_search():
 def test_more_priorities_than_are_cached_do_not_crash_preemption():
     cluster = Cluster(node("n1", cpu="1"))
     cluster.pod(placed("low", "n1"))
-    for number, priority in enumerate([*range(1, MAX_PRIORITIES + 2), 1]):
+    for number, priority in enumerate([*range(1, MAX_CACHED_PRIORITY_SUMS + 2), 1]):
         cluster.pod(pod(f"large-{number}", "2", priority=priority))
         assert preempts(cluster)[1] == set()

@@ -4,9 +4,9 @@ from kubus.actors.scheduler.cluster_events import NODE_ADDED, POD_DELETED
 from kubus.actors.scheduler.queue import (
     INITIAL_BACKOFF_S,
     MAX_BACKOFF_S,
-    UNSCHEDULABLE_FLUSH_S,
+    MAX_UNSCHEDULABLE_WAIT_S,
+    QueueState,
     SchedulingQueue,
-    State,
     backoff_s,
 )
 
@@ -50,7 +50,7 @@ def test_a_failed_binding_waits_out_its_backoff():
     queue.add("a", 0, 0.0)
     assert queue.pop(0.0) == "a"
     queue.retry("a", 0.0)
-    assert queue.state("a") is State.BACKOFF
+    assert queue.state("a") is QueueState.BACKOFF
     assert queue.pop(INITIAL_BACKOFF_S - 0.01) is None
     assert queue.next_wake_s() == INITIAL_BACKOFF_S
     assert queue.pop(INITIAL_BACKOFF_S) == "a"
@@ -64,7 +64,7 @@ def test_only_relevant_event_requeues_unschedulable_pod():
         queue.unschedulable(key, frozenset({plugin}), 0.0)
     assert queue.move(POD_DELETED, 60.0) == 1
     assert pop_all(queue, 60.0) == ["fit"]
-    assert queue.state("affinity") is State.UNSCHEDULABLE
+    assert queue.state("affinity") is QueueState.UNSCHEDULABLE
     assert queue.move(NODE_ADDED, 61.0) == 1
     assert pop_all(queue, 61.0) == ["affinity"]
 
@@ -75,7 +75,7 @@ def test_an_event_during_the_backoff_does_not_shorten_it():
     queue.pop(0.0)
     queue.unschedulable("a", frozenset({"Fit"}), 0.0)
     queue.move(NODE_ADDED, 0.5)
-    assert queue.state("a") is State.BACKOFF
+    assert queue.state("a") is QueueState.BACKOFF
     assert queue.pop(0.9) is None
     assert queue.pop(1.0) == "a"
 
@@ -85,9 +85,9 @@ def test_unschedulable_pod_is_requeued_after_timeout():
     queue.add("a", 0, 0.0)
     queue.pop(0.0)
     queue.unschedulable("a", frozenset({"Fit"}), 0.0)
-    assert queue.pop(UNSCHEDULABLE_FLUSH_S - 1) is None
-    assert queue.next_wake_s() == UNSCHEDULABLE_FLUSH_S
-    assert queue.pop(UNSCHEDULABLE_FLUSH_S) == "a"
+    assert queue.pop(MAX_UNSCHEDULABLE_WAIT_S - 1) is None
+    assert queue.next_wake_s() == MAX_UNSCHEDULABLE_WAIT_S
+    assert queue.pop(MAX_UNSCHEDULABLE_WAIT_S) == "a"
 
 
 def test_gated_pod_waits_for_spec_change():

@@ -3,11 +3,11 @@
 import pytest
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays
-from kubus.actors.scheduler.cache.cache import Cache, placed_pod
+from kubus.actors.scheduler.cache.cache import Cache, build_placed_pod
 from kubus.actors.scheduler.cache.node_info import node_info
-from kubus.actors.scheduler.plans import Plan
+from kubus.actors.scheduler.plans import NodeRanking
 from kubus.actors.scheduler.pod_info.pod_requests import nonzero_requests, pod_requests
-from kubus.actors.scheduler.pod_info.requirements import compile_requirements, signature
+from kubus.actors.scheduler.pod_info.requirements import compile_requirements, requirements_cache_key
 from kubus.actors.scheduler.scores import (
     balanced_allocation,
     image_locality,
@@ -29,7 +29,7 @@ def arrays_of(*nodes: Object, placed: tuple[Object, ...] = ()) -> NodeArrays:
         cache.put_node(node_info(obj))
     for obj in placed:
         on = obj["spec"]["nodeName"]
-        cache.confirm(obj["metadata"]["name"], placed_pod(obj, on, compile_requirements(obj)))
+        cache.confirm(obj["metadata"]["name"], build_placed_pod(obj, on, compile_requirements(obj)))
     return arrays
 
 
@@ -150,8 +150,8 @@ def test_defaults_apply_per_container_without_request():
 def test_different_requirements_have_different_signatures():
     base = pod("a", "1")
     same = pod("b", "1", labels={"pod-name": "b"}, meta={"annotations": {"x": "y"}})
-    assert signature(base, False) == signature(same, False)
-    assert signature(base, True) != signature(same, True)
+    assert requirements_cache_key(base, False) == requirements_cache_key(same, False)
+    assert requirements_cache_key(base, True) != requirements_cache_key(same, True)
     others = [
         pod("a", "2"),
         pod("a", "1", nodeSelector={"x": "y"}),
@@ -163,13 +163,13 @@ def test_different_requirements_have_different_signatures():
         pod("a", "1", initContainers=[{"name": "i"}]),
         pod("a", "1", resources={"requests": {"cpu": "3"}}),
     ]
-    signatures = {signature(other, False) for other in others}
-    assert len(signatures) == len(others) and signature(base, False) not in signatures
+    signatures = {requirements_cache_key(other, False) for other in others}
+    assert len(signatures) == len(others) and requirements_cache_key(base, False) not in signatures
 
 
 def test_the_plan_adds_weighted_scores():
     arrays = arrays_of(node("n1", "4", "10000Mi"))
     obj = pod("new", "1", "2500Mi")
-    ranks = Plan(arrays, compile_requirements(obj)).ranks().tolist()
+    ranks = NodeRanking(arrays, compile_requirements(obj)).ranks().tolist()
     least, balanced, image, taints, affinities = 75, 75, 0, 3 * 100, 0
     assert ranks == [least + balanced + image + taints + affinities]

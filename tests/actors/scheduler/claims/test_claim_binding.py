@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from kubus.actors.scheduler.binding import BindingError
-from kubus.actors.scheduler.claims import claim_binding
-from kubus.actors.scheduler.claims.claim_binding import ClaimBinding
-from kubus.actors.scheduler.claims.volumes import VolumeView, selected_node
+from kubus.actors.scheduler.claims import pvc_binding
+from kubus.actors.scheduler.claims.pvc_binding import PvcBinder
+from kubus.actors.scheduler.claims.volumes import StorageCache, selected_node
 from kubus.api.errors import ApiError, conflict
 from tests.actors.control_plane import control_plane, until
 from tests.actors.scheduler.api_objects import a_pod, bound_to, events
@@ -22,10 +22,10 @@ class Claims:
     """Stored claims behind the few calls that the binding makes; `watch` shows them as an informer does."""
 
     def __init__(self) -> None:
-        self.view = VolumeView()
+        self.view = StorageCache()
         self.pods: dict[str, Object] = {"default/p": pod("p")}
         self.nodes = {"n1": node("n1"), "n2": node("n2")}
-        self.binding = ClaimBinding(self, self.view, self.pods.get, self.nodes.get)  # type: ignore[arg-type]
+        self.binding = PvcBinder(self, self.view, self.pods.get, self.nodes.get)  # type: ignore[arg-type]
         self.revision = 0
         self.refusal: ApiError | None = None
         for name in ("a", "b"):
@@ -96,7 +96,7 @@ def test_binding_fails_if_claim_cannot_get_volume(name):
 
 
 def test_binding_times_out(monkeypatch):
-    monkeypatch.setattr(claim_binding, "BIND_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(pvc_binding, "BIND_TIMEOUT_S", 0.01)
 
     async def scenario() -> None:
         with pytest.raises(BindingError, match="default/a, default/b not bound within"):

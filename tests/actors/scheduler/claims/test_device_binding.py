@@ -7,8 +7,8 @@ from random import Random
 import pytest
 
 from kubus.actors.scheduler.binding import BindingError
-from kubus.actors.scheduler.claims.device_binding import READY_TIMEOUT_S, DeviceBinding
-from kubus.actors.scheduler.claims.device_claims import CLAIMS
+from kubus.actors.scheduler.claims.device_binding import BINDING_CONDITIONS_TIMEOUT_S, ResourceClaimBinder
+from kubus.actors.scheduler.claims.device_claims import RESOURCE_CLAIMS_RESOURCE
 from kubus.actors.scheduler.claims.pod_devices import Reservation
 from kubus.runtime.clock import ManualClock
 from tests.actors.scheduler.devices.offers import claim, request
@@ -27,7 +27,7 @@ class Claims:
         self.store.fault_rate = 0.0
         self.clock = ManualClock()
         self.pods = {"default/p": pod("p")}
-        self.binding = DeviceBinding(
+        self.binding = ResourceClaimBinder(
             self.store, lambda key: self.claim, self.pods.get, lambda key, obj: None, lambda: None, self.clock
         )
         self.store.put(device_world.CLAIMS, claim(request()))
@@ -41,7 +41,7 @@ class Claims:
         told = [{"type": name, "status": status, "reason": "Told"} for name, status in conditions.items()]
         devices = [{**RESULT, "conditions": told}]
         self.store.put(device_world.CLAIMS, {**self.claim, "status": {**self.claim["status"], "devices": devices}})
-        self.binding.changes.notify(CLAIMS, "default/c")
+        self.binding.changes.notify(RESOURCE_CLAIMS_RESOURCE, "default/c")
 
     async def reserve(self, **result: object) -> None:
         allocation = {"devices": {"results": [{**RESULT, **result}]}}
@@ -98,7 +98,7 @@ def test_a_pod_waits_until_its_devices_are_ready() -> None:
 ENDS: dict[str, tuple[Callable[[Claims], object], str]] = {
     "the driver says so": (lambda claims: claims.tell(broken="True"), "claim c binding failed: reason=Told"),
     "the pod is gone": (lambda claims: claims.pods.clear(), "pod default/p is gone"),
-    "it takes too long": (lambda claims: claims.clock.advance(READY_TIMEOUT_S), "device binding timeout"),
+    "it takes too long": (lambda claims: claims.clock.advance(BINDING_CONDITIONS_TIMEOUT_S), "device binding timeout"),
 }
 
 

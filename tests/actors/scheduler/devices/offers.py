@@ -3,7 +3,7 @@
 from random import Random
 from typing import Any
 
-from kubus.actors.scheduler.devices.allocator import Allocated, Allocator
+from kubus.actors.scheduler.devices.allocator import AllocationOutcome, Allocator
 
 Object = dict[str, Any]
 DRIVER = "gpu.example.com"
@@ -61,7 +61,7 @@ def node(name: str = "n1", **labels: str) -> Object:
     return {"metadata": {"name": name, "labels": labels}}
 
 
-def allocate(made: Allocator, *claims: Object, on: Object | None = None) -> Allocated | None:
+def allocate(made: Allocator, *claims: Object, on: Object | None = None) -> AllocationOutcome | None:
     """Return what a node gives to claims, whose devices are in use from then on."""
     found = made.attempt([(one["metadata"]["name"], one) for one in claims]).on(on or node(), RANDOM)
     for key, allocation in (found.allocations if found else {}).items():
@@ -69,7 +69,7 @@ def allocate(made: Allocator, *claims: Object, on: Object | None = None) -> Allo
     return found
 
 
-def names(found: Allocated | None) -> list[str]:
+def names(found: AllocationOutcome | None) -> list[str]:
     """Return the devices that were allocated, in order."""
     results = [one for made in (found.allocations if found else {}).values() for one in made["devices"]["results"]]
     return [result["device"] for result in results]

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from typing import Any
 
 from kubus.actors.scheduler.binding import BindingError
-from kubus.actors.scheduler.claims.changes import ChangeNotifier
-from kubus.actors.scheduler.claims.volumes import SELECTED_NODE, VolumeView, is_unplaced, selected_node
+from kubus.actors.scheduler.claims.change_notifier import ChangeNotifier
+from kubus.actors.scheduler.claims.volumes import SELECTED_NODE_ANNOTATION, StorageCache, is_unused_local_volume, selected_node
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import split_key
@@ -19,19 +19,19 @@ from kubus.api.objects.local_volumes import is_confined, is_local, nodes_of
 from kubus.api.objects.node_selector import matches_selector
 
 BIND_TIMEOUT_S = 600.0  # for all PVCs of a Pod, as in kube-scheduler; the Pod is then rescheduled
-BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
-CLAIMS = "persistentvolumeclaims"
+BIND_COMPLETED_ANNOTATION = "pv.kubernetes.io/bind-completed"
+PVC_RESOURCE = "persistentvolumeclaims"
 
 Object = dict[str, Any]
 
 
-class ClaimBinding:
+class PvcBinder:
     """A binder for PersistentVolumeClaims. `pod_of` and `node_of` look up objects in the informer caches."""
 
     def __init__(
         self,
         api: ApiClient,
-        view: VolumeView,
+        view: StorageCache,
         pod_of: Callable[[str], Object | None],
         node_of: Callable[[str], Object | None],
     ) -> None:
@@ -43,11 +43,11 @@ class ClaimBinding:
 
     async def bind(self, key: str, pod: Object, node: str, claims: tuple[str, ...]) -> None:
         """Wait until all PVCs are bound for the node. Raises BindingError, or BusError if the outcome is unknown."""
-        with self.changes.of(("pods", key), *((CLAIMS, claim) for claim in claims)) as changed:
+        with self.changes.of(("pods", key), *((PVC_RESOURCE, claim) for claim in claims)) as changed:
             try:
                 async with asyncio.timeout(BIND_TIMEOUT_S):
                     written = {claim: await self._select(claim, node) for claim in claims}
-                    while not self._are_bound(written, key, pod, node):
+                    while not self._are_all_claims_bound(written, key, pod, node):
                         await changed.wait()
                         changed.clear()
             except TimeoutError:
@@ -62,17 +62,17 @@ class ClaimBinding:
         """Set the PVC's selected-node annotation if necessary, and return the updated PVC."""
         claim = self._view.claim(key)
         if claim is None:
-            raise _not_found(key)
+            raise _pvc_not_found_error(key)
         if not self._needs_node(claim) or selected_node(claim) == node:
             return claim
         namespace, name = split_key(key)
-        patch = {"metadata": {"uid": claim["metadata"]["uid"], "annotations": {SELECTED_NODE: node}}}
+        patch = {"metadata": {"uid": claim["metadata"]["uid"], "annotations": {SELECTED_NODE_ANNOTATION: node}}}
         try:
-            return await self._api.patch(CLAIMS, name, patch, namespace)
+            return await self._api.patch(PVC_RESOURCE, name, patch, namespace)
         except ApiError as error:
             raise BindingError(f"binding volumes: {error.message}") from error
 
-    def _are_bound(self, written: dict[str, Object], key: str, pod: Object, node: str) -> bool:
+    def _are_all_claims_bound(self, written: dict[str, Object], key: str, pod: Object, node: str) -> bool:
         found = self._pod_of(key)
         if found is None or found["metadata"]["uid"] != pod["metadata"]["uid"] or _is_deleting(found):
             raise BindingError(f"binding volumes: pod {key} is gone")
@@ -83,12 +83,12 @@ class ClaimBinding:
         """Return whether the PVC is bound. Raises BindingError if it cannot get a volume for this node."""
         claim = self._view.claim(key)
         if claim is None or claim["metadata"]["uid"] != since["uid"] or _is_deleting(claim):
-            raise _not_found(key)
+            raise _pvc_not_found_error(key)
         if int(claim["metadata"]["resourceVersion"]) < int(since["resourceVersion"]):
             return False  # the cache does not have the annotation yet
         name = claim["spec"].get("volumeName")
         if not self._needs_node(claim):
-            return BIND_COMPLETED in (claim["metadata"].get("annotations") or {}) and self._is_usable(name, node)
+            return BIND_COMPLETED_ANNOTATION in (claim["metadata"].get("annotations") or {}) and self._is_volume_usable_on_node(name, node)
         if selected_node(claim) != node:
             raise BindingError(f'binding volumes: provisioning failed for PVC "{split_key(key)[1]}"')
         return False
@@ -97,9 +97,9 @@ class ClaimBinding:
         """Return whether the PVC has no volume, or a local volume that has not been created on a machine yet."""
         name = claim["spec"].get("volumeName")
         volume = self._view.volume(name) if name else None
-        return not name or (volume is not None and is_unplaced(volume))
+        return not name or (volume is not None and is_unused_local_volume(volume))
 
-    def _is_usable(self, name: str, node: str) -> bool:
+    def _is_volume_usable_on_node(self, name: str, node: str) -> bool:
         volume, found = self._view.volume(name), self._node_of(node)
         if volume is None:
             return False  # the PersistentVolume watch may lag behind
@@ -114,5 +114,5 @@ def _is_deleting(obj: Object) -> bool:
     return "deletionTimestamp" in obj["metadata"]
 
 
-def _not_found(key: str) -> BindingError:
+def _pvc_not_found_error(key: str) -> BindingError:
     return BindingError(f'binding volumes: persistentvolumeclaim "{split_key(key)[1]}" not found')
