@@ -39,9 +39,9 @@ def diagnose(arrays: NodeArrays, requirements: Requirements, otherwise: str = ""
             break
     if otherwise:
         counts[otherwise] += len(remaining)
-    return Diagnosis(message(len(arrays), counts), frozenset(plugins))
+    return Diagnosis(format_failure_message(len(arrays), counts), frozenset(plugins))
 
 
-def message(nodes: int, counts: Mapping[str, int]) -> str:
+def format_failure_message(nodes: int, counts: Mapping[str, int]) -> str:
     reasons = ", ".join(sorted(f"{count} {reason}" for reason, count in counts.items() if count))
     return f"0/{nodes} nodes are available: {reasons}."

@@ -36,8 +36,7 @@ class NodeRanking:
         self._rebuild()
 
     def choose(self, random: Random) -> int:
-        """Return the row of the best node, breaking ties randomly, or NO_FEASIBLE_NODE if no node passes the filters.
-        """
+        """Return the row of the best node, breaking ties randomly, or NO_FEASIBLE_NODE if no node is feasible."""
         self._refresh()
         ranked = self._scores_with_inter_pod_plugins() if self._has_inter_pod_constraints() else self._ranked
         if not ranked.size:

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from kubus.actors.scheduler.core import Bind, SchedulerCore
+from kubus.actors.scheduler.core import BindDecision, SchedulerCore
 
 Object = dict[str, Any]
 
@@ -78,7 +78,7 @@ def run(nodes: int, pods: int, make: Callable[[int], Object]) -> tuple[float, in
         decisions = core.schedule(0.0, 64)
         if not decisions:
             break
-        bound += sum(isinstance(decision, Bind) for decision in decisions)
+        bound += sum(isinstance(decision, BindDecision) for decision in decisions)
     return pods / (time.process_time() - begin), bound
 
 

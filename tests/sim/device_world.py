@@ -17,7 +17,7 @@ from typing import Any
 from kubus.actors.scheduler.binding import BindingError
 from kubus.actors.scheduler.claims.device_binding import ResourceClaimBinder
 from kubus.actors.scheduler.claims.extended_resources import extended_claim_status
-from kubus.actors.scheduler.core import Bind, SchedulerCore
+from kubus.actors.scheduler.core import BindDecision, SchedulerCore
 from kubus.api.errors import ApiError, conflict, not_found
 from kubus.api.meta import key_of
 from kubus.bus import Unavailable
@@ -147,7 +147,7 @@ class Scheduler:
 
     def decide(self) -> None:
         for decision in self.core.schedule(self._clock.monotonic(), 1):
-            if isinstance(decision, Bind):
+            if isinstance(decision, BindDecision):
                 self._begin(self._bind(decision))
             elif decision.idle:
                 self._begin(self._release(decision.pod, decision.idle))
@@ -161,7 +161,7 @@ class Scheduler:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _bind(self, decision: Bind) -> None:
+    async def _bind(self, decision: BindDecision) -> None:
         try:
             try:
                 if decision.made is not None:

@@ -11,7 +11,12 @@ from typing import Any
 
 from kubus.actors.scheduler.binding import BindingError
 from kubus.actors.scheduler.claims.change_notifier import ChangeNotifier
-from kubus.actors.scheduler.claims.volumes import SELECTED_NODE_ANNOTATION, StorageCache, is_unused_local_volume, selected_node
+from kubus.actors.scheduler.claims.volumes import (
+    SELECTED_NODE_ANNOTATION,
+    StorageCache,
+    is_unused_local_volume,
+    selected_node,
+)
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import split_key
@@ -88,7 +93,9 @@ class PvcBinder:
             return False  # the cache does not have the annotation yet
         name = claim["spec"].get("volumeName")
         if not self._needs_node(claim):
-            return BIND_COMPLETED_ANNOTATION in (claim["metadata"].get("annotations") or {}) and self._is_volume_usable_on_node(name, node)
+            return BIND_COMPLETED_ANNOTATION in (
+                claim["metadata"].get("annotations") or {}
+            ) and self._is_volume_usable_on_node(name, node)
         if selected_node(claim) != node:
             raise BindingError(f'binding volumes: provisioning failed for PVC "{split_key(key)[1]}"')
         return False

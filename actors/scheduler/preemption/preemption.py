@@ -74,7 +74,9 @@ class Preemption:
         candidates = self._candidates_for(requirements, priority)
         victims = candidates.best(random)
         if victims is None:
-            return PreemptionResult(message=diagnosis.message(len(arrays), candidates.refusals()), is_hopeless=True)
+            return PreemptionResult(
+                message=diagnosis.format_failure_message(len(arrays), candidates.refusals()), is_hopeless=True
+            )
         return self._result_for_victims(victims)
 
     def _result_for_victims(self, victims: Victims) -> PreemptionResult:
@@ -97,12 +99,14 @@ class Preemption:
     def not_helpful_message(self) -> str:
         """Return the message that preemption is not helpful on any node."""
         count = len(self._cache.arrays)
-        return diagnosis.message(count, {NOT_HELPFUL_MESSAGE: count})
+        return diagnosis.format_failure_message(count, {NOT_HELPFUL_MESSAGE: count})
 
     def _no_victims_message(self, requirements: Requirements) -> str:
         """Return the failure message for a cluster with no lower-priority Pods."""
         count, suiting = len(self._cache.arrays), int(suitable_nodes(self._cache.arrays, requirements).sum())
-        return diagnosis.message(count, {NO_VICTIMS_MESSAGE: suiting, NOT_HELPFUL_MESSAGE: count - suiting})
+        return diagnosis.format_failure_message(
+            count, {NO_VICTIMS_MESSAGE: suiting, NOT_HELPFUL_MESSAGE: count - suiting}
+        )
 
     def _has_terminating_victims(self, node: str, requirements: Requirements, priority: int) -> bool:
         """Return whether earlier victims are still terminating on a nominated node that remains suitable."""

@@ -137,7 +137,7 @@ def test_a_gated_pod_is_reported_once_and_scheduled_when_its_gates_are_gone():
     cluster = Cluster(node("n1"))
     cluster.pod(pod("a", schedulingGates=[{"name": "wait"}]))
     (decision,) = cluster.core.schedule(0.0, 10)
-    assert isinstance(decision, NotScheduled)
+    assert isinstance(decision, NotScheduledDecision)
     assert (decision.reason, decision.message) == ("SchedulingGated", SCHEDULING_GATED_MESSAGE)
     assert cluster.schedule() == {}
     cluster.pod(pod("a"))

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.cache.cache import Cache, build_placed_pod
 from kubus.actors.scheduler.cache.node_info import node_info
-from kubus.actors.scheduler.core import NotScheduled, SchedulerCore
+from kubus.actors.scheduler.core import NotScheduledDecision, SchedulerCore
 from kubus.actors.scheduler.filters import NODE_FILTERS, USAGE_FILTERS
 from kubus.actors.scheduler.plans import NO_FEASIBLE_NODE, NodeRanking, pod_fits_node
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements
@@ -170,8 +170,8 @@ def test_diagnosis_counts_each_node_once_unless_it_lacks_several_resources(clust
     core.pod_changed("new", None, new, 0.0)
     (decision,) = core.schedule(0.0, 10)
     possible = [n for n in all_nodes if naive.feasible(new, n, placed.get(n["metadata"]["name"], []))]
-    assert isinstance(decision, NotScheduled) == (not possible)
-    if isinstance(decision, NotScheduled):
+    assert isinstance(decision, NotScheduledDecision) == (not possible)
+    if isinstance(decision, NotScheduledDecision):
         head, _, reasons = decision.message.split(" preemption: ")[0].partition(": ")
         assert head == f"0/{len(all_nodes)} nodes are available"
         assert sum(int(part.split()[0]) for part in reasons.split(", ")) >= len(all_nodes)

@@ -6,7 +6,7 @@ import pytest
 
 from kubus.actors.scheduler import core as core_module
 from kubus.actors.scheduler.cache import topology
-from kubus.actors.scheduler.core import SCHEDULER_ERROR, Bind, NotScheduled, SchedulerCore
+from kubus.actors.scheduler.core import SCHEDULER_ERROR, BindDecision, NotScheduledDecision, SchedulerCore
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements
 from tests.actors.scheduler.objects import Object, node, pod
 from tests.stalls import measured
@@ -98,7 +98,7 @@ def test_failure_message_is_truncated_for_many_resources():
     core.node_changed(None, node("n1"), 0.0)
     core.pod_changed("default/large", None, pod("large", requests={f"a.b/r{n}": "1" for n in range(PARTS)}), 1.0)
     [refused] = core.schedule(1.0, 5)
-    assert isinstance(refused, NotScheduled) and len(refused.message) < 5_000
+    assert isinstance(refused, NotScheduledDecision) and len(refused.message) < 5_000
 
 
 def test_slow_pod_is_requeued_behind_others(monkeypatch):
@@ -114,8 +114,11 @@ def test_slow_pod_is_requeued_behind_others(monkeypatch):
     for name, cpu in (("first", "1"), ("endless", "2"), ("last", "1")):
         core.pod_changed(f"default/{name}", None, pod(name, cpu), 0.0)
     first, refused, last = core.schedule(0.0, 5)
-    assert isinstance(first, Bind) and isinstance(last, Bind)
-    assert isinstance(refused, NotScheduled) and (refused.key, refused.reason) == ("default/endless", SCHEDULER_ERROR)
+    assert isinstance(first, BindDecision) and isinstance(last, BindDecision)
+    assert isinstance(refused, NotScheduledDecision) and (refused.key, refused.reason) == (
+        "default/endless",
+        SCHEDULER_ERROR,
+    )
     core.arrays.validate()
     core.queue.validate()
     monkeypatch.setattr(core_module, "compile_requirements", compile_requirements)

@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubus.actors.scheduler.cache.cache import Cache, PlacedPod
-from kubus.actors.scheduler.core import Bind, NotScheduled
+from kubus.actors.scheduler.core import BindDecision, NotScheduledDecision
 from kubus.actors.scheduler.plans import pod_fits_node
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements
 from kubus.actors.scheduler.preemption.preemption import (
@@ -33,7 +33,7 @@ def budget(allowed: int, label: str, **status) -> Object:
 def preempts(cluster: Cluster) -> tuple[str | None, set[str]]:
     """Return the nominated node and the victims of the only Pod in the queue."""
     (decision,) = cluster.core.schedule(cluster.now_s, 10)
-    assert isinstance(decision, NotScheduled), decision
+    assert isinstance(decision, NotScheduledDecision), decision
     cluster.core.arrays.validate()
     cluster.core.queue.validate()
     return decision.nominated, {victim.name for victim in decision.victims}
@@ -41,7 +41,7 @@ def preempts(cluster: Cluster) -> tuple[str | None, set[str]]:
 
 def message(cluster: Cluster) -> str:
     (decision,) = cluster.core.schedule(cluster.now_s, 10)
-    assert isinstance(decision, NotScheduled)
+    assert isinstance(decision, NotScheduledDecision)
     return decision.message
 
 
@@ -278,7 +278,7 @@ def test_victims_match_naive_implementation(placements, cpu, port, priority, all
     cluster.pod(wanted)
     (decision,) = cluster.core.schedule(0.0, 10)
     cluster.core.arrays.validate()
-    if isinstance(decision, Bind):
+    if isinstance(decision, BindDecision):
         return
     expected = least_loss(wanted, nodes, pods, {"a": allowed})
     if not expected:
@@ -317,7 +317,7 @@ def test_victim_set_is_sufficient_and_minimal(placements, keeps_off, spreads, pr
     cluster.pod(wanted)
     (decision,) = cluster.core.schedule(0.0, 10)
     cluster.core.arrays.validate()
-    if isinstance(decision, Bind) or not decision.victims:
+    if isinstance(decision, BindDecision) or not decision.victims:
         return
     cluster.core._nominations.drop("default/wanted")
     cache, arrays, requirements = cluster.core.cache, cluster.core.arrays, compile_requirements(wanted)

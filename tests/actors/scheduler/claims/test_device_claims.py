@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubus.actors.scheduler.core import Bind, SchedulerCore
+from kubus.actors.scheduler.core import BindDecision, SchedulerCore
 from tests.actors.scheduler.devices.offers import (
     DRIVER,
     a_slice,
@@ -49,7 +49,7 @@ class World:
         decisions = self.core.schedule(self.now_s, 100)
         self.last = {one.key.removeprefix("default/"): one for one in decisions}
         return {
-            name: one.node if isinstance(one, Bind) else one.message.partition(AVAILABLE)[2].partition(".")[0]
+            name: one.node if isinstance(one, BindDecision) else one.message.partition(AVAILABLE)[2].partition(".")[0]
             for name, one in self.last.items()
         }
 
@@ -68,7 +68,7 @@ def test_pod_waits_for_devices_and_is_placed_on_their_node() -> None:
 
     def said(now_s: float) -> str:
         (decision,) = core.schedule(now_s, 10)
-        return decision.node if isinstance(decision, Bind) else decision.message.partition(AVAILABLE)[2]
+        return decision.node if isinstance(decision, BindDecision) else decision.message.partition(AVAILABLE)[2]
 
     core.pod_changed("default/p", None, waits, 0.0)
     assert said(0.0).startswith('pod "default/p": ResourceClaim not created yet. preemption: ')
@@ -95,7 +95,7 @@ def test_pods_get_distinct_devices_and_excess_pods_wait() -> None:
         world.pod(f"p{i}", f"c{i}")
     found = world.decide()
     assert sorted(found.values()) == ["3 cannot allocate all claims", "n1", "n1", "n2"]
-    bound = [one for one in world.last.values() if isinstance(one, Bind)]
+    bound = [one for one in world.last.values() if isinstance(one, BindDecision)]
     given = [one.allocation["devices"]["results"][0]["device"] for each in bound for one in each.devices]
     assert sorted(given) == ["a", "b", "c"]
 
@@ -114,7 +114,7 @@ def test_devices_are_freed_if_allocation_was_not_written() -> None:
         world.claim(claim(request(), name=name))
         world.pod(f"of-{name}", name)
     found = world.decide()
-    winner = next(one for one in world.last.values() if isinstance(one, Bind))
+    winner = next(one for one in world.last.values() if isinstance(one, BindDecision))
     assert sorted(found.values()) == ["3 cannot allocate all claims", "n1"]
     world.core.devices_settled(winner.devices, world.now_s)
     world.core.binding_failed(winner.key, world.now_s)

@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from kubus.actors.scheduler.claims.extended_resources import ExtendedResources, claim_name
-from kubus.actors.scheduler.core import Bind, SchedulerCore
+from kubus.actors.scheduler.core import BindDecision, SchedulerCore
 from kubus.actors.scheduler.devices.device_classes import DeviceClasses
 from tests.actors.apiserver.resources.objects import created
 from tests.actors.scheduler.devices.offers import a_slice, device, device_class, wanted
@@ -64,7 +64,7 @@ def test_device_plugin_resource_is_used_if_node_has_it() -> None:
     world.core.pod_changed("default/gone", None, pod("gone", on="plugin"), world.now_s)
     world.core.binding_failed(by_plugin.key, world.now_s)
     world.now_s += 60.0
-    assert [one.node for one in world.core.schedule(world.now_s, 10) if isinstance(one, Bind)] == ["plugin"]
+    assert [one.node for one in world.core.schedule(world.now_s, 10) if isinstance(one, BindDecision)] == ["plugin"]
 
 
 def test_preemption_frees_device_plugin_resources() -> None:

@@ -172,7 +172,7 @@ def test_preemption_selects_pod_that_frees_volume_slot() -> None:
     cluster.core.attachment_changed("csi-1", attachment("b" if on == "n1" else "a", on="n2"), 0.0)
     cluster.create(using("higher", "c", priority=5))
     (decision,) = cluster.core.schedule(0.0, 10)
-    assert isinstance(decision, NotScheduled)
+    assert isinstance(decision, NotScheduledDecision)
     assert decision.nominated == "n1"
     assert len(decision.victims) == 1
     (victim,) = decision.victims
@@ -181,8 +181,8 @@ def test_preemption_selects_pod_that_frees_volume_slot() -> None:
     cluster.create(using("later", "d"))
     decisions = {one.key: one for one in cluster.core.schedule(1.0, 10)}
     bound = decisions["default/higher"]
-    assert isinstance(bound, Bind) and bound.node == "n1"
-    assert isinstance(decisions["default/later"], NotScheduled)
+    assert isinstance(bound, BindDecision) and bound.node == "n1"
+    assert isinstance(decisions["default/later"], NotScheduledDecision)
 
 
 def test_replicas_with_separate_volumes_share_a_plan() -> None:
@@ -191,7 +191,7 @@ def test_replicas_with_separate_volumes_share_a_plan() -> None:
     for name in names:
         cluster.create(using(name, name))
     decisions = cluster.core.schedule(0.0, 100)
-    assert all(isinstance(one, Bind) for one in decisions) and len(decisions) == 30
+    assert all(isinstance(one, BindDecision) for one in decisions) and len(decisions) == 30
     assert len(cluster.core._plans._plans) == 1
 
 

@@ -82,7 +82,7 @@ def test_read_write_once_pod_claim_blocks_others_until_pod_finishes() -> None:
     first, second = user("first"), user("second")
     cluster.create(first)
     (bound,) = cluster.core.schedule(0.0, 10)
-    assert isinstance(bound, Bind)
+    assert isinstance(bound, BindDecision)
     cluster.create(second)
     conflict = "3 node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode"
     assert cluster.schedule() == f"0/3 nodes are available: {conflict}."
@@ -92,7 +92,7 @@ def test_read_write_once_pod_claim_blocks_others_until_pod_finishes() -> None:
     assert conflict in cluster.schedule(100.0)
     cluster.create(user("higher", priority=5))
     (taken_over,) = cluster.core.schedule(100.0, 10)
-    assert isinstance(taken_over, NotScheduled)
+    assert isinstance(taken_over, NotScheduledDecision)
     assert (taken_over.nominated, [victim.name for victim in taken_over.victims]) == (bound.node, ["first"])
     cluster.core.pod_changed("default/higher", user("higher", priority=5), None, 150.0)
     ended = {**placed, "status": {"phase": "Succeeded"}}
@@ -104,7 +104,7 @@ def test_read_write_once_pod_claim_is_freed_by_failed_binding() -> None:
     cluster = Cluster()
     cluster.learn(claims=(claim(volumeName="pv", accessModes=["ReadWriteOncePod"]),), volumes=(volume("pv"),))
     cluster.create(user("first"))
-    assert isinstance(cluster.core.schedule(0.0, 10)[0], Bind)
+    assert isinstance(cluster.core.schedule(0.0, 10)[0], BindDecision)
     cluster.core.binding_failed("default/first", 1.0)
     cluster.core.pod_changed("default/first", user("first"), None, 1.0)
     cluster.create(user("second"))
@@ -129,7 +129,7 @@ def test_claims_that_wait_for_their_consumer_are_bound_for_its_node_first() -> N
     both = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in ("data", "bound")]
     cluster.create(pod("p", volumes=both))
     (decision,) = cluster.core.schedule(0.0, 1)
-    assert isinstance(decision, Bind)
+    assert isinstance(decision, BindDecision)
     assert (decision.node, decision.claims) == ("n2", ("default/data",))
 
 
@@ -139,7 +139,7 @@ def test_pods_with_one_claim_go_to_one_node() -> None:
     for number in range(8):
         cluster.create(user(f"p{number}"))
     decisions = cluster.core.schedule(0.0, 8)
-    assert len({decision.node for decision in decisions if isinstance(decision, Bind)}) == 1
+    assert len({decision.node for decision in decisions if isinstance(decision, BindDecision)}) == 1
     for decision in decisions:
         cluster.core.binding_failed(decision.key, 0.0)
     cluster.learn(claims=(unbound(**{"volume.kubernetes.io/selected-node": "n3"}),))
@@ -171,7 +171,7 @@ def test_pods_that_share_an_unused_local_volume_go_to_one_node_and_wait_for_it()
     cluster = with_local_volume({local.UNUSED: "true"})
     cluster.create(user("q"))
     first, second = cluster.core.schedule(0.0, 10)
-    assert isinstance(first, Bind) and isinstance(second, Bind)
+    assert isinstance(first, BindDecision) and isinstance(second, BindDecision)
     assert (first.node, first.claims) == (second.node, ("default/data",))
 
 
