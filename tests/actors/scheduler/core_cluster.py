@@ -1,6 +1,6 @@
 """A scheduler core that tests fill with Nodes and Pods."""
 
-from kubus.actors.scheduler.core import Bind, SchedulerCore
+from kubus.actors.scheduler.core import BindDecision, SchedulerCore
 from tests.actors.scheduler.objects import Object
 
 
@@ -36,7 +36,9 @@ class Cluster:
         decided = {}
         for decision in self.core.schedule(self.now_s, 10_000):
             name = decision.key.removeprefix("default/")
-            decided[name] = decision.node if isinstance(decision, Bind) else decision.message.split(" preemption: ")[0]
+            decided[name] = (
+                decision.node if isinstance(decision, BindDecision) else decision.message.split(" preemption: ")[0]
+            )
         self.core.arrays.validate()
         self.core.queue.validate()
         return decided

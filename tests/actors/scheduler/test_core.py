@@ -2,9 +2,9 @@
 
 import pytest
 
-from kubus.actors.scheduler.cache.cache import ASSUMED_EXPIRY_S
-from kubus.actors.scheduler.core import GATED_MESSAGE, NotScheduled
-from kubus.actors.scheduler.queue import State
+from kubus.actors.scheduler.cache.cache import ASSUMED_POD_TTL_S
+from kubus.actors.scheduler.core import SCHEDULING_GATED_MESSAGE, NotScheduledDecision
+from kubus.actors.scheduler.queue import QueueState
 from tests.actors.scheduler.core_cluster import Cluster
 from tests.actors.scheduler.objects import Object, node, pod
 

@@ -1,6 +1,6 @@
 """Tests for inter-Pod affinity and topology spread constraints."""
 
-from kubus.actors.scheduler.pod_info.requirements import compile_requirements, signature
+from kubus.actors.scheduler.pod_info.requirements import compile_requirements, requirements_cache_key
 from tests.actors.scheduler.core_cluster import Cluster
 from tests.actors.scheduler.objects import ZONES, Object, affinity, node, pod
 

@@ -4,7 +4,7 @@ import random
 from typing import Any
 
 from kubus.actors.scheduler.cache.node_volumes import NodeVolumes, Volume
-from kubus.actors.scheduler.core import Bind, NotScheduled
+from kubus.actors.scheduler.core import BindDecision, NotScheduledDecision
 from tests.actors.scheduler.claims.volume_cluster import Cluster, claim, storage_class, unbound
 from tests.actors.scheduler.objects import Object, node, pod
 

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from kubus.actors.scheduler.claims.volumes import VolumeView
-from kubus.actors.scheduler.core import Bind, NotScheduled
+from kubus.actors.scheduler.claims.volumes import StorageCache
+from kubus.actors.scheduler.core import BindDecision, NotScheduledDecision
 from kubus.api.objects import local_volumes as local
 from tests.actors.scheduler.claims.volume_cluster import Cluster, claim, storage_class, unbound
 from tests.actors.scheduler.objects import Object, node, pod

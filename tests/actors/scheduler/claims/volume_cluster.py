@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from kubus.actors.scheduler.claims.volumes import VolumeView
-from kubus.actors.scheduler.core import Bind, SchedulerCore
+from kubus.actors.scheduler.claims.volumes import StorageCache
+from kubus.actors.scheduler.core import BindDecision, SchedulerCore
 from tests.actors.scheduler.objects import Object, node
 
 
@@ -25,7 +25,7 @@ class Cluster:
     def learn(
         self, *, claims: tuple[Object, ...] = (), volumes: tuple[Object, ...] = (), of: Object | None = None
     ) -> None:
-        view: VolumeView = self.core.volumes
+        view: StorageCache = self.core.volumes
         for item in claims:
             view.claim_changed(f"default/{item['metadata']['name']}", item)
         for item in volumes:
@@ -36,7 +36,7 @@ class Cluster:
 
     def schedule(self, now_s: float = 0.0) -> str:
         (decision,) = self.core.schedule(now_s, 10)
-        return decision.node if isinstance(decision, Bind) else decision.message.split(" preemption: ")[0]
+        return decision.node if isinstance(decision, BindDecision) else decision.message.split(" preemption: ")[0]
 
     def create(self, made: Object) -> None:
         self.core.pod_changed(f"default/{made['metadata']['name']}", None, made, 0.0)
