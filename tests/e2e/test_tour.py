@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.real, pytest.mark.timeout(300)]
 
 EXAMPLE = ROOT / "examples" / "web.yaml"
 WEB = ("-n", "web")
-TOUR = examples("README.md", "Tutorial")[0].splitlines()
+TOUR = examples("README.md", "Tour")[0].splitlines()
 
 
 @pytest.fixture(scope="module")

@@ -16,7 +16,7 @@ from tests.pages import PAGES, ROOT, examples
 from tests.real_tier import need_real
 from tests.terminal import Terminal
 
-TOUR, FAULTS, THREE_NODES, HUNDRED_NODES = examples("README.md", "Tutorial")
+TOUR, FAULTS, THREE_NODES, HUNDRED_NODES = examples("README.md", "Tour")
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ from kubus.cluster.up import bringup, records
 from kubus.cluster.up.planned_nodes import node_names
 from tests.pages import examples, words_of
 
-THREE, HUNDRED = (words_of(line)[1:] for line in examples("README.md", "Tutorial")[2:])
+THREE, HUNDRED = (words_of(line)[1:] for line in examples("README.md", "Tour")[2:])
 
 
 class Machine:

@@ -1,0 +1,33 @@
+"""The commands of the tutorial print the output that the page shows."""
+
+import re
+from pathlib import Path
+
+from tests.cluster import Cluster
+from tests.pages import examples
+from tests.ports import own_ports
+from tests.terminal import Terminal
+
+
+def output_pattern(shown: str) -> str:
+    """Return a pattern in which `...` matches any text, and process IDs, ports, sizes and times may differ."""
+    variable = r"(\.\.\.|\s+|\b\d{3,}(?:\.\d+)?\b|\b\d+\.\d+(?= (?:s|MB)\b)|\b\d+s\b)"
+    parts = re.split(variable, shown.strip())
+    replacement = {".": ".*", " ": r"\s*", "\n": r"\s*"}
+    return "".join(
+        replacement.get(part[0], r"\d[\d.ms]*") if n % 2 else re.escape(part) for n, part in enumerate(parts)
+    )
+
+
+def test_commands_print_the_output_on_the_page(tmp_path: Path):
+    steps = [step.partition("\n") for block in examples("tutorial.md") for step in re.split(r"(?m)^\$ ", block)[1:]]
+    cluster = Cluster(real=False)
+    try:
+        terminal = Terminal(cluster, tmp_path)
+        for command, _, shown in steps:
+            port = f" --port {own_ports()[0]}" if "--config" in command else ""  # the default port may be in use
+            output = terminal.type(command + port).strip()
+            assert re.fullmatch(output_pattern(shown), output, re.S), f"$ {command}\n{output}"
+    finally:
+        cluster.purge()
+        cluster.forget()
