@@ -48,8 +48,8 @@ COMMANDS = """\
 
 This page lists every `kubus` command and option; `kubus COMMAND --help` prints the same text.
 
-Commands find a cluster by its data directory. They use `--data-dir` or `$KUBUS_DATA_DIR`, and otherwise
-`/var/lib/kubus` for root and `~/.local/share/kubus` for other users.
+Every command that works on a cluster finds it by its data directory, and has the option `--data-dir DIRECTORY`. The
+default is `$KUBUS_DATA_DIR`, or else `/var/lib/kubus` for root and `~/.local/share/kubus` for other users.
 """
 METHODS = """\
 # Bus methods
@@ -144,9 +144,8 @@ def commands(command: click.Command, words: str, parent: click.Context | None = 
         about = inspect.cleandoc(command.help or "").replace("\b\n", "")
         takes = [param.metavar or (param.name or "").upper() for param in command.params if is_argument(param)]
         yield f"\n## {' '.join([words, *takes])}\n\n{about}\n"
-        options = [
-            option_row(param) for param in command.params if isinstance(param, click.Option) and not param.hidden
-        ]
+        visible = [param for param in command.params if isinstance(param, click.Option) and not param.hidden]
+        options = [option_row(option) for option in visible if "--data-dir" not in option.opts]  # see COMMANDS
         if options:
             yield "\n".join(["", "| Option | Description |", "|---|---|", *options, ""])
     if isinstance(command, click.Group):
