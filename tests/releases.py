@@ -14,7 +14,7 @@ from packaging.requirements import Requirement
 from tests import installed
 from tests.pages import ROOT
 
-PREVIOUS = "1491554a"  # the commit of release 0.1.0
+COMMITS = {"0.1.0": "1491554a", "0.2.0": "f6f697cf"}
 LIMIT_S = 300.0
 
 
@@ -33,11 +33,12 @@ def current() -> Installation:
     return Installation(installed.bin_directory(wheel=True), is_current=True)
 
 
-def previous(directory: Path) -> Installation:
-    """Install the previous release into an empty directory. It shares the dependencies that are installed already."""
-    archive = subprocess.run(["git", "-C", ROOT, "archive", PREVIOUS], capture_output=True, timeout=LIMIT_S)
+def earlier(version: str, directory: Path) -> Installation:
+    """Install an earlier release into an empty directory. It shares the dependencies that are installed already."""
+    commit = COMMITS[version]
+    archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True, timeout=LIMIT_S)
     if archive.returncode:
-        pytest.skip(f"this clone does not have commit {PREVIOUS}: {archive.stderr.decode().strip()}")
+        pytest.skip(f"this clone does not have commit {commit}: {archive.stderr.decode().strip()}")
     source, packages = directory / "source", directory / "packages"
     source.mkdir()
     subprocess.run(["tar", "-x", "-C", source, "--exclude=tests"], input=archive.stdout, check=True, timeout=LIMIT_S)

@@ -99,7 +99,7 @@ def real() -> Iterator[Cluster]:
 @pytest.mark.real
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("source", ["data directory", "snapshot"])
-@pytest.mark.parametrize(("commit", "is_encrypted"), [("55727b9", False), ("1491554a", True)])
+@pytest.mark.parametrize(("commit", "is_encrypted"), [("55727b9", False), ("1491554a", True), ("f6f697cf", True)])
 def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, commit, is_encrypted, source):
     archive = ARCHIVE.with_name(f"{commit}.tar.xz")
     unpacked(real.data_dir, archive=archive)
@@ -119,7 +119,7 @@ def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, co
     assert starts.read_text() == "start\nstart\n"
 
 
-@pytest.mark.parametrize("commit", ["55727b9", "1491554a"])
+@pytest.mark.parametrize("commit", ["55727b9", "1491554a", "f6f697cf"])
 def test_a_stopped_data_directory_is_saved_with_its_volumes_before_its_first_start(tmp_path: Path, commit: str):
     old, new, file = tmp_path / "old", tmp_path / "new", tmp_path / "file"
     old.mkdir()

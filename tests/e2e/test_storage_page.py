@@ -91,7 +91,7 @@ def stored(host: Host) -> list[str]:
 @pytest.fixture(scope="module")
 def admin(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Admin]:
     need_real()
-    with booted(("m1", "w1", "w2"), releases.previous(tmp_path_factory.mktemp("previous"))) as hosts:
+    with booted(("m1", "w1", "w2"), releases.earlier("0.1.0", tmp_path_factory.mktemp("previous"))) as hosts:
         m1 = hosts["m1"]
         for name in ("w1", "w2"):
             hosts[name].data_dir = hosts[name].mount_point / "worker"

@@ -1,4 +1,4 @@
-"""A cluster of the previous release is upgraded machine by machine, as upgrades.md says, and no request fails."""
+"""A cluster of each earlier release is upgraded machine by machine, and no request fails: `tox -e upgrade`."""
 
 import json
 from pathlib import Path
@@ -57,11 +57,11 @@ spec:
 """
 
 
-def upgrade_under_load(hosts: Hosts, names: tuple[str, ...], door: Door) -> None:
+def upgrade_under_load(hosts: Hosts, names: tuple[str, ...], door: Door, version: str) -> None:
     clients = Clients(door)
     with clients.working() as history:
         for name in names:
-            assert f"last ran with Kubus 0.1.0 and now runs with Kubus {VERSION}" in upgrade(hosts[name])
+            assert f"last ran with Kubus {version} and now runs with Kubus {VERSION}" in upgrade(hosts[name])
     assert history.acknowledged
     assert history.failures == []
     assert history.wrong(clients.stored()) == []
@@ -71,13 +71,14 @@ def api_endpoints(host: Host) -> list[str]:
     return host.run("kubectl get endpointslice kubernetes -o jsonpath='{.endpoints[*].addresses[0]}'").split()
 
 
-def test_no_request_fails_and_no_container_restarts(tmp_path: Path):
+@pytest.mark.parametrize("version", releases.COMMITS)
+def test_no_request_fails_and_no_container_restarts(tmp_path: Path, version: str):
     need_real()
-    previous = releases.previous(tmp_path)
+    previous = releases.earlier(version, tmp_path)
     with booted((*CONTROL_PLANE, *WORKERS), previous) as hosts:
         m1, m2 = hosts["m1"], hosts["m2"]
         (m1.directory / "cluster.yaml").write_text(CONFIG)
-        assert m1.run("kubus version").startswith("kubus 0.1.0\n")
+        assert m1.run("kubus version").startswith(f"kubus {version}\n")
         for example in (BEGIN, GROW, JOIN):
             hosts.type(example)
         m1.run("kubus kubeconfig -o admin.conf && kubectl create secret generic password --from-literal=key=value")
@@ -85,8 +86,8 @@ def test_no_request_fails_and_no_container_restarts(tmp_path: Path):
         eventually(lambda: "start" in m1.run("kubectl logs client"), "the client reaches the server", 120)
 
         kubeconfig = m1.directory / "admin.conf"
-        upgrade_under_load(hosts, (*CONTROL_PLANE, "w1"), Door(kubeconfig, hosts["w2"].namespace))
-        upgrade_under_load(hosts, ("w2",), Door(kubeconfig, hosts["w1"].namespace))
+        upgrade_under_load(hosts, (*CONTROL_PLANE, "w1"), Door(kubeconfig, hosts["w2"].namespace), version)
+        upgrade_under_load(hosts, ("w2",), Door(kubeconfig, hosts["w1"].namespace), version)
 
         pods = json.loads(m1.run("kubectl get pods -o json"))["items"]
         assert [pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods] == [0, 0]
