@@ -15,7 +15,7 @@ from prometheus_client import Counter, Gauge
 
 from kubus.actors.apiserver.messages import STATE_ANSWERS, ApiRequest
 from kubus.actors.balancer.backends import Backend, Backends, Health
-from kubus.actors.balancer.relay import Side
+from kubus.actors.balancer.relay import RelayConnection
 from kubus.api.addresses import Address, apiserver_address, balancer_bind, nodes_of_role, parse_address
 from kubus.api.config import of_settings
 from kubus.api.machine.free_port import free_port
@@ -27,11 +27,11 @@ BACKLOG = 4096  # connections that wait to be accepted
 MAX_CONNECTIONS = 16_384  # concurrent connections; further ones are aborted
 # Connections on which the API server has sent nothing yet, or which it has closed. At the limit, the source address
 # with the most such connections loses its oldest. The API server limits the other unauthenticated connections.
-MAX_INACTIVE = 2048
+MAX_INACTIVE_CONNECTIONS = 2048
 PROBE_PERIOD_S = 0.1  # health check interval per API server; the check is served from memory
 PROBE_TIMEOUT_S = 1.0  # checks overlap, and health depends on the age of the last response
 _DATASTORE_CHECK_FAILED = f"[-]{STATE_ANSWERS} failed".encode()
-CONNECT_S = 0.25  # connect timeout before the next API server is tried
+CONNECT_TIMEOUT_S = 0.25  # connect timeout before the next API server is tried
 
 
 class BalancerActor(Actor):
@@ -40,8 +40,8 @@ class BalancerActor(Actor):
         self._config = of_settings(setup.settings)
         self._nodes = {f"apiserver@{node}": node for node in nodes_of_role(self._config, "apiserver")}
         self.backends = Backends(self._nodes, self.clock.monotonic())
-        self._relays: dict[Side, str] = {}  # API server name by client connection
-        self._inactive: FairShare[Side] = FairShare(MAX_INACTIVE)
+        self._relays: dict[RelayConnection, str] = {}  # API server name by client connection
+        self._inactive: FairShare[RelayConnection] = FairShare(MAX_INACTIVE_CONNECTIONS)
         self._opening: set[asyncio.Task[None]] = set()
         self._server: asyncio.Server | None = None
         self._address: Address | None = None
@@ -79,9 +79,9 @@ class BalancerActor(Actor):
             await asyncio.sleep(PROBE_PERIOD_S)
             now = self.clock.monotonic()
             if self.backends.silent(name, now):
-                self._abort_connections(name, "it is not responding")
+                self._abort_connections(name, "the API server is not responding")
             elif self.backends.forsaken(name, now):
-                self._abort_connections(name, "it cannot reach the datastore")
+                self._abort_connections(name, "the API server cannot reach the datastore")
 
     async def _probe(self, name: str) -> None:
         endpoint = self.setup.directory.work(name)
@@ -90,13 +90,13 @@ class BalancerActor(Actor):
         except DeadlineExceeded:
             return  # `_watch` detects missing responses
         except BusError as error:
-            self.log.debug("no answer", server=name, error=str(error))
+            self.log.debug("API server health check failed", server=name, error=str(error))
             return
         before = self.backends[name].health
         is_lost = _DATASTORE_CHECK_FAILED in reply.body
         self.backends.answered(name, is_ready=reply.status == 200, is_lost=is_lost, now=self.clock.monotonic())
         if self.backends[name].health is not before:
-            self.log.info("health", server=name, health=self.backends[name].health.name)
+            self.log.info("API server health changed", server=name, health=self.backends[name].health.name)
 
     def _abort_connections(self, name: str, reason: str) -> None:
         """Abort all connections to an unusable API server, so that their clients reconnect to another one."""
@@ -108,12 +108,12 @@ class BalancerActor(Actor):
 
     # Connections
 
-    def _accept(self) -> Side:
-        client = Side(lambda: self._closed(client))
-        client.on_made = lambda: self._connected(client)  # until then there is no transport to abort
+    def _accept(self) -> RelayConnection:
+        client = RelayConnection(lambda: self._closed(client))
+        client.on_made = lambda: self._on_client_connected(client)  # until then there is no transport to abort
         return client
 
-    def _connected(self, client: Side) -> None:
+    def _on_client_connected(self, client: RelayConnection) -> None:
         if len(self._relays) + len(self._opening) >= MAX_CONNECTIONS:
             client.abort()
             return
@@ -122,13 +122,13 @@ class BalancerActor(Actor):
         self._opening.add(task)
         task.add_done_callback(self._opened)
 
-    def _mark_inactive(self, client: Side) -> None:
+    def _mark_inactive(self, client: RelayConnection) -> None:
         if client.transport is not None and client not in self._inactive:
             evicted = self._inactive.add(source_of(client.transport), client)
             if evicted is not None:
                 evicted.abort()
 
-    def _server_ended(self, client: Side) -> None:
+    def _on_server_closed(self, client: RelayConnection) -> None:
         if client.transport is not None:
             client.linger()
             self._mark_inactive(client)
@@ -138,7 +138,7 @@ class BalancerActor(Actor):
         if not task.cancelled() and (error := task.exception()) is not None:
             self.fail(error)
 
-    async def _open(self, client: Side) -> None:
+    async def _open(self, client: RelayConnection) -> None:
         """Relay a client to the first API server, in order of preference, that accepts a connection."""
         for name in self.backends.in_order():
             server = await self._connect(name, client)
@@ -154,15 +154,15 @@ class BalancerActor(Actor):
         self.log.warning("no API server accepted the connection")
         client.abort()
 
-    async def _connect(self, name: str, client: Side) -> Side | None:
+    async def _connect(self, name: str, client: RelayConnection) -> RelayConnection | None:
         address = self._address_of(name)
         if address is None or not await self._is_trusted(name):
             return None
-        server = Side(lambda: self._server_ended(client) if client.other is server else None)
+        server = RelayConnection(lambda: self._on_server_closed(client) if client.other is server else None)
         server.on_active = lambda: self._inactive.discard(client)
-        server.on_ended = lambda: self._server_ended(client)
+        server.on_ended = lambda: self._on_server_closed(client)
         try:
-            async with asyncio.timeout(CONNECT_S):
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 await asyncio.get_running_loop().create_connection(lambda: server, address.host, address.port)
         except (OSError, TimeoutError) as error:
             self.log.info("not connected", server=name, error=str(error))
@@ -177,9 +177,9 @@ class BalancerActor(Actor):
         """
         if name not in self.setup.remote or self.backends[name].health is not Health.DOWN:
             return True
-        return await self.client.reaches(self.setup.directory.work(name), CONNECT_S)
+        return await self.client.reaches(self.setup.directory.work(name), CONNECT_TIMEOUT_S)
 
-    def _closed(self, client: Side) -> None:
+    def _closed(self, client: RelayConnection) -> None:
         self._inactive.discard(client)
         name = self._relays.pop(client, None)
         if name is not None:
@@ -218,14 +218,14 @@ class BalancerActor(Actor):
         )
         for each in self.backends:
             health.labels(each.name).set_function(partial(_is_up, each))
-            connections.labels(each.name).set_function(partial(_connections_of, each))
+            connections.labels(each.name).set_function(partial(_connection_count, each))
 
 
 def _is_up(backend: Backend) -> float:
     return float(backend.health is Health.UP)
 
 
-def _connections_of(backend: Backend) -> float:
+def _connection_count(backend: Backend) -> float:
     return backend.connections
 
 

@@ -20,7 +20,7 @@ SUSPECT_AFTER_S = 0.3
 DOWN_AFTER_S = 0.55
 # How long a server must be LOST while another is UP. After an election, some servers learn of the new leader slightly
 # later.
-FORSAKEN_AFTER_S = 0.2
+FAILOVER_DELAY_S = 0.2
 
 
 class Health(enum.IntEnum):
@@ -83,11 +83,14 @@ class Backends:
         return False
 
     def forsaken(self, name: str, now: float) -> bool:
-        """Return True, once, when a server has been LOST and another has been UP for FORSAKEN_AFTER_S."""
+        """Return whether to abort the connections of an API server that cannot reach the datastore.
+
+        Returns True once, when the server has been LOST and another has been UP for FAILOVER_DELAY_S.
+        """
         backend = self._backends[name]
         if backend.health is not Health.LOST or backend.is_forsaken:
             return False
-        steady_since = now - FORSAKEN_AFTER_S
+        steady_since = now - FAILOVER_DELAY_S
         is_better = any(each.health is Health.UP and each.since <= steady_since for each in self)
         backend.is_forsaken = is_better and backend.since <= steady_since
         return backend.is_forsaken

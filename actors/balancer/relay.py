@@ -9,14 +9,20 @@ import socket
 from collections.abc import Callable
 from typing import cast
 
-MAX_EARLY_BYTES = 256 * 1024  # buffered from a client before its server is connected; then reading pauses
+MAX_BUFFERED_BYTES_BEFORE_CONNECT = (
+    256 * 1024
+)  # buffered from a client before its server is connected; then reading pauses
 LINGER_S = 30.0  # for a client to read the rest of the response and close, after the server has closed
-KEEPALIVE_S = 30  # idle time before the kernel sends keepalive probes
+KEEPALIVE_IDLE_S = 30  # idle time before the kernel sends keepalive probes
 KEEPALIVE_PROBES = 3
-_KEEPALIVE = {"TCP_KEEPIDLE": KEEPALIVE_S, "TCP_KEEPINTVL": KEEPALIVE_S, "TCP_KEEPCNT": KEEPALIVE_PROBES}
+_KEEPALIVE_SOCKET_OPTIONS = {
+    "TCP_KEEPIDLE": KEEPALIVE_IDLE_S,
+    "TCP_KEEPINTVL": KEEPALIVE_IDLE_S,
+    "TCP_KEEPCNT": KEEPALIVE_PROBES,
+}
 
 
-class Side(asyncio.Protocol):
+class RelayConnection(asyncio.Protocol):
     """The client's end of a relay, or the server's.
 
     `on_made` is called when the side is connected, `on_active` when its peer first sends data, and `on_ended` when its
@@ -28,7 +34,7 @@ class Side(asyncio.Protocol):
         self.on_active: Callable[[], None] | None = None
         self.on_ended: Callable[[], None] | None = None
         self._linger: asyncio.TimerHandle | None = None
-        self.other: Side | None = None
+        self.other: RelayConnection | None = None
         self.transport: asyncio.Transport | None = None
         self._on_lost = on_lost
         self._early: list[bytes] = []
@@ -37,11 +43,11 @@ class Side(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
-        _tune(transport.get_extra_info("socket"))
+        _set_socket_options(transport.get_extra_info("socket"))
         if self.on_made is not None:
             self.on_made()
 
-    def join(self, other: "Side") -> None:
+    def join(self, other: "RelayConnection") -> None:
         """Start relaying data between two connected sides."""
         for side, opposite in ((self, other), (other, self)):
             side.other = opposite
@@ -57,7 +63,7 @@ class Side(asyncio.Protocol):
             return
         self._early.append(data)
         self._early_bytes += len(data)
-        if self._early_bytes > MAX_EARLY_BYTES and self.transport is not None:
+        if self._early_bytes > MAX_BUFFERED_BYTES_BEFORE_CONNECT and self.transport is not None:
             self.transport.pause_reading()
 
     def eof_received(self) -> bool:
@@ -92,7 +98,7 @@ class Side(asyncio.Protocol):
             self.transport.close()
 
     def linger(self) -> None:
-        """Abort this side unless it closes within LINGER_S."""
+        """Start a timer that aborts this connection unless it closes within LINGER_S seconds."""
         if self._linger is None:
             self._linger = asyncio.get_running_loop().call_later(LINGER_S, self.abort)
 
@@ -114,23 +120,23 @@ class Side(asyncio.Protocol):
             other.close()
 
     def _flush_early_data(self) -> None:
-        assert self.other is not None, "the relay is joined"
+        assert self.other is not None, "both sides of the relay must be joined first"
         if self.other.transport is None:
             self.close()  # the other side has already disconnected
             return
         if self._early:
             self.other.transport.write(b"".join(self._early))
             self._early = []
-        if self.transport is not None and self._early_bytes > MAX_EARLY_BYTES:
+        if self.transport is not None and self._early_bytes > MAX_BUFFERED_BYTES_BEFORE_CONNECT:
             self.transport.resume_reading()
         if self.has_ended:
             self._forward_eof()
 
 
-def _tune(raw: socket.socket) -> None:
+def _set_socket_options(raw: socket.socket) -> None:
     """Enable TCP_NODELAY and keepalive on a socket."""
     raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     raw.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for option, value in _KEEPALIVE.items():
+    for option, value in _KEEPALIVE_SOCKET_OPTIONS.items():
         if hasattr(socket, option):
             raw.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)

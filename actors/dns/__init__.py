@@ -3,7 +3,8 @@
 actor                             the actor, with its informers and listeners
 sockets                           UDP and TCP servers
 query_handler                     handling of one query
-objects, records, cluster_cache   trimmed API objects, their DNS records, and the cache of encoded responses
-forwarder, servers, upstream      forwarding to upstream servers; `upstream_response` parses their responses
+transforms                        reduces API objects to the fields that DNS needs
+records, cluster_cache            the DNS records, and the cache of encoded responses
+forwarder, upstream               forwarding to upstream servers; `upstream_response` parses their responses
 wire, slow_path                   the wire format: a fast path, and dnspython for rare queries
 """

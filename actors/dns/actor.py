@@ -9,7 +9,8 @@ are lost, and clients retry them.
 import asyncio
 import contextlib
 import socket
-from collections.abc import Callable, Iterable, Mapping
+import time
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from typing import Any
 
@@ -17,25 +18,61 @@ from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from kubus.actors.dns import objects, upstream
+from kubus.actors.dns import transforms, upstream
 from kubus.actors.dns.cluster_cache import ClusterCache
-from kubus.actors.dns.forwarder import Forwarder
+from kubus.actors.dns.forwarder import Forwarder, UpstreamServers
 from kubus.actors.dns.query_handler import QueryHandler
-from kubus.actors.dns.records import Records
-from kubus.actors.dns.servers import NodeServers
+from kubus.actors.dns.records import ClusterRecords
 from kubus.actors.dns.sockets import TcpServer, UdpServer, bind_socket
-from kubus.api.addresses import NAME_SERVER_PORT, Address, dns_addresses
+from kubus.api.addresses import NAME_SERVER_PORT, Address, dns_addresses, name_server
 from kubus.api.client import ApiClient
-from kubus.api.config import node_of_settings, of_settings
-from kubus.api.machine.resolver import node_dns
+from kubus.api.config import DnsConfig, node_of_settings, of_settings
+from kubus.api.machine.resolver import NO_LOOKUPS, Dns, node_dns
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.http_server import PROMETHEUS_TEXT, Response, start_http_server
 from kubus.runtime.informer import Informer, Transform, Transformed
 
+RESOLV_CONF_REFRESH_S = 1.0  # minimum interval between reads of resolv.conf
+
+
+class UpstreamServerProvider:
+    """A callable that returns the current upstream DNS servers, from the config or else the node's resolv.conf.
+
+    The DNS server's `own` addresses are excluded to prevent a forwarding loop.
+    """
+
+    def __init__(self, config: DnsConfig, own: Collection[str], node_dns: Callable[[], Dns]) -> None:
+        self._node_dns, self._own = node_dns, own
+        self._configured = tuple(map(name_server, config.upstream_nameservers))
+        self._stubs = {
+            _split_domain_labels(name): tuple(map(name_server, each)) for name, each in config.stub_domains.items()
+        }
+        self._read_at = float("-inf")
+        self._now = UpstreamServers()
+
+    def __call__(self) -> UpstreamServers:
+        if time.monotonic() - self._read_at > RESOLV_CONF_REFRESH_S:
+            self._read_at = time.monotonic()
+            self._now = self._read()
+        return self._now
+
+    def _read(self) -> UpstreamServers:
+        node = self._node_dns()
+        found = self._configured or tuple(
+            Address(each, NAME_SERVER_PORT) for each in node.servers if node != NO_LOOKUPS
+        )
+        searches = tuple(labels for each in node.searches if (labels := _split_domain_labels(each)))
+        return UpstreamServers(tuple(each for each in found if each.host not in self._own), self._stubs, searches)
+
+
+def _split_domain_labels(domain: str) -> tuple[str, ...]:
+    return tuple(label for label in domain.lower().split(".") if label)
+
+
 METRICS_PORT = 9153  # where tools expect the metrics of kube-dns
 MAX_METRICS_CONNECTIONS = 16
 SYNC_TIMEOUT_S = 2.0  # wait for the informers; after this, external names are resolved without them
-RETRY_S = 2.0  # after failing to bind, for example because another program listens on 0.0.0.0:53
+BIND_RETRY_DELAY_S = 2.0  # after failing to bind, for example because another program listens on 0.0.0.0:53
 UDP, TCP = socket.SOCK_DGRAM, socket.SOCK_STREAM
 
 Object = dict[str, Any]
@@ -54,18 +91,18 @@ class DnsActor(Actor):
         config, own = of_settings(setup.settings), node_of_settings(setup.settings)
         self._addresses = dns_addresses(config)
         networks = (*config.network.service_cidrs, *config.network.pod_cidrs)
-        self._records = Records(config.network.domain, self._addresses, networks)
+        self._records = ClusterRecords(config.network.domain, self._addresses, networks)
         self._answers = ClusterCache(self._records)
-        servers = NodeServers(config.dns, self._addresses, partial(node_dns, own.kubelet.resolv_conf))
-        self._forwarder = Forwarder(servers, upstream.ask)
+        servers = UpstreamServerProvider(config.dns, self._addresses, partial(node_dns, own.kubelet.resolv_conf))
+        self._forwarder = Forwarder(servers, upstream.query_upstream)
         self._questions = QueryHandler(self._answers, self._forwarder)
         self._udp: list[UdpServer] = []
         self._tcp: list[TcpServer] = []
         self._problems: dict[str, str] = {}  # bind errors by listener
         api = ApiClient.of_node(self.client, setup.directory, setup.node)
-        self._services = self._informer(api, "services", objects.of_service)
-        self._slices = self._informer(api, "endpointslices.discovery.k8s.io", objects.of_slice)
-        self._namespaces = self._informer(api, "namespaces", objects.of_namespace)
+        self._services = self._informer(api, "services", transforms.trim_service)
+        self._slices = self._informer(api, "endpointslices.discovery.k8s.io", transforms.trim_endpoint_slice)
+        self._namespaces = self._informer(api, "namespaces", transforms.trim_namespace)
         self._services.on_change(lambda key, old, new: self._answers.outdated(self._records.put_service(key, new)))
         self._slices.on_change(self._on_slice)
         self._namespaces.on_change(
@@ -77,7 +114,7 @@ class DnsActor(Actor):
     async def start(self) -> None:
         for informer in (self._services, self._slices, self._namespaces):
             self.spawn(informer.run(), f"informer {informer.name}")
-        self.spawn(self._mark_synced(), "the cluster's objects")
+        self.spawn(self._mark_synced(), "wait for informer sync")
         for address in self._addresses:
             for serve in (self._serve_udp, self._serve_tcp, self._serve_metrics):
                 self.spawn(serve(address), f"{serve.__name__} {address}")
@@ -163,9 +200,9 @@ class DnsActor(Actor):
                 return made
             except OSError as error:
                 if server not in self._problems:
-                    self.log.warning("could not bind port", server=server, error=str(error))
+                    self.log.warning("could not bind DNS server port; will retry", server=server, error=str(error))
                 self._problems[server] = str(error)
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(BIND_RETRY_DELAY_S)
 
 
 class DnsCollector(Collector):

@@ -10,13 +10,32 @@ from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 from kubus.actors.dns import wire
-from kubus.actors.dns.records import REVERSE, SERVER, Labels, LookupResult, Record, Records, address_of
-from kubus.actors.dns.wire import AAAA, ADDRESSES, ANY, CNAME, NAMES, NOERROR, NXDOMAIN, A, Addresses, Query
+from kubus.actors.dns.records import (
+    NAME_SERVER_HOSTNAME,
+    REVERSE_LOOKUP_ZONES,
+    ClusterRecords,
+    Labels,
+    LookupResult,
+    Record,
+    parse_reverse_name,
+)
+from kubus.actors.dns.wire import (
+    AAAA,
+    ADDRESS_FAMILY_BY_TYPE,
+    ANY,
+    CNAME,
+    NAME_RECORD_TYPES,
+    NOERROR,
+    NXDOMAIN,
+    A,
+    AddressResponse,
+    Query,
+)
 
 TTL_S = 0  # for all cluster records, so that clients do not cache the address of a deleted Pod
-MAX_CACHED = 20_000  # cached responses of about 400 bytes each; when full, the cache is cleared
+MAX_CACHED_RESPONSES = 20_000  # cached responses of about 400 bytes each; when full, the cache is cleared
 MAX_CNAME_CHAIN = 8  # CNAME chain length at which a loop is assumed
-LIBRARY = "kubus.actors.dns.slow_path"
+SLOW_PATH_MODULE = "kubus.actors.dns.slow_path"
 
 
 class UpstreamLookup(NamedTuple):
@@ -33,14 +52,14 @@ class SlowPathNotLoadedError(Exception):
 _library: Any = None  # set once fully imported; `sys.modules` also lists partly imported modules
 
 
-def load_library() -> Any:
+def load_slow_path() -> Any:
     """Import the dnspython-based slow path, which most clusters never need."""
     global _library
-    _library = importlib.import_module(LIBRARY)
+    _library = importlib.import_module(SLOW_PATH_MODULE)
     return _library
 
 
-def loaded_library() -> Any:
+def get_loaded_slow_path() -> Any:
     """Return the slow-path module. Raises SlowPathNotLoadedError if it is not loaded yet."""
     if _library is None:
         raise SlowPathNotLoadedError
@@ -48,12 +67,12 @@ def loaded_library() -> Any:
 
 
 class ClusterCache:
-    def __init__(self, records: Records, serial: int = 1) -> None:
+    def __init__(self, records: ClusterRecords, serial: int = 1) -> None:
         self._records = records
         self._serial = serial
         self._domain = tuple(records.domain.split("."))
-        self._server = wire.name(f"{SERVER}.{records.domain}")
-        self._cache: dict[bytes, bytes | Addresses] = {}
+        self._server = wire.encode_name(f"{NAME_SERVER_HOSTNAME}.{records.domain}")
+        self._cache: dict[bytes, bytes | AddressResponse] = {}
         self._by_source: dict[str, set[bytes]] = defaultdict(set)
         self._turn = 0
 
@@ -63,10 +82,10 @@ class ClusterCache:
     def known(self, message: bytes) -> bytes | None:
         """Return the cached response to a query, or None. Both exclude the message ID."""
         found = self._cache.get(message)
-        return self._rotate(found) if isinstance(found, Addresses) else found
+        return self._rotate(found) if isinstance(found, AddressResponse) else found
 
     def outdated(self, sources: Iterable[str]) -> None:
-        """Invalidate the cached responses that depend on these sources."""
+        """Invalidate the cached responses that depend on the given Services, Namespaces or IP addresses."""
         for source in sources:
             for message in self._by_source.pop(source, ()):
                 self._cache.pop(message, None)
@@ -76,8 +95,8 @@ class ClusterCache:
 
         Pass the raw query without its ID as `message` to cache the response.
         """
-        if query.klass != wire.IN:
-            return wire.bare(query, wire.REFUSED)
+        if query.klass != wire.CLASS_IN:
+            return wire.encode_empty_response(query, wire.REFUSED)
         sources: list[str] = []
         aliases: list[Record] = []
         name, zone = query.labels, len(self._domain)
@@ -89,10 +108,10 @@ class ClusterCache:
             if query.kind in (CNAME, ANY) or not found.records or found.records[0].kind != CNAME:
                 break
             if len(aliases) == MAX_CNAME_CHAIN:
-                return wire.bare(query, wire.SERVFAIL)
+                return wire.encode_empty_response(query, wire.SERVFAIL)
             aliases += found.records
             name = tuple(found.records[0].data.rstrip(".").lower().split("."))
-        if name[-2:] in REVERSE:
+        if name[-2:] in REVERSE_LOOKUP_ZONES:
             zone = 2
         made = self._build_response(query, found, aliases, zone)
         if message and query.is_usual:
@@ -100,43 +119,43 @@ class ClusterCache:
         return made if isinstance(made, bytes) else self._rotate(made)
 
     def _find(self, name: Labels, kind: int) -> tuple[LookupResult | None, str]:
-        """Return the records of a cluster name and their source. The records are None for an external name."""
+        """Return the DNS records of a name (None if external) and the key of the object that they come from."""
         below = len(name) - len(self._domain)
         if below >= 0 and name[below:] == self._domain:
             return self._records.of_name(name[:below], kind)
-        if name[-2:] in REVERSE and (address := address_of(name)):
+        if name[-2:] in REVERSE_LOOKUP_ZONES and (address := parse_reverse_name(name)):
             return self._records.of_address(address, kind), address
         return None, ""
 
     def _build_response(
         self, query: Query, found: LookupResult, aliases: Sequence[Record], zone: int
-    ) -> bytes | Addresses:
+    ) -> bytes | AddressResponse:
         rcode = NOERROR if found.exists else NXDOMAIN
         if aliases:
             named = (record._replace(name=aliases[-1].data) for record in found.records)
-            found = found._replace(records=(*chained(aliases), *named))
+            found = found._replace(records=(*link_cname_chain(aliases), *named))
         elif not found.records:
             return wire.negative_response(query, rcode, zone, self._server, self._serial, TTL_S)
         elif query.kind in (A, AAAA):
-            return wire.addresses(query, [record.data for record in found.records], TTL_S)
-        if all(record.kind in NAMES or record.kind in ADDRESSES for record in found.records):
-            return wire.records(query, rcode, found.records, found.additional, TTL_S)
-        return loaded_library().answer(query, found, TTL_S)
+            return wire.encode_address_response(query, [record.data for record in found.records], TTL_S)
+        if all(record.kind in NAME_RECORD_TYPES or record.kind in ADDRESS_FAMILY_BY_TYPE for record in found.records):
+            return wire.encode_record_response(query, rcode, found.records, found.additional, TTL_S)
+        return get_loaded_slow_path().answer(query, found, TTL_S)
 
-    def _remember(self, message: bytes, made: bytes | Addresses, sources: Iterable[str]) -> None:
-        if len(self._cache) >= MAX_CACHED:
+    def _remember(self, message: bytes, made: bytes | AddressResponse, sources: Iterable[str]) -> None:
+        if len(self._cache) >= MAX_CACHED_RESPONSES:
             self._cache.clear()
             self._by_source.clear()
         self._cache[message] = made
         for source in sources:
             self._by_source[source].add(message)
 
-    def _rotate(self, found: Addresses) -> bytes:
+    def _rotate(self, found: AddressResponse) -> bytes:
         self._turn += 1
         return found.turned(self._turn)
 
 
-def chained(aliases: Sequence[Record]) -> tuple[Record, ...]:
+def link_cname_chain(aliases: Sequence[Record]) -> tuple[Record, ...]:
     """Return a CNAME chain with each record's owner set to the previous record's target."""
     names = ["", *(alias.data for alias in aliases)]
     return tuple(alias._replace(name=name) for alias, name in zip(aliases, names, strict=False))

@@ -22,18 +22,20 @@ from kubus.actors.dns.wire import NXDOMAIN, Query
 from kubus.api.addresses import Address
 from kubus.runtime.fair_share import FairShare
 
-MAX_CACHED = 10_000  # cached responses; the oldest is evicted first
+MAX_CACHED_RESPONSES = 10_000  # cached responses; the oldest is evicted first
 MAX_IN_FLIGHT = 1_000  # concurrent upstream queries, one socket each; then the client with the most queries is refused
-ATTEMPT_S = 2.0  # timeout per server; the slowest names take this long to resolve
-DEADLINE_S = 4.5  # timeout across all servers; clients give up after 5 s
+PER_SERVER_TIMEOUT_S = 2.0  # timeout per server; the slowest names take this long to resolve
+TOTAL_QUERY_TIMEOUT_S = 4.5  # timeout across all servers; clients give up after 5 s
 MAX_KNOWN_TLDS = 2_000  # remembered top-level domains; about 1,500 exist
-ROUNDS = 2  # attempts per server, because a query may be lost
-SILENT_S = 10.0  # how long an unresponsive server is tried last
+ATTEMPTS_PER_SERVER = 2  # attempts per server, because a query may be lost
+UNRESPONSIVE_PENALTY_S = 10.0  # how long an unresponsive server is tried last
 
-Ask = Callable[[Address, bytes, bool, bool, float], Awaitable[Reply]]  # the signature of `upstream.ask`
+UpstreamQueryFunction = Callable[
+    [Address, bytes, bool, bool, float], Awaitable[Reply]
+]  # the signature of `upstream.query_upstream`
 
 
-class Servers(NamedTuple):
+class UpstreamServers(NamedTuple):
     """The upstream servers: `stubs` by stub domain and `others` by default. `searches` are the node's search
     domains.
     """
@@ -59,7 +61,12 @@ class _QueryKey(NamedTuple):
 class Forwarder:
     """A caching DNS forwarder. It calls `servers` for each query, because the node's configuration can change."""
 
-    def __init__(self, servers: Callable[[], Servers], ask: Ask, now: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self,
+        servers: Callable[[], UpstreamServers],
+        ask: UpstreamQueryFunction,
+        now: Callable[[], float] = time.monotonic,
+    ) -> None:
         self._servers, self._ask, self._now = servers, ask, now
         self._cache: dict[_QueryKey, tuple[float, Reply]] = {}  # (time received, response)
         self._asked: dict[_QueryKey, asyncio.Task[Reply]] = {}
@@ -73,7 +80,7 @@ class Forwarder:
 
     def kept(self, name: Labels, query: Query) -> tuple[Reply, int] | None:
         """Return the cached response for a name and its age in seconds, or None."""
-        asked = _asked(name, query)
+        asked = _query_key(name, query)
         came_at, reply = self._cache.get(asked, (0.0, None))
         if reply is None:
             return None
@@ -87,7 +94,7 @@ class Forwarder:
         """Return the response for a name and its age in seconds. It is an error response if no server replies."""
         if found := self.kept(name, query):
             return found
-        above = _below_search(name, self._servers().searches)
+        above = _ancestor_under_search_domain(name, self._servers().searches)
         if above and above[0] in self._known_tlds:
             reply, age_s = await self._lookup(above, query._replace(kind=wire.A), client)
             if reply.rcode == NXDOMAIN and reply.soa:
@@ -99,12 +106,12 @@ class Forwarder:
         """Return a cached or fetched response. Identical queries share one upstream query."""
         if found := self.kept(name, query):
             return found
-        asked = _asked(name, query)
+        asked = _query_key(name, query)
         task = self._asked.get(asked) or self._start(name, asked, client)
         if task is None:
-            return upstream_response.REFUSAL, 0
+            return upstream_response.REFUSED_REPLY, 0
         await asyncio.wait((task,))  # does not cancel the task, which other clients may be waiting for
-        return (upstream_response.REFUSAL if task.cancelled() else task.result()), 0
+        return (upstream_response.REFUSED_REPLY if task.cancelled() else task.result()), 0
 
     def _start(self, name: Labels, asked: _QueryKey, client: str) -> "asyncio.Task[Reply] | None":
         """Start an upstream query, or return None if the client has used its share of MAX_IN_FLIGHT.
@@ -128,24 +135,24 @@ class Forwarder:
         known = self._servers()
         servers = known.of(name)
         if not servers:
-            return upstream_response.REFUSAL
-        reply = await self._first_reply(servers, asked)
-        is_beyond = reply.rcode == wire.NOERROR and len(name) > 1 and not _is_below(name, known.searches)
+            return upstream_response.REFUSED_REPLY
+        reply = await self._query_servers_in_order(servers, asked)
+        is_beyond = reply.rcode == wire.NOERROR and len(name) > 1 and not _is_in_search_domain(name, known.searches)
         if is_beyond and len(self._known_tlds) < MAX_KNOWN_TLDS:
             self._known_tlds.add(name[-1])
         if reply.lifetime_s:
-            while len(self._cache) >= MAX_CACHED:
+            while len(self._cache) >= MAX_CACHED_RESPONSES:
                 del self._cache[next(iter(self._cache))]
             self._cache[asked] = self._now(), reply
         return reply
 
-    async def _first_reply(self, servers: Sequence[Address], asked: _QueryKey) -> Reply:
+    async def _query_servers_in_order(self, servers: Sequence[Address], asked: _QueryKey) -> Reply:
         """Query the servers in order, retrying unresponsive ones, until one succeeds or the deadline passes."""
-        deadline, failure = self._now() + DEADLINE_S, upstream_response.FAILURE
+        deadline, failure = self._now() + TOTAL_QUERY_TIMEOUT_S, upstream_response.SERVFAIL_REPLY
         waiting = sorted(servers, key=self._is_unresponsive)
-        for _ in range(ROUNDS):
+        for _ in range(ATTEMPTS_PER_SERVER):
             for server in list(waiting):
-                within_s = min(ATTEMPT_S, deadline - self._now())
+                within_s = min(PER_SERVER_TIMEOUT_S, deadline - self._now())
                 if within_s <= 0:
                     return failure
                 self.sent += 1
@@ -162,18 +169,20 @@ class Forwarder:
         return failure
 
     def _is_unresponsive(self, server: Address) -> bool:
-        return self._now() - self._unresponsive_at.get(server, -SILENT_S) < SILENT_S
+        return self._now() - self._unresponsive_at.get(server, -UNRESPONSIVE_PENALTY_S) < UNRESPONSIVE_PENALTY_S
 
 
-def _asked(name: Labels, query: Query) -> _QueryKey:
-    return _QueryKey(wire.question(name, query.kind), query.wants_dnssec, bool(query.flags & wire.CHECKING_DISABLED))
+def _query_key(name: Labels, query: Query) -> _QueryKey:
+    return _QueryKey(
+        wire.encode_question(name, query.kind), query.wants_dnssec, bool(query.flags & wire.CHECKING_DISABLED)
+    )
 
 
-def _is_below(name: Labels, searches: Sequence[Labels]) -> bool:
+def _is_in_search_domain(name: Labels, searches: Sequence[Labels]) -> bool:
     return any(name[-len(search) :] == search for search in searches)
 
 
-def _below_search(name: Labels, searches: Sequence[Labels]) -> Labels:
+def _ancestor_under_search_domain(name: Labels, searches: Sequence[Labels]) -> Labels:
     """Return the ancestor of a name that is directly below a search domain, or () if there is none."""
     for search in searches:
         start = len(name) - len(search) - 1

@@ -9,11 +9,11 @@ from kubus.actors.dns.cluster_cache import (
     ClusterCache,
     SlowPathNotLoadedError,
     UpstreamLookup,
-    load_library,
-    loaded_library,
+    get_loaded_slow_path,
+    load_slow_path,
 )
 from kubus.actors.dns.forwarder import Forwarder
-from kubus.actors.dns.wire import ID, MAX_UDP_BYTES, QUESTION, Query
+from kubus.actors.dns.wire import MAX_UDP_BYTES, MESSAGE_ID_BYTES, QUESTION_OFFSET, Query
 from kubus.runtime.offload import in_thread_if
 
 
@@ -26,11 +26,11 @@ class QueryHandler:
 
     def at_once(self, message: bytes) -> bytes | None:
         """Return the response to a UDP query, or None if it must be handled asynchronously."""
-        query = wire.read_query(message)
+        query = wire.parse_query(message)
         if query is None or not self.knows_cluster:
             return None
         try:
-            found = self._answers.answer(query, message[ID:])
+            found = self._answers.answer(query, message[MESSAGE_ID_BYTES:])
         except SlowPathNotLoadedError:
             return None
         if isinstance(found, bytes):
@@ -40,32 +40,34 @@ class QueryHandler:
 
     async def answer(self, message: bytes, by_tcp: bool = False, client: str = "") -> bytes | None:
         """Return the response to a query, or None if it must be ignored. `client` is the source address."""
-        if len(message) < QUESTION or message[ID] & 0x80:
+        if len(message) < QUESTION_OFFSET or message[MESSAGE_ID_BYTES] & 0x80:
             return None  # responding to a response could cause a loop
-        query: Query | bytes | None = wire.read_query(message)
+        query: Query | bytes | None = wire.parse_query(message)
         if query is None:
             query = await _call_slow_path("parse_unusual_query", message, size_bytes=len(message))
         if isinstance(query, bytes):
             return query
         if by_tcp:
-            query = query._replace(room=wire.TCP_BYTES)
+            query = query._replace(room=wire.MAX_TCP_BYTES)
         try:
             return await self._answer(query, client)
         except SlowPathNotLoadedError:
-            await _library()
+            await _import_slow_path()
             return await self._answer(query, client)
 
     async def _answer(self, query: Query, client: str) -> bytes:
         found = self._answers.answer(query)
         if isinstance(found, UpstreamLookup):
             return await self._forward(query, found, client)
-        return found if self.knows_cluster else wire.bare(query, wire.SERVFAIL)
+        return found if self.knows_cluster else wire.encode_empty_response(query, wire.SERVFAIL)
 
     async def _forward(self, query: Query, found: UpstreamLookup, client: str) -> bytes:
         if not found.aliases:
             reply, age_s = await self._forwarder.reply(found.name, query, client)
             return reply.to(query, age_s)
-        named = query._replace(question=wire.question(found.name, query.kind), room=wire.TCP_BYTES, has_edns=False)
+        named = query._replace(
+            question=wire.encode_question(found.name, query.kind), room=wire.MAX_TCP_BYTES, has_edns=False
+        )
         reply, age_s = await self._forwarder.reply(found.name, named, client)
         try:
             whole = reply.to(named, age_s)
@@ -73,17 +75,17 @@ class QueryHandler:
                 "external_name_response", query, found.aliases, OWN_TTL_S, whole, size_bytes=len(whole)
             )
         except ValueError:
-            return wire.bare(query, wire.SERVFAIL)
+            return wire.encode_empty_response(query, wire.SERVFAIL)
 
 
-async def _library() -> Any:
+async def _import_slow_path() -> Any:
     """Return the slow-path module, importing it in a thread because that takes 0.1 s."""
     try:
-        return loaded_library()
+        return get_loaded_slow_path()
     except SlowPathNotLoadedError:
-        return await asyncio.to_thread(load_library)
+        return await asyncio.to_thread(load_slow_path)
 
 
 async def _call_slow_path(name: str, *args: Any, size_bytes: int) -> Any:
     """Call a slow-path function, in a thread if the message is larger than a UDP message can be."""
-    return await in_thread_if(size_bytes > MAX_UDP_BYTES, getattr(await _library(), name), *args)
+    return await in_thread_if(size_bytes > MAX_UDP_BYTES, getattr(await _import_slow_path(), name), *args)

@@ -10,13 +10,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from kubus.actors.dns.wire import AAAA, ANY, CNAME, NS, PTR, SOA, SRV, TXT, A, is_name
+from kubus.actors.dns.wire import AAAA, ANY, CNAME, NS, PTR, SOA, SRV, TXT, A, is_valid_name
 
 SCHEMA_VERSION = "1.1.0"
-SERVER = "kube-dns.kube-system.svc"  # the zone's name server, relative to the cluster domain
+NAME_SERVER_HOSTNAME = "kube-dns.kube-system.svc"  # the zone's name server, relative to the cluster domain
 PRIORITY, WEIGHT = 0, 100  # the same for all SRV records
 MAX_RECORDS = 4_096  # more would not fit into a response, even over TCP
-REVERSE: dict[tuple[str, ...], int] = {
+REVERSE_LOOKUP_ZONES: dict[tuple[str, ...], int] = {
     ("in-addr", "arpa"): 4,
     ("ip6", "arpa"): 32,
 }  # number of labels in a complete address
@@ -46,11 +46,11 @@ class Endpoint(NamedTuple):
     address: str
 
 
-NOTHING = LookupResult(exists=False)
+NAME_NOT_FOUND = LookupResult(exists=False)
 
 
-class Records:
-    """The cluster's DNS data. Each `put_` method returns the sources that changed."""
+class ClusterRecords:
+    """The cluster's DNS data. Each `put_` method returns the keys under which cached responses must be invalidated."""
 
     def __init__(self, domain: str, own: Sequence[str], networks: Iterable[str] = ()) -> None:
         """`own` holds the DNS server's addresses, and `networks` the Pod and Service CIDRs."""
@@ -105,38 +105,40 @@ class Records:
     # -- names ------------------------------------------------------------------------------------------------------
 
     def of_name(self, labels: Labels, kind: int) -> tuple[LookupResult, str]:
-        """Look up a name, given without the cluster domain, and return the result and its source."""
+        """Look up a name, given without the cluster domain. Return the result and its cache invalidation key."""
         match labels:
             case ():
-                return self._of_domain(kind), ""
+                return self._lookup_zone_apex(kind), ""
             case ("dns-version",):
                 return _filter_by_type(kind, Record(TXT, f'"{SCHEMA_VERSION}"')), ""
             case ("svc" | "pod",):
                 return LookupResult(), ""
             case (namespace, "svc" | "pod"):
-                return (LookupResult() if namespace in self._namespaces else NOTHING), namespace
+                return (LookupResult() if namespace in self._namespaces else NAME_NOT_FOUND), namespace
             case (address, namespace, "pod"):
-                return (_of_pod(address, kind) if namespace in self._namespaces else NOTHING), namespace
+                return (_lookup_pod_name(address, kind) if namespace in self._namespaces else NAME_NOT_FOUND), namespace
             case (*below, service, namespace, "svc"):
                 key = f"{namespace}/{service}"
-                return self._of_service(key, tuple(below), kind), key
-        return NOTHING, ""
+                return self._lookup_service(key, tuple(below), kind), key
+        return NAME_NOT_FOUND, ""
 
-    def _of_domain(self, kind: int) -> LookupResult:
-        server = f"{SERVER}.{self.domain}."
+    def _lookup_zone_apex(self, kind: int) -> LookupResult:
+        server = f"{NAME_SERVER_HOSTNAME}.{self.domain}."
         soa = Record(SOA, f"{server} hostmaster.{self.domain}. 1 7200 1800 86400 0")
         found = _filter_by_type(kind, Record(NS, server), soa)
-        return found._replace(additional=tuple(_address(each, server) for each in self._own) if kind == NS else ())
+        return found._replace(
+            additional=tuple(_address_record(each, server) for each in self._own) if kind == NS else ()
+        )
 
-    def _of_service(self, key: str, below: Labels, kind: int) -> LookupResult:
+    def _lookup_service(self, key: str, below: Labels, kind: int) -> LookupResult:
         service = self._services.get(key)
         if service is None:
-            return NOTHING
+            return NAME_NOT_FOUND
         spec = service["spec"]
         if spec.get("type") == "ExternalName":
             elsewhere = f"{spec['externalName'].rstrip('.')}."
-            is_none = below or not is_name(elsewhere)  # the API accepts labels that are invalid in DNS
-            return NOTHING if is_none else LookupResult(records=(Record(CNAME, elsewhere),))
+            is_none = below or not is_valid_name(elsewhere)  # the API accepts labels that are invalid in DNS
+            return NAME_NOT_FOUND if is_none else LookupResult(records=(Record(CNAME, elsewhere),))
         name = f"{key.partition('/')[2]}.{key.partition('/')[0]}.svc.{self.domain}."
         match below:
             case ():
@@ -145,28 +147,28 @@ class Records:
                 return _srv_result(kind, *self._ports(key, service, name, protocol[1:], port[1:]))
             case (protocol,) if protocol[:1] == "_":
                 records, _ = self._ports(key, service, name, protocol[1:])
-                return LookupResult() if records else NOTHING
+                return LookupResult() if records else NAME_NOT_FOUND
             case (hostname,):
                 found = [each.address for each in self._endpoints(key) if each.hostname == hostname]
-                return _of_addresses(found, kind) if found else NOTHING
-        return NOTHING
+                return _address_lookup_result(found, kind) if found else NAME_NOT_FOUND
+        return NAME_NOT_FOUND
 
     def _service_name_records(self, key: str, service: Object, name: str, kind: int) -> LookupResult:
         """Return the records of a Service's own name. A headless Service without endpoints has no name."""
         found = cluster_ips(service) or [each.address for each in self._endpoints(key)]
         if not found:
-            return NOTHING
+            return NAME_NOT_FOUND
         if kind == SRV:
             records, additional = self._ports(key, service, name)
             return LookupResult(True, tuple(records), tuple(additional))
-        return _of_addresses(found, kind)
+        return _address_lookup_result(found, kind)
 
     def _ports(
         self, key: str, service: Object, name: str, protocol: str = "", port: str = ""
     ) -> tuple[list[Record], list[Record]]:
         """Return the SRV records of the matching ports and the addresses of their targets. Empty filters match all."""
 
-        def wanted(ports: Iterable[Object]) -> list[int]:
+        def matching_port_numbers(ports: Iterable[Object]) -> list[int]:
             return [
                 each["port"]
                 for each in ports
@@ -175,17 +177,17 @@ class Records:
             ]
 
         if ips := cluster_ips(service):
-            numbers = wanted(service["spec"].get("ports") or ())
+            numbers = matching_port_numbers(service["spec"].get("ports") or ())
             records = [Record(SRV, f"{PRIORITY} {WEIGHT} {number} {name}") for number in numbers]
-            return records, [_address(ip, name) for ip in ips] if records else []
+            return records, [_address_record(ip, name) for ip in ips] if records else []
         found: dict[Record, None] = {}  # endpoints that share a hostname are one target
         targets: dict[Record, None] = {}
         for endpoint_slice in self._slices.get(key, {}).values():
-            numbers = wanted(endpoint_slice["ports"])[: MAX_RECORDS + 1]
+            numbers = matching_port_numbers(endpoint_slice["ports"])[: MAX_RECORDS + 1]
             for endpoint in self._ready(endpoint_slice, key) if numbers else ():
                 target = f"{endpoint.hostname}.{name}"
                 found |= dict.fromkeys(Record(SRV, f"{PRIORITY} {WEIGHT} {number} {target}") for number in numbers)
-                targets[_address(endpoint.address, target)] = None
+                targets[_address_record(endpoint.address, target)] = None
                 if len(found) > MAX_RECORDS:
                     return list(found), []
         return list(found), list(targets)
@@ -217,7 +219,7 @@ class Records:
                 names += [f"{each.hostname}.{name}" for each in self._endpoints(key) if each.address == address]
         if names:
             return _filter_by_type(kind, *(Record(PTR, each) for each in names))
-        return NOTHING if any(ipaddress.ip_address(address) in network for network in self._networks) else None
+        return NAME_NOT_FOUND if any(ipaddress.ip_address(address) in network for network in self._networks) else None
 
 
 def cluster_ips(service: Object) -> list[str]:
@@ -227,18 +229,18 @@ def cluster_ips(service: Object) -> list[str]:
     return [ip for ip in found if ip and ip != "None"]
 
 
-def address_of(labels: Labels) -> str | None:
+def parse_reverse_name(labels: Labels) -> str | None:
     """Return the IP address in a reverse-lookup name, or None if the name is not a complete address."""
-    if REVERSE.get(labels[-2:]) != len(labels) - 2:
+    if REVERSE_LOOKUP_ZONES.get(labels[-2:]) != len(labels) - 2:
         return None
     digits = labels[-3::-1]
     text = ".".join(digits)
     if labels[-2] == "ip6":
         text = ":".join("".join(digits[start : start + 4]) for start in range(0, 32, 4))
-    return _read_address(text)
+    return _parse_ip_address(text)
 
 
-def _read_address(text: str) -> str | None:
+def _parse_ip_address(text: str) -> str | None:
     """Return an IP address in canonical form, or None if it is invalid or has a scope ID."""
     try:
         return str(ipaddress.ip_address(text)) if "%" not in text else None
@@ -246,20 +248,20 @@ def _read_address(text: str) -> str | None:
         return None
 
 
-def _of_pod(label: str, kind: int) -> LookupResult:
+def _lookup_pod_name(label: str, kind: int) -> LookupResult:
     """Return the record for a Pod name, which is an IP address with dashes in place of dots or colons."""
-    address = _read_address(label.replace("-", ".")) or _read_address(label.replace("-", ":"))
-    return _of_addresses([address], kind) if address else NOTHING
+    address = _parse_ip_address(label.replace("-", ".")) or _parse_ip_address(label.replace("-", ":"))
+    return _address_lookup_result([address], kind) if address else NAME_NOT_FOUND
 
 
-def _of_addresses(found: Iterable[str], kind: int) -> LookupResult:
+def _address_lookup_result(found: Iterable[str], kind: int) -> LookupResult:
     """Return the address records of the queried type. ANY gets those of the first address's family."""
-    records = [_address(each) for each in found]
+    records = [_address_record(each) for each in found]
     wanted = records[0].kind if kind == ANY and records else kind
     return LookupResult(records=tuple(record for record in records if record.kind == wanted))
 
 
-def _address(address: str, name: str = "") -> Record:
+def _address_record(address: str, name: str = "") -> Record:
     return Record(AAAA if ":" in address else A, address, name)
 
 
@@ -270,5 +272,5 @@ def _filter_by_type(kind: int, *records: Record) -> LookupResult:
 def _srv_result(kind: int, records: list[Record], additional: list[Record]) -> LookupResult:
     """Return the lookup result for an SRV name, which does not exist if it has no records."""
     if not records:
-        return NOTHING
+        return NAME_NOT_FOUND
     return LookupResult(records=tuple(records), additional=tuple(additional)) if kind in (SRV, ANY) else LookupResult()

@@ -19,19 +19,19 @@ import dns.rrset
 
 from kubus.actors.dns import wire
 from kubus.actors.dns.records import LookupResult, Record
-from kubus.actors.dns.wire import ID, Query
+from kubus.actors.dns.wire import MESSAGE_ID_BYTES, Query
 
-_NO_ID = b"\0\0"
-_HEAD = wire.QUESTION - ID  # header size without the ID
+_ZERO_MESSAGE_ID = b"\0\0"
+_HEADER_BYTES_WITHOUT_ID = wire.QUESTION_OFFSET - MESSAGE_ID_BYTES  # header size without the ID
 
 
 def answer(query: Query, found: LookupResult, ttl_s: int) -> bytes:
     """Encode a response with the cluster's own records."""
-    response = _response(query)
+    response = _empty_response(query)
     response.flags |= dns.flags.AA
     response.set_rcode(dns.rcode.NOERROR if found.exists else dns.rcode.NXDOMAIN)
-    _put(response, response.answer, found.records, ttl_s)
-    _put(response, response.additional, found.additional, ttl_s)
+    _add_records(response, response.answer, found.records, ttl_s)
+    _add_records(response, response.additional, found.additional, ttl_s)
     return _encode(response, query)
 
 
@@ -41,11 +41,11 @@ def external_name_response(query: Query, aliases: Sequence[Record], ttl_s: int, 
     Raises ValueError if the upstream response is malformed.
     """
     try:
-        other = dns.message.from_wire(_NO_ID + elsewhere)
+        other = dns.message.from_wire(_ZERO_MESSAGE_ID + elsewhere)
     except dns.exception.DNSException as error:
         raise ValueError(f"malformed upstream response: {error}") from error
-    response = _response(query)
-    _put(response, response.answer, aliases, ttl_s)
+    response = _empty_response(query)
+    _add_records(response, response.answer, aliases, ttl_s)
     response.set_rcode(other.rcode())
     response.answer += other.answer
     response.authority += other.authority
@@ -57,7 +57,7 @@ def parse_unusual_query(message: bytes) -> Query | bytes:
 
     `message` must have a complete header and must not be a response.
     """
-    flags = int.from_bytes(message[ID : ID + 2], "big")
+    flags = int.from_bytes(message[MESSAGE_ID_BYTES : MESSAGE_ID_BYTES + 2], "big")
     if flags & wire.OPCODE:
         return _error_response(flags, wire.NOTIMP)
     try:
@@ -69,21 +69,21 @@ def parse_unusual_query(message: bytes) -> Query | bytes:
     if query.edns > 0:
         response = dns.message.make_response(query, our_payload=wire.MAX_UDP_BYTES)
         response.set_rcode(dns.rcode.BADVERS)
-        return response.to_wire()[ID:]
+        return response.to_wire()[MESSAGE_ID_BYTES:]
     asked = query.question[0]
     plain = dns.message.make_query(
         asked.name, asked.rdtype, asked.rdclass, use_edns=max(query.edns, -1), payload=query.payload,
         want_dnssec=bool(query.ednsflags & dns.flags.DO), flags=query.flags,
     )  # fmt: skip
-    return wire.read_query(plain.to_wire()) or _error_response(flags, wire.FORMERR)
+    return wire.parse_query(plain.to_wire()) or _error_response(flags, wire.FORMERR)
 
 
 def _error_response(flags: int, rcode: int) -> bytes:
     kept = flags & (wire.OPCODE | wire.RECURSION_DESIRED)
-    return (wire.RESPONSE | kept | rcode).to_bytes(2, "big") + bytes(_HEAD - 2)
+    return (wire.RESPONSE | kept | rcode).to_bytes(2, "big") + bytes(_HEADER_BYTES_WITHOUT_ID - 2)
 
 
-def _response(query: Query) -> dns.message.Message:
+def _empty_response(query: Query) -> dns.message.Message:
     response = dns.message.QueryMessage(id=0)
     response.flags = dns.flags.QR | dns.flags.RA | (query.flags & (dns.flags.RD | dns.flags.CD))
     asked, _ = dns.name.from_wire(query.question, 0)
@@ -94,7 +94,9 @@ def _response(query: Query) -> dns.message.Message:
     return response
 
 
-def _put(response: dns.message.Message, section: list[dns.rrset.RRset], records: Sequence[Record], ttl_s: int) -> None:
+def _add_records(
+    response: dns.message.Message, section: list[dns.rrset.RRset], records: Sequence[Record], ttl_s: int
+) -> None:
     for record in records:
         owner = dns.name.from_text(record.name) if record.name else response.question[0].name
         data = dns.rdata.from_text(dns.rdataclass.IN, dns.rdatatype.RdataType.make(record.kind), record.data)
@@ -103,4 +105,4 @@ def _put(response: dns.message.Message, section: list[dns.rrset.RRset], records:
 
 def _encode(response: dns.message.Message, query: Query) -> bytes:
     """Encode a response, truncating it and setting TC if it exceeds the client's size limit."""
-    return response.to_wire(max_size=query.room, prefer_truncation=True)[ID:]
+    return response.to_wire(max_size=query.room, prefer_truncation=True)[MESSAGE_ID_BYTES:]

@@ -12,16 +12,18 @@ from typing import Any
 
 from kubus.actors.dns.cluster_cache import ClusterCache
 from kubus.actors.dns.query_handler import QueryHandler
-from kubus.actors.dns.wire import ID, MAX_UDP_BYTES
+from kubus.actors.dns.wire import MAX_UDP_BYTES, MESSAGE_ID_BYTES
 from kubus.api.machine.network import IP_FREEBIND, IPV6_FREEBIND
 from kubus.runtime.fair_share import ConnectionLimit, FairShare, source_of
 from kubus.runtime.sending import send
 
 MAX_READS_PER_ITERATION = 64  # UDP queries per event-loop iteration
-BUFFER_BYTES = 1 << 20  # receive buffer for a few thousand queries
-MAX_PENDING = 2_000  # pending UDP queries; then the oldest query of the client with the most queries is dropped
+UDP_RECEIVE_BUFFER_BYTES = 1 << 20  # receive buffer for a few thousand queries
+MAX_PENDING_UDP_QUERIES = (
+    2_000  # pending UDP queries; then the oldest query of the client with the most queries is dropped
+)
 MAX_CONNECTIONS = 256  # then the client with the most connections loses the one that has been idle longest
-IDLE_S = 10.0  # idle timeout of a TCP connection (RFC 7766)
+TCP_IDLE_TIMEOUT_S = 10.0  # idle timeout of a TCP connection (RFC 7766)
 BACKLOG = 128
 
 Spawn = Callable[[Coroutine[Any, Any, Any], str], asyncio.Task[Any]]
@@ -49,9 +51,9 @@ def bind_socket(address: str, port: int, kind: socket.SocketKind) -> socket.sock
 
 class UdpServer:
     def __init__(self, own: socket.socket, answers: ClusterCache, questions: QueryHandler, spawn: Spawn) -> None:
-        own.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
+        own.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, UDP_RECEIVE_BUFFER_BYTES)
         self._socket, self._answers, self._questions, self._spawn = own, answers, questions, spawn
-        self._pending: FairShare[asyncio.Task[Any]] = FairShare(MAX_PENDING)
+        self._pending: FairShare[asyncio.Task[Any]] = FairShare(MAX_PENDING_UDP_QUERIES)
         self.questions = self.unheard = 0
 
     def open(self) -> None:
@@ -69,27 +71,27 @@ class UdpServer:
             except OSError:
                 return  # no query is waiting, or an earlier send was refused
             self.questions += 1
-            answer = known(message[ID:]) or self._questions.at_once(message)
+            answer = known(message[MESSAGE_ID_BYTES:]) or self._questions.at_once(message)
             if answer is not None:
                 self._send(message, answer, client)
             else:
-                self._defer(message, client)
+                self._start_async_query(message, client)
 
-    def _defer(self, message: bytes, client: Any) -> None:
-        task = self._spawn(self._answer_later(message, client), "DNS query")
+    def _start_async_query(self, message: bytes, client: Any) -> None:
+        task = self._spawn(self._answer_async(message, client), "DNS query")
         task.add_done_callback(self._pending.discard)
         evicted = self._pending.add(client[0], task)
         if evicted is not None and evicted.cancel():
             self.unheard += 1
 
-    async def _answer_later(self, message: bytes, client: Any) -> None:
+    async def _answer_async(self, message: bytes, client: Any) -> None:
         answer = await self._questions.answer(message, client=client[0])
         if answer is not None:
             self._send(message, answer, client)
 
     def _send(self, message: bytes, answer: bytes, client: Any) -> None:
         with contextlib.suppress(OSError):  # full buffer or no route; the client retries
-            self._socket.sendto(message[:ID] + answer, client)
+            self._socket.sendto(message[:MESSAGE_ID_BYTES] + answer, client)
 
 
 class TcpServer:
@@ -116,13 +118,15 @@ class TcpServer:
     async def _answer_queries(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         client = source_of(writer)
         while True:
-            async with asyncio.timeout(IDLE_S):
+            async with asyncio.timeout(TCP_IDLE_TIMEOUT_S):
                 message = await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
             self.questions += 1
             self._connections.touch(writer)
             answer = await self._questions.answer(message, by_tcp=True, client=client)
             if answer is None:
                 return
-            async with asyncio.timeout(IDLE_S):
-                await send(writer, (len(answer) + ID).to_bytes(2, "big") + message[:ID] + answer)
+            async with asyncio.timeout(TCP_IDLE_TIMEOUT_S):
+                await send(
+                    writer, (len(answer) + MESSAGE_ID_BYTES).to_bytes(2, "big") + message[:MESSAGE_ID_BYTES] + answer
+                )
             await asyncio.sleep(0)  # pipelined queries are already buffered, so nothing above yields to other clients

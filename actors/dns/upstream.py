@@ -9,59 +9,61 @@ import socket
 import struct
 
 from kubus.actors.dns import wire
-from kubus.actors.dns.upstream_response import MalformedReplyError, Reply, read_reply
+from kubus.actors.dns.upstream_response import MalformedReplyError, Reply, parse_reply
 from kubus.api.addresses import Address
 from kubus.runtime.sending import write
 
-_HEAD = struct.Struct("!HHHHHH")
-_MOST_BYTES = 65_535
+_HEADER_STRUCT = struct.Struct("!HHHHHH")
+_MAX_MESSAGE_BYTES = 65_535
 
 
 class NoReplyError(Exception):
     """An upstream server did not send a valid response."""
 
 
-async def ask(server: Address, question: bytes, wants_dnssec: bool, is_unchecked: bool, within_s: float) -> Reply:
+async def query_upstream(
+    server: Address, question: bytes, wants_dnssec: bool, is_unchecked: bool, within_s: float
+) -> Reply:
     """Send a lower-case question to a server and return its response. Raises NoReplyError."""
     flags = wire.RECURSION_DESIRED | (wire.CHECKING_DISABLED if is_unchecked else 0)
     number = secrets.randbits(16)
     edns = b"\0" + struct.pack("!HHIH", wire.OPT, wire.MAX_UDP_BYTES, wire.DNSSEC_OK if wants_dnssec else 0, 0)
-    request = _HEAD.pack(number, flags, 1, 0, 0, 1) + question + edns
+    request = _HEADER_STRUCT.pack(number, flags, 1, 0, 0, 1) + question + edns
     try:
         async with asyncio.timeout(within_s):
-            reply = await _by_udp(server, request, question)
+            reply = await _query_over_udp(server, request, question)
             if reply.rcode == wire.FORMERR:  # the server may not support EDNS
-                request = _HEAD.pack(number, flags, 1, 0, 0, 0) + question
-                reply = await _by_udp(server, request, question)
-            return await _by_tcp(server, request, question) if reply.flags & wire.TRUNCATED else reply
+                request = _HEADER_STRUCT.pack(number, flags, 1, 0, 0, 0) + question
+                reply = await _query_over_udp(server, request, question)
+            return await _query_over_tcp(server, request, question) if reply.flags & wire.TRUNCATED else reply
     except TimeoutError as error:
         raise NoReplyError(f"{server} does not answer") from error
     except (OSError, EOFError, MalformedReplyError) as error:
         raise NoReplyError(f"{server}: {error}") from error
 
 
-async def _by_udp(server: Address, request: bytes, question: bytes) -> Reply:
+async def _query_over_udp(server: Address, request: bytes, question: bytes) -> Reply:
     loop = asyncio.get_running_loop()
     ((family, *_, place),) = socket.getaddrinfo(*server, type=socket.SOCK_DGRAM, flags=socket.AI_NUMERICHOST)
     with socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as own:
         own.connect(place)  # includes the scope ID of an address such as fe80::1%eth0
         own.send(request)
         while True:
-            message = await loop.sock_recv(own, _MOST_BYTES)
-            if message[: wire.ID] == request[: wire.ID]:
+            message = await loop.sock_recv(own, _MAX_MESSAGE_BYTES)
+            if message[: wire.MESSAGE_ID_BYTES] == request[: wire.MESSAGE_ID_BYTES]:
                 try:
-                    return read_reply(message, question)
+                    return parse_reply(message, question)
                 except MalformedReplyError:
                     continue  # forged or late; the real response may still arrive
 
 
-async def _by_tcp(server: Address, request: bytes, question: bytes) -> Reply:
+async def _query_over_tcp(server: Address, request: bytes, question: bytes) -> Reply:
     reader, writer = await asyncio.open_connection(*server)
     try:
         write(writer, len(request).to_bytes(2, "big") + request)
         message = await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
     finally:
         writer.close()
-    if message[: wire.ID] != request[: wire.ID]:
-        raise MalformedReplyError("response has the wrong message ID")
-    return read_reply(message, question)
+    if message[: wire.MESSAGE_ID_BYTES] != request[: wire.MESSAGE_ID_BYTES]:
+        raise MalformedReplyError("DNS response has the wrong message ID")
+    return parse_reply(message, question)

@@ -8,16 +8,26 @@ import struct
 from typing import NamedTuple
 
 from kubus.actors.dns import wire
-from kubus.actors.dns.wire import ID, NOERROR, NXDOMAIN, OPT, QUESTION, RCODE, SOA, TRUNCATED, Query
+from kubus.actors.dns.wire import (
+    MESSAGE_ID_BYTES,
+    NOERROR,
+    NXDOMAIN,
+    OPT,
+    QUESTION_OFFSET,
+    RCODE,
+    SOA,
+    TRUNCATED,
+    Query,
+)
 
-LONGEST_S = 86_400  # maximum cache time, whatever the TTL
-LONGEST_DENIAL_S = 3600  # maximum cache time of a negative response (RFC 2308, 5)
-FAILURE_S = 1  # cache time of a server failure, to avoid a retry storm (RFC 9520)
+MAX_CACHE_TTL_S = 86_400  # maximum cache time, whatever the TTL
+MAX_NEGATIVE_CACHE_TTL_S = 3600  # maximum cache time of a negative response (RFC 2308, 5)
+SERVFAIL_CACHE_TTL_S = 1  # cache time of a server failure, to avoid a retry storm (RFC 9520)
 
-_COUNTS = struct.Struct("!HHHHH")
-_RECORD = struct.Struct("!HHIH")
-_POINTER = 0xC0
-_MOST_POINTERS = 16  # compression pointers per name; more indicate a loop
+_FLAGS_AND_COUNTS_STRUCT = struct.Struct("!HHHHH")
+_RECORD_HEADER_STRUCT = struct.Struct("!HHIH")
+_COMPRESSION_POINTER_FLAG = 0xC0
+_MAX_COMPRESSION_POINTERS = 16  # compression pointers per name; more indicate a loop
 
 
 class MalformedReplyError(ValueError):
@@ -44,17 +54,19 @@ class Reply(NamedTuple):
         return self.flags & RCODE
 
     def to(self, query: Query, age_s: int = 0) -> bytes:
-        """Encode this as the response to a query, without the ID and truncated to the client's size limit."""
+        """Encode this upstream reply as the response to `query`, without the ID and within the client's size limit."""
         answers, authorities, additional = self.counts
-        records, after = self._aged(age_s), wire.edns(query)
-        room = query.room - QUESTION - len(query.question) - len(after)
+        records, after = self._records_with_reduced_ttls(age_s), wire.encode_opt_record(query)
+        room = query.room - QUESTION_OFFSET - len(query.question) - len(after)
         if len(records) <= room:
-            return wire.head(query, self.rcode, answers, authorities, additional) + records + after
+            return (
+                wire.encode_header_and_question(query, self.rcode, answers, authorities, additional) + records + after
+            )
         ends = [end for end in self.answers_end if end <= room]
         kept = records[: ends[-1]] if ends else b""
-        return wire.head(query, self.rcode, len(ends), flags=TRUNCATED) + kept + after
+        return wire.encode_header_and_question(query, self.rcode, len(ends), flags=TRUNCATED) + kept + after
 
-    def _aged(self, age_s: int) -> bytes:
+    def _records_with_reduced_ttls(self, age_s: int) -> bytes:
         if not age_s:
             return self.records
         aged = bytearray(self.records)
@@ -68,34 +80,36 @@ class Reply(NamedTuple):
         return Reply(self.flags, (0, 1, 0), self.soa, (_end_of_name(self.soa, 0) + 4,), (), self.lifetime_s, self.soa)
 
 
-FAILURE = Reply(wire.SERVFAIL, (0, 0, 0), lifetime_s=FAILURE_S)
-REFUSAL = Reply(wire.REFUSED, (0, 0, 0))
+SERVFAIL_REPLY = Reply(wire.SERVFAIL, (0, 0, 0), lifetime_s=SERVFAIL_CACHE_TTL_S)
+REFUSED_REPLY = Reply(wire.REFUSED, (0, 0, 0))
 
 
-def read_reply(message: bytes, question: bytes) -> Reply:
+def parse_reply(message: bytes, question: bytes) -> Reply:
     """Parse the response to a lower-case question. Raises MalformedReplyError."""
     try:
-        flags, questions, answers, authorities, additional = _COUNTS.unpack_from(message, ID)
-        start = QUESTION + len(question)
+        flags, questions, answers, authorities, additional = _FLAGS_AND_COUNTS_STRUCT.unpack_from(
+            message, MESSAGE_ID_BYTES
+        )
+        start = QUESTION_OFFSET + len(question)
         if not flags & wire.RESPONSE or questions > 1:
             raise MalformedReplyError("not a response")
         if questions == 0 and flags & RCODE not in (NOERROR, NXDOMAIN):
-            return Reply(flags, (0, 0, 0), lifetime_s=FAILURE_S)
-        if message[QUESTION : start - 4].lower() + message[start - 4 : start] != question:
-            raise MalformedReplyError("response to a different question")
-        return _Reader(message, start).read(flags, answers, authorities, additional)
+            return Reply(flags, (0, 0, 0), lifetime_s=SERVFAIL_CACHE_TTL_S)
+        if message[QUESTION_OFFSET : start - 4].lower() + message[start - 4 : start] != question:
+            raise MalformedReplyError("the DNS response does not match the query")
+        return _RecordParser(message, start).read(flags, answers, authorities, additional)
     except (IndexError, struct.error) as error:
         raise MalformedReplyError("truncated response") from error
 
 
-class _Reader:
+class _RecordParser:
     """A parser for the records of one message."""
 
     def __init__(self, message: bytes, start: int) -> None:
         self._message = message
         self._start = self._position = start
         self._times_at: list[int] = []
-        self._least_s = LONGEST_S
+        self._least_s = MAX_CACHE_TTL_S
 
     def read(self, flags: int, answers: int, authorities: int, additional: int) -> Reply:
         ends = []
@@ -108,7 +122,7 @@ class _Reader:
             start, kind, ttl_s = self._record()
             if kind == SOA:
                 minimum_s = int.from_bytes(self._message[self._position - 4 : self._position], "big")
-                soa, denial_s = self._expand_soa(start), min(ttl_s, minimum_s, LONGEST_DENIAL_S)
+                soa, denial_s = self._expand_soa(start), min(ttl_s, minimum_s, MAX_NEGATIVE_CACHE_TTL_S)
         end, kept = self._position, 0
         for _ in range(additional):
             _, kind, _ = self._record()
@@ -118,7 +132,7 @@ class _Reader:
             end, kept = self._position, kept + 1
         lifetime_s = min(answer_s, denial_s) if soa or not answers else self._least_s
         if flags & RCODE not in (NOERROR, NXDOMAIN):
-            lifetime_s = FAILURE_S
+            lifetime_s = SERVFAIL_CACHE_TTL_S
         records = self._message[self._start : end]
         return Reply(flags, (answers, authorities, kept), records, tuple(self._times_at), tuple(ends), lifetime_s, soa)
 
@@ -126,8 +140,8 @@ class _Reader:
         """Advance past the next record and return its offset, type and TTL."""
         start = self._position
         place = _end_of_name(self._message, start)
-        kind, _, ttl_s, length = _RECORD.unpack_from(self._message, place)
-        self._position = place + _RECORD.size + length
+        kind, _, ttl_s, length = _RECORD_HEADER_STRUCT.unpack_from(self._message, place)
+        self._position = place + _RECORD_HEADER_STRUCT.size + length
         if self._position > len(self._message):
             raise MalformedReplyError("truncated response")
         self._times_at.append(place + 4 - self._start)
@@ -138,18 +152,18 @@ class _Reader:
     def _expand_soa(self, start: int) -> bytes:
         """Return an SOA record with its names decompressed."""
         place = _end_of_name(self._message, start)
-        data = place + _RECORD.size
+        data = place + _RECORD_HEADER_STRUCT.size
         middle = _end_of_name(self._message, data)
         times = _end_of_name(self._message, middle)
         names = _expand_name(self._message, data) + _expand_name(self._message, middle)
         written = names + self._message[times : self._position]
-        fixed = self._message[place : place + _RECORD.size - 2]
+        fixed = self._message[place : place + _RECORD_HEADER_STRUCT.size - 2]
         return _expand_name(self._message, start) + fixed + len(written).to_bytes(2, "big") + written
 
 
 def _end_of_name(message: bytes, position: int) -> int:
     while length := message[position]:
-        if length >= _POINTER:
+        if length >= _COMPRESSION_POINTER_FLAG:
             return position + 2
         position += 1 + length
     return position + 1
@@ -158,12 +172,12 @@ def _end_of_name(message: bytes, position: int) -> int:
 def _expand_name(message: bytes, position: int) -> bytes:
     written, pointers = b"", 0
     while length := message[position]:
-        if length >= _POINTER:
+        if length >= _COMPRESSION_POINTER_FLAG:
             position = int.from_bytes(message[position : position + 2], "big") & 0x3FFF
             pointers += 1
         else:
             written += message[position : position + 1 + length]
             position += 1 + length
-        if pointers > _MOST_POINTERS or len(written) > wire.NAME_BYTES:
-            raise MalformedReplyError("name is too long or has a compression loop")
+        if pointers > _MAX_COMPRESSION_POINTERS or len(written) > wire.MAX_NAME_BYTES:
+            raise MalformedReplyError("DNS name is too long or has a compression loop")
     return written + b"\0"

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 A, NS, CNAME, SOA, PTR, TXT, AAAA, SRV, OPT, ANY = 1, 2, 5, 6, 12, 16, 28, 33, 41, 255
-IN = 1
+CLASS_IN = 1
 NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED = range(6)
 
 RESPONSE, AUTHORITATIVE, TRUNCATED = 0x8000, 0x0400, 0x0200
@@ -19,20 +19,20 @@ RECURSION_DESIRED, RECURSION_AVAILABLE, CHECKING_DISABLED = 0x0100, 0x0080, 0x00
 OPCODE, RCODE = 0x7800, 0x000F
 DNSSEC_OK = 0x8000  # in the flags of an OPT record
 
-PLAIN_BYTES = 512  # UDP size limit for clients without EDNS
+MAX_UDP_BYTES_WITHOUT_EDNS = 512  # UDP size limit for clients without EDNS
 MAX_UDP_BYTES = 1232  # UDP size limit that avoids fragmentation (DNS flag day 2020)
-TCP_BYTES = 65_535
-NAME_BYTES, LABEL_BYTES = 255, 63
-ADDRESSES = {A: socket.AF_INET, AAAA: socket.AF_INET6}
-NAMES = frozenset((CNAME, PTR, NS, SRV))  # record types whose data ends in a name
-ID, QUESTION = 2, 12  # size of the message ID, and offset of the question
-OWNER = b"\xc0\x0c"  # compression pointer to the queried name
-LAST_POINTED = 0x4000  # compression pointers can only reach offsets below this
+MAX_TCP_BYTES = 65_535
+MAX_NAME_BYTES, MAX_LABEL_BYTES = 255, 63
+ADDRESS_FAMILY_BY_TYPE = {A: socket.AF_INET, AAAA: socket.AF_INET6}
+NAME_RECORD_TYPES = frozenset((CNAME, PTR, NS, SRV))  # record types whose data ends in a name
+MESSAGE_ID_BYTES, QUESTION_OFFSET = 2, 12  # size of the message ID, and offset of the question
+QUERY_NAME_POINTER = b"\xc0\x0c"  # compression pointer to the queried name
+POINTER_OFFSET_LIMIT = 0x4000  # compression pointers can only reach offsets below this
 
-_COUNTS = struct.Struct("!HHHHH")  # flags and the record counts of the four sections
-_TYPE_CLASS = struct.Struct("!HH")
-_RECORD = struct.Struct("!HHIH")  # type, class, time to live, length
-_TIMES = struct.Struct("!IIIII")  # SOA serial, refresh, retry, expire and negative TTL
+_FLAGS_AND_COUNTS_STRUCT = struct.Struct("!HHHHH")  # flags and the record counts of the four sections
+_TYPE_AND_CLASS_STRUCT = struct.Struct("!HH")
+_RECORD_HEADER_STRUCT = struct.Struct("!HHIH")  # type, class, time to live, length
+_SOA_TIMERS_STRUCT = struct.Struct("!IIIII")  # SOA serial, refresh, retry, expire and negative TTL
 _Record = tuple[int, str, str]  # (type, data, owner name or "" for the queried name)
 _REFRESH_S, _RETRY_S, _EXPIRE_S = 7200, 1800, 86_400  # only relevant to secondary servers, which do not exist
 
@@ -45,32 +45,34 @@ class Query(NamedTuple):
     labels: tuple[str, ...]
     kind: int
     klass: int
-    room: int = PLAIN_BYTES
+    room: int = MAX_UDP_BYTES_WITHOUT_EDNS
     has_edns: bool = False
     wants_dnssec: bool = False
     is_usual: bool = True  # has no EDNS options, so it is likely to repeat and is worth caching
 
 
-def read_query(message: bytes) -> Query | None:
+def parse_query(message: bytes) -> Query | None:
     """Parse a standard query with one question, with or without EDNS. Return None for anything else."""
     try:
-        flags, questions, answers, authorities, additional = _COUNTS.unpack_from(message, ID)
+        flags, questions, answers, authorities, additional = _FLAGS_AND_COUNTS_STRUCT.unpack_from(
+            message, MESSAGE_ID_BYTES
+        )
         if flags & (RESPONSE | OPCODE) or questions != 1 or answers or authorities or additional > 1:
             return None
         labels, end = _read_labels(message)
-        kind, klass = _TYPE_CLASS.unpack_from(message, end)
-        end += _TYPE_CLASS.size
-        plain = Query(flags, message[QUESTION:end], labels, kind, klass)
+        kind, klass = _TYPE_AND_CLASS_STRUCT.unpack_from(message, end)
+        end += _TYPE_AND_CLASS_STRUCT.size
+        plain = Query(flags, message[QUESTION_OFFSET:end], labels, kind, klass)
         return _with_edns(plain, message, end) if additional else plain if end == len(message) else None
     except (IndexError, struct.error):
         return None
 
 
 def _read_labels(message: bytes) -> tuple[tuple[str, ...], int]:
-    labels, position = [], QUESTION
+    labels, position = [], QUESTION_OFFSET
     while length := message[position]:
         position += 1 + length
-        if length > LABEL_BYTES or position - QUESTION >= NAME_BYTES:
+        if length > MAX_LABEL_BYTES or position - QUESTION_OFFSET >= MAX_NAME_BYTES:
             raise IndexError("invalid query name")
         labels.append(message[position - length : position].lower().decode("latin-1"))
     return tuple(labels), position + 1
@@ -78,29 +80,29 @@ def _read_labels(message: bytes) -> tuple[tuple[str, ...], int]:
 
 def _with_edns(plain: Query, message: bytes, start: int) -> Query | None:
     """Add the EDNS parameters to a query. Return None unless the additional record is an OPT record of version 0."""
-    kind, size, rest, length = _RECORD.unpack_from(message, start + 1)
-    if message[start] or kind != OPT or rest >> 16 or start + 1 + _RECORD.size + length != len(message):
+    kind, size, rest, length = _RECORD_HEADER_STRUCT.unpack_from(message, start + 1)
+    if message[start] or kind != OPT or rest >> 16 or start + 1 + _RECORD_HEADER_STRUCT.size + length != len(message):
         return None
-    room = min(max(size, PLAIN_BYTES), MAX_UDP_BYTES)
+    room = min(max(size, MAX_UDP_BYTES_WITHOUT_EDNS), MAX_UDP_BYTES)
     return plain._replace(room=room, has_edns=True, wants_dnssec=bool(rest & DNSSEC_OK), is_usual=not length)
 
 
-def edns(query: Query) -> bytes:
+def encode_opt_record(query: Query) -> bytes:
     """Return the OPT record for the response, or nothing if the query had none (RFC 6891, RFC 3225)."""
     if not query.has_edns:
         return b""
-    return b"\0" + _RECORD.pack(OPT, MAX_UDP_BYTES, DNSSEC_OK if query.wants_dnssec else 0, 0)
+    return b"\0" + _RECORD_HEADER_STRUCT.pack(OPT, MAX_UDP_BYTES, DNSSEC_OK if query.wants_dnssec else 0, 0)
 
 
-def head(
+def encode_header_and_question(
     query: Query, rcode: int, answers: int = 0, authorities: int = 0, additional: int = 0, flags: int = 0
 ) -> bytes:
     """Encode the header and question section of a response."""
     own = RESPONSE | RECURSION_AVAILABLE | (query.flags & (RECURSION_DESIRED | CHECKING_DISABLED)) | flags | rcode
-    return _COUNTS.pack(own, 1, answers, authorities, additional + query.has_edns) + query.question
+    return _FLAGS_AND_COUNTS_STRUCT.pack(own, 1, answers, authorities, additional + query.has_edns) + query.question
 
 
-class Addresses(NamedTuple):
+class AddressResponse(NamedTuple):
     """An encoded response with several addresses, which are rotated for round-robin load balancing."""
 
     before: bytes
@@ -114,50 +116,60 @@ class Addresses(NamedTuple):
         return self.before + (self.records[start:] + self.records[:start])[: self.room] + self.after
 
 
-def addresses(query: Query, found: Sequence[str], ttl_s: int) -> Addresses:
+def encode_address_response(query: Query, found: Sequence[str], ttl_s: int) -> AddressResponse:
     """Encode a response with one or more addresses of the queried type. TC is set if they do not all fit."""
     packed = [socket.inet_pton(socket.AF_INET6 if query.kind == AAAA else socket.AF_INET, each) for each in found]
-    start = OWNER + _RECORD.pack(query.kind, IN, ttl_s, len(packed[0]))
-    size, after = len(start) + len(packed[0]), edns(query)
-    most = (query.room - QUESTION - len(query.question) - len(after)) // size
+    start = QUERY_NAME_POINTER + _RECORD_HEADER_STRUCT.pack(query.kind, CLASS_IN, ttl_s, len(packed[0]))
+    size, after = len(start) + len(packed[0]), encode_opt_record(query)
+    most = (query.room - QUESTION_OFFSET - len(query.question) - len(after)) // size
     flags = AUTHORITATIVE | (TRUNCATED if len(packed) > most else 0)
-    before = head(query, NOERROR, min(most, len(packed)), flags=flags)
-    return Addresses(before, b"".join(start + each for each in packed), size, most * size, after)
+    before = encode_header_and_question(query, NOERROR, min(most, len(packed)), flags=flags)
+    return AddressResponse(before, b"".join(start + each for each in packed), size, most * size, after)
 
 
-def records(query: Query, rcode: int, found: Iterable[_Record], additional: Iterable[_Record], ttl_s: int) -> bytes:
-    """Encode a response with records of the types in NAMES and ADDRESSES.
+def encode_record_response(
+    query: Query, rcode: int, found: Iterable[_Record], additional: Iterable[_Record], ttl_s: int
+) -> bytes:
+    """Encode a response with records of the types that hold a name or an address.
 
     Records that do not fit are omitted, and TC is set unless only additional records are affected.
     """
     written, at = bytearray(), dict[str, int]()
-    start, after = QUESTION + len(query.question), edns(query)
+    start, after = QUESTION_OFFSET + len(query.question), encode_opt_record(query)
     counts, is_cut = [0, 0], False
     for section, listed in enumerate((found, additional)):
         for record in listed:
-            one, target = _record(record, at, ttl_s)
+            one, target = _encode_record(record, at, ttl_s)
             position = start + len(written)
             if position + len(one) + len(after) > query.room:
                 is_cut = is_cut or section == 0
                 break
-            if target and position + len(one) < LAST_POINTED:
-                at.setdefault(target, position + len(one) - len(name(target)))
+            if target and position + len(one) < POINTER_OFFSET_LIMIT:
+                at.setdefault(target, position + len(one) - len(encode_name(target)))
             written += one
             counts[section] += 1
     flags = AUTHORITATIVE | (TRUNCATED if is_cut else 0)
-    return head(query, rcode, counts[0], additional=counts[1], flags=flags) + bytes(written) + after
+    return (
+        encode_header_and_question(query, rcode, counts[0], additional=counts[1], flags=flags) + bytes(written) + after
+    )
 
 
-def _record(record: _Record, at: Mapping[str, int], ttl_s: int) -> tuple[bytes, str]:
+def _encode_record(record: _Record, at: Mapping[str, int], ttl_s: int) -> tuple[bytes, str]:
     """Encode a record and return it with its target name. `at` holds the offsets of names for compression."""
     kind, data, owner = record
-    target = "" if kind in ADDRESSES else data.rpartition(" ")[2]
-    if kind in ADDRESSES:
-        packed = socket.inet_pton(ADDRESSES[kind], data)
+    target = "" if kind in ADDRESS_FAMILY_BY_TYPE else data.rpartition(" ")[2]
+    if kind in ADDRESS_FAMILY_BY_TYPE:
+        packed = socket.inet_pton(ADDRESS_FAMILY_BY_TYPE[kind], data)
     else:
-        packed = b"".join(int(number).to_bytes(2, "big") for number in data.split(" ")[:-1]) + name(target)
-    named = OWNER if not owner else struct.pack("!H", 0xC000 | at[owner]) if owner in at else name(owner)
-    return named + _RECORD.pack(kind, IN, ttl_s, len(packed)) + packed, target
+        packed = b"".join(int(number).to_bytes(2, "big") for number in data.split(" ")[:-1]) + encode_name(target)
+    named = (
+        QUERY_NAME_POINTER
+        if not owner
+        else struct.pack("!H", 0xC000 | at[owner])
+        if owner in at
+        else encode_name(owner)
+    )
+    return named + _RECORD_HEADER_STRUCT.pack(kind, CLASS_IN, ttl_s, len(packed)) + packed, target
 
 
 def negative_response(query: Query, rcode: int, zone_labels: int, server: bytes, serial: int, ttl_s: int) -> bytes:
@@ -166,30 +178,32 @@ def negative_response(query: Query, rcode: int, zone_labels: int, server: bytes,
     The zone is the last `zone_labels` labels of the queried name, and `server` is its primary name server.
     """
     above = query.labels[: len(query.labels) - zone_labels]
-    zone = struct.pack("!H", 0xC000 | (QUESTION + sum(1 + len(label) for label in above)))
-    times = _TIMES.pack(serial, _REFRESH_S, _RETRY_S, _EXPIRE_S, ttl_s)
+    zone = struct.pack("!H", 0xC000 | (QUESTION_OFFSET + sum(1 + len(label) for label in above)))
+    times = _SOA_TIMERS_STRUCT.pack(serial, _REFRESH_S, _RETRY_S, _EXPIRE_S, ttl_s)
     data = server + b"\x0ahostmaster" + zone + times
-    record = zone + _RECORD.pack(SOA, IN, ttl_s, len(data)) + data
-    return head(query, rcode, authorities=1, flags=AUTHORITATIVE) + record + edns(query)
+    record = zone + _RECORD_HEADER_STRUCT.pack(SOA, CLASS_IN, ttl_s, len(data)) + data
+    return (
+        encode_header_and_question(query, rcode, authorities=1, flags=AUTHORITATIVE) + record + encode_opt_record(query)
+    )
 
 
-def bare(query: Query, rcode: int) -> bytes:
+def encode_empty_response(query: Query, rcode: int) -> bytes:
     """Encode a response with only a response code."""
-    return head(query, rcode) + edns(query)
+    return encode_header_and_question(query, rcode) + encode_opt_record(query)
 
 
-def question(labels: Sequence[str], kind: int) -> bytes:
+def encode_question(labels: Sequence[str], kind: int) -> bytes:
     """Encode a question section. The labels must be valid."""
     written = b"".join(bytes((len(label),)) + label.encode("latin-1") for label in labels)
-    return written + b"\0" + _TYPE_CLASS.pack(kind, IN)
+    return written + b"\0" + _TYPE_AND_CLASS_STRUCT.pack(kind, CLASS_IN)
 
 
-def is_name(text: str) -> bool:
+def is_valid_name(text: str) -> bool:
     """Return whether a name is within the length limits of DNS."""
     whole = text.rstrip(".")
-    return len(whole) < NAME_BYTES - 1 and all(0 < len(label) <= LABEL_BYTES for label in whole.split("."))
+    return len(whole) < MAX_NAME_BYTES - 1 and all(0 < len(label) <= MAX_LABEL_BYTES for label in whole.split("."))
 
 
-def name(text: str) -> bytes:
+def encode_name(text: str) -> bytes:
     """Encode a valid domain name."""
     return b"".join(bytes((len(label),)) + label.encode() for label in text.rstrip(".").split(".")) + b"\0"

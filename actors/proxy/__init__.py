@@ -2,12 +2,11 @@
 
 actor                watches the API and syncs the rules
 service, endpoints   the parts of Services and EndpointSlices that the rules need
-nftables/, tables    rendering and writing of rules; `kernel` sets up forwarding, addresses and routes
-sync_rate            rate limiting of rule syncs
+nftables/            rendering and writing of rules; `kernel` sets up forwarding, addresses and routes
 conntrack            deletion of UDP flows to removed endpoints
 policies/            NetworkPolicies
 healthcheck/         health check endpoints for load balancers
-load_balancer_ips    load balancer IPs on this machine; `neighbours` announces them with ARP and NDP
+load_balancer_ips    load balancer IPs on this machine, announced with ARP and NDP
 node                 the parts of the local Node that the rules need
 other_machines       routes to Pods on other machines, using `pod_routes` and `links`
 """

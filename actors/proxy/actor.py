@@ -11,31 +11,31 @@ renders the rules but does not write them.
 
 import asyncio
 import resource
-from dataclasses import replace
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from prometheus_client import Counter, Histogram
 
 from kubus.actors.proxy import kernel
 from kubus.actors.proxy.conntrack import EndpointsByFrontend, UdpServices, delete_stale_flows, udp_frontends
-from kubus.actors.proxy.endpoints import SERVICE_NAME, Locality
+from kubus.actors.proxy.endpoints import SERVICE_NAME_LABEL, Locality
 from kubus.actors.proxy.healthcheck.health_checks import HealthChecks
-from kubus.actors.proxy.links import Links
+from kubus.actors.proxy.links import RemotePodRoutes
 from kubus.actors.proxy.load_balancer_ips import AnnouncedAddresses
 from kubus.actors.proxy.messages import IsolateRequest
-from kubus.actors.proxy.nftables.family import Family
-from kubus.actors.proxy.nftables.model import Difference
+from kubus.actors.proxy.nftables.family import IpFamily, family_of
+from kubus.actors.proxy.nftables.model import Ruleset, RulesetDiff
 from kubus.actors.proxy.nftables.render import render_service
-from kubus.actors.proxy.node import is_eligible, node_port_networks, render_node, zone_of
-from kubus.actors.proxy.other_machines import OtherMachines
-from kubus.actors.proxy.pod_routes import internal_ip, is_within, network_id
+from kubus.actors.proxy.nftables.transaction import render_full_sync, render_incremental_sync
+from kubus.actors.proxy.node import is_eligible_for_load_balancing, node_port_networks, render_node_items, zone_of
+from kubus.actors.proxy.other_machines import RemoteRouteManager
+from kubus.actors.proxy.pod_routes import internal_ip, is_address_in_network, vxlan_network_id
 from kubus.actors.proxy.policies.informers import NetworkPolicies
-from kubus.actors.proxy.sync_rate import SyncRateLimiter
-from kubus.actors.proxy.tables import tables_of, text_of
 from kubus.api import addresses, cluster_dns
 from kubus.api.addresses import address_for_pods, dns_addresses, has_dns, nodes_gateway, nodes_of_role
 from kubus.api.client import ApiClient
-from kubus.api.config import node_of_settings, of_settings
+from kubus.api.config import NetworkConfig, node_of_settings, of_settings
 from kubus.api.machine import nftables
 from kubus.api.machine.network import bridge_name, instance_id, nodes_bridge, proxy_table, vxlan_name
 from kubus.bus import Context, Refused
@@ -46,15 +46,77 @@ from kubus.runtime.informer import Informer
 from kubus.runtime.offload import in_thread_if, is_large
 from kubus.runtime.system.command import CommandFailed, run
 
+
+@dataclass(frozen=True, slots=True)
+class NftablesTable:
+    """The proxy's nftables table for one IP family. The tables of all families are written in one transaction."""
+
+    pod_cidr: str
+    service_cidr: str
+    node_cidr: str = ""  # the network of this machine's other nodes
+    ruleset: Ruleset = field(default_factory=Ruleset)
+
+    @property
+    def family(self) -> IpFamily:
+        return family_of(self.pod_cidr)
+
+    def seen_from(self, locality: Locality) -> Locality:
+        """Return a copy of the node's `Locality` that has the Pod CIDR of this table's IP family."""
+        return locality if locality.pod_cidr == self.pod_cidr else replace(locality, pod_cidr=self.pod_cidr)
+
+
+def build_tables(network: NetworkConfig, node_cidr: str) -> list[NftablesTable]:
+    first, *second = zip(network.pod_cidrs, network.service_cidrs, strict=True)
+    return [NftablesTable(*first, node_cidr), *(NftablesTable(*each) for each in second)]
+
+
+def render_transaction(
+    name: str, tables: Sequence[NftablesTable], differences: Sequence[RulesetDiff], *, whole: bool
+) -> str:
+    """Return the nft script that applies the ruleset differences, or recreates all tables if `whole` is true."""
+    found = zip(tables, differences, strict=True)
+    if whole:
+        return "".join(render_full_sync(name, t.pod_cidr, t.service_cidr, new.added, t.node_cidr) for t, new in found)
+    return "".join(render_incremental_sync(name, difference, table.family) for table, difference in found if difference)
+
+
+SYNC_CPU_FRACTION = 0.1  # fraction of a core that continuous changes may use
+SYNC_BURST_CPU_S = 0.2  # burst of CPU time after a quiet period, about 20 transactions
+MAX_SYNC_DELAY_S = 0.1
+
+
+class SyncRateLimiter:
+    """Limits the rate of rule syncs with a token bucket of CPU time.
+
+    Occasional changes are written immediately, because a Service rejects clients until its rules exist. Each
+    transaction starts an nft process, so a rollout of a thousand Pods is batched into a few transactions per second.
+    """
+
+    def __init__(self) -> None:
+        self._saved_s = SYNC_BURST_CPU_S
+        self._at: float | None = None
+
+    def pause_s(self, now: float, took_s: float) -> float:
+        """Return how long to wait after a transaction that used `took_s` of CPU time."""
+        earned_s = (now - self._at) * SYNC_CPU_FRACTION if self._at is not None else 0.0
+        self._at = now
+        self._saved_s = min(self._saved_s + earned_s, SYNC_BURST_CPU_S) - took_s
+        pause_s = min(max(-self._saved_s / SYNC_CPU_FRACTION, 0.0), MAX_SYNC_DELAY_S)
+        self._saved_s = max(
+            self._saved_s, -MAX_SYNC_DELAY_S * SYNC_CPU_FRACTION
+        )  # cap the debt at what one pause repays
+        return pause_s
+
+
 # label selector for the Services that this proxy handles
-OTHERS = "!service.kubernetes.io/service-proxy-name,!service.kubernetes.io/headless"
-FIRST_RETRY_S = 1.0  # after a failed transaction; doubles
-LONGEST_RETRY_S = 30.0
-POLICIES_WITHIN_S = 30.0  # an API server of an earlier release does not let the proxy read NetworkPolicies
-LOOK_PERIOD_S = 2.0  # how often to check whether another program flushed the rules
-ROUTE_PERIOD_S = 2.0  # the bridge is created with the node's first Pod and may be recreated later
-MANY_ITEMS = 2_000  # comparing and writing this many ruleset items takes about 10 ms
-OWN_ITEMS = ""  # the ruleset owner key of items that belong to the node rather than a Service
+PROXIED_SERVICES_SELECTOR = "!service.kubernetes.io/service-proxy-name,!service.kubernetes.io/headless"
+INITIAL_RETRY_DELAY_S = 1.0  # after a failed transaction; doubles
+MAX_RETRY_DELAY_S = 30.0
+POLICY_SYNC_TIMEOUT_S = 30.0  # an API server of an earlier release does not let the proxy read NetworkPolicies
+RULE_CHECK_PERIOD_S = 2.0  # how often to check whether another program flushed the rules
+ROUTE_CHECK_PERIOD_S = 2.0  # the bridge is created with the node's first Pod and may be recreated later
+LARGE_SYNC_ITEM_COUNT = 2_000  # comparing and writing this many ruleset items takes about 10 ms
+NODE_ITEMS_OWNER = ""  # the ruleset owner key of items that belong to the node rather than a Service
 
 Object = dict[str, Any]
 
@@ -76,14 +138,16 @@ class ProxyActor(Actor):
             else:
                 self._node_cidr = config.network.node_cidr
                 self.bridge = self.bridge if self._has_kubelet else nodes_bridge(instance_id(setup.data_dir))
-        self.tables = tables_of(config.network, self._node_cidr)
+        self.tables = build_tables(config.network, self._node_cidr)
         self._families = [table.family for table in self.tables]
         self._announced = AnnouncedAddresses(instance_id(setup.data_dir), self._node_cidr, self.log, self._families)
         self._locality = Locality(setup.node, config.network.pod_cidrs[0])
-        self._services = Informer(self.api.source("services", label_selector=OTHERS), name="services", log=self.log)
-        source = self.api.source("endpointslices.discovery.k8s.io", label_selector=OTHERS)
+        self._services = Informer(
+            self.api.source("services", label_selector=PROXIED_SERVICES_SELECTOR), name="services", log=self.log
+        )
+        source = self.api.source("endpointslices.discovery.k8s.io", label_selector=PROXIED_SERVICES_SELECTOR)
         self._slices = Informer(source, name="endpointslices", log=self.log)
-        self._slices.add_index("service", lambda endpoint_slice: [_service_of(endpoint_slice)])
+        self._slices.add_index("service", lambda endpoint_slice: [_service_key_of_slice(endpoint_slice)])
         self._services.on_change(lambda key, old, new: self._mark_dirty(key))
         self._slices.on_change(self._on_slice)
         self._nodes = Informer(self.api.source("nodes", field_selector=f"metadata.name={setup.node}"), name="nodes",
@@ -93,12 +157,12 @@ class ProxyActor(Actor):
         self._local_nodes = {name for name, node in config.nodes.items() if node.address == own_address}
         self._others: Informer | None = None  # Nodes of other machines
         if gateway or any(node.address != own_address for node in config.nodes.values()):
-            self._others = Informer(self.api.source("nodes"), name="nodes of other machines", log=self.log)
+            self._others = Informer(self.api.source("nodes"), name="remote nodes", log=self.log)
             self._others.on_change(lambda key, old, new: self._on_other_node(key, new))
-            number = network_id(config.name, config.network.pod_cidrs[0])
+            number = vxlan_network_id(config.name, config.network.pod_cidrs[0])
             inside = config.network.node_cidr if nodes_gateway(config) else ""
-            links = [Links(instance_id(setup.data_dir), number, family, inside) for family in self._families]
-            self._machines = OtherMachines(links, self._others, self._slices, self.log)
+            links = [RemotePodRoutes(instance_id(setup.data_dir), number, family, inside) for family in self._families]
+            self._machines = RemoteRouteManager(links, self._others, self._slices, self.log)
         beside = [name for name in nodes_of_role(config, "apiserver") if config.nodes[name].address == own_address]
         self._apiservers = [found.host for name in beside if (found := address_for_pods(config, name))]
         self._dns = dns_addresses(config) if has_dns(config, setup.node) else []
@@ -127,7 +191,7 @@ class ProxyActor(Actor):
         self.spawn(self._policies.run(), "network policies")
         self.server.register(IsolateRequest, self._isolate)
         if not self.simulated:
-            self._problems = await kernel.prepare(self._families)
+            self._problems = await kernel.enable_forwarding(self._families)
             for problem in self._problems:
                 self.log.warning("degraded", problem=problem)
             self.spawn(self._maintain_service_routes(), "route")
@@ -135,7 +199,7 @@ class ProxyActor(Actor):
             if not node_of_settings(self.setup.settings).own_network:  # otherwise the host's proxy announces them
                 self.spawn(self._announced.keep(), "load balancers")
             if self._others is not None:
-                self.spawn(self._others.run(), "informer of other machines")
+                self.spawn(self._others.run(), "informer remote nodes")
                 near = (self.network.pod_cidrs[0], self.network.node_cidr)
                 self.spawn(
                     self._machines.keep(self.setup.node, self._address, self._node_gateways, near), "other machines"
@@ -172,20 +236,22 @@ class ProxyActor(Actor):
 
     def _on_slice(self, key: str, old: Object | None, new: Object | None) -> None:
         for found in (old, new):
-            if found is not None and (service := _service_of(found)):
+            if found is not None and (service := _service_key_of_slice(found)):
                 self._mark_dirty(service)
 
     def _on_node(self, node: Object | None) -> None:
         """Handle a change to the local Node. Its zone affects topology hints, and its addresses affect node ports."""
-        self._checks.node_eligible = is_eligible(node)
+        self._checks.node_eligible = is_eligible_for_load_balancing(node)
         self._set_locality(replace(self._locality, zone=zone_of(node)))
-        self._mark_dirty(OWN_ITEMS)
+        self._mark_dirty(NODE_ITEMS_OWNER)
 
     def _on_other_node(self, name: str, node: Object | None) -> None:
         """Track the nodes that run in their own network namespace on this machine, if the machine itself is not a
         node.
         """
-        is_behind = node is not None and not self._has_kubelet and is_within(internal_ip(node), self._node_cidr)
+        is_behind = (
+            node is not None and not self._has_kubelet and is_address_in_network(internal_ip(node), self._node_cidr)
+        )
         behind = self._locality.behind - {name} | ({name} if is_behind else set())
         self._set_locality(replace(self._locality, behind=behind))
 
@@ -198,7 +264,7 @@ class ProxyActor(Actor):
     def _mark_dirty(self, service: str) -> None:
         self._dirty.add(service)
         if service == cluster_dns.KEY:
-            self._dirty.add(OWN_ITEMS)
+            self._dirty.add(NODE_ITEMS_OWNER)
         self._checks.changed()
         self._wake.set()
 
@@ -207,25 +273,25 @@ class ProxyActor(Actor):
         await self._slices.synced()
         await self._nodes.synced()
         await self._wait_for_policies()
-        self._dirty.add(OWN_ITEMS)
-        retry_s, pace = FIRST_RETRY_S, SyncRateLimiter()
+        self._dirty.add(NODE_ITEMS_OWNER)
+        retry_s, pace = INITIAL_RETRY_DELAY_S, SyncRateLimiter()
         while True:
             self._wake.clear()
-            began_s, self._is_syncing = _cpu_s(), True
+            began_s, self._is_syncing = _cpu_time_s(), True
             has_all = await self._sync()
             self._is_syncing = False
             if has_all:
-                retry_s = FIRST_RETRY_S
-                await asyncio.sleep(pace.pause_s(self.clock.monotonic(), _cpu_s() - began_s))
+                retry_s = INITIAL_RETRY_DELAY_S
+                await asyncio.sleep(pace.pause_s(self.clock.monotonic(), _cpu_time_s() - began_s))
                 await self._wake.wait()
             else:
                 await asyncio.sleep(retry_s)
-                retry_s = min(2 * retry_s, LONGEST_RETRY_S)
+                retry_s = min(2 * retry_s, MAX_RETRY_DELAY_S)
 
     async def _wait_for_policies(self) -> None:
         """Wait for NetworkPolicies to sync. Rules written without them would briefly allow traffic that was blocked."""
         try:
-            async with asyncio.timeout(POLICIES_WITHIN_S):
+            async with asyncio.timeout(POLICY_SYNC_TIMEOUT_S):
                 await self._policies.complete()
         except TimeoutError:
             self.log.warning("NetworkPolicies have not synced yet; writing Service rules without them")
@@ -242,7 +308,7 @@ class ProxyActor(Actor):
             if whole:
                 for ruleset in rulesets:
                     ruleset.forget_written()
-            is_much = sum(ruleset.touched for ruleset in rulesets) > MANY_ITEMS
+            is_much = sum(ruleset.touched for ruleset in rulesets) > LARGE_SYNC_ITEM_COUNT
             differences, text = await in_thread_if(is_much, self._build_transaction, whole)
             if not any(differences) and not whole:
                 self._on_synced()
@@ -258,7 +324,7 @@ class ProxyActor(Actor):
         self._error = ""
         self._needs_full_sync = self._needs_full_sync and not whole  # a flush may have been detected during the write
         for ruleset, difference in zip(rulesets, differences, strict=True):
-            await in_thread_if(len(difference) > MANY_ITEMS, ruleset.written, difference)
+            await in_thread_if(len(difference) > LARGE_SYNC_ITEM_COUNT, ruleset.written, difference)
         self._on_synced()
         self._syncs.labels("success").inc()
         return True
@@ -271,33 +337,37 @@ class ProxyActor(Actor):
         if self._udp.changed:
             self._flows_stale.set()
 
-    def _build_transaction(self, whole: bool) -> tuple[list[Difference], str]:
+    def _build_transaction(self, whole: bool) -> tuple[list[RulesetDiff], str]:
         """Return the pending difference of each table, and the nft script that applies them."""
         differences = [table.ruleset.difference() for table in self.tables]
-        return differences, "" if self.simulated else text_of(self.table, self.tables, differences, whole=whole)
+        return differences, "" if self.simulated else render_transaction(
+            self.table, self.tables, differences, whole=whole
+        )
 
     def _on_sync_failed(self, why: str) -> None:
         self._syncs.labels("failure").inc()
         self._needs_full_sync = True
         if why != self._error:
-            self.log.error("rules could not be written", error=why)
+            self.log.error("could not write the nftables rules; will retry", error=why)
         self._error = why
 
     async def _render(self, key: str) -> None:
-        if key == OWN_ITEMS:
+        if key == NODE_ITEMS_OWNER:
             own, configured = self._nodes.get(self.setup.node), self.network.node_port_addresses
             for table in self.tables:
                 networks = node_port_networks(configured, own, self._has_kubelet, table.family)
-                table.ruleset.put(key, render_node(networks, filter(table.family.has, self._pod_facing_addresses())))
+                table.ruleset.put(
+                    key, render_node_items(networks, filter(table.family.has, self._pod_facing_addresses()))
+                )
             return
         service, slices = self._services.get(key), self._slices.by_index("service", key)
-        udp = await in_thread_if(is_large(service, slices), self._put_service, key, service, slices)
+        udp = await in_thread_if(is_large(service, slices), self._update_service_rules, key, service, slices)
         if not self.simulated:
             self._udp.put(key, udp)
             self._checks.put(key, service, slices, self._locality.nodes)
             self._announced.put(key, service)
 
-    def _put_service(self, key: str, service: Object | None, slices: list[Object]) -> EndpointsByFrontend:
+    def _update_service_rules(self, key: str, service: Object | None, slices: list[Object]) -> EndpointsByFrontend:
         for table in self.tables:
             table.ruleset.put(key, render_service(service, slices, table.seen_from(self._locality)))
         return udp_frontends(service, slices, self._families)
@@ -315,19 +385,19 @@ class ProxyActor(Actor):
             await self._flows_stale.wait()
             self._flows_stale.clear()
             try:
-                await delete_stale_flows(self._udp.take(), kernel.addresses(), self._families)
+                await delete_stale_flows(self._udp.take(), kernel.local_addresses(), self._families)
             except CommandFailed as error:
                 self.log.info("could not delete stale UDP flows; they will time out", error=str(error))
 
     async def _detect_flushed_rules(self) -> None:
         while True:
-            await asyncio.sleep(LOOK_PERIOD_S)
+            await asyncio.sleep(RULE_CHECK_PERIOD_S)
             if not self._needs_full_sync and not all(self._has_rules(family) for family in self._families):
                 self.log.warning("the nftables rules were deleted; rewriting them")
                 self._needs_full_sync = True
                 self._wake.set()
 
-    def _has_rules(self, family: Family) -> bool:
+    def _has_rules(self, family: IpFamily) -> bool:
         return nftables.has_rules(self.table, "services", family.number)
 
     async def _maintain_service_routes(self) -> None:
@@ -340,8 +410,8 @@ class ProxyActor(Actor):
                 self._routed = False
                 if str(error) != said:
                     said = str(error)
-                    self.log.warning("no route to services", error=said)
-            await asyncio.sleep(ROUTE_PERIOD_S)
+                    self.log.warning("could not add a route to the Service CIDR", error=said)
+            await asyncio.sleep(ROUTE_CHECK_PERIOD_S)
 
     async def _ensure_service_route(self, cidr: str) -> bool:
         """Ensure that a Service CIDR has a route. Its target does not matter, because DNAT redirects the packets.
@@ -353,7 +423,9 @@ class ProxyActor(Actor):
         return ":" in cidr and await kernel.ensure_route(cidr, vxlan_name(instance_id(self.setup.data_dir)))
 
     async def _maintain_addresses(self) -> None:
-        """Maintain the addresses at which local actors serve Pods, once the rules that protect them are in place."""
+        """Keep the IP addresses at which Pods reach the API server and DNS assigned, once their firewall rules
+        exist.
+        """
         await self._first_sync_done.wait()
         instance, let_in = instance_id(self.setup.data_dir), set()
         while True:
@@ -365,16 +437,16 @@ class ProxyActor(Actor):
                         let_in.add(address)
             except CommandFailed as error:
                 self.log.warning("could not set up the API server or DNS address for Pods", error=str(error))
-            await asyncio.sleep(ROUTE_PERIOD_S)
+            await asyncio.sleep(ROUTE_CHECK_PERIOD_S)
 
 
-def _cpu_s() -> float:
+def _cpu_time_s() -> float:
     """Return the CPU time used by this process and its children."""
     used = (resource.getrusage(whose) for whose in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
     return sum(each.ru_utime + each.ru_stime for each in used)
 
 
-def _service_of(endpoint_slice: Object) -> str:
+def _service_key_of_slice(endpoint_slice: Object) -> str:
     metadata = endpoint_slice["metadata"]
-    name = (metadata.get("labels") or {}).get(SERVICE_NAME)
+    name = (metadata.get("labels") or {}).get(SERVICE_NAME_LABEL)
     return f"{metadata['namespace']}/{name}" if name else ""

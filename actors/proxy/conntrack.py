@@ -11,12 +11,12 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Any, NamedTuple
 
 from kubus.actors.proxy.endpoints import SlicesByPort, serving_addresses
-from kubus.actors.proxy.nftables.family import IPV4, Family
+from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.actors.proxy.service import service_ports
 from kubus.runtime.system.command import CommandFailed, run
 
 # Captures the original destination address and port, and the source address of the reply.
-_FLOW = re.compile(r"\bdst=(\S+) sport=\d+ dport=(\d+) .*?\bsrc=(\S+)")
+_CONNTRACK_LINE_PATTERN = re.compile(r"\bdst=(\S+) sport=\d+ dport=(\d+) .*?\bsrc=(\S+)")
 
 
 class Frontend(NamedTuple):
@@ -38,7 +38,7 @@ EndpointsByFrontend = Mapping[Frontend, frozenset[str]]  # endpoint addresses by
 
 
 def udp_frontends(
-    service: dict[str, Any] | None, slices: Iterable[dict[str, Any]], families: Iterable[Family] = (IPV4,)
+    service: dict[str, Any] | None, slices: Iterable[dict[str, Any]], families: Iterable[IpFamily] = (IPV4,)
 ) -> EndpointsByFrontend:
     frontends: dict[Frontend, frozenset[str]] = {}
     listed = list(slices)
@@ -58,22 +58,22 @@ def udp_frontends(
     return frontends
 
 
-def read_flows(listing: str) -> list[Flow]:
+def parse_flows(listing: str) -> list[Flow]:
     """Parse the output of `conntrack -L`."""
-    found = map(_FLOW.search, listing.splitlines())
+    found = map(_CONNTRACK_LINE_PATTERN.search, listing.splitlines())
     return [Flow(match[1], int(match[2]), match[3]) for match in found if match]
 
 
-def stale(flows: Iterable[Flow], answering: EndpointsByFrontend, node_ips: Collection[str]) -> list[Flow]:
-    """Return the distinct flows to a frontend whose reply address is not one of its endpoints."""
+def find_stale_flows(flows: Iterable[Flow], answering: EndpointsByFrontend, node_ips: Collection[str]) -> list[Flow]:
+    """Return the distinct UDP flows to a Service address that are answered by an IP that is no longer an endpoint."""
 
-    def leads_nowhere(flow: Flow) -> bool:
+    def is_stale(flow: Flow) -> bool:
         endpoints = answering.get(Frontend(flow.ip, flow.port))
         if endpoints is None and flow.ip in node_ips:
             endpoints = answering.get(Frontend("", flow.port))
         return endpoints is not None and flow.answered_by not in endpoints
 
-    return sorted(set(filter(leads_nowhere, flows)))
+    return sorted(set(filter(is_stale, flows)))
 
 
 class UdpServices:
@@ -86,7 +86,7 @@ class UdpServices:
         self.changed = False
 
     def put(self, service: str, frontends: EndpointsByFrontend) -> None:
-        """Replace the frontends of a Service. Pass none for a deleted Service."""
+        """Replace the UDP addresses and endpoints of a Service. Pass an empty mapping for a deleted Service."""
         before = self._by_service.pop(service, {})
         if frontends:
             self._by_service[service] = frontends
@@ -106,19 +106,19 @@ class UdpServices:
 
 
 async def delete_stale_flows(
-    answering: EndpointsByFrontend, node_ips: Collection[str], families: Iterable[Family] = (IPV4,)
+    answering: EndpointsByFrontend, node_ips: Collection[str], families: Iterable[IpFamily] = (IPV4,)
 ) -> int:
     """Delete stale flows and return how many distinct ones there were. Raises CommandFailed if `conntrack` fails."""
     count = 0
     for family in families:
         listing = await run("conntrack", "-L", "-p", "udp", "-f", family.slices.lower())
-        for flow in stale(read_flows(listing), answering, node_ips):
-            await _delete(flow)
+        for flow in find_stale_flows(parse_flows(listing), answering, node_ips):
+            await _delete_flow(flow)
             count += 1
     return count
 
 
-async def _delete(flow: Flow) -> None:
+async def _delete_flow(flow: Flow) -> None:
     way = ("--orig-dst", flow.ip, "--orig-port-dst", str(flow.port), "--reply-src", flow.answered_by)
     try:
         await run("conntrack", "-D", "-p", "udp", *way)

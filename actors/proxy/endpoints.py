@@ -11,9 +11,9 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from kubus.actors.proxy.nftables.family import IPV4, Family, family_of
+from kubus.actors.proxy.nftables.family import IPV4, IpFamily, family_of
 
-SERVICE_NAME = "kubernetes.io/service-name"
+SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 
 Object = dict[str, Any]
 
@@ -28,7 +28,7 @@ class Locality:
     behind: frozenset[str] = frozenset()  # nodes reachable only through this machine; their endpoints count as local
 
     @property
-    def family(self) -> Family:
+    def family(self) -> IpFamily:
         return family_of(self.pod_cidr)
 
     @property
@@ -42,7 +42,7 @@ class Endpoint(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class _Candidate:
+class _EndpointCandidate:
     endpoint: Endpoint
     ready: bool
     serving: bool
@@ -65,7 +65,7 @@ class SlicesByPort:
     ports.
     """
 
-    def __init__(self, slices: Iterable[Object], family: Family = IPV4) -> None:
+    def __init__(self, slices: Iterable[Object], family: IpFamily = IPV4) -> None:
         self._found: dict[tuple[str, str], list[tuple[Object, int]]] = defaultdict(list)
         for endpoint_slice in slices:
             is_ours = endpoint_slice.get("addressType") == family.slices
@@ -83,7 +83,8 @@ def endpoints_of(slices: SlicesByPort, port_name: str, protocol: str, locality: 
     """Return the cluster-wide and the node-local endpoints that receive traffic for a port."""
     found = _unique_candidates(slices, port_name, protocol, locality.nodes)
     return Endpoints(
-        _usable(_filter_by_hints(found, locality)), _usable([candidate for candidate in found if candidate.local])
+        _ready_or_serving_endpoints(_filter_by_hints(found, locality)),
+        _ready_or_serving_endpoints([candidate for candidate in found if candidate.local]),
     )
 
 
@@ -92,7 +93,7 @@ def serving_addresses(slices: SlicesByPort, port_name: str, protocol: str) -> fr
     return frozenset(c.endpoint.ip for c in _unique_candidates(slices, port_name, protocol, ()) if c.ready or c.serving)
 
 
-def local_ready_addresses(slices: Iterable[Object], nodes: Collection[str], family: Family = IPV4) -> frozenset[str]:
+def local_ready_addresses(slices: Iterable[Object], nodes: Collection[str], family: IpFamily = IPV4) -> frozenset[str]:
     """Return the addresses of the ready endpoints on the given nodes, for any port."""
     return frozenset(
         address
@@ -104,17 +105,19 @@ def local_ready_addresses(slices: Iterable[Object], nodes: Collection[str], fami
     )
 
 
-def _unique_candidates(slices: SlicesByPort, port_name: str, protocol: str, nodes: Collection[str]) -> list[_Candidate]:
-    candidates: dict[Endpoint, _Candidate] = {}
+def _unique_candidates(
+    slices: SlicesByPort, port_name: str, protocol: str, nodes: Collection[str]
+) -> list[_EndpointCandidate]:
+    candidates: dict[Endpoint, _EndpointCandidate] = {}
     for endpoint_slice, number in slices.get(port_name, protocol):
-        for candidate in _candidates(endpoint_slice, number, nodes):
+        for candidate in _candidates_from_slice(endpoint_slice, number, nodes):
             known = candidates.get(candidate.endpoint)
             if known is None or (candidate.ready and not known.ready):
                 candidates[candidate.endpoint] = candidate  # an endpoint can briefly be in two slices
     return sorted(candidates.values(), key=lambda candidate: candidate.endpoint)
 
 
-def _filter_by_hints(candidates: list[_Candidate], locality: Locality) -> list[_Candidate]:
+def _filter_by_hints(candidates: list[_EndpointCandidate], locality: Locality) -> list[_EndpointCandidate]:
     """Filter candidates by topology hints. Return all if a hint is missing or none matches this node or zone."""
     ready = [candidate for candidate in candidates if candidate.ready]
     same_node = [candidate for candidate in ready if locality.node in candidate.for_nodes]
@@ -126,28 +129,28 @@ def _filter_by_hints(candidates: list[_Candidate], locality: Locality) -> list[_
     return candidates
 
 
-def _usable(candidates: list[_Candidate]) -> tuple[Endpoint, ...]:
+def _ready_or_serving_endpoints(candidates: list[_EndpointCandidate]) -> tuple[Endpoint, ...]:
     ready = tuple(c.endpoint for c in candidates if c.ready)
     return ready or tuple(c.endpoint for c in candidates if c.serving and c.terminating)
 
 
-def _candidates(endpoint_slice: Object, number: int, nodes: Collection[str]) -> Iterable[_Candidate]:
+def _candidates_from_slice(endpoint_slice: Object, number: int, nodes: Collection[str]) -> Iterable[_EndpointCandidate]:
     for endpoint in endpoint_slice.get("endpoints") or ():
         conditions = endpoint.get("conditions") or {}
         ready = conditions.get("ready") is not False
         serving = conditions.get("serving")
         hints = endpoint.get("hints") or {}
         for address in (endpoint.get("addresses") or ())[:1]:  # further addresses are the same endpoint
-            yield _Candidate(
+            yield _EndpointCandidate(
                 endpoint=Endpoint(address, number),
                 ready=ready,
                 serving=ready if serving is None else serving,
                 terminating=bool(conditions.get("terminating")),
                 local=endpoint.get("nodeName") in nodes,
-                for_nodes=_names(hints.get("forNodes")),
-                for_zones=_names(hints.get("forZones")),
+                for_nodes=_hint_names(hints.get("forNodes")),
+                for_zones=_hint_names(hints.get("forZones")),
             )
 
 
-def _names(hints: Iterable[Object] | None) -> frozenset[str]:
+def _hint_names(hints: Iterable[Object] | None) -> frozenset[str]:
     return frozenset(hint["name"] for hint in hints or ())

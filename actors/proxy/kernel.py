@@ -12,23 +12,23 @@ from pathlib import Path
 
 import psutil
 
-from kubus.actors.proxy.nftables.family import IPV4, IPV6, Family
+from kubus.actors.proxy.nftables.family import IPV4, IPV6, IpFamily
 from kubus.api.machine import ipv6
 from kubus.api.machine.network import loopback_label, metric_of
 from kubus.runtime.system.command import CommandFailed, find_program, run
 
-SYSCTLS = Path("/proc/sys")
+SYSCTL_ROOT = Path("/proc/sys")
 IP_FORWARD = "net/ipv4/ip_forward"
-BRIDGE_CALLS_HOOKS = {  # despite their names, these also apply to nftables
+BRIDGE_NETFILTER_SYSCTLS = {  # despite their names, these also apply to nftables
     IPV4: "net/bridge/bridge-nf-call-iptables",
     IPV6: "net/bridge/bridge-nf-call-ip6tables",
 }
-ROUTES = Path("/proc/self/net/route")
+IPV4_ROUTE_TABLE_PATH = Path("/proc/self/net/route")
 
 
 def write_sysctl(name: str, value: str) -> None:
     """Set a sysctl unless it already has the value. Raises CommandFailed."""
-    path = SYSCTLS / name
+    path = SYSCTL_ROOT / name
     try:
         if path.read_text().strip() != value:
             path.write_text(value)
@@ -36,7 +36,7 @@ def write_sysctl(name: str, value: str) -> None:
         raise CommandFailed(f"sysctl {name.replace('/', '.')} could not be set to {value}: {error.strerror}") from error
 
 
-async def prepare(families: Iterable[Family] = (IPV4,)) -> list[str]:
+async def enable_forwarding(families: Iterable[IpFamily] = (IPV4,)) -> list[str]:
     """Enable forwarding and bridge netfilter. Return a message for each failure, with its consequence."""
     problems = []
     try:
@@ -44,10 +44,10 @@ async def prepare(families: Iterable[Family] = (IPV4,)) -> list[str]:
     except CommandFailed as error:
         problems.append(f"{error}; traffic between pods and services is not forwarded")
     try:
-        if not (SYSCTLS / BRIDGE_CALLS_HOOKS[IPV4]).exists():
+        if not (SYSCTL_ROOT / BRIDGE_NETFILTER_SYSCTLS[IPV4]).exists():
             await run("modprobe", "br_netfilter")
         for family in families:
-            write_sysctl(BRIDGE_CALLS_HOOKS[family], "1")
+            write_sysctl(BRIDGE_NETFILTER_SYSCTLS[family], "1")
     except CommandFailed as error:
         problems.append(f"{error}; pods may not reach pods of their own node through a service")
     try:
@@ -58,7 +58,7 @@ async def prepare(families: Iterable[Family] = (IPV4,)) -> list[str]:
     return problems
 
 
-def addresses() -> set[str]:
+def local_addresses() -> set[str]:
     """Return the machine's own addresses."""
     found = (item for items in psutil.net_if_addrs().values() for item in items)
     return {item.address for item in found if item.family in (socket.AF_INET, socket.AF_INET6)}
@@ -96,7 +96,7 @@ async def allow_input(address: str, instance: str) -> None:
     `kubus down --purge` finds the rule by its comment. The proxy's own rules still restrict access.
     """
     program = "ip6tables" if ":" in address else "iptables"
-    if find_program(program) is None or not drops(await run(program, "-w", "-S", "INPUT")):
+    if find_program(program) is None or not chain_can_drop_packets(await run(program, "-w", "-S", "INPUT")):
         return
     rule = ("INPUT", "-d", address, "-m", "comment", "--comment", f"kubus-{instance}", "-j", "ACCEPT")
     try:
@@ -105,7 +105,7 @@ async def allow_input(address: str, instance: str) -> None:
         await run(program, "-w", "-I", *rule)
 
 
-def drops(rules: str) -> bool:
+def chain_can_drop_packets(rules: str) -> bool:
     """Return whether a chain, as printed by `iptables -S`, can drop or reject packets."""
     return "-P INPUT DROP" in rules or "-j DROP" in rules or "-j REJECT" in rules
 
@@ -121,12 +121,12 @@ def has_interface(name: str) -> bool:
 def has_route(cidr: str, device: str, table: str | None = None) -> bool:
     """Return whether the main routing table routes exactly this IPv4 network to the device."""
     network = IPv4Network(cidr)
-    wanted = (device, _little_endian(network.network_address.packed), _little_endian(network.netmask.packed))
-    lines = (ROUTES.read_text() if table is None else table).splitlines()[1:]
+    wanted = (device, _little_endian_hex(network.network_address.packed), _little_endian_hex(network.netmask.packed))
+    lines = (IPV4_ROUTE_TABLE_PATH.read_text() if table is None else table).splitlines()[1:]
     return any((f[0], f[1], f[7]) == wanted for f in (line.split() for line in lines) if len(f) > 7)
 
 
-def has_route_of_ipv6(cidr: str, device: str, table: str | None = None) -> bool:
+def has_ipv6_route(cidr: str, device: str, table: str | None = None) -> bool:
     """Return whether exactly this IPv6 network is routed to the device."""
     network = IPv6Network(cidr)
     wanted = (network.network_address.packed.hex(), f"{network.prefixlen:02x}", device)
@@ -138,10 +138,10 @@ async def ensure_route(cidr: str, device: str) -> bool:
     """Ensure that a network is routed to a device. Return False if the device does not exist."""
     if not has_interface(device):
         return False
-    if not (has_route_of_ipv6 if ":" in cidr else has_route)(cidr, device):
+    if not (has_ipv6_route if ":" in cidr else has_route)(cidr, device):
         await run("ip", "route", "replace", cidr, "dev", device)
     return True
 
 
-def _little_endian(packed: bytes) -> str:
+def _little_endian_hex(packed: bytes) -> str:
     return packed[::-1].hex().upper()

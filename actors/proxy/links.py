@@ -10,16 +10,16 @@ from collections.abc import Mapping
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from pathlib import Path
 
-from kubus.actors.proxy.kernel import ROUTES, has_interface
-from kubus.actors.proxy.nftables.family import IPV4, IPV6, Family
+from kubus.actors.proxy.kernel import IPV4_ROUTE_TABLE_PATH, has_interface
+from kubus.actors.proxy.nftables.family import IPV4, IPV6, IpFamily
 from kubus.actors.proxy.pod_routes import (
-    PORT,
-    Hop,
+    VXLAN_PORT,
+    NextHop,
     derived_vxlan_address,
-    hardware_address,
-    is_within,
-    outdated,
+    is_address_in_network,
+    stale_route_subnets,
     vxlan_address,
+    vxlan_mac_address,
 )
 from kubus.api.addresses import ipv6_of
 from kubus.api.machine import ipv6
@@ -27,15 +27,15 @@ from kubus.api.machine.network import route_protocol, vxlan_name
 from kubus.runtime.system.command import run
 
 
-class Links:
+class RemotePodRoutes:
     """The routes from this machine to Pods on other machines, for one IP family."""
 
-    def __init__(self, instance: str, network_id: int, family: Family = IPV4, node_cidr: str = ""):
+    def __init__(self, instance: str, network_id: int, family: IpFamily = IPV4, node_cidr: str = ""):
         """`node_cidr` is the network of the nodes that run in their own network namespace."""
         self._device, self._protocol = vxlan_name(instance), route_protocol(instance)
         self._network_id, self.family, self._node_cidr = network_id, family, node_cidr
         self._ip = ("ip", "-6") if family is IPV6 else ("ip",)
-        self._known: dict[str, Hop] | None = None  # None until a previous proxy's routes have been read
+        self._known: dict[str, NextHop] | None = None  # None until a previous proxy's routes have been read
         self._own_subnet = ""  # the subnet of the VXLAN device's current address
 
     async def ensure(self, wanted: Mapping[str, str], own: str, own_subnet: str) -> None:
@@ -46,11 +46,11 @@ class Links:
         """
         if self.family is IPV6 and own and not own_subnet:
             own_subnet = derived_vxlan_address(own)
-        present = routes_of_ipv6() if self.family is IPV6 else routes()
+        present = ipv6_gateways() if self.family is IPV6 else ipv4_gateways()
         if self._known is None:
             left = json.loads(await run(*self._ip, "-json", "route", "show", "proto", self._protocol) or "[]")
-            self._known = {str(ipaddress.ip_network(route["dst"])): Hop("", False) for route in left}
-        for subnet in outdated(self._known, wanted):
+            self._known = {str(ipaddress.ip_network(route["dst"])): NextHop("", False) for route in left}
+        for subnet in stale_route_subnets(self._known, wanted):
             if subnet in present:
                 await run(*self._ip, "route", "del", subnet, "proto", self._protocol)
             del self._known[subnet]
@@ -60,57 +60,67 @@ class Links:
                 self._known[subnet] = await self._add_route(subnet, node, own, own_subnet)
         if own_subnet != self._own_subnet:  # the local Node may get its subnet later than others
             if any(hop.is_wrapped for hop in self._known.values()):
-                await self._ensure_device(own, own_subnet)
+                await self._ensure_vxlan_device(own, own_subnet)
             self._own_subnet = own_subnet
 
-    def _gateway(self, subnet: str, hop: Hop) -> str:
+    def _gateway(self, subnet: str, hop: NextHop) -> str:
         if hop.is_wrapped:
             return vxlan_address(subnet)
         return ipv6_of(hop.node) if hop.node and self.family is IPV6 else hop.node
 
-    async def _add_route(self, subnet: str, node: str, own: str, own_subnet: str) -> Hop:
+    async def _add_route(self, subnet: str, node: str, own: str, own_subnet: str) -> NextHop:
         if await self._is_on_link(node):
-            hop = Hop(node, False)
+            hop = NextHop(node, False)
             await run(*self._ip, "route", "replace", subnet, "via", self._gateway(subnet, hop), "proto", self._protocol)
             return hop
-        await self._ensure_device(own, own_subnet)
-        end, hardware = vxlan_address(subnet), hardware_address(node)
+        await self._ensure_vxlan_device(own, own_subnet)
+        end, hardware = vxlan_address(subnet), vxlan_mac_address(node)
         await run("ip", "neighbour", "replace", end, "lladdr", hardware, "dev", self._device, "nud", "permanent")
         await run("bridge", "fdb", "replace", hardware, "dev", self._device, "dst", node)
         onlink = ("via", end, "dev", self._device, "onlink")
         await run(*self._ip, "route", "replace", subnet, *onlink, "proto", self._protocol)
-        return Hop(node, True)
+        return NextHop(node, True)
 
     async def _is_on_link(self, node: str) -> bool:
         """Return whether a machine is directly reachable, without a gateway, in this IP family."""
         if self.family is IPV6:
-            return is_within(node, self._node_cidr)
+            return is_address_in_network(node, self._node_cidr)
         (way,) = json.loads(await run("ip", "-json", "route", "get", node))
         return "gateway" not in way
 
-    async def _ensure_device(self, own: str, own_subnet: str) -> None:
+    async def _ensure_vxlan_device(self, own: str, own_subnet: str) -> None:
         """Ensure that the VXLAN device is up, with an address from the Pod subnet if there is one."""
         if not has_interface(self._device):
-            kind = ("type", "vxlan", "id", str(self._network_id), "dstport", str(PORT), "local", own, "nolearning")
-            await run("ip", "link", "add", self._device, "address", hardware_address(own), *kind)
+            kind = (
+                "type",
+                "vxlan",
+                "id",
+                str(self._network_id),
+                "dstport",
+                str(VXLAN_PORT),
+                "local",
+                own,
+                "nolearning",
+            )
+            await run("ip", "link", "add", self._device, "address", vxlan_mac_address(own), *kind)
         if own_subnet:
             end = ipaddress.ip_network(vxlan_address(own_subnet))
             await run("ip", "address", "replace", str(end), "dev", self._device, *self.family.at_once)
         await run("ip", "link", "set", self._device, "up")
 
 
-def routes(table: Path = ROUTES) -> dict[str, str]:
+def ipv4_gateways(table: Path = IPV4_ROUTE_TABLE_PATH) -> dict[str, str]:
     """Return the gateway of each IPv4 network in the main routing table that has one."""
     found = {}
     for line in table.read_text().splitlines()[1:]:
         _, destination, gateway, _, _, _, _, mask, *_ = line.split()
         if gateway != "00000000":
-            network = IPv4Network((_address(destination), str(_address(mask))))
-            found[str(network)] = str(_address(gateway))
+            network = IPv4Network((_parse_hex_address(destination), str(_parse_hex_address(mask))))
+            found[str(network)] = str(_parse_hex_address(gateway))
     return found
 
 
-def routes_of_ipv6(table: Path = ipv6.ROUTES) -> dict[str, str]:
+def ipv6_gateways(table: Path = ipv6.ROUTES) -> dict[str, str]:
     """Return the gateway of each IPv6 network that has one."""
     found = {}
     for line in table.read_text().splitlines():
@@ -121,5 +131,5 @@ def routes_of_ipv6(table: Path = ipv6.ROUTES) -> dict[str, str]:
     return found
 
 
-def _address(text: str) -> IPv4Address:
+def _parse_hex_address(text: str) -> IPv4Address:
     return IPv4Address(bytes.fromhex(text)[::-1])

@@ -11,45 +11,102 @@ Each address carries a label that identifies it after a restart and for `kubus d
 import asyncio
 import contextlib
 import json
+import socket
+import struct
 from collections.abc import Collection, Sequence
-from ipaddress import ip_network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_network
 from typing import Any, NamedTuple
 
+import psutil
+
 from kubus.actors.proxy import kernel
-from kubus.actors.proxy.neighbours import announce
-from kubus.actors.proxy.nftables.family import IPV4, IPV6, Family
-from kubus.actors.proxy.pod_routes import is_within
+from kubus.actors.proxy.nftables.family import IPV4, IPV6, IpFamily
+from kubus.actors.proxy.pod_routes import is_address_in_network
 from kubus.actors.proxy.service import load_balancer_ips
 from kubus.api.load_balancer import announcer
 from kubus.api.machine import ipv6
 from kubus.api.machine.network import load_balancer_label, metric_of
 from kubus.runtime.system.command import CommandFailed, run
 
-LOOK_PERIOD_S = 2.0  # how often to restore addresses that another program removed
-ANNOUNCEMENTS = 2  # per address, one in each check, because the first may be lost
+ETHERTYPE_ARP = 0x0806
+BROADCAST_MAC = "ff:ff:ff:ff:ff:ff"
+IPV6_ALL_NODES_MULTICAST = "ff02::1"
+ICMPV6_NEIGHBOR_ADVERTISEMENT = 136  # ICMPv6 type of a neighbor advertisement
+ROUTER_AND_OVERRIDE_FLAGS = 0xA0000000  # the Router and Override flags
+NDP_HOP_LIMIT = 255  # the hop limit that proves that a packet comes from the local link
+
+
+def announce_address(address: str) -> None:
+    """Announce on the local link that an IP address has moved to this machine. Raises OSError.
+
+    IPv4 uses an ARP announcement (RFC 5227), and IPv6 an unsolicited neighbor advertisement (RFC 4861, 7.2.6). Nothing
+    is sent for an address that is not on one of this machine's links.
+    """
+    if ":" in address:
+        _send_neighbor_advertisement(address, ipv6.link_of(address, ipv6.ROUTES.read_text()))
+        return
+    for device, items in psutil.net_if_addrs().items():
+        hardware = next((item.address for item in items if item.family == socket.AF_PACKET), "")
+        on_link = (item for item in items if item.family == socket.AF_INET and item.netmask and item.address != address)
+        if hardware and any(IPv4Address(address) in IPv4Network((i.address, i.netmask), False) for i in on_link):
+            with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as link:
+                link.bind((device, 0))
+                link.send(build_gratuitous_arp(address, hardware))
+
+
+def build_gratuitous_arp(address: str, hardware: str) -> bytes:
+    """Return the Ethernet frame of a gratuitous ARP request."""
+    here, packed = _mac_to_bytes(hardware), IPv4Address(address).packed
+    ethernet = _mac_to_bytes(BROADCAST_MAC) + here + ETHERTYPE_ARP.to_bytes(2, "big")
+    request = bytes.fromhex("0001 0800 06 04 0001")  # Ethernet, IPv4, their address lengths, opcode
+    return ethernet + request + here + packed + bytes(6) + packed
+
+
+def _send_neighbor_advertisement(address: str, device: str) -> None:
+    items = psutil.net_if_addrs().get(device, ())
+    hardware = next((item.address for item in items if item.family == socket.AF_PACKET), "")
+    if hardware:
+        number = socket.if_nametoindex(device)
+        with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as link:
+            link.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, NDP_HOP_LIMIT)
+            link.sendto(build_neighbor_advertisement(address, hardware), (IPV6_ALL_NODES_MULTICAST, 0, 0, number))
+
+
+def build_neighbor_advertisement(address: str, hardware: str) -> bytes:
+    """Return an ICMPv6 neighbor advertisement. The kernel fills in the checksum."""
+    head = struct.pack("!BBHI", ICMPV6_NEIGHBOR_ADVERTISEMENT, 0, 0, ROUTER_AND_OVERRIDE_FLAGS)
+    return head + IPv6Address(address).packed + b"\x02\x01" + _mac_to_bytes(hardware)
+
+
+def _mac_to_bytes(hardware: str) -> bytes:
+    return bytes.fromhex(hardware.replace(":", ""))
+
+
+ADDRESS_CHECK_PERIOD_S = 2.0  # how often to restore addresses that another program removed
+ANNOUNCEMENTS_PER_ADDRESS = 2  # per address, one in each check, because the first may be lost
 
 Object = dict[str, Any]
 
 
-class _Announced(NamedTuple):
+class _ServiceAnnouncement(NamedTuple):
     by: str  # address of the announcing machine
     ips: tuple[str, ...]
 
 
 class AnnouncedAddresses:
-    def __init__(self, instance: str, node_cidr: str, log: Any, families: Sequence[Family] = (IPV4,)):
+    def __init__(self, instance: str, node_cidr: str, log: Any, families: Sequence[IpFamily] = (IPV4,)):
         self._label, self._log, self._families = load_balancer_label(instance), log, families
         self._node_cidr = node_cidr  # nodes that are reached through this machine
-        self._by_service: dict[str, _Announced] = {}
+        self._by_service: dict[str, _ServiceAnnouncement] = {}
         self._is_stale = True  # a previous proxy may have left addresses behind
         self._written = asyncio.Event()
 
     def put(self, key: str, service: Object | None) -> None:
-        """Update a Service. Its addresses are assigned after the next call to `written`."""
+        """Record a Service's load balancer IPs. They are assigned only after its nftables rules are written."""
         before = self._by_service.pop(key, None)
         if service is not None and (by := announcer(service)):
             ips = (ip for family in self._families for ip in load_balancer_ips(service, family))
-            self._by_service[key] = _Announced(by, tuple(ips))
+            self._by_service[key] = _ServiceAnnouncement(by, tuple(ips))
         self._is_stale = self._is_stale or before != self._by_service.get(key)
 
     def written(self) -> None:
@@ -60,7 +117,11 @@ class AnnouncedAddresses:
 
     def wanted(self, own: Collection[str]) -> set[str]:
         """Return the load balancer IPs that belong on the machine with the addresses `own`."""
-        ours = [found for found in self._by_service.values() if found.by in own or is_within(found.by, self._node_cidr)]
+        ours = [
+            found
+            for found in self._by_service.values()
+            if found.by in own or is_address_in_network(found.by, self._node_cidr)
+        ]
         return {ip for found in ours for ip in found.ips}
 
     async def keep(self) -> None:
@@ -69,12 +130,12 @@ class AnnouncedAddresses:
         said, announced = "", dict[str, int]()
         while True:
             self._written.clear()
-            wanted = self.wanted(kernel.addresses())
+            wanted = self.wanted(kernel.local_addresses())
             announced = {address: announced.get(address, 0) for address in wanted}
             try:
                 await self._reconcile(wanted)
-                for address in [address for address in wanted if announced[address] < ANNOUNCEMENTS]:
-                    announce(address)
+                for address in [address for address in wanted if announced[address] < ANNOUNCEMENTS_PER_ADDRESS]:
+                    announce_address(address)
                     announced[address] += 1
                 said = ""
             except (CommandFailed, OSError) as error:
@@ -82,7 +143,7 @@ class AnnouncedAddresses:
                     said = str(error)
                     self._log.warning("could not assign or announce load balancer IPs", error=said)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_PERIOD_S if wanted or said else None):
+                async with asyncio.timeout(ADDRESS_CHECK_PERIOD_S if wanted or said else None):
                     await self._written.wait()
 
     async def leave(self) -> None:

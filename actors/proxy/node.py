@@ -3,13 +3,13 @@
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from kubus.actors.proxy.nftables.base import FOR_PODS_IPS, NODEPORT_IPS
-from kubus.actors.proxy.nftables.family import IPV4, IPV6, Family
-from kubus.actors.proxy.nftables.model import Element, Item, Value
+from kubus.actors.proxy.nftables.base import NODEPORT_IPS, POD_FACING_IPS_SET
+from kubus.actors.proxy.nftables.family import IPV4, IPV6, IpFamily
+from kubus.actors.proxy.nftables.model import Element, ItemValue, RulesetItem
 
 ZONE_LABEL = "topology.kubernetes.io/zone"
 TO_BE_DELETED_TAINT = "ToBeDeletedByClusterAutoscaler"
-ANYWHERE = {IPV4: "0.0.0.0/0", IPV6: "::/0"}
+ALL_ADDRESSES_CIDR = {IPV4: "0.0.0.0/0", IPV6: "::/0"}
 
 Object = dict[str, Any]
 
@@ -18,7 +18,7 @@ def zone_of(node: Object | None) -> str:
     return ((node or {}).get("metadata", {}).get("labels") or {}).get(ZONE_LABEL) or ""
 
 
-def is_eligible(node: Object | None) -> bool:
+def is_eligible_for_load_balancing(node: Object | None) -> bool:
     """Return whether load balancers may use the Node, that is, it is not being deleted or scaled down."""
     if node is None or node["metadata"].get("deletionTimestamp"):
         return False
@@ -26,7 +26,7 @@ def is_eligible(node: Object | None) -> bool:
 
 
 def node_port_networks(
-    configured: Sequence[str], node: Object | None, has_kubelet: bool, family: Family = IPV4
+    configured: Sequence[str], node: Object | None, has_kubelet: bool, family: IpFamily = IPV4
 ) -> tuple[str, ...]:
     """Return the networks of one IP family in which node ports are served.
 
@@ -35,13 +35,13 @@ def node_port_networks(
     if configured:
         return tuple(family.collapsed(filter(family.has, configured)))
     if node is None:
-        return () if has_kubelet else (ANYWHERE[family],)
+        return () if has_kubelet else (ALL_ADDRESSES_CIDR[family],)
     listed = (node.get("status") or {}).get("addresses") or ()
     found = {each["address"] for each in listed if each.get("type") == "InternalIP"}
     return tuple(sorted(filter(family.has, found)))
 
 
-def render_node(networks: Sequence[str], for_pods: Iterable[str] = ()) -> dict[Item, Value]:
+def render_node_items(networks: Sequence[str], for_pods: Iterable[str] = ()) -> dict[RulesetItem, ItemValue]:
     """Return the node's ruleset items: its node port addresses and the addresses at which actors serve Pods."""
-    answering: dict[Item, Value] = {Element(NODEPORT_IPS, network): "" for network in networks}
-    return answering | {Element(FOR_PODS_IPS, address): "" for address in for_pods}
+    answering: dict[RulesetItem, ItemValue] = {Element(NODEPORT_IPS, network): "" for network in networks}
+    return answering | {Element(POD_FACING_IPS_SET, address): "" for address in for_pods}

@@ -6,25 +6,25 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from kubus.actors.proxy import kernel
-from kubus.actors.proxy.links import Links
+from kubus.actors.proxy.links import RemotePodRoutes
 from kubus.actors.proxy.nftables.family import IPV6
-from kubus.actors.proxy.pod_routes import internal_ip, remote_api_servers, remote_subnets, subnets_of
+from kubus.actors.proxy.pod_routes import internal_ip, pod_cidrs_of, remote_api_servers, remote_subnets
 from kubus.runtime.informer import Informer
 from kubus.runtime.system.command import CommandFailed
 
-LOOK_PERIOD_S = 2.0  # how often to repair routes that another program changed
-API_SERVERS = "default/kubernetes"  # the EndpointSlice that lists the API servers
+ROUTE_CHECK_PERIOD_S = 2.0  # how often to repair routes that another program changed
+API_SERVER_ENDPOINT_SLICE_KEY = "default/kubernetes"  # the EndpointSlice that lists the API servers
 
 Object = dict[str, Any]
 
 
-class OtherMachines:
-    def __init__(self, links: Sequence[Links], nodes: Informer, slices: Informer, log: Any) -> None:
-        """`links` has one entry per IP family, and `nodes` watches all Nodes."""
+class RemoteRouteManager:
+    def __init__(self, links: Sequence[RemotePodRoutes], nodes: Informer, slices: Informer, log: Any) -> None:
+        """Create the route manager. `links` has one entry per IP family, and the `nodes` informer watches all Nodes."""
         self._links, self._nodes, self._slices, self._log = links, nodes, slices, log
         self._changed = asyncio.Event()
         nodes.on_change(lambda key, old, new: self._changed.set())
-        slices.on_change(lambda key, old, new: self._changed.set() if key == API_SERVERS else None)
+        slices.on_change(lambda key, old, new: self._changed.set() if key == API_SERVER_ENDPOINT_SLICE_KEY else None)
 
     async def keep(self, node: str, address: str, ways: Mapping[str, str], near: Sequence[str]) -> None:
         """Maintain the routes of a node until cancelled. `address` is the fallback if its Node has no internal IP.
@@ -47,13 +47,13 @@ class OtherMachines:
                     said = str(error)
                     self._log.warning("could not set up routes to Pods on other machines", error=said)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_PERIOD_S):
+                async with asyncio.timeout(ROUTE_CHECK_PERIOD_S):
                     await self._changed.wait()
 
     def _desired_routes(self, ways: Mapping[str, str], near: Sequence[str]) -> list[dict[str, str]]:
         """Return the desired next hop by network, for each IP family."""
-        nodes, here = self._nodes.list(), kernel.addresses()
-        masters = remote_api_servers(self._slices.get(API_SERVERS), here, near)
+        nodes, here = self._nodes.list(), kernel.local_addresses()
+        masters = remote_api_servers(self._slices.get(API_SERVER_ENDPOINT_SLICE_KEY), here, near)
         return [
             remote_subnets(nodes, here, ways, links.family) | (masters if links.family is IPV6 else {})
             for links in self._links
@@ -61,4 +61,4 @@ class OtherMachines:
 
     async def _apply_routes(self, wanted: Sequence[Mapping[str, str]], own: Object, address: str) -> None:
         for links, networks in zip(self._links, wanted, strict=True):
-            await links.ensure(networks, internal_ip(own) or address, next(iter(subnets_of(own, links.family)), ""))
+            await links.ensure(networks, internal_ip(own) or address, next(iter(pod_cidrs_of(own, links.family)), ""))

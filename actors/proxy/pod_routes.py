@@ -15,15 +15,15 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from kubus.actors.kubelet.messages import SIMULATED
-from kubus.actors.proxy.nftables.family import IPV4, Family
+from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.api.addresses import ipv6_of
 
-PORT = 4789  # the IANA port for VXLAN
+VXLAN_PORT = 4789  # the IANA port for VXLAN
 
 Object = dict[str, Any]
 
 
-class Hop(NamedTuple):
+class NextHop(NamedTuple):
     """The next hop for a Pod subnet. `is_wrapped` means that it is reached through the VXLAN."""
 
     node: str  # address of the subnet's machine
@@ -31,7 +31,7 @@ class Hop(NamedTuple):
 
 
 def remote_subnets(
-    nodes: Iterable[Object], own: Collection[str], ways: Mapping[str, str] | None = None, family: Family = IPV4
+    nodes: Iterable[Object], own: Collection[str], ways: Mapping[str, str] | None = None, family: IpFamily = IPV4
 ) -> dict[str, str]:
     """Return the Pod subnets of one IP family on other machines, each with its machine's IPv4 address.
 
@@ -41,7 +41,7 @@ def remote_subnets(
     for node in nodes:
         address = (ways.get(node["metadata"]["name"]) if ways else "") or internal_ip(node)
         if address and address not in own and not is_simulated(node):
-            found.update(dict.fromkeys(subnets_of(node, family), address))
+            found.update(dict.fromkeys(pod_cidrs_of(node, family), address))
     return found
 
 
@@ -55,7 +55,7 @@ def remote_api_servers(api_servers: Object | None, own: Collection[str], near: S
     return {
         derived_vxlan_address(host): host
         for host in hosts.difference(own)
-        if not any(is_within(host, network) for network in near)
+        if not any(is_address_in_network(host, network) for network in near)
     }
 
 
@@ -70,7 +70,7 @@ def is_simulated(node: Object) -> bool:
     return str(info.get("containerRuntimeVersion", "")).startswith(f"{SIMULATED}:")
 
 
-def subnets_of(node: Object, family: Family = IPV4) -> list[str]:
+def pod_cidrs_of(node: Object, family: IpFamily = IPV4) -> list[str]:
     spec = node["spec"]
     return list(filter(family.has, spec.get("podCIDRs") or [spec.get("podCIDR") or ""]))
 
@@ -80,17 +80,17 @@ def internal_ip(node: Object) -> str:
     return next((a["address"] for a in addresses if a.get("type") == "InternalIP" and "." in a["address"]), "")
 
 
-def is_within(address: str, network: str) -> bool:
+def is_address_in_network(address: str, network: str) -> bool:
     """Return whether an IPv4 address is in a network. Return False if either is empty."""
     return bool(address and network) and ipaddress.IPv4Address(address) in ipaddress.IPv4Network(network)
 
 
-def network_id(name: str, pod_cidr: str) -> int:
+def vxlan_network_id(name: str, pod_cidr: str) -> int:
     """Return the VXLAN ID, which is the same on all machines of a cluster and should differ between clusters."""
     return zlib.crc32(f"{name} {pod_cidr}".encode()) & 0xFFFFFF
 
 
-def hardware_address(node: str) -> str:
+def vxlan_mac_address(node: str) -> str:
     """Return the locally administered MAC address of a machine's VXLAN device, derived from its IP address."""
     return ":".join(f"{byte:02x}" for byte in (0x02, 0x6B, *ipaddress.IPv4Address(node).packed))
 
@@ -104,6 +104,6 @@ def vxlan_address(subnet: str) -> str:
     return str(network.network_address if network.version == 4 else network.broadcast_address)
 
 
-def outdated(present: Collection[str], wanted: Mapping[str, Any]) -> list[str]:
+def stale_route_subnets(present: Collection[str], wanted: Mapping[str, Any]) -> list[str]:
     """Return the subnets whose routes must be deleted."""
     return sorted(set(present) - set(wanted))

@@ -6,7 +6,7 @@ Headless and ExternalName Services have no ports to proxy.
 from dataclasses import dataclass
 from typing import Any
 
-from kubus.actors.proxy.nftables.family import IPV4, Family
+from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 
 DEFAULT_AFFINITY_TIMEOUT_S = 10_800
 
@@ -34,7 +34,7 @@ class ServicePort:
         return f"{self.namespace}/{self.name}/{self.protocol}/{self.port_name}"
 
 
-def service_ports(service: Object, family: Family = IPV4) -> tuple[ServicePort, ...]:
+def service_ports(service: Object, family: IpFamily = IPV4) -> tuple[ServicePort, ...]:
     """Return the ports of a Service to proxy for one IP family."""
     spec, metadata = service["spec"], service["metadata"]
     cluster_ips = tuple(filter(family.has, spec.get("clusterIPs") or [spec.get("clusterIP") or ""]))
@@ -64,7 +64,7 @@ def service_ports(service: Object, family: Family = IPV4) -> tuple[ServicePort, 
     )
 
 
-def load_balancer_ips(service: Object, family: Family = IPV4) -> tuple[str, ...]:
+def load_balancer_ips(service: Object, family: IpFamily = IPV4) -> tuple[str, ...]:
     """Return a Service's load balancer IPs with `ipMode: VIP`, which packets still carry when they reach the node."""
     if service["spec"].get("type") != "LoadBalancer":
         return ()

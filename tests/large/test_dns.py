@@ -9,11 +9,11 @@ from typing import Any
 import dns.message
 import pytest
 
-from kubus.actors.dns import objects, wire
-from kubus.actors.dns.cluster_cache import ClusterCache, load_library
+from kubus.actors.dns import transforms, wire
+from kubus.actors.dns.cluster_cache import ClusterCache, load_slow_path
 from kubus.actors.dns.forwarder import Forwarder
 from kubus.actors.dns.query_handler import QueryHandler
-from kubus.actors.dns.upstream_response import Reply, read_reply
+from kubus.actors.dns.upstream_response import Reply, parse_reply
 from kubus.api.addresses import Address
 from tests.actors.dns.objects import SERVERS, endpoint, endpoint_slice, external, service, some_answers, some_records
 from tests.large.bounds import NAMES_HELD_S
@@ -35,18 +35,21 @@ def works() -> Iterator[tuple[str, Callable[[], Any]]]:
     services = {"one": service(["10.96.0.20"], PORTS), "headless": service(ports=PORTS)}
     services["alias"] = external("headless.shop.svc.cluster.local")
     for name, found in services.items():
-        yield f"Service {name}", lambda: records.put_service(f"shop/{name}", objects.of_service(found))  # noqa: B023
+        yield f"Service {name}", lambda: records.put_service(f"shop/{name}", transforms.trim_service(found))  # noqa: B023
     found = endpoint_slice("shop/headless", *ENDPOINTS, ports=PORTS)
-    yield "EndpointSlice", lambda: records.put_slice("shop/headless", "shop/headless-1", objects.of_slice(found))
-    for name, kind, room in product(NAMES, KINDS, (wire.MAX_UDP_BYTES, wire.TCP_BYTES)):
-        query = wire.read_query(dns.message.make_query(f"{name}.shop.svc.cluster.local", kind).to_wire())
+    yield (
+        "EndpointSlice",
+        lambda: records.put_slice("shop/headless", "shop/headless-1", transforms.trim_endpoint_slice(found)),
+    )
+    for name, kind, room in product(NAMES, KINDS, (wire.MAX_UDP_BYTES, wire.MAX_TCP_BYTES)):
+        query = wire.parse_query(dns.message.make_query(f"{name}.shop.svc.cluster.local", kind).to_wire())
         assert query is not None
         answers = ClusterCache(records)
         yield f"{name} {kind} {room}", lambda: answers.answer(query._replace(room=room))  # noqa: B023
 
 
 def test_large_services_hold_up_no_answers():
-    load_library()
+    load_slow_path()
     slow = []
     for what, work in works():
         held_s = []
@@ -62,20 +65,20 @@ def test_large_services_hold_up_no_answers():
 def long(head: bytes, question: bytes) -> bytes:
     """Return a message with thousands of answers to a question, each with a name."""
     numbers = range(LONG_BYTES // 19)
-    names = (b"\4" + f"{number:04}".encode() + wire.OWNER for number in numbers)
-    answers = (wire.OWNER + b"\0\2\0\1" + bytes(4) + b"\0\7" + name for name in names)
+    names = (b"\4" + f"{number:04}".encode() + wire.QUERY_NAME_POINTER for number in numbers)
+    answers = (wire.QUERY_NAME_POINTER + b"\0\2\0\1" + bytes(4) + b"\0\7" + name for name in names)
     return b"\0\7" + head + b"\0\1" + len(numbers).to_bytes(2, "big") + bytes(4) + question + b"".join(answers)
 
 
 async def ask(server: Address, question: bytes, dnssec: bool, unchecked: bool, within_s: float) -> Reply:
-    return read_reply(long(b"\x81\x80", question), question)
+    return parse_reply(long(b"\x81\x80", question), question)
 
 
 @pytest.mark.parametrize("is_reply", [True, False])
 def test_long_messages_hold_up_no_answers(is_reply: bool):
     """Others may say much of a name for which a Service's stands, and a question may come with answers."""
-    load_library()
-    question = wire.question(("outside", "shop", "svc", "cluster", "local"), wire.A)
+    load_slow_path()
+    question = wire.encode_question(("outside", "shop", "svc", "cluster", "local"), wire.A)
     message = b"\0\7\1\0\0\1" + bytes(6) + question if is_reply else long(b"\1\0", question)
 
     async def main() -> float:

@@ -1,3 +1,1 @@
-"""HTTP health checks for load balancers. `health` builds responses and `health_server` serves them for
-`health_checks`.
-"""
+"""The HTTP health checks that the proxy serves for external load balancers."""

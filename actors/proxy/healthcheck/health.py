@@ -13,7 +13,7 @@ from typing import Any
 from kubus.runtime.http_server import JSON, Response
 
 HEALTH_TIMEOUT_S = 60.0  # kube-proxy's default: twice its syncPeriod
-FAMILY = "IPv4"
+REPORTED_IP_FAMILY = "IPv4"
 
 
 @dataclass(slots=True)
@@ -44,18 +44,18 @@ class ProxyHealth:
 
     def _answer(self, fine: bool, more: dict[str, Any], now: float, wall_s: float) -> Response:
         healthy = self.is_healthy(now)
-        updated = _time(self.updated_wall_s)
+        updated = _format_timestamp(self.updated_wall_s)
         body = {
-            "lastUpdated": _time(wall_s) if fine else updated,  # the current time while healthy
-            "currentTime": _time(wall_s),
+            "lastUpdated": _format_timestamp(wall_s) if fine else updated,  # the current time while healthy
+            "currentTime": _format_timestamp(wall_s),
             **more,
             "healthy": healthy,
-            "status": {FAMILY: {"lastUpdated": updated, "healthy": healthy}},
+            "status": {REPORTED_IP_FAMILY: {"lastUpdated": updated, "healthy": healthy}},
         }
         return Response(200 if fine else 503, json.dumps(body, separators=(",", ":")).encode(), JSON)
 
 
-def service_answer(key: str, local_endpoints: int, proxy_is_healthy: bool) -> Response:
+def service_health_response(key: str, local_endpoints: int, proxy_is_healthy: bool) -> Response:
     """Return the response of a Service's health check port."""
     namespace, _, name = key.partition("/")
     body = {
@@ -76,5 +76,5 @@ def health_check_port(service: dict[str, Any] | None) -> int:
     return spec.get("healthCheckNodePort") or 0
 
 
-def _time(wall_s: float) -> str:
+def _format_timestamp(wall_s: float) -> str:
     return datetime.fromtimestamp(wall_s, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")

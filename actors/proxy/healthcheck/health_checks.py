@@ -4,15 +4,15 @@ from collections.abc import Collection, Iterable
 from typing import Any
 
 from kubus.actors.proxy.endpoints import local_ready_addresses
-from kubus.actors.proxy.healthcheck.health import ProxyHealth, health_check_port, service_answer
+from kubus.actors.proxy.healthcheck.health import ProxyHealth, health_check_port, service_health_response
 from kubus.actors.proxy.healthcheck.health_server import HealthServers
 from kubus.actors.proxy.nftables.family import IPV4, family_of
 from kubus.api.config import ProxyConfig
 from kubus.runtime.clock import Clock
 from kubus.runtime.http_server import PathHandler, Response
 
-EVERYWHERE = "0.0.0.0"  # like Kubernetes, serve Service health checks on all addresses
-PROXY = "the proxy"
+ALL_INTERFACES_ADDRESS = "0.0.0.0"  # like Kubernetes, serve Service health checks on all addresses
+PROXY_LISTENER_NAME = "the proxy"
 
 
 class HealthChecks:
@@ -24,7 +24,7 @@ class HealthChecks:
         self._local_endpoints: dict[str, int] = {}
         if config.healthz_bind_address:
             host, _, port = config.healthz_bind_address.rpartition(":")
-            self._listeners[PROXY] = (host.strip("[]"), int(port), self._proxy_response)
+            self._listeners[PROXY_LISTENER_NAME] = (host.strip("[]"), int(port), self._proxy_response)
 
     @property
     def problems(self) -> list[str]:
@@ -59,7 +59,7 @@ class HealthChecks:
         if port:
             family = family_of(service["spec"].get("clusterIP") or "") if service else IPV4
             self._local_endpoints[key] = len(local_ready_addresses(slices, nodes, family))
-            self._listeners[key] = (EVERYWHERE, port, self._service_handler(key))
+            self._listeners[key] = (ALL_INTERFACES_ADDRESS, port, self._service_handler(key))
         elif had:
             del self._listeners[key], self._local_endpoints[key]
         if port != had:
@@ -72,9 +72,9 @@ class HealthChecks:
         return self._health.livez(now, wall_s) if path == "/livez" else None
 
     def _service_handler(self, key: str) -> PathHandler:
-        def answer(path: str) -> Response:
+        def handle_request(path: str) -> Response:
             """Respond on any path, because each load balancer chooses its own."""
             healthy = self._health.is_healthy(self._clock.monotonic())
-            return service_answer(key, self._local_endpoints[key], healthy)
+            return service_health_response(key, self._local_endpoints[key], healthy)
 
-        return answer
+        return handle_request

@@ -1,1 +1,4 @@
-"""The nftables ruleset. `render` builds the items of `model` from Services, and `transaction` writes the changes."""
+"""The proxy's nftables ruleset.
+
+`model` defines chains, sets and elements, `render` builds them from Services, and `transaction` writes the changes.
+"""

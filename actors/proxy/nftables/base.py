@@ -32,97 +32,105 @@ then takes constant time, whereas adding a chain makes nft and the kernel scan a
 while a Service's endpoint count changes, so they are looked up twice.
 """
 
-from kubus.actors.proxy.nftables.family import Family, family_of
+from kubus.actors.proxy.nftables.family import IpFamily, family_of
 
-FEW = 8  # most endpoints handled by maps; kept small because a packet does one lookup per count
-FEW_ENDPOINTS = "few-endpoints"
+MAX_ENDPOINTS_IN_MAPS = 8  # most endpoints handled by maps; kept small because a packet does one lookup per count
+FEW_ENDPOINTS_NFT_NAME = "few-endpoints"
 SERVICE_IPS = "service-ips"
 SERVICE_NODEPORTS = "service-nodeports"
 NO_ENDPOINT_SERVICES = "no-endpoint-services"
 NO_ENDPOINT_NODEPORTS = "no-endpoint-nodeports"
 NODEPORT_IPS = "nodeport-ips"
-FOR_PODS_IPS = "for-pods-ips"
+POD_FACING_IPS_SET = "for-pods-ips"
 FIREWALL_IPS = "firewall-ips"
 CLUSTER_IPS = "cluster-ips"
 LOAD_BALANCER_IPS = "load-balancer-ips"
-HAIRPIN = "hairpin"
-INGRESS_ISOLATED = "ingress-isolated"
-EGRESS_ISOLATED = "egress-isolated"
-REJECT = "reject-it"
+HAIRPIN_SET = "hairpin"
+INGRESS_ISOLATED_MAP = "ingress-isolated"
+EGRESS_ISOLATED_MAP = "egress-isolated"
+REJECT_CHAIN = "reject-it"
 MARK_FOR_MASQUERADE = "mark-for-masquerade"
-ESTABLISHED = "ct state established,related accept"  # only the first packet of a connection is checked
-MARK = 0x4000  # the masquerade bit that kube-proxy uses
+ACCEPT_ESTABLISHED_RULE = "ct state established,related accept"  # only the first packet of a connection is checked
+MASQUERADE_MARK = 0x4000  # the masquerade bit that kube-proxy uses
 
-_UNMARK = f"meta mark set meta mark and {0xFFFFFFFF ^ MARK:#x}"
-_NODEPORT = "inet_proto . inet_service"
+_CLEAR_MASQUERADE_MARK = f"meta mark set meta mark and {0xFFFFFFFF ^ MASQUERADE_MARK:#x}"
+_NODEPORT_KEY_TYPE = "inet_proto . inet_service"
 
 
-def choice(number: int, count: int) -> str:
-    """Return the name of the map from Service addresses to endpoint `number` (from 0) of `count`."""
+def endpoint_map_name(number: int, count: int) -> str:
+    """Return the name of the nftables map that holds endpoint `number` (from 0) of Services with `count` endpoints."""
     return f"choice-{number}-of-{count}"
 
 
-def containers(family: Family) -> dict[str, str]:
+def map_and_set_declarations(family: IpFamily) -> dict[str, str]:
     """Return the declarations of the static maps and sets, by name."""
     ip = family.address
-    at_address = f"map {{ type {ip} . {_NODEPORT} : verdict ; }}"
-    at_nodeport = f"map {{ type {_NODEPORT} : verdict ; }}"
-    to_endpoint = f"map {{ type {ip} . {_NODEPORT} : {ip} . inet_service ; }}"
-    return {choice(number, count): to_endpoint for count in range(1, FEW + 1) for number in range(count)} | {
+    at_address = f"map {{ type {ip} . {_NODEPORT_KEY_TYPE} : verdict ; }}"
+    at_nodeport = f"map {{ type {_NODEPORT_KEY_TYPE} : verdict ; }}"
+    to_endpoint = f"map {{ type {ip} . {_NODEPORT_KEY_TYPE} : {ip} . inet_service ; }}"
+    return {
+        endpoint_map_name(number, count): to_endpoint
+        for count in range(1, MAX_ENDPOINTS_IN_MAPS + 1)
+        for number in range(count)
+    } | {
         SERVICE_IPS: at_address,
         SERVICE_NODEPORTS: at_nodeport,
         NO_ENDPOINT_SERVICES: at_address,
         NO_ENDPOINT_NODEPORTS: at_nodeport,
         FIREWALL_IPS: at_address,
         NODEPORT_IPS: f"set {{ type {ip} ; flags interval ; }}",
-        FOR_PODS_IPS: f"set {{ type {ip} ; }}",
+        POD_FACING_IPS_SET: f"set {{ type {ip} ; }}",
         CLUSTER_IPS: f"set {{ type {ip} ; }}",
         LOAD_BALANCER_IPS: f"set {{ type {ip} ; }}",
-        HAIRPIN: f"set {{ type {ip} . {ip} ; }}",
-        INGRESS_ISOLATED: f"map {{ type {ip} : verdict ; }}",
-        EGRESS_ISOLATED: f"map {{ type {ip} : verdict ; }}",
+        HAIRPIN_SET: f"set {{ type {ip} . {ip} ; }}",
+        INGRESS_ISOLATED_MAP: f"map {{ type {ip} : verdict ; }}",
+        EGRESS_ISOLATED_MAP: f"map {{ type {ip} : verdict ; }}",
     }
 
 
-def hooks(pod_cidr: str, service_cidr: str, node_cidr: str = "") -> dict[str, tuple[str, tuple[str, ...]]]:
+def static_chains(pod_cidr: str, service_cidr: str, node_cidr: str = "") -> dict[str, tuple[str, tuple[str, ...]]]:
     """Return the static chains as name -> (hook or "", rules). Each chain jumps only to earlier ones.
 
     `node_cidr` is the network of this machine's other nodes, whose processes reach API servers the way Pods do.
     """
     family = family_of(pod_cidr)
     let_in = f"{{ {pod_cidr}, {node_cidr} }}" if node_cidr else pod_cidr
-    return _choices(family) | _lookups(family, pod_cidr, service_cidr) | _base_chains(family, let_in, service_cidr)
+    return (
+        _endpoint_selection_chains(family)
+        | _lookup_chains(family, pod_cidr, service_cidr)
+        | _base_chains(family, let_in, service_cidr)
+    )
 
 
-def _choices(family: Family) -> dict[str, tuple[str, tuple[str, ...]]]:
+def _endpoint_selection_chains(family: IpFamily) -> dict[str, tuple[str, tuple[str, ...]]]:
     """Return the chains that pick a random endpoint for a Service with few endpoints."""
     address, chains, rules = f"{family.name} daddr . meta l4proto . th dport", {}, []
-    for count in range(1, FEW + 1):
+    for count in range(1, MAX_ENDPOINTS_IN_MAPS + 1):
         ways = []
         for number in range(count):
-            chain = f"to-{choice(number, count)}"
-            chains[chain] = ("", (f"dnat {family.name} to {address} map @{choice(number, count)}",))
+            chain = f"to-{endpoint_map_name(number, count)}"
+            chains[chain] = ("", (f"dnat {family.name} to {address} map @{endpoint_map_name(number, count)}",))
             ways.append(f"{number} : jump {chain}")
         rules.append(f"numgen random mod {count} vmap {{ {', '.join(ways)} }}")
-    return chains | {FEW_ENDPOINTS: ("", tuple(rules))}
+    return chains | {FEW_ENDPOINTS_NFT_NAME: ("", tuple(rules))}
 
 
-def _lookups(family: Family, pod_cidr: str, service_cidr: str) -> dict[str, tuple[str, tuple[str, ...]]]:
+def _lookup_chains(family: IpFamily, pod_cidr: str, service_cidr: str) -> dict[str, tuple[str, tuple[str, ...]]]:
     """Return the regular chains that the base chains jump to."""
     ip = family.name
     on_node = f"{ip} daddr @{NODEPORT_IPS} fib daddr type local {ip} daddr != {family.loopback}"
     to_address, to_nodeport = f"{ip} daddr . meta l4proto . th dport vmap", f"{on_node} meta l4proto . th dport vmap"
     return {
         # A local socket that is still connecting would miss an ICMP error, but does notice a TCP reset.
-        REJECT: ("", ("meta l4proto tcp reject with tcp reset", "reject")),
-        MARK_FOR_MASQUERADE: ("", (f"meta mark set meta mark or {MARK:#x}",)),
+        REJECT_CHAIN: ("", ("meta l4proto tcp reject with tcp reset", "reject")),
+        MARK_FOR_MASQUERADE: ("", (f"meta mark set meta mark or {MASQUERADE_MARK:#x}",)),
         "services": (
             "",
             (
                 f"{ip} daddr @{CLUSTER_IPS} {ip} saddr != {pod_cidr} jump {MARK_FOR_MASQUERADE}",
-                f"{ip} daddr @{CLUSTER_IPS} jump {FEW_ENDPOINTS}",
+                f"{ip} daddr @{CLUSTER_IPS} jump {FEW_ENDPOINTS_NFT_NAME}",
                 f"{to_address} @{SERVICE_IPS}",
-                f"{ip} daddr @{CLUSTER_IPS} jump {FEW_ENDPOINTS}",
+                f"{ip} daddr @{CLUSTER_IPS} jump {FEW_ENDPOINTS_NFT_NAME}",
                 f"{to_nodeport} @{SERVICE_NODEPORTS}",
             ),
         ),
@@ -134,19 +142,20 @@ def _lookups(family: Family, pod_cidr: str, service_cidr: str) -> dict[str, tupl
         "cluster-ips-check": (
             "",
             (
-                f"{ip} daddr @{CLUSTER_IPS} goto {REJECT}",
+                f"{ip} daddr @{CLUSTER_IPS} goto {REJECT_CHAIN}",
                 f"{ip} daddr {service_cidr} drop",
-                f"{ip} daddr @{LOAD_BALANCER_IPS} ct direction original meta l4proto != {family.icmp} goto {REJECT}",
+                f"{ip} daddr @{LOAD_BALANCER_IPS} ct direction original meta l4proto != {family.icmp} "
+                f"goto {REJECT_CHAIN}",
             ),
         ),
     }
 
 
-def _base_chains(family: Family, let_in: str, service_cidr: str) -> dict[str, tuple[str, tuple[str, ...]]]:
+def _base_chains(family: IpFamily, let_in: str, service_cidr: str) -> dict[str, tuple[str, tuple[str, ...]]]:
     """Return the base chains. `let_in` holds the source networks that may reach the Pod-facing addresses."""
     ip = family.name
-    names_asked = f"udp dport 53 {ip} daddr @{FOR_PODS_IPS} notrack"
-    names_answered = f"udp sport 53 {ip} saddr @{FOR_PODS_IPS} notrack"
+    names_asked = f"udp dport 53 {ip} daddr @{POD_FACING_IPS_SET} notrack"
+    names_answered = f"udp sport 53 {ip} saddr @{POD_FACING_IPS_SET} notrack"
     return {
         "names-prerouting": ("type filter hook prerouting priority raw", (names_asked,)),
         "names-output": ("type filter hook output priority raw", (names_asked, names_answered)),
@@ -155,34 +164,39 @@ def _base_chains(family: Family, let_in: str, service_cidr: str) -> dict[str, tu
         "nat-postrouting": (
             "type nat hook postrouting priority srcnat",
             (
-                f"{ip} saddr . {ip} daddr @{HAIRPIN} masquerade fully-random",
-                f"meta mark and {MARK:#x} != 0 {_UNMARK} masquerade fully-random",
+                f"{ip} saddr . {ip} daddr @{HAIRPIN_SET} masquerade fully-random",
+                f"meta mark and {MASQUERADE_MARK:#x} != 0 {_CLEAR_MASQUERADE_MARK} masquerade fully-random",
             ),
         ),
         "policies-egress": (
             "type filter hook forward priority filter",
-            (ESTABLISHED, *family.always, f"{ip} daddr {service_cidr} drop", f"{ip} saddr vmap @{EGRESS_ISOLATED}"),
+            (
+                ACCEPT_ESTABLISHED_RULE,
+                *family.always,
+                f"{ip} daddr {service_cidr} drop",
+                f"{ip} saddr vmap @{EGRESS_ISOLATED_MAP}",
+            ),
         ),
         "policies-ingress": (
             "type filter hook forward priority 1",
-            (ESTABLISHED, *family.always, f"{ip} daddr vmap @{INGRESS_ISOLATED}"),
+            (ACCEPT_ESTABLISHED_RULE, *family.always, f"{ip} daddr vmap @{INGRESS_ISOLATED_MAP}"),
         ),
         "firewall-prerouting": ("type nat hook prerouting priority -110", ("jump firewall-check",)),
         "firewall-output": ("type filter hook output priority -110", ("ct state new jump firewall-check",)),
         "refuse-prerouting": (
             "type nat hook prerouting priority 0",
-            (f"{ip} daddr @{FOR_PODS_IPS} accept", "jump endpoints-check", "jump cluster-ips-check"),
+            (f"{ip} daddr @{POD_FACING_IPS_SET} accept", "jump endpoints-check", "jump cluster-ips-check"),
         ),
         "for-pods-input": (
             "type filter hook input priority filter",
-            (f'iifname != "lo" {ip} saddr != {let_in} {ip} daddr @{FOR_PODS_IPS} drop',),
+            (f'iifname != "lo" {ip} saddr != {let_in} {ip} daddr @{POD_FACING_IPS_SET} drop',),
         ),
         "filter-output": (
             "type filter hook output priority filter",
             (
-                f"{ip} saddr @{FOR_PODS_IPS} {family.icmp} type destination-unreachable drop",
-                ESTABLISHED,
-                f"{ip} daddr @{FOR_PODS_IPS} accept",
+                f"{ip} saddr @{POD_FACING_IPS_SET} {family.icmp} type destination-unreachable drop",
+                ACCEPT_ESTABLISHED_RULE,
+                f"{ip} daddr @{POD_FACING_IPS_SET} accept",
                 "ct state new jump endpoints-check",
                 "jump cluster-ips-check",
             ),

@@ -6,7 +6,7 @@ from ipaddress import IPv4Network, IPv6Network, collapse_addresses
 from typing import NamedTuple
 
 
-class Family(NamedTuple):
+class IpFamily(NamedTuple):
     name: str  # nft's keyword for the table family and for address matches
     slices: str  # the addressType of its EndpointSlices
     address: str  # nft's address type in sets
@@ -27,11 +27,15 @@ class Family(NamedTuple):
         return list(map(str, collapse_addresses(IPv4Network(each, strict=False) for each in networks)))
 
 
-IPV4 = Family("ip", "IPv4", "ipv4_addr", "icmp", "127.0.0.0/8", socket.AF_INET)
+IPV4 = IpFamily("ip", "IPv4", "ipv4_addr", "icmp", "127.0.0.0/8", socket.AF_INET)
 # Neighbor discovery between Pods crosses the bridge and therefore traverses the forward hook.
-_NEIGHBOURS = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert, nd-router-solicit, nd-router-advert } accept"
-IPV6 = Family("ip6", "IPv6", "ipv6_addr", "icmpv6", "::1", socket.AF_INET6, (_NEIGHBOURS,), ("nodad",))
+_ACCEPT_NEIGHBOR_DISCOVERY_RULE = (
+    "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert, nd-router-solicit, nd-router-advert } accept"
+)
+IPV6 = IpFamily(
+    "ip6", "IPv6", "ipv6_addr", "icmpv6", "::1", socket.AF_INET6, (_ACCEPT_NEIGHBOR_DISCOVERY_RULE,), ("nodad",)
+)
 
 
-def family_of(address: str) -> Family:
+def family_of(address: str) -> IpFamily:
     return IPV6 if ":" in address else IPV4

@@ -5,9 +5,23 @@ so names never collide. Each Service owns a fragment of items. An item that seve
 external IP, exists once and takes the value of the Service whose name sorts first.
 """
 
+import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
+
+NAME_DIGEST_LENGTH = 32  # hex digits; enough that a user cannot find a collision and take over another object's rules
+NAME_SUFFIX_LENGTH = 80  # length of the readable suffix; the kernel allows 127 characters in total
+
+
+def unique_object_name(kind: str, identity: str, readable: str | None = None) -> str:
+    """Return the name of an nftables chain or set: a unique digest of `identity` followed by a readable suffix.
+
+    The suffix is `readable` if given, otherwise `identity`.
+    """
+    digest = hashlib.sha256(identity.encode()).hexdigest()[:NAME_DIGEST_LENGTH]
+    shown = (identity if readable is None else readable)[:NAME_SUFFIX_LENGTH].replace(":", "-")  # nft reserves colons
+    return f"{kind}-{digest}-{shown}".rstrip("-")
 
 
 class Chain(NamedTuple):
@@ -35,31 +49,31 @@ class Element(NamedTuple):
     key: str
 
 
-Item = Chain | AffinitySet | AddressSet | Element
-Value = tuple[str, ...] | int | str
-Fragment = Mapping[Item, Value]
+RulesetItem = Chain | AffinitySet | AddressSet | Element
+ItemValue = tuple[str, ...] | int | str
+RulesetFragment = Mapping[RulesetItem, ItemValue]
 
 
 @dataclass(frozen=True, slots=True)
-class Difference:
+class RulesetDiff:
     """The changes to write. `added` and `changed` hold the new values."""
 
-    added: dict[Item, Value] = field(default_factory=dict)
-    changed: dict[Item, Value] = field(default_factory=dict)
-    removed: set[Item] = field(default_factory=set)
+    added: dict[RulesetItem, ItemValue] = field(default_factory=dict)
+    changed: dict[RulesetItem, ItemValue] = field(default_factory=dict)
+    removed: set[RulesetItem] = field(default_factory=set)
 
     def __len__(self) -> int:
         return len(self.added) + len(self.changed) + len(self.removed)
 
 
 class Ruleset:
-    """The desired items, which `put` changes, and the items in the kernel, which `written` records."""
+    """The desired nftables chains, sets and elements, together with those last written to the kernel."""
 
     def __init__(self) -> None:
-        self._fragments: dict[str, Fragment] = {}
-        self._claims: dict[Item, dict[str, Value]] = {}
-        self._written: dict[Item, Value] = {}
-        self._touched: set[Item] = set()
+        self._fragments: dict[str, RulesetFragment] = {}
+        self._claims: dict[RulesetItem, dict[str, ItemValue]] = {}
+        self._written: dict[RulesetItem, ItemValue] = {}
+        self._touched: set[RulesetItem] = set()
 
     def __len__(self) -> int:
         return len(self._claims)
@@ -73,11 +87,11 @@ class Ruleset:
     def owners(self) -> list[str]:
         return list(self._fragments)
 
-    def fragment(self, owner: str) -> Fragment:
+    def fragment(self, owner: str) -> RulesetFragment:
         return self._fragments.get(owner, {})
 
-    def put(self, owner: str, fragment: Fragment) -> None:
-        """Replace an owner's items. An empty fragment removes them all."""
+    def put(self, owner: str, fragment: RulesetFragment) -> None:
+        """Replace the chains, sets and elements that belong to `owner`, such as a Service. Pass {} to remove them."""
         before = self._fragments.pop(owner, {})
         if fragment:
             self._fragments[owner] = fragment
@@ -92,12 +106,12 @@ class Ruleset:
                 self._claims.setdefault(item, {})[owner] = value
                 self._touched.add(item)
 
-    def wanted(self) -> dict[Item, Value]:
+    def wanted(self) -> dict[RulesetItem, ItemValue]:
         return {item: self._value(item) for item in self._claims}
 
-    def difference(self) -> Difference:
+    def difference(self) -> RulesetDiff:
         """Return the changes that bring the kernel to the desired state."""
-        difference = Difference()
+        difference = RulesetDiff()
         for item in self._touched:
             if item not in self._claims:
                 if item in self._written:
@@ -108,22 +122,22 @@ class Ruleset:
                 difference.changed[item] = self._value(item)
         return difference
 
-    def written(self, difference: Difference) -> None:
+    def written(self, difference: RulesetDiff) -> None:
         """Record that a difference was applied to the kernel."""
         self._written |= difference.added
         self._written |= difference.changed
         for item in difference.removed:
             del self._written[item]
-        self._touched = {item for item in self._touched if self._written.get(item) != self._wanted_or_none(item)}
+        self._touched = {item for item in self._touched if self._written.get(item) != self._desired_value_or_none(item)}
 
     def forget_written(self) -> None:
         """Forget the kernel's state, so that the next difference contains every item."""
         self._written.clear()
         self._touched = set(self._claims)
 
-    def _wanted_or_none(self, item: Item) -> Value | None:
+    def _desired_value_or_none(self, item: RulesetItem) -> ItemValue | None:
         return self._value(item) if item in self._claims else None
 
-    def _value(self, item: Item) -> Value:
+    def _value(self, item: RulesetItem) -> ItemValue:
         claims = self._claims[item]
         return claims[min(claims)]

@@ -1,7 +1,8 @@
 """Rendering of a Service and its EndpointSlices into ruleset items, for one IP family.
 
-A cluster IP with few endpoints needs only map elements (see `base.choice`). Any other address maps to a chain that
-picks a random endpoint from a map, so the cost per packet does not grow with the number of Services or endpoints.
+A cluster IP with few endpoints needs only map elements (see `base.endpoint_map_name`). Any other address maps to a
+chain that picks a random endpoint from a map, so the cost per packet does not grow with the number of Services or
+endpoints.
 
     service-…    any endpoint of the port
     local-…      the endpoints on this node, for the Local traffic policy
@@ -19,20 +20,27 @@ from typing import Any
 from kubus.actors.proxy.endpoints import Endpoint, Endpoints, Locality, SlicesByPort, endpoints_of
 from kubus.actors.proxy.nftables.base import (
     CLUSTER_IPS,
-    FEW,
     FIREWALL_IPS,
-    HAIRPIN,
+    HAIRPIN_SET,
     LOAD_BALANCER_IPS,
     MARK_FOR_MASQUERADE,
+    MAX_ENDPOINTS_IN_MAPS,
     NO_ENDPOINT_NODEPORTS,
     NO_ENDPOINT_SERVICES,
-    REJECT,
+    REJECT_CHAIN,
     SERVICE_IPS,
     SERVICE_NODEPORTS,
-    choice,
+    endpoint_map_name,
 )
-from kubus.actors.proxy.nftables.model import AffinitySet, Chain, Element, Fragment, Item, Value
-from kubus.actors.proxy.nftables.names import named
+from kubus.actors.proxy.nftables.model import (
+    AffinitySet,
+    Chain,
+    Element,
+    ItemValue,
+    RulesetFragment,
+    RulesetItem,
+    unique_object_name,
+)
 from kubus.actors.proxy.service import ServicePort, load_balancer_ips, service_ports
 from kubus.api.addresses import Address
 from kubus.api.load_balancer import has_own_addresses
@@ -40,9 +48,9 @@ from kubus.api.load_balancer import has_own_addresses
 Object = dict[str, Any]
 
 
-def render_service(service: Object | None, slices: Iterable[Object], locality: Locality) -> Fragment:
+def render_service(service: Object | None, slices: Iterable[Object], locality: Locality) -> RulesetFragment:
     """Return the ruleset items of a Service, or none if it was deleted."""
-    items: dict[Item, Value] = {}
+    items: dict[RulesetItem, ItemValue] = {}
     found = SlicesByPort(slices, locality.family)
     for port in service_ports(service, locality.family) if service else ():
         endpoints = endpoints_of(found, port.port_name, port.protocol, locality)
@@ -60,43 +68,43 @@ class _PortRenderer:
         self._endpoints = endpoints
         self._locality = locality
         self._ip = locality.family.name
-        self._items: dict[Item, Value] = {}
+        self._items: dict[RulesetItem, ItemValue] = {}
 
-    def render(self) -> dict[Item, Value]:
+    def render(self) -> dict[RulesetItem, ItemValue]:
         port = self._port
         for ip in port.cluster_ips:
             self._items[Element(CLUSTER_IPS, ip)] = ""
-            if self._has_choices():
-                self._choices(ip)
+            if self._can_use_endpoint_maps():
+                self._add_endpoint_map_elements(ip)
             else:
-                self._address(ip, self._internal())
+                self._address(ip, self._cluster_ip_verdicts())
         for ip in port.external_ips + port.load_balancer_ips:
-            self._address(ip, self._external())
+            self._address(ip, self._external_traffic_verdicts())
         if port.node_port:
-            self._node_port(self._external())
+            self._add_node_port(self._external_traffic_verdicts())
         if port.source_ranges:
-            self._firewall()
+            self._add_source_range_firewall()
         for endpoint in {*self._endpoints.cluster, *self._endpoints.local}:
-            self._items[Element(HAIRPIN, f"{endpoint.ip} . {endpoint.ip}")] = ""
+            self._items[Element(HAIRPIN_SET, f"{endpoint.ip} . {endpoint.ip}")] = ""
         return self._items
 
-    def _has_choices(self) -> bool:
+    def _can_use_endpoint_maps(self) -> bool:
         """Return whether the cluster IP can use the static maps for Services with few endpoints."""
         is_plain = not (self._port.internal_local or self._port.affinity_timeout_s)
-        return is_plain and 0 < len(self._endpoints.cluster) <= FEW
+        return is_plain and 0 < len(self._endpoints.cluster) <= MAX_ENDPOINTS_IN_MAPS
 
-    def _choices(self, ip: str) -> None:
+    def _add_endpoint_map_elements(self, ip: str) -> None:
         endpoints = self._endpoints.cluster
         for number, endpoint in enumerate(endpoints):
             key = f"{ip} . {self._port.protocol} . {self._port.port}"
-            self._items[Element(choice(number, len(endpoints)), key)] = f"{endpoint.ip} . {endpoint.port}"
+            self._items[Element(endpoint_map_name(number, len(endpoints)), key)] = f"{endpoint.ip} . {endpoint.port}"
 
     def _address(self, ip: str, verdicts: tuple[str, str]) -> None:
         accepted, refused = verdicts
         key = f"{ip} . {self._port.protocol} . {self._port.port}"
         self._verdicts(SERVICE_IPS, NO_ENDPOINT_SERVICES, key, accepted, refused)
 
-    def _node_port(self, verdicts: tuple[str, str]) -> None:
+    def _add_node_port(self, verdicts: tuple[str, str]) -> None:
         accepted, refused = verdicts
         key = f"{self._port.protocol} . {self._port.node_port}"
         self._verdicts(SERVICE_NODEPORTS, NO_ENDPOINT_NODEPORTS, key, accepted, refused)
@@ -107,21 +115,21 @@ class _PortRenderer:
         if refused:
             self._items[Element(refusals, key)] = refused
 
-    def _internal(self) -> tuple[str, str]:
+    def _cluster_ip_verdicts(self) -> tuple[str, str]:
         """Return the (accept, reject) verdicts for traffic to the cluster IP. Either may be empty."""
         if not self._endpoints.cluster:
-            return "", f"goto {REJECT}"
+            return "", f"goto {REJECT_CHAIN}"
         if not self._port.internal_local:
             return f"goto {self._service_chain()}", ""
         return (f"goto {self._local_chain()}", "") if self._endpoints.local else ("", "drop")
 
-    def _external(self) -> tuple[str, str]:
+    def _external_traffic_verdicts(self) -> tuple[str, str]:
         """Return the (accept, reject) verdicts for external traffic.
 
         With the Local policy and no local endpoint both are set, because the node and its Pods are still allowed.
         """
         if not self._endpoints.cluster:
-            return "", f"goto {REJECT}"
+            return "", f"goto {REJECT_CHAIN}"
         chain = Chain(self._name("external"))
         service = self._service_chain()
         if not self._port.external_local:
@@ -147,10 +155,12 @@ class _PortRenderer:
         chain = Chain(self._name(kind))
         if chain not in self._items:
             with_affinity = self._port.affinity_timeout_s > 0
-            self._items[chain] = self._affinity_rules(endpoints) if with_affinity else self._random_rules(endpoints)
+            self._items[chain] = (
+                self._affinity_rules(endpoints) if with_affinity else self._random_endpoint_rules(endpoints)
+            )
         return chain.name
 
-    def _random_rules(self, endpoints: tuple[Endpoint, ...]) -> tuple[str, ...]:
+    def _random_endpoint_rules(self, endpoints: tuple[Endpoint, ...]) -> tuple[str, ...]:
         if len(endpoints) == 1:  # an anonymous map would slow down every later transaction
             return (f"meta l4proto {self._port.protocol} dnat {self._ip} to {Address(*endpoints[0])}",)
         picks = ", ".join(f"{number} : {e.ip} . {e.port}" for number, e in enumerate(endpoints))
@@ -161,12 +171,12 @@ class _PortRenderer:
         """Return rules that send a known client to its previous endpoint, and other clients to a random one."""
         known, picks = [], []
         for number, endpoint in enumerate(endpoints):
-            chain, clients = self._remembering_endpoint(endpoint)
+            chain, clients = self._add_affinity_endpoint_chain(endpoint)
             known.append(f"{self._ip} saddr @{clients} goto {chain}")
             picks.append(f"{number} : goto {chain}")
         return (*known, f"numgen random mod {len(endpoints)} vmap {{ {', '.join(picks)} }}")
 
-    def _remembering_endpoint(self, endpoint: Endpoint) -> tuple[str, str]:
+    def _add_affinity_endpoint_chain(self, endpoint: Endpoint) -> tuple[str, str]:
         timeout_s = self._port.affinity_timeout_s
         about = f"{endpoint.ip}/{endpoint.port}"
         chain = self._name("endpoint", about)
@@ -179,7 +189,7 @@ class _PortRenderer:
         )
         return chain, clients
 
-    def _firewall(self) -> None:
+    def _add_source_range_firewall(self) -> None:
         chain = Chain(self._name("firewall"))
         self._items[chain] = (f"{self._ip} saddr != {{ {', '.join(sorted(set(self._port.source_ranges)))} }} drop",)
         for ip in self._port.load_balancer_ips:
@@ -187,4 +197,4 @@ class _PortRenderer:
             self._items[Element(FIREWALL_IPS, key)] = f"goto {chain.name}"
 
     def _name(self, kind: str, about: str = "") -> str:
-        return named(kind, f"{self._port.identity}/{about}" if about else self._port.identity)
+        return unique_object_name(kind, f"{self._port.identity}/{about}" if about else self._port.identity)

@@ -7,71 +7,81 @@ is flushed and refilled. Packets never see the intermediate state.
 from collections import defaultdict
 from collections.abc import Iterable
 
-from kubus.actors.proxy.nftables.base import containers, hooks
-from kubus.actors.proxy.nftables.family import IPV4, Family, family_of
-from kubus.actors.proxy.nftables.model import AddressSet, AffinitySet, Chain, Difference, Element, Item, Value
+from kubus.actors.proxy.nftables.base import map_and_set_declarations, static_chains
+from kubus.actors.proxy.nftables.family import IPV4, IpFamily, family_of
+from kubus.actors.proxy.nftables.model import (
+    AddressSet,
+    AffinitySet,
+    Chain,
+    Element,
+    ItemValue,
+    RulesetDiff,
+    RulesetItem,
+)
 
-SETS = (AffinitySet, AddressSet)
-ELEMENTS_A_COMMAND = 500  # keeps the lines that nft quotes in errors readable
+SET_ITEM_TYPES = (AffinitySet, AddressSet)
+MAX_ELEMENTS_PER_COMMAND = 500  # keeps the lines that nft quotes in errors readable
 
 
-def full(table: str, pod_cidr: str, service_cidr: str, wanted: dict[Item, Value], node_cidr: str = "") -> str:
+def render_full_sync(
+    table: str, pod_cidr: str, service_cidr: str, wanted: dict[RulesetItem, ItemValue], node_cidr: str = ""
+) -> str:
     """Return the transaction that recreates the whole table. The IP family follows from the CIDRs."""
     family = family_of(pod_cidr)
     full_name = f"{family.name} {table}"
     lines = [f"add table {full_name}", f"delete table {full_name}", f"add table {full_name}"]
-    for name, declaration in containers(family).items():
+    for name, declaration in map_and_set_declarations(family).items():
         kind, _, body = declaration.partition(" ")
         lines.append(f"add {kind} {full_name} {name} {body}")
-    for name, (hook, rules) in hooks(pod_cidr, service_cidr, node_cidr).items():
+    for name, (hook, rules) in static_chains(pod_cidr, service_cidr, node_cidr).items():
         lines.append(f"add chain {full_name} {name}" + (f" {{ {hook} ; }}" if hook else ""))
-        lines += _rules(full_name, name, rules)
-    return "\n".join(lines) + "\n" + partial(table, Difference(added=wanted), family)
+        lines += _add_rule_commands(full_name, name, rules)
+    return "\n".join(lines) + "\n" + render_incremental_sync(table, RulesetDiff(added=wanted), family)
 
 
-def partial(table: str, difference: Difference, family: Family = IPV4) -> str:
+def render_incremental_sync(table: str, difference: RulesetDiff, family: IpFamily = IPV4) -> str:
     """Return the transaction that applies a difference to an existing table."""
     table = f"{family.name} {table}"
     put = difference.added | difference.changed
     removed = sorted(difference.removed)
     lines = [
-        f"add set {table} {item.name} {{ {_body(item, value, family)} }}"
+        f"add set {table} {item.name} {{ {_set_declaration(item, value, family)} }}"
         for item, value in sorted(difference.added.items(), key=str)
-        if isinstance(item, SETS)
+        if isinstance(item, SET_ITEM_TYPES)
     ]
     chains = {item.name: value for item, value in put.items() if isinstance(item, Chain)}
     lines += [f"add chain {table} {name}" for name in sorted(chains)]
     for name, rules in sorted(chains.items()):
         lines.append(f"flush chain {table} {name}")
-        lines += _rules(table, name, rules if isinstance(rules, tuple) else ())
+        lines += _add_rule_commands(table, name, rules if isinstance(rules, tuple) else ())
     gone = [item for item in [*difference.changed, *removed] if isinstance(item, Element)]
     lines += _element_commands("delete", table, ((item, "") for item in gone))
     lines += _element_commands("add", table, ((i, v) for i, v in put.items() if isinstance(i, Element)))
     old_chains = [item.name for item in removed if isinstance(item, Chain)]
     lines += [f"flush chain {table} {name}" for name in old_chains]
     lines += [f"delete chain {table} {name}" for name in old_chains]
-    lines += [f"delete set {table} {item.name}" for item in removed if isinstance(item, SETS)]
+    lines += [f"delete set {table} {item.name}" for item in removed if isinstance(item, SET_ITEM_TYPES)]
     return "\n".join(lines) + "\n"
 
 
-def _body(item: AffinitySet | AddressSet, value: Value, family: Family) -> str:
+def _set_declaration(item: AffinitySet | AddressSet, value: ItemValue, family: IpFamily) -> str:
     if isinstance(item, AddressSet):
         return f"type {value} ;"
     return f"type {family.address} ; flags dynamic,timeout ; timeout {value}s ;"
 
 
-def _rules(table: str, chain: str, rules: Iterable[str]) -> list[str]:
+def _add_rule_commands(table: str, chain: str, rules: Iterable[str]) -> list[str]:
     return [f"add rule {table} {chain} {rule}" for rule in rules]
 
 
-def _element_commands(verb: str, table: str, elements: Iterable[tuple[Element, Value]]) -> list[str]:
+def _element_commands(verb: str, table: str, elements: Iterable[tuple[Element, ItemValue]]) -> list[str]:
     by_container: dict[str, list[str]] = defaultdict(list)
     for (container, key), value in elements:
         by_container[container].append(f"{key} : {value}" if value else key)
     lines = []
     for container, texts in sorted(by_container.items()):
         texts.sort()
-        for start in range(0, len(texts), ELEMENTS_A_COMMAND):
-            part = ", ".join(texts[start : start + ELEMENTS_A_COMMAND])
+        for start in range(0, len(texts), MAX_ELEMENTS_PER_COMMAND):
+            part = ", ".join(texts[start : start + MAX_ELEMENTS_PER_COMMAND])
             lines.append(f"{verb} element {table} {container} {{ {part} }}")
     return lines

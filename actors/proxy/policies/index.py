@@ -8,21 +8,21 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from typing import TypeVar
 
-from kubus.actors.proxy.nftables.family import IPV4, Family
-from kubus.actors.proxy.nftables.model import Element, Fragment, Item, Ruleset, Value
-from kubus.actors.proxy.policies.peers import Peers
+from kubus.actors.proxy.nftables.family import IPV4, IpFamily
+from kubus.actors.proxy.nftables.model import Element, ItemValue, Ruleset, RulesetFragment, RulesetItem
+from kubus.actors.proxy.policies.peers import PeerSetIndex
 from kubus.actors.proxy.policies.pod import NamedPort, Pod
-from kubus.actors.proxy.policies.policy import EGRESS, INGRESS, PeerSet, Policy, Selection
+from kubus.actors.proxy.policies.policy import EGRESS, INGRESS, PeerSelector, PeerSet, Policy
 from kubus.actors.proxy.policies.rules import render_isolation, render_policy
 from kubus.api.selectors import EVERYTHING
 
 T = TypeVar("T")
 _POLICY, _POD = "NetworkPolicy ", "Pod "  # prefixes of ruleset owners; Service keys never contain a space
-MANY_LOOKS = 5_000  # Pod-selector comparisons that take about 10 ms if all match
+SLOW_RENDER_COMPARISON_COUNT = 5_000  # Pod-selector comparisons that take about 10 ms if all match
 
 
 class PolicyIndex:
-    def __init__(self, nodes: Collection[str], family: Family = IPV4) -> None:
+    def __init__(self, nodes: Collection[str], family: IpFamily = IPV4) -> None:
         """`nodes` are the nodes of this machine. Policies are enforced for their Pods, for one IP family."""
         self._nodes, self.family = nodes, family
         self._policies: dict[str, Policy] = {}
@@ -31,7 +31,7 @@ class PolicyIndex:
         self._pods_in: dict[str, set[str]] = defaultdict(set)
         self._namespaces: dict[str, Mapping[str, str]] = {}
         self._users: dict[PeerSet | NamedPort, set[str]] = {}  # keys of the policies that refer to each set
-        self._peers = Peers()  # the peer sets in `_users`
+        self._peers = PeerSetIndex()  # the peer sets in `_users`
         self._changed: set[str] = set()  # ruleset owners to render
 
     def __len__(self) -> int:
@@ -45,7 +45,7 @@ class PolicyIndex:
     def takes_long(self) -> bool:
         """Whether rendering may be slow, because a policy changed or many Pods must be matched against selectors."""
         looks = len(self._changed) * (1 + len(self._peers) + len(self._policies))
-        return looks > MANY_LOOKS or any(owner.startswith(_POLICY) for owner in self._changed)
+        return looks > SLOW_RENDER_COMPARISON_COUNT or any(owner.startswith(_POLICY) for owner in self._changed)
 
     def put_policy(self, key: str, new: Policy | None) -> None:
         old = self._policies.pop(key, None)
@@ -54,7 +54,7 @@ class PolicyIndex:
         namespace = key.partition("/")[0]
         _set_membership(self._policies_in, namespace, key, new is not None)
         self._changed.add(_POLICY + key)
-        if _isolation(old) != _isolation(new):
+        if _pod_selector_and_directions(old) != _pod_selector_and_directions(new):
             self._mark(pod for pod in self._pods_in.get(namespace, ()) if self._pods[pod].node in self._nodes)
         before, after = _referenced_sets(old), _referenced_sets(new)
         self._release_sets(key, before - after)
@@ -79,7 +79,7 @@ class PolicyIndex:
     def isolates(self, key: str) -> bool:
         """Return whether a Pod is on this machine and is selected by a policy."""
         pod = self._pods.get(key)
-        return pod is not None and pod.node in self._nodes and bool(self._isolation_of(pod))
+        return pod is not None and pod.node in self._nodes and bool(self._render_pod_isolation(pod))
 
     def render(self, ruleset: Ruleset) -> None:
         """Render the changed policies and Pods into the ruleset."""
@@ -88,15 +88,15 @@ class PolicyIndex:
             kind, _, key = owner.partition(" ")
             ruleset.put(owner, self._policy_items(key) if kind == _POLICY.strip() else self._pod_items(key))
 
-    def _policy_items(self, key: str) -> Fragment:
+    def _policy_items(self, key: str) -> RulesetFragment:
         policy = self._policies.get(key)
         return render_policy(policy, self.family) if policy else {}
 
-    def _pod_items(self, key: str) -> Fragment:
+    def _pod_items(self, key: str) -> RulesetFragment:
         pod = self._pods.get(key)
         if pod is None:
             return {}
-        items: dict[Item, Value] = {
+        items: dict[RulesetItem, ItemValue] = {
             Element(name, pod.ip): ""
             for name in self._peers.sets_of(pod.namespace, self._namespaces.get(pod.namespace), pod.labels)
         }
@@ -105,15 +105,15 @@ class PolicyIndex:
             for port, number in pod.ports.items()
             if port in self._users
         }
-        return items | self._isolation_of(pod) if pod.node in self._nodes else items
+        return items | self._render_pod_isolation(pod) if pod.node in self._nodes else items
 
-    def _isolation_of(self, pod: Pod) -> dict[Item, Value]:
+    def _render_pod_isolation(self, pod: Pod) -> dict[RulesetItem, ItemValue]:
         selecting = [
             policy
             for key in self._policies_in.get(pod.namespace, ())
             if (policy := self._policies[key]).pods.matches(pod.labels)
         ]
-        items: dict[Item, Value] = {}
+        items: dict[RulesetItem, ItemValue] = {}
         for direction in (INGRESS, EGRESS):
             if keys := [policy.key for policy in selecting if direction in policy.allowed]:
                 items |= render_isolation(pod.ip, direction, keys, self.family)
@@ -127,7 +127,7 @@ class PolicyIndex:
         self._update_sets(new, True)
 
     def _release_sets(self, policy: str, found: Set[PeerSet | NamedPort]) -> None:
-        """Unregister a policy from these sets, and empty the sets that no other policy uses."""
+        """Unregister a NetworkPolicy from its nftables sets, and empty the sets that no other policy uses."""
         for each in found:
             self._users[each].discard(policy)
         unused = {each for each in found if not self._users[each]}
@@ -144,10 +144,10 @@ class PolicyIndex:
         if ports := {each for each in found if isinstance(each, NamedPort)}:
             self._mark(key for key, pod in self._pods.items() if not ports.isdisjoint(pod.ports))
 
-    def _matching_namespaces(self, selections: Iterable[Selection]) -> Iterator[str]:
+    def _matching_namespaces(self, selections: Iterable[PeerSelector]) -> Iterator[str]:
         """Yield the namespaces in which any of these selections can match Pods."""
         places = {each._replace(pods=EVERYTHING) for each in selections}
-        anywhere = Peers()
+        anywhere = PeerSetIndex()
         anywhere.put(PeerSet("", frozenset(places)), True)
         for name in self._pods_in:
             if anywhere.sets_of(name, self._namespaces.get(name), {}):
@@ -167,7 +167,7 @@ def _set_membership(sets: dict[str, set[T]], name: str, member: T, is_member: bo
             del sets[name]
 
 
-def _isolation(policy: Policy | None) -> object:
+def _pod_selector_and_directions(policy: Policy | None) -> object:
     return policy and (policy.pods, policy.allowed.keys())
 
 

@@ -11,26 +11,31 @@ from itertools import repeat
 from typing import Any
 
 from kubus.actors.proxy.messages import IsolateRequest
-from kubus.actors.proxy.nftables.family import Family
+from kubus.actors.proxy.nftables.family import IpFamily
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.policies.index import PolicyIndex
-from kubus.actors.proxy.policies.pod import has_ended, pod_of
-from kubus.actors.proxy.policies.policy import policy_of
+from kubus.actors.proxy.policies.pod import is_terminated, parse_pod
+from kubus.actors.proxy.policies.policy import parse_policy
 from kubus.api.client import ApiClient
 from kubus.bus import Context
 from kubus.bus.record import Empty
 from kubus.runtime.informer import Informer, Transform, Transformed
 from kubus.runtime.offload import in_thread_if, is_large
 
-CONFIG_MIRROR = "kubernetes.io/config.mirror"
+MIRROR_POD_ANNOTATION = "kubernetes.io/config.mirror"
 
 Object = dict[str, Any]
-Put = Callable[[PolicyIndex, str, Any], None]
+IndexUpdateMethod = Callable[[PolicyIndex, str, Any], None]
 
 
 class NetworkPolicies:
     def __init__(
-        self, api: ApiClient, nodes: Collection[str], families: Sequence[Family], log: Any, changed: Callable[[], None]
+        self,
+        api: ApiClient,
+        nodes: Collection[str],
+        families: Sequence[IpFamily],
+        log: Any,
+        changed: Callable[[], None],
     ) -> None:
         """`nodes` are the nodes of this machine. `changed` is called when there may be rules to write."""
         self._api, self._log, self._changed = api, log, changed
@@ -53,14 +58,14 @@ class NetworkPolicies:
     @property
     def is_written(self) -> bool:
         """Whether all known policies and Pods have been rendered into the ruleset."""
-        return self._is_complete and not (self._has_changed or self._pending or self._is_rendering)
+        return self._has_synced and not (self._has_changed or self._pending or self._is_rendering)
 
     @property
     def _has_changed(self) -> bool:
         return any(index.has_changed for index in self._indexes)
 
     @property
-    def _is_complete(self) -> bool:
+    def _has_synced(self) -> bool:
         return self._policies.has_synced and (self._knows_pods or not self._policies)
 
     async def complete(self) -> None:
@@ -71,7 +76,7 @@ class NetworkPolicies:
         """Render changes into the ruleset of each IP family. Do nothing until Pods are listed, as peers would be
         missing.
         """
-        if not self._is_complete:
+        if not self._has_synced:
             return
         waiting, self._waiting = self._waiting, []
         news, self._pending = self._pending, []
@@ -103,7 +108,7 @@ class NetworkPolicies:
         await self._complete.wait()
         metadata = request.pod["metadata"]
         key = f"{metadata['namespace']}/{metadata['name']}"
-        pods = [pod_of(request.pod, family) for family in self._families]
+        pods = [parse_pod(request.pod, family) for family in self._families]
         if not self._policies or not any(pods):
             return Empty()
         self._starting[key] = metadata["uid"]
@@ -119,23 +124,23 @@ class NetworkPolicies:
             await self._policies.synced()
             while True:
                 if not self._policies:
-                    self._completed()
+                    self._mark_synced()
                 await self._has_policies.wait()
-                await self._follow_pods()
+                await self._watch_pods_and_namespaces()
 
-    async def _follow_pods(self) -> None:
+    async def _watch_pods_and_namespaces(self) -> None:
         pods = self._informer("pods", self._trimmed_pod, "spec.nodeName!=")
         namespaces = self._informer("namespaces", self._read_namespace)
         pods.on_change(self._on_pod)
         namespaces.on_change(
-            lambda key, old, new: self._update_indexes(PolicyIndex.put_namespace, key, _values_of(new))
+            lambda key, old, new: self._update_indexes(PolicyIndex.put_namespace, key, _values_per_family(new))
         )
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(informer.run()) for informer in (pods, namespaces)]
             await pods.synced()
             await namespaces.synced()
             self._knows_pods = True
-            self._completed()
+            self._mark_synced()
             await self._has_no_policies.wait()
             for task in tasks:
                 task.cancel()
@@ -146,7 +151,7 @@ class NetworkPolicies:
             self._update_indexes(PolicyIndex.put_namespace, key, None)
         self._starting.clear()
 
-    def _completed(self) -> None:
+    def _mark_synced(self) -> None:
         self._complete.set()
         self._changed()
 
@@ -154,7 +159,7 @@ class NetworkPolicies:
         self._pending_is_large = self._pending_is_large or any(
             each is not None and each["is_large"] for each in (old, new)
         )
-        self._update_indexes(PolicyIndex.put_policy, key, _values_of(new))
+        self._update_indexes(PolicyIndex.put_policy, key, _values_per_family(new))
         for event, is_so in ((self._has_policies, bool(self._policies)), (self._has_no_policies, not self._policies)):
             if is_so:
                 event.set()
@@ -169,9 +174,9 @@ class NetworkPolicies:
             if new is not None and uid in new["uids"] and not any(new["values"]) and not new["has_ended"]:
                 return
             del self._starting[key]
-        self._update_indexes(PolicyIndex.put_pod, key, _values_of(new))
+        self._update_indexes(PolicyIndex.put_pod, key, _values_per_family(new))
 
-    def _update_indexes(self, put: Put, key: str, values: Sequence[Any] | None) -> None:
+    def _update_indexes(self, put: IndexUpdateMethod, key: str, values: Sequence[Any] | None) -> None:
         """Update each IP family's index, immediately or, if a thread is involved, at the next rendering."""
         for index, value in zip(self._indexes, values or repeat(None), strict=False):
             self._pending.append(partial(put, index, key, value))
@@ -186,7 +191,7 @@ class NetworkPolicies:
                 tell()
 
     def _read_policy(self, policy: Object) -> Object:
-        return {"values": [policy_of(policy, family) for family in self._families], "is_large": is_large(policy)}
+        return {"values": [parse_policy(policy, family) for family in self._families], "is_large": is_large(policy)}
 
     def _read_namespace(self, namespace: Object) -> Object:
         return {"values": [namespace["metadata"].get("labels") or {}] * len(self._families)}
@@ -196,14 +201,14 @@ class NetworkPolicies:
         UID.
         """
         metadata = pod["metadata"]
-        uids = (metadata["uid"], (metadata.get("annotations") or {}).get(CONFIG_MIRROR))
-        values = [pod_of(pod, family) for family in self._families]
-        return {"uids": uids, "has_ended": has_ended(pod), "values": values}
+        uids = (metadata["uid"], (metadata.get("annotations") or {}).get(MIRROR_POD_ANNOTATION))
+        values = [parse_pod(pod, family) for family in self._families]
+        return {"uids": uids, "has_ended": is_terminated(pod), "values": values}
 
     def _informer(self, resource: str, transform: Transform, fields: str = "", is_dear: bool = False) -> Informer:
         source = Transformed(self._api.source(resource, field_selector=fields), transform, is_dear=is_dear)
         return Informer(source, name=resource.partition(".")[0], log=self._log)
 
 
-def _values_of(found: Object | None) -> list[Any] | None:
+def _values_per_family(found: Object | None) -> list[Any] | None:
     return None if found is None else found["values"]

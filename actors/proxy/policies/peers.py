@@ -1,36 +1,39 @@
-"""An index from labels to the peer sets of NetworkPolicies, because one policy can have thousands of selectors.
+"""An index from labels to NetworkPolicy peer sets, because one policy can have thousands of selectors.
 
-A selection is evaluated only for Pods that have, or whose namespace has, a label that it requires. It is skipped if the
-Pod is already known to be in its set.
+A peer set is an nftables set with the IPs of the Pods that match some `from` or `to` selectors. A selector is evaluated
+only for Pods that have, or whose namespace has, a label that it requires. It is skipped if the Pod is already known to
+be in its set.
 """
 
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from kubus.actors.proxy.policies.policy import PeerSet, Selection
+from kubus.actors.proxy.policies.policy import PeerSelector, PeerSet
 from kubus.api.selectors import Selector
 
 Labels = Mapping[str, str]
-OF_NAMESPACES = "/"  # not a valid namespace name
+NAMESPACE_SELECTOR_SCOPE = "/"  # not a valid namespace name
 
 
-class Term(NamedTuple):
-    """An index key: a label that a selection requires. An empty `key` requires no label."""
+class LabelIndexKey(NamedTuple):
+    """An index key: a label that a NetworkPolicy peer selector requires. An empty `key` requires no label."""
 
-    within: str  # the Pods' namespace, empty for all Pods, or OF_NAMESPACES for a namespace label
+    within: str  # the Pods' namespace, empty for all Pods, or NAMESPACE_SELECTOR_SCOPE for a namespace label
     key: str = ""
     value: str | None = None  # None matches any value
 
 
-class Peers:
+class PeerSetIndex:
     """The peer sets that are in use, indexed by label."""
 
     def __init__(self) -> None:
-        self._found: dict[Term, dict[PeerSet, list[Selection]]] = {}  # each set's selections that have the term
+        self._found: dict[
+            LabelIndexKey, dict[PeerSet, list[PeerSelector]]
+        ] = {}  # each set's selections that have the term
         self._count = self._across = 0
 
     def __len__(self) -> int:
-        """Return the total number of selections."""
+        """Return the total number of peer selectors in the index."""
         return self._count
 
     @property
@@ -44,7 +47,7 @@ class Peers:
         for selection in peers.selections:
             self._count += change
             self._across += 0 if selection.namespace else change
-            for term in _terms(selection):
+            for term in _index_keys_for_selection(selection):
                 if is_used:
                     self._found.setdefault(term, {}).setdefault(peers, []).append(selection)
                 elif (found := self._found.get(term)) is not None:
@@ -53,25 +56,31 @@ class Peers:
                         del self._found[term]
 
     def sets_of(self, namespace: str, namespace_labels: Labels | None, labels: Labels) -> set[str]:
-        """Return the names of a Pod's peer sets. Without namespace labels, only single-namespace selections match."""
+        """Return the names of the nftables peer sets that a Pod belongs to.
+
+        If the namespace's labels are unknown, selectors with a namespaceSelector do not match.
+        """
         found: set[str] = set()
-        for term in _terms_of(namespace, namespace_labels or {}, labels):
+        for term in _index_keys_for_pod(namespace, namespace_labels or {}, labels):
             for peers, selections in self._found.get(term, {}).items():
                 if peers.name not in found and any(s.selects(namespace, namespace_labels, labels) for s in selections):
                     found.add(peers.name)
         return found
 
 
-def _terms(selection: Selection) -> list[Term]:
-    """Return the index terms of a selection. Every Pod that it selects has exactly one of them."""
-    if asked := _narrowest(selection.pods):
-        return [Term(selection.namespace, *each) for each in asked]
+def _index_keys_for_selection(selection: PeerSelector) -> list[LabelIndexKey]:
+    """Return the index keys of a peer selector. Every Pod that the selector matches has exactly one of them."""
+    if asked := _most_specific_labels(selection.pods):
+        return [LabelIndexKey(selection.namespace, *each) for each in asked]
     if selection.namespace:
-        return [Term(selection.namespace)]
-    return [Term(OF_NAMESPACES, *each) for each in _narrowest(selection.namespaces) or [("", None)]]
+        return [LabelIndexKey(selection.namespace)]
+    return [
+        LabelIndexKey(NAMESPACE_SELECTOR_SCOPE, *each)
+        for each in _most_specific_labels(selection.namespaces) or [("", None)]
+    ]
 
 
-def _narrowest(selector: Selector) -> list[tuple[str, str | None]]:
+def _most_specific_labels(selector: Selector) -> list[tuple[str, str | None]]:
     """Return the labels of a selector's most specific requirement, or none if it requires no label."""
     asked = [each for each in selector.requirements if each.operator in ("in", "exists")]
     if not asked:
@@ -80,10 +89,10 @@ def _narrowest(selector: Selector) -> list[tuple[str, str | None]]:
     return [(narrowest.key, value) for value in narrowest.values] or [(narrowest.key, None)]
 
 
-def _terms_of(namespace: str, namespace_labels: Labels, labels: Labels) -> Iterator[Term]:
+def _index_keys_for_pod(namespace: str, namespace_labels: Labels, labels: Labels) -> Iterator[LabelIndexKey]:
     """Yield the index terms that match a Pod."""
-    for within, found in ((namespace, labels), ("", labels), (OF_NAMESPACES, namespace_labels)):
-        yield Term(within)
+    for within, found in ((namespace, labels), ("", labels), (NAMESPACE_SELECTOR_SCOPE, namespace_labels)):
+        yield LabelIndexKey(within)
         for key, value in found.items():
-            yield Term(within, key)
-            yield Term(within, key, value)
+            yield LabelIndexKey(within, key)
+            yield LabelIndexKey(within, key, value)

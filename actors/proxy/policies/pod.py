@@ -6,8 +6,8 @@ Policies do not apply to Pods that use the host network, have no IP address yet 
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from kubus.actors.proxy.nftables.family import IPV4, Family
-from kubus.actors.proxy.nftables.names import named
+from kubus.actors.proxy.nftables.family import IPV4, IpFamily
+from kubus.actors.proxy.nftables.model import unique_object_name
 from kubus.api.names import parsed_address
 
 Object = dict[str, Any]
@@ -20,7 +20,7 @@ class NamedPort(NamedTuple):
     @property
     def set_name(self) -> str:
         """The name of the set that holds (address, port) for all Pods with this named port."""
-        return named("ports", f"{self.protocol}/{self.name}")
+        return unique_object_name("ports", f"{self.protocol}/{self.name}")
 
 
 class Pod(NamedTuple):
@@ -31,24 +31,26 @@ class Pod(NamedTuple):
     ports: Mapping[NamedPort, int]
 
 
-def pod_of(pod: Object, family: Family = IPV4) -> Pod | None:
+def parse_pod(pod: Object, family: IpFamily = IPV4) -> Pod | None:
     """Return the policy view of a Pod for one IP family, or None if policies do not apply to it."""
     spec, status, metadata = pod["spec"], pod.get("status") or {}, pod["metadata"]
     known = [each["ip"] for each in status.get("podIPs") or ()] or [status.get("podIP") or ""]
     ip = parsed_address(next(filter(family.has, known), ""))
-    if ip is None or spec.get("hostNetwork") or has_ended(pod):
+    if ip is None or spec.get("hostNetwork") or is_terminated(pod):
         return None
-    return Pod(metadata["namespace"], str(ip), spec.get("nodeName") or "", metadata.get("labels") or {}, _ports(spec))
+    return Pod(
+        metadata["namespace"], str(ip), spec.get("nodeName") or "", metadata.get("labels") or {}, _named_ports(spec)
+    )
 
 
-def has_ended(pod: Object) -> bool:
+def is_terminated(pod: Object) -> bool:
     return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
 
 
-def _ports(spec: Object) -> dict[NamedPort, int]:
+def _named_ports(spec: Object) -> dict[NamedPort, int]:
     """Return a Pod's named ports. If several containers use a name, the first one wins."""
     found: dict[NamedPort, int] = {}
-    for container in _containers(spec):
+    for container in _containers_and_sidecars(spec):
         for port in container.get("ports") or ():
             if port.get("name"):
                 protocol = (port.get("protocol") or "TCP").lower()
@@ -56,6 +58,6 @@ def _ports(spec: Object) -> dict[NamedPort, int]:
     return found
 
 
-def _containers(spec: Object) -> Iterator[Object]:
+def _containers_and_sidecars(spec: Object) -> Iterator[Object]:
     yield from spec["containers"]
     yield from (each for each in spec.get("initContainers") or () if each.get("restartPolicy") == "Always")

@@ -8,21 +8,21 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from kubus.actors.proxy.nftables.family import IPV4, Family
-from kubus.actors.proxy.nftables.names import named
+from kubus.actors.proxy.nftables.family import IPV4, IpFamily
+from kubus.actors.proxy.nftables.model import unique_object_name
 from kubus.actors.proxy.policies.pod import NamedPort
 from kubus.api.names import parsed_address
 from kubus.api.selectors import EVERYTHING, Selector, from_label_selector
 
 INGRESS, EGRESS = "ingress", "egress"
-_PEERS = {INGRESS: "from", EGRESS: "to"}
-LAST_PORT = 65_535
-FEW = 10  # up to this many selections get one reusable set each; more share a single set
+_PEER_FIELD_BY_DIRECTION = {INGRESS: "from", EGRESS: "to"}
+MAX_PORT = 65_535
+MAX_SELECTORS_WITH_OWN_SET = 10  # up to this many selections get one reusable set each; more share a single set
 
 Object = dict[str, Any]
 
 
-class Selection(NamedTuple):
+class PeerSelector(NamedTuple):
     """A Pod selector, applied in one namespace or in all namespaces that match a namespace selector."""
 
     namespace: str  # empty to use the `namespaces` selector
@@ -40,10 +40,10 @@ class PeerSet(NamedTuple):
     """A named nftables set with the addresses of the Pods that match any of the selections."""
 
     name: str
-    selections: frozenset[Selection]
+    selections: frozenset[PeerSelector]
 
 
-class Block(NamedTuple):
+class IpBlock(NamedTuple):
     cidr: str
     excepted: tuple[str, ...]
 
@@ -54,10 +54,10 @@ class PortRange(NamedTuple):
     last: int
 
 
-class Allowed(NamedTuple):
+class AllowRule(NamedTuple):
     """Allowed traffic with any of the peers on any of the ports. None means all, and an empty collection means none."""
 
-    peers: tuple[PeerSet | Block, ...] | None
+    peers: tuple[PeerSet | IpBlock, ...] | None
     ports: frozenset[PortRange | NamedPort] | None
 
 
@@ -65,7 +65,7 @@ class Policy(NamedTuple):
     key: str  # namespace/name
     namespace: str
     pods: Selector  # the Pods that the policy isolates
-    allowed: Mapping[str, tuple[Allowed, ...]]  # by direction; a missing direction is not restricted
+    allowed: Mapping[str, tuple[AllowRule, ...]]  # by direction; a missing direction is not restricted
 
     @property
     def peer_sets(self) -> set[PeerSet]:
@@ -75,17 +75,19 @@ class Policy(NamedTuple):
     def named_ports(self) -> set[NamedPort]:
         return {port for each in self._all() for port in each.ports or () if isinstance(port, NamedPort)}
 
-    def _all(self) -> Iterator[Allowed]:
+    def _all(self) -> Iterator[AllowRule]:
         for allowed in self.allowed.values():
             yield from allowed
 
 
-def policy_of(policy: Object, family: Family = IPV4) -> Policy:
+def parse_policy(policy: Object, family: IpFamily = IPV4) -> Policy:
     metadata, spec = policy["metadata"], policy.get("spec") or {}
     namespace = metadata["namespace"]
     types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
     allowed = {
-        direction: tuple(_allowed(spec.get(direction) or (), _PEERS[direction], namespace, family))
+        direction: tuple(
+            _parse_allow_rules(spec.get(direction) or (), _PEER_FIELD_BY_DIRECTION[direction], namespace, family)
+        )
         for direction in (INGRESS, EGRESS)
         if direction.capitalize() in types
     }
@@ -93,51 +95,52 @@ def policy_of(policy: Object, family: Family = IPV4) -> Policy:
     return Policy(f"{namespace}/{metadata['name']}", namespace, selector, allowed)
 
 
-def _allowed(rules: Iterable[Object], whom: str, namespace: str, family: Family) -> Iterator[Allowed]:
+def _parse_allow_rules(rules: Iterable[Object], whom: str, namespace: str, family: IpFamily) -> Iterator[AllowRule]:
     """Yield the traffic that rules allow. Rules with the same ports are merged, so that their peers can share a set."""
-    found: dict[frozenset[PortRange | NamedPort] | None, list[Selection | Block] | None] = {}
+    found: dict[frozenset[PortRange | NamedPort] | None, list[PeerSelector | IpBlock] | None] = {}
     for rule in rules:
-        ports = frozenset(map(_port, rule["ports"])) if rule.get("ports") else None
+        ports = frozenset(map(_parse_port, rule["ports"])) if rule.get("ports") else None
         if not rule.get(whom):
             found[ports] = None
         elif (peers := found.setdefault(ports, [])) is not None:
-            peers += _peers(rule[whom], namespace, family)
+            peers += _parse_peers(rule[whom], namespace, family)
     for ports, peers in found.items():
-        yield Allowed(None if peers is None else tuple(_in_sets(peers)), ports)
+        yield AllowRule(None if peers is None else tuple(_group_into_peer_sets(peers)), ports)
 
 
-def _in_sets(peers: Iterable[Selection | Block]) -> Iterator[PeerSet | Block]:
-    """Yield IP blocks unchanged and selections as peer sets. Many selections share a set, to limit the sets per Pod.
+def _group_into_peer_sets(peers: Iterable[PeerSelector | IpBlock]) -> Iterator[PeerSet | IpBlock]:
+    """Yield IP blocks unchanged, and group Pod selectors into nftables sets.
 
-    Selections in the policy's own namespace are kept separate, so that other namespaces can reuse the remaining sets.
+    A large number of selectors share one set, to limit the sets per Pod. Selectors for the policy's own namespace are
+    kept separate, so that other namespaces can reuse the remaining sets.
     """
-    selections: dict[str, list[Selection]] = defaultdict(list)
+    selections: dict[str, list[PeerSelector]] = defaultdict(list)
     for peer in dict.fromkeys(peers):
-        if isinstance(peer, Block):
+        if isinstance(peer, IpBlock):
             yield peer
         else:
             selections[peer.namespace].append(peer)
     for namespace, found in selections.items():
-        for together in [found] if len(found) > FEW else [[each] for each in found]:
-            identity = "\n".join(sorted(map(_text, together)))
-            yield PeerSet(named("pods", identity, readable=namespace), frozenset(together))
+        for together in [found] if len(found) > MAX_SELECTORS_WITH_OWN_SET else [[each] for each in found]:
+            identity = "\n".join(sorted(map(_canonical_peer_selector, together)))
+            yield PeerSet(unique_object_name("pods", identity, readable=namespace), frozenset(together))
 
 
-def _peers(peers: Iterable[Object], namespace: str, family: Family) -> Iterator[Selection | Block]:
+def _parse_peers(peers: Iterable[Object], namespace: str, family: IpFamily) -> Iterator[PeerSelector | IpBlock]:
     for peer in peers:
         if (block := peer.get("ipBlock")) is not None:
-            if cidr := _network(block["cidr"], family):
-                excepted = (_network(each, family) for each in block.get("except") or ())
-                yield Block(cidr, tuple(filter(None, excepted)))
+            if cidr := _normalize_cidr(block["cidr"], family):
+                excepted = (_normalize_cidr(each, family) for each in block.get("except") or ())
+                yield IpBlock(cidr, tuple(filter(None, excepted)))
             continue
         pods = EVERYTHING if peer.get("podSelector") is None else from_label_selector(peer["podSelector"])
         if peer.get("namespaceSelector") is None:
-            yield Selection(namespace, EVERYTHING, pods)
+            yield PeerSelector(namespace, EVERYTHING, pods)
         else:
-            yield Selection("", from_label_selector(peer["namespaceSelector"]), pods)
+            yield PeerSelector("", from_label_selector(peer["namespaceSelector"]), pods)
 
 
-def _network(cidr: str, family: Family) -> str:
+def _normalize_cidr(cidr: str, family: IpFamily) -> str:
     """Normalize a CIDR, including legacy forms, for nft. Return an empty string if it is of the other IP family."""
     start, _, length = cidr.partition("/")
     address = parsed_address(start)
@@ -146,22 +149,22 @@ def _network(cidr: str, family: Family) -> str:
     return str(ipaddress.ip_network((address, int(length)), strict=False))
 
 
-def _port(port: Object) -> PortRange | NamedPort:
+def _parse_port(port: Object) -> PortRange | NamedPort:
     protocol, wanted = (port.get("protocol") or "TCP").lower(), port.get("port")
     if wanted is None:
-        return PortRange(protocol, 0, LAST_PORT)
+        return PortRange(protocol, 0, MAX_PORT)
     if isinstance(wanted, str):
         return NamedPort(protocol, wanted)
     # stored policies may have larger values
-    return PortRange(protocol, wanted, min(port.get("endPort") or wanted, LAST_PORT))
+    return PortRange(protocol, wanted, min(port.get("endPort") or wanted, MAX_PORT))
 
 
-def _text(selection: Selection) -> str:
+def _canonical_peer_selector(selection: PeerSelector) -> str:
     """Return a canonical string that uniquely identifies a selection."""
-    return f"{selection.namespace}/{_text_of(selection.namespaces)}/{_text_of(selection.pods)}"
+    return f"{selection.namespace}/{_selector_to_string(selection.namespaces)}/{_selector_to_string(selection.pods)}"
 
 
-def _text_of(selector: Selector) -> str:
+def _selector_to_string(selector: Selector) -> str:
     if selector.nothing:
         return "nothing"
     return ";".join(sorted(f"{r.key} {r.operator} {','.join(sorted(r.values))}" for r in selector.requirements))

@@ -10,46 +10,51 @@ always allowed.
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
-from kubus.actors.proxy.nftables.base import EGRESS_ISOLATED, HAIRPIN, INGRESS_ISOLATED
-from kubus.actors.proxy.nftables.family import IPV4, Family, family_of
-from kubus.actors.proxy.nftables.model import AddressSet, Chain, Element, Item, Value
-from kubus.actors.proxy.nftables.names import named
+from kubus.actors.proxy.nftables.base import EGRESS_ISOLATED_MAP, HAIRPIN_SET, INGRESS_ISOLATED_MAP
+from kubus.actors.proxy.nftables.family import IPV4, IpFamily, family_of
+from kubus.actors.proxy.nftables.model import AddressSet, Chain, Element, ItemValue, RulesetItem, unique_object_name
 from kubus.actors.proxy.policies.pod import NamedPort
-from kubus.actors.proxy.policies.policy import EGRESS, INGRESS, Allowed, Block, PeerSet, Policy, PortRange
+from kubus.actors.proxy.policies.policy import EGRESS, INGRESS, AllowRule, IpBlock, PeerSet, Policy, PortRange
 
-_ISOLATED = {INGRESS: INGRESS_ISOLATED, EGRESS: EGRESS_ISOLATED}
-_PEER = {INGRESS: "saddr", EGRESS: "daddr"}
+_ISOLATION_MAP_BY_DIRECTION = {INGRESS: INGRESS_ISOLATED_MAP, EGRESS: EGRESS_ISOLATED_MAP}
+_PEER_ADDRESS_FIELD = {INGRESS: "saddr", EGRESS: "daddr"}
 
 
-def render_policy(policy: Policy, family: Family = IPV4) -> dict[Item, Value]:
+def render_policy(policy: Policy, family: IpFamily = IPV4) -> dict[RulesetItem, ItemValue]:
     """Return a policy's chains and the sets that they refer to."""
-    items: dict[Item, Value] = {AddressSet(each.name): family.address for each in policy.peer_sets}
+    items: dict[RulesetItem, ItemValue] = {AddressSet(each.name): family.address for each in policy.peer_sets}
     items |= {AddressSet(port.set_name): f"{family.address} . inet_service" for port in policy.named_ports}
     for direction, allowed in policy.allowed.items():
-        rules = (rule for each in allowed for rule in _rules(each, direction, family.name))
-        items[Chain(named(direction, policy.key))] = tuple(dict.fromkeys(rules))
+        rules = (rule for each in allowed for rule in _render_accept_rules(each, direction, family.name))
+        items[Chain(unique_object_name(direction, policy.key))] = tuple(dict.fromkeys(rules))
     return items
 
 
-def render_isolation(ip: str, direction: str, policies: Iterable[str], family: Family = IPV4) -> dict[Item, Value]:
+def render_isolation(
+    ip: str, direction: str, policies: Iterable[str], family: IpFamily = IPV4
+) -> dict[RulesetItem, ItemValue]:
     """Return the items that send a Pod's traffic through the policies that isolate it."""
     keys = sorted(policies)
-    chain = named(f"pod-{direction}", " ".join(keys), readable="")
-    jumps = (f"jump {named(direction, key)}" for key in keys)
-    to_itself = f"{family.name} saddr . {family.name} daddr @{HAIRPIN} accept"
+    chain = unique_object_name(f"pod-{direction}", " ".join(keys), readable="")
+    jumps = (f"jump {unique_object_name(direction, key)}" for key in keys)
+    to_itself = f"{family.name} saddr . {family.name} daddr @{HAIRPIN_SET} accept"
     rules = (to_itself, *jumps, "drop")
-    return {Chain(chain): rules, Element(_ISOLATED[direction], ip): f"jump {chain}"}
+    return {Chain(chain): rules, Element(_ISOLATION_MAP_BY_DIRECTION[direction], ip): f"jump {chain}"}
 
 
-def _rules(allowed: Allowed, direction: str, ip: str) -> Iterator[str]:
-    peers = [""] if allowed.peers is None else [_peer(peer, f"{ip} {_PEER[direction]}") for peer in allowed.peers]
-    ports = [""] if allowed.ports is None else list(_ports(allowed.ports, ip))
+def _render_accept_rules(allowed: AllowRule, direction: str, ip: str) -> Iterator[str]:
+    peers = (
+        [""]
+        if allowed.peers is None
+        else [_peer_match_expression(peer, f"{ip} {_PEER_ADDRESS_FIELD[direction]}") for peer in allowed.peers]
+    )
+    ports = [""] if allowed.ports is None else list(_port_match_expressions(allowed.ports, ip))
     for peer in peers:
         for port in ports:
             yield " ".join(filter(None, (peer, port, "accept")))
 
 
-def _peer(peer: PeerSet | Block, address: str) -> str:
+def _peer_match_expression(peer: PeerSet | IpBlock, address: str) -> str:
     if isinstance(peer, PeerSet):
         return f"{address} @{peer.name}"
     found = f"{address} {peer.cidr}"
@@ -59,7 +64,7 @@ def _peer(peer: PeerSet | Block, address: str) -> str:
     return found
 
 
-def _ports(ports: Iterable[PortRange | NamedPort], ip: str) -> Iterator[str]:
+def _port_match_expressions(ports: Iterable[PortRange | NamedPort], ip: str) -> Iterator[str]:
     """Yield nft matches for ports. A named port is resolved for the packet's destination Pod."""
     ranges = defaultdict(list)
     for port in sorted(ports, key=str):
@@ -68,10 +73,10 @@ def _ports(ports: Iterable[PortRange | NamedPort], ip: str) -> Iterator[str]:
         else:
             ranges[port.protocol].append((port.first, port.last))
     for protocol, found in ranges.items():
-        yield f"{protocol} dport {{ {', '.join(f'{first}-{last}' for first, last in _merged(found))} }}"
+        yield f"{protocol} dport {{ {', '.join(f'{first}-{last}' for first, last in _merge_port_ranges(found))} }}"
 
 
-def _merged(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+def _merge_port_ranges(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
     """Merge overlapping and adjacent port ranges, because nft sets do not accept overlaps."""
     merged: list[tuple[int, int]] = []
     for first, last in sorted(ranges):

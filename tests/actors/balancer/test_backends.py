@@ -1,6 +1,6 @@
 """Who gets the next connection, and when a server that is silent is given up."""
 
-from kubus.actors.balancer.backends import DOWN_AFTER_S, FORSAKEN_AFTER_S, SUSPECT_AFTER_S, Backends, Health
+from kubus.actors.balancer.backends import DOWN_AFTER_S, FAILOVER_DELAY_S, SUSPECT_AFTER_S, Backends, Health
 
 NAMES = ["apiserver@m1", "apiserver@m2", "apiserver@m3"]
 
@@ -57,7 +57,7 @@ def test_backend_without_datastore_is_dropped_once_if_another_is_up():
     backends.answered("apiserver@m1", is_ready=False, is_lost=True, now=1.0)
     assert backends.in_order()[-1] == "apiserver@m1"
     assert not backends.forsaken("apiserver@m1", 1.0), "it may hear of a new leader in a moment"
-    assert backends.forsaken("apiserver@m1", 1.0 + FORSAKEN_AFTER_S)
+    assert backends.forsaken("apiserver@m1", 1.0 + FAILOVER_DELAY_S)
     assert not backends.forsaken("apiserver@m1", 2.0)
     backends.answered("apiserver@m1", is_ready=True, now=3.0)
     backends.answered("apiserver@m1", is_ready=False, is_lost=True, now=4.0)
@@ -71,4 +71,4 @@ def test_no_backend_is_dropped_while_all_lack_the_datastore():
     assert not any(backends.forsaken(name, 2.0) for name in NAMES)
     backends.answered("apiserver@m2", is_ready=True, now=2.0)
     assert not backends.forsaken("apiserver@m1", 2.1), "one has just got over it"
-    assert backends.forsaken("apiserver@m1", 2.0 + FORSAKEN_AFTER_S)
+    assert backends.forsaken("apiserver@m1", 2.0 + FAILOVER_DELAY_S)

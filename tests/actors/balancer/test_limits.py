@@ -58,7 +58,7 @@ async def echoes(reader, writer) -> bool:
 
 
 def test_idle_connections_are_limited_and_active_ones_are_kept(tmp_path, monkeypatch):
-    monkeypatch.setattr(balancer, "MAX_INACTIVE", 5)
+    monkeypatch.setattr(balancer, "MAX_INACTIVE_CONNECTIONS", 5)
 
     async def main():
         async with balancing(tmp_path, echo) as (_, port):

@@ -4,7 +4,7 @@ import asyncio
 import hashlib
 import os
 
-from kubus.actors.balancer.relay import Side
+from kubus.actors.balancer.relay import RelayConnection
 
 
 class Relayed:
@@ -26,14 +26,14 @@ class Relayed:
         self.server.close()
 
     def accept(self):
-        client = Side(lambda: self.lost.append("client"))
+        client = RelayConnection(lambda: self.lost.append("client"))
         self.opening = asyncio.get_running_loop().create_task(self.open(client))
         return client
 
     async def open(self, client):
         await asyncio.sleep(self.delay_s)
         address = self.server.sockets[0].getsockname()
-        _, server = await asyncio.get_running_loop().create_connection(lambda: Side(lambda: None), *address)
+        _, server = await asyncio.get_running_loop().create_connection(lambda: RelayConnection(lambda: None), *address)
         client.join(server)
 
 

@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from kubus.actors.dns import objects
+from kubus.actors.dns import transforms
 from kubus.actors.dns.cluster_cache import ClusterCache
-from kubus.actors.dns.forwarder import Servers
-from kubus.actors.dns.records import Records
+from kubus.actors.dns.forwarder import UpstreamServers
+from kubus.actors.dns.records import ClusterRecords
 from kubus.api.addresses import Address
 
 Object = dict[str, Any]
@@ -62,14 +62,14 @@ SLICES = {
 }  # fmt: skip
 
 
-def some_records() -> Records:
-    records = Records(DOMAIN, OWN, ["10.96.0.0/16", "10.244.0.0/16"])
+def some_records() -> ClusterRecords:
+    records = ClusterRecords(DOMAIN, OWN, ["10.96.0.0/16", "10.244.0.0/16"])
     for namespace in ("shop", "default"):
         records.put_namespace(namespace, True)
     for key, found in SERVICES.items():
-        records.put_service(key, objects.of_service(found))
+        records.put_service(key, transforms.trim_service(found))
     for key, found in SLICES.items():
-        trimmed = objects.of_slice(found)
+        trimmed = transforms.trim_endpoint_slice(found)
         records.put_slice(trimmed["service"], key, trimmed)
     return records
 
@@ -78,4 +78,4 @@ def some_answers() -> ClusterCache:
     return ClusterCache(some_records())
 
 
-SERVERS = Servers((Address("10.0.0.1", 53),), searches=(("corp", "test"),))
+SERVERS = UpstreamServers((Address("10.0.0.1", 53),), searches=(("corp", "test"),))

@@ -7,12 +7,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubus.actors.dns import objects
-from kubus.actors.dns.cluster_cache import ClusterCache, load_library
-from kubus.actors.dns.wire import TCP_BYTES, Query, read_query
+from kubus.actors.dns import transforms
+from kubus.actors.dns.cluster_cache import ClusterCache, load_slow_path
+from kubus.actors.dns.wire import MAX_TCP_BYTES, Query, parse_query
 from tests.actors.dns.objects import endpoint, endpoint_slice, service, some_answers, some_records
 
-library = load_library()
+library = load_slow_path()
 
 
 def message(name: str, kind: str = "A", **edns) -> bytes:
@@ -21,7 +21,7 @@ def message(name: str, kind: str = "A", **edns) -> bytes:
 
 def put(answers: ClusterCache, records, asked: bytes) -> dns.message.Message:
     """Ask as a client does: first for what is known."""
-    answer = answers.known(asked[2:]) or answers.answer(read_query(asked), asked[2:])
+    answer = answers.known(asked[2:]) or answers.answer(parse_query(asked), asked[2:])
     return dns.message.from_wire(asked[:2] + answer)
 
 
@@ -32,16 +32,17 @@ def found(answer: dns.message.Message) -> list[str]:
 CHANGES = [
     ("web.shop.svc.cluster.local", "A", lambda r: r.put_service("shop/web", None), []),
     ("new.shop.svc.cluster.local", "A",
-     lambda r: r.put_service("shop/new", objects.of_service(service(["10.96.0.99"]))), ["10.96.0.99"]),
+     lambda r: r.put_service("shop/new", transforms.trim_service(service(["10.96.0.99"]))), ["10.96.0.99"]),
     ("db.shop.svc.cluster.local", "A", lambda r: r.put_slice("shop/db", "shop/db", None), []),
-    ("db-0.db.shop.svc.cluster.local", "A", lambda r: r.put_slice("shop/db", "shop/db", objects.of_slice(
+    ("db-0.db.shop.svc.cluster.local", "A", lambda r: r.put_slice("shop/db", "shop/db", transforms.trim_endpoint_slice(
         endpoint_slice("shop/db", endpoint("10.244.7.7", "db-0")))), ["10.244.7.7"]),
     ("alias.shop.svc.cluster.local", "A",
-     lambda r: r.put_service("shop/web", objects.of_service(service(["10.96.0.98"]))),
+     lambda r: r.put_service("shop/web", transforms.trim_service(service(["10.96.0.98"]))),
      ["10.96.0.98", "web.shop.svc.cluster.local."]),
     ("1-2-3-4.new.pod.cluster.local", "A", lambda r: r.put_namespace("new", True), ["1.2.3.4"]),
     ("20.0.96.10.in-addr.arpa", "PTR",
-     lambda r: r.put_service("shop/own", objects.of_service(service(["10.96.0.20"]))) + r.put_service("shop/web", None),
+     lambda r: r.put_service("shop/own", transforms.trim_service(service(["10.96.0.20"])))
+     + r.put_service("shop/web", None),
      ["own.shop.svc.cluster.local."]),
 ]  # fmt: skip
 
@@ -68,7 +69,7 @@ def test_endpoint_addresses_are_rotated_round_robin():
 def many(count: int) -> ClusterCache:
     records = some_records()
     crowd = [endpoint(f"10.244.9.{number}") for number in range(count)]
-    records.put_slice("shop/db", "shop/db", objects.of_slice(endpoint_slice("shop/db", *crowd)))
+    records.put_slice("shop/db", "shop/db", transforms.trim_endpoint_slice(endpoint_slice("shop/db", *crowd)))
     return ClusterCache(records)
 
 
@@ -79,7 +80,7 @@ def test_response_is_truncated_to_the_client_size_limit(edns, kept):
     assert answer.flags & dns.flags.TC and len(answer.answer[0]) == kept
     seen = {str(each) for _ in range(90) for each in put(answers, None, asked).answer[0]}
     assert len(seen) == 90, "all have their turn"
-    by_tcp = read_query(asked)._replace(room=TCP_BYTES)
+    by_tcp = parse_query(asked)._replace(room=MAX_TCP_BYTES)
     whole = dns.message.from_wire(asked[:2] + answers.answer(by_tcp))
     assert not whole.flags & dns.flags.TC and len(whole.answer[0]) == 90
 
@@ -116,7 +117,7 @@ ODD = {
 @pytest.mark.parametrize("odd", ODD)
 def test_invalid_query_gets_an_error_response(odd):
     sent, expected = ODD[odd]
-    assert read_query(sent) is None
+    assert parse_query(sent) is None
     answer = dns.message.from_wire(sent[:2] + library.parse_unusual_query(sent))
     assert answer.id == 7 and dns.rcode.to_text(answer.rcode()) == expected
 
@@ -124,7 +125,7 @@ def test_invalid_query_gets_an_error_response(odd):
 def test_unusual_but_valid_query_is_parsed_by_the_slow_path():
     signed = dns.message.make_query("web.shop.svc.cluster.local", "A", use_edns=0)
     signed.additional.append(dns.rrset.from_text("x.", 0, "IN", "A", "192.0.2.1"))
-    assert read_query(signed.to_wire()) is None
+    assert parse_query(signed.to_wire()) is None
     query = library.parse_unusual_query(signed.to_wire())
     assert isinstance(query, Query) and query.labels[0] == "web" and query.has_edns
 
@@ -133,7 +134,7 @@ def test_unusual_but_valid_query_is_parsed_by_the_slow_path():
 def test_fast_path_parses_arbitrary_input_correctly_or_declines(noise, start):
     good = message("web.shop.svc.cluster.local", use_edns=0)
     sent = good[:start] + noise + good[start + len(noise) :]
-    query = read_query(sent)
+    query = parse_query(sent)
     if query is not None:
         read = dns.message.from_wire(sent)
         assert tuple(label.lower().decode("latin-1") for label in read.question[0].name.labels[:-1]) == query.labels

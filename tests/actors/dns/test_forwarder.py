@@ -12,11 +12,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kubus.actors.dns import forwarder
-from kubus.actors.dns.forwarder import Forwarder, Servers
-from kubus.actors.dns.servers import NodeServers
+from kubus.actors.dns.actor import UpstreamServerProvider
+from kubus.actors.dns.forwarder import Forwarder, UpstreamServers
 from kubus.actors.dns.upstream import NoReplyError
-from kubus.actors.dns.upstream_response import MalformedReplyError, Reply, read_reply
-from kubus.actors.dns.wire import Query, question, read_query
+from kubus.actors.dns.upstream_response import MalformedReplyError, Reply, parse_reply
+from kubus.actors.dns.wire import Query, encode_question, parse_query
 from kubus.api.addresses import Address
 from kubus.api.config import DnsConfig
 from kubus.api.machine.resolver import NO_LOOKUPS, Dns
@@ -43,7 +43,7 @@ class World:
         self.now_s = 1000.0
         self.answers = {name.replace("_", "."): answer for name, answer in answers.items()}
         self.asked: list[tuple[str, Address]] = []
-        self.servers = Servers((FIRST, SECOND), {("stub", "test"): (STUB,)}, SEARCHES)
+        self.servers = UpstreamServers((FIRST, SECOND), {("stub", "test"): (STUB,)}, SEARCHES)
         self.forwarder = Forwarder(lambda: self.servers, self.ask, lambda: self.now_s)
 
     async def ask(self, server: Address, asked: bytes, dnssec: bool, unchecked: bool, within_s: float) -> Reply:
@@ -56,11 +56,11 @@ class World:
         if isinstance(answer, Exception):
             self.now_s += within_s
             raise answer
-        return read_reply(answer, asked)
+        return parse_reply(answer, asked)
 
     async def get(self, name: str, kind: str = "A") -> dns.message.Message:
         sent = dns.message.make_query(name, kind).to_wire()
-        query = read_query(sent)
+        query = parse_query(sent)
         assert query is not None
         reply, age_s = await self.forwarder.reply(query.labels, query)
         return dns.message.from_wire(sent[:2] + reply.to(query, age_s))
@@ -150,7 +150,7 @@ async def test_a_client_hears_of_a_failure_before_it_gives_up():
     )
     begun_s = world.now_s
     assert (await world.get("a.example.org")).rcode() == dns.rcode.SERVFAIL
-    assert world.now_s - begun_s == forwarder.DEADLINE_S < 5
+    assert world.now_s - begun_s == forwarder.TOTAL_QUERY_TIMEOUT_S < 5
     world.names()
     for _ in range(3):
         assert (await world.get("b.example.org")).rcode() == dns.rcode.SERVFAIL
@@ -160,7 +160,7 @@ async def test_a_client_hears_of_a_failure_before_it_gives_up():
 @scenario
 async def test_without_servers_it_refuses():
     world = World()
-    world.servers = Servers()
+    world.servers = UpstreamServers()
     assert (await world.get("a.example.org")).rcode() == dns.rcode.REFUSED
 
 
@@ -183,8 +183,8 @@ async def test_a_question_that_comes_back_is_not_asked_again():
 def test_upstream_servers_come_from_config_or_resolv_conf():
     own = "10.96.0.10"
 
-    def servers(node: Dns, **config) -> Servers:
-        return NodeServers(DnsConfig(**config), (own, "fd00:10:96::a"), lambda: node)()
+    def servers(node: Dns, **config) -> UpstreamServers:
+        return UpstreamServerProvider(DnsConfig(**config), (own, "fd00:10:96::a"), lambda: node)()
 
     node = Dns(("10.0.0.1", own, "fd00:10:96::a", "fe80::1%eth0"), ("corp.Test.", "."))
     found = servers(node, stub_domains={"stub.test": ["10.0.0.3:5353"]})
@@ -196,18 +196,18 @@ def test_upstream_servers_come_from_config_or_resolv_conf():
 
 def test_long_response_is_truncated_at_a_record_boundary():
     many = tuple(f"192.0.2.{number}" for number in range(100))
-    asked = Query(0x0100, question(("a", "test"), 1), ("a", "test"), 1, 1)
-    cut = dns.message.from_wire(b"\0\0" + read_reply(made("a.test.", found=many), asked.question).to(asked))
+    asked = Query(0x0100, encode_question(("a", "test"), 1), ("a", "test"), 1, 1)
+    cut = dns.message.from_wire(b"\0\0" + parse_reply(made("a.test.", found=many), asked.question).to(asked))
     assert cut.flags & dns.flags.TC and 20 < len(cut.answer[0]) < 32
 
 
 @given(st.binary(max_size=40), st.integers(12, 90))
 def test_arbitrary_upstream_response_does_not_crash_the_parser(noise, start):
     good = made("www.example.org.", found=())
-    asked = question(("www", "example", "org"), 1)
+    asked = encode_question(("www", "example", "org"), 1)
     sent = good[:start] + noise + good[start + len(noise) :]
     try:
-        reply = read_reply(sent, asked)
+        reply = parse_reply(sent, asked)
     except MalformedReplyError:
         return
     assert reply.to(Query(0x0100, asked, ("www", "example", "org"), 1, 1), 5)

@@ -13,7 +13,7 @@ import uvloop
 
 from kubus.actors.dns import forwarder, sockets, upstream, wire
 from kubus.actors.dns.actor import MAX_METRICS_CONNECTIONS
-from kubus.actors.dns.forwarder import Forwarder, Servers
+from kubus.actors.dns.forwarder import Forwarder, UpstreamServers
 from kubus.actors.dns.query_handler import QueryHandler
 from kubus.actors.dns.sockets import TcpServer, UdpServer, bind_socket
 from kubus.api.addresses import Address
@@ -31,7 +31,7 @@ class Upstream(asyncio.DatagramProtocol):
         self.transport = transport
 
     def datagram_received(self, data, client):
-        if data[wire.QUESTION :].startswith(b"\4good"):
+        if data[wire.QUESTION_OFFSET :].startswith(b"\4good"):
             self.transport.sendto(dns.message.make_response(dns.message.from_wire(data)).to_wire(), client)
 
 
@@ -41,7 +41,9 @@ async def dns_server() -> AsyncIterator[SimpleNamespace]:
     upstreams = [(await loop.create_datagram_endpoint(Upstream, (HOST, 0)))[0] for _ in range(2)]
     default, stub = (Address(*each.get_extra_info("sockname")) for each in upstreams)
     answers = some_answers()
-    questions = QueryHandler(answers, Forwarder(lambda: Servers((default,), {("stub",): (stub,)}), upstream.ask))
+    questions = QueryHandler(
+        answers, Forwarder(lambda: UpstreamServers((default,), {("stub",): (stub,)}), upstream.query_upstream)
+    )
     questions.knows_cluster = True
     udp_socket, tcp_socket = bind_socket(HOST, 0, socket.SOCK_DGRAM), bind_socket(HOST, 0, socket.SOCK_STREAM)
     udp = UdpServer(udp_socket, answers, questions, lambda work, name: loop.create_task(work))
@@ -73,10 +75,10 @@ async def rcode_of(query: Callable, port: int, name: str, source: str = HOST) ->
 def small_limits(monkeypatch):
     """The pending queries of a flood must not time out before the test has sent its own."""
     monkeypatch.setattr(sockets, "MAX_CONNECTIONS", 10)
-    monkeypatch.setattr(sockets, "MAX_PENDING", 40)
+    monkeypatch.setattr(sockets, "MAX_PENDING_UDP_QUERIES", 40)
     monkeypatch.setattr(forwarder, "MAX_IN_FLIGHT", 20)
-    monkeypatch.setattr(forwarder, "ATTEMPT_S", 60)
-    monkeypatch.setattr(forwarder, "DEADLINE_S", 60)
+    monkeypatch.setattr(forwarder, "PER_SERVER_TIMEOUT_S", 60)
+    monkeypatch.setattr(forwarder, "TOTAL_QUERY_TIMEOUT_S", 60)
 
 
 def test_idle_connections_of_one_client_do_not_affect_others():

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from kubus.actors.dns import wire
 from kubus.actors.dns.forwarder import Forwarder
 from kubus.actors.dns.query_handler import QueryHandler
-from kubus.actors.dns.upstream_response import Reply, read_reply
+from kubus.actors.dns.upstream_response import Reply, parse_reply
 from kubus.api.addresses import Address
 from tests.actors.dns.objects import SERVERS, some_answers
 
@@ -27,7 +27,7 @@ def questions_of(answer: bytes | None = None) -> QueryHandler:
     async def ask(server: Address, question: bytes, dnssec: bool, unchecked: bool, within_s: float) -> Reply:
         flags = wire.RESPONSE | (wire.NXDOMAIN if answer is None else 0)
         counts = b"\0\1" + (b"\0\0" if answer is None else b"\0\1") + bytes(4)
-        return read_reply(b"\0\0" + flags.to_bytes(2, "big") + counts + question + (answer or b""), question)
+        return parse_reply(b"\0\0" + flags.to_bytes(2, "big") + counts + question + (answer or b""), question)
 
     made = QueryHandler(some_answers(), Forwarder(lambda: SERVERS, ask, time.monotonic))
     made.knows_cluster = True
@@ -45,7 +45,7 @@ def test_any_valid_query_gets_a_response(own, domain, kind):
     name = [*own, *domain]
     if sum(len(each) + 1 for each in name) > 254:
         return
-    message = b"\0\7\1\0\0\1\0\0\0\0\0\0" + wire.question(name, kind)
+    message = b"\0\7\1\0\0\1\0\0\0\0\0\0" + wire.encode_question(name, kind)
     for by_tcp in (False, True):
         answer = asked(questions_of(), message, by_tcp)
         assert answer is not None
@@ -63,7 +63,7 @@ def test_response_messages_are_ignored():
 
 
 def test_malformed_upstream_response_returns_servfail():
-    record = wire.OWNER + b"\0\1\0\1\0\0\0\5\0\3abc"  # an address of three bytes
+    record = wire.QUERY_NAME_POINTER + b"\0\1\0\1\0\0\0\5\0\3abc"  # an address of three bytes
     message = dns.message.make_query("outside.shop.svc.cluster.local", "A").to_wire()
     answer = asked(questions_of(record), message)
     assert dns.message.from_wire(message[:2] + (answer or b"")).rcode() == dns.rcode.SERVFAIL

@@ -7,14 +7,14 @@ import subprocess
 import pytest
 
 from kubus.actors.dns.sockets import bind_socket
-from kubus.actors.dns.upstream import ask
+from kubus.actors.dns.upstream import query_upstream
 from kubus.actors.dns.upstream_response import Reply
-from kubus.actors.dns.wire import NOERROR, A, question
+from kubus.actors.dns.wire import NOERROR, A, encode_question
 from kubus.api.addresses import Address
 from tests.actors.kubelet.containerd.node import own_network
 from tests.real_tier import need_real
 
-ASKED = question(("www", "test"), A)
+ASKED = encode_question(("www", "test"), A)
 
 
 def test_udp_still_binds_when_another_program_listens_on_all_addresses():
@@ -50,7 +50,7 @@ def test_upstream_server_may_have_a_link_local_address():
             own.bind(("fe80::53", 53, 0, socket.if_nametoindex("there")))
             answering = asyncio.create_task(answer(own))
             try:
-                return await ask(Address("fe80::53%there", 53), ASKED, False, False, 5.0)
+                return await query_upstream(Address("fe80::53%there", 53), ASKED, False, False, 5.0)
             finally:
                 answering.cancel()
 

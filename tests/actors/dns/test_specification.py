@@ -5,17 +5,17 @@ import dns.message
 import dns.rcode
 import pytest
 
-from kubus.actors.dns.cluster_cache import ClusterCache, UpstreamLookup, load_library
-from kubus.actors.dns.wire import read_query
+from kubus.actors.dns.cluster_cache import ClusterCache, UpstreamLookup, load_slow_path
+from kubus.actors.dns.wire import parse_query
 from tests.actors.dns.objects import some_answers
 
-load_library()
+load_slow_path()
 NODATA, NXDOMAIN = "NODATA", "NXDOMAIN"
 
 
 def asked(answers: ClusterCache, name: str, kind: str) -> dns.message.Message:
     message = dns.message.make_query(name, kind).to_wire()
-    query = read_query(message)
+    query = parse_query(message)
     assert query is not None
     answer = answers.answer(query, message[2:])
     assert isinstance(answer, bytes), f"{answer} are asked"
@@ -139,11 +139,11 @@ def test_dangling_and_circular_external_names():
     "name", ["www.example.org", "local", "xcluster.local", "1.0.0.10.in-addr.arpa", "10.in-addr.arpa"]
 )
 def test_external_names_are_forwarded_upstream(name):
-    query = read_query(dns.message.make_query(name, "A").to_wire())
+    query = parse_query(dns.message.make_query(name, "A").to_wire())
     assert some_answers().answer(query) == UpstreamLookup(tuple(name.split(".")))
 
 
 def test_external_name_target_is_resolved_upstream():
-    query = read_query(dns.message.make_query("outside.shop.svc.cluster.local", "A").to_wire())
+    query = parse_query(dns.message.make_query("outside.shop.svc.cluster.local", "A").to_wire())
     found = some_answers().answer(query)
     assert found.name == ("www", "example", "org") and [each.data for each in found.aliases] == ["www.example.org."]

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from kubus.actors.proxy.endpoints import Locality
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.nftables.render import render_service
-from kubus.actors.proxy.nftables.transaction import full, partial
+from kubus.actors.proxy.nftables.transaction import render_full_sync, render_incremental_sync
 from tests.actors.proxy.objects import NODE, Object
 
 POD_CIDR, SERVICE_CIDR = "10.244.0.0/16", "10.96.0.0/16"
@@ -150,14 +150,14 @@ class Net:
     def write_all(self) -> None:
         self.ruleset.forget_written()
         difference = self.ruleset.difference()
-        self.nft(full(TABLE, POD_CIDR, SERVICE_CIDR, difference.added))
+        self.nft(render_full_sync(TABLE, POD_CIDR, SERVICE_CIDR, difference.added))
         self.ruleset.written(difference)
 
     def put(self, obj: Object | None, *slices: Object, name: str = "web") -> str:
         """Render, write the difference and return its text."""
         self.ruleset.put(f"default/{name}", render_service(obj, slices, Locality(NODE, POD_CIDR)))
         difference = self.ruleset.difference()
-        text = partial(TABLE, difference)
+        text = render_incremental_sync(TABLE, difference)
         self.nft(text)
         self.ruleset.written(difference)
         return text

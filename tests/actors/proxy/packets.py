@@ -4,8 +4,8 @@ import re
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
-from kubus.actors.proxy.nftables.base import EGRESS_ISOLATED, INGRESS_ISOLATED
-from kubus.actors.proxy.nftables.model import AddressSet, Chain, Element, Item, Ruleset, Value
+from kubus.actors.proxy.nftables.base import EGRESS_ISOLATED_MAP, INGRESS_ISOLATED_MAP
+from kubus.actors.proxy.nftables.model import AddressSet, Chain, Element, ItemValue, Ruleset, RulesetItem
 
 _MATCH = re.compile(
     r"ip6? saddr \. ip6? daddr @(?P<pair>\S+)"
@@ -28,11 +28,11 @@ class Packet(NamedTuple):
 
 def passes(ruleset: Ruleset, packet: Packet) -> bool:
     rules = ruleset.wanted()
-    asked = ((EGRESS_ISOLATED, packet.source), (INGRESS_ISOLATED, packet.target))
+    asked = ((EGRESS_ISOLATED_MAP, packet.source), (INGRESS_ISOLATED_MAP, packet.target))
     return all(_verdict(rules, str(rules.get(Element(name, ip), "")), packet) != "drop" for name, ip in asked)
 
 
-def _verdict(items: dict[Item, Value], statement: str, packet: Packet) -> str:
+def _verdict(items: dict[RulesetItem, ItemValue], statement: str, packet: Packet) -> str:
     """Return accept, drop or nothing."""
     if not statement.startswith("jump "):
         return statement
@@ -46,7 +46,7 @@ def _verdict(items: dict[Item, Value], statement: str, packet: Packet) -> str:
     return ""
 
 
-def _matches(items: dict[Item, Value], text: str, packet: Packet) -> bool:
+def _matches(items: dict[RulesetItem, ItemValue], text: str, packet: Packet) -> bool:
     while text:
         match = _MATCH.match(text)
         assert match, text
@@ -56,7 +56,7 @@ def _matches(items: dict[Item, Value], text: str, packet: Packet) -> bool:
     return True
 
 
-def _one_matches(items: dict[Item, Value], found: dict[str, str], packet: Packet) -> bool:
+def _one_matches(items: dict[RulesetItem, ItemValue], found: dict[str, str], packet: Packet) -> bool:
     addresses = {"saddr": packet.source, "daddr": packet.target}
     if found["pair"]:
         return Element(found["pair"], f"{packet.source} . {packet.target}") in items

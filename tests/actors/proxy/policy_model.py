@@ -5,8 +5,8 @@ from typing import Any
 
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.policies.index import PolicyIndex
-from kubus.actors.proxy.policies.pod import pod_of
-from kubus.actors.proxy.policies.policy import policy_of
+from kubus.actors.proxy.policies.pod import parse_pod
+from kubus.actors.proxy.policies.policy import parse_policy
 from kubus.api.selectors import matches
 from tests.actors.proxy.packets import Packet, passes
 
@@ -47,10 +47,10 @@ class World:
             self.put_policy(found)
 
     def put_pod(self, found: Object) -> None:
-        self.index.put_pod(key_of(found), pod_of(found))
+        self.index.put_pod(key_of(found), parse_pod(found))
 
     def put_policy(self, found: Object) -> None:
-        self.index.put_policy(key_of(found), policy_of(found))
+        self.index.put_policy(key_of(found), parse_policy(found))
 
     def passes(self, *packet: Any) -> bool:
         self.index.render(self.ruleset)

@@ -4,13 +4,13 @@ written."""
 import re
 
 from kubus.actors.proxy.nftables import base
-from kubus.actors.proxy.nftables.model import Chain, Element, Fragment
+from kubus.actors.proxy.nftables.model import Chain, Element, RulesetFragment
 
 _TARGETS = re.compile(r"(?:\d+ : |dnat ip to )(\d+\.\d+\.\d+\.\d+)(?: \. |:)(\d+)")
 
 
 class Reader:
-    def __init__(self, fragment: Fragment) -> None:
+    def __init__(self, fragment: RulesetFragment) -> None:
         self._items = fragment
 
     def _element(self, container: str, key: str) -> str | None:
@@ -24,8 +24,8 @@ class Reader:
     def few(self, key: str) -> list[str]:
         """Return the endpoints that an address has in the maps for a few."""
         found = {
-            count: [self._element(base.choice(number, count), key) for number in range(count)]
-            for count in range(1, base.FEW + 1)
+            count: [self._element(base.endpoint_map_name(number, count), key) for number in range(count)]
+            for count in range(1, base.MAX_ENDPOINTS_IN_MAPS + 1)
         }
         found = {count: endpoints for count, endpoints in found.items() if any(endpoints)}
         assert len(found) <= 1 and all(all(endpoints) for endpoints in found.values()), found
@@ -42,7 +42,7 @@ class Reader:
         refusal = self._element(refusals, key)
         if refusal is None:
             return "unknown"
-        return "reject" if refusal == f"goto {base.REJECT}" else refusal
+        return "reject" if refusal == f"goto {base.REJECT_CHAIN}" else refusal
 
     def chain(self, kind: str) -> tuple[str, ...]:
         """Return the rules of the only chain of a kind."""

@@ -10,10 +10,10 @@ from kubus.actors.proxy.healthcheck.health import (
     HEALTH_TIMEOUT_S,
     ProxyHealth,
     health_check_port,
-    service_answer,
+    service_health_response,
 )
 from kubus.actors.proxy.healthcheck.health_server import MAX_CONNECTIONS, HealthServers
-from kubus.actors.proxy.node import is_eligible, node_port_networks
+from kubus.actors.proxy.node import is_eligible_for_load_balancing, node_port_networks
 from kubus.runtime.http_server import MAX_HEAD_BYTES, Response
 from tests.actors.proxy.objects import service
 from tests.idle_connections import idle_connections, until_open
@@ -43,20 +43,20 @@ def test_a_proxy_is_unhealthy_once_a_change_has_waited_too_long():
 def test_ineligible_node_fails_healthz_but_passes_livez():
     health = ProxyHealth(node_eligible=False)
     assert (health.healthz(0, 0).status, health.livez(0, 0).status) == (503, 200)
-    assert is_eligible(NODE) and not is_eligible(None)
-    assert not is_eligible(NODE | {"spec": {"taints": [{"key": "ToBeDeletedByClusterAutoscaler"}]}})
-    assert not is_eligible(NODE | {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}})
+    assert is_eligible_for_load_balancing(NODE) and not is_eligible_for_load_balancing(None)
+    assert not is_eligible_for_load_balancing(NODE | {"spec": {"taints": [{"key": "ToBeDeletedByClusterAutoscaler"}]}})
+    assert not is_eligible_for_load_balancing(NODE | {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}})
 
 
 def test_a_service_is_healthy_where_it_has_endpoints():
-    fine = service_answer("default/web", 2, True)
+    fine = service_health_response("default/web", 2, True)
     assert fine.status == 200 and dict(fine.headers) == {"X-Load-Balancing-Endpoint-Weight": "2"}
     assert json.loads(fine.body) == {
         "service": {"namespace": "default", "name": "web"},
         "localEndpoints": 2,
         "serviceProxyHealthy": True,
     }
-    assert [service_answer("default/web", *state).status for state in ((0, True), (1, False))] == [503, 503]
+    assert [service_health_response("default/web", *state).status for state in ((0, True), (1, False))] == [503, 503]
 
 
 def test_only_load_balancers_with_local_traffic_have_a_health_check_port():

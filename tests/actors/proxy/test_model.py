@@ -3,11 +3,11 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubus.actors.proxy.conntrack import Flow, UdpServices, read_flows, stale, udp_frontends
-from kubus.actors.proxy.nftables.base import choice
+from kubus.actors.proxy.conntrack import Flow, UdpServices, find_stale_flows, parse_flows, udp_frontends
+from kubus.actors.proxy.nftables.base import endpoint_map_name
 from kubus.actors.proxy.nftables.model import Chain, Element, Ruleset
 from kubus.actors.proxy.nftables.render import Locality, render_service
-from kubus.actors.proxy.nftables.transaction import full, partial
+from kubus.actors.proxy.nftables.transaction import render_full_sync, render_incremental_sync
 from tests.actors.proxy.objects import NODE, endpoint, endpoint_slice, service
 
 items = st.one_of(
@@ -65,8 +65,12 @@ def test_new_endpoint_changes_only_its_service_items():
     ruleset.put("default/web", render_service(service(), slices, HERE))
     difference, key = ruleset.difference(), "10.96.0.10 . tcp . 80"
     hairpin = Element("hairpin", "10.244.0.6 . 10.244.0.6")
-    assert difference.added.keys() == {Element(choice(0, 2), key), Element(choice(1, 2), key), hairpin}
-    assert difference.removed == {Element(choice(0, 1), key)} and not difference.changed
+    assert difference.added.keys() == {
+        Element(endpoint_map_name(0, 2), key),
+        Element(endpoint_map_name(1, 2), key),
+        hairpin,
+    }
+    assert difference.removed == {Element(endpoint_map_name(0, 1), key)} and not difference.changed
 
 
 def test_new_endpoint_rewrites_the_service_chain():
@@ -79,7 +83,7 @@ def test_new_endpoint_rewrites_the_service_chain():
     assert [item.name.split("-")[0] for item in difference.changed] == ["service"]
     assert difference.added.keys() == {Element("hairpin", "10.244.0.6 . 10.244.0.6")}
     assert not difference.removed
-    text = partial("t", difference)
+    text = render_incremental_sync("t", difference)
     assert "other" not in text and "delete" not in text
 
 
@@ -109,12 +113,12 @@ def test_referenced_objects_are_declared_first_and_deleted_last():
     ruleset = Ruleset()
     ruleset.put("default/web", render_service(sticky, slices, HERE))
     difference = ruleset.difference()
-    lines = full("t", "10.244.0.0/16", "10.96.0.0/16", difference.added).splitlines()
+    lines = render_full_sync("t", "10.244.0.0/16", "10.96.0.0/16", difference.added).splitlines()
     kinds = [" ".join(line.split()[:2]) for line in lines if "-" in line]
     assert kinds.index("add element") > max(i for i, kind in enumerate(kinds) if kind == "add chain")
     ruleset.written(difference)
     ruleset.put("default/web", {})
-    verbs = [" ".join(line.split()[:2]) for line in partial("t", ruleset.difference()).splitlines()]
+    verbs = [" ".join(line.split()[:2]) for line in render_incremental_sync("t", ruleset.difference()).splitlines()]
     order = ["delete element", "flush chain", "delete chain", "delete set"]
     assert sorted(set(verbs), key=verbs.index) == order
 
@@ -133,7 +137,7 @@ def dns(*ips: str, **spec):
 
 
 def stale_now(answering):
-    return stale(read_flows(LISTING), answering, {"192.0.2.1"})
+    return find_stale_flows(parse_flows(LISTING), answering, {"192.0.2.1"})
 
 
 def test_udp_flows_without_a_serving_endpoint_are_stale():

@@ -4,15 +4,15 @@ import asyncio
 from pathlib import Path
 
 from kubus.actors.proxy import links
-from kubus.actors.proxy.kernel import has_route_of_ipv6
-from kubus.actors.proxy.links import Links, routes, routes_of_ipv6
+from kubus.actors.proxy.kernel import has_ipv6_route
+from kubus.actors.proxy.links import RemotePodRoutes, ipv4_gateways, ipv6_gateways
 from kubus.actors.proxy.nftables.family import IPV6
 from kubus.actors.proxy.pod_routes import (
-    hardware_address,
-    network_id,
     remote_api_servers,
     remote_subnets,
     vxlan_address,
+    vxlan_mac_address,
+    vxlan_network_id,
 )
 from kubus.api.machine import ipv6
 
@@ -48,8 +48,8 @@ def test_the_vxlan_gets_its_address_when_the_own_node_has_a_subnet(monkeypatch):
         return '[{"gateway": "10.0.0.9"}]' if "get" in words else "[]"
 
     monkeypatch.setattr(links, "run", run)
-    monkeypatch.setattr(links, "routes", lambda: {"10.244.1.0/24": "10.244.1.0"} if said else {})
-    ours, others = Links("0badcafe", 7), {"10.244.1.0/24": "10.0.0.2"}
+    monkeypatch.setattr(links, "ipv4_gateways", lambda: {"10.244.1.0/24": "10.244.1.0"} if said else {})
+    ours, others = RemotePodRoutes("0badcafe", 7), {"10.244.1.0/24": "10.0.0.2"}
     asyncio.run(ours.ensure(others, "10.0.0.1", ""))
     assert any("via 10.244.1.0 dev kvx-0badcafe onlink" in each for each in said)
     assert not any("ip address" in each for each in said)
@@ -76,9 +76,9 @@ def test_remote_api_servers_get_return_routes():
 
 
 def test_vxlan_addresses_are_derived_consistently():
-    assert hardware_address("10.0.0.2") == "02:6b:0a:00:00:02"
+    assert vxlan_mac_address("10.0.0.2") == "02:6b:0a:00:00:02"
     assert vxlan_address("10.244.1.0/24") == "10.244.1.0"
-    assert network_id("a", "10.244.0.0/16") != network_id("b", "10.244.0.0/16") < 1 << 24
+    assert vxlan_network_id("a", "10.244.0.0/16") != vxlan_network_id("b", "10.244.0.0/16") < 1 << 24
 
 
 def test_the_kernels_routes_are_read_with_their_gateways(tmp_path: Path):
@@ -88,7 +88,7 @@ def test_the_kernels_routes_are_read_with_their_gateways(tmp_path: Path):
         "eth0\t0001F40A\t02004D0A\t0003\t0\t0\t0\t00FFFFFF\t0\t0\t0\n"
         "eth0\t00004D0A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n"
     )
-    assert routes(table) == {"10.244.1.0/24": "10.77.0.2"}
+    assert ipv4_gateways(table) == {"10.244.1.0/24": "10.77.0.2"}
 
 
 def test_ipv6_routes_and_interfaces_that_need_router_advertisements_are_found(tmp_path: Path):
@@ -99,7 +99,7 @@ def test_ipv6_routes_and_interfaces_that_need_router_advertisements_are_found(tm
         f"fd020000000000000000000000000000 70 {nowhere} 00 {nowhere} 00000400 1 0 00000001   kbr-x\n"
         f"{nowhere} 00 {nowhere} 00 {gateway} 00000400 1 0 00450003     eth0\n"
     )
-    assert routes_of_ipv6(table) == {"fd01:0:0:1::/64": "fe80::1", "::/0": "fe80::1"}
+    assert ipv6_gateways(table) == {"fd01:0:0:1::/64": "fe80::1", "::/0": "fe80::1"}
     assert ipv6.listening(table.read_text()) == {"eth0"}
-    assert has_route_of_ipv6("fd02::/112", "kbr-x", table.read_text())
-    assert not has_route_of_ipv6("fd02::/112", "eth0", table.read_text())
+    assert has_ipv6_route("fd02::/112", "kbr-x", table.read_text())
+    assert not has_ipv6_route("fd02::/112", "eth0", table.read_text())

@@ -15,8 +15,8 @@ from kubus.actors.proxy.messages import IsolateRequest
 from kubus.actors.proxy.nftables.family import IPV6
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.policies.index import PolicyIndex
-from kubus.actors.proxy.policies.pod import pod_of
-from kubus.actors.proxy.policies.policy import FEW, policy_of
+from kubus.actors.proxy.policies.pod import parse_pod
+from kubus.actors.proxy.policies.policy import MAX_SELECTORS_WITH_OWN_SET, parse_policy
 from kubus.bus import Refused
 from tests.actors.proxy.packets import Packet, passes
 from tests.actors.proxy.policy_model import (
@@ -84,10 +84,10 @@ def test_ipv6_ingress_allows_only_selected_peers(peers, let_in):
     second = {"web": "fd01::2", "db": "fd01::3", "bank": "fd01::4"}
     for found, ip in zip(PODS, second.values(), strict=False):
         both = found["status"] | {"podIPs": [{"ip": found["status"]["podIP"]}, {"ip": ip}]}
-        index.put_pod(key_of(found), pod_of(found | {"status": both}, IPV6))
-    index.put_pod("shop/single", pod_of(pod("shop", "single", "10.244.0.9"), IPV6))  # has no such address
+        index.put_pod(key_of(found), parse_pod(found | {"status": both}, IPV6))
+    index.put_pod("shop/single", parse_pod(pod("shop", "single", "10.244.0.9"), IPV6))  # has no such address
     index.put_policy(
-        "shop/p", policy_of(policy(app="db", ingress=[{"from": peers, "ports": [{"port": "http"}]}]), IPV6)
+        "shop/p", parse_policy(policy(app="db", ingress=[{"from": peers, "ports": [{"port": "http"}]}]), IPV6)
     )
     index.render(ruleset)
     sources = {"web": second["web"], "bank": second["bank"], "outside": "2001:db8::9"}
@@ -254,9 +254,9 @@ at_first = st.tuples(policies, policies, st.lists(pods, min_size=3, max_size=5),
 
 
 @settings(max_examples=300, deadline=None)
-@given(at_first, changes, st.sampled_from([0, 1, FEW]))
+@given(at_first, changes, st.sampled_from([0, 1, MAX_SELECTORS_WITH_OWN_SET]))
 def test_rules_match_the_specification_after_arbitrary_changes(at_first, changes, few):
-    with mock.patch("kubus.actors.proxy.policies.policy.FEW", few):
+    with mock.patch("kubus.actors.proxy.policies.policy.MAX_SELECTORS_WITH_OWN_SET", few):
         follow_and_compare(at_first, changes)
 
 
@@ -271,7 +271,7 @@ def follow_and_compare(at_first, changes):
         known[kind].pop(key, None)
         if value is not None:
             known[kind][key] = value
-        read = {"policy": policy_of, "pod": pod_of, "namespace": dict}[kind]
+        read = {"policy": parse_policy, "pod": parse_pod, "namespace": dict}[kind]
         getattr(index, f"put_{kind}")(key, None if value is None else read(value))
         index.render(ruleset)
     addresses = [found["status"]["podIP"] for found in known["pod"].values()] + [OUTSIDE]

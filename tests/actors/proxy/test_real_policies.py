@@ -12,8 +12,8 @@ import pytest
 from kubus.actors.proxy.endpoints import Locality
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.nftables.render import render_service
-from kubus.actors.proxy.nftables.transaction import partial
-from kubus.actors.proxy.node import render_node
+from kubus.actors.proxy.nftables.transaction import render_incremental_sync
+from kubus.actors.proxy.node import render_node_items
 from tests.actors.proxy import policy_model as core
 from tests.actors.proxy.network import CLUSTER_IP, NODE_IP, OUTSIDE_IP, POD_CIDR, TABLE, A, B, Net
 from tests.actors.proxy.objects import NODE, endpoint, endpoint_slice, service
@@ -62,7 +62,7 @@ class Cluster(core.World):
     def write(self) -> None:
         self.index.render(self.ruleset)
         difference = self.ruleset.difference()
-        self.net.nft(partial(TABLE, difference))
+        self.net.nft(render_incremental_sync(TABLE, difference))
         self.ruleset.written(difference)
 
     def asks_udp(self, where: str, ip: str) -> str:
@@ -89,7 +89,7 @@ def namespaces() -> Iterator[Net]:
 @pytest.fixture
 def cluster(namespaces: Net) -> Cluster:
     namespaces.ruleset = Ruleset()
-    namespaces.ruleset.put("", render_node([NODE_IP]))
+    namespaces.ruleset.put("", render_node_items([NODE_IP]))
     namespaces.write_all()
     return Cluster(namespaces)
 

@@ -19,8 +19,8 @@ import pytest
 from kubus.actors.proxy.endpoints import Locality
 from kubus.actors.proxy.nftables.model import Ruleset
 from kubus.actors.proxy.nftables.render import render_service
-from kubus.actors.proxy.nftables.transaction import full
-from kubus.actors.proxy.node import render_node
+from kubus.actors.proxy.nftables.transaction import render_full_sync
+from kubus.actors.proxy.node import render_node_items
 from kubus.api.load_balancer import ANNOUNCED_BY
 from tests.actors.proxy.network import CLUSTER_IP, NODE_IP, OUTSIDE_IP, POD_CIDR, SERVICE_CIDR, TABLE, A, B, Net
 from tests.actors.proxy.objects import NODE, Object, endpoint, endpoint_slice, service
@@ -67,7 +67,7 @@ def kernel() -> Iterator[Net]:
 @pytest.fixture
 def net(kernel: Net) -> Net:
     kernel.ruleset = Ruleset()
-    kernel.ruleset.put("", render_node([NODE_IP]))
+    kernel.ruleset.put("", render_node_items([NODE_IP]))
     kernel.write_all()
     return kernel
 
@@ -137,7 +137,7 @@ def test_a_node_port_is_served_on_the_nodes_addresses_but_not_on_loopback(net):
 def test_a_node_port_is_not_served_on_the_nodes_other_addresses_unless_wanted(net):
     net.put(service(type="NodePort", ports=(("", 80, 30080, "TCP"),)), both())
     assert net.ask("a", "10.244.0.1", 30080) == ["ConnectionRefusedError"]
-    net.ruleset.put("", render_node(["0.0.0.0/0"]))
+    net.ruleset.put("", render_node_items(["0.0.0.0/0"]))
     net.write_all()
     assert set(who(net.ask("a", "10.244.0.1", 30080, times=30))) == {"a", "b"}
     assert net.ask("node", "127.0.0.1", 30080) == ["ConnectionRefusedError"]
@@ -274,7 +274,7 @@ def test_two_clusters_share_a_kernel(net):
     other.put(
         "default/web", render_service(service(ip="10.97.0.10"), [endpoint_slice(endpoint(B))], Locality(NODE, POD_CIDR))
     )
-    net.nft(full("kubus-0ther", POD_CIDR, "10.97.0.0/16", other.difference().added))
+    net.nft(render_full_sync("kubus-0ther", POD_CIDR, "10.97.0.0/16", other.difference().added))
     assert who(net.ask("outside", CLUSTER_IP)) == {"a": 1}
     assert who(net.ask("outside", "10.97.0.10")) == {"b": 1}
     net.inside("node", "nft", "delete", "table", "ip", "kubus-0ther")

@@ -1,9 +1,9 @@
 """What the rules of one Service do to a packet."""
 
+from kubus.actors.proxy.actor import build_tables, render_transaction
 from kubus.actors.proxy.nftables import base
-from kubus.actors.proxy.nftables.model import AffinitySet, Difference, Element
+from kubus.actors.proxy.nftables.model import AffinitySet, Element, RulesetDiff
 from kubus.actors.proxy.nftables.render import Locality, render_service
-from kubus.actors.proxy.tables import tables_of, text_of
 from kubus.api.config import NetworkConfig
 from tests.actors.proxy.objects import NODE, Object, endpoint, endpoint_slice, service
 from tests.actors.proxy.reader import Reader
@@ -28,13 +28,13 @@ def test_a_cluster_ip_is_spread_over_its_ready_endpoints():
 
 
 def test_only_a_service_with_many_endpoints_has_a_chain_of_its_own():
-    for count in (1, base.FEW, base.FEW + 1):
+    for count in (1, base.MAX_ENDPOINTS_IN_MAPS, base.MAX_ENDPOINTS_IN_MAPS + 1):
         ips = [f"10.244.0.{number}" for number in range(1, count + 1)]
         rules = render(service(), endpoint_slice(*map(endpoint, ips)))
         assert rules.to_address("10.96.0.10", 80) == "service"
         assert set(rules.targets("service")) == {f"{ip}:8080" for ip in ips}
-        assert len(rules.chains("service")) == (1 if count > base.FEW else 0)
-    assert f"numgen random mod {base.FEW + 1} map" in rules.chain("service")[0]
+        assert len(rules.chains("service")) == (1 if count > base.MAX_ENDPOINTS_IN_MAPS else 0)
+    assert f"numgen random mod {base.MAX_ENDPOINTS_IN_MAPS + 1} map" in rules.chain("service")[0]
 
 
 def test_the_port_is_found_by_its_name_and_protocol():
@@ -136,12 +136,12 @@ def test_session_affinity_checks_each_endpoint_client_set():
 
 def test_hairpin_traffic_is_masqueraded():
     rules = render(service(), endpoint_slice(endpoint("10.244.0.5")))
-    assert rules.elements(base.HAIRPIN) == {"10.244.0.5 . 10.244.0.5"}
+    assert rules.elements(base.HAIRPIN_SET) == {"10.244.0.5 . 10.244.0.5"}
 
 
 def test_masquerading_uses_random_ports():
     """The kernel may give the same port to two that begin at once, and then drops packets of one."""
-    rules = [rule for _, chain in base.hooks(POD_CIDR, "10.96.0.0/16").values() for rule in chain]
+    rules = [rule for _, chain in base.static_chains(POD_CIDR, "10.96.0.0/16").values() for rule in chain]
     masquerading = [rule for rule in rules if " masquerade" in rule]
     assert len(masquerading) == 2 and all(rule.endswith(" masquerade fully-random") for rule in masquerading)
 
@@ -179,7 +179,7 @@ def test_each_family_has_rules_for_its_own_addresses():
     rules = render(dual, six, endpoint_slice(endpoint("10.244.0.5")))
     assert rules.targets("service") == ["10.244.0.5:8080"]
     assert rules.elements(base.CLUSTER_IPS) == {"10.96.0.10"}
-    assert rules.elements(base.choice(0, 1)) == {"10.96.0.10 . tcp . 80"}
+    assert rules.elements(base.endpoint_map_name(0, 1)) == {"10.96.0.10 . tcp . 80"}
     there = Locality(NODE, "fd00:1::/56")
     rules = Reader(render_service(dual, [six, endpoint_slice(endpoint("10.244.0.5"))], there))
     assert rules.elements(base.CLUSTER_IPS) == {"fd00::10"}
@@ -195,13 +195,16 @@ def test_each_family_has_rules_for_its_own_addresses():
 
 
 def test_a_second_table_is_written_only_where_there_is_a_second_network():
-    single, dual = (tables_of(NetworkConfig(**cidrs), "") for cidrs in ({}, TWO_NETWORKS))
-    nothing = Difference()
-    assert "ip6" not in text_of("t", single, [nothing], whole=True)
-    whole = text_of("t", dual, [nothing, nothing], whole=True)
+    single, dual = (build_tables(NetworkConfig(**cidrs), "") for cidrs in ({}, TWO_NETWORKS))
+    nothing = RulesetDiff()
+    assert "ip6" not in render_transaction("t", single, [nothing], whole=True)
+    whole = render_transaction("t", dual, [nothing, nothing], whole=True)
     assert "add table ip t\n" in whole and "add table ip6 t\n" in whole
-    changed = Difference(added={Element(base.CLUSTER_IPS, "fd00::10"): ""})
-    assert text_of("t", dual, [nothing, changed], whole=False).strip() == "add element ip6 t cluster-ips { fd00::10 }"
+    changed = RulesetDiff(added={Element(base.CLUSTER_IPS, "fd00::10"): ""})
+    assert (
+        render_transaction("t", dual, [nothing, changed], whole=False).strip()
+        == "add element ip6 t cluster-ips { fd00::10 }"
+    )
 
 
 def test_names_fit_the_kernel_length_limit():

@@ -5,14 +5,14 @@ import asyncio
 import dns.message
 
 from kubus.actors.dns import wire
-from kubus.actors.dns.cluster_cache import load_library
-from kubus.actors.dns.forwarder import Forwarder, Servers
+from kubus.actors.dns.cluster_cache import load_slow_path
+from kubus.actors.dns.forwarder import Forwarder, UpstreamServers
 from kubus.actors.dns.query_handler import QueryHandler
-from kubus.actors.dns.upstream_response import Reply, read_reply
+from kubus.actors.dns.upstream_response import Reply, parse_reply
 from kubus.api.addresses import Address
 from tests.actors.dns.objects import some_answers
 
-SERVERS = Servers((Address("192.0.2.1", 53),), searches=(("corp", "test"),))
+SERVERS = UpstreamServers((Address("192.0.2.1", 53),), searches=(("corp", "test"),))
 QUERIES = [
     ("web.shop.svc.cluster.local", "A"),
     ("both.shop.svc.cluster.local", "AAAA"),
@@ -29,7 +29,7 @@ ANSWERS = some_answers()
 
 
 def seeds() -> list[bytes]:
-    load_library()
+    load_slow_path()
     return [dns.message.make_query(*query, use_edns=edns, id=7).to_wire() for query in QUERIES for edns in (-1, 0)]
 
 
@@ -44,11 +44,11 @@ async def _query(message: bytes) -> bool:
     by_tcp = await questions.answer(message, by_tcp=True)
     if by_udp is None or by_tcp is None:
         return False
-    assert wire.ID + len(by_udp) <= wire.MAX_UDP_BYTES
+    assert wire.MESSAGE_ID_BYTES + len(by_udp) <= wire.MAX_UDP_BYTES
     for response in (by_udp, by_tcp):
-        dns.message.from_wire(message[: wire.ID] + response)
+        dns.message.from_wire(message[: wire.MESSAGE_ID_BYTES] + response)
     return True
 
 
 async def _deny(server: Address, question: bytes, dnssec: bool, unchecked: bool, within_s: float) -> Reply:
-    return read_reply(b"\0\0\x80\3\0\1" + bytes(6) + question, question)
+    return parse_reply(b"\0\0\x80\3\0\1" + bytes(6) + question, question)

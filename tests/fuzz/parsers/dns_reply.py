@@ -6,11 +6,11 @@ import dns.message
 import dns.rrset
 
 from kubus.actors.dns import slow_path, wire
-from kubus.actors.dns.upstream_response import MalformedReplyError, read_reply
+from kubus.actors.dns.upstream_response import MalformedReplyError, parse_reply
 
 NAME = "www.example.org."
 REQUEST = dns.message.make_query(NAME, "A", use_edns=0, id=7)
-QUERY = wire.read_query(REQUEST.to_wire())
+QUERY = wire.parse_query(REQUEST.to_wire())
 
 
 def seeds() -> list[bytes]:
@@ -26,12 +26,12 @@ def seeds() -> list[bytes]:
 
 def run(data: bytes) -> bool:
     try:
-        reply = read_reply(data, QUERY.question)
+        reply = parse_reply(data, QUERY.question)
     except MalformedReplyError:
         return False
-    for room in (wire.PLAIN_BYTES, wire.TCP_BYTES):
+    for room in (wire.MAX_UDP_BYTES_WITHOUT_EDNS, wire.MAX_TCP_BYTES):
         response = reply.to(QUERY._replace(room=room), age_s=3)
-        assert wire.ID + len(response) <= room
+        assert wire.MESSAGE_ID_BYTES + len(response) <= room
     if reply.soa:
         reply.of_all_below().to(QUERY, age_s=3)
     with suppress(ValueError):  # becomes SERVFAIL
