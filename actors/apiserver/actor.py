@@ -44,11 +44,10 @@ from kubus.actors.apiserver.monitoring.audit.policy import load_policy
 from kubus.actors.apiserver.monitoring.component_metrics import ApiServiceAvailability, BuildInfo
 from kubus.actors.apiserver.monitoring.components import BusComponents
 from kubus.actors.apiserver.monitoring.metrics import RequestMetrics, ServerGauges
-from kubus.actors.apiserver.request.bus_requests import BusFront
+from kubus.actors.apiserver.request.bus_requests import BusRequestHandler
 from kubus.actors.apiserver.request.handler import Handler
-from kubus.actors.apiserver.request.key_requests import KeyRequests
-from kubus.actors.apiserver.request.kubelets import BusKubelets
-from kubus.actors.apiserver.request.peer_keys import PeerKeys
+from kubus.actors.apiserver.request.key_rotation import KeyRotationHandler, PeerKeyFetcher
+from kubus.actors.apiserver.request.kubelets import BusKubeletClient
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.bootstrap.endpoint_reconciler import EndpointReconciler, peer_api_servers
@@ -125,7 +124,9 @@ class ApiServerActor(Actor):
             issuers=tuple(map(self._oidc_authenticator, access.issuers)),
             anonymous_paths=access.anonymous_paths,
             admission=load_settings(config.apiserver, Path(self.setup.data_dir)),
-            kubelets=BusKubelets(self.client, self.setup.directory, config, AddedNodes(self.setup.data_dir), nodes),
+            kubelets=BusKubeletClient(
+                self.client, self.setup.directory, config, AddedNodes(self.setup.data_dir), nodes
+            ),
             components=BusComponents(self.client, self.setup.directory, self.name, state, self.cache, self.clock),
             log=self.log,
             metrics=self.metrics,
@@ -158,7 +159,7 @@ class ApiServerActor(Actor):
     async def _open(self, config: Any) -> None:
         """Start accepting requests, publish the endpoint, and start the background controllers."""
         identities = BusIdentities(config)
-        bus_front = BusFront(self._handler, identities)
+        bus_front = BusRequestHandler(self._handler, identities)
         self.server.register(ApiRequest, bus_front.request)
         self.server.register(ApiStreamRequest, bus_front.stream)
         self._https.start()
@@ -190,12 +191,12 @@ class ApiServerActor(Actor):
     async def _serve_keys(self) -> None:
         """Serve key requests, and fetch the keys that this machine has missed before any object is read."""
         pki, directory = Path(self.setup.data_dir) / "pki", self.setup.directory
-        keys = KeyRequests(pki, self._keyring, self._state, self.cache, self._server.tokens)
+        keys = KeyRotationHandler(pki, self._keyring, self._state, self.cache, self._server.tokens)
         keys.register(self.server)
         self.spawn(keys.follow_tokens(), "token key reload")
         remote = {name: directory.work(name) for name in directory.of_role("apiserver") if name in directory.remote}
         if remote:
-            peers = PeerKeys(keys, self.client, remote, self.log)
+            peers = PeerKeyFetcher(keys, self.client, remote, self.log)
             await peers.fetch()
             self.spawn(peers.run(lambda: bool(self.cache.unreadable)), "peer key fetch")
 

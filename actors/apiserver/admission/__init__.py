@@ -4,9 +4,8 @@ chain             the order of the admission steps for each kind
 attributes        the request under admission
 plugins/          the built-in admission plugins
 pod_security/     the Pod Security Standards
-dynamic           selects the policies and webhooks that match a request
+dynamic           selects and runs the policies and webhooks that match a request
 compiled_config   compiles the policy and webhook objects
-mutation          the order and reinvocation of mutating policies and webhooks
 policies/         ValidatingAdmissionPolicy and MutatingAdmissionPolicy
 webhooks/         calls to admission webhooks
 """

@@ -13,11 +13,11 @@ CREATE, UPDATE, DELETE, CONNECT = "CREATE", "UPDATE", "DELETE", "CONNECT"
 
 
 @dataclass(slots=True)
-class Admission:
+class AdmissionAttributes:
     """A request under admission. `namespace` and `name` come from the URL path.
 
-    Steps append to `warnings` and to the audit `annotations`. `size_bytes` is the approximate size of the object. Steps
-    that traverse the whole object pass it to `by_size`, which moves large objects to a thread.
+    Admission steps append to `warnings` and to the audit `annotations`. `size_bytes` is the approximate size of the
+    object. Steps that traverse the whole object pass that size to `offload_if_large`.
     """
 
     deps: Dependencies
@@ -44,9 +44,9 @@ class Admission:
 
     def namespace_labels(self) -> dict[str, str]:
         """Return the labels of the object's namespace, or {} if the namespace is not in the cache."""
-        namespaces = self.deps.cache.at(NAMESPACES)
-        entry = namespaces.entries.get(NAMESPACES + self.namespace.encode())
+        namespaces = self.deps.cache.at(NAMESPACES_PREFIX)
+        entry = namespaces.entries.get(NAMESPACES_PREFIX + self.namespace.encode())
         return entry.traits(namespaces.fields)[0] if entry is not None else {}
 
 
-NAMESPACES = b"/registry/namespaces/"
+NAMESPACES_PREFIX = b"/registry/namespaces/"

@@ -8,59 +8,65 @@ ResourceQuota is charged separately, in the transaction that writes the object.
 
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import CREATE, DELETE, UPDATE, Admission
+from kubus.actors.apiserver.admission.attributes import CREATE, DELETE, UPDATE, AdmissionAttributes
 from kubus.actors.apiserver.admission.dynamic import DynamicAdmission
 from kubus.actors.apiserver.admission.plugins import (
-    always_pull_images,
     certificates,
-    external_ips,
-    ingress_class,
+    limit_ranger,
     namespace_lifecycle,
+    networking,
+    node_restriction,
+    persistent_volumes,
+    pod_runtime,
     priority,
     rbac,
-    runtime_class,
     service_account,
+    taints_and_topology,
 )
-from kubus.actors.apiserver.admission.plugins.nodes import node_restriction, taint_nodes, tolerations, topology_labels
-from kubus.actors.apiserver.admission.plugins.quota import limit_ranger
 from kubus.actors.apiserver.admission.plugins.settings import ALWAYS_PULL_IMAGES, DENY_SERVICE_EXTERNAL_IPS
-from kubus.actors.apiserver.admission.plugins.storage import claim_resize, storage_class, storage_protection
 from kubus.actors.apiserver.admission.pod_security import plugin as pod_security
-from kubus.actors.apiserver.request.offload import run_by_size
+from kubus.actors.apiserver.request.offload import offload_if_large
 
-__all__ = ["Admission", "admit_create", "admit_delete", "admit_update", "can_skip_admission", "check"]
+__all__ = [
+    "AdmissionAttributes",
+    "admit_create",
+    "admit_delete",
+    "admit_update",
+    "can_skip_admission",
+    "run_validating_admission",
+]
 
-_LIMITED = frozenset({"pods", "persistentvolumeclaims"})
+_LIMIT_RANGE_RESOURCES = frozenset({"pods", "persistentvolumeclaims"})
 _PRIORITY_CLASSES = "priorityclasses.scheduling.k8s.io"
-_WITH_STEPS = frozenset(
+_RESOURCES_WITH_PLUGINS = frozenset(
     {
         "namespaces",
         "nodes",
         certificates.RESOURCE,
-        ingress_class.RESOURCE,
-        *storage_protection.FINALIZERS,
+        networking.INGRESS_RESOURCE,
+        *persistent_volumes.PROTECTION_FINALIZERS,
         _PRIORITY_CLASSES,
-        *_LIMITED,
-        *pod_security.CONTROLLERS,
+        *_LIMIT_RANGE_RESOURCES,
+        *pod_security.WORKLOAD_RESOURCES,
     }
 )
 
 Object = dict[str, Any]
 
 
-def can_skip_admission(hooks: DynamicAdmission, attrs: Admission) -> bool:
+def can_skip_admission(hooks: DynamicAdmission, attrs: AdmissionAttributes) -> bool:
     """Return whether a create request can skip admission, as most kinds can if no policy or webhook matches."""
     resource = attrs.resource
     return (
         not attrs.identity.nodes
         and resource.group != rbac.GROUP
-        and resource.group_resource not in _WITH_STEPS
+        and resource.group_resource not in _RESOURCES_WITH_PLUGINS
         and not _denies_external_ips(attrs)
         and not hooks.concern(attrs)
     )
 
 
-async def admit_create(hooks: DynamicAdmission, attrs: Admission, obj: Object) -> None:
+async def admit_create(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj: Object) -> None:
     """Run mutating admission for a new object whose namespace is already checked. Raises ApiError if denied."""
     attrs.operation = CREATE
     await hooks.catch_up(attrs)
@@ -75,7 +81,7 @@ async def admit_create(hooks: DynamicAdmission, attrs: Admission, obj: Object) -
         node_restriction.admit_create(attrs, obj)
 
 
-async def admit_update(hooks: DynamicAdmission, attrs: Admission, obj: Object, old: Object) -> None:
+async def admit_update(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj: Object, old: Object) -> None:
     """Run mutating admission for an update. Raises ApiError if denied."""
     attrs.operation = UPDATE
     await hooks.catch_up(attrs)
@@ -84,35 +90,37 @@ async def admit_update(hooks: DynamicAdmission, attrs: Admission, obj: Object, o
     elif attrs.resource.group_resource == certificates.RESOURCE:
         certificates.admit_update(attrs, obj, old)
     elif attrs.resource.group_resource == "pods" and ALWAYS_PULL_IMAGES in attrs.deps.admission.plugins:
-        await run_by_size(attrs.size_bytes, always_pull_images.admit, obj["spec"], old["spec"])
+        await offload_if_large(attrs.size_bytes, pod_runtime.force_image_pulls, obj["spec"], old["spec"])
     if hooks.mutates(attrs):
         await hooks.mutate(attrs, obj, old, None)
     if attrs.identity.nodes:
         node_restriction.admit_update(attrs, obj, old)
 
 
-async def check(hooks: DynamicAdmission, attrs: Admission, obj: Object, old: Object | None) -> None:
+async def run_validating_admission(
+    hooks: DynamicAdmission, attrs: AdmissionAttributes, obj: Object, old: Object | None
+) -> None:
     """Run validating admission on an object that is defaulted and valid. Raises ApiError if denied."""
     group_resource = attrs.resource.group_resource
-    if group_resource in _LIMITED and attrs.subresource in ("", limit_ranger.RESIZE):
-        await limit_ranger.check(attrs, obj)
+    if group_resource in _LIMIT_RANGE_RESOURCES and attrs.subresource in ("", limit_ranger.RESIZE):
+        await limit_ranger.check_limit_ranges(attrs, obj)
         if old is not None and group_resource == "persistentvolumeclaims":
-            claim_resize.check(attrs, obj, old)
+            persistent_volumes.check_claim_resize(attrs, obj, old)
     if group_resource == "pods":
-        await run_by_size(attrs.size_bytes, pod_security.check_pod, attrs, obj, old)
-    elif group_resource in pod_security.CONTROLLERS:
-        await run_by_size(attrs.size_bytes, pod_security.check_controller, attrs, obj)
+        await offload_if_large(attrs.size_bytes, pod_security.check_pod, attrs, obj, old)
+    elif group_resource in pod_security.WORKLOAD_RESOURCES:
+        await offload_if_large(attrs.size_bytes, pod_security.check_workload, attrs, obj)
     elif group_resource == "namespaces":
         await pod_security.check_namespace(attrs, obj, old)
     elif group_resource == _PRIORITY_CLASSES:
-        priority.check_default(attrs, obj, old)
+        priority.check_single_default_class(attrs, obj, old)
     elif _denies_external_ips(attrs):
-        external_ips.check(attrs, obj, old)
+        networking.deny_new_external_ips(attrs, obj, old)
     if hooks.validates(attrs):
         await hooks.validate(attrs, obj, old)
 
 
-async def admit_delete(hooks: DynamicAdmission, attrs: Admission, old: Object) -> None:
+async def admit_delete(hooks: DynamicAdmission, attrs: AdmissionAttributes, old: Object) -> None:
     """Run admission for a delete request. Raises ApiError if denied."""
     attrs.operation = DELETE
     await hooks.catch_up(attrs)
@@ -128,7 +136,7 @@ async def admit_delete(hooks: DynamicAdmission, attrs: Admission, old: Object) -
         await hooks.validate(attrs, None, old)
 
 
-async def admit_body(hooks: DynamicAdmission, attrs: Admission, body: Object) -> None:
+async def admit_subresource_body(hooks: DynamicAdmission, attrs: AdmissionAttributes, body: Object) -> None:
     """Run policies and webhooks on the body of a subresource request, such as a Binding or exec options.
 
     The operation is CREATE or CONNECT. Raises ApiError if denied.
@@ -140,29 +148,31 @@ async def admit_body(hooks: DynamicAdmission, attrs: Admission, body: Object) ->
         await hooks.validate(attrs, body, None)
 
 
-def _denies_external_ips(attrs: Admission) -> bool:
+def _denies_external_ips(attrs: AdmissionAttributes) -> bool:
     is_service = attrs.resource.group_resource == "services" and not attrs.subresource
     return is_service and DENY_SERVICE_EXTERNAL_IPS in attrs.deps.admission.plugins
 
 
-async def _run_mutating_plugins(attrs: Admission, obj: Object) -> None:
+async def _run_mutating_plugins(attrs: AdmissionAttributes, obj: Object) -> None:
     """Run the built-in mutating plugins on a new object. Each plugin must be idempotent, because it may run twice."""
     group_resource = attrs.resource.group_resource
     if group_resource == "pods":
-        await limit_ranger.default(attrs, obj)
+        await limit_ranger.apply_limit_range_defaults(attrs, obj)
         await service_account.admit(attrs, obj)
         priority.admit(attrs, obj)
-        tolerations.admit(obj["spec"], attrs.deps.config.controllers.pod_eviction_toleration_s)
-        runtime_class.admit(attrs, obj)
-        topology_labels.admit(attrs, obj, obj["spec"].get("nodeName", ""))
+        taints_and_topology.add_default_tolerations(
+            obj["spec"], attrs.deps.config.controllers.pod_eviction_toleration_s
+        )
+        pod_runtime.apply_runtime_class(attrs, obj)
+        taints_and_topology.copy_topology_labels(attrs, obj, obj["spec"].get("nodeName", ""))
         if ALWAYS_PULL_IMAGES in attrs.deps.admission.plugins:
-            await run_by_size(attrs.size_bytes, always_pull_images.admit, obj["spec"], None)
+            await offload_if_large(attrs.size_bytes, pod_runtime.force_image_pulls, obj["spec"], None)
     elif group_resource == "nodes":
-        taint_nodes.admit(obj)
+        taints_and_topology.add_not_ready_taint(obj)
     elif group_resource == "persistentvolumeclaims":
-        storage_class.admit(attrs, obj)
-        storage_protection.admit(group_resource, obj)
+        persistent_volumes.set_default_storage_class(attrs, obj)
+        persistent_volumes.add_protection_finalizer(group_resource, obj)
     elif group_resource == "persistentvolumes":
-        storage_protection.admit(group_resource, obj)
-    elif group_resource == ingress_class.RESOURCE:
-        ingress_class.admit(attrs, obj)
+        persistent_volumes.add_protection_finalizer(group_resource, obj)
+    elif group_resource == networking.INGRESS_RESOURCE:
+        networking.set_default_ingress_class(attrs, obj)

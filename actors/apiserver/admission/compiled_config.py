@@ -48,7 +48,7 @@ def size_bytes(changes: Iterable[Changes]) -> int:
 
 def apply_changes(known: CompiledConfig, changes: Sequence[Changes]) -> CompiledConfig:
     """Return the compiled configuration after applying the changes of each source."""
-    compiled = tuple(map(_compiled, SOURCES.values(), known.compiled, changes))
+    compiled = tuple(map(_recompile_changed, SOURCES.values(), known.compiled, changes))
     mutating, validating, *policies = (list(of_source.values()) for of_source in compiled)
     return CompiledConfig(
         compiled,
@@ -59,7 +59,7 @@ def apply_changes(known: CompiledConfig, changes: Sequence[Changes]) -> Compiled
     )
 
 
-def _compiled(compile_object: Any, known: dict[bytes, Any], changes: Changes) -> dict[bytes, Any]:
+def _recompile_changed(compile_object: Any, known: dict[bytes, Any], changes: Changes) -> dict[bytes, Any]:
     if not changes:
         return known
     kept = {key: found for key, found in known.items() if key not in changes}

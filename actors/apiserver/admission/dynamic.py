@@ -7,21 +7,73 @@ broken webhook can always be removed.
 """
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
-from kubus.actors.apiserver.admission.attributes import Admission
+import orjson
+
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.compiled_config import SOURCES, Changes, CompiledConfig, apply_changes, size_bytes
-from kubus.actors.apiserver.admission.mutation import FillIn, Mutator, mutate
 from kubus.actors.apiserver.admission.policies.configuration import Policy
 from kubus.actors.apiserver.admission.webhooks.configuration import Webhook
 from kubus.actors.apiserver.admission.webhooks.dispatch import BoundWebhook, Dispatcher, validate_all
 from kubus.actors.apiserver.admission.webhooks.rules import equivalents, find_match
 from kubus.actors.apiserver.request.dependencies import Dependencies
-from kubus.actors.apiserver.request.offload import LARGE_BYTES, in_thread
+from kubus.actors.apiserver.request.offload import LARGE_OBJECT_BYTES, run_in_thread
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.resource_cache import ResourceCache, changed_revision_of
+
+Object = dict[str, Any]
+BuiltinMutator = Callable[[AdmissionAttributes, Object], Awaitable[None]]
+
+
+class Mutator(Protocol):
+    """A mutating policy or webhook that matches a resource and operation."""
+
+    @property
+    def uid(self) -> str: ...
+
+    @property
+    def is_reinvoked(self) -> bool: ...
+
+    async def mutate(self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None, at_round: int) -> bool:
+        """Mutate the object and return whether it changed. `at_round` is 0 or 1. Raises ApiError if denied."""
+
+
+async def run_mutators(
+    mutators: Sequence[Mutator],
+    attrs: AdmissionAttributes,
+    obj: Object | None,
+    old: Object | None,
+    fill_in: BuiltinMutator | None,
+) -> None:
+    """Run the mutating policies and webhooks in sequence. Raises ApiError if one denies the request.
+
+    If one changes the object, the built-in plugins run again, and so do the earlier mutators with reinvocationPolicy
+    IfNeeded. No mutator runs more than twice, and the second round includes only mutators from the first.
+    """
+    called: set[str] = set()
+    again: set[str] = set()
+    changed = False
+    for mutator in mutators:
+        if await mutator.mutate(attrs, obj, old, 0):
+            again |= called
+            called = set()
+            changed = True
+        if mutator.is_reinvoked:
+            called.add(mutator.uid)
+    if not changed or obj is None:
+        return
+    if fill_in is not None:
+        before = orjson.dumps(obj)
+        await fill_in(attrs, obj)
+        if orjson.dumps(obj) != before:
+            again |= called
+    for mutator in mutators:
+        if mutator.uid in again:
+            await mutator.mutate(attrs, obj, old, 1)
+
 
 if TYPE_CHECKING:
     from kubus.actors.apiserver.admission.policies.bound import BoundPolicy
@@ -29,10 +81,9 @@ if TYPE_CHECKING:
 GROUP = "admissionregistration.k8s.io"
 _PREFIX = f"/registry/{GROUP}/".encode()
 
-Object = dict[str, Any]
 Key = tuple[Resource, str, str]  # resource, subresource, operation
 
-MAX_PLANS = 4096  # maximum number of cached plans
+MAX_CACHED_PLANS = 4096  # maximum number of cached plans
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,12 +108,12 @@ class DynamicAdmission:
         self._configured = CompiledConfig()
         self._plans: dict[Key, AdmissionPlan] | None = None  # None if no policy or webhook exists
 
-    def concern(self, attrs: Admission) -> bool:
+    def concern(self, attrs: AdmissionAttributes) -> bool:
         """Return whether a policy or webhook matches this request, or might match once compilation finishes."""
         plan = self._plan(attrs)
         return self._is_behind or (plan is not EMPTY_PLAN and bool(plan.mutators or plan.policies or plan.hooks))
 
-    async def catch_up(self, attrs: Admission) -> None:
+    async def catch_up(self, attrs: AdmissionAttributes) -> None:
         """Wait until all policies and webhooks that existed before this request are compiled. Raises ApiError."""
         self._refresh(attrs.deps)
         while self._is_behind and attrs.resource.group != GROUP:
@@ -71,18 +122,20 @@ class DynamicAdmission:
             await asyncio.shield(self._catching_up)
             self._refresh(attrs.deps)
 
-    def mutates(self, attrs: Admission) -> bool:
+    def mutates(self, attrs: AdmissionAttributes) -> bool:
         return bool(self._plan(attrs).mutators)
 
-    def validates(self, attrs: Admission) -> bool:
+    def validates(self, attrs: AdmissionAttributes) -> bool:
         plan = self._plan(attrs)
         return bool(plan.policies or plan.hooks)
 
-    async def mutate(self, attrs: Admission, obj: Object | None, old: Object | None, fill_in: FillIn | None) -> None:
+    async def mutate(
+        self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None, fill_in: BuiltinMutator | None
+    ) -> None:
         """Run the matching mutating policies and webhooks. Raises ApiError if denied."""
-        await mutate(self._plan(attrs).mutators, attrs, obj, old, fill_in)
+        await run_mutators(self._plan(attrs).mutators, attrs, obj, old, fill_in)
 
-    async def validate(self, attrs: Admission, obj: Object | None, old: Object | None) -> None:
+    async def validate(self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None) -> None:
         """Run the matching validating policies and webhooks. Raises ApiError if denied."""
         plan = self._plan(attrs)
         if plan.policies:
@@ -95,14 +148,14 @@ class DynamicAdmission:
     async def close(self) -> None:
         await self._dispatcher.close()
 
-    def _plan(self, attrs: Admission) -> AdmissionPlan:
+    def _plan(self, attrs: AdmissionAttributes) -> AdmissionPlan:
         self._refresh(attrs.deps)
         if self._plans is None:
             return EMPTY_PLAN
         key = (attrs.resource, attrs.subresource, attrs.operation)
         plan = self._plans.get(key)
         if plan is None:
-            if len(self._plans) >= MAX_PLANS:
+            if len(self._plans) >= MAX_CACHED_PLANS:
                 self._plans.clear()
             plan = self._plans[key] = self._build_plan(attrs)
         return plan
@@ -116,14 +169,14 @@ class DynamicAdmission:
             self._sources = tuple(deps.cache.at(_PREFIX + name.encode() + b"/") for name in SOURCES)
             seen = tuple(map(changed_revision_of, self._sources))
         changes = self._changes()
-        self._is_behind = size_bytes(changes) > LARGE_BYTES
+        self._is_behind = size_bytes(changes) > LARGE_OBJECT_BYTES
         if not self._is_behind:
-            self._set_configured(apply_changes(self._configured, changes), seen)
+            self._set_compiled_config(apply_changes(self._configured, changes), seen)
 
     async def _compile_in_thread(self) -> None:
         try:
             seen = tuple(map(changed_revision_of, self._sources))
-            self._set_configured(await in_thread(apply_changes, self._configured, self._changes()), seen)
+            self._set_compiled_config(await run_in_thread(apply_changes, self._configured, self._changes()), seen)
         finally:
             self._catching_up = None
 
@@ -134,12 +187,12 @@ class DynamicAdmission:
             source.changes(*since) for source, since in zip(self._sources, zip(seen, known, strict=True), strict=True)
         ]
 
-    def _set_configured(self, configured: CompiledConfig, seen: tuple[int, ...]) -> None:
+    def _set_compiled_config(self, configured: CompiledConfig, seen: tuple[int, ...]) -> None:
         self._configured, self._seen = configured, seen
         self._is_behind = False
         self._plans = None if configured.is_empty else {}
 
-    def _build_plan(self, attrs: Admission) -> AdmissionPlan:
+    def _build_plan(self, attrs: AdmissionAttributes) -> AdmissionPlan:
         if attrs.resource.group == GROUP:
             return EMPTY_PLAN
         mutators: list[Mutator] = []
@@ -153,7 +206,7 @@ class DynamicAdmission:
             hooks=self._matching_webhooks(self._configured.validating, attrs),
         )
 
-    def _matching_webhooks(self, hooks: tuple[Webhook, ...], attrs: Admission) -> tuple[BoundWebhook, ...]:
+    def _matching_webhooks(self, hooks: tuple[Webhook, ...], attrs: AdmissionAttributes) -> tuple[BoundWebhook, ...]:
         found = []
         policies = {hook.match_policy for hook in hooks}
         shown_as = {policy: equivalents(attrs.deps.registry, attrs.resource, policy) for policy in policies}
@@ -164,11 +217,13 @@ class DynamicAdmission:
         return tuple(found)
 
 
-def _bound_policies(policies: "tuple[Policy, ...]", attrs: Admission) -> "Iterator[BoundPolicy]":
+def _bound_policies(policies: "tuple[Policy, ...]", attrs: AdmissionAttributes) -> "Iterator[BoundPolicy]":
     for policy in policies:
         # loads CEL, so import only once a policy exists
-        from kubus.actors.apiserver.admission.policies.bound import bind
+        from kubus.actors.apiserver.admission.policies.bound import match_policy_and_bindings
 
-        bound = bind(policy, attrs.deps.registry, attrs.resource, attrs.subresource, attrs.operation)
+        bound = match_policy_and_bindings(
+            policy, attrs.deps.registry, attrs.resource, attrs.subresource, attrs.operation
+        )
         if bound is not None:
             yield bound

@@ -9,7 +9,7 @@ import uuid
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from kubus.actors.apiserver.admission.webhooks.addresses import SLICES, NoEndpointError, find_address
+from kubus.actors.apiserver.admission.webhooks.addresses import ENDPOINT_SLICES_PREFIX, NoEndpointError, find_address
 from kubus.actors.apiserver.aggregator.aggregator import Aggregator, ApiServiceInfo
 from kubus.actors.apiserver.aggregator.api_service import AUTOMANAGED, AVAILABLE, GROUP_VERSION, api_service_resource
 from kubus.actors.apiserver.aggregator.remote import read_body
@@ -76,7 +76,7 @@ class AvailabilityController:
 
     async def _check_remote_servers(self) -> None:
         """Run the availability checks that are due, concurrently so that a hung server does not delay the others."""
-        slices = self._server.cache.at(SLICES).changed_revision
+        slices = self._server.cache.at(ENDPOINT_SLICES_PREFIX).changed_revision
         moved, self._slices = slices != self._slices, slices
         now = self._server.clock.monotonic()
         due = [one for one in self._aggregator.known() if now >= one.check_at or (moved and one.resources is None)]

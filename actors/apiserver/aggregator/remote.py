@@ -18,7 +18,12 @@ from kubus.actors.apiserver.http.client.certificates import InvalidCaBundleError
 from kubus.actors.apiserver.http.client.trust import TlsContext, TlsSettings, tls_context
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, Identity, StreamResponse
 from kubus.actors.apiserver.request.dependencies import Dependencies
-from kubus.actors.apiserver.verbs.connect.exchange import HOP_BY_HOP, Exchange, Pairs, request_head
+from kubus.actors.apiserver.verbs.connect.exchange import (
+    HOP_BY_HOP_HEADERS,
+    HeaderList,
+    HttpExchange,
+    encode_request_head,
+)
 from kubus.actors.apiserver.verbs.connect.pipe import PipeError, TcpPipe, TlsPipe
 from kubus.actors.apiserver.verbs.connect.proxied_response import proxied_response
 from kubus.api import errors
@@ -61,7 +66,7 @@ class ExtensionServer:
         try:
             async with asyncio.timeout(RESPONSE_TIMEOUT_S):
                 pipe = await self._open(deps, stack)
-                exchange = Exchange(pipe, call.method, may_upgrade=bool(call.upgrade))
+                exchange = HttpExchange(pipe, call.method, may_upgrade=bool(call.upgrade))
                 await exchange.begin(self._head(call), call.body)
         except TimeoutError:
             await stack.aclose()
@@ -72,7 +77,7 @@ class ExtensionServer:
         except BaseException:
             await stack.aclose()
             raise
-        passed = [pair for pair in exchange.headers if pair[0] not in HOP_BY_HOP and pair[0] != "content-type"]
+        passed = [pair for pair in exchange.headers if pair[0] not in HOP_BY_HOP_HEADERS and pair[0] != "content-type"]
         return await proxied_response(exchange, pipe, stack, passed)
 
     async def ask(self, deps: Dependencies, path: str, accept: str, identity: Identity) -> ApiResponse | StreamResponse:
@@ -103,7 +108,7 @@ class ExtensionServer:
         return self._tls
 
     def _head(self, call: ApiCall) -> bytes:
-        headers: Pairs = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in call.others]
+        headers: HeaderList = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in call.others]
         headers = [pair for pair in headers if not pair[0].startswith(REMOTE)]
         for name, value in (
             ("accept", call.accept), ("content-type", call.content_type), ("user-agent", call.user_agent),
@@ -113,12 +118,12 @@ class ExtensionServer:
         headers += identity_headers(call.identity)
         target = f"{call.raw_path}?{call.query}" if call.query else call.raw_path
         host = f"{self.reference.host}:{self.reference.port}"
-        return request_head(call.method, target, host, headers, len(call.body), call.upgrade)
+        return encode_request_head(call.method, target, host, headers, len(call.body), call.upgrade)
 
 
-def identity_headers(identity: Identity) -> Pairs:
+def identity_headers(identity: Identity) -> HeaderList:
     """Return the X-Remote headers that identify a user."""
-    result: Pairs = [("X-Remote-User", identity.user)]
+    result: HeaderList = [("X-Remote-User", identity.user)]
     result += [("X-Remote-Group", group) for group in identity.groups]
     if identity.uid:
         result.append(("X-Remote-Uid", identity.uid))

@@ -5,7 +5,7 @@ kubelet that simulates several nodes acts for all of them. A user-defined actor 
 `kubus:actors`, and has no permissions until RBAC grants some.
 """
 
-from kubus.actors.apiserver.request.call import AUTHENTICATED, MASTERS, Identity
+from kubus.actors.apiserver.request.call import AUTHENTICATED, SYSTEM_MASTERS_GROUP, Identity
 from kubus.api.config import ClusterConfig
 
 NODES = "system:nodes"
@@ -43,7 +43,7 @@ class BusIdentities:
             node = sender.partition("@")[2]
             return Identity(f"system:node:{node}", (NODES, AUTHENTICATED), nodes=frozenset(self._node_names(node)))
         if role in _MASTER_ROLES:
-            return Identity(f"system:{role}", (MASTERS, AUTHENTICATED))
+            return Identity(f"system:{role}", (SYSTEM_MASTERS_GROUP, AUTHENTICATED))
         user = _USER_OF_ROLE.get(role)
         nodes = (*self._config.nodes.values(), *(pool.node for pool in self._config.pools.values()))
         if user is None and any(role in node.actors for node in nodes):

@@ -14,7 +14,7 @@ from kubus.actors.apiserver.customresources import conditions
 from kubus.actors.apiserver.customresources.definition import definition_resource
 from kubus.actors.apiserver.customresources.resources import resources_of, storage_prefix, without_schemas
 from kubus.actors.apiserver.customresources.versions import ConvertMany, Version
-from kubus.actors.apiserver.request.steps import Steps
+from kubus.actors.apiserver.request.offload import Steps
 from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP
 from kubus.actors.apiserver.resources.resource import Registry, Resource

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.apiserver.admission.policies.status_controller import PREFIX as POLICIES
+from kubus.actors.apiserver.admission.policies.status_controller import POLICIES_PREFIX as POLICIES
 from kubus.actors.apiserver.aggregator import authentication_info
 from kubus.actors.apiserver.aggregator.aggregator import Aggregator
 from kubus.actors.apiserver.aggregator.availability import AvailabilityController

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from kubus.actors.apiserver.customresources.definition import GROUP
-from kubus.actors.apiserver.request.offload import run_by_size
+from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.extra_writes import Allocation, QuotaCharge
@@ -59,7 +59,7 @@ class VersionedStore(Store):
 
         async def converted(_: dict[str, Any], entry: Entry) -> Write:
             view = await custom.view(entry)
-            write = await change(await run_by_size(len(view.body), view.decode), view)
+            write = await change(await offload_if_large(len(view.body), view.decode), view)
             if write.obj is None:
                 return write
             return replace(write, obj=await custom.to_stored(write.obj))

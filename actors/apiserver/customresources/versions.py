@@ -15,7 +15,7 @@ from typing import Any
 
 from kubus.actors.apiserver.customresources.scale import CustomScale
 from kubus.actors.apiserver.customresources.schema.shape import CustomShape
-from kubus.actors.apiserver.request.offload import LARGE_BYTES, run_by_size
+from kubus.actors.apiserver.request.offload import LARGE_OBJECT_BYTES, offload_if_large
 from kubus.actors.apiserver.resources.selectable import FieldReader
 from kubus.actors.apiserver.storage.cache.entry import Entry, Fields, stamp_bytes
 from kubus.actors.apiserver.storage.cache.event import ADDED, DELETED, OVERFLOW_LINE, CacheEvent
@@ -115,7 +115,7 @@ class Version:
         recent = (one for event in self._stored.window() for one in (event.entry, event.previous) if one is not None)
         views: Views = dict.fromkeys((*self._stored.entries.values(), *recent))
         for number, entry in enumerate(views):
-            views[entry] = await run_by_size(len(entry.body), self.try_convert, entry)
+            views[entry] = await offload_if_large(len(entry.body), self.try_convert, entry)
             if number % OBJECTS_PER_YIELD == OBJECTS_PER_YIELD - 1:
                 await asyncio.sleep(0)
         return views
@@ -133,7 +133,7 @@ class Version:
 
     def try_convert_small(self, entry: Entry) -> Entry | None:
         """Like `try_convert`, but also return None if the entry is too large to convert on the event loop."""
-        return self.try_convert(entry) if len(entry.body) <= LARGE_BYTES else None
+        return self.try_convert(entry) if len(entry.body) <= LARGE_OBJECT_BYTES else None
 
     def try_convert(self, entry: Entry) -> Entry | None:
         """Convert an entry to this version. Return None if that needs the webhook or the schema is not yet compiled."""
@@ -167,7 +167,7 @@ class Version:
     async def views(self, entries: Sequence[Entry]) -> list[Entry]:
         """Convert entries to this version, keeping their order. Raises ApiError if the conversion webhook fails."""
         await self._get_ready()
-        shown = [await run_by_size(len(entry.body), self.try_convert, entry) for entry in entries]
+        shown = [await offload_if_large(len(entry.body), self.try_convert, entry) for entry in entries]
         waiting = [i for i, one in enumerate(shown) if one is None]
         for first in range(0, len(waiting), MAX_CONVERTED):
             some = waiting[first : first + MAX_CONVERTED]

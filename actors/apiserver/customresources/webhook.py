@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 
 from kubus.actors.apiserver.admission.webhooks.addresses import find_address
-from kubus.actors.apiserver.admission.webhooks.configuration import ServiceReference, service_of
+from kubus.actors.apiserver.admission.webhooks.configuration import ServiceReference, service_reference
 from kubus.actors.apiserver.admission.webhooks.errors import WebhookCallError
 from kubus.actors.apiserver.http.client.urls import normalize_url
 from kubus.actors.apiserver.request.dependencies import Dependencies
@@ -78,7 +78,7 @@ class Converter:
     def __init__(self, webhooks: ConversionWebhooks, name: str, client: Object) -> None:
         self._webhooks = webhooks
         self._name = name
-        service = service_of(client)
+        service = service_reference(client)
         url = normalize_url(client["url"]) if service is None else service.url(client["service"].get("path") or "")
         self._endpoint = _Endpoint(url, service, base64.b64decode(client.get("caBundle") or ""))
 

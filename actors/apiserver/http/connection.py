@@ -23,7 +23,7 @@ from kubus.actors.apiserver.http.request import Request
 from kubus.actors.apiserver.http.response_writer import ResponseWriter
 from kubus.actors.apiserver.http.tls_transport import TlsTransport
 from kubus.actors.apiserver.request.call import MAX_BODY_BYTES, Identity
-from kubus.actors.apiserver.verbs.connect.wire import Wire
+from kubus.actors.apiserver.verbs.connect.upgraded_connection import UpgradedConnection
 
 MAX_HEAD_BYTES = 64 << 10  # request line and headers; Go allows 1 MB, but no known client needs more
 UNAUTHORIZED_BODY_BYTES = (
@@ -79,7 +79,7 @@ class Connection(ResponseWriter):
         self._authorizing: asyncio.Task[None] | None = None  # authorizes that request while reading is paused
         self._reserved: dict[Request, Release] = {}  # memory for long bodies, held until the response is written
         self._paused = False
-        self._wire: Wire | None = None  # receives the data after a protocol upgrade
+        self._wire: UpgradedConnection | None = None  # receives the data after a protocol upgrade
         self._early: bytes | None = None  # data received between an upgrade request and its response
         self.identity: Identity | None = None
         self.is_authenticated = False  # by a certificate or by the token of any earlier request
@@ -385,10 +385,10 @@ class Connection(ResponseWriter):
             self._resume_reading()
         return False
 
-    def take_over(self, headers: bytes) -> Wire:
+    def take_over(self, headers: bytes) -> UpgradedConnection:
         """Write a 101 response with these header lines, and return a Wire that takes over the connection."""
         self.is_streaming = True
-        wire = self._wire = Wire(self._transport, lambda: self._drained)
+        wire = self._wire = UpgradedConnection(self._transport, lambda: self._drained)
         if isinstance(self._transport, TlsTransport):
             self._transport.reads_on = True
         if not self._transport.is_closing():

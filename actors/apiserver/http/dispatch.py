@@ -30,7 +30,7 @@ from kubus.actors.apiserver.request.call import (
 )
 from kubus.actors.apiserver.request.handler import Handler
 from kubus.actors.apiserver.resources.prepare import new_uid
-from kubus.actors.apiserver.verbs.connect.wire import WireClosedError
+from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError
 from kubus.api import errors
 
 MAX_AUDIT_ID_CHARS = 64  # a longer client-supplied Audit-ID is ignored, so that it cannot fill the log
@@ -182,7 +182,7 @@ class HttpFront:
         """Hand the connection to the upgraded protocol, and close it when that finishes."""
         try:
             await response.run(connection.take_over(_headers(response)))
-        except WireClosedError:
+        except ConnectionClosedError:
             return
         except asyncio.CancelledError:
             if not connection.is_lost:

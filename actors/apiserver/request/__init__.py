@@ -5,10 +5,10 @@ call               transport-independent request and response types
 request_info       parses the path and query
 routing            selects the verb handler
 bus_requests       serves API requests from the bus
-key_requests       changes of encryption and token keys; `peer_keys` fetches those that this machine missed
+key_rotation       replaces and reloads encryption and token keys, and fetches missing ones from peers
 nonresource        health, version, discovery, OpenAPI and metrics endpoints
 resource_version   waits until the watch cache is recent enough for a read
 deadlines          request timeouts
-offload, steps     run slow work in a thread or in steps, so that it does not block the event loop
+offload            runs slow work in a thread or in steps, so that it does not block the event loop
 dependencies       the services that admission uses; `server` adds those that the verb handlers need
 """

@@ -27,7 +27,7 @@ STOPPING_RETRY_MS = 100  # retry delay suggested during shutdown; another API se
 MAX_COLLECTED_BYTES = 16 << 20  # for a stream that is fetched with api.request
 
 
-class BusFront:
+class BusRequestHandler:
     def __init__(self, handler: Handler, identities: BusIdentities) -> None:
         self._handler = handler
         self._identities = identities
@@ -39,7 +39,11 @@ class BusFront:
         call.accept = request.accept
         call.body = request.body
         response = await self._handler.handle(call)
-        response = await _collect(response, call) if isinstance(response, StreamResponse) else _with_status(response)
+        response = (
+            await _read_whole_stream(response, call)
+            if isinstance(response, StreamResponse)
+            else _ensure_status_body(response)
+        )
         headers = dict(response.headers)
         if response.warnings:
             headers["Warning"] = "\n".join(response.warnings)
@@ -52,7 +56,7 @@ class BusFront:
         response = await self._handler.handle(call)
         if isinstance(response, ApiResponse):
             if response.status >= 300:
-                status = orjson.loads(_with_status(response).body)
+                status = orjson.loads(_ensure_status_body(response).body)
                 raise RemoteError(status["message"], status, STATUS)
             yield ApiChunk(response.body)
             return
@@ -72,23 +76,23 @@ class BusFront:
     def _call(self, context: Context, method: str, path: str, query: str) -> ApiCall:
         identity = self._identities.of(context.sender, context.role)
         if identity is None:
-            raise Refused(f"{context.sender} has no identity in the API")
+            raise Refused(f"bus sender {context.sender} is not mapped to an API user")
         agent = USER_AGENT_OF_ROLE.get(context.role, context.role)
         return ApiCall(identity, method, path, query, accept="application/json", user_agent=agent)
 
 
-def _with_status(response: ApiResponse) -> ApiResponse:
+def _ensure_status_body(response: ApiResponse) -> ApiResponse:
     """Convert a plain-text 404 response to a Status, because every error on the bus is a Status."""
     if response.status == HTTPStatus.NOT_FOUND and response.content_type == TEXT:
         return error_response(errors.path_not_found())
     return response
 
 
-async def _collect(response: StreamResponse, call: ApiCall) -> ApiResponse:
+async def _read_whole_stream(response: StreamResponse, call: ApiCall) -> ApiResponse:
     """Read a finite stream, such as a log or an extension API server's response, into one response."""
     try:
         if parse(call.method, call.raw_path, call.query).verb == "watch":
-            return error_response(errors.bad_request("a watch requires api.stream"))
+            return error_response(errors.bad_request("a watch must be requested with the bus method api.stream"))
         parts, size = [], 0
         async for chunk in response.chunks:
             parts.append(chunk)

@@ -13,7 +13,7 @@ import orjson
 from kubus.api.errors import ApiError, PageNotFound
 
 if TYPE_CHECKING:
-    from kubus.actors.apiserver.verbs.connect.wire import Wire
+    from kubus.actors.apiserver.verbs.connect.upgraded_connection import UpgradedConnection
 
 JSON = "application/json"
 TEXT = "text/plain; charset=utf-8"
@@ -22,7 +22,7 @@ MAX_BODY_BYTES = 3 << 20  # the same as in Kubernetes; larger request bodies get
 
 AUTHENTICATED = "system:authenticated"
 UNAUTHENTICATED = "system:unauthenticated"
-MASTERS = "system:masters"
+SYSTEM_MASTERS_GROUP = "system:masters"
 ANONYMOUS_USER = "system:anonymous"
 
 
@@ -38,7 +38,7 @@ class Identity:
 
     @property
     def is_master(self) -> bool:
-        return MASTERS in self.groups
+        return SYSTEM_MASTERS_GROUP in self.groups
 
     def user_info(self) -> dict[str, Any]:
         """Return the identity as an authentication.k8s.io UserInfo."""
@@ -249,7 +249,7 @@ class UpgradeResponse(StreamResponse):
     def __init__(
         self,
         headers: Mapping[str, str],
-        run: "Callable[[Wire], Awaitable[None]]",
+        run: "Callable[[UpgradedConnection], Awaitable[None]]",
         release: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         super().__init__(_empty_stream(), status=101, release=release)

@@ -13,13 +13,13 @@ from kubus.api import errors
 from kubus.runtime.clock import Clock
 
 REQUEST_TIMEOUT_S = 60.0  # Kubernetes' --request-timeout
-SWEEP_S = 0.25  # granularity of timeouts
+SWEEP_INTERVAL_S = 0.25  # granularity of timeouts
 
-_DURATION = re.compile(r"(?:(\d{1,9}(?:\.\d{1,9})?)(ns|us|µs|ms|s|m|h))")
-_SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
+_DURATION_PATTERN = re.compile(r"(?:(\d{1,9}(?:\.\d{1,9})?)(ns|us|µs|ms|s|m|h))")
+_SECONDS_PER_UNIT = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
-class Deadlines:
+class RequestDeadlines:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._running: dict[asyncio.Task[Any], float] = {}
@@ -29,8 +29,8 @@ class Deadlines:
     def begin(self, info: RequestInfo, task: "asyncio.Task[Any] | None" = None) -> "asyncio.Task[Any]":
         """Start tracking a request in `task` (by default, the current one) and return the task. Raises ApiError."""
         task = task or asyncio.current_task()
-        assert task is not None, "requests are worked on in tasks"
-        self._running[task] = self._clock.monotonic() + timeout_of(info)
+        assert task is not None, "a request must run in an asyncio task"
+        self._running[task] = self._clock.monotonic() + request_timeout_s(info)
         return task
 
     def end(self, task: "asyncio.Task[Any]") -> None:
@@ -61,11 +61,11 @@ class Deadlines:
 
     async def sweep(self) -> None:
         while True:
-            await asyncio.sleep(SWEEP_S)
+            await asyncio.sleep(SWEEP_INTERVAL_S)
             self.cancel_overdue()
 
 
-def timeout_of(info: RequestInfo) -> float:
+def request_timeout_s(info: RequestInfo) -> float:
     """Return a request's timeout in seconds. Raises ApiError (BadRequest) if `timeout` is not a valid duration."""
     text = info.query.get("timeout", "")
     if not text:
@@ -81,9 +81,9 @@ def parse_duration_s(text: str) -> float | None:
     if text.isascii() and text.isdigit() and len(text) < 10:
         return float(text)
     total, end = 0.0, 0
-    for match in _DURATION.finditer(text):
+    for match in _DURATION_PATTERN.finditer(text):
         if match.start() != end:
             return None
-        total += float(match[1]) * _SECONDS[match[2]]
+        total += float(match[1]) * _SECONDS_PER_UNIT[match[2]]
         end = match.end()
     return total if end and end == len(text) else None

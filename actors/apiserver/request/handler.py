@@ -30,8 +30,8 @@ from kubus.actors.apiserver.request.call import (
     UpgradeResponse,
     error_response,
 )
-from kubus.actors.apiserver.request.deadlines import Deadlines
-from kubus.actors.apiserver.request.offload import run_by_size
+from kubus.actors.apiserver.request.deadlines import RequestDeadlines
+from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.request.request_info import RequestInfo, parse
 from kubus.actors.apiserver.request.routing import Verb, handler_for
 from kubus.actors.apiserver.request.server import Server
@@ -47,13 +47,13 @@ from kubus.bus import BusError, DeadlineExceeded, Overloaded, RemoteError, Unava
 RETRY_AFTER_S = 1  # Retry-After for requests that are safe to retry
 SAMPLE_PERIOD_S = 0.1  # at most one request per period is published as a sample
 
-_READS = frozenset({"GET", "HEAD"})
+_READ_METHODS = frozenset({"GET", "HEAD"})
 _STREAMING_SUBRESOURCES = frozenset(
     {"log", "exec", "attach", "portforward", "proxy"}
 )  # subresources with a streaming response
 
 MAX_ENCODING_THREADS = 2  # concurrent threads that encode large responses as YAML or Protobuf
-DRAIN_S = 2.0  # how long bus requests may take at shutdown, after HTTPS has drained
+DRAIN_TIMEOUT_S = 2.0  # how long bus requests may take at shutdown, after HTTPS has drained
 
 
 class Handler:
@@ -71,7 +71,7 @@ class Handler:
         self._hint_after = 0.0
         self.metrics = metrics
         self.auditor: Auditor | None = None
-        self.deadlines = Deadlines(server.clock)
+        self.deadlines = RequestDeadlines(server.clock)
         self._is_ready = is_ready
         self.in_flight = InFlight()
         self.memory = server.memory
@@ -82,7 +82,9 @@ class Handler:
         self._translations = asyncio.Semaphore(MAX_ENCODING_THREADS)
 
     async def handle(self, call: ApiCall) -> ApiResponse | StreamResponse:
-        """Handle a request and return its response. Only cancellation is raised."""
+        """Handle an API request and return its response. Every error except task cancellation becomes an error
+        response.
+        """
         info, trail, began = None, None, self._server.clock.monotonic()
         try:
             info = parse(call.method, call.raw_path, call.query)
@@ -119,7 +121,7 @@ class Handler:
         """Wait up to DRAIN_S for the running requests to finish."""
         running = self.deadlines.running()
         if running:
-            await asyncio.wait(running, timeout=DRAIN_S)
+            await asyncio.wait(running, timeout=DRAIN_TIMEOUT_S)
 
     def refuse(self, call: ApiCall, error: errors.ApiError) -> ApiResponse:
         """Return the response for a request that failed before handling, and record it in the audit log and metrics."""
@@ -142,7 +144,7 @@ class Handler:
         self.metrics.count(info, response.status, now - began, size_bytes)
         if self._hint is not None and now >= self._hint_after:
             self._hint_after = now + SAMPLE_PERIOD_S
-            self._hint(_sample(call, response))
+            self._hint(_build_request_sample(call, response))
 
     def _begin(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
         """Return an awaitable that handles the request. Raises ApiError if it is rejected up front.
@@ -158,12 +160,12 @@ class Handler:
         if len(call.body) > MAX_BODY_BYTES:
             raise errors.too_large(f"limit is {MAX_BODY_BYTES} bytes")
         if call.content_type.startswith(wire.MEDIA_TYPE):
-            return self._from_protobuf(call, info)
+            return self._handle_protobuf_request(call, info)
         return self._dispatch(call, info)
 
-    async def _from_protobuf(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
+    async def _handle_protobuf_request(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
         """Convert a Protobuf request body to JSON, and then handle the request."""
-        call.body, call.content_type = await run_by_size(len(call.body), wire.to_json, call.body), JSON
+        call.body, call.content_type = await offload_if_large(len(call.body), wire.to_json, call.body), JSON
         return await self._dispatch(call, info)
 
     def _dispatch(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
@@ -200,7 +202,7 @@ class Handler:
     async def _handle_with_limits(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
         """Handle a non-streaming request under the in-flight limit, its timeout, and API Priority and Fairness."""
         limits, gate = self.in_flight, self.gate
-        is_read = call.method in _READS
+        is_read = call.method in _READ_METHODS
         limits.admit(is_read)
         try:
             task = self.deadlines.begin(info, call.task)
@@ -235,14 +237,16 @@ class Handler:
             raise errors.unavailable("the API server is stopping", RETRY_AFTER_S)
         is_watch = info.verb == "watch"
         protocol = (
-            websocket_watch.protocol_of(call, is_watch=is_watch) if is_watch or info.subresource == "log" else None
+            websocket_watch.negotiate_subprotocol(call, is_watch=is_watch)
+            if is_watch or info.subresource == "log"
+            else None
         )
         limits.admit_stream()
         response: ApiResponse | StreamResponse | None = None
         try:
             response = await (self._watch(call, info) if is_watch else self._authorize_and_route(call, info))
             if protocol is not None and not isinstance(response, UpgradeResponse):
-                response = websocket_watch.over_websocket(call, response, protocol, is_watch=is_watch)
+                response = websocket_watch.upgrade_to_websocket(call, response, protocol, is_watch=is_watch)
         finally:
             if not isinstance(response, StreamResponse):
                 limits.streams -= 1
@@ -258,7 +262,7 @@ class Handler:
         """Authorize a request and return an awaitable that handles it. Raises ApiError if it is denied."""
         server = self._server
         if not info.is_resource:
-            return self._nonresource(call, info)
+            return self._handle_nonresource(call, info)
         if server.authorizer.has_webhooks:
             return self._authorize_with_webhooks(call, info)
         server.authorizer.check(call.identity, info)
@@ -276,11 +280,11 @@ class Handler:
             if elsewhere is not None:
                 return elsewhere.forward(server, encodings.restore_accept(call))
         resource = server.registry.lookup(info.group, info.version, info.resource)
-        if resource is None or resource.warning or not _is_ready(resource, call):
+        if resource is None or resource.warning or not _is_schema_ready(resource, call):
             return self._route_slow_path(call, info, resource)
         verb = handler_for(info, resource)
         if call.accept != JSON or call.encoding is not None:
-            _check_accepted(call, info, resource)
+            _check_accept_header(call, info, resource)
         return self._run(verb, call, info, resource)
 
     def _run(
@@ -288,7 +292,11 @@ class Handler:
     ) -> Awaitable[ApiResponse | StreamResponse]:
         """Return an awaitable that runs a verb handler. A write of a large object first waits for memory."""
         server = self._server
-        if call.method in _READS or info.subresource in _STREAMING_SUBRESOURCES or info.verb == "deletecollection":
+        if (
+            call.method in _READ_METHODS
+            or info.subresource in _STREAMING_SUBRESOURCES
+            or info.verb == "deletecollection"
+        ):
             return verb(server, call, info, resource)  # deletecollection waits for each of its objects
         needed_bytes = estimate(call.body, call.content_type)
         if info.name and not resource.is_virtual:
@@ -296,7 +304,7 @@ class Handler:
             needed_bytes += estimate(stored.body) if stored is not None else 0
         return self.memory.limited(call.identity.user, needed_bytes, partial(verb, server, call, info, resource))
 
-    async def _nonresource(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
+    async def _handle_nonresource(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
         server = self._server
         if info.path not in nonresource.PUBLIC_PATHS:
             if server.authorizer.has_webhooks:
@@ -324,8 +332,8 @@ class Handler:
             is_served = any(one.custom is None for one in server.registry.of_group_version(info.group, info.version))
             raise errors.path_not_found() if is_served else errors.PageNotFound()
         verb = handler_for(info, resource)
-        _check_accepted(call, info, resource)
-        if resource.custom is not None and not _is_ready(resource, call):
+        _check_accept_header(call, info, resource)
+        if resource.custom is not None and not _is_schema_ready(resource, call):
             await resource.custom.shape.get_ready(is_write=True)
         response = await self._run(verb, call, info, resource)
         if resource.warning:
@@ -345,12 +353,12 @@ def _is_discovery(path: str) -> bool:
     return path.startswith("/api")
 
 
-def _is_ready(resource: Resource, call: ApiCall) -> bool:
+def _is_schema_ready(resource: Resource, call: ApiCall) -> bool:
     """Return whether the request can run without first compiling a custom resource's schema for writes."""
-    return resource.custom is None or call.method in _READS or resource.custom.shape.is_ready(is_write=True)
+    return resource.custom is None or call.method in _READ_METHODS or resource.custom.shape.is_ready(is_write=True)
 
 
-def _check_accepted(call: ApiCall, info: RequestInfo, resource: Resource) -> None:
+def _check_accept_header(call: ApiCall, info: RequestInfo, resource: Resource) -> None:
     """Reject a request before it has any effect if no accepted media type can represent the response."""
     if info.subresource in _STREAMING_SUBRESOURCES:
         return
@@ -361,7 +369,7 @@ def _check_accepted(call: ApiCall, info: RequestInfo, resource: Resource) -> Non
         call.encoding.check(api_version, kind, info.verb == "watch")
 
 
-def _sample(call: ApiCall, response: ApiResponse | StreamResponse) -> dict[str, Any]:
+def _build_request_sample(call: ApiCall, response: ApiResponse | StreamResponse) -> dict[str, Any]:
     """Return the published sample of a request, which never includes its body or query."""
     return {"user": call.identity.user, "method": call.method, "path": call.raw_path, "status": response.status}
 

@@ -30,7 +30,7 @@ OPEN_TIMEOUT_S = 10.0  # timeout for the first response of a kubelet
 STREAM_WINDOW_BYTES = 512 * 1024
 
 
-class BusKubelets:
+class BusKubeletClient:
     def __init__(
         self,
         client: Client,
@@ -44,7 +44,7 @@ class BusKubelets:
         self._added = added
         self._joined = joined
         self._directory = directory
-        self._actors = _actors(config)
+        self._actors = _kubelet_actor_by_node(config)
         self._stats: asyncio.Task[list[NodeStat]] | None = None
         self._stats_until_s = 0.0
         self._unresponsive: set[str] = set()  # endpoints of kubelets that failed to respond last time
@@ -92,7 +92,7 @@ class BusKubelets:
     async def _fetch_all_stats(self, nodes: Iterable[str]) -> list[NodeStat]:
         """Query all kubelets concurrently, skipping removed ones, which would delay the result until they time out."""
         found = dict.fromkeys(endpoint for node in nodes if (endpoint := self._find(node)))
-        endpoints = [endpoint for endpoint in found if not _is_gone(endpoint)]
+        endpoints = [endpoint for endpoint in found if not _has_kubelet_exited(endpoint)]
         responses = await asyncio.gather(*(self._fetch_stats(endpoint) for endpoint in endpoints))
         return [stat for nodes in responses for stat in nodes]
 
@@ -121,7 +121,7 @@ class BusKubelets:
         return self._directory.work(actor) if is_there else ""
 
 
-def _is_gone(endpoint: str) -> bool:
+def _has_kubelet_exited(endpoint: str) -> bool:
     """Return whether a local kubelet has exited and its socket is gone."""
     return endpoint.startswith("ipc://") and not os.path.exists(endpoint.removeprefix("ipc://"))
 
@@ -134,7 +134,7 @@ def _to_api_error(error: RemoteError, request: LogsRequest) -> errors.ApiError:
     return errors.internal(error.message)
 
 
-def _actors(config: ClusterConfig) -> dict[str, str]:
+def _kubelet_actor_by_node(config: ClusterConfig) -> dict[str, str]:
     """Map each simulated node NAME-N to its kubelet actor, kubelet@NAME."""
     return {
         f"{name}-{number}": f"kubelet@{name}"

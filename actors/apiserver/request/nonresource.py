@@ -12,9 +12,9 @@ from prometheus_client import generate_latest
 from kubus.actors.apiserver.monitoring import health
 from kubus.actors.apiserver.monitoring.component_metrics import render_slis
 from kubus.actors.apiserver.request.call import JSON, ApiCall, ApiResponse, LargeResponse, object_response
+from kubus.actors.apiserver.request.offload import run_steps_async
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.request.steps import run_steps_async
 from kubus.actors.apiserver.resources.discovery import discovery
 from kubus.actors.apiserver.resources.discovery.discovery import version_info
 from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat
@@ -27,15 +27,15 @@ if TYPE_CHECKING:
     from kubus.actors.apiserver.aggregator.remote import ExtensionServer
 
 PUBLIC_PATHS = health.PATHS | {"/version", "/version/"}  # always open to anonymous clients
-METRICS_TEXT = "text/plain; version=0.0.4; charset=utf-8"
+METRICS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 OPENAPI_V2_TYPE = "application/json"
-OPENAPI_KEPT_S = 365 * 86_400  # cache lifetime of an OpenAPI document that is requested by hash
-AGGREGATED = f"{JSON};g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+OPENAPI_CACHE_MAX_AGE_S = 365 * 86_400  # cache lifetime of an OpenAPI document that is requested by hash
+AGGREGATED_DISCOVERY_TYPE = f"{JSON};g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 
-Checks = Callable[[], dict[str, str]]  # check name -> error message, or "" if it passes
+HealthChecks = Callable[[], dict[str, str]]  # check name -> error message, or "" if it passes
 
 
-async def respond(server: Server, call: ApiCall, info: RequestInfo, checks: Checks) -> ApiResponse:
+async def respond(server: Server, call: ApiCall, info: RequestInfo, checks: HealthChecks) -> ApiResponse:
     """Return the response for a non-resource path. Raises ApiError for an unknown path or method."""
     if info.verb not in ("get", "head"):
         raise errors.method_not_allowed()
@@ -45,19 +45,19 @@ async def respond(server: Server, call: ApiCall, info: RequestInfo, checks: Chec
     if path == "/version":
         return _indented_json(version_info())
     if path == "/metrics":
-        return ApiResponse(200, generate_latest(server.metrics), METRICS_TEXT)
+        return ApiResponse(200, generate_latest(server.metrics), METRICS_CONTENT_TYPE)
     if path == "/metrics/slis":
-        return ApiResponse(200, render_slis(checks()), METRICS_TEXT)
+        return ApiResponse(200, render_slis(checks()), METRICS_CONTENT_TYPE)
     if path in ("/api", "/apis") or path.startswith(("/api/", "/apis/")):
-        return await _discovery(server, call, path)
+        return await _serve_discovery(server, call, path)
     if path.startswith("/openapi/"):
-        return await _openapi(server, call, path)
+        return await _serve_openapi(server, call, path)
     if path == "/openid/v1/jwks":
         return ApiResponse(200, orjson.dumps(server.tokens.key_set()), "application/jwk-set+json")
     if path == "/.well-known/openid-configuration":
-        return object_response(_openid(server))
+        return object_response(_openid_configuration(server))
     if path == "/":
-        return _indented_json({"paths": _paths(server)})
+        return _indented_json({"paths": _list_root_paths(server)})
     raise errors.PageNotFound()
 
 
@@ -76,12 +76,12 @@ def extension_server_for(server: Server, path: str) -> "ExtensionServer | None":
     return server.aggregator.remote_of(parts[1], parts[2]) if len(parts) == 3 and parts[0] == "apis" else None
 
 
-async def _discovery(server: Server, call: ApiCall, path: str) -> ApiResponse:
+async def _serve_discovery(server: Server, call: ApiCall, path: str) -> ApiResponse:
     parts, discovered = path[1:].split("/"), server.discovery
     if len(parts) == 1:
         if wants_aggregated_discovery(call.accept):
             found = await run_steps_async(discovered.aggregated(parts[0] == "api"))
-            return _with_etag(call, found.body, found.tag, AGGREGATED)
+            return _response_with_etag(call, found.body, found.tag, AGGREGATED_DISCOVERY_TYPE)
         negotiate(call.accept, has_table=False)
         return object_response(discovery.api_versions() if parts[0] == "api" else discovered.api_group_list())
     document: dict[str, Any] | None = None
@@ -96,7 +96,7 @@ async def _discovery(server: Server, call: ApiCall, path: str) -> ApiResponse:
     return object_response(document)
 
 
-def _with_etag(call: ApiCall, body: bytes, tag: str, content_type: str) -> ApiResponse:
+def _response_with_etag(call: ApiCall, body: bytes, tag: str, content_type: str) -> ApiResponse:
     """Return a document with its ETag, or 304 if the client already has that version."""
     headers = {"ETag": f'"{tag}"', "Vary": "Accept"}
     if headers["ETag"] in call.header("if-none-match"):
@@ -104,22 +104,22 @@ def _with_etag(call: ApiCall, body: bytes, tag: str, content_type: str) -> ApiRe
     return ApiResponse(200, body, content_type, headers)
 
 
-async def _openapi(server: Server, call: ApiCall, path: str) -> ApiResponse:
+async def _serve_openapi(server: Server, call: ApiCall, path: str) -> ApiResponse:
     if path == "/openapi/v3":
         index = await run_steps_async(server.openapi.index())
         paths = {name: {"serverRelativeURL": f"/openapi/v3/{name}?hash={digest}"} for name, digest in index.items()}
         if server.aggregator is not None:
             paths |= {at: {"serverRelativeURL": url} for at, url in server.aggregator.openapi_paths().items()}
         body = orjson.dumps({"paths": paths})
-        return _with_etag(call, body, hashlib.sha256(body).hexdigest().upper(), JSON)
+        return _response_with_etag(call, body, hashlib.sha256(body).hexdigest().upper(), JSON)
     if path == "/openapi/v2":
-        return await _openapi_v2(server, call)
+        return await _serve_openapi_v2(server, call)
     if path.startswith("/openapi/v3/"):
-        return await _openapi_v3(server, call, path.removeprefix("/openapi/v3/"))
+        return await _serve_openapi_v3(server, call, path.removeprefix("/openapi/v3/"))
     raise errors.PageNotFound()
 
 
-async def _openapi_v2(server: Server, call: ApiCall) -> ApiResponse:
+async def _serve_openapi_v2(server: Server, call: ApiCall) -> ApiResponse:
     is_protobuf = "protobuf" in call.accept
     form, media_type = (
         (DocumentFormat.V2_PROTOBUF, OPENAPI_V2_PROTOBUF) if is_protobuf else (DocumentFormat.V2, OPENAPI_V2_TYPE)
@@ -128,10 +128,10 @@ async def _openapi_v2(server: Server, call: ApiCall) -> ApiResponse:
     headers = {"ETag": f'"{tag}"', "Vary": "Accept"}
     if headers["ETag"] in call.header("if-none-match"):
         return ApiResponse(304, b"", media_type, headers)
-    return _document(await run_steps_async(server.openapi.version_two(form)), media_type, headers)
+    return _document_response(await run_steps_async(server.openapi.version_two(form)), media_type, headers)
 
 
-async def _openapi_v3(server: Server, call: ApiCall, name: str) -> ApiResponse:
+async def _serve_openapi_v3(server: Server, call: ApiCall, name: str) -> ApiResponse:
     """Return one OpenAPI v3 document. If it is requested by hash, it is marked as immutable for caching."""
     current = (await run_steps_async(server.openapi.index())).get(name)
     if current is None:
@@ -141,21 +141,21 @@ async def _openapi_v3(server: Server, call: ApiCall, name: str) -> ApiResponse:
         return ApiResponse(301, b"", headers={"Location": f"/openapi/v3/{name}?hash={current}"})
     headers = {"ETag": f'"{current}"', "Vary": "Accept"}
     if asked:
-        expires = formatdate(server.clock.wall() + OPENAPI_KEPT_S, usegmt=True)
+        expires = formatdate(server.clock.wall() + OPENAPI_CACHE_MAX_AGE_S, usegmt=True)
         headers |= {"Cache-Control": "public, immutable", "Expires": expires}
     if headers["ETag"] in call.header("if-none-match"):
         return ApiResponse(304, b"", JSON, headers)
     document = await run_steps_async(server.openapi.version_three(name))
     if document is None:  # removed since the index was read
         raise errors.PageNotFound()
-    return _document(document, JSON, headers)
+    return _document_response(document, JSON, headers)
 
 
-def _document(document: Document, media_type: str, headers: dict[str, str]) -> ApiResponse:
+def _document_response(document: Document, media_type: str, headers: dict[str, str]) -> ApiResponse:
     return LargeResponse(document.pieces, document.size_bytes, media_type, headers)
 
 
-def _openid(server: Server) -> dict:
+def _openid_configuration(server: Server) -> dict:
     issuer = server.tokens.issuer
     return {
         "issuer": issuer,
@@ -166,7 +166,7 @@ def _openid(server: Server) -> dict:
     }
 
 
-def _paths(server: Server) -> list[str]:
+def _list_root_paths(server: Server) -> list[str]:
     groups = server.discovery.api_group_list()["groups"]
     paths = ["/.well-known/openid-configuration", "/api", "/api/v1", "/apis"]
     for group in groups:

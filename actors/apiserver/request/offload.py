@@ -1,14 +1,17 @@
-"""Runs CPU-heavy work in a thread so that it does not block the event loop.
+"""Runs CPU-heavy work in a thread or in small steps, so that it does not block the event loop.
 
 Every processing stage of a large object runs in a thread, because a megabyte of small fields takes about a second. Work
 on a small object starts on the event loop and is restarted in a thread if it turns out to be slow. For example, a CEL
 rule usually takes microseconds but may take seconds. Work in a thread is interrupted after MAX_CPU_S of CPU time or
 when its request is cancelled.
+
+Work that grows with the number of CRDs is written as a generator (`Steps`), so that the event loop can serve requests
+between steps. A step covers one CRD or one group version, which has a bounded size.
 """
 
 import asyncio
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from functools import partial
@@ -19,31 +22,56 @@ from kubus.api import errors
 from kubus.api.hurry import TakesLong, hurried
 from kubus.runtime.process.cpu_limit import Interruptible, TookTooLong
 
+ResultT = TypeVar("ResultT")
+Steps = Generator[None, None, ResultT]
+
+
+def run_steps(steps: Steps[ResultT]) -> ResultT:
+    """Run all steps without yielding to the event loop, and return the result."""
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            result: ResultT = end.value
+            return result
+
+
+async def run_steps_async(steps: Steps[ResultT]) -> ResultT:
+    """Run all steps, yielding to the event loop after each, and return the result."""
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            result: ResultT = end.value
+            return result
+        await asyncio.sleep(0)
+
+
 MAX_CPU_S = 20.0  # CPU time limit; the most expensive CEL rule that Kubernetes allows takes a few seconds
-LARGE_BYTES = 16 * 1024  # a stage takes up to about 10 ms for an object or patch of this size
-THREADS = 2  # more threads would starve the event loop of the GIL
+LARGE_OBJECT_BYTES = 16 * 1024  # a stage takes up to about 10 ms for an object or patch of this size
+THREAD_POOL_SIZE = 2  # more threads would starve the event loop of the GIL
 
 T = TypeVar("T")
 _threads: ThreadPoolExecutor
 
 
-async def run_by_size(size_bytes: int, do: Callable[..., T], *args: Any) -> T:
+async def offload_if_large(size_bytes: int, do: Callable[..., T], *args: Any) -> T:
     """Call a function on the event loop, or in a thread if the object's size exceeds LARGE_BYTES."""
-    return do(*args) if size_bytes <= LARGE_BYTES else await in_thread(do, *args)
+    return do(*args) if size_bytes <= LARGE_OBJECT_BYTES else await run_in_thread(do, *args)
 
 
-async def in_thread_if_long(size_bytes: int, do: Callable[..., T], *args: Any) -> T:
-    """Call a function like `run_by_size`, but also retry it in a thread if it is slow for a small object."""
-    if size_bytes > LARGE_BYTES:
-        return await in_thread(do, *args)
+async def offload_if_large_or_slow(size_bytes: int, do: Callable[..., T], *args: Any) -> T:
+    """Call a function like `offload_if_large`, but also retry it in a thread if it is slow for a small object."""
+    if size_bytes > LARGE_OBJECT_BYTES:
+        return await run_in_thread(do, *args)
     try:
         return hurried(do, *args)
     except TakesLong:
         pass
-    return await in_thread(do, *args)
+    return await run_in_thread(do, *args)
 
 
-async def in_thread(do: Callable[..., T], *args: Any) -> T:
+async def run_in_thread(do: Callable[..., T], *args: Any) -> T:
     """Call a function in a thread. Raises ApiError (Timeout) if it uses more than MAX_CPU_S of CPU time."""
     loop = asyncio.get_running_loop()
     work = Interruptible(partial(copy_context().run, _call_and_clear_frames, do, *args))
@@ -79,7 +107,7 @@ def _call_and_clear_frames(do: Callable[..., T], *args: Any) -> T:
 def _create_thread_pool() -> None:
     """Create the thread pool. This also runs after a fork, because a child process inherits no threads."""
     global _threads
-    _threads = ThreadPoolExecutor(THREADS, "long work")
+    _threads = ThreadPoolExecutor(THREAD_POOL_SIZE, "long work")
 
 
 _create_thread_pool()

@@ -11,7 +11,7 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api import errors
 
-FUTURE_WAIT_S = 3.0  # wait for a revision that the cache has not reached, as in Kubernetes
+REVISION_WAIT_TIMEOUT_S = 3.0  # wait for a revision that the cache has not reached, as in Kubernetes
 
 
 async def wait_for_version(server: Server, version: str, resource: Resource | None = None) -> None:
@@ -27,20 +27,20 @@ async def wait_for_version(server: Server, version: str, resource: Resource | No
 
 async def wait_for_revision(server: Server, revision: int, resource: Resource | None = None) -> None:
     """Wait until the cache has reached a revision. Raises ApiError (Timeout) after FUTURE_WAIT_S."""
-    await _reach(server, revision)
+    await _wait_for_cache_revision(server, revision)
     if resource is not None and resource.custom is not None:
         await resource.custom.settled()
 
 
-async def _reach(server: Server, revision: int) -> None:
+async def _wait_for_cache_revision(server: Server, revision: int) -> None:
     cache = server.cache
     if cache.revision >= revision:
         return
     try:
-        async with asyncio.timeout(FUTURE_WAIT_S):
+        async with asyncio.timeout(REVISION_WAIT_TIMEOUT_S):
             await cache.wait_for(revision)
     except TimeoutError:
-        raise _too_large(revision, cache.revision) from None
+        raise _version_too_large_error(revision, cache.revision) from None
 
 
 def parse_version(text: str) -> int:
@@ -50,7 +50,7 @@ def parse_version(text: str) -> int:
     return revision
 
 
-def _too_large(wanted: int, current: int) -> errors.ApiError:
+def _version_too_large_error(wanted: int, current: int) -> errors.ApiError:
     error = errors.timeout(f"Too large resource version: {wanted}, current: {current}")
     cause = {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}
     error.details = {"causes": [cause], "retryAfterSeconds": 1}

@@ -9,9 +9,7 @@ from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResp
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS, Resource
-from kubus.actors.apiserver.verbs.computed.component_statuses import component_statuses
-from kubus.actors.apiserver.verbs.computed.metrics import metrics
-from kubus.actors.apiserver.verbs.computed.review import review
+from kubus.actors.apiserver.verbs.computed_resources import serve_component_statuses, serve_resource_metrics
 from kubus.actors.apiserver.verbs.connect.connect import attach, exec_, port_forward
 from kubus.actors.apiserver.verbs.connect.proxy import proxy
 from kubus.actors.apiserver.verbs.create import create
@@ -19,13 +17,14 @@ from kubus.actors.apiserver.verbs.delete import delete, delete_collection
 from kubus.actors.apiserver.verbs.get import get
 from kubus.actors.apiserver.verbs.list import list_
 from kubus.actors.apiserver.verbs.patch import patch
+from kubus.actors.apiserver.verbs.reviews import serve_review
 from kubus.actors.apiserver.verbs.subresources.bind import bind
 from kubus.actors.apiserver.verbs.subresources.evict import evict
 from kubus.actors.apiserver.verbs.subresources.finalize import finalize
-from kubus.actors.apiserver.verbs.subresources.log import log
+from kubus.actors.apiserver.verbs.subresources.log import serve_pod_log
 from kubus.actors.apiserver.verbs.subresources.scale import get_scale, patch_scale, update_scale
 from kubus.actors.apiserver.verbs.subresources.token import create_token
-from kubus.actors.apiserver.verbs.update import PARTS, update
+from kubus.actors.apiserver.verbs.update import PARTIAL_UPDATE_SUBRESOURCES, update
 from kubus.actors.apiserver.verbs.watch import watch
 from kubus.api import errors
 
@@ -48,10 +47,14 @@ _SUBRESOURCES: Mapping[tuple[str, str], Verb] = {
     ("scale", "get"): get_scale,
     ("scale", "update"): update_scale,
     ("scale", "patch"): patch_scale,
-    **{(part, verb): do for part in PARTS for verb, do in (("get", get), ("update", update), ("patch", patch))},
+    **{
+        (part, verb): do
+        for part in PARTIAL_UPDATE_SUBRESOURCES
+        for verb, do in (("get", get), ("update", update), ("patch", patch))
+    },
     ("binding", "create"): bind,
     ("eviction", "create"): evict,
-    ("log", "get"): log,
+    ("log", "get"): serve_pod_log,
     ("token", "create"): create_token,
     ("finalize", "update"): finalize,
     **{("exec", verb): exec_ for verb in ("create", "get")},
@@ -80,9 +83,9 @@ def handler_for(info: RequestInfo, resource: Resource) -> Verb:
     if verb not in resource.verbs or (verb in ("update", "patch") and not info.name):
         raise errors.method_not_allowed()
     if resource.verbs == GET_LIST_VERBS:
-        return metrics if resource.group else component_statuses
+        return serve_resource_metrics if resource.group else serve_component_statuses
     if resource.is_virtual:
-        return _bind_by_name if resource.group_resource == "bindings" else review
+        return _bind_by_name if resource.group_resource == "bindings" else serve_review
     if resource.namespaced and not info.namespace:
         if info.name:
             raise errors.path_not_found()

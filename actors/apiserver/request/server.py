@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from prometheus_client import CollectorRegistry
 
 from kubus.actors.apiserver.admission.dynamic import DynamicAdmission
-from kubus.actors.apiserver.admission.plugins.quota.quota import QuotaAccessor
+from kubus.actors.apiserver.admission.plugins.resource_quota import QuotaAccessor
 from kubus.actors.apiserver.authentication.bearer import BearerTokens
 from kubus.actors.apiserver.authentication.bootstrap_tokens import BootstrapTokens
 from kubus.actors.apiserver.authentication.legacy_tokens import LegacyTokens
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from kubus.actors.apiserver.aggregator.aggregator import Aggregator
 
 
-class Kubelets(Protocol):
+class KubeletClient(Protocol):
     """The interface for sending requests to kubelets."""
 
     def logs(self, node: str, request: LogsRequest) -> AsyncGenerator[bytes, None]:
@@ -42,7 +42,7 @@ class Kubelets(Protocol):
         """Return the resource usage of the nodes whose kubelets respond. `nodes` must list all nodes."""
 
 
-class Components(Protocol):
+class ComponentHealthChecker(Protocol):
     """The interface for checking the health of the other control-plane components."""
 
     async def checks(self) -> list[tuple[str, str]]:
@@ -53,8 +53,8 @@ class Components(Protocol):
 class Server(Dependencies):
     store: Store
     tokens: ServiceAccountTokens
-    kubelets: Kubelets
-    components: Components
+    kubelets: KubeletClient
+    components: ComponentHealthChecker
     metrics: CollectorRegistry
     static_tokens: StaticTokens | None = None
     issuers: tuple[OidcTokens, ...] = ()

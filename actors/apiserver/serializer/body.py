@@ -20,7 +20,7 @@ MAX_YAML_NODES = 200_000  # after alias expansion; stops alias bombs
 MAX_YAML_BYTES = 3 * 1024 * 1024  # Kubernetes' limit of a request body
 MAX_YAML_TEXT_CHARS = 2 * MAX_YAML_BYTES  # of all scalars after alias expansion; larger objects cannot be stored
 
-_DEPTH_SUSPECT = MAX_DEPTH  # a body with at most this many opening brackets cannot be too deep
+_DEPTH_CHECK_THRESHOLD = MAX_DEPTH  # a body with at most this many opening brackets cannot be too deep
 _ESCAPED_COLON = b"\\u003"  # prefix of the JSON escape for a colon and adjacent characters
 
 
@@ -41,14 +41,14 @@ def parse_json(body: bytes, want_duplicates: bool) -> tuple[Any, list[str]]:
     except orjson.JSONDecodeError as error:
         raise MalformedBodyError(f"json parse error: {error}") from error
     brackets = len(body) - len(body.translate(None, b"{["))  # faster than counting each bracket separately
-    if brackets > _DEPTH_SUSPECT:
+    if brackets > _DEPTH_CHECK_THRESHOLD:
         check_depth(data)
-    if not want_duplicates or _has_each_key_once(body, data):
+    if not want_duplicates or _has_no_duplicate_keys(body, data):
         return data, []
-    return data, _duplicates_of_json(body)
+    return data, _find_duplicate_json_keys(body)
 
 
-def _has_each_key_once(body: bytes, data: Any) -> bool:
+def _has_no_duplicate_keys(body: bytes, data: Any) -> bool:
     """Return True if the body certainly has no duplicate keys. A dropped key would lower the number of colons."""
     return orjson.dumps(data).count(b":") == body.count(b":") and _ESCAPED_COLON not in body
 
@@ -69,7 +69,7 @@ def check_depth(data: Any) -> None:
     raise MalformedBodyError(f"exceeded max depth: the document nests deeper than {MAX_DEPTH} levels")
 
 
-def _pairs(pairs: list[tuple[str, Any]]) -> dict:
+def _build_object_from_pairs(pairs: list[tuple[str, Any]]) -> dict:
     members = dict(pairs)
     if len(members) == len(pairs):
         return members
@@ -79,24 +79,24 @@ def _pairs(pairs: list[tuple[str, Any]]) -> dict:
     return twice
 
 
-def _duplicates_of_json(body: bytes) -> list[str]:
-    return _duplicate_paths(json.loads(body, object_pairs_hook=_pairs), "")
+def _find_duplicate_json_keys(body: bytes) -> list[str]:
+    return _duplicate_paths(json.loads(body, object_pairs_hook=_build_object_from_pairs), "")
 
 
 def _duplicate_paths(data: Any, path: str) -> list[str]:
     found: list[str] = []
     if isinstance(data, dict):
         if isinstance(data, _ObjectWithDuplicates):
-            found += [_join(path, name) for name in dict.fromkeys(data.names)]
+            found += [_join_path(path, name) for name in dict.fromkeys(data.names)]
         for key, value in data.items():
-            found += _duplicate_paths(value, _join(path, key))
+            found += _duplicate_paths(value, _join_path(path, key))
     elif isinstance(data, list):
         for i, value in enumerate(data):
             found += _duplicate_paths(value, f"{path}[{i}]")
     return found
 
 
-def _join(path: str, name: str) -> str:
+def _join_path(path: str, name: str) -> str:
     return f"{path}.{name}" if path else name
 
 
@@ -147,26 +147,26 @@ def parse_yaml(body: bytes) -> tuple[Any, list[str]]:
     if len(body) > MAX_YAML_BYTES:
         raise MalformedBodyError(f"yaml: the document is larger than {MAX_YAML_BYTES} bytes")
     try:
-        _check_expansion(body)
+        _check_alias_expansion(body)
         loader = _Loader(body)
         try:
             data = loader.get_single_data()
         finally:
             loader.dispose()
-        return _as_json(data), loader.repeated
+        return _to_json_types(data), loader.repeated
     except MalformedBodyError:
         raise
     except (yaml.YAMLError, ValueError, TypeError, RecursionError) as error:
         raise MalformedBodyError(f"yaml: {' '.join(str(error).split())}") from error
 
 
-def _as_json(data: Any) -> Any:
-    """Return data without shared parts and with string keys, as JSON would have it."""
+def _to_json_types(data: Any) -> Any:
+    """Return a copy of parsed YAML in which aliases are expanded and all keys are strings."""
     check_depth(data)
     return orjson.loads(orjson.dumps(data, option=orjson.OPT_NON_STR_KEYS))
 
 
-def _check_expansion(body: bytes) -> None:
+def _check_alias_expansion(body: bytes) -> None:
     """Raise MalformedBodyError when aliases would expand the document beyond its limits, or its nesting is too deep."""
     sizes: dict[str | None, tuple[int, int]] = {}  # (nodes, characters) by anchor
     open_nodes: list[tuple[str | None, int, int]] = []  # (anchor, nodes before it, characters before it)

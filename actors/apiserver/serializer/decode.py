@@ -26,10 +26,10 @@ def decode(
     resource: Resource, body: bytes, content_type: str, field_validation: str = WARN
 ) -> tuple[dict[str, Any], list[str]]:
     """Decode a body that must contain the resource's kind, and return (object, warnings)."""
-    return decode_as(resource.group, resource.version, resource.kind, body, content_type, field_validation)
+    return decode_as_kind(resource.group, resource.version, resource.kind, body, content_type, field_validation)
 
 
-def decode_as(
+def decode_as_kind(
     group: str,
     version: str,
     kind: str,
@@ -48,10 +48,10 @@ def decode_as(
     if older and type(data) is dict and data.get("apiVersion") == older:
         data["apiVersion"] = api_version
     _check_kind(data, api_version, kind)
-    return conform_object(data, api_version, kind, field_validation, duplicates)
+    return normalize_to_schema(data, api_version, kind, field_validation, duplicates)
 
 
-def decode_options(body: bytes, content_type: str) -> dict[str, Any]:
+def decode_delete_options(body: bytes, content_type: str) -> dict[str, Any]:
     """Return the DeleteOptions in the body of a DELETE; {} for an empty body. Any group's version is accepted."""
     if not body.strip():
         return {}
@@ -59,7 +59,7 @@ def decode_options(body: bytes, content_type: str) -> dict[str, Any]:
     if type(data) is not dict or data.get("kind", "DeleteOptions") != "DeleteOptions":
         raise errors.bad_request("the body of a delete must be a DeleteOptions object")
     api_version = data.get("apiVersion")
-    options, _ = conform_object({**data, "kind": "DeleteOptions"}, "v1", "DeleteOptions", IGNORE, [])
+    options, _ = normalize_to_schema({**data, "kind": "DeleteOptions"}, "v1", "DeleteOptions", IGNORE, [])
     return {**options, "apiVersion": api_version or "v1"}
 
 
@@ -79,14 +79,14 @@ def parse(kind: str, body: bytes, content_type: str, want_duplicates: bool) -> t
         if media in YAML_MEDIA:
             return bodies.parse_yaml(body)
     except bodies.MalformedBodyError as error:
-        raise _unrecognized(kind, f"couldn't get version/kind; {error}", body) from error
+        raise _unrecognized_object_error(kind, f"couldn't get version/kind; {error}", body) from error
     raise errors.unsupported_media_type(
         "the body of the request was in an unknown format - accepted media types include: "
         "application/json, application/yaml"
     )
 
 
-def _unrecognized(kind: str, why: str, body: bytes) -> ApiError:
+def _unrecognized_object_error(kind: str, why: str, body: bytes) -> ApiError:
     start = body[:SUMMARY_BYTES].decode("utf-8", "replace")
     more = " ..." if len(body) > SUMMARY_BYTES else ""
     return errors.bad_request(f"the object provided is unrecognized (must be of type {kind}): {why} ({start!r}{more})")
@@ -108,13 +108,13 @@ def _check_kind(data: Any, api_version: str, kind: str) -> None:
         if type(value) is not str:
             raise errors.bad_request(f"couldn't get version/kind; json parse error: {name} must be a string")
     if found_kind != kind:
-        raise errors.bad_request(_other_kind(found_version, found_kind, kind))
+        raise errors.bad_request(_wrong_kind_message(found_version, found_kind, kind))
     raise errors.bad_request(
         f"the API version in the data ({found_version}) does not match the expected API version ({api_version})"
     )
 
 
-def _other_kind(api_version: str, found: str, wanted: str) -> str:
+def _wrong_kind_message(api_version: str, found: str, wanted: str) -> str:
     version = api_version.rpartition("/")[2]
     reason = kind_mismatch_message(api_version, found, wanted)
     return f'{found} in version "{version}" cannot be handled as a {wanted}: {reason}'
@@ -127,7 +127,7 @@ def kind_mismatch_message(api_version: str, found: str, wanted: str) -> str:
     return f"converting ({api_version.rpartition('/')[2]}.{found}) to ({wanted}): unknown conversion"
 
 
-def conform_object(
+def normalize_to_schema(
     data: dict[str, Any],
     api_version: str,
     kind: str,
@@ -141,12 +141,14 @@ def conform_object(
     `keeps_empty` retains the empty values that Go would omit, because they affect field ownership.
     """
     try:
-        return conform_or_raise(data, api_version, kind, field_validation, duplicates, keeps_empty=keeps_empty)
+        return normalize_or_raise_mismatch(
+            data, api_version, kind, field_validation, duplicates, keeps_empty=keeps_empty
+        )
     except TypeMismatchError as error:
-        raise errors.bad_request(_cannot_handle(api_version, kind, str(error))) from error
+        raise errors.bad_request(_cannot_handle_message(api_version, kind, str(error))) from error
 
 
-def conform_or_raise(
+def normalize_or_raise_mismatch(
     data: dict[str, Any],
     api_version: str,
     kind: str,
@@ -155,7 +157,7 @@ def conform_or_raise(
     *,
     keeps_empty: bool = False,
 ) -> tuple[dict[str, Any], list[str]]:
-    """Like `conform_object`, but raise TypeMismatchError so that the caller can format the error."""
+    """Like `normalize_to_schema`, but raise TypeMismatchError so that the caller can format the error."""
     shape = schema.shape_for_kind(api_version, kind)
     if shape is None or shape.fits(data):
         strict: list[str] = duplicates
@@ -173,5 +175,5 @@ def conform_or_raise(
     return data, strict
 
 
-def _cannot_handle(api_version: str, kind: str, why: str) -> str:
+def _cannot_handle_message(api_version: str, kind: str, why: str) -> str:
     return f'{kind} in version "{api_version.rpartition("/")[2]}" cannot be handled as a {kind}: {why}'

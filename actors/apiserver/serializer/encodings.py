@@ -31,14 +31,16 @@ from kubus.api import errors
 
 YAML = "application/yaml"
 NOT_ACCEPTABLE = 406  # these errors are always sent as JSON
-SHARED_CHUNKS = 16  # encoded watch chunks that are cached while they are sent to one watcher after another
-MAX_SHARED_BYTES = 256 << 10  # larger chunks are not cached
+FRAME_CACHE_SIZE = 16  # encoded watch chunks that are cached while they are sent to one watcher after another
+MAX_CACHED_CHUNK_BYTES = 256 << 10  # larger chunks are not cached
 MAX_INLINE_BYTES = 64 << 10  # largest JSON body to re-encode on the event loop (about 30 ms for YAML, the slowest)
 _PRETTY_USER_AGENTS = ("curl/", "Wget/", "Mozilla/5.0")  # user agents
 
 
 class Encoding:
-    """A response encoding. `asked` is the client's Accept header, and verb handlers see `accept` instead."""
+    """A response encoding other than compact JSON. `asked` is the original Accept header, and `accept` is the JSON
+    equivalent that verb handlers see.
+    """
 
     def __init__(self, media_type: str, accept: str, asked: str, write: Callable[[bytes], bytes]) -> None:
         self.media_type = media_type
@@ -55,7 +57,7 @@ class Encoding:
         if self.media_type != PROTOBUF:
             return
         form = negotiate(self.accept).form
-        if form == TABLE or (form == OBJECT and not protobuf.is_known(api_version, kind)):
+        if form == TABLE or (form == OBJECT and not protobuf.is_supported_kind(api_version, kind)):
             raise errors.not_acceptable(not_acceptable_message(is_watch))
 
     def takes_long(self, answer: ApiResponse | StreamResponse) -> bool:
@@ -67,7 +69,7 @@ class Encoding:
         if not answer.content_type.startswith(JSON) or answer.status == NOT_ACCEPTABLE:
             return answer
         if isinstance(answer, StreamResponse):
-            return _framed(answer) if self.media_type == PROTOBUF and answer.status == 200 else answer
+            return _to_protobuf_stream(answer) if self.media_type == PROTOBUF and answer.status == 200 else answer
         parameters = answer.content_type.removeprefix(JSON)
         try:
             body = self._write(answer.body)
@@ -83,7 +85,7 @@ def requested_encoding(call: ApiCall) -> Encoding | None:
         return found
     if "pretty" not in call.query and not call.user_agent.startswith(_PRETTY_USER_AGENTS):
         return None
-    return Encoding(JSON, call.accept, call.accept, _pretty) if _wants_pretty(call) else None
+    return Encoding(JSON, call.accept, call.accept, _to_indented_json) if _wants_pretty(call) else None
 
 
 def restore_accept(call: ApiCall) -> ApiCall:
@@ -110,12 +112,12 @@ def _encoding_for_accept(accept: str) -> Encoding | None:
         if media in JSON_TYPES:
             return None
         if media == YAML:
-            return Encoding(YAML, _as_json(accept, YAML), accept, _yaml)
+            return Encoding(YAML, _rewrite_accept_to_json(accept, YAML), accept, _to_yaml)
         is_protobuf = is_protobuf or media == PROTOBUF
-    return Encoding(PROTOBUF, _as_json(accept, PROTOBUF), accept, _protobuf) if is_protobuf else None
+    return Encoding(PROTOBUF, _rewrite_accept_to_json(accept, PROTOBUF), accept, _to_protobuf) if is_protobuf else None
 
 
-def _as_json(accept: str, media_type: str) -> str:
+def _rewrite_accept_to_json(accept: str, media_type: str) -> str:
     """Return the Accept entries for `media_type`, rewritten to JSON."""
     return ",".join(
         ";".join([JSON, *(f"{key}={value}" for key, value in parameters.items())])
@@ -124,11 +126,11 @@ def _as_json(accept: str, media_type: str) -> str:
     )
 
 
-def _pretty(body: bytes) -> bytes:
+def _to_indented_json(body: bytes) -> bytes:
     return orjson.dumps(orjson.loads(body), option=orjson.OPT_INDENT_2)
 
 
-def _yaml(body: bytes) -> bytes:
+def _to_yaml(body: bytes) -> bytes:
     text: str = yaml.dump(orjson.loads(body), Dumper=_Dumper, allow_unicode=True, default_flow_style=False)
     return text.encode()
 
@@ -140,17 +142,21 @@ class _Dumper(yaml.CSafeDumper):
         return True
 
 
-def _protobuf(body: bytes) -> bytes:
+def _to_protobuf(body: bytes) -> bytes:
     return protobuf.encode(orjson.loads(body))
 
 
-def _framed(answer: StreamResponse) -> StreamResponse:
+def _to_protobuf_stream(answer: StreamResponse) -> StreamResponse:
     """Convert a watch stream from JSON lines to Protobuf frames."""
 
     async def frames(lines: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
         try:
             async for chunk in lines:
-                yield _frames_of(chunk) if len(chunk) > MAX_SHARED_BYTES else _shared_frames_of(chunk)
+                yield (
+                    _to_protobuf_frames(chunk)
+                    if len(chunk) > MAX_CACHED_CHUNK_BYTES
+                    else _cached_protobuf_frames(chunk)
+                )
         finally:
             await lines.aclose()
 
@@ -160,9 +166,9 @@ def _framed(answer: StreamResponse) -> StreamResponse:
     return answer
 
 
-def _frames_of(lines: bytes) -> bytes:
+def _to_protobuf_frames(lines: bytes) -> bytes:
     events = [orjson.loads(line) for line in lines.splitlines()]
-    return b"".join(protobuf.frame(event["type"], event["object"]) for event in events)
+    return b"".join(protobuf.encode_watch_frame(event["type"], event["object"]) for event in events)
 
 
-_shared_frames_of = lru_cache(maxsize=SHARED_CHUNKS)(_frames_of)
+_cached_protobuf_frames = lru_cache(maxsize=FRAME_CACHE_SIZE)(_to_protobuf_frames)

@@ -15,10 +15,10 @@ METADATA = "PartialObjectMetadata"
 METADATA_LIST = "PartialObjectMetadataList"
 
 JSON_TYPES = frozenset({"application/json", "application/*", "*/*"})
-_FORMS = frozenset({TABLE, METADATA, METADATA_LIST})
+_SUPPORTED_FORMS = frozenset({TABLE, METADATA, METADATA_LIST})
 _META_GROUP = "meta.k8s.io"
-_OFFERED = ("application/json", "application/yaml", "application/vnd.kubernetes.protobuf")
-_OFFERED_OF_WATCH = ("application/json", "application/vnd.kubernetes.protobuf;stream=watch")
+_SUPPORTED_MEDIA_TYPES = ("application/json", "application/yaml", "application/vnd.kubernetes.protobuf")
+_SUPPORTED_WATCH_MEDIA_TYPES = ("application/json", "application/vnd.kubernetes.protobuf;stream=watch")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,12 +35,13 @@ class NegotiatedFormat:
         return f"application/json;as={self.form};v={self.version};g={_META_GROUP}"
 
 
-PLAIN = NegotiatedFormat()
+DEFAULT_FORMAT = NegotiatedFormat()
 
 
 def not_acceptable_message(is_watch: bool = False) -> str:
     """Return the 406 error message, which lists the supported media types."""
-    return f"only the following media types are accepted: {', '.join(_OFFERED_OF_WATCH if is_watch else _OFFERED)}"
+    supported = _SUPPORTED_WATCH_MEDIA_TYPES if is_watch else _SUPPORTED_MEDIA_TYPES
+    return f"only the following media types are accepted: {', '.join(supported)}"
 
 
 def parse_accept(accept: str) -> list[tuple[str, dict[str, str]]]:
@@ -49,12 +50,12 @@ def parse_accept(accept: str) -> list[tuple[str, dict[str, str]]]:
     for choice in accept.split(","):
         media, *parameters = (part.strip() for part in choice.split(";"))
         fields = dict(p.split("=", 1) for p in parameters if "=" in p)
-        found.append((_weight(fields.pop("q", "1")), media.lower(), fields))
+        found.append((_parse_quality_value(fields.pop("q", "1")), media.lower(), fields))
     found.sort(key=lambda one: -one[0])
     return [(media, fields) for weight, media, fields in found if weight > 0]
 
 
-def _weight(text: str) -> float:
+def _parse_quality_value(text: str) -> float:
     try:
         return float(text)
     except ValueError:
@@ -65,14 +66,14 @@ def _weight(text: str) -> float:
 def negotiate(accept: str, has_table: bool = True) -> NegotiatedFormat:
     """Return the most preferred supported form. Raises ApiError (NotAcceptable) if there is none."""
     if not accept or accept == "application/json":
-        return PLAIN
-    forms = _FORMS if has_table else _FORMS - {TABLE}
+        return DEFAULT_FORMAT
+    forms = _SUPPORTED_FORMS if has_table else _SUPPORTED_FORMS - {TABLE}
     for media, fields in parse_accept(accept):
         if media not in JSON_TYPES:
             continue
         form = fields.get("as", "")
         if not form:
-            return PLAIN
+            return DEFAULT_FORMAT
         if form in forms and fields.get("g") == _META_GROUP and fields.get("v") in ("v1", "v1beta1"):
             return NegotiatedFormat(form, fields["v"])
     raise errors.not_acceptable(not_acceptable_message())

@@ -47,23 +47,23 @@ class Representation:
 
     def _render_bytes(self, body: bytes) -> bytes:
         """Render an object without the trailing newline, for embedding in another document."""
-        return body if self.is_plain else orjson.dumps(self._render(self._converted(body)))
+        return body if self.is_plain else orjson.dumps(self._render(self._decode_and_convert(body)))
 
     def many(self, bodies: Sequence[bytes], metadata: dict[str, Any]) -> bytes:
         """Return the response body for a list. `metadata` is its ListMeta."""
         resource = self._resource
         if self.is_plain:
-            return _join(resource.list_kind or resource.kind + "List", resource.api_version, metadata, bodies)
-        objs = [self._converted(body) for body in bodies]
+            return _encode_list(resource.list_kind or resource.kind + "List", resource.api_version, metadata, bodies)
+        objs = [self._decode_and_convert(body) for body in bodies]
         if self._wanted.form == TABLE:
             table = to_table(resource, objs, self._clock.wall(), self._include, metadata)
-            return _document(table | {"apiVersion": f"meta.k8s.io/{self._wanted.version}"})
+            return _encode_json(table | {"apiVersion": f"meta.k8s.io/{self._wanted.version}"})
         if self._wanted.form == OBJECT:
             kind, version, items = resource.list_kind or resource.kind + "List", resource.api_version, objs
         else:
             kind, version = METADATA_LIST, f"meta.k8s.io/{self._wanted.version}"
-            items = [self._metadata_of(obj) for obj in objs]
-        return _document({"kind": kind, "apiVersion": version, "metadata": metadata, "items": items})
+            items = [self._to_partial_metadata(obj) for obj in objs]
+        return _encode_json({"kind": kind, "apiVersion": version, "metadata": metadata, "items": items})
 
     def listed(self, bodies: list[bytes], metadata: dict[str, Any]) -> ApiResponse:
         """Return the response to a list request. Large plain lists are sent in chunks."""
@@ -71,10 +71,10 @@ class Representation:
             size_bytes = sum(map(len, bodies))
             if size_bytes > CHUNKED_LIST_BYTES:
                 resource = self._resource
-                head = _head(resource.list_kind or resource.kind + "List", resource.api_version, metadata)
+                head = _list_json_prefix(resource.list_kind or resource.kind + "List", resource.api_version, metadata)
                 per_chunk = max(1, len(bodies) * CHUNK_BYTES // size_bytes)
                 size_bytes += len(head) + len(bodies) - 1 + len(_LIST_END)
-                return LargeResponse(partial(_chunks, head, bodies, per_chunk), size_bytes, self.content_type)
+                return LargeResponse(partial(_iter_list_chunks, head, bodies, per_chunk), size_bytes, self.content_type)
         return ApiResponse(200, self.many(bodies, metadata), self.content_type)
 
     @property
@@ -95,7 +95,7 @@ class Representation:
             bare |= {"spec": {}, "status": {}}  # the table columns read these fields
         return encode_event(BOOKMARK, orjson.dumps(self._render(bare)))
 
-    def _converted(self, body: bytes) -> dict[str, Any]:
+    def _decode_and_convert(self, body: bytes) -> dict[str, Any]:
         obj = orjson.loads(body)
         conversion = self._resource.conversion
         return obj if conversion is None else conversion.from_stored(obj)
@@ -106,10 +106,10 @@ class Representation:
             table = to_table(self._resource, [obj], self._clock.wall(), self._include, metadata)
             return table | {"apiVersion": f"meta.k8s.io/{self._wanted.version}"}
         if self._wanted.form in (METADATA, METADATA_LIST):
-            return self._metadata_of(obj)
+            return self._to_partial_metadata(obj)
         return obj
 
-    def _metadata_of(self, obj: dict[str, Any]) -> dict[str, Any]:
+    def _to_partial_metadata(self, obj: dict[str, Any]) -> dict[str, Any]:
         return {
             "kind": METADATA,
             "apiVersion": f"meta.k8s.io/{self._wanted.version}",
@@ -117,13 +117,13 @@ class Representation:
         }
 
 
-def _document(obj: dict[str, Any]) -> bytes:
+def _encode_json(obj: dict[str, Any]) -> bytes:
     return orjson.dumps(obj, option=orjson.OPT_APPEND_NEWLINE)
 
 
-def _join(kind: str, api_version: str, metadata: dict[str, Any], bodies: Sequence[bytes]) -> bytes:
+def _encode_list(kind: str, api_version: str, metadata: dict[str, Any], bodies: Sequence[bytes]) -> bytes:
     """Wrap encoded objects in a List, copying each only once."""
-    head = _head(kind, api_version, metadata)
+    head = _list_json_prefix(kind, api_version, metadata)
     if not bodies:
         return head + _LIST_END
     parts = list(bodies)
@@ -132,7 +132,7 @@ def _join(kind: str, api_version: str, metadata: dict[str, Any], bodies: Sequenc
     return b",".join(parts)
 
 
-def _head(kind: str, api_version: str, metadata: dict[str, Any]) -> bytes:
+def _list_json_prefix(kind: str, api_version: str, metadata: dict[str, Any]) -> bytes:
     return b'{"kind":"%b","apiVersion":"%b","metadata":%b,"items":[' % (
         kind.encode(),
         api_version.encode(),
@@ -140,7 +140,7 @@ def _head(kind: str, api_version: str, metadata: dict[str, Any]) -> bytes:
     )
 
 
-def _chunks(head: bytes, bodies: list[bytes], per_chunk: int) -> Iterator[bytes]:
+def _iter_list_chunks(head: bytes, bodies: list[bytes], per_chunk: int) -> Iterator[bytes]:
     """Yield a List in chunks of `per_chunk` objects."""
     before = head
     for first in range(0, len(bodies), per_chunk):

@@ -22,7 +22,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from kubus.actors.apiserver.request.offload import run_by_size
+from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
@@ -136,7 +136,7 @@ class Store:
         size_bytes: int,
     ) -> Entry:
         key = resource.key(namespace, name)
-        value = await run_by_size(size_bytes, encode_stored, obj)
+        value = await offload_if_large(size_bytes, encode_stored, obj)
         limited = self._lifetimes.are_limited(resource.storage_prefix)
         put = Put(key, value, await self._lease(resource) if limited else 0)
         txn = Txn([Compare(key, "mod", "=", 0)], [put], [Range(key)])
@@ -179,7 +179,7 @@ class Store:
             if entry is None:
                 raise errors.not_found(resource.group_resource, name)
             try:
-                write = await change(await run_by_size(len(entry.body), entry.decode), entry)
+                write = await change(await offload_if_large(len(entry.body), entry.decode), entry)
             except errors.ApiError:
                 if newest:
                     raise
@@ -296,7 +296,7 @@ async def _encode_write(old: Entry, wanted: Write) -> tuple[bytes | None, Entry]
     shown = wanted.last if wanted.obj is None else wanted.obj
     if shown is None:
         return None, old
-    value = await run_by_size(max(len(old.body), wanted.size_bytes), encode_stored, shown)
+    value = await offload_if_large(max(len(old.body), wanted.size_bytes), encode_stored, shown)
     return None if wanted.obj is None else value, Entry.of_stored(old.key, value, old.revision)
 
 

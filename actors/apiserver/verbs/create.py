@@ -10,12 +10,11 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.admission.attributes import Admission
-from kubus.actors.apiserver.admission.chain import admit_create, can_skip_admission, check
-from kubus.actors.apiserver.admission.plugins import namespace_lifecycle
-from kubus.actors.apiserver.admission.plugins.quota import quota
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
+from kubus.actors.apiserver.admission.chain import admit_create, can_skip_admission, run_validating_admission
+from kubus.actors.apiserver.admission.plugins import namespace_lifecycle, resource_quota
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
-from kubus.actors.apiserver.request.offload import in_thread_if_long, run_by_size
+from kubus.actors.apiserver.request.offload import offload_if_large, offload_if_large_or_slow
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.tracking import track_create
@@ -27,9 +26,13 @@ from kubus.actors.apiserver.storage.allocation.allocator import Allocator, alloc
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.extra_writes import AlreadyAllocatedError, QuotaCharge
 from kubus.actors.apiserver.storage.stored import EMPTY, encode_stored
-from kubus.actors.apiserver.verbs.bodies import read_object
-from kubus.actors.apiserver.verbs.field_manager import writer_of
-from kubus.actors.apiserver.verbs.write_options import create_options, is_dry_run, write_response
+from kubus.actors.apiserver.verbs.write_requests import (
+    create_options,
+    field_manager_for_request,
+    is_dry_run,
+    read_object,
+    write_response,
+)
 from kubus.api import errors
 
 GENERATED_NAME_ATTEMPTS = 8  # retries after name collisions, as in Kubernetes
@@ -44,7 +47,7 @@ async def create(server: Server, call: ApiCall, info: RequestInfo, resource: Res
     metadata = obj.setdefault("metadata", {})
     check_namespace(resource, info, metadata)
     if not dry_run:
-        check_is_new(metadata)
+        reject_resource_version(metadata)
     entry = await create_object(server, call, info, resource, obj, dry_run, warnings)
     return write_response(server, call, info, resource, entry, 201, warnings)
 
@@ -62,15 +65,15 @@ def check_namespace(resource: Resource, info: RequestInfo, metadata: dict[str, A
     metadata["namespace"] = info.namespace
 
 
-def version_of(metadata: dict[str, Any]) -> str:
+def resource_version_of(metadata: dict[str, Any]) -> str:
     """Return the resourceVersion in an object's metadata, or "" if it is absent or "0"."""
     version = metadata.get("resourceVersion", "")
     return "" if version == "0" else version
 
 
-def check_is_new(metadata: dict[str, Any]) -> None:
+def reject_resource_version(metadata: dict[str, Any]) -> None:
     """Raise ApiError if an object to be created has a resourceVersion."""
-    if version_of(metadata):
+    if resource_version_of(metadata):
         raise errors.bad_request("resourceVersion should not be set on objects to be created")
 
 
@@ -90,11 +93,11 @@ async def create_object(
     `is_tracked` means that its managedFields are already set. Warnings for the client are appended to `warnings`.
     """
     metadata = obj["metadata"]
-    given_version = version_of(metadata)
+    given_version = resource_version_of(metadata)
     warnings += remove_duplicate_owner_references(metadata)
     if resource.namespaced and not namespace_lifecycle.is_active(server, info.namespace):
         await namespace_lifecycle.admit_create(server, resource, info.namespace, metadata.get("name", ""))
-    attrs = Admission(
+    attrs = AdmissionAttributes(
         server, call.identity, resource, info.namespace, "", dry_run=dry_run, options=create_options(info),
         warnings=warnings, annotations=call.annotations, size_bytes=len(call.body),
     )  # fmt: skip
@@ -108,38 +111,38 @@ async def create_object(
         try:
             if attempt == 0:
                 size = attrs.size_bytes
-                await run_by_size(size, _prepare, server, attrs, call, info, obj, is_tracked)
+                await offload_if_large(size, _prepare_new_object, server, attrs, call, info, obj, is_tracked)
                 if not can_skip_admission(server.hooks, attrs):
-                    await _admit(server, attrs, obj)
+                    await _admit_and_validate(server, attrs, obj)
                 elif resource.strategy.may_take_long:
-                    warnings += await in_thread_if_long(size, _finalize_and_validate, resource, obj)
+                    warnings += await offload_if_large_or_slow(size, _finalize_and_validate, resource, obj)
                 else:
-                    warnings += await run_by_size(size, _finalize_and_validate, resource, obj)
-            entry = await _store(server, attrs, obj)
-            return _with_version(entry, given_version) if dry_run else entry
+                    warnings += await offload_if_large(size, _finalize_and_validate, resource, obj)
+            entry = await _store_object(server, attrs, obj)
+            return _with_resource_version(entry, given_version) if dry_run else entry
         except errors.ApiError as error:
             if error.reason != "AlreadyExists" or attempt + 1 == attempts:
                 raise
     raise AssertionError("the last attempt returns or raises")
 
 
-def _prepare(
-    server: Server, attrs: Admission, call: ApiCall, info: RequestInfo, obj: dict[str, Any], is_tracked: bool
+def _prepare_new_object(
+    server: Server, attrs: AdmissionAttributes, call: ApiCall, info: RequestInfo, obj: dict[str, Any], is_tracked: bool
 ) -> None:
     resource = attrs.resource
-    writer = writer_of(server, call, info, resource)
+    writer = field_manager_for_request(server, call, info, resource)
 
-    def track() -> None:
+    def set_managed_fields() -> None:
         if not is_tracked:
             track_create(obj, writer, has_status="status" in resource.subresources)
 
-    prepare_for_create(resource, obj, new_uid(), writer.now, track)
+    prepare_for_create(resource, obj, new_uid(), writer.now, set_managed_fields)
 
 
-async def _admit(server: Server, attrs: Admission, obj: dict[str, Any]) -> None:
+async def _admit_and_validate(server: Server, attrs: AdmissionAttributes, obj: dict[str, Any]) -> None:
     await admit_create(server.hooks, attrs, obj)
-    attrs.warnings += await in_thread_if_long(attrs.size_bytes, _finalize_and_validate, attrs.resource, obj)
-    await check(server.hooks, attrs, obj, None)
+    attrs.warnings += await offload_if_large_or_slow(attrs.size_bytes, _finalize_and_validate, attrs.resource, obj)
+    await run_validating_admission(server.hooks, attrs, obj, None)
 
 
 def _finalize_and_validate(resource: Resource, obj: dict[str, Any]) -> list[str]:
@@ -149,7 +152,7 @@ def _finalize_and_validate(resource: Resource, obj: dict[str, Any]) -> list[str]
     return resource.strategy.warnings(obj)
 
 
-def _store(server: Server, attrs: Admission, obj: dict[str, Any]) -> Awaitable[Entry]:
+def _store_object(server: Server, attrs: AdmissionAttributes, obj: dict[str, Any]) -> Awaitable[Entry]:
     """Return an awaitable that stores the object. Most objects take the fast path of one plain transaction."""
     resource = attrs.resource
     allocator = allocator_for(server, resource)
@@ -158,7 +161,9 @@ def _store(server: Server, attrs: Admission, obj: dict[str, Any]) -> Awaitable[E
     return server.store.create(resource, attrs.namespace, obj["metadata"]["name"], obj, size_bytes=attrs.size_bytes)
 
 
-async def _store_slow_path(server: Server, allocator: Allocator | None, attrs: Admission, obj: dict[str, Any]) -> Entry:
+async def _store_slow_path(
+    server: Server, allocator: Allocator | None, attrs: AdmissionAttributes, obj: dict[str, Any]
+) -> Entry:
     """Store an object that needs address allocation, conversion, a quota charge or a dry run."""
     resource, namespace = attrs.resource, attrs.namespace
     name = obj["metadata"]["name"]
@@ -173,26 +178,28 @@ async def _store_slow_path(server: Server, allocator: Allocator | None, attrs: A
 
         try:
             if server.quotas.concerns(attrs):
-                return await quota.write_with_charges(server.quotas, attrs, obj, None, write)
+                return await resource_quota.write_with_charges(server.quotas, attrs, obj, None, write)
             return await write([])
         except AlreadyAllocatedError as taken:
-            assert allocator is not None, "only an allocator allocates"
+            assert allocator is not None, "an allocation conflict requires an allocator"
             allocator.refuse(taken.keys)
     raise errors.internal(f"no free address was found for {resource.group_resource} {name}")
 
 
-def _with_version(entry: Entry, version: str) -> Entry:
+def _with_resource_version(entry: Entry, version: str) -> Entry:
     """Return a dry-run result with the resourceVersion that the client sent, if any."""
     replacement = b'"resourceVersion":%b,' % orjson.dumps(version) if version else b""
     return Entry(entry.key, entry.body.replace(EMPTY + b",", replacement, 1), 0)
 
 
-async def _dry_run_create(server: Server, attrs: Admission, obj: dict[str, Any], stored: dict[str, Any]) -> Entry:
+async def _dry_run_create(
+    server: Server, attrs: AdmissionAttributes, obj: dict[str, Any], stored: dict[str, Any]
+) -> Entry:
     """Return the object as a dry run would store it, without a resourceVersion."""
     resource, name = attrs.resource, obj["metadata"]["name"]
     key = resource.key(attrs.namespace, name)
     if key in server.cache.of(resource).entries:
         raise errors.already_exists(resource.group_resource, name)
     if server.quotas.concerns(attrs):
-        await quota.charges_for(server.quotas, attrs, obj, None)
-    return Entry(key, await run_by_size(attrs.size_bytes, encode_stored, stored), 0)
+        await resource_quota.compute_charges(server.quotas, attrs, obj, None)
+    return Entry(key, await offload_if_large(attrs.size_bytes, encode_stored, stored), 0)

@@ -1,7 +1,7 @@
 """The delete and deletecollection handlers.
 
-A delete is an update of the latest version. `deletion.decide` determines whether the object is removed or only marked,
-and one transaction applies that and releases the object's allocations.
+A delete is an update of the latest version. `deletion.mark_for_deletion` determines whether the object is removed or
+only marked, and one transaction applies that and releases the object's allocations.
 """
 
 import asyncio
@@ -9,36 +9,36 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import DELETE, Admission
+from kubus.actors.apiserver.admission.attributes import DELETE, AdmissionAttributes
 from kubus.actors.apiserver.admission.chain import admit_delete
 from kubus.actors.apiserver.flowcontrol.memory import estimate
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
 from kubus.actors.apiserver.request.integers import parse_int_param
-from kubus.actors.apiserver.request.offload import run_by_size
+from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation import field
-from kubus.actors.apiserver.serializer.decode import decode_options
-from kubus.actors.apiserver.serializer.negotiation import PLAIN
+from kubus.actors.apiserver.serializer.decode import decode_delete_options
+from kubus.actors.apiserver.serializer.negotiation import DEFAULT_FORMAT
 from kubus.actors.apiserver.serializer.representation import Representation
 from kubus.actors.apiserver.storage.allocation.allocator import allocated_keys_of
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.selection import parse
 from kubus.actors.apiserver.storage.store import Write
-from kubus.actors.apiserver.verbs.deletion import DeleteOptions, check_preconditions, decide
+from kubus.actors.apiserver.verbs.deletion import DeleteOptions, check_preconditions, mark_for_deletion
 from kubus.actors.apiserver.verbs.list import find_page
-from kubus.actors.apiserver.verbs.write_options import DRY_RUN_ALL, invalid_options, success, write_response
+from kubus.actors.apiserver.verbs.write_requests import DRY_RUN_ALL, invalid_options, success_response, write_response
 from kubus.api import errors
 
-PROPAGATIONS = ("Background", "Foreground", "Orphan")
+PROPAGATION_POLICIES = ("Background", "Foreground", "Orphan")
 COLLECTION_WORKERS = 16  # concurrent deletions per deletecollection request
 
 
 async def delete(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
-    options = await run_by_size(len(call.body), read_options, call, info)
+    options = await offload_if_large(len(call.body), read_delete_options, call, info)
     attrs = delete_attributes(server, call, resource, info.namespace, info.name, options)
-    entry, stays = await remove(server, attrs, options)
+    entry, stays = await delete_object(server, attrs, options)
     if stays and resource.group_resource == "namespaces":
         # so that a create sent after this response sees the namespace as terminating
         await server.cache.wait_for(entry.revision)
@@ -47,21 +47,21 @@ async def delete(server: Server, call: ApiCall, info: RequestInfo, resource: Res
     details = {"name": info.name, "kind": resource.plural, "uid": entry.decode()["metadata"].get("uid", "")}
     if resource.group:
         details["group"] = resource.group
-    return success(details=details, warnings=attrs.warnings)
+    return success_response(details=details, warnings=attrs.warnings)
 
 
 async def delete_collection(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
-    options = await run_by_size(len(call.body), read_options, call, info)
+    options = await offload_if_large(len(call.body), read_delete_options, call, info)
     selection = parse(resource, info.query, server.cache.fields_of(resource))
     page = await find_page(server, info, resource, selection)
     left = iter(page.entries)
     prefix = len(resource.storage_prefix)
 
-    async def work() -> None:
+    async def delete_worker() -> None:
         for entry in left:
             namespace, _, name = entry.key[prefix:].decode().rpartition("/")
             deletion = partial(
-                remove, server, delete_attributes(server, call, resource, namespace, name, options), options
+                delete_object, server, delete_attributes(server, call, resource, namespace, name, options), options
             )
             try:
                 await server.memory.limited(call.identity.user, estimate(entry.body), deletion)
@@ -69,8 +69,8 @@ async def delete_collection(server: Server, call: ApiCall, info: RequestInfo, re
                 if error.reason != "NotFound":  # already deleted by another client
                     raise
 
-    await asyncio.gather(*(work() for _ in range(min(COLLECTION_WORKERS, len(page.entries)))))
-    representation = Representation(resource, PLAIN, info.query, server.clock)
+    await asyncio.gather(*(delete_worker() for _ in range(min(COLLECTION_WORKERS, len(page.entries)))))
+    representation = Representation(resource, DEFAULT_FORMAT, info.query, server.clock)
     return ApiResponse(
         200, representation.many([e.body for e in page.entries], {"resourceVersion": str(page.revision)})
     )
@@ -78,16 +78,16 @@ async def delete_collection(server: Server, call: ApiCall, info: RequestInfo, re
 
 def delete_attributes(
     server: Server, call: ApiCall, resource: Resource, namespace: str, name: str, options: DeleteOptions
-) -> Admission:
-    return Admission(
+) -> AdmissionAttributes:
+    return AdmissionAttributes(
         server, call.identity, resource, namespace, name, operation=DELETE, dry_run=options.dry_run,
         options=options.to_dict(), annotations=call.annotations,
     )  # fmt: skip
 
 
-async def remove(
+async def delete_object(
     server: Server,
-    attrs: Admission,
+    attrs: AdmissionAttributes,
     options: DeleteOptions,
     tell: Callable[[dict[str, Any], float], None] | None = None,
 ) -> tuple[Entry, bool]:
@@ -97,7 +97,7 @@ async def remove(
     """
     resource = attrs.resource
 
-    async def change(obj: dict[str, Any], entry: Entry) -> Write:
+    async def build_write(obj: dict[str, Any], entry: Entry) -> Write:
         check_preconditions(resource, obj, options)
         attrs.warnings.clear()
         attrs.annotations.clear()
@@ -105,10 +105,10 @@ async def remove(
         allocations, now = allocated_keys_of(resource, obj), server.clock.wall()
         if tell is not None:
             tell(obj, now)
-        left = decide(resource, obj, options, now)
+        left = mark_for_deletion(resource, obj, options, now)
         return Write(left, releases=allocations if left is None else ())
 
-    return await server.store.update(resource, attrs.namespace, attrs.name, change, dry_run=options.dry_run)
+    return await server.store.update(resource, attrs.namespace, attrs.name, build_write, dry_run=options.dry_run)
 
 
 async def _to_request_version(resource: Resource, obj: dict[str, Any], entry: Entry) -> dict[str, Any]:
@@ -118,9 +118,9 @@ async def _to_request_version(resource: Resource, obj: dict[str, Any], entry: En
     return obj if resource.conversion is None else resource.conversion.from_stored(obj)
 
 
-def read_options(call: ApiCall, info: RequestInfo) -> DeleteOptions:
+def read_delete_options(call: ApiCall, info: RequestInfo) -> DeleteOptions:
     """Parse DeleteOptions from the request body, or from the query if there is no body."""
-    body = decode_options(call.body, call.content_type)
+    body = decode_delete_options(call.body, call.content_type)
     if body:
         preconditions = body.get("preconditions") or {}
         propagation = body.get("propagationPolicy", "")
@@ -138,8 +138,8 @@ def read_options(call: ApiCall, info: RequestInfo) -> DeleteOptions:
     if orphan is not None and propagation:
         detail = "orphanDependents and deletionPropagation cannot be both set"
         raise invalid_options(info, field.invalid("propagationPolicy", propagation, detail))
-    if propagation not in ("", *PROPAGATIONS):
-        raise invalid_options(info, field.not_supported("propagationPolicy", propagation, PROPAGATIONS))
+    if propagation not in ("", *PROPAGATION_POLICIES):
+        raise invalid_options(info, field.not_supported("propagationPolicy", propagation, PROPAGATION_POLICIES))
     if orphan is not None:
         propagation = "Orphan" if orphan else "Background"
     return DeleteOptions(

@@ -14,9 +14,9 @@ from kubus.api.meta import parse_time, rfc3339
 
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"
-LATEST_END_S = 253_402_300_799  # 9999-12-31T23:59:59Z, the latest representable deletionTimestamp
-_FINALIZER_OF = {"Foreground": FOREGROUND, "Orphan": ORPHAN, "Background": ""}
-ORPHANING = frozenset(
+MAX_DELETION_TIMESTAMP_S = 253_402_300_799  # 9999-12-31T23:59:59Z, the latest representable deletionTimestamp
+_FINALIZER_BY_POLICY = {"Foreground": FOREGROUND, "Orphan": ORPHAN, "Background": ""}
+ORPHAN_BY_DEFAULT_RESOURCES = frozenset(
     {"replicationcontrollers", "jobs.batch"}
 )  # resources that orphan their dependents by default, for backward compatibility
 
@@ -68,20 +68,22 @@ def check_preconditions(resource: Resource, obj: dict[str, Any], options: Delete
             raise errors.conflict(resource.group_resource, metadata["name"], reason)
 
 
-def decide(resource: Resource, obj: dict[str, Any], options: DeleteOptions, now_s: float) -> dict[str, Any] | None:
+def mark_for_deletion(
+    resource: Resource, obj: dict[str, Any], options: DeleteOptions, now_s: float
+) -> dict[str, Any] | None:
     """Return the object marked for deletion, or None if it is to be removed immediately. May modify `obj`."""
     metadata = obj["metadata"]
     resource.strategy.hold_deletion(obj, rfc3339(now_s))
-    finalizers = _finalizers(resource, metadata.get("finalizers") or [], options.propagation)
+    finalizers = _finalizers_for_policy(resource, metadata.get("finalizers") or [], options.propagation)
     grace_s = _grace_period_s(resource, obj, options.grace_period_s)
     if grace_s is None and resource.group_resource == "namespaces":
         return _terminate_namespace(obj, finalizers, now_s)
     if metadata.get("deletionTimestamp"):
-        _shorten(metadata, grace_s, options.grace_period_s is not None)
+        _shorten_grace_period(metadata, grace_s, options.grace_period_s is not None)
     elif grace_s or finalizers:
-        metadata["deletionTimestamp"] = rfc3339(min(now_s + (grace_s or 0), LATEST_END_S))
+        metadata["deletionTimestamp"] = rfc3339(min(now_s + (grace_s or 0), MAX_DELETION_TIMESTAMP_S))
         metadata["deletionGracePeriodSeconds"] = grace_s or 0
-        _raise_generation(metadata)
+        _increment_generation(metadata)
     else:
         return None
     _set_finalizers(metadata, finalizers)
@@ -112,27 +114,27 @@ def _grace_period_s(resource: Resource, obj: dict[str, Any], wanted_s: int | Non
     return wanted_s if wanted_s >= 0 else 1
 
 
-def _shorten(metadata: dict[str, Any], grace_s: int | None, asked: bool) -> None:
+def _shorten_grace_period(metadata: dict[str, Any], grace_s: int | None, asked: bool) -> None:
     """Apply the grace period of a repeated delete, which can only shorten the existing one."""
     before_s = metadata.get("deletionGracePeriodSeconds") or 0
     if grace_s is None or (not asked and grace_s) or grace_s >= before_s:
         return
     began_s = parse_time(metadata["deletionTimestamp"]) - before_s
-    metadata["deletionTimestamp"] = rfc3339(min(max(began_s, 0) + grace_s, LATEST_END_S))
+    metadata["deletionTimestamp"] = rfc3339(min(max(began_s, 0) + grace_s, MAX_DELETION_TIMESTAMP_S))
     metadata["deletionGracePeriodSeconds"] = grace_s
-    _raise_generation(metadata)
+    _increment_generation(metadata)
 
 
-def _finalizers(resource: Resource, present: list[str], propagation: str) -> list[str]:
+def _finalizers_for_policy(resource: Resource, present: list[str], propagation: str) -> list[str]:
     """Return the finalizers, adjusted for the propagation policy."""
     if propagation:
-        wanted = _FINALIZER_OF.get(propagation)
+        wanted = _FINALIZER_BY_POLICY.get(propagation)
         if wanted is None:
             raise errors.bad_request(f'propagationPolicy: Unsupported value: "{propagation}"')
     elif ORPHAN in present or FOREGROUND in present:
         return list(present)
     else:
-        wanted = ORPHAN if resource.group_resource in ORPHANING else ""
+        wanted = ORPHAN if resource.group_resource in ORPHAN_BY_DEFAULT_RESOURCES else ""
     rest = [name for name in present if name not in (FOREGROUND, ORPHAN)]
     return [*rest, wanted] if wanted else rest
 
@@ -144,6 +146,6 @@ def _set_finalizers(metadata: dict[str, Any], finalizers: list[str]) -> None:
         metadata.pop("finalizers", None)
 
 
-def _raise_generation(metadata: dict[str, Any]) -> None:
+def _increment_generation(metadata: dict[str, Any]) -> None:
     if metadata.get("generation"):
         metadata["generation"] += 1

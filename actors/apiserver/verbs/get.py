@@ -5,7 +5,7 @@ from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.resource_version import wait_for_version
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.serializer.negotiation import METADATA_LIST, PLAIN, negotiate
+from kubus.actors.apiserver.serializer.negotiation import DEFAULT_FORMAT, METADATA_LIST, negotiate
 from kubus.actors.apiserver.serializer.representation import Representation
 from kubus.api import errors
 
@@ -13,14 +13,14 @@ from kubus.api import errors
 async def get(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     wanted = negotiate(call.accept)
     if wanted.form == METADATA_LIST:
-        raise errors.not_acceptable("a single object is not a PartialObjectMetadataList")
+        raise errors.not_acceptable("a single object cannot be returned as PartialObjectMetadataList")
     await wait_for_version(server, info.query.get("resourceVersion", ""), resource)
     key = resource.key(info.namespace, info.name)
     entry = server.cache.of(resource).entries.get(key)
     if entry is None:
         server.cache.check_readable(key)
         raise errors.not_found(resource.group_resource, info.name)
-    if wanted is PLAIN and resource.conversion is None:
+    if wanted is DEFAULT_FORMAT and resource.conversion is None:
         return ApiResponse(200, entry.body + b"\n")
     representation = Representation(resource, wanted, info.query, server.clock)
     return ApiResponse(200, representation.one(entry.body), representation.content_type)

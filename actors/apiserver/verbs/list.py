@@ -23,7 +23,7 @@ import orjson
 
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
 from kubus.actors.apiserver.request.integers import MAX_INT64, parse_int_param
-from kubus.actors.apiserver.request.offload import in_thread, run_by_size
+from kubus.actors.apiserver.request.offload import offload_if_large, run_in_thread
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.resource_version import parse_version, wait_for_revision, wait_for_version
 from kubus.actors.apiserver.request.server import Server
@@ -34,19 +34,19 @@ from kubus.actors.apiserver.serializer.representation import Representation
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.resource_cache import ResourceCache
 from kubus.actors.apiserver.storage.cache.selection import Selection, parse
-from kubus.actors.apiserver.verbs.write_options import invalid_options
+from kubus.actors.apiserver.verbs.write_requests import invalid_options
 from kubus.actors.state.messages import COMPACTED, FUTURE_REVISION, Range
 from kubus.api import errors
 from kubus.bus import RemoteError
 
 EXACT = "Exact"
-MATCH = "resourceVersionMatch"
+VERSION_MATCH_PARAM = "resourceVersionMatch"
 ANY_REVISION = -1  # in a continue token, means to continue at the latest revision
 NOT_OLDER_THAN = "NotOlderThan"
 TOKEN_VERSION = "kubus/v1"  # continue tokens of another version get 410, as in Kubernetes
 MAX_LIMIT = 2**31  # upper bound for `limit`; far larger than any list
 MAX_FILTERED_ON_LOOP = 1000  # objects filtered on the event loop (up to 10 ms); more are filtered in a thread
-SNAPSHOT_PAGE = 500  # keys per datastore request when a selector makes a page need several
+DATASTORE_PAGE_SIZE = 500  # keys per datastore request when a selector makes a page need several
 
 
 @dataclass(slots=True)
@@ -62,7 +62,7 @@ class Page:
 async def list_(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     wanted = negotiate(call.accept)
     if wanted.form == METADATA:
-        raise errors.not_acceptable("a list is not a PartialObjectMetadata")
+        raise errors.not_acceptable("a list cannot be returned as PartialObjectMetadata")
     selection = parse(resource, info.query, server.cache.fields_of(resource))
     page = await find_page(server, info, resource, selection)
     representation = Representation(resource, wanted, info.query, server.clock)
@@ -74,10 +74,10 @@ async def list_(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
     bodies = [entry.body for entry in page.entries]
     if representation.is_plain:  # no re-encoding needed
         return representation.listed(bodies, metadata)
-    return await run_by_size(sum(map(len, bodies)), representation.listed, bodies, metadata)
+    return await offload_if_large(sum(map(len, bodies)), representation.listed, bodies, metadata)
 
 
-def prefix_of(resource: Resource, namespace: str) -> bytes:
+def storage_prefix(resource: Resource, namespace: str) -> bytes:
     """Return the storage key prefix of a resource, limited to a namespace if one is given."""
     return resource.key(namespace, "") if namespace and resource.namespaced else resource.storage_prefix
 
@@ -91,13 +91,13 @@ async def find_page(server: Server, info: RequestInfo, resource: Resource, selec
     )  # validated only; lists use the server's request timeout
     version, match = query.get("resourceVersion", ""), query.get("resourceVersionMatch", "")
     token = query.get("continue", "")
-    _check(info, version, match, token)
-    prefix = prefix_of(resource, info.namespace)
+    _validate_list_options(info, version, match, token)
+    prefix = storage_prefix(resource, info.namespace)
     if token:
         revision, start = _decode_token(token, prefix)
         if revision == ANY_REVISION:
             await wait_for_version(server, "", resource)
-            return await _from_cache(
+            return await _read_page_from_cache(
                 server, server.cache.of(resource), prefix, selection, limit, server.cache.revision, start
             )
         return await _page_at_revision(server, resource, prefix, selection, limit, revision, start)
@@ -105,7 +105,7 @@ async def find_page(server: Server, info: RequestInfo, resource: Resource, selec
         return await _page_at_revision(server, resource, prefix, selection, limit, parse_version(version), prefix)
     await wait_for_version(server, version, resource)
     cache = server.cache.of(resource)
-    return await _from_cache(server, cache, prefix, selection, limit, server.cache.revision, prefix)
+    return await _read_page_from_cache(server, cache, prefix, selection, limit, server.cache.revision, prefix)
 
 
 async def _page_at_revision(
@@ -118,16 +118,20 @@ async def _page_at_revision(
         if revision < server.cache.revision:
             await server.state.range(Range(prefix, count_only=True, revision=revision))  # fails if compacted
         if cache.changed_revision <= revision:
-            return await _from_cache(server, cache, prefix, selection, limit, revision, start)
-        return await _from_state(server, cache, prefix, selection, limit, revision, start)
+            return await _read_page_from_cache(server, cache, prefix, selection, limit, revision, start)
+        return await _read_page_from_datastore(server, cache, prefix, selection, limit, revision, start)
     except RemoteError as error:
         if error.kind in (COMPACTED, FUTURE_REVISION):
-            raise _expired(prefix, start) from error
+            raise _resource_expired_error(prefix, start) from error
         raise
 
 
-def _expired(prefix: bytes, start: bytes) -> errors.ApiError:
-    """Return the 410 error for a compacted revision, with a token for an inconsistent continuation in mid-list."""
+def _resource_expired_error(prefix: bytes, start: bytes) -> errors.ApiError:
+    """Return the 410 error for a compacted revision.
+
+    If the list is past its first page, the error includes a continue token for fetching the rest at the latest
+    revision.
+    """
     if start == prefix:
         return errors.gone("The resourceVersion for the provided list is too old.")
     gone = errors.gone(
@@ -140,13 +144,13 @@ def _expired(prefix: bytes, start: bytes) -> errors.ApiError:
     return gone
 
 
-async def _from_cache(
+async def _read_page_from_cache(
     server: Server, cache: ResourceCache, prefix: bytes, selection: Selection, limit: int, revision: int, start: bytes
 ) -> Page:
     server.cache.check_readable(prefix)
     found = cache.within(prefix, start if start != prefix else b"")
     if not selection.is_everything:
-        found = await _selected(list(found), selection, limit + 1 if limit else None)
+        found = await _matching_entries(list(found), selection, limit + 1 if limit else None)
     if not limit:
         return Page(list(found), revision)
     entries = list(islice(found, limit + 1))
@@ -157,19 +161,19 @@ async def _from_cache(
     return Page(entries, revision, following, remaining)
 
 
-async def _selected(entries: list[Entry], selection: Selection, most: int | None) -> Iterator[Entry]:
+async def _matching_entries(entries: list[Entry], selection: Selection, most: int | None) -> Iterator[Entry]:
     """Return the first `most` entries that match. An entry is decoded the first time that any selector checks it."""
     found = islice(filter(selection.matches, entries), most)
-    return found if len(entries) <= MAX_FILTERED_ON_LOOP else iter(await in_thread(list, found))
+    return found if len(entries) <= MAX_FILTERED_ON_LOOP else iter(await run_in_thread(list, found))
 
 
-async def _from_state(
+async def _read_page_from_datastore(
     server: Server, cache: ResourceCache, prefix: bytes, selection: Selection, limit: int, revision: int, start: bytes
 ) -> Page:
     """Read a page at an old revision from the datastore, using several requests if a selector requires it."""
     entries: list[Entry] = []
     while True:
-        step = limit - len(entries) + 1 if limit and selection.is_everything else SNAPSHOT_PAGE
+        step = limit - len(entries) + 1 if limit and selection.is_everything else DATASTORE_PAGE_SIZE
         reply = await server.state.range(Range(start, prefix[:-1] + b"0", limit=step, revision=revision))
         for kv in reply.result.kvs:
             entry = await cache.shown(Entry.of_stored(kv.key, kv.value, kv.mod_revision))
@@ -184,17 +188,21 @@ async def _from_state(
         start = reply.result.kvs[-1].key + b"\0"
 
 
-def _check(info: RequestInfo, version: str, match: str, token: str) -> None:
+def _validate_list_options(info: RequestInfo, version: str, match: str, token: str) -> None:
     """Reject invalid combinations of list options, as Kubernetes does."""
     causes = []
     if match and not version:
-        causes.append(forbidden(MATCH, "resourceVersionMatch is forbidden unless resourceVersion is provided"))
+        causes.append(
+            forbidden(VERSION_MATCH_PARAM, "resourceVersionMatch is forbidden unless resourceVersion is provided")
+        )
     if match and token:
-        causes.append(forbidden(MATCH, "resourceVersionMatch is forbidden when continue is provided"))
+        causes.append(forbidden(VERSION_MATCH_PARAM, "resourceVersionMatch is forbidden when continue is provided"))
     if match not in ("", EXACT, NOT_OLDER_THAN):
-        causes.append(not_supported(MATCH, match, ("", EXACT, NOT_OLDER_THAN)))
+        causes.append(not_supported(VERSION_MATCH_PARAM, match, ("", EXACT, NOT_OLDER_THAN)))
     if match == EXACT and version == "0":
-        causes.append(forbidden(MATCH, 'resourceVersionMatch "exact" is forbidden for resourceVersion "0"'))
+        causes.append(
+            forbidden(VERSION_MATCH_PARAM, 'resourceVersionMatch "exact" is forbidden for resourceVersion "0"')
+        )
     if info.verb == "list" and "sendInitialEvents" in info.query:
         causes.append(forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list"))
     if causes:

@@ -1,13 +1,103 @@
-"""The PATCH handler, which dispatches to server-side apply or to a regular patch by media type."""
+"""The PATCH handler, which selects server-side apply or a regular patch by media type.
 
+Applying to an existing object is an update, like any other patch. Applying to a missing object creates it and requires
+the `create` verb. If two applies race to create an object, the loser retries as an update.
+"""
+
+from typing import Any
+
+from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
-from kubus.actors.apiserver.request.request_info import RequestInfo
+from kubus.actors.apiserver.request.offload import offload_if_large
+from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
 from kubus.actors.apiserver.request.server import Server
-from kubus.actors.apiserver.resources.apply.request import is_apply_content_type
+from kubus.actors.apiserver.resources.apply.request import (
+    apply_configuration,
+    custom_apply_error,
+    drop_unwritable_fields,
+    empty_object,
+    is_apply_content_type,
+)
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.verbs import update
-from kubus.actors.apiserver.verbs.apply import apply
-from kubus.actors.apiserver.verbs.field_manager import check_apply_options
+from kubus.actors.apiserver.storage.cache.entry import Entry
+from kubus.actors.apiserver.verbs import create, update
+from kubus.actors.apiserver.verbs.write_requests import (
+    check_apply_options,
+    field_manager_for_request,
+    is_dry_run,
+    read_apply_configuration,
+    write_response,
+)
+from kubus.api import errors
+
+
+async def apply(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
+    check_apply_options(info, is_apply=True)
+    config, warnings = await read_apply_configuration(call, info, resource.api_version, resource.kind)
+    update.check_name(resource, info, config)
+    config = drop_unwritable_fields(resource, config, info.subresource)
+    try:
+        return await _apply_with_retries(server, call, info, resource, config, warnings)
+    except errors.ApiError as error:
+        refusal = await offload_if_large(len(call.body), custom_apply_error, config, error)
+        if refusal is error:
+            raise
+        raise refusal from error
+
+
+async def _apply_with_retries(
+    server: Server, call: ApiCall, info: RequestInfo, resource: Resource, config: dict[str, Any], warnings: list[str]
+) -> ApiResponse:
+    for _ in range(update.MAX_ATTEMPTS):
+        try:
+            entry, new_warnings = await _apply_to_existing(server, call, info, resource, config)
+            return write_response(server, call, info, resource, entry, 200, warnings + new_warnings)
+        except errors.ApiError as error:
+            if error.reason != "NotFound" or info.subresource:
+                raise
+        try:
+            entry, new_warnings = await _create_by_apply(server, call, info, resource, config)
+            return write_response(server, call, info, resource, entry, 201, warnings + new_warnings)
+        except errors.ApiError as error:
+            if error.reason != "AlreadyExists":
+                raise
+    raise errors.conflict(
+        resource.group_resource, info.name, "the object is being created and deleted concurrently; try again"
+    )
+
+
+async def _apply_to_existing(
+    server: Server, call: ApiCall, info: RequestInfo, resource: Resource, config: dict[str, Any]
+) -> tuple[Entry, list[str]]:
+    """Apply to an existing object, and return the stored entry and the admission warnings."""
+    force = is_true(info.query.get("force"))
+
+    def build_object(current: dict[str, Any]) -> dict[str, Any]:
+        return apply_configuration(current, config, field_manager_for_request(server, call, info, resource), force)
+
+    updating = update.ObjectUpdate(server, call, info, resource, is_tracked=True)
+    return await updating.run(build_object), updating.warnings
+
+
+async def _create_by_apply(
+    server: Server, call: ApiCall, info: RequestInfo, resource: Resource, config: dict[str, Any]
+) -> tuple[Entry, list[str]]:
+    attrs = Attributes("create", info.group, info.resource, "", info.namespace, info.name)
+    await server.authorizer.check_with_webhooks(call.identity, attrs)
+    if "create" not in resource.verbs:
+        raise errors.not_found(resource.group_resource, info.name)
+    metadata = config["metadata"]
+    if metadata.get("uid"):
+        reason = f"uid mismatch: the provided object specified uid {metadata['uid']}, and no existing object was found"
+        raise errors.conflict(resource.group_resource, info.name, reason)
+    create.reject_resource_version(metadata)
+    writer = field_manager_for_request(server, call, info, resource)
+    obj = await offload_if_large(len(call.body), apply_configuration, empty_object(resource), config, writer, False)
+    new_warnings: list[str] = []
+    entry = await create.create_object(
+        server, call, info, resource, obj, is_dry_run(info), new_warnings, is_tracked=True
+    )
+    return entry, new_warnings
 
 
 async def patch(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:

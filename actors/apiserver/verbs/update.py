@@ -6,12 +6,12 @@ that removes the last finalizer of an object that is being deleted removes the o
 
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import UPDATE, Admission
-from kubus.actors.apiserver.admission.chain import admit_update, check
-from kubus.actors.apiserver.admission.plugins.quota import quota
+from kubus.actors.apiserver.admission.attributes import UPDATE, AdmissionAttributes
+from kubus.actors.apiserver.admission.chain import admit_update, run_validating_admission
+from kubus.actors.apiserver.admission.plugins import resource_quota
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
-from kubus.actors.apiserver.request.offload import in_thread_if_long, run_by_size
+from kubus.actors.apiserver.request.offload import offload_if_large, offload_if_large_or_slow
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps, track_update
@@ -34,22 +34,24 @@ from kubus.actors.apiserver.storage.extra_writes import (
     QuotaCharge,
 )
 from kubus.actors.apiserver.storage.store import Write
-from kubus.actors.apiserver.verbs.bodies import read_object
-from kubus.actors.apiserver.verbs.create import ALLOCATION_ATTEMPTS, check_namespace, create_object, version_of
+from kubus.actors.apiserver.verbs.create import ALLOCATION_ATTEMPTS, check_namespace, create_object, resource_version_of
 from kubus.actors.apiserver.verbs.deletion import can_be_removed
-from kubus.actors.apiserver.verbs.field_manager import writer_of
-from kubus.actors.apiserver.verbs.write_options import (
+from kubus.actors.apiserver.verbs.write_requests import (
+    field_manager_for_request,
     field_validation,
     is_dry_run,
     patch_options,
+    read_object,
     update_options,
     write_response,
 )
 from kubus.api import errors
 
-ATTEMPTS = 8  # switches between update and create; exhausted only if the object is constantly created and deleted
+MAX_ATTEMPTS = 8  # switches between update and create; exhausted only if the object is constantly created and deleted
 STATUS = "status"
-PARTS = frozenset({"approval", "ephemeralcontainers", "resize"})  # subresources that update part of the object
+PARTIAL_UPDATE_SUBRESOURCES = frozenset(
+    {"approval", "ephemeralcontainers", "resize"}
+)  # subresources that update part of the object
 
 
 async def update(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
@@ -58,17 +60,17 @@ async def update(server: Server, call: ApiCall, info: RequestInfo, resource: Res
     check_name(resource, info, first)
     waiting: list[dict[str, Any]] = [first]
 
-    def make(current: dict[str, Any]) -> dict[str, Any]:
+    def build_object(current: dict[str, Any]) -> dict[str, Any]:
         if waiting:
             return waiting.pop()
         again, _ = decode(resource, call.body, call.content_type, field_validation(info))
         check_name(resource, info, again)
         return again
 
-    for _ in range(ATTEMPTS):
+    for _ in range(MAX_ATTEMPTS):
         updating = ObjectUpdate(server, call, info, resource)
         try:
-            entry = await updating.run(make)
+            entry = await updating.run(build_object)
             return write_response(server, call, info, resource, entry, 200, warnings + updating.warnings)
         except errors.ApiError as error:
             if error.reason != "NotFound" or info.subresource or not resource.strategy.allow_create_on_update:
@@ -89,7 +91,7 @@ async def _create(server: Server, call: ApiCall, info: RequestInfo, resource: Re
     await server.authorizer.check_with_webhooks(call.identity, attrs)
     obj, warnings = await read_object(call, info, resource)
     check_name(resource, info, obj)
-    if version_of(obj["metadata"]) or obj["metadata"].get("uid"):
+    if resource_version_of(obj["metadata"]) or obj["metadata"].get("uid"):
         raise errors.not_found(resource.group_resource, info.name)  # the client expects an existing object
     entry = await create_object(server, call, info, resource, obj, is_dry_run(info), warnings)
     return write_response(server, call, info, resource, entry, 201, warnings)
@@ -99,14 +101,14 @@ async def patch(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
     """Patch an object or its status."""
     warnings: list[str] = []
 
-    def make(current: dict[str, Any]) -> dict[str, Any]:
+    def build_object(current: dict[str, Any]) -> dict[str, Any]:
         patched, new_warnings = apply_patch(resource, current, call.body, call.content_type, field_validation(info))
         warnings[:] = new_warnings
         check_name(resource, info, patched)
         return patched
 
     updating = ObjectUpdate(server, call, info, resource)
-    entry = await updating.run(make)
+    entry = await updating.run(build_object)
     return write_response(server, call, info, resource, entry, 200, warnings + updating.warnings)
 
 
@@ -131,9 +133,9 @@ class ObjectUpdate:
         self._info = info
         self._resource = resource
         self._dry_run = is_dry_run(info)
-        self._writer = None if is_tracked else writer_of(server, call, info, resource)
+        self._writer = None if is_tracked else field_manager_for_request(server, call, info, resource)
         self._allocator: Allocator | None = None if info.subresource else allocator_for(server, resource)
-        self._attrs = Admission(
+        self._attrs = AdmissionAttributes(
             server, call.identity, resource, info.namespace, info.name, info.subresource, UPDATE, self._dry_run,
             patch_options(info) if call.method == "PATCH" else update_options(info), annotations=call.annotations,
         )  # fmt: skip
@@ -156,20 +158,22 @@ class ObjectUpdate:
     async def _run(self, make: Any) -> Entry:
         server, info, resource = self._server, self._info, self._resource
 
-        async def change(current: dict[str, Any], entry: Entry) -> Write:
+        async def build_write(current: dict[str, Any], entry: Entry) -> Write:
             return await self._build_write(make, current, entry)
 
         for _ in range(ALLOCATION_ATTEMPTS):
             try:
-                entry, _ = await server.store.update(resource, info.namespace, info.name, change, dry_run=self._dry_run)
+                entry, _ = await server.store.update(
+                    resource, info.namespace, info.name, build_write, dry_run=self._dry_run
+                )
             except AlreadyAllocatedError as taken:
-                assert self._allocator is not None, "only an allocator allocates"
+                assert self._allocator is not None, "an allocation conflict requires an allocator"
                 self._allocator.refuse(taken.keys)
             except QuotaChangedError as moved:
                 server.quotas.learn(moved.entries)
             else:
                 if self._charges and not self._dry_run:
-                    quota.record_charges(server.quotas, self._charges, entry.revision)
+                    resource_quota.record_charges(server.quotas, self._charges, entry.revision)
                 return entry
         raise errors.internal(f"no free address was found for {resource.group_resource} {info.name}")
 
@@ -179,29 +183,31 @@ class ObjectUpdate:
         old = current if conversion is None else conversion.from_stored(current)
         attrs = self._attrs
         size = attrs.size_bytes = max(len(entry.body), self._body_bytes)
-        obj = await run_by_size(size, make, old)
+        obj = await offload_if_large(size, make, old)
         check_preconditions(resource, obj, entry, old)
         attrs.annotations.clear()
         self._charges = []
-        await run_by_size(size, self._prepare, obj, old)
+        await offload_if_large(size, self._prepare, obj, old)
         await admit_update(self._server.hooks, attrs, obj, old)
-        attrs.warnings += await in_thread_if_long(size, self._validate, obj, old)
-        await check(self._server.hooks, attrs, obj, old)
+        attrs.warnings += await offload_if_large_or_slow(size, self._validate, obj, old)
+        await run_validating_admission(self._server.hooks, attrs, obj, old)
         obj["metadata"]["resourceVersion"] = ""
         if can_be_removed(resource, obj):
-            return Write(None, releases=allocated_keys_of(resource, old), last=self._as_stored(obj), size_bytes=size)
+            return Write(
+                None, releases=allocated_keys_of(resource, old), last=self._to_storage_version(obj), size_bytes=size
+            )
         allocations: list[Allocation] = []
         releases: list[bytes] = []
         if self._allocator is not None:
             allocations = await self._allocator.fill_in(obj, old)
             releases = self._allocator.released(obj, old)
-        if await run_by_size(size, differs_only_in_timestamps, obj, old):
+        if await offload_if_large(size, differs_only_in_timestamps, obj, old):
             return Write(current)
         if self._server.quotas.concerns(attrs):
-            self._charges = await quota.charges_for(self._server.quotas, attrs, obj, old)
-        return Write(self._as_stored(obj), allocations, releases, self._charges, size_bytes=size)
+            self._charges = await resource_quota.compute_charges(self._server.quotas, attrs, obj, old)
+        return Write(self._to_storage_version(obj), allocations, releases, self._charges, size_bytes=size)
 
-    def _as_stored(self, obj: dict[str, Any]) -> dict[str, Any]:
+    def _to_storage_version(self, obj: dict[str, Any]) -> dict[str, Any]:
         """Convert the object to its storage version."""
         conversion = self._resource.conversion
         return obj if conversion is None else conversion.to_stored(obj)
@@ -212,7 +218,7 @@ class ObjectUpdate:
         self._attrs.warnings[:] = remove_duplicate_owner_references(obj["metadata"])
         if part == STATUS:
             prepare_for_status_update(resource, obj, old)
-        elif part in PARTS:
+        elif part in PARTIAL_UPDATE_SUBRESOURCES:
             copy_server_owned_metadata(obj, old)
             resource.strategy.default(obj)
             resource.strategy.prepare_for_subresource_update(part, obj, old)
@@ -226,7 +232,7 @@ class ObjectUpdate:
         resource, part = self._resource, self._info.subresource
         if part == STATUS:
             validate_status(resource, obj, old)
-        elif part in PARTS:
+        elif part in PARTIAL_UPDATE_SUBRESOURCES:
             validate_subresource(resource, part, obj, old)
         else:
             validate(resource, obj, old)
@@ -244,7 +250,7 @@ def check_preconditions(resource: Resource, obj: dict[str, Any], entry: Entry, o
             metadata["name"],
             f"Precondition failed: UID in precondition: {uid}, UID in object meta: {old['metadata'].get('uid', '')}",
         )
-    version = version_of(metadata)
+    version = resource_version_of(metadata)
     if version and version != str(entry.revision):
         raise errors.conflict(resource.group_resource, metadata["name"])
     if not version and not resource.strategy.allow_unconditional_update:

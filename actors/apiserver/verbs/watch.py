@@ -27,8 +27,8 @@ from kubus.actors.apiserver.storage.cache.channel import Channel
 from kubus.actors.apiserver.storage.cache.event import ERROR, encode_event
 from kubus.actors.apiserver.storage.cache.selection import parse
 from kubus.actors.apiserver.storage.cache.watcher import Watcher
-from kubus.actors.apiserver.verbs.list import MATCH, NOT_OLDER_THAN, prefix_of
-from kubus.actors.apiserver.verbs.write_options import invalid_options
+from kubus.actors.apiserver.verbs.list import NOT_OLDER_THAN, VERSION_MATCH_PARAM, storage_prefix
+from kubus.actors.apiserver.verbs.write_requests import invalid_options
 from kubus.api import errors
 
 MIN_TIMEOUT_S = 1800  # without timeoutSeconds, a random timeout of up to twice this applies, as in Kubernetes
@@ -42,7 +42,7 @@ async def watch(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
     query = info.query
     representation = Representation(resource, negotiate(call.accept), query, server.clock)
     selection = parse(resource, query, server.cache.fields_of(resource))
-    initial = _initial_events(info)
+    initial = _parse_send_initial_events(info)
     version = query.get("resourceVersion", "")
     timeout_s = _timeout_s(query.get("timeoutSeconds", ""))
     bookmarks = is_true(query.get("allowWatchBookmarks"))
@@ -51,7 +51,7 @@ async def watch(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
     else:
         await wait_for_revision(server, parse_version(version), resource)
     channel = server.cache.of(resource).channel(
-        prefix_of(resource, info.namespace),
+        storage_prefix(resource, info.namespace),
         selection,
         representation.name,
         representation.of_events,
@@ -69,7 +69,7 @@ async def watch(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
     if not start.error:
         server.cache.of(resource).join(channel, watcher)
     return StreamResponse(
-        _chunks(start, watcher, timeout_s),
+        _stream_events(start, watcher, timeout_s),
         representation.content_type,
         on_close=watcher.close,
         push_to=watcher.set_sink,
@@ -77,7 +77,9 @@ async def watch(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
 
 
 class _InitialObjects:
-    """The initial ADDED events for existing objects. `closed_by` encodes the bookmark that follows them."""
+    """The ADDED events that a watch sends first, one for each existing object. `closed_by` encodes the BOOKMARK event
+    that follows them.
+    """
 
     error = b""
 
@@ -90,7 +92,7 @@ class _InitialObjects:
     def chunks(self) -> Iterator[bytes]:
         channel = self._channel
         lines = (channel.line_of_existing(one) if channel.selection.matches(one) else b"" for one in self._entries)
-        yield from _joined(lines)
+        yield from _join_into_chunks(lines)
         if self._end:
             yield self._end
 
@@ -110,10 +112,10 @@ class _MissedChanges:
             self._lines = channel.lines_of(events)
 
     def chunks(self) -> Iterator[bytes]:
-        return _joined(self._lines)
+        return _join_into_chunks(self._lines)
 
 
-def _joined(lines: Iterable[bytes]) -> Iterator[bytes]:
+def _join_into_chunks(lines: Iterable[bytes]) -> Iterator[bytes]:
     """Join lines into chunks of bounded size."""
     held: list[bytes] = []
     size_bytes = 0
@@ -127,7 +129,7 @@ def _joined(lines: Iterable[bytes]) -> Iterator[bytes]:
         yield b"".join(held)
 
 
-async def _chunks(
+async def _stream_events(
     start: _InitialObjects | _MissedChanges, watcher: Watcher, timeout_s: float
 ) -> AsyncGenerator[bytes, None]:
     timer = asyncio.get_running_loop().call_later(timeout_s, watcher.close)
@@ -152,20 +154,20 @@ async def _chunks(
         watcher.close()
 
 
-def _initial_events(info: RequestInfo) -> bool | None:
+def _parse_send_initial_events(info: RequestInfo) -> bool | None:
     """Return sendInitialEvents, or None if it is absent. Raises ApiError (Invalid) for forbidden combinations."""
-    given, match = info.query.get("sendInitialEvents"), info.query.get(MATCH, "")
+    given, match = info.query.get("sendInitialEvents"), info.query.get(VERSION_MATCH_PARAM, "")
     causes = []
     if given is not None and match != NOT_OLDER_THAN:
         detail = f"sendInitialEvents requires setting resourceVersionMatch to {NOT_OLDER_THAN}"
-        causes.append(forbidden(MATCH, detail))
+        causes.append(forbidden(VERSION_MATCH_PARAM, detail))
     if match and given is None:
         detail = "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided"
-        causes.append(forbidden(MATCH, detail))
+        causes.append(forbidden(VERSION_MATCH_PARAM, detail))
     if match not in ("", NOT_OLDER_THAN):
-        causes.append(not_supported(MATCH, match, [NOT_OLDER_THAN]))
+        causes.append(not_supported(VERSION_MATCH_PARAM, match, [NOT_OLDER_THAN]))
     if match and info.query.get("continue"):
-        causes.append(forbidden(MATCH, "resourceVersionMatch is forbidden when continue is provided"))
+        causes.append(forbidden(VERSION_MATCH_PARAM, "resourceVersionMatch is forbidden when continue is provided"))
     if causes:
         raise invalid_options(info, *causes)
     return None if given is None else is_true(given)

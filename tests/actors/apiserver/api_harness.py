@@ -22,7 +22,14 @@ from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.customresources.setup import ApiExtensions
 from kubus.actors.apiserver.customresources.store import VersionedStore
 from kubus.actors.apiserver.monitoring.metrics import RequestMetrics
-from kubus.actors.apiserver.request.call import AUTHENTICATED, MASTERS, ApiCall, ApiResponse, Identity, StreamResponse
+from kubus.actors.apiserver.request.call import (
+    AUTHENTICATED,
+    SYSTEM_MASTERS_GROUP,
+    ApiCall,
+    ApiResponse,
+    Identity,
+    StreamResponse,
+)
 from kubus.actors.apiserver.request.handler import Handler
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_system_objects
@@ -37,7 +44,7 @@ from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver import first_objects, states
 from tests.actors.apiserver.states import FaultyState
 
-ADMIN = Identity("admin", (MASTERS, AUTHENTICATED))
+ADMIN = Identity("admin", (SYSTEM_MASTERS_GROUP, AUTHENTICATED))
 LIMIT_S = 20.0  # for anything to happen, on a machine that is busy
 
 

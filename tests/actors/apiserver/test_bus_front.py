@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from kubus.actors.apiserver.messages import ApiReply, ApiRequest
-from kubus.actors.apiserver.request.bus_requests import BusFront
-from kubus.actors.apiserver.request.call import MASTERS, ApiCall, Identity, StreamResponse
+from kubus.actors.apiserver.request.bus_requests import BusRequestHandler
+from kubus.actors.apiserver.request.call import SYSTEM_MASTERS_GROUP, ApiCall, Identity, StreamResponse
 
-MINE = Identity("system:kube-controller-manager", (MASTERS,))
+MINE = Identity("system:kube-controller-manager", (SYSTEM_MASTERS_GROUP,))
 
 
 class Answering:
@@ -43,7 +43,7 @@ class Context:
 )
 def test_extension_server_response_is_collected_and_watch_is_rejected(path, query, status):
     async def ask() -> ApiReply:
-        front = BusFront(Answering(), Identities())  # type: ignore[arg-type]
+        front = BusRequestHandler(Answering(), Identities())  # type: ignore[arg-type]
         return await front.request(ApiRequest("GET", path, query, "", "application/json", b""), Context())  # type: ignore[arg-type]
 
     reply = asyncio.run(ask())

@@ -12,7 +12,7 @@ DOCUMENTS = Path(__file__).parents[2] / "actors/apiserver/resources/documents.ya
 
 def seeds() -> list[bytes]:
     objects = yaml.load_all(DOCUMENTS.read_text(), yaml.CSafeLoader)
-    return [encode.encode(each) for each in objects if encode.is_known(each["apiVersion"], each["kind"])]
+    return [encode.encode(each) for each in objects if encode.is_supported_kind(each["apiVersion"], each["kind"])]
 
 
 def run(data: bytes) -> bool:

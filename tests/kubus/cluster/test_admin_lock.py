@@ -14,7 +14,7 @@ import pytest
 import structlog
 
 from kubus.actors.apiserver.messages import KeyringRequest, KeyUsageRequest
-from kubus.actors.apiserver.request.key_requests import KeyRequests
+from kubus.actors.apiserver.request.key_rotation import KeyRotationHandler
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.storage.encryption.client import EncryptedState
 from kubus.actors.apiserver.storage.encryption.keyring import Keyring
@@ -75,7 +75,7 @@ class DirectClient(ApiClient):
 
 
 class Server:
-    def __init__(self, api: Api, keys: KeyRequests, beneath: states.FaultyState, directory: Path) -> None:
+    def __init__(self, api: Api, keys: KeyRotationHandler, beneath: states.FaultyState, directory: Path) -> None:
         self.api, self.keys, self.beneath, self.directory = api, keys, beneath, directory
 
     def lease(self, machine: str) -> AdminLease:
@@ -93,7 +93,9 @@ async def server_in(data_dir: Path) -> AsyncIterator[Server]:
     directory = pki.prepare(data_dir, ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])})).directory
     keyring = Keyring(directory, None, REGISTRY, ManualClock(), structlog.get_logger())
     async with states.opened() as beneath, serving(state := EncryptedState(beneath, keyring)) as api:
-        yield Server(api, KeyRequests(directory, keyring, state, api.cache, api.server.tokens), beneath, directory)
+        yield Server(
+            api, KeyRotationHandler(directory, keyring, state, api.cache, api.server.tokens), beneath, directory
+        )
 
 
 def with_server(test):

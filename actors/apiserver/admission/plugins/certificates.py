@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING, Any
 from cryptography.x509.oid import NameOID
 
 from kubus.actors.apiserver.authorization.rules import Attributes
-from kubus.actors.apiserver.request.call import MASTERS
+from kubus.actors.apiserver.request.call import SYSTEM_MASTERS_GROUP
 from kubus.actors.apiserver.resources.kinds.access.certificates import GROUP, parse_request
 from kubus.api import errors
 
 if TYPE_CHECKING:
-    from kubus.actors.apiserver.admission.attributes import Admission
+    from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 
 RESOURCE = f"certificatesigningrequests.{GROUP}"
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 
 
-def admit_create(attrs: "Admission", obj: dict[str, Any]) -> None:
+def admit_create(attrs: "AdmissionAttributes", obj: dict[str, Any]) -> None:
     """Record the requesting user in the spec. Raises ApiError if a system:masters client certificate is requested."""
     spec, who = obj.setdefault("spec", {}), attrs.identity
     for name in ("username", "uid", "groups", "extra"):
@@ -33,23 +33,26 @@ def admit_create(attrs: "Admission", obj: dict[str, Any]) -> None:
     spec["groups"] = list(who.groups)
     if who.extra:
         spec["extra"] = {key: list(values) for key, values in who.extra.items()}
-    if spec.get("signerName") == CLIENT_SIGNER and MASTERS in _organizations(spec.get("request") or ""):
-        reason = f"use of {CLIENT_SIGNER} signer with {MASTERS} group is not allowed"
+    if spec.get("signerName") == CLIENT_SIGNER and SYSTEM_MASTERS_GROUP in _subject_organizations(
+        spec.get("request") or ""
+    ):
+        reason = f"use of {CLIENT_SIGNER} signer with {SYSTEM_MASTERS_GROUP} group is not allowed"
         raise errors.forbidden(RESOURCE, obj["metadata"].get("name", ""), reason)
 
 
-def admit_update(attrs: "Admission", obj: dict[str, Any], old: dict[str, Any]) -> None:
+def admit_update(attrs: "AdmissionAttributes", obj: dict[str, Any], old: dict[str, Any]) -> None:
     """Raise ApiError unless the user may approve or sign requests for this signer."""
     status, before = obj.get("status") or {}, old.get("status") or {}
     if attrs.subresource == "approval":
-        _check(attrs, "approve", old)
+        _check_signer_permission(attrs, "approve", old)
     elif attrs.subresource == "status" and (
-        status.get("certificate") != before.get("certificate") or _failures(status) != _failures(before)
+        status.get("certificate") != before.get("certificate")
+        or _failed_conditions(status) != _failed_conditions(before)
     ):
-        _check(attrs, "sign", old)
+        _check_signer_permission(attrs, "sign", old)
 
 
-def _check(attrs: "Admission", verb: str, request: dict[str, Any]) -> None:
+def _check_signer_permission(attrs: "AdmissionAttributes", verb: str, request: dict[str, Any]) -> None:
     if attrs.identity.is_master:
         return
     signer = request["spec"].get("signerName", "")
@@ -61,11 +64,11 @@ def _check(attrs: "Admission", verb: str, request: dict[str, Any]) -> None:
     raise errors.forbidden(RESOURCE, request["metadata"]["name"], reason)
 
 
-def _failures(status: dict[str, Any]) -> list[dict[str, Any]]:
+def _failed_conditions(status: dict[str, Any]) -> list[dict[str, Any]]:
     return [c for c in status.get("conditions") or () if c.get("type") == "Failed"]
 
 
-def _organizations(encoded: str) -> list[str]:
+def _subject_organizations(encoded: str) -> list[str]:
     """Return the groups in the requested certificate's subject, or [] if the CSR is invalid (validation rejects it)."""
     try:
         subject = parse_request(encoded).subject

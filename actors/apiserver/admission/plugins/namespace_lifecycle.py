@@ -7,13 +7,13 @@ from functools import lru_cache
 
 import orjson
 
-from kubus.actors.apiserver.admission.attributes import NAMESPACES as PREFIX
-from kubus.actors.apiserver.admission.attributes import Admission
+from kubus.actors.apiserver.admission.attributes import NAMESPACES_PREFIX as PREFIX
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api import errors
 
-IMMORTAL = frozenset({"default", "kube-system", "kube-public", "kube-node-lease"})
+UNDELETABLE_NAMESPACES = frozenset({"default", "kube-system", "kube-public", "kube-node-lease"})
 CACHE_SIZE = 256  # number of namespace bodies for which the terminating check is cached
 _TERMINATING = b'"deletionTimestamp":'
 
@@ -60,6 +60,6 @@ async def admit_create(deps: Dependencies, resource: Resource, where: str, name:
     raise error
 
 
-def admit_delete(attrs: Admission) -> None:
-    if attrs.name in IMMORTAL:
+def admit_delete(attrs: AdmissionAttributes) -> None:
+    if attrs.name in UNDELETABLE_NAMESPACES:
         raise errors.forbidden("namespaces", attrs.name, "this namespace may not be deleted")

@@ -4,23 +4,23 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.admission.attributes import Admission
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.api import errors
 
-PREFIX = b"/registry/scheduling.k8s.io/priorityclasses/"
+PRIORITY_CLASSES_PREFIX = b"/registry/scheduling.k8s.io/priorityclasses/"
 SYSTEM_PRIORITIES = {"system-cluster-critical": 2_000_000_000, "system-node-critical": 2_000_001_000}
-PREEMPT = "PreemptLowerPriority"
-_DEFAULT_MARK = b'"globalDefault":true'
+PREEMPT_LOWER_PRIORITY = "PreemptLowerPriority"
+_GLOBAL_DEFAULT_MARKER = b'"globalDefault":true'
 
 Object = dict[str, Any]
 
 
-def admit_delete(attrs: Admission) -> None:
+def admit_delete(attrs: AdmissionAttributes) -> None:
     if attrs.name in SYSTEM_PRIORITIES:
         raise attrs.forbidden("this is a system priority class and cannot be deleted")
 
 
-def admit(attrs: Admission, pod: Object) -> None:
+def admit(attrs: AdmissionAttributes, pod: Object) -> None:
     spec = pod["spec"]
     name, value, policy = _resolve_class(attrs, spec.get("priorityClassName", ""))
     if name:
@@ -40,11 +40,11 @@ def admit(attrs: Admission, pod: Object) -> None:
     spec["priority"], spec["preemptionPolicy"] = value, policy
 
 
-def check_default(attrs: Admission, obj: Object, old: Object | None) -> None:
+def check_single_default_class(attrs: AdmissionAttributes, obj: Object, old: Object | None) -> None:
     """Deny the request if it would create a second default PriorityClass."""
     if not obj.get("globalDefault"):
         return
-    default = _default(attrs)
+    default = _find_default_class(attrs)
     if default is not None and default["metadata"]["name"] != obj["metadata"]["name"]:
         raise errors.forbidden(
             "priorityclasses.scheduling.k8s.io",
@@ -53,26 +53,30 @@ def check_default(attrs: Admission, obj: Object, old: Object | None) -> None:
         )
 
 
-def _resolve_class(attrs: Admission, name: str) -> tuple[str, int, str]:
+def _resolve_class(attrs: AdmissionAttributes, name: str) -> tuple[str, int, str]:
     if not name:
-        default = _default(attrs)
+        default = _find_default_class(attrs)
         if default is None:
-            return "", 0, PREEMPT
-        return default["metadata"]["name"], default.get("value", 0), default.get("preemptionPolicy", PREEMPT)
+            return "", 0, PREEMPT_LOWER_PRIORITY
+        return (
+            default["metadata"]["name"],
+            default.get("value", 0),
+            default.get("preemptionPolicy", PREEMPT_LOWER_PRIORITY),
+        )
     if name in SYSTEM_PRIORITIES:
-        return name, SYSTEM_PRIORITIES[name], PREEMPT
-    entry = attrs.entry(PREFIX, name)
+        return name, SYSTEM_PRIORITIES[name], PREEMPT_LOWER_PRIORITY
+    entry = attrs.entry(PRIORITY_CLASSES_PREFIX, name)
     if entry is None:
         raise attrs.forbidden(f"no PriorityClass with name {name} was found")
     found = entry.content()
-    return name, found.get("value", 0), found.get("preemptionPolicy", PREEMPT)
+    return name, found.get("value", 0), found.get("preemptionPolicy", PREEMPT_LOWER_PRIORITY)
 
 
-def _default(attrs: Admission) -> Object | None:
+def _find_default_class(attrs: AdmissionAttributes) -> Object | None:
     """Return the default PriorityClass. If there are several, return the one with the lowest priority."""
     best: Object | None = None
-    for entry in attrs.deps.cache.at(PREFIX).entries.values():
-        if _DEFAULT_MARK in entry.body:
+    for entry in attrs.deps.cache.at(PRIORITY_CLASSES_PREFIX).entries.values():
+        if _GLOBAL_DEFAULT_MARKER in entry.body:
             found = orjson.loads(entry.body)
             if found.get("globalDefault") and (best is None or found.get("value", 0) < best.get("value", 0)):
                 best = found

@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.admission.attributes import Admission
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.authorization.rules import (
     Attributes,
     Rule,
@@ -17,7 +17,7 @@ from kubus.actors.apiserver.authorization.rules import (
     merge_by_verb,
     uncovered_permissions,
 )
-from kubus.actors.apiserver.request.offload import run_by_size
+from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.api import errors
 
 GROUP = "rbac.authorization.k8s.io"
@@ -25,17 +25,17 @@ MAX_LISTED_RULES = 200  # missing rules listed in one error message
 RULE_BYTES = 100  # minimum size of a rule
 
 
-async def admit(attrs: Admission, obj: dict[str, Any], old: dict[str, Any] | None) -> None:
+async def admit(attrs: AdmissionAttributes, obj: dict[str, Any], old: dict[str, Any] | None) -> None:
     if attrs.identity.is_master:
         return
     if attrs.resource.plural in ("roles", "clusterroles"):
         unchanged = old is not None and old.get("rules") == obj.get("rules")
         if unchanged and old is not None and old.get("aggregationRule") == obj.get("aggregationRule"):
             return
-        wanted = list(await run_by_size(attrs.size_bytes, compile_rules, obj.get("rules")))
+        wanted = list(await offload_if_large(attrs.size_bytes, compile_rules, obj.get("rules")))
         if obj.get("aggregationRule"):
-            wanted += compile_rules(_EVERYTHING)
-        await _check(attrs, "escalate", attrs.resource.plural, obj["metadata"].get("name", ""), wanted)
+            wanted += compile_rules(_FULL_AUTHORITY_RULES)
+        await _check_no_escalation(attrs, "escalate", attrs.resource.plural, obj["metadata"].get("name", ""), wanted)
         return
     if old is not None and old.get("subjects") == obj.get("subjects") and old.get("roleRef") == obj.get("roleRef"):
         return
@@ -46,31 +46,33 @@ async def admit(attrs: Admission, obj: dict[str, Any], old: dict[str, Any] | Non
         if not _is_allowed(attrs, "bind", plural, reference.get("name", "")):
             raise errors.not_found(f"{plural}.{GROUP}", reference.get("name", ""))
         return
-    await _check(attrs, "bind", plural, reference.get("name", ""), list(rules))
+    await _check_no_escalation(attrs, "bind", plural, reference.get("name", ""), list(rules))
 
 
-_EVERYTHING = (
+_FULL_AUTHORITY_RULES = (
     {"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]},
     {"verbs": ["*"], "nonResourceURLs": ["*"]},
 )
 
 
-async def _check(attrs: Admission, verb: str, plural: str, name: str, wanted: list[Rule]) -> None:
+async def _check_no_escalation(
+    attrs: AdmissionAttributes, verb: str, plural: str, name: str, wanted: list[Rule]
+) -> None:
     if _is_allowed(attrs, verb, plural, name):
         return
     held = attrs.deps.authorizer.rbac.rules_of(attrs.identity, attrs.namespace)
-    missing = await run_by_size(RULE_BYTES * (len(wanted) + len(held)), uncovered_permissions, wanted, held)
+    missing = await offload_if_large(RULE_BYTES * (len(wanted) + len(held)), uncovered_permissions, wanted, held)
     if missing:
         listed = "\n".join(sorted(map(_format_rule, merge_by_verb(missing)))[:MAX_LISTED_RULES])
         raise errors.forbidden(
             attrs.resource.group_resource,
             attrs.name,
-            f'user "{attrs.identity.user}" (groups={_quoted(attrs.identity.groups)}) is attempting to grant RBAC '
+            f'user "{attrs.identity.user}" (groups={_quote_list(attrs.identity.groups)}) is attempting to grant RBAC '
             f"permissions not currently held:\n{listed}",
         )
 
 
-_PARTS = (
+_RULE_FIELDS = (
     ("APIGroups", "apiGroups"), ("Resources", "resources"), ("NonResourceURLs", "nonResourceURLs"),
     ("ResourceNames", "resourceNames"), ("Verbs", "verbs"),
 )  # fmt: skip
@@ -78,13 +80,13 @@ _PARTS = (
 
 def _format_rule(rule: dict[str, Any]) -> str:
     """Format a rule exactly as Kubernetes does, because some installers parse the missing permissions."""
-    return "{" + ", ".join(f"{title}:{_quoted(rule[part])}" for title, part in _PARTS if rule.get(part)) + "}"
+    return "{" + ", ".join(f"{title}:{_quote_list(rule[part])}" for title, part in _RULE_FIELDS if rule.get(part)) + "}"
 
 
-def _quoted(words: Iterable[str]) -> str:
+def _quote_list(words: Iterable[str]) -> str:
     return "[" + " ".join(orjson.dumps(word).decode() for word in words) + "]"
 
 
-def _is_allowed(attrs: Admission, verb: str, plural: str, name: str) -> bool:
+def _is_allowed(attrs: AdmissionAttributes, verb: str, plural: str, name: str) -> bool:
     attributes = Attributes(verb, GROUP, plural, "", attrs.namespace, name)
     return attrs.deps.authorizer.allows(attrs.identity, attributes)

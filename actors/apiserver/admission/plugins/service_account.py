@@ -9,43 +9,43 @@ import asyncio
 from collections.abc import Iterator
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import Admission
-from kubus.actors.apiserver.admission.plugins.nodes.node_restriction import MIRROR
-from kubus.actors.apiserver.request.offload import run_by_size
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
+from kubus.actors.apiserver.admission.plugins.node_restriction import MIRROR
+from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.resources.prepare import generate_name
 
-PREFIX = b"/registry/serviceaccounts/"
-DEFAULT = "default"
-APPEAR_WAIT_S = 1.0  # how long to wait for a ServiceAccount that does not exist yet
+SERVICE_ACCOUNTS_PREFIX = b"/registry/serviceaccounts/"
+DEFAULT_ACCOUNT_NAME = "default"
+ACCOUNT_WAIT_TIMEOUT_S = 1.0  # how long to wait for a ServiceAccount that does not exist yet
 
 TOKEN_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 VOLUME_PREFIX = "kube-api-access-"
 TOKEN_LIFETIME_S = 3607  # the extra 7 s distinguish this token from explicitly requested ones
-_MODE = 0o644
+_TOKEN_FILE_MODE = 0o644
 
 Object = dict[str, Any]
 
 
-async def admit(attrs: Admission, pod: Object) -> None:
+async def admit(attrs: AdmissionAttributes, pod: Object) -> None:
     spec = pod.setdefault("spec", {})
     if MIRROR in (pod["metadata"].get("annotations") or {}):
         return
-    name = spec.get("serviceAccountName") or spec.get("serviceAccount") or DEFAULT
+    name = spec.get("serviceAccountName") or spec.get("serviceAccount") or DEFAULT_ACCOUNT_NAME
     spec["serviceAccountName"] = spec["serviceAccount"] = name
-    account = await _account(attrs, name)
+    account = await _wait_for_service_account(attrs, name)
     if not spec.get("imagePullSecrets") and account.get("imagePullSecrets"):
         spec["imagePullSecrets"] = account["imagePullSecrets"]
-    if _wants_token(spec, account):
-        await run_by_size(attrs.size_bytes, _mount_token, attrs, spec)
+    if _should_mount_token(spec, account):
+        await offload_if_large(attrs.size_bytes, _mount_token, attrs, spec)
 
 
-async def _account(attrs: Admission, name: str) -> Object:
-    accounts = attrs.deps.cache.at(PREFIX)
-    key = PREFIX + f"{attrs.namespace}/{name}".encode()
+async def _wait_for_service_account(attrs: AdmissionAttributes, name: str) -> Object:
+    accounts = attrs.deps.cache.at(SERVICE_ACCOUNTS_PREFIX)
+    key = SERVICE_ACCOUNTS_PREFIX + f"{attrs.namespace}/{name}".encode()
     entry = accounts.entries.get(key)
     if entry is None:
         try:
-            async with asyncio.timeout(APPEAR_WAIT_S):
+            async with asyncio.timeout(ACCOUNT_WAIT_TIMEOUT_S):
                 entry = await accounts.appears(key)
         except TimeoutError:
             reason = f'error looking up service account {attrs.namespace}/{name}: serviceaccount "{name}" not found'
@@ -55,14 +55,14 @@ async def _account(attrs: Admission, name: str) -> Object:
     return {}
 
 
-def _wants_token(spec: Object, account: Object) -> bool:
+def _should_mount_token(spec: Object, account: Object) -> bool:
     own = spec.get("automountServiceAccountToken")
     return own if own is not None else account.get("automountServiceAccountToken") is not False
 
 
-def _mount_token(attrs: Admission, spec: Object) -> None:
+def _mount_token(attrs: AdmissionAttributes, spec: Object) -> None:
     """Mount the token into every container that has no mount at the token path."""
-    lacking = [one for one in _containers(spec) if not _has_mount(one)]
+    lacking = [one for one in _containers(spec) if not _has_token_mount(one)]
     if not lacking:
         return
     volumes = spec.get("volumes") or []
@@ -80,7 +80,7 @@ def token_volume(name: str) -> Object:
     ca = {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}
     namespace = {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}
     sources = [{"serviceAccountToken": token}, {"configMap": ca}, {"downwardAPI": {"items": [namespace]}}]
-    return {"name": name, "projected": {"sources": sources, "defaultMode": _MODE}}
+    return {"name": name, "projected": {"sources": sources, "defaultMode": _TOKEN_FILE_MODE}}
 
 
 def _containers(spec: Object) -> Iterator[Object]:
@@ -88,5 +88,5 @@ def _containers(spec: Object) -> Iterator[Object]:
     yield from spec.get("containers") or ()
 
 
-def _has_mount(container: Object) -> bool:
+def _has_token_mount(container: Object) -> bool:
     return any(one.get("mountPath") == TOKEN_PATH for one in container.get("volumeMounts") or ())

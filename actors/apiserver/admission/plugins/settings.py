@@ -8,7 +8,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.apiserver.admission.pod_security.levels import MODES, OPEN, PREFIX, Policy, levels_of
+from kubus.actors.apiserver.admission.pod_security.levels import (
+    LABEL_PREFIX,
+    MODES,
+    PRIVILEGED_POLICY,
+    Policy,
+    parse_policy_labels,
+)
 from kubus.actors.apiserver.authentication.config_files import (
     InvalidConfigurationError,
     check_kind,
@@ -28,7 +34,7 @@ ALWAYS_PULL_IMAGES, DENY_SERVICE_EXTERNAL_IPS = "AlwaysPullImages", "DenyService
 class PodSecurity:
     """The PodSecurity configuration: the policy for unlabeled namespaces, and the exemptions."""
 
-    defaults: Policy = OPEN
+    defaults: Policy = PRIVILEGED_POLICY
     namespaces: frozenset[str] = frozenset()
     usernames: frozenset[str] = frozenset()
     runtime_classes: frozenset[str] = frozenset()
@@ -55,7 +61,7 @@ def parse_admission_config(source: Any, name: str, data_dir: Path) -> PodSecurit
     """
     found = check_kind(source, name, "AdmissionConfiguration", API_VERSIONS, ("plugins",))
     pod_security = PodSecurity()
-    for i, one in enumerate(_list(found.get("plugins"), f"{name}: plugins")):
+    for i, one in enumerate(_expect_list(found.get("plugins"), f"{name}: plugins")):
         at = f"{name}: plugins[{i}]"
         fields = fields_of(one, at, ("name", "path", "configuration"))
         if fields.get("name") != POD_SECURITY:
@@ -65,36 +71,40 @@ def parse_admission_config(source: Any, name: str, data_dir: Path) -> PodSecurit
         own = fields.get("configuration")
         if path := fields.get("path"):
             own, at = load_source(AccessConfig(config_file=str(path)), data_dir, "admission")
-        pod_security = _pod_security(own, at)
+        pod_security = _parse_pod_security_config(own, at)
     return pod_security
 
 
-def _pod_security(source: Any, at: str) -> PodSecurity:
+def _parse_pod_security_config(source: Any, at: str) -> PodSecurity:
     known = ("defaults", "exemptions")
     found = check_kind(source, at, "PodSecurityConfiguration", POD_SECURITY_VERSIONS, known)
     modes = tuple(field for mode in MODES for field in (mode, f"{mode}-version"))
     defaults = fields_of(found.get("defaults"), f"{at}: defaults", modes)
-    policy, label_errors = levels_of({PREFIX + mode: value for mode, value in defaults.items() if value})
+    policy, label_errors = parse_policy_labels(
+        {LABEL_PREFIX + mode: value for mode, value in defaults.items() if value}
+    )
     if label_errors:
         label, value, reason = label_errors[0]
-        raise InvalidConfigurationError(f"{at}: defaults.{label.removeprefix(PREFIX)}: {value!r} {reason}")
+        raise InvalidConfigurationError(f"{at}: defaults.{label.removeprefix(LABEL_PREFIX)}: {value!r} {reason}")
     exempt = fields_of(found.get("exemptions"), f"{at}: exemptions", ("usernames", "runtimeClasses", "namespaces"))
     return PodSecurity(
         policy,
-        _names(exempt.get("namespaces"), f"{at}: exemptions.namespaces", names.dns_label),
-        _names(exempt.get("usernames"), f"{at}: exemptions.usernames", lambda name: [] if name else ["is empty"]),
-        _names(exempt.get("runtimeClasses"), f"{at}: exemptions.runtimeClasses", names.dns_subdomain),
+        _parse_name_list(exempt.get("namespaces"), f"{at}: exemptions.namespaces", names.dns_label),
+        _parse_name_list(
+            exempt.get("usernames"), f"{at}: exemptions.usernames", lambda name: [] if name else ["is empty"]
+        ),
+        _parse_name_list(exempt.get("runtimeClasses"), f"{at}: exemptions.runtimeClasses", names.dns_subdomain),
     )
 
 
-def _list(source: Any, at: str) -> list[Any]:
+def _expect_list(source: Any, at: str) -> list[Any]:
     if not isinstance(source, list | None):
         raise InvalidConfigurationError(f"{at}: expected a list")
     return source or []
 
 
-def _names(source: Any, at: str, check: Callable[[str], list[str]]) -> frozenset[str]:
-    found = _list(source, at)
+def _parse_name_list(source: Any, at: str, check: Callable[[str], list[str]]) -> frozenset[str]:
+    found = _expect_list(source, at)
     for i, name in enumerate(found):
         if not isinstance(name, str) or (problem := check(name)):
             raise InvalidConfigurationError(

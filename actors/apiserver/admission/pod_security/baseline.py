@@ -8,18 +8,18 @@ from kubus.actors.apiserver.admission.pod_security.findings import (
     Finding,
     Object,
     containers,
-    context,
     format_containers,
     format_subjects,
     has_user_namespace,
-    plural,
-    quoted,
+    pluralize,
+    quote_names,
+    security_context,
 )
 
-DEFAULT_CAPABILITIES = frozenset(
-    {"AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE", "SETFCAP",
-     "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"}
-)  # fmt: skip
+DEFAULT_CAPABILITIES = frozenset({
+    "AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE", "SETFCAP",
+    "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT",
+})  # fmt: skip
 SELINUX_TYPES = frozenset({"", "container_t", "container_init_t", "container_kvm_t"})
 SECCOMP_TYPES = frozenset({"Localhost", "RuntimeDefault"})
 _APPARMOR_TYPES = frozenset({"", "RuntimeDefault", "Localhost"})
@@ -38,23 +38,23 @@ _SYSCTLS = {
     "net.ipv4.tcp_rmem": 32,
     "net.ipv4.tcp_wmem": 32,
 }  # name -> first minor version that allows it
-_ENGINE_TYPE_SINCE = 31  # first minor version that allows the SELinux type container_engine_t
-_HOSTS_SINCE = 34
-_OWN_USERS_SINCE = 35
+_CONTAINER_ENGINE_TYPE_MIN_MINOR = 31  # first minor version that allows the SELinux type container_engine_t
+_PROBE_HOST_CHECK_MIN_MINOR = 34
+_USER_NAMESPACE_MIN_MINOR = 35
 
 
-def app_armor(metadata: Object, spec: Object, minor: int) -> Finding | None:
+def check_app_armor(metadata: Object, spec: Object, minor: int) -> Finding | None:
     messages: list[str] = []
     bad = [one["name"] for one in containers(spec) if not _is_allowed_profile(one)]
     pod_is_bad = not _is_allowed_profile(spec)
     values: list[str] = []
     for part in (spec, *containers(spec)):
-        kind = (context(part).get("appArmorProfile") or {}).get("type", "")
+        kind = (security_context(part).get("appArmorProfile") or {}).get("type", "")
         if kind not in _APPARMOR_TYPES and kind not in values:
             values.append(kind)
     if values:
         messages.append(
-            f"{format_subjects(pod_is_bad, bad)} must not set AppArmor profile type to {quoted(sorted(values))}"
+            f"{format_subjects(pod_is_bad, bad)} must not set AppArmor profile type to {quote_names(sorted(values))}"
         )
     annotations = metadata.get("annotations") or {}
     forbidden = sorted(
@@ -65,41 +65,45 @@ def app_armor(metadata: Object, spec: Object, minor: int) -> Finding | None:
         and not value.startswith("localhost/")
     )
     if forbidden:
-        messages.append(f"{plural('annotation', 'annotations', len(forbidden))} {', '.join(forbidden)}")
+        messages.append(f"{pluralize('annotation', 'annotations', len(forbidden))} {', '.join(forbidden)}")
     if not messages:
         return None
     count = len(values) + len(forbidden)
-    return Finding(plural("forbidden AppArmor profile", "forbidden AppArmor profiles", count), "; ".join(messages))
+    return Finding(pluralize("forbidden AppArmor profile", "forbidden AppArmor profiles", count), "; ".join(messages))
 
 
 def _is_allowed_profile(part: Object) -> bool:
-    return (context(part).get("appArmorProfile") or {}).get("type", "") in _APPARMOR_TYPES
+    return (security_context(part).get("appArmorProfile") or {}).get("type", "") in _APPARMOR_TYPES
 
 
-def capabilities(metadata: Object, spec: Object, minor: int) -> Finding | None:
+def check_capabilities(metadata: Object, spec: Object, minor: int) -> Finding | None:
     bad, added = [], set()
     for one in containers(spec):
-        beyond = set((context(one).get("capabilities") or {}).get("add") or ()) - DEFAULT_CAPABILITIES
+        beyond = set((security_context(one).get("capabilities") or {}).get("add") or ()) - DEFAULT_CAPABILITIES
         if beyond:
             bad.append(one["name"])
             added |= beyond
     if not bad:
         return None
-    detail = f"{format_containers(bad)} must not include {quoted(sorted(added))} in securityContext.capabilities.add"
+    detail = (
+        f"{format_containers(bad)} must not include {quote_names(sorted(added))} in securityContext.capabilities.add"
+    )
     return Finding("non-default capabilities", detail)
 
 
-def host_namespaces(metadata: Object, spec: Object, minor: int) -> Finding | None:
+def check_host_namespaces(metadata: Object, spec: Object, minor: int) -> Finding | None:
     used = [f"{name}=true" for name in ("hostIPC", "hostNetwork", "hostPID") if spec.get(name)]
     return Finding("host namespaces", ", ".join(used)) if used else None
 
 
-def host_path_volumes(metadata: Object, spec: Object, minor: int) -> Finding | None:
+def check_host_path_volumes(metadata: Object, spec: Object, minor: int) -> Finding | None:
     bad = [volume["name"] for volume in spec.get("volumes") or () if "hostPath" in volume]
-    return Finding("hostPath volumes", f"{plural('volume', 'volumes', len(bad))} {quoted(bad)}") if bad else None
+    return (
+        Finding("hostPath volumes", f"{pluralize('volume', 'volumes', len(bad))} {quote_names(bad)}") if bad else None
+    )
 
 
-def host_ports(metadata: Object, spec: Object, minor: int) -> Finding | None:
+def check_host_ports(metadata: Object, spec: Object, minor: int) -> Finding | None:
     bad: list[str] = []
     ports: set[str] = set()
     for one in containers(spec):
@@ -109,30 +113,32 @@ def host_ports(metadata: Object, spec: Object, minor: int) -> Finding | None:
             ports |= used
     if not bad:
         return None
-    words = f"{plural('uses', 'use', len(bad))} {plural('hostPort', 'hostPorts', len(ports))}"
+    words = f"{pluralize('uses', 'use', len(bad))} {pluralize('hostPort', 'hostPorts', len(ports))}"
     return Finding("hostPort", f"{format_containers(bad)} {words} {', '.join(sorted(ports))}")
 
 
-def host_probes(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if minor < _HOSTS_SINCE:
+def check_probe_hosts(metadata: Object, spec: Object, minor: int) -> Finding | None:
+    if minor < _PROBE_HOST_CHECK_MIN_MINOR:
         return None
     bad: set[str] = set()
     hosts: set[str] = set()
     for one in containers(spec):
         lifecycle = one.get("lifecycle") or {}
         handlers = [one.get(name) for name in ("livenessProbe", "readinessProbe", "startupProbe")]
-        used = _hosts([*handlers, lifecycle.get("postStart"), lifecycle.get("preStop")])
+        used = _handler_hosts([*handlers, lifecycle.get("postStart"), lifecycle.get("preStop")])
         if used:
             bad.add(one["name"])
             hosts |= used
     if not bad:
         return None
-    what = plural("probe or lifecycle host", "probe or lifecycle hosts", len(hosts))
-    detail = f"{format_containers(sorted(bad))} {plural('uses', 'use', len(bad))} {what} {quoted(sorted(hosts))}"
+    what = pluralize("probe or lifecycle host", "probe or lifecycle hosts", len(hosts))
+    detail = (
+        f"{format_containers(sorted(bad))} {pluralize('uses', 'use', len(bad))} {what} {quote_names(sorted(hosts))}"
+    )
     return Finding("probe or lifecycle host", detail)
 
 
-def _hosts(handlers: Iterable[Any]) -> set[str]:
+def _handler_hosts(handlers: Iterable[Any]) -> set[str]:
     found = set()
     for handler in handlers:
         for kind in ("httpGet", "tcpSocket"):
@@ -142,41 +148,42 @@ def _hosts(handlers: Iterable[Any]) -> set[str]:
     return found
 
 
-def privileged(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    bad = [one["name"] for one in containers(spec) if context(one).get("privileged")]
+def check_privileged(metadata: Object, spec: Object, minor: int) -> Finding | None:
+    bad = [one["name"] for one in containers(spec) if security_context(one).get("privileged")]
     return (
         Finding("privileged", f"{format_containers(bad)} must not set securityContext.privileged=true") if bad else None
     )
 
 
-def proc_mount(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if has_user_namespace(spec) and minor >= _OWN_USERS_SINCE:
+def check_proc_mount(metadata: Object, spec: Object, minor: int) -> Finding | None:
+    if has_user_namespace(spec) and minor >= _USER_NAMESPACE_MIN_MINOR:
         return None
-    return proc_mount_restricted(metadata, spec, minor)
+    return check_proc_mount_restricted(metadata, spec, minor)
 
 
-def proc_mount_restricted(metadata: Object, spec: Object, minor: int) -> Finding | None:
+def check_proc_mount_restricted(metadata: Object, spec: Object, minor: int) -> Finding | None:
     bad: list[str] = []
     values: set[str] = set()
     for one in containers(spec):
-        value = context(one).get("procMount")
+        value = security_context(one).get("procMount")
         if value not in (None, "Default"):
             bad.append(one["name"])
             values.add(value)
     if not bad:
         return None
     return Finding(
-        "procMount", f"{format_containers(bad)} must not set securityContext.procMount to {quoted(sorted(values))}"
+        "procMount",
+        f"{format_containers(bad)} must not set securityContext.procMount to {quote_names(sorted(values))}",
     )
 
 
-def selinux(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    allowed = SELINUX_TYPES | {"container_engine_t"} if minor >= _ENGINE_TYPE_SINCE else SELINUX_TYPES
+def check_selinux(metadata: Object, spec: Object, minor: int) -> Finding | None:
+    allowed = SELINUX_TYPES | {"container_engine_t"} if minor >= _CONTAINER_ENGINE_TYPE_MIN_MINOR else SELINUX_TYPES
     pod_is_bad, bad = False, []
     types: set[str] = set()
     set_user = set_role = False
     for part in (spec, *containers(spec)):
-        options = context(part).get("seLinuxOptions") or {}
+        options = security_context(part).get("seLinuxOptions") or {}
         kind, user, role = options.get("type") or "", options.get("user"), options.get("role")
         if kind in allowed and not user and not role:
             continue
@@ -189,18 +196,18 @@ def selinux(metadata: Object, spec: Object, minor: int) -> Finding | None:
             bad.append(part["name"])
     if not pod_is_bad and not bad:
         return None
-    messages = [f"{plural('type', 'types', len(types))} {quoted(sorted(types))}"] if types else []
+    messages = [f"{pluralize('type', 'types', len(types))} {quote_names(sorted(types))}"] if types else []
     messages += ["user may not be set"] if set_user else []
     messages += ["role may not be set"] if set_role else []
     detail = f"{format_subjects(pod_is_bad, bad)} set forbidden securityContext.seLinuxOptions: {'; '.join(messages)}"
     return Finding("seLinuxOptions", detail)
 
 
-def seccomp(metadata: Object, spec: Object, minor: int) -> Finding | None:
+def check_seccomp(metadata: Object, spec: Object, minor: int) -> Finding | None:
     pod_is_bad, bad = False, []
     values: set[str] = set()
     for part in (spec, *containers(spec)):
-        profile = context(part).get("seccompProfile")
+        profile = security_context(part).get("seccompProfile")
         if profile is None or profile.get("type") in SECCOMP_TYPES:
             continue
         values.add(profile.get("type", ""))
@@ -211,17 +218,17 @@ def seccomp(metadata: Object, spec: Object, minor: int) -> Finding | None:
     if not values:
         return None
     who = format_subjects(pod_is_bad, bad)
-    detail = f"{who} must not set securityContext.seccompProfile.type to {quoted(sorted(values))}"
+    detail = f"{who} must not set securityContext.seccompProfile.type to {quote_names(sorted(values))}"
     return Finding("seccompProfile", detail)
 
 
-def sysctls(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    names = [one["name"] for one in context(spec).get("sysctls") or ()]
+def check_sysctls(metadata: Object, spec: Object, minor: int) -> Finding | None:
+    names = [one["name"] for one in security_context(spec).get("sysctls") or ()]
     bad = [name for name in names if name not in _SYSCTLS or minor < _SYSCTLS[name]]
     return Finding("forbidden sysctls", ", ".join(bad)) if bad else None
 
 
-def windows_host_process(metadata: Object, spec: Object, minor: int) -> Finding | None:
+def check_windows_host_process(metadata: Object, spec: Object, minor: int) -> Finding | None:
     bad = [one["name"] for one in containers(spec) if _is_host_process(one)]
     who = format_subjects(_is_host_process(spec), bad)
     return (
@@ -230,10 +237,11 @@ def windows_host_process(metadata: Object, spec: Object, minor: int) -> Finding 
 
 
 def _is_host_process(part: Object) -> bool:
-    return bool((context(part).get("windowsOptions") or {}).get("hostProcess"))
+    return bool((security_context(part).get("windowsOptions") or {}).get("hostProcess"))
 
 
 CHECKS: tuple[Check, ...] = (
-    app_armor, capabilities, host_namespaces, host_path_volumes, host_ports, host_probes, privileged, proc_mount,
-    seccomp, selinux, sysctls, windows_host_process,
+    check_app_armor, check_capabilities, check_host_namespaces, check_host_path_volumes, check_host_ports,
+    check_probe_hosts, check_privileged, check_proc_mount, check_seccomp, check_selinux, check_sysctls,
+    check_windows_host_process,
 )  # fmt: skip

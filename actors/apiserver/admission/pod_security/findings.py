@@ -6,7 +6,7 @@ from typing import Any
 
 Object = dict[str, Any]
 
-CONTAINER_PARTS = ("initContainers", "containers", "ephemeralContainers")
+CONTAINER_FIELDS = ("initContainers", "containers", "ephemeralContainers")
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,25 +24,25 @@ Check = Callable[[Object, Object, int], Finding | None]  # (metadata, spec, mino
 
 
 def containers(spec: Object) -> Iterator[Object]:
-    for part in CONTAINER_PARTS:
+    for part in CONTAINER_FIELDS:
         yield from spec.get(part) or ()
 
 
-def context(part: Object) -> Object:
+def security_context(part: Object) -> Object:
     return part.get("securityContext") or {}
 
 
-def plural(one: str, many: str, count: int) -> str:
+def pluralize(one: str, many: str, count: int) -> str:
     return one if count == 1 else many
 
 
-def quoted(names: Iterable[str]) -> str:
+def quote_names(names: Iterable[str]) -> str:
     return ", ".join(f'"{name}"' for name in names)
 
 
 def format_containers(names: list[str]) -> str:
     """Return `container "a"` or `containers "a", "b"`."""
-    return f"{plural('container', 'containers', len(names))} {quoted(names)}"
+    return f"{pluralize('container', 'containers', len(names))} {quote_names(names)}"
 
 
 def format_subjects(pod_is_bad: bool, bad: list[str]) -> str:

@@ -7,11 +7,11 @@ invalid `audit` or `warn` level as privileged.
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-PREFIX = "pod-security.kubernetes.io/"
+LABEL_PREFIX = "pod-security.kubernetes.io/"
 PRIVILEGED, BASELINE, RESTRICTED = "privileged", "baseline", "restricted"
 LEVELS = (PRIVILEGED, BASELINE, RESTRICTED)
 MODES = ("enforce", "audit", "warn")
-NEWEST = 36  # latest supported minor version of the standards; later versions are treated as this one
+NEWEST_SUPPORTED_MINOR = 36  # latest supported minor version of the standards; later versions are treated as this one
 LATEST = 10_000  # `latest` is newer than every version
 
 
@@ -40,33 +40,37 @@ class Policy:
         return ", ".join(f"{mode}={one}" for mode, one in found if one.level != PRIVILEGED)
 
 
-OPEN = Policy()
+PRIVILEGED_POLICY = Policy()
 
 
 def has_policy_labels(labels: Mapping[str, str]) -> bool:
     """Return whether any label is a Pod Security label."""
-    return any(key.startswith(PREFIX) for key in labels)
+    return any(key.startswith(LABEL_PREFIX) for key in labels)
 
 
-def policy_of(labels: Mapping[str, str], defaults: Policy = OPEN) -> tuple[Policy, list[tuple[str, str, str]]]:
+def namespace_policy(
+    labels: Mapping[str, str], defaults: Policy = PRIVILEGED_POLICY
+) -> tuple[Policy, list[tuple[str, str, str]]]:
     """Return a namespace's policy and its label errors. Each error is (label, value, message)."""
-    policy, label_errors = levels_of(labels, defaults)
+    policy, label_errors = parse_policy_labels(labels, defaults)
     enforce, warn = policy.enforce, policy.warn
-    is_said = PREFIX + "enforce" in labels and PREFIX + "warn" not in labels
+    is_said = LABEL_PREFIX + "enforce" in labels and LABEL_PREFIX + "warn" not in labels
     if is_said and LEVELS.index(enforce.level) > LEVELS.index(warn.level):
         # Without a warn label, warn at the enforce level, because workload resources are never enforced.
         policy = replace(policy, warn=enforce)
     return policy, label_errors
 
 
-def levels_of(labels: Mapping[str, str], defaults: Policy = OPEN) -> tuple[Policy, list[tuple[str, str, str]]]:
+def parse_policy_labels(
+    labels: Mapping[str, str], defaults: Policy = PRIVILEGED_POLICY
+) -> tuple[Policy, list[tuple[str, str, str]]]:
     """Return the policy that the labels specify, using `defaults` for unlabeled modes, and the label errors."""
     found: dict[str, LevelVersion] = {}
     label_errors: list[tuple[str, str, str]] = []
     for mode in MODES:
-        key, default = PREFIX + mode, getattr(defaults, mode)
+        key, default = LABEL_PREFIX + mode, getattr(defaults, mode)
         level, version = labels.get(key), labels.get(f"{key}-version")
-        minor = default.minor if version is None else _minor(version)
+        minor = default.minor if version is None else _parse_minor_version(version)
         if minor is None:
             label_errors.append((f"{key}-version", version or "", 'must be "latest" or "v1.x"'))
             minor = LATEST
@@ -77,7 +81,7 @@ def levels_of(labels: Mapping[str, str], defaults: Policy = OPEN) -> tuple[Polic
     return Policy(**found), label_errors
 
 
-def _minor(version: str) -> int | None:
+def _parse_minor_version(version: str) -> int | None:
     if version == "latest":
         return LATEST
     major, dot, minor = version.removeprefix("v").partition(".")

@@ -1,4 +1,4 @@
-"""The checks that the restricted Pod Security level adds to, or replaces in, the baseline level."""
+"""The checks that the restricted Pod Security level adds or replaces, and the evaluation of a Pod at any level."""
 
 from kubus.actors.apiserver.admission.pod_security import baseline
 from kubus.actors.apiserver.admission.pod_security.findings import (
@@ -6,50 +6,58 @@ from kubus.actors.apiserver.admission.pod_security.findings import (
     Finding,
     Object,
     containers,
-    context,
     format_containers,
     format_subjects,
     has_user_namespace,
     is_windows,
-    plural,
-    quoted,
+    pluralize,
+    quote_names,
+    security_context,
+)
+from kubus.actors.apiserver.admission.pod_security.levels import (
+    BASELINE,
+    LATEST,
+    NEWEST_SUPPORTED_MINOR,
+    PRIVILEGED,
+    LevelVersion,
 )
 
-ALLOWED_VOLUMES = frozenset(
-    {"configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "image", "persistentVolumeClaim", "projected",
-     "secret"}
-)  # fmt: skip
-_ESCALATION_SINCE = 8
-_SECCOMP_SINCE = 19
-_CAPABILITIES_SINCE = 22
-_RUN_AS_USER_SINCE = 23
-_WINDOWS_SINCE = 25  # first minor version that exempts Windows Pods from Linux-only checks
+ALLOWED_VOLUMES = frozenset({
+    "configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "image", "persistentVolumeClaim", "projected", "secret",
+})  # fmt: skip
+_ESCALATION_MIN_MINOR = 8
+_SECCOMP_MIN_MINOR = 19
+_CAPABILITIES_MIN_MINOR = 22
+_RUN_AS_USER_MIN_MINOR = 23
+_WINDOWS_EXEMPTION_MIN_MINOR = 25  # first minor version that exempts Windows Pods from Linux-only checks
 
 
-def _skips_windows(spec: Object, minor: int) -> bool:
-    return minor >= _WINDOWS_SINCE and is_windows(spec)
+def _is_exempt_windows_pod(spec: Object, minor: int) -> bool:
+    return minor >= _WINDOWS_EXEMPTION_MIN_MINOR and is_windows(spec)
 
 
-def allow_privilege_escalation(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if minor < _ESCALATION_SINCE or _skips_windows(spec, minor):
+def check_privilege_escalation(metadata: Object, spec: Object, minor: int) -> Finding | None:
+    if minor < _ESCALATION_MIN_MINOR or _is_exempt_windows_pod(spec, minor):
         return None
-    bad = [one["name"] for one in containers(spec) if context(one).get("allowPrivilegeEscalation") is not False]
+    bad = [
+        one["name"] for one in containers(spec) if security_context(one).get("allowPrivilegeEscalation") is not False
+    ]
     if not bad:
         return None
     detail = f"{format_containers(bad)} must set securityContext.allowPrivilegeEscalation=false"
     return Finding("allowPrivilegeEscalation != false", detail)
 
 
-def capabilities(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if minor < _CAPABILITIES_SINCE:
-        return baseline.capabilities(metadata, spec, minor)
-    if _skips_windows(spec, minor):
+def check_capabilities(metadata: Object, spec: Object, minor: int) -> Finding | None:
+    if minor < _CAPABILITIES_MIN_MINOR:
+        return baseline.check_capabilities(metadata, spec, minor)
+    if _is_exempt_windows_pod(spec, minor):
         return None
     keeping: list[str] = []
     adding: list[str] = []
     added: set[str] = set()
     for one in containers(spec):
-        own = context(one).get("capabilities") or {}
+        own = security_context(one).get("capabilities") or {}
         if "ALL" not in (own.get("drop") or ()):
             keeping.append(one["name"])
         beyond = set(own.get("add") or ()) - {"NET_BIND_SERVICE"}
@@ -61,12 +69,13 @@ def capabilities(metadata: Object, spec: Object, minor: int) -> Finding | None:
         messages.append(f'{format_containers(keeping)} must set securityContext.capabilities.drop=["ALL"]')
     if adding:
         messages.append(
-            f"{format_containers(adding)} must not include {quoted(sorted(added))} in securityContext.capabilities.add"
+            f"{format_containers(adding)} must not include {quote_names(sorted(added))} in "
+            "securityContext.capabilities.add"
         )
     return Finding("unrestricted capabilities", "; ".join(messages)) if messages else None
 
 
-def volumes(metadata: Object, spec: Object, minor: int) -> Finding | None:
+def check_volume_types(metadata: Object, spec: Object, minor: int) -> Finding | None:
     bad: list[str] = []
     kinds: set[str] = set()
     for volume in spec.get("volumes") or ():
@@ -76,45 +85,45 @@ def volumes(metadata: Object, spec: Object, minor: int) -> Finding | None:
             kinds.update(sources or ["unknown"])
     if not bad:
         return None
-    what = plural("restricted volume type", "restricted volume types", len(kinds))
-    who = f"{plural('volume', 'volumes', len(bad))} {quoted(bad)} {plural('uses', 'use', len(bad))}"
-    return Finding("restricted volume types", f"{who} {what} {quoted(sorted(kinds))}")
+    what = pluralize("restricted volume type", "restricted volume types", len(kinds))
+    who = f"{pluralize('volume', 'volumes', len(bad))} {quote_names(bad)} {pluralize('uses', 'use', len(bad))}"
+    return Finding("restricted volume types", f"{who} {what} {quote_names(sorted(kinds))}")
 
 
-def run_as_non_root(metadata: Object, spec: Object, minor: int) -> Finding | None:
+def check_run_as_non_root(metadata: Object, spec: Object, minor: int) -> Finding | None:
     if has_user_namespace(spec):
         return None
-    of_pod = context(spec).get("runAsNonRoot")
-    bad = [one["name"] for one in containers(spec) if context(one).get("runAsNonRoot") is False]
+    of_pod = security_context(spec).get("runAsNonRoot")
+    bad = [one["name"] for one in containers(spec) if security_context(one).get("runAsNonRoot") is False]
     who = format_subjects(of_pod is False, bad)
     reason = "runAsNonRoot != true"
     if who:
         return Finding(reason, f"{who} must not set securityContext.runAsNonRoot=false")
-    silent = [one["name"] for one in containers(spec) if context(one).get("runAsNonRoot") is None]
+    silent = [one["name"] for one in containers(spec) if security_context(one).get("runAsNonRoot") is None]
     if silent and not of_pod:
         return Finding(reason, f"pod or {format_containers(silent)} must set securityContext.runAsNonRoot=true")
     return None
 
 
-def run_as_user(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if minor < _RUN_AS_USER_SINCE or has_user_namespace(spec):
+def check_run_as_user(metadata: Object, spec: Object, minor: int) -> Finding | None:
+    if minor < _RUN_AS_USER_MIN_MINOR or has_user_namespace(spec):
         return None
-    bad = [one["name"] for one in containers(spec) if context(one).get("runAsUser") == 0]
-    who = format_subjects(context(spec).get("runAsUser") == 0, bad)
+    bad = [one["name"] for one in containers(spec) if security_context(one).get("runAsUser") == 0]
+    who = format_subjects(security_context(spec).get("runAsUser") == 0, bad)
     return Finding("runAsUser=0", f"{who} must not set runAsUser=0") if who else None
 
 
-def seccomp(metadata: Object, spec: Object, minor: int) -> Finding | None:
-    if minor < _SECCOMP_SINCE:
-        return baseline.seccomp(metadata, spec, minor)
-    if _skips_windows(spec, minor):
+def check_seccomp(metadata: Object, spec: Object, minor: int) -> Finding | None:
+    if minor < _SECCOMP_MIN_MINOR:
+        return baseline.check_seccomp(metadata, spec, minor)
+    if _is_exempt_windows_pod(spec, minor):
         return None
-    problem = baseline.seccomp(metadata, spec, minor)
+    problem = baseline.check_seccomp(metadata, spec, minor)
     if problem is not None:
         return problem
-    if context(spec).get("seccompProfile") is not None:
+    if security_context(spec).get("seccompProfile") is not None:
         return None
-    silent = [one["name"] for one in containers(spec) if context(one).get("seccompProfile") is None]
+    silent = [one["name"] for one in containers(spec) if security_context(one).get("seccompProfile") is None]
     if not silent:
         return None
     must = 'must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost"'
@@ -122,7 +131,26 @@ def seccomp(metadata: Object, spec: Object, minor: int) -> Finding | None:
 
 
 CHECKS: tuple[Check, ...] = (
-    allow_privilege_escalation, capabilities, baseline.proc_mount_restricted, volumes, run_as_non_root, run_as_user,
-    seccomp,
+    check_privilege_escalation, check_capabilities, baseline.check_proc_mount_restricted, check_volume_types,
+    check_run_as_non_root, check_run_as_user, check_seccomp,
 )  # fmt: skip
-REPLACED: frozenset[Check] = frozenset({baseline.capabilities, baseline.proc_mount, baseline.seccomp})
+REPLACED_BASELINE_CHECKS: frozenset[Check] = frozenset(
+    {baseline.check_capabilities, baseline.check_proc_mount, baseline.check_seccomp}
+)
+
+
+_BASELINE_CHECKS = baseline.CHECKS
+_RESTRICTED_CHECKS = (
+    *(check for check in baseline.CHECKS if check not in REPLACED_BASELINE_CHECKS),
+    *CHECKS,
+)
+
+
+def find_violations(policy: LevelVersion, metadata: Object, spec: Object) -> list[Finding]:
+    """Return the Pod's violations in the same order as Kubernetes, with the baseline checks first."""
+    if policy.level == PRIVILEGED:
+        return []
+    minor = NEWEST_SUPPORTED_MINOR if policy.minor == LATEST else min(policy.minor, NEWEST_SUPPORTED_MINOR)
+    checks = _BASELINE_CHECKS if policy.level == BASELINE else _RESTRICTED_CHECKS
+    found = (check(metadata, spec, minor) for check in checks)
+    return [one for one in found if one is not None]

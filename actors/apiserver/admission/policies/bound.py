@@ -5,18 +5,17 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import NAMESPACES, Admission
+from kubus.actors.apiserver.admission.attributes import NAMESPACES_PREFIX, AdmissionAttributes
 from kubus.actors.apiserver.admission.policies.configuration import Binding, Constraints, Policy
 from kubus.actors.apiserver.admission.policies.expressions import Evaluation
 from kubus.actors.apiserver.admission.policies.parameters import find_params
-from kubus.actors.apiserver.admission.webhooks.conditions import conditions_hold
+from kubus.actors.apiserver.admission.webhooks.conditions import VARIABLE_NAMES, all_conditions_match, build_variables
 from kubus.actors.apiserver.admission.webhooks.review import build_request
 from kubus.actors.apiserver.admission.webhooks.rules import Match
-from kubus.actors.apiserver.admission.webhooks.variables import NAMES, inputs_of
-from kubus.actors.apiserver.admission.webhooks.views import View, view_of
+from kubus.actors.apiserver.admission.webhooks.views import ObjectView, view_for_resource
 from kubus.actors.apiserver.resources.resource import Resource
 
-CONDITION_NAMES = (*NAMES, "namespaceObject", "params")
+CONDITION_NAMES = (*VARIABLE_NAMES, "namespaceObject", "params")
 
 Object = dict[str, Any]
 
@@ -27,7 +26,7 @@ class BoundPolicy:
     match: Match
     bindings: tuple[tuple[Binding, Match], ...]
 
-    def active(self, attrs: Admission, obj: Object | None, old: Object | None) -> Iterator[Binding]:
+    def active(self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None) -> Iterator[Binding]:
         """Yield the bindings through which the policy applies to this request."""
         if not _matches(self.policy.constraints, self.match, attrs, obj, old):
             return
@@ -35,27 +34,29 @@ class BoundPolicy:
             if _matches(binding.constraints, match, attrs, obj, old):
                 yield binding
 
-    def view(self, attrs: Admission) -> View:
-        return view_of(attrs, self.match.resource)
+    def view(self, attrs: AdmissionAttributes) -> ObjectView:
+        return view_for_resource(attrs, self.match.resource)
 
-    async def request(self, attrs: Admission, view: View, obj: Object | None, old: Object | None) -> Object:
+    async def request(
+        self, attrs: AdmissionAttributes, view: ObjectView, obj: Object | None, old: Object | None
+    ) -> Object:
         """Return the AdmissionRequest that the policy's expressions see."""
         return build_request(attrs, view.shown, str(uuid.uuid4()), await view.show(obj), await view.show(old))
 
-    def evaluations(self, attrs: Admission, request: Object, binding: Binding) -> Iterator[Evaluation]:
+    def evaluations(self, attrs: AdmissionAttributes, request: Object, binding: Binding) -> Iterator[Evaluation]:
         """Yield an evaluation for each parameter whose match conditions hold.
 
         Raises Misconfigured, MatchConditionError.
         """
         namespace = _namespace_object(attrs)
         for params in find_params(attrs, self.policy, binding):
-            inputs = {**inputs_of(attrs, request), "params": params, "namespaceObject": namespace}
+            inputs = {**build_variables(attrs, request), "params": params, "namespaceObject": namespace}
             conditions = self.policy.conditions
-            if not conditions or conditions_hold(attrs, conditions, inputs, CONDITION_NAMES):
+            if not conditions or all_conditions_match(attrs, conditions, inputs, CONDITION_NAMES):
                 yield Evaluation(attrs, inputs, self.policy.variables)
 
 
-def bind(
+def match_policy_and_bindings(
     policy: Policy, resources: Iterable[Resource], resource: Resource, subresource: str, operation: str
 ) -> BoundPolicy | None:
     """Return the policy with its bindings that match a resource and operation, or None if there is no match."""
@@ -70,7 +71,9 @@ def bind(
     return BoundPolicy(policy, match, tuple(bindings)) if bindings else None
 
 
-def _matches(constraints: Constraints, match: Match, attrs: Admission, obj: Object | None, old: Object | None) -> bool:
+def _matches(
+    constraints: Constraints, match: Match, attrs: AdmissionAttributes, obj: Object | None, old: Object | None
+) -> bool:
     if match.names and attrs.name not in match.names:
         return False
     if constraints.excluded and constraints.excludes(attrs.name, attrs.resource, attrs.subresource, attrs.operation):
@@ -78,8 +81,8 @@ def _matches(constraints: Constraints, match: Match, attrs: Admission, obj: Obje
     return constraints.selectors.match(attrs, obj, old)
 
 
-def _namespace_object(attrs: Admission) -> Object | None:
+def _namespace_object(attrs: AdmissionAttributes) -> Object | None:
     if not attrs.namespace or not attrs.resource.namespaced:
         return None
-    entry = attrs.entry(NAMESPACES, attrs.namespace)
+    entry = attrs.entry(NAMESPACES_PREFIX, attrs.namespace)
     return entry.decode() if entry is not None else None

@@ -5,12 +5,13 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from kubus.actors.apiserver.admission.webhooks.configuration import compile_conditions
-from kubus.actors.apiserver.admission.webhooks.matching import Selectors, compile_selectors
 from kubus.actors.apiserver.admission.webhooks.rules import (
     EQUIVALENT,
     Match,
     Rule,
+    Selectors,
     compile_rules,
+    compile_selectors,
     equivalents,
     find_match,
 )
@@ -108,15 +109,15 @@ def compile_policy(policy: Object) -> Policy:
     kind = spec.get("paramKind")
     return Policy(
         name=_name(policy),
-        constraints=_constraints(spec.get("matchConstraints")),
+        constraints=_compile_constraints(spec.get("matchConstraints")),
         conditions=compile_conditions(spec.get("matchConditions")),
         variables=tuple((one["name"], one["expression"]) for one in spec.get("variables") or ()),
         param_kind=(kind["apiVersion"], kind["kind"]) if kind else None,
         fails_closed=spec.get("failurePolicy", "Fail") != "Ignore",
         is_reinvoked=spec.get("reinvocationPolicy") == "IfNeeded",
-        validations=tuple(_validation(one) for one in spec.get("validations") or ()),
+        validations=tuple(_compile_validation(one) for one in spec.get("validations") or ()),
         annotations=tuple((one["key"], one["valueExpression"]) for one in spec.get("auditAnnotations") or ()),
-        mutations=tuple(_mutation(one) for one in spec.get("mutations") or ()),
+        mutations=tuple(_compile_mutation(one) for one in spec.get("mutations") or ()),
     )
 
 
@@ -126,13 +127,13 @@ def compile_binding(binding: Object) -> Binding:
     return Binding(
         name=_name(binding),
         policy=spec.get("policyName", ""),
-        param_ref=_param_ref(reference) if reference else None,
-        constraints=_constraints(spec.get("matchResources")),
+        param_ref=_compile_param_ref(reference) if reference else None,
+        constraints=_compile_constraints(spec.get("matchResources")),
         actions=frozenset(spec.get("validationActions") or ()),
     )
 
 
-def _param_ref(reference: Mapping[str, Any]) -> ParamRef:
+def _compile_param_ref(reference: Mapping[str, Any]) -> ParamRef:
     return ParamRef(
         reference.get("name") or "",
         reference.get("namespace") or "",
@@ -141,7 +142,7 @@ def _param_ref(reference: Mapping[str, Any]) -> ParamRef:
     )
 
 
-def _constraints(part: Mapping[str, Any] | None) -> Constraints:
+def _compile_constraints(part: Mapping[str, Any] | None) -> Constraints:
     part = part or {}
     return Constraints(
         compile_rules(part.get("resourceRules")),
@@ -151,13 +152,13 @@ def _constraints(part: Mapping[str, Any] | None) -> Constraints:
     )
 
 
-def _validation(one: Mapping[str, Any]) -> Validation:
+def _compile_validation(one: Mapping[str, Any]) -> Validation:
     return Validation(
         one["expression"], one.get("message") or "", one.get("messageExpression") or "", one.get("reason") or ""
     )
 
 
-def _mutation(one: Mapping[str, Any]) -> Mutation:
+def _compile_mutation(one: Mapping[str, Any]) -> Mutation:
     part = one.get("applyConfiguration") or one.get("jsonPatch") or {}
     return Mutation(one["patchType"], part.get("expression", ""))
 

@@ -7,7 +7,7 @@ fields, so a misspelled field is detected when the policy is written. The types 
 from functools import lru_cache
 
 from kubus.actors.apiserver.admission.policies.literals import rewrite_object_literals
-from kubus.actors.apiserver.admission.webhooks.variables import NAMES
+from kubus.actors.apiserver.admission.webhooks.conditions import VARIABLE_NAMES
 from kubus.cel import declared, typecheck
 from kubus.cel.declared import ANY_STRING, ANYTHING, Declared, list_of, map_of
 from kubus.cel.environment import Environment, Program
@@ -24,7 +24,7 @@ def _string_fields(*names: str) -> Declared:
 
 
 _KIND, _RESOURCE = _string_fields("group", "version", "kind"), _string_fields("group", "version", "resource")
-REQUEST = _object_type(
+REQUEST_TYPE = _object_type(
     kind=_KIND,
     resource=_RESOURCE,
     subResource=ANY_STRING,
@@ -40,7 +40,7 @@ REQUEST = _object_type(
     dryRun=_BOOL,
     options=ANYTHING,
 )
-NAMESPACE = _object_type(
+NAMESPACE_TYPE = _object_type(
     metadata=_object_type(
         name=ANY_STRING,
         generateName=ANY_STRING,
@@ -60,17 +60,17 @@ NAMESPACE = _object_type(
 )
 
 
-def compile_declared(expression: str, more_names: tuple[str, ...], variables: tuple[str, ...]) -> Program:
+def compile_with_type_check(expression: str, more_names: tuple[str, ...], variables: tuple[str, ...]) -> Program:
     """Compile and type-check an expression, given the names of the policy's `variables`. Raises CompileError."""
     return _environment(more_names, variables).compile(rewrite_object_literals(expression))
 
 
 @lru_cache(maxsize=16)  # half a megabyte each
 def _environment(more_names: tuple[str, ...], variables: tuple[str, ...]) -> Environment:
-    types = {name: ANYTHING for name in (*NAMES, *more_names)}
-    types["request"] = REQUEST
+    types = {name: ANYTHING for name in (*VARIABLE_NAMES, *more_names)}
+    types["request"] = REQUEST_TYPE
     if "namespaceObject" in types:
-        types["namespaceObject"] = NAMESPACE
+        types["namespaceObject"] = NAMESPACE_TYPE
     if "variables" in types:
         types["variables"] = _object_type(**dict.fromkeys(variables, ANYTHING))
     return typecheck.checked(types)

@@ -7,10 +7,10 @@ example, `has(object.x) && variables.y > 0` is false if x is absent, regardless 
 from collections.abc import Sequence
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import Admission
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.policies.literals import rewrite_object_literals
-from kubus.actors.apiserver.admission.webhooks.variables import NAMES as INPUTS
-from kubus.actors.apiserver.admission.webhooks.variables import decide
+from kubus.actors.apiserver.admission.webhooks.conditions import VARIABLE_NAMES as INPUTS
+from kubus.actors.apiserver.admission.webhooks.conditions import check_authorization
 from kubus.cel.cost.limits import RUNTIME, Budget
 from kubus.cel.environment import Environment, Program, dynamic
 from kubus.cel.errors import CostExceeded, EvaluationError
@@ -20,16 +20,20 @@ from kubus.cel.values import MISSING, Lookup
 Object = dict[str, Any]
 
 
-MORE_NAMES = ("namespaceObject", "params", "variables")  # available to policies but not to webhook match conditions
-NAMES = (*INPUTS, *MORE_NAMES)
+POLICY_ONLY_VARIABLES = (
+    "namespaceObject",
+    "params",
+    "variables",
+)  # available to policies but not to webhook match conditions
+ALL_VARIABLES = (*INPUTS, *POLICY_ONLY_VARIABLES)
 
 
-def environment(more_names: tuple[str, ...] = MORE_NAMES) -> Environment:
+def environment(more_names: tuple[str, ...] = POLICY_ONLY_VARIABLES) -> Environment:
     """Return the CEL environment for policies or, with fewer `more_names`, for match conditions."""
     return dynamic(*INPUTS, *more_names)
 
 
-def compile_expression(expression: str, more_names: tuple[str, ...] = MORE_NAMES) -> Program:
+def compile_expression(expression: str, more_names: tuple[str, ...] = POLICY_ONLY_VARIABLES) -> Program:
     """Compile a CEL expression. Raises CompileError if it is invalid."""
     return environment(more_names).compile(rewrite_object_literals(expression))
 
@@ -41,7 +45,7 @@ class Evaluation:
     variable is charged to the first expression that reads it.
     """
 
-    def __init__(self, attrs: Admission, inputs: Object, variables: Sequence[tuple[str, str]]) -> None:
+    def __init__(self, attrs: AdmissionAttributes, inputs: Object, variables: Sequence[tuple[str, str]]) -> None:
         self._attrs = attrs
         self._declared = tuple(variables)
         self._inputs = inputs
@@ -62,7 +66,7 @@ class Evaluation:
         return Evaluation(self._attrs, self._inputs | {"object": obj}, self._declared)
 
     def _decide(self, question: Question) -> tuple[bool, str]:
-        return decide(self._attrs, question)
+        return check_authorization(self._attrs, question)
 
 
 class _Variables(Lookup):

@@ -17,7 +17,7 @@ _TOKEN = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 )
-_CONSTRUCTED = re.compile(r"Object(\.[A-Za-z_][A-Za-z0-9_]*)*|JSONPatch")
+_LITERAL_TYPE_NAMES = re.compile(r"Object(\.[A-Za-z_][A-Za-z0-9_]*)*|JSONPatch")
 _ESCAPES = {"__underscores__": "__", "__dot__": ".", "__dash__": "-", "__slash__": "/"}
 _OPENING, _CLOSING = frozenset("{[("), frozenset("}])")
 
@@ -35,12 +35,17 @@ def rewrite_object_literals(expression: str) -> str:
         if kind in ("space", "comment"):
             out.append(text)
             continue
-        following = _following(tokens, i)
-        if kind == "name" and before != "." and following == "{" and _CONSTRUCTED.fullmatch(_joined(text)):
+        following = _next_significant_token(tokens, i)
+        if (
+            kind == "name"
+            and before != "."
+            and following == "{"
+            and _LITERAL_TYPE_NAMES.fullmatch(_strip_whitespace(text))
+        ):
             before = "Object"
             continue
         if expects_field and kind in ("name", "quoted") and following == ":":
-            out.append(_field(text))
+            out.append(_quote_field_name(text))
             expects_field = False
             before = text
             continue
@@ -55,15 +60,15 @@ def rewrite_object_literals(expression: str) -> str:
     return "".join(out)
 
 
-def _following(tokens: list[tuple[str, str]], i: int) -> str:
+def _next_significant_token(tokens: list[tuple[str, str]], i: int) -> str:
     return next((text for kind, text in tokens[i + 1 :] if kind not in ("space", "comment")), "")
 
 
-def _joined(name: str) -> str:
+def _strip_whitespace(name: str) -> str:
     return "".join(name.split())
 
 
-def _field(name: str) -> str:
+def _quote_field_name(name: str) -> str:
     """Return a field name as a quoted string, with CEL's escapes for keywords and punctuation decoded."""
     name = name.strip("`")
     for escape, meant in _ESCAPES.items():

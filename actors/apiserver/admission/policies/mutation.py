@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.admission.attributes import Admission
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.policies.bound import BoundPolicy
 from kubus.actors.apiserver.admission.policies.configuration import Binding, Mutation
 from kubus.actors.apiserver.admission.policies.expressions import Evaluation
@@ -18,11 +18,11 @@ from kubus.actors.apiserver.admission.webhooks.conditions import MatchConditionE
 from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
 from kubus.actors.apiserver.resources.apply.values import InvalidConfigurationError, check_list_keys, merge
 from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, apply_patch_for_kind
-from kubus.actors.apiserver.serializer.decode import IGNORE, STRICT, conform_object
+from kubus.actors.apiserver.serializer.decode import IGNORE, STRICT, normalize_to_schema
 from kubus.api.errors import ApiError
 from kubus.cel.errors import CelError
 
-_IDENTITY = ("apiVersion", "kind")
+_TYPE_META_FIELDS = ("apiVersion", "kind")
 
 Object = dict[str, Any]
 
@@ -40,7 +40,7 @@ class PolicyMutator:
     uid: str
     is_reinvoked: bool
 
-    async def mutate(self, attrs: Admission, obj: Object | None, old: Object | None, at_round: int) -> bool:
+    async def mutate(self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None, at_round: int) -> bool:
         """Mutate the object and return whether it changed. Raises ApiError if the policy fails closed."""
         if obj is None or not any(one is self.binding for one in self.bound.active(attrs, obj, old)):
             return False
@@ -50,17 +50,17 @@ class PolicyMutator:
         try:
             for evaluation in self.bound.evaluations(attrs, request, self.binding):
                 for mutation in self.bound.policy.mutations:
-                    seen = _applied(evaluation.with_object(seen), mutation, seen)
+                    seen = _apply_mutation(evaluation.with_object(seen), mutation, seen)
         except (PolicyConfigError, MatchConditionError, MutationError) as error:
             if self.bound.policy.fails_closed:
-                raise self._denial(attrs, str(error)) from error
+                raise self._denial_error(attrs, str(error)) from error
             return False
         if seen == before:
             return False
         await view.take(obj, seen, old)
         return True
 
-    def _denial(self, attrs: Admission, reason: str) -> ApiError:
+    def _denial_error(self, attrs: AdmissionAttributes, reason: str) -> ApiError:
         by = f"policy '{self.bound.policy.name}' with binding '{self.binding.name}' denied request"
         error = attrs.forbidden(f"{by}: {reason}")
         return ApiError(422, "Invalid", error.message, error.details | {"causes": [{"message": f"{by}: {reason}"}]})
@@ -74,18 +74,18 @@ def mutators(bound: BoundPolicy) -> list[PolicyMutator]:
     ]
 
 
-def _applied(evaluation: Evaluation, mutation: Mutation, seen: Object) -> Object:
+def _apply_mutation(evaluation: Evaluation, mutation: Mutation, seen: Object) -> Object:
     """Return a copy of the object with one mutation applied. Raises MutationError."""
     try:
         value = evaluation.value(mutation.expression)
     except CelError as error:
         raise MutationError(f"expression '{mutation.expression.strip()}' resulted in error: {error}") from error
     if mutation.kind == "JSONPatch":
-        return _patched(seen, value)
-    return _merged(seen, value)
+        return _apply_json_patch(seen, value)
+    return _merge_apply_configuration(seen, value)
 
 
-def _patched(seen: Object, value: Any) -> Object:
+def _apply_json_patch(seen: Object, value: Any) -> Object:
     if not isinstance(value, list):
         raise MutationError("JSONPatch expression must evaluate to a list of JSONPatch")
     try:
@@ -97,16 +97,16 @@ def _patched(seen: Object, value: Any) -> Object:
     return patched
 
 
-def _merged(seen: Object, value: Any) -> Object:
+def _merge_apply_configuration(seen: Object, value: Any) -> Object:
     if not isinstance(value, dict):
         raise MutationError("ApplyConfiguration expression must evaluate to an Object")
-    for name in _IDENTITY:
+    for name in _TYPE_META_FIELDS:
         if value.get(name, seen[name]) != seen[name]:
             raise MutationError(f"ApplyConfiguration may not change {name}")
     of = MERGE_TYPES.of(seen["apiVersion"], seen["kind"])
-    config = {name: seen[name] for name in _IDENTITY} | value
+    config = {name: seen[name] for name in _TYPE_META_FIELDS} | value
     try:
-        conform_object(orjson.loads(orjson.dumps(config)), seen["apiVersion"], seen["kind"], STRICT, [])
+        normalize_to_schema(orjson.loads(orjson.dumps(config)), seen["apiVersion"], seen["kind"], STRICT, [])
         check_list_keys(of, config)
         return orjson.loads(orjson.dumps(merge(of, seen, config)))
     except (ApiError, InvalidConfigurationError, orjson.JSONEncodeError) as error:

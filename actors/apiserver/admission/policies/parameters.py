@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import Admission
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.policies.configuration import Binding, ParamRef, Policy
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api.selectors import from_label_selector
@@ -14,7 +14,7 @@ class PolicyConfigError(Exception):
     """A policy or its binding references an unknown kind or a required parameter that is missing."""
 
 
-def find_params(attrs: Admission, policy: Policy, binding: Binding) -> list[Object | None]:
+def find_params(attrs: AdmissionAttributes, policy: Policy, binding: Binding) -> list[Object | None]:
     """Return the parameter objects to evaluate a policy with, one evaluation each. Raises PolicyConfigError."""
     reference = binding.param_ref
     if policy.param_kind is None or reference is None:
@@ -25,7 +25,7 @@ def find_params(attrs: Admission, policy: Policy, binding: Binding) -> list[Obje
         raise PolicyConfigError(
             f"failed to configure policy: failed to find resource referenced by paramKind: '{version}, Kind={kind}'"
         )
-    found = _find(attrs, resource, reference)
+    found = _find_param_objects(attrs, resource, reference)
     if not found and reference.denies_when_missing:
         raise PolicyConfigError(
             "failed to configure binding: no params found for policy binding with `Deny` parameterNotFoundAction"
@@ -33,22 +33,22 @@ def find_params(attrs: Admission, policy: Policy, binding: Binding) -> list[Obje
     return list(found)
 
 
-def _find(attrs: Admission, resource: Resource, reference: ParamRef) -> list[Object]:
+def _find_param_objects(attrs: AdmissionAttributes, resource: Resource, reference: ParamRef) -> list[Object]:
     cache = attrs.deps.cache.of(resource)
-    namespace = _namespace(attrs, resource, reference)
+    namespace = _param_namespace(attrs, resource, reference)
     if reference.selector is None:
         entry = cache.entries.get(resource.key(namespace, reference.name))
-        return [_read(resource, entry.decode())] if entry is not None else []
+        return [_from_storage_version(resource, entry.decode())] if entry is not None else []
     selector = from_label_selector(reference.selector)
     prefix = resource.key(namespace, "")
     return [
-        _read(resource, entry.decode())
+        _from_storage_version(resource, entry.decode())
         for entry in cache.within(prefix)
         if selector.matches(entry.traits(cache.fields)[0])
     ]
 
 
-def _namespace(attrs: Admission, resource: Resource, reference: ParamRef) -> str:
+def _param_namespace(attrs: AdmissionAttributes, resource: Resource, reference: ParamRef) -> str:
     if not resource.namespaced:
         if reference.namespace:
             raise PolicyConfigError(
@@ -64,5 +64,5 @@ def _namespace(attrs: Admission, resource: Resource, reference: ParamRef) -> str
     return namespace
 
 
-def _read(resource: Resource, obj: Object) -> Object:
+def _from_storage_version(resource: Resource, obj: Object) -> Object:
     return obj if resource.conversion is None else resource.conversion.from_stored(obj)

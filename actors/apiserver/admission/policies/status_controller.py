@@ -7,17 +7,17 @@ import asyncio
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any
 
-from kubus.actors.apiserver.request.offload import in_thread
+from kubus.actors.apiserver.request.offload import run_in_thread
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 
-PREFIX = b"/registry/admissionregistration.k8s.io/validatingadmissionpolicies/"
+POLICIES_PREFIX = b"/registry/admissionregistration.k8s.io/validatingadmissionpolicies/"
 PATH = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
-POLL_S = 0.5  # interval between checks for changed policies
-RETRY_S = 5.0  # delay before retrying a failed status update
+POLL_INTERVAL_S = 0.5  # interval between checks for changed policies
+RETRY_INTERVAL_S = 5.0  # delay before retrying a failed status update
 
 Object = dict[str, Any]
-Send = Callable[[str, str, Object], Coroutine[Any, Any, int]]  # (method, path, body) -> status code
+SendRequest = Callable[[str, str, Object], Coroutine[Any, Any, int]]  # (method, path, body) -> status code
 
 
 def desired_status(policy: Object, resources: Iterable[Resource]) -> Object | None:
@@ -25,16 +25,16 @@ def desired_status(policy: Object, resources: Iterable[Resource]) -> Object | No
     generation, status = policy["metadata"].get("generation", 0), policy.get("status") or {}
     if status.get("observedGeneration") == generation:
         return None
-    from kubus.actors.apiserver.admission.policies.type_checking import warnings_of  # loads CEL
+    from kubus.actors.apiserver.admission.policies.type_checking import expression_warnings  # loads CEL
 
-    warnings = warnings_of(policy, resources)
+    warnings = expression_warnings(policy, resources)
     type_checking = {"expressionWarnings": warnings} if warnings else {}
     return {**policy, "status": {**status, "observedGeneration": generation, "typeChecking": type_checking}}
 
 
 class PolicyStatusController:
-    def __init__(self, cache: WatchCache, registry: Iterable[Resource], send: Send) -> None:
-        self._policies = cache.at(PREFIX)
+    def __init__(self, cache: WatchCache, registry: Iterable[Resource], send: SendRequest) -> None:
+        self._policies = cache.at(POLICIES_PREFIX)
         self._registry = registry
         self._send = send
 
@@ -47,14 +47,14 @@ class PolicyStatusController:
                 seen = revision
                 if not await self.reconcile():
                     seen = -1
-                    await asyncio.sleep(RETRY_S)
-            await asyncio.sleep(POLL_S)
+                    await asyncio.sleep(RETRY_INTERVAL_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     async def reconcile(self) -> bool:
         """Update all outdated statuses, and return whether no update needs a retry."""
         done = True
         for entry in list(self._policies.entries.values()):
-            wanted = await in_thread(desired_status, entry.decode(), list(self._registry))
+            wanted = await run_in_thread(desired_status, entry.decode(), list(self._registry))
             if wanted is not None:
                 status = await self._send("PUT", f"{PATH}/{wanted['metadata']['name']}/status", wanted)
                 done = done and status in (200, 404, 409)

@@ -7,7 +7,7 @@ fields without a schema are dynamically typed. A policy with warnings is still e
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from kubus.actors.apiserver.admission.policies.expressions import NAMES
+from kubus.actors.apiserver.admission.policies.expressions import ALL_VARIABLES
 from kubus.actors.apiserver.customresources.schema.declare import declare
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.resource import Resource
@@ -20,7 +20,7 @@ from kubus.cel.typecheck import checked
 
 MAX_KINDS = 10  # kinds checked per policy, as in Kubernetes
 MAX_NESTING = 12  # deeper structs are dynamically typed; a CronJob's Pod template has nine levels
-_LEAVES = {
+_SCALAR_TYPES = {
     "string": Declared(declared.STRING),
     "quantity": Declared(declared.STRING),
     "bool": Declared(declared.BOOL),
@@ -28,17 +28,18 @@ _LEAVES = {
     "int64": Declared(declared.INT),
     "double": Declared(declared.DOUBLE),
 }
-_RESULTS = {"BOOL": declared.BOOL, "STRING": declared.STRING, "INT": declared.INT, "DOUBLE": declared.DOUBLE}
+_RESULT_TYPES = {"BOOL": declared.BOOL, "STRING": declared.STRING, "INT": declared.INT, "DOUBLE": declared.DOUBLE}
 
 Object = dict[str, Any]
 
 
-def warnings_of(policy: Object, resources: Iterable[Resource]) -> list[Object]:
+def expression_warnings(policy: Object, resources: Iterable[Resource]) -> list[Object]:
     """Return the expressionWarnings of a policy's status."""
     spec = policy.get("spec") or {}
     known = list(resources)
     environments = [
-        (f"{kind.api_version}, Kind={kind.kind}", _environment(kind, spec, known)) for kind in _kinds(spec, known)
+        (f"{kind.api_version}, Kind={kind.kind}", _environment(kind, spec, known))
+        for kind in _matched_kinds(spec, known)
     ]
     found: list[Object] = []
     for at, expression in _expressions(spec):
@@ -64,7 +65,7 @@ def _compile_error(environment: Environment, expression: str) -> str:
     return ""
 
 
-def _kinds(spec: Object, resources: list[Resource]) -> list[Resource]:
+def _matched_kinds(spec: Object, resources: list[Resource]) -> list[Resource]:
     """Return the kinds that the policy's rules name, sorted."""
     found: dict[tuple[str, str], Resource] = {}
     for rule in (spec.get("matchConstraints") or {}).get("resourceRules") or ():
@@ -83,9 +84,9 @@ def _environment(kind: Resource, spec: Object, resources: list[Resource]) -> Env
     Each policy variable is typed independently of the others, because creating an environment takes several
     milliseconds and a policy may have many variables.
     """
-    of_kind = _declared_kind(kind)
-    types: dict[str, Declared] = {name: ANYTHING for name in NAMES}
-    types |= {"object": of_kind, "oldObject": of_kind, "params": _params(spec, resources)}
+    of_kind = _cel_type_for_kind(kind)
+    types: dict[str, Declared] = {name: ANYTHING for name in ALL_VARIABLES}
+    types |= {"object": of_kind, "oldObject": of_kind, "params": _params_type(spec, resources)}
     declared_variables = spec.get("variables") or ()
     if not declared_variables:
         return checked(types)
@@ -99,35 +100,36 @@ def _result_type(environment: Environment, expression: str) -> str:
         result = environment.compile(expression).result_type()
     except CompileError:
         return declared.DYN
-    return _RESULTS.get(result, declared.DYN)
+    return _RESULT_TYPES.get(result, declared.DYN)
 
 
-def _params(spec: Object, resources: list[Resource]) -> Declared:
+def _params_type(spec: Object, resources: list[Resource]) -> Declared:
     kind = spec.get("paramKind") or {}
     asked = kind.get("apiVersion"), kind.get("kind")
     found = next((one for one in resources if (one.api_version, one.kind) == asked), None)
-    return ANYTHING if found is None else _declared_kind(found)
+    return ANYTHING if found is None else _cel_type_for_kind(found)
 
 
-def _declared_kind(resource: Resource) -> Declared:
+def _cel_type_for_kind(resource: Resource) -> Declared:
     shape = schema.shape_for_kind(resource.api_version, resource.kind)
     if isinstance(shape, Struct):
-        return _declared(shape, 0)
+        return _cel_type_for_schema(shape, 0)
     node = getattr(shape, "node", None)
     return ANYTHING if node is None else declare(node)
 
 
-def _declared(shape: Shape, depth: int) -> Declared:
+def _cel_type_for_schema(shape: Shape, depth: int) -> Declared:
     if isinstance(shape, LeafShape):
-        return _LEAVES.get(shape.leaf.name, ANYTHING)
+        return _SCALAR_TYPES.get(shape.leaf.name, ANYTHING)
     if isinstance(shape, ListOf):
-        return declared.list_of(_declared(shape.item, depth))
+        return declared.list_of(_cel_type_for_schema(shape.item, depth))
     if isinstance(shape, MapOf):
-        return declared.map_of(_declared(shape.value, depth))
+        return declared.map_of(_cel_type_for_schema(shape.value, depth))
     if not isinstance(shape, Struct) or depth >= MAX_NESTING:
         return ANYTHING
     fields = {
-        declared.escape(name): _declared(field.shape, depth + 1) for name, field in shape.resolved().fields.items()
+        declared.escape(name): _cel_type_for_schema(field.shape, depth + 1)
+        for name, field in shape.resolved().fields.items()
     }
     fields.pop("", None)
     return Declared(declared.OBJECT, fields=fields) if fields else ANYTHING

@@ -10,7 +10,7 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.admission.attributes import Admission
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.policies.bound import BoundPolicy
 from kubus.actors.apiserver.admission.policies.configuration import Binding, Policy, Validation
 from kubus.actors.apiserver.admission.policies.expressions import Evaluation
@@ -22,7 +22,7 @@ from kubus.cel.errors import CelError, OutOfBudget
 MAX_MESSAGE_BYTES = 5 * 1024  # a longer messageExpression result is ignored, as in Kubernetes
 MAX_ANNOTATION_BYTES = 10 * 1024  # a longer audit annotation value is truncated
 AUDIT_KEY = "validation.policy.admission.k8s.io/validation_failure"
-_CODES = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge": 413, "Invalid": 422}
+_STATUS_CODE_BY_REASON = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge": 413, "Invalid": 422}
 
 Object = dict[str, Any]
 
@@ -38,29 +38,31 @@ class Failure:
     index: int = 0
 
 
-async def validate(policies: Iterable[BoundPolicy], attrs: Admission, obj: Object | None, old: Object | None) -> None:
+async def validate(
+    policies: Iterable[BoundPolicy], attrs: AdmissionAttributes, obj: Object | None, old: Object | None
+) -> None:
     """Evaluate the policies, add warnings and audit annotations, and raise ApiError for the first denial."""
     denied: list[Failure] = []
     for bound in policies:
         request: Object | None = None
         for binding in bound.active(attrs, obj, old):
             request = request or await bound.request(attrs, bound.view(attrs), obj, old)
-            for failure in _failures(bound, binding, attrs, request):
+            for failure in _iter_validation_failures(bound, binding, attrs, request):
                 _apply_actions(attrs, binding, failure, denied)
     if denied:
         raise denial_error(attrs, denied[0])
 
 
-def denial_error(attrs: Admission, failure: Failure) -> ApiError:
+def denial_error(attrs: AdmissionAttributes, failure: Failure) -> ApiError:
     """Return the error for a denial, with a Forbidden message and the validation's reason and status code."""
     by = f"ValidatingAdmissionPolicy '{failure.policy}' with binding '{failure.binding}' denied request"
     message = f"{by}: {failure.message}"
     error = attrs.forbidden(message)
     details = error.details | {"causes": [{"message": message}]}
-    return ApiError(_CODES.get(failure.reason, 422), failure.reason, error.message, details)
+    return ApiError(_STATUS_CODE_BY_REASON.get(failure.reason, 422), failure.reason, error.message, details)
 
 
-def _apply_actions(attrs: Admission, binding: Binding, failure: Failure, denied: list[Failure]) -> None:
+def _apply_actions(attrs: AdmissionAttributes, binding: Binding, failure: Failure, denied: list[Failure]) -> None:
     if "Deny" in binding.actions:
         denied.append(failure)
     if "Warn" in binding.actions:
@@ -82,7 +84,9 @@ def _apply_actions(attrs: Admission, binding: Binding, failure: Failure, denied:
         attrs.annotations[AUDIT_KEY] = orjson.dumps(failures).decode()
 
 
-def _failures(bound: BoundPolicy, binding: Binding, attrs: Admission, request: Object) -> Iterator[Failure]:
+def _iter_validation_failures(
+    bound: BoundPolicy, binding: Binding, attrs: AdmissionAttributes, request: Object
+) -> Iterator[Failure]:
     policy = bound.policy
     try:
         for evaluation in bound.evaluations(attrs, request, binding):
@@ -90,7 +94,7 @@ def _failures(bound: BoundPolicy, binding: Binding, attrs: Admission, request: O
                 failure = _evaluate(policy, binding, evaluation, validation, i)
                 if failure is not None:
                     yield failure
-            yield from _annotate(policy, binding, evaluation.with_new_budget(), attrs)
+            yield from _add_audit_annotations(policy, binding, evaluation.with_new_budget(), attrs)
     except (PolicyConfigError, MatchConditionError, OutOfBudget) as error:
         if policy.fails_closed:
             yield Failure(policy.name, binding.name, str(error))
@@ -111,11 +115,11 @@ def _evaluate(
         return Failure(policy.name, binding.name, message, index=index)
     if value is True:
         return None
-    message = _message(evaluation, validation) or f"failed expression: {expression}"
+    message = _failure_message(evaluation, validation) or f"failed expression: {expression}"
     return Failure(policy.name, binding.name, message, validation.reason or "Invalid", index)
 
 
-def _message(evaluation: Evaluation, validation: Validation) -> str:
+def _failure_message(evaluation: Evaluation, validation: Validation) -> str:
     """Return the result of the messageExpression if it is valid, or else the static message."""
     if validation.message_expression:
         try:
@@ -133,7 +137,9 @@ def _is_valid_message(text: str) -> bool:
     return bool(text) and "\n" not in text and len(text.encode()) <= MAX_MESSAGE_BYTES
 
 
-def _annotate(policy: Policy, binding: Binding, evaluation: Evaluation, attrs: Admission) -> Iterator[Failure]:
+def _add_audit_annotations(
+    policy: Policy, binding: Binding, evaluation: Evaluation, attrs: AdmissionAttributes
+) -> Iterator[Failure]:
     for key, expression in policy.annotations:
         try:
             value = evaluation.value(expression)

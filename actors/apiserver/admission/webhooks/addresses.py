@@ -13,10 +13,10 @@ from kubus.actors.apiserver.http.client.destinations import destination
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.kubelet.messages import SIMULATED
 
-SERVICES = b"/registry/services/"
-NODES = b"/registry/nodes/"
-SLICES = b"/registry/discovery.k8s.io/endpointslices/"
-SERVICE_NAME = "kubernetes.io/service-name"
+SERVICES_PREFIX = b"/registry/services/"
+NODES_PREFIX = b"/registry/nodes/"
+ENDPOINT_SLICES_PREFIX = b"/registry/discovery.k8s.io/endpointslices/"
+SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 
 Object = dict[str, Any]
 
@@ -27,7 +27,7 @@ class NoEndpointError(Exception):
 
 def find_address(cache: WatchCache, reference: ServiceReference, choose: Random) -> tuple[str, int]:
     """Return the (host, port) of a random ready endpoint. Raises NoEndpointError if there is none."""
-    entry = cache.at(SERVICES).entries.get(SERVICES + f"{reference.namespace}/{reference.name}".encode())
+    entry = cache.at(SERVICES_PREFIX).entries.get(SERVICES_PREFIX + f"{reference.namespace}/{reference.name}".encode())
     if entry is None:
         raise NoEndpointError(f'service "{reference.name}" not found')
     spec = entry.content().get("spec") or {}
@@ -36,26 +36,30 @@ def find_address(cache: WatchCache, reference: ServiceReference, choose: Random)
     port = next((one for one in spec.get("ports") or () if one.get("port") == reference.port), None)
     if port is None:
         raise NoEndpointError(f'no service port {reference.port} found for service "{reference.name}"')
-    found = list(_endpoints(cache, reference, port.get("name") or ""))
+    found = list(_ready_endpoints(cache, reference, port.get("name") or ""))
     if not found:
         raise NoEndpointError(f'no endpoints available for service "{reference.name}"')
     return choose.choice(found)
 
 
-def _endpoints(cache: WatchCache, reference: ServiceReference, port_name: str) -> Iterable[tuple[str, int]]:
-    slices = cache.at(SLICES)
-    for entry in slices.within(SLICES + reference.namespace.encode() + b"/"):
-        if entry.traits(slices.fields)[0].get(SERVICE_NAME) != reference.name:
+def _ready_endpoints(cache: WatchCache, reference: ServiceReference, port_name: str) -> Iterable[tuple[str, int]]:
+    slices = cache.at(ENDPOINT_SLICES_PREFIX)
+    for entry in slices.within(ENDPOINT_SLICES_PREFIX + reference.namespace.encode() + b"/"):
+        if entry.traits(slices.fields)[0].get(SERVICE_NAME_LABEL) != reference.name:
             continue
         found = entry.content()
         port = next((one.get("port") for one in found.get("ports") or () if (one.get("name") or "") == port_name), None)
         for endpoint in found.get("endpoints") or ():
-            if port and (endpoint.get("conditions") or {}).get("ready") is not False and _is_real(cache, endpoint):
+            if (
+                port
+                and (endpoint.get("conditions") or {}).get("ready") is not False
+                and _is_on_real_node(cache, endpoint)
+            ):
                 addresses = map(destination, endpoint.get("addresses") or ())
                 yield from ((address, port) for address in addresses if address is not None)
 
 
-def _is_real(cache: WatchCache, endpoint: Object) -> bool:
-    node = cache.at(NODES).entries.get(NODES + (endpoint.get("nodeName") or "").encode())
+def _is_on_real_node(cache: WatchCache, endpoint: Object) -> bool:
+    node = cache.at(NODES_PREFIX).entries.get(NODES_PREFIX + (endpoint.get("nodeName") or "").encode())
     info = {} if node is None else (node.content().get("status") or {}).get("nodeInfo") or {}
     return not info.get("containerRuntimeVersion", "").startswith(f"{SIMULATED}:")

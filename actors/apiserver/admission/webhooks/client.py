@@ -19,12 +19,14 @@ from kubus.actors.apiserver.http.client.error_messages import error_message
 from kubus.actors.apiserver.http.client.trust import TlsSettings
 
 MAX_RESPONSE_BYTES = 3 << 20  # minimum limit on the response size; equal to the limit for API requests
-RESPONSE_GROWTH = 4  # the limit grows to this multiple of the request size, because a conversion returns every object
+RESPONSE_SIZE_FACTOR = (
+    4  # the limit grows to this multiple of the request size, because a conversion returns every object
+)
 RETRIES = 10  # after responses with Retry-After
 
 _HEADERS = [("Content-Type", "application/json"), ("Accept", "application/json, */*"), ("User-Agent", "kube-apiserver")]
 
-Locate = Callable[[ServiceReference], tuple[str, int]]
+ServiceResolver = Callable[[ServiceReference], tuple[str, int]]
 
 
 class Endpoint(Protocol):
@@ -41,14 +43,14 @@ class Endpoint(Protocol):
 
 
 class WebhookClient:
-    def __init__(self, locate: Locate) -> None:
+    def __init__(self, locate: ServiceResolver) -> None:
         self._locate = locate
         self._client = Client()
 
     async def call(self, hook: Endpoint, body: bytes, timeout_s: float) -> bytes:
         """Send a request to a webhook and return the response body. Raises WebhookCallError."""
         url, service = f"{hook.url}?timeout={hook.timeout_s}s", hook.service
-        most = max(MAX_RESPONSE_BYTES, RESPONSE_GROWTH * len(body))
+        most = max(MAX_RESPONSE_BYTES, RESPONSE_SIZE_FACTOR * len(body))
         locate = None if service is None else lambda: self._locate(service)
         request = Request("POST", url, _HEADERS, TlsSettings(hook.ca_bundle), body, most, locate)
         try:

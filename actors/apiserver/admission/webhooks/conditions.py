@@ -1,33 +1,89 @@
 """Evaluates matchConditions, the CEL expressions that decide whether a webhook or policy applies to a request.
 
 All conditions must be true. A false condition takes precedence over errors in the others, and the failurePolicy handles
-any remaining error. The conditions share a separate CEL cost budget. Importing this module loads CEL.
+any remaining error. The conditions share a separate CEL cost budget.
+
+This module also builds the CEL variables that conditions and policies share: object, oldObject, request and authorizer.
+Importing it loads CEL.
 """
 
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import Admission
-from kubus.actors.apiserver.admission.webhooks.variables import NAMES, decide
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
+from kubus.actors.apiserver.authorization.rules import Attributes
+from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.cel.cost.limits import MATCH_CONDITIONS, Budget
 from kubus.cel.environment import dynamic
 from kubus.cel.errors import CelError, OutOfBudget
-from kubus.cel.library.authorizing import deciding
+from kubus.cel.library.authorizing import Question, authorizer, deciding
+
+Object = dict[str, Any]
+
+VARIABLE_NAMES = ("authorizer", "authorizer.requestResource", "object", "oldObject", "request")
+_OMITTED_REQUEST_FIELDS = frozenset({"uid", "object", "oldObject"})
+
+
+def build_variables(attrs: AdmissionAttributes, request: Object) -> Object:
+    """Return the values of the variables in `VARIABLE_NAMES` for an AdmissionRequest."""
+    about = {name: part for name, part in request.items() if name not in _OMITTED_REQUEST_FIELDS and part is not None}
+    return {
+        "object": request["object"],
+        "oldObject": request["oldObject"],
+        "request": about,
+        "authorizer": authorizer(),
+        "authorizer.requestResource": authorizer(**_request_resource(attrs)),
+    }
+
+
+def check_authorization(attrs: AdmissionAttributes, question: Question) -> tuple[bool, str]:
+    """Evaluate a CEL `authorizer` check for the requesting user or for a ServiceAccount."""
+    identity = attrs.identity
+    if "accountName" in question:
+        namespace, name = question.get("accountNamespace", ""), question["accountName"]
+        groups = ("system:serviceaccounts", f"system:serviceaccounts:{namespace}", AUTHENTICATED)
+        identity = Identity(f"system:serviceaccount:{namespace}:{name}", groups)
+    if "path" in question:
+        attributes = Attributes(question["verb"], path=question["path"], is_resource=False)
+    else:
+        attributes = Attributes(
+            question["verb"],
+            question.get("group", ""),
+            question["resource"],
+            question.get("subresource", ""),
+            question.get("namespace", ""),
+            question.get("name", ""),
+        )
+    return attrs.deps.authorizer.allows(identity, attributes), ""
+
+
+def _request_resource(attrs: AdmissionAttributes) -> Question:
+    said = {
+        "group": attrs.resource.group,
+        "resource": attrs.resource.plural,
+        "subresource": attrs.subresource,
+        "namespace": attrs.namespace,
+        "name": attrs.name,
+    }
+    return {name: text for name, text in said.items() if text}
 
 
 class MatchConditionError(Exception):
     """A match condition could not be evaluated, and no other condition was false."""
 
 
-def conditions_hold(
-    attrs: Admission, conditions: Iterable[tuple[str, str]], inputs: Mapping[str, Any], names: tuple[str, ...] = NAMES
+def all_conditions_match(
+    attrs: AdmissionAttributes,
+    conditions: Iterable[tuple[str, str]],
+    inputs: Mapping[str, Any],
+    names: tuple[str, ...] = VARIABLE_NAMES,
 ) -> bool:
     """Return whether all conditions, given as (name, expression), are true. Raises MatchConditionError."""
     environment, budget = dynamic(*names), Budget(MATCH_CONDITIONS)
     failed: list[str] = []
     for name, expression in conditions:
         try:
-            with deciding(lambda question: decide(attrs, question)):
+            with deciding(lambda question: check_authorization(attrs, question)):
                 value = environment.compile(expression).evaluate(inputs, budget)
         except OutOfBudget as error:
             raise MatchConditionError(str(error)) from error

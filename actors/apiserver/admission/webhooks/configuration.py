@@ -8,8 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from kubus.actors.apiserver.admission.webhooks.matching import Selectors, compile_selectors
-from kubus.actors.apiserver.admission.webhooks.rules import Rule, compile_rules
+from kubus.actors.apiserver.admission.webhooks.rules import Rule, Selectors, compile_rules, compile_selectors
 from kubus.actors.apiserver.http.client.urls import normalize_path, normalize_url
 
 DEFAULT_TIMEOUT_S = 10
@@ -56,7 +55,7 @@ class Webhook:
 
 def compile_hooks(configuration: Object) -> tuple[Webhook, ...]:
     """Return the webhooks of one webhook configuration."""
-    return tuple(_hooks(configuration))
+    return tuple(_iter_webhooks(configuration))
 
 
 def with_indexes(hooks: Iterable[Webhook]) -> tuple[Webhook, ...]:
@@ -64,11 +63,11 @@ def with_indexes(hooks: Iterable[Webhook]) -> tuple[Webhook, ...]:
     return tuple(hook if hook.index == i else replace(hook, index=i) for i, hook in enumerate(hooks))
 
 
-def _hooks(configuration: Object) -> Iterable[Webhook]:
+def _iter_webhooks(configuration: Object) -> Iterable[Webhook]:
     name = configuration["metadata"]["name"]
     for i, webhook in enumerate(configuration.get("webhooks") or ()):
         client = webhook.get("clientConfig") or {}
-        service = service_of(client)
+        service = service_reference(client)
         yield Webhook(
             uid=f"{name}/{webhook['name']}/{i}",
             name=webhook["name"],
@@ -92,7 +91,7 @@ def compile_conditions(conditions: Iterable[Mapping[str, Any]] | None) -> tuple[
     return tuple((one.get("name", ""), one.get("expression", "")) for one in conditions or ())
 
 
-def service_of(client: Mapping[str, Any]) -> ServiceReference | None:
+def service_reference(client: Mapping[str, Any]) -> ServiceReference | None:
     """Return the Service that a clientConfig references, or None if it uses a URL."""
     service = client.get("service")
     if service is None:

@@ -11,9 +11,8 @@ from typing import Any, Protocol
 
 import orjson
 
-from kubus.actors.apiserver.admission.attributes import Admission
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.webhooks.addresses import find_address
-from kubus.actors.apiserver.admission.webhooks.audit_annotations import AuditAnnotations, annotate_failed_open
 from kubus.actors.apiserver.admission.webhooks.configuration import ServiceReference, Webhook
 from kubus.actors.apiserver.admission.webhooks.errors import WebhookCallError, WebhookClientError
 from kubus.actors.apiserver.admission.webhooks.review import (
@@ -25,12 +24,54 @@ from kubus.actors.apiserver.admission.webhooks.review import (
     parse_response,
 )
 from kubus.actors.apiserver.admission.webhooks.rules import Match
-from kubus.actors.apiserver.admission.webhooks.views import View, view_of
+from kubus.actors.apiserver.admission.webhooks.views import ObjectView, view_for_resource
+from kubus.actors.apiserver.monitoring.audit.event import PATCH_NOTE
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, apply_patch_for_kind
 from kubus.actors.apiserver.serializer.decode import IGNORE
 from kubus.api import errors
 from kubus.api.errors import ApiError
+
+_MUTATION_KEY_PREFIX = "mutation.webhook.admission.k8s.io"
+_FAILED_OPEN_KEY_PREFIX = "failed-open.mutating.webhook.admission.k8s.io"
+_VALIDATING_FAILED_OPEN_KEY_PREFIX = "failed-open.validating.webhook.admission.k8s.io"
+
+
+class AuditAnnotations:
+    """The audit annotations that record one call of a mutating webhook and what the webhook changed.
+
+    Each key ends with the round (1 for a reinvocation, otherwise 0) and the webhook's index. `audit.event` omits the
+    patch annotations at audit levels that exclude request bodies.
+    """
+
+    def __init__(self, attrs: AdmissionAttributes, hook: Webhook, at_round: int) -> None:
+        self._annotations = attrs.annotations
+        self._hook = hook
+        self._key_suffix = f"round_{at_round}_index_{hook.index}"
+
+    def record_mutation(self, mutated: bool) -> None:
+        """Record that the webhook was called, and whether it changed the object."""
+        self._record(_MUTATION_KEY_PREFIX, {"mutated": mutated})
+
+    def record_patch(self, patch: list[Any]) -> None:
+        self._record(PATCH_NOTE, {"patch": patch, "patchType": "JSONPatch"})
+
+    def record_failed_open(self) -> None:
+        self._annotations[f"{_FAILED_OPEN_KEY_PREFIX}/{self._key_suffix}"] = self._hook.name
+
+    def _record(self, prefix: str, what: dict[str, Any]) -> None:
+        of = {"configuration": self._hook.configuration, "webhook": self._hook.name}
+        self._annotations[f"{prefix}/{self._key_suffix}"] = orjson.dumps(of | what).decode()
+
+
+def annotate_failed_open(attrs: AdmissionAttributes, hook: Webhook, notes: AuditAnnotations | None) -> None:
+    """Record that a webhook call failed and the failure was ignored. `notes` is None for a validating webhook."""
+    if notes is not None:
+        notes.record_mutation(False)
+        notes.record_failed_open()
+    else:
+        attrs.annotations[f"{_VALIDATING_FAILED_OPEN_KEY_PREFIX}/round_0_index_{hook.index}"] = hook.name
+
 
 Object = dict[str, Any]
 
@@ -76,10 +117,10 @@ class Dispatcher:
                 WebhookClient,  # imported lazily, because it loads the HTTP client
             )
 
-            def locate(service: ServiceReference) -> tuple[str, int]:
+            def resolve_service(service: ServiceReference) -> tuple[str, int]:
                 return find_address(deps.cache, service, deps.random)
 
-            self._client = WebhookClient(locate)
+            self._client = WebhookClient(resolve_service)
 
     async def close(self) -> None:
         if self._client is not None:
@@ -96,10 +137,10 @@ class BoundWebhook:
         self.uid = hook.uid
         self.is_reinvoked = hook.is_reinvoked
 
-    async def mutate(self, attrs: Admission, obj: Object | None, old: Object | None, at_round: int) -> bool:
+    async def mutate(self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None, at_round: int) -> bool:
         """Call a mutating webhook and return whether it changed the object. Raises ApiError if denied."""
         notes = AuditAnnotations(attrs, self._hook, at_round)
-        verdict = await self._call(attrs, view_of(attrs, self._match.resource), obj, old, notes)
+        verdict = await self._call(attrs, view_for_resource(attrs, self._match.resource), obj, old, notes)
         if verdict is None:
             return False
         changed = False
@@ -111,9 +152,11 @@ class BoundWebhook:
             notes.record_patch(verdict.patch)
         return changed
 
-    async def _patch(self, attrs: Admission, verdict: WebhookResponse, obj: Object | None, old: Object | None) -> bool:
+    async def _patch(
+        self, attrs: AdmissionAttributes, verdict: WebhookResponse, obj: Object | None, old: Object | None
+    ) -> bool:
         """Apply a webhook's patch and return whether the object changed. Raises ApiError if the patch is invalid."""
-        hook, view = self._hook, view_of(attrs, self._match.resource)
+        hook, view = self._hook, view_for_resource(attrs, self._match.resource)
         if obj is None:
             reason = f'admission webhook "{hook.name}" attempted to modify the object, which is not supported for this '
             raise errors.internal(f"{reason}operation")
@@ -129,12 +172,17 @@ class BoundWebhook:
             raise errors.internal(error.message) from error
         return True
 
-    async def validate(self, attrs: Admission, obj: Object | None, old: Object | None) -> None:
+    async def validate(self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None) -> None:
         """Call a validating webhook. Raises ApiError if denied."""
-        await self._call(attrs, view_of(attrs, self._match.resource), obj, old, None)
+        await self._call(attrs, view_for_resource(attrs, self._match.resource), obj, old, None)
 
     async def _call(
-        self, attrs: Admission, view: View, obj: Object | None, old: Object | None, notes: AuditAnnotations | None
+        self,
+        attrs: AdmissionAttributes,
+        view: ObjectView,
+        obj: Object | None,
+        old: Object | None,
+        notes: AuditAnnotations | None,
     ) -> WebhookResponse | None:
         """Call the webhook and return its response, or None if it does not match the request or fails open.
 
@@ -168,15 +216,15 @@ class BoundWebhook:
             raise denial_error(hook.name, verdict.status)
         return verdict
 
-    def _conditions_match(self, attrs: Admission, request: Object) -> bool:
+    def _conditions_match(self, attrs: AdmissionAttributes, request: Object) -> bool:
         from kubus.actors.apiserver.admission.webhooks.conditions import (  # loads CEL
             MatchConditionError,
-            conditions_hold,
+            all_conditions_match,
+            build_variables,
         )
-        from kubus.actors.apiserver.admission.webhooks.variables import inputs_of
 
         try:
-            return conditions_hold(attrs, self._hook.conditions, inputs_of(attrs, request))
+            return all_conditions_match(attrs, self._hook.conditions, build_variables(attrs, request))
         except MatchConditionError as error:
             if self._hook.fails_closed:
                 raise errors.forbidden(
@@ -185,7 +233,9 @@ class BoundWebhook:
             return False
 
 
-async def validate_all(hooks: Sequence[BoundWebhook], attrs: Admission, obj: Object | None, old: Object | None) -> None:
+async def validate_all(
+    hooks: Sequence[BoundWebhook], attrs: AdmissionAttributes, obj: Object | None, old: Object | None
+) -> None:
     """Call all validating webhooks concurrently, and raise the error of the first one in order that fails."""
     if len(hooks) == 1:
         await hooks[0].validate(attrs, obj, old)

@@ -7,7 +7,7 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.admission.attributes import Admission
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api import errors
 from kubus.api.errors import ApiError
@@ -43,14 +43,16 @@ class WebhookResponse:
     annotations: dict[str, str] = field(default_factory=dict)
 
 
-def build_request(attrs: Admission, shown: ReviewKinds, uid: str, obj: Object | None, old: Object | None) -> Object:
+def build_request(
+    attrs: AdmissionAttributes, shown: ReviewKinds, uid: str, obj: Object | None, old: Object | None
+) -> Object:
     """Return the `request` field of an AdmissionReview."""
     request: Object = {
         "uid": uid,
         "kind": shown.kind,
-        "resource": _resource(shown.resource),
+        "resource": _group_version_resource(shown.resource),
         "requestKind": shown.requested_kind,
-        "requestResource": _resource(shown.requested),
+        "requestResource": _group_version_resource(shown.requested),
     }
     if attrs.subresource:
         request["subResource"] = request["requestSubResource"] = attrs.subresource
@@ -89,13 +91,13 @@ def parse_response(body: bytes, uid: str, *, mutating: bool) -> WebhookResponse:
         raise InvalidReviewError("webhook response was absent")
     if response.get("uid") != uid:
         raise InvalidReviewError(f'expected response.uid="{uid}", got "{response.get("uid", "")}"')
-    allowed, patch = response.get("allowed") is True, _patch(response, mutating=mutating)
+    allowed, patch = response.get("allowed") is True, _decode_patch(response, mutating=mutating)
     return WebhookResponse(
         allowed=allowed,
-        status=_object(response.get("status")),
-        patch=_operations(patch) if allowed else [],
-        warnings=_warnings(response.get("warnings")),
-        annotations={str(key): str(value) for key, value in _object(response.get("auditAnnotations")).items()},
+        status=_dict_or_empty(response.get("status")),
+        patch=_parse_patch_operations(patch) if allowed else [],
+        warnings=_parse_warnings(response.get("warnings")),
+        annotations={str(key): str(value) for key, value in _dict_or_empty(response.get("auditAnnotations")).items()},
     )
 
 
@@ -109,7 +111,7 @@ def denial_error(hook: str, status: Object) -> ApiError:
         text = f"{denied}: {message}"
     else:
         text = f"{denied}: {reason}" if reason else f"{denied} without explanation"
-    return ApiError(code, str(reason or ""), text, _object(status.get("details")))
+    return ApiError(code, str(reason or ""), text, _dict_or_empty(status.get("details")))
 
 
 def truncate_warnings(warnings: list[str]) -> list[str]:
@@ -123,19 +125,19 @@ def truncate_warnings(warnings: list[str]) -> list[str]:
     return kept
 
 
-def _resource(resource: Resource) -> dict[str, str]:
+def _group_version_resource(resource: Resource) -> dict[str, str]:
     return {"group": resource.group, "version": resource.version, "resource": resource.plural}
 
 
-def _object(value: Any) -> Object:
+def _dict_or_empty(value: Any) -> Object:
     return value if isinstance(value, dict) else {}
 
 
-def _warnings(value: Any) -> list[str]:
+def _parse_warnings(value: Any) -> list[str]:
     return truncate_warnings([one for one in value if isinstance(one, str)]) if isinstance(value, list) else []
 
 
-def _patch(response: Object, *, mutating: bool) -> bytes:
+def _decode_patch(response: Object, *, mutating: bool) -> bytes:
     """Return the base64-decoded patch.
 
     Raises InvalidReviewError if it is invalid or comes from a validating webhook.
@@ -158,7 +160,7 @@ def _patch(response: Object, *, mutating: bool) -> bytes:
         raise InvalidReviewError(f"response.patch is not in base64: {error}") from error
 
 
-def _operations(patch: bytes) -> list[Any]:
+def _parse_patch_operations(patch: bytes) -> list[Any]:
     """Parse a JSON Patch, treating `null` as empty. Raises ApiError if it is malformed, regardless of failurePolicy."""
     try:
         operations = orjson.loads(patch) if patch else []

@@ -8,7 +8,53 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.api.selectors import EVERYTHING, Selector, from_label_selector
+
+Object = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Selectors:
+    """The namespaceSelector and objectSelector of a webhook or policy.
+
+    The namespaceSelector uses the labels of the object's namespace, or of the object itself if it is a Namespace. Other
+    cluster-scoped objects always match. The objectSelector matches if either the new or the old object matches.
+    """
+
+    namespaces: Selector = EVERYTHING
+    objects: Selector = EVERYTHING
+
+    def match(self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None) -> bool:
+        if not self.namespaces.is_empty and not self._matches_namespace_selector(attrs, obj, old):
+            return False
+        if self.objects.is_empty:
+            return True
+        return any(one is not None and self.objects.matches(_labels(one)) for one in (obj, old))
+
+    def _matches_namespace_selector(self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None) -> bool:
+        if attrs.resource.group_resource == "namespaces":
+            about = obj if obj is not None and not attrs.subresource else old
+            labels = _labels(about) if about is not None else attrs.namespace_labels()
+            return self.namespaces.matches(labels)
+        if not attrs.namespace or not attrs.resource.namespaced:
+            return True
+        return self.namespaces.matches(attrs.namespace_labels())
+
+
+def compile_selectors(part: Mapping[str, Any]) -> Selectors:
+    """Compile `namespaceSelector` and `objectSelector`. A missing selector matches everything."""
+    namespaces, objects = part.get("namespaceSelector"), part.get("objectSelector")
+    return Selectors(
+        from_label_selector(namespaces) if namespaces is not None else EVERYTHING,
+        from_label_selector(objects) if objects is not None else EVERYTHING,
+    )
+
+
+def _labels(obj: Object) -> dict[str, str]:
+    return (obj.get("metadata") or {}).get("labels") or {}
+
 
 ANY = "*"
 EQUIVALENT = "Equivalent"
@@ -28,14 +74,14 @@ class Rule:
     def matches(self, resource: Resource, subresource: str, operation: str) -> bool:
         """Return whether the rule matches, ignoring the object name."""
         return (
-            _has(self.operations, operation)
-            and _has(self.groups, resource.group)
-            and _has(self.versions, resource.version)
-            and self._is_of_scope(resource)
+            _matches_value_or_wildcard(self.operations, operation)
+            and _matches_value_or_wildcard(self.groups, resource.group)
+            and _matches_value_or_wildcard(self.versions, resource.version)
+            and self._matches_scope(resource)
             and any(wanted in (ANY, resource.plural) and part in (ANY, subresource) for wanted, part in self.resources)
         )
 
-    def _is_of_scope(self, resource: Resource) -> bool:
+    def _matches_scope(self, resource: Resource) -> bool:
         return self.scope == ANY or (self.scope == "Namespaced") == resource.namespaced
 
 
@@ -45,7 +91,7 @@ def compile_rules(rules: Iterable[Mapping[str, Any]] | None) -> tuple[Rule, ...]
             frozenset(rule.get("operations") or ()),
             frozenset(rule.get("apiGroups") or ()),
             frozenset(rule.get("apiVersions") or ()),
-            tuple(_split(name) for name in rule.get("resources") or ()),
+            tuple(_split_subresource(name) for name in rule.get("resources") or ()),
             rule.get("scope") or ANY,
             frozenset(rule.get("resourceNames") or ()),
         )
@@ -82,10 +128,10 @@ def equivalents(resources: Iterable[Resource], resource: Resource, match_policy:
     return [resource, *others]
 
 
-def _split(name: str) -> tuple[str, str]:
+def _split_subresource(name: str) -> tuple[str, str]:
     resource, _, subresource = name.partition("/")
     return resource, subresource
 
 
-def _has(wanted: frozenset[str], value: str) -> bool:
+def _matches_value_or_wildcard(wanted: frozenset[str], value: str) -> bool:
     return ANY in wanted or value in wanted

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import Admission
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.webhooks.review import ReviewKinds
 from kubus.actors.apiserver.resources.kinds.scale import apply_scale, to_scale
 from kubus.actors.apiserver.resources.prepare import prepare_for_create, prepare_for_status_update, prepare_for_update
@@ -27,7 +27,7 @@ Object = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class ObjectView:
     """A two-way conversion. `show` converts an object for a webhook, and `take` applies the mutated form in place."""
 
     shown: ReviewKinds
@@ -35,26 +35,30 @@ class View:
     take: Callable[[Object, Object, Object | None], Awaitable[None]]  # (object, changed form, old object)
 
 
-def view_of(attrs: Admission, resource: Resource) -> View:
+def view_for_resource(attrs: AdmissionAttributes, resource: Resource) -> ObjectView:
     """Return the view for a webhook whose rules match `resource`, which is the requested or an equivalent resource."""
-    shown = ReviewKinds(resource, attrs.resource, kind_of(resource, attrs), kind_of(attrs.resource, attrs))
+    shown = ReviewKinds(
+        resource, attrs.resource, request_body_kind(resource, attrs), request_body_kind(attrs.resource, attrs)
+    )
     if attrs.subresource == SCALE and attrs.resource.subresources[SCALE].kind == "Scale":
-        return View(shown, _as_async(lambda obj: to_scale(attrs.resource, obj)), partial(_apply_scale_mutation, attrs))
-    if is_body(attrs):
-        return View(shown, _as_async(_unchanged), partial(_apply_body_mutation, attrs))
+        return ObjectView(
+            shown, _as_async(lambda obj: to_scale(attrs.resource, obj)), partial(_apply_scale_mutation, attrs)
+        )
+    if has_separate_body_kind(attrs):
+        return ObjectView(shown, _as_async(_identity), partial(_apply_body_mutation, attrs))
     if resource is attrs.resource:
-        return View(shown, _as_async(_unchanged), partial(_apply_mutation, attrs))
+        return ObjectView(shown, _as_async(_identity), partial(_apply_mutation, attrs))
 
-    async def show(obj: Object | None) -> Object | None:
+    async def to_webhook_version(obj: Object | None) -> Object | None:
         return None if obj is None else await convert_version(obj, attrs.resource, resource)
 
-    async def take(obj: Object, changed: Object, old: Object | None) -> None:
+    async def apply_mutated_object(obj: Object, changed: Object, old: Object | None) -> None:
         await _apply_mutation(attrs, obj, await convert_version(changed, resource, attrs.resource), old)
 
-    return View(shown, show, take)
+    return ObjectView(shown, to_webhook_version, apply_mutated_object)
 
 
-def kind_of(resource: Resource, attrs: Admission) -> Object:
+def request_body_kind(resource: Resource, attrs: AdmissionAttributes) -> Object:
     """Return the GroupVersionKind of the request body."""
     part = resource.subresources.get(attrs.subresource) if attrs.subresource else None
     if part is not None:
@@ -62,7 +66,7 @@ def kind_of(resource: Resource, attrs: Admission) -> Object:
     return {"group": resource.group, "version": resource.version, "kind": resource.kind}
 
 
-def is_body(attrs: Admission) -> bool:
+def has_separate_body_kind(attrs: AdmissionAttributes) -> bool:
     """Return whether the subresource's body is of a different kind than the object, such as a Binding."""
     part = attrs.resource.subresources.get(attrs.subresource) if attrs.subresource else None
     return part is not None and part.kind != attrs.resource.kind
@@ -84,20 +88,20 @@ async def convert_version(obj: Object, source: Resource, target: Resource) -> Ob
 
 
 def _as_async(show: Callable[[Object], Object]) -> Callable[[Object | None], Awaitable[Object | None]]:
-    async def shown(obj: Object | None) -> Object | None:
+    async def convert(obj: Object | None) -> Object | None:
         return None if obj is None else show(obj)
 
-    return shown
+    return convert
 
 
-def _unchanged(obj: Object) -> Object:
+def _identity(obj: Object) -> Object:
     return obj
 
 
-async def _apply_mutation(attrs: Admission, obj: Object, changed: Object, old: Object | None) -> None:
+async def _apply_mutation(attrs: AdmissionAttributes, obj: Object, changed: Object, old: Object | None) -> None:
     resource = attrs.resource
     metadata = dict(obj["metadata"])
-    changed, _ = decode.conform_object(changed, resource.api_version, resource.kind, decode.IGNORE, [])
+    changed, _ = decode.normalize_to_schema(changed, resource.api_version, resource.kind, decode.IGNORE, [])
     changed.setdefault("metadata", {})
     if old is None:
         prepare_for_create(resource, changed, metadata["uid"], metadata["creationTimestamp"])
@@ -114,20 +118,20 @@ async def _apply_mutation(attrs: Admission, obj: Object, changed: Object, old: O
         changed["metadata"]["namespace"] = attrs.namespace
     if old is not None or not changed["metadata"].get("name"):
         changed["metadata"]["name"] = metadata["name"]
-    _replace(obj, changed)
+    _replace_contents(obj, changed)
 
 
-async def _apply_scale_mutation(attrs: Admission, obj: Object, changed: Object, old: Object | None) -> None:
-    scale, _ = decode.conform_object(changed, "autoscaling/v1", "Scale", decode.IGNORE, [])
+async def _apply_scale_mutation(attrs: AdmissionAttributes, obj: Object, changed: Object, old: Object | None) -> None:
+    scale, _ = decode.normalize_to_schema(changed, "autoscaling/v1", "Scale", decode.IGNORE, [])
     await _apply_mutation(attrs, obj, apply_scale(attrs.resource, copied(obj), scale), old)
 
 
-async def _apply_body_mutation(attrs: Admission, obj: Object, changed: Object, old: Object | None) -> None:
+async def _apply_body_mutation(attrs: AdmissionAttributes, obj: Object, changed: Object, old: Object | None) -> None:
     part = attrs.resource.subresources[attrs.subresource]
-    body, _ = decode.conform_object(changed, part.group_version, part.kind, decode.IGNORE, [])
-    _replace(obj, body)
+    body, _ = decode.normalize_to_schema(changed, part.group_version, part.kind, decode.IGNORE, [])
+    _replace_contents(obj, body)
 
 
-def _replace(obj: Object, changed: Object) -> None:
+def _replace_contents(obj: Object, changed: Object) -> None:
     obj.clear()
     obj.update(changed)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from urllib.parse import quote, urlsplit
 
 from kubus.actors.apiserver.http.client.trust import TlsSettings, tls_context
-from kubus.actors.apiserver.verbs.connect.exchange import Exchange, Pairs, request_head
+from kubus.actors.apiserver.verbs.connect.exchange import HeaderList, HttpExchange, encode_request_head
 from kubus.actors.apiserver.verbs.connect.pipe import Pipe, PipeError, TcpPipe, TlsPipe
 
 IDLE_S = 90.0  # idle connection timeout, as in Go
@@ -47,7 +47,7 @@ class Request:
 
     method: str
     url: str
-    headers: Pairs
+    headers: HeaderList
     trust: TlsSettings
     body: bytes = b""
     max_response_bytes: int = 1 << 20
@@ -57,7 +57,7 @@ class Request:
 @dataclass(frozen=True, slots=True)
 class Reply:
     status: int
-    headers: Pairs
+    headers: HeaderList
     body: bytes
 
     def header(self, name: str) -> str:
@@ -103,7 +103,7 @@ class Client:
         return await self._send_on(await _Connection.open(peer, request.locate), peer, request, head)
 
     async def _send_on(self, connection: "_Connection", peer: Peer, request: Request, head: bytes) -> Reply:
-        exchange, is_kept = Exchange(connection, request.method), False
+        exchange, is_kept = HttpExchange(connection, request.method), False
         try:
             try:
                 await exchange.begin(head, request.body)
@@ -143,7 +143,7 @@ def _peer_and_head(request: Request) -> tuple[Peer, bytes]:
     path = quote(parts.path or "/", safe=_URL_SAFE_CHARS)
     target = f"{path}?{quote(parts.query, safe=_URL_SAFE_CHARS)}" if parts.query else path
     host = parts.netloc.rpartition("@")[2]
-    return peer, request_head(request.method, target, host, request.headers, len(request.body), is_last=False)
+    return peer, encode_request_head(request.method, target, host, request.headers, len(request.body), is_last=False)
 
 
 class _StaleConnectionError(Exception):
@@ -217,7 +217,7 @@ class _Connection:
             self.close()
 
 
-async def _body(exchange: Exchange, most_bytes: int) -> bytes:
+async def _body(exchange: HttpExchange, most_bytes: int) -> bytes:
     parts, size = [], 0
     async with contextlib.aclosing(exchange.body()) as pieces:
         async for piece in pieces:

@@ -98,7 +98,7 @@ def decode_configuration(
     _check_type_meta(data, api_version, kind)
     shape, of = schema.shape_for_kind(api_version, kind), MERGE_TYPES.of(api_version, kind)
     try:
-        config, unknown = decode.conform_object(data, api_version, kind, decode.WARN, [], keeps_empty=True)
+        config, unknown = decode.normalize_to_schema(data, api_version, kind, decode.WARN, [], keeps_empty=True)
         if unknown:
             paths = (one.removeprefix(_UNKNOWN_FIELD_PREFIX).removesuffix('"') for one in unknown)
             raise InvalidConfigurationError(*(f".{path}: field not declared in schema" for path in paths))
@@ -197,7 +197,7 @@ def apply_configuration(
         if rest.conflicts:
             raise rest.api_error() from conflict
         made = apply(of, live, config, writer, True)
-    made, _ = decode.conform_object(
+    made, _ = decode.normalize_to_schema(
         orjson.loads(orjson.dumps(made)), live["apiVersion"], live["kind"], decode.IGNORE, []
     )
     if is_kubectl:

@@ -10,8 +10,8 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.admission.plugins.priority import PREEMPT, SYSTEM_PRIORITIES
-from kubus.actors.apiserver.request.call import AUTHENTICATED, MASTERS, ApiCall, Identity, StreamResponse
+from kubus.actors.apiserver.admission.plugins.priority import PREEMPT_LOWER_PRIORITY, SYSTEM_PRIORITIES
+from kubus.actors.apiserver.request.call import AUTHENTICATED, SYSTEM_MASTERS_GROUP, ApiCall, Identity, StreamResponse
 from kubus.actors.apiserver.request.handler import Handler
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.bootstrap import kubernetes_service, policy, rbac_reconciliation, service_network
@@ -35,7 +35,7 @@ def system_priority_classes() -> list[dict[str, Any]]:
             "apiVersion": "scheduling.k8s.io/v1",
             "metadata": {"name": name},
             "value": value,
-            "preemptionPolicy": PREEMPT,
+            "preemptionPolicy": PREEMPT_LOWER_PRIORITY,
             "description": _PRIORITY_CLASS_DESCRIPTIONS[name],
         }
         for name, value in SYSTEM_PRIORITIES.items()
@@ -94,7 +94,7 @@ def with_ipv6_cluster_ip(stored: dict[str, Any], config: ClusterConfig) -> dict[
 
 CHECK_INTERVAL_S = 1.0  # interval between checks for deleted objects, which only read a few cache keys
 
-APISERVER_USER = Identity("system:apiserver", (MASTERS, AUTHENTICATED))
+APISERVER_USER = Identity("system:apiserver", (SYSTEM_MASTERS_GROUP, AUTHENTICATED))
 
 SYSTEM_NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, Protocol
 
 import orjson
 
-from kubus.actors.apiserver.request.steps import Steps
+from kubus.actors.apiserver.request.offload import Steps
 from kubus.actors.apiserver.resources.discovery.priorities import (
     GroupVersion,
     Priority,

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 import msgspec
 import orjson
 
-from kubus.actors.apiserver.request.steps import Steps
+from kubus.actors.apiserver.request.offload import Steps
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.discovery import openapi_custom
 from kubus.actors.apiserver.resources.discovery.openapi_operations import DELETE_OPTIONS, PATCH, STATUS, WATCH_EVENT
@@ -224,7 +224,8 @@ def _build_builtin_parts(
         parts.insert(
             0,
             DocumentPart(
-                CompressedBytes.of(b""), CompressedBytes.of(protobuf.start(_DOCUMENT_INFO, shared_parameters()))
+                CompressedBytes.of(b""),
+                CompressedBytes.of(protobuf.encode_document_header(_DOCUMENT_INFO, shared_parameters())),
             ),
         )
     for row in rows:

@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 
-from kubus.actors.apiserver.request.steps import Steps
+from kubus.actors.apiserver.request.offload import Steps
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.discovery import openapi_custom
 from kubus.actors.apiserver.resources.discovery.openapi_rendering import V2_REF_PREFIX, V3_REF_PREFIX

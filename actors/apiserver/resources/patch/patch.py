@@ -167,7 +167,7 @@ def _decode_patched_object(
         if found != (api_version, kind):
             raise TypeMismatchError(decode.kind_mismatch_message(str(found[0]), str(found[1]), kind))
         bodies.check_depth(patched)
-        return decode.conform_or_raise(patched, api_version, kind, field_validation, complaints)
+        return decode.normalize_or_raise_mismatch(patched, api_version, kind, field_validation, complaints)
     except (TypeMismatchError, bodies.MalformedBodyError) as error:
         shown = orjson.dumps(orjson.dumps(patched).decode()).decode()
         cause = Cause("FieldValueInvalid", f"Invalid value: {shown}: {error}", "patch")

@@ -71,7 +71,7 @@ def _protobuf_message_name(definition: str) -> str:
 
 def _protobuf_fields(name: str) -> Iterator[catalog.Field]:
     """Yield the fields of a Protobuf message, including those of inline messages."""
-    message = catalog.find(name)
+    message = catalog.find_message(name)
     for field in message.fields.values() if message is not None else ():
         if field.is_inline:
             yield from _protobuf_fields(field.kind)

@@ -9,7 +9,7 @@ from functools import lru_cache
 
 from kubus.api.quantity import EXACT, MAX_EXPONENT, BadQuantity, exact
 
-__all__ = ["BadQuantity", "amount", "canonicalize", "is_multiple", "is_integer"]
+__all__ = ["BadQuantity", "amount", "canonicalize", "is_integer", "is_multiple"]
 
 _DECIMAL_BY_EXPONENT = {-9: "n", -6: "u", -3: "m", 0: "", 3: "k", 6: "M", 9: "G", 12: "T", 15: "P", 18: "E"}
 _BINARY_SUFFIXES = ("", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")

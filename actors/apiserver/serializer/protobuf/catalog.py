@@ -14,14 +14,16 @@ from importlib import resources
 
 from kubus.actors.apiserver.serializer.protobuf import protos
 
-_MESSAGE = re.compile(r"^message (\w+) \{$")
-_FIELD = re.compile(
+_MESSAGE_PATTERN = re.compile(r"^message (\w+) \{$")
+_FIELD_PATTERN = re.compile(
     r"^  (optional |repeated )?(?:map<(?P<key>\w+), (?P<value>[\w.]+)>|(?P<type>[\w.]+)) "
     r"(?P<name>[\w$-]+) = (?P<number>\d+)(?: \[\((?P<mark>\w+)\) = true\])?;$"
 )
 SCALARS = frozenset({"string", "bool", "int32", "int64", "uint32", "double", "bytes"})
 # Messages with a custom JSON form, which `wire` handles individually.
-SPECIAL = frozenset({"Time", "MicroTime", "Quantity", "IntOrString", "RawExtension", "FieldsV1", "Duration", "JSON"})
+SPECIAL_MESSAGES = frozenset(
+    {"Time", "MicroTime", "Quantity", "IntOrString", "RawExtension", "FieldsV1", "Duration", "JSON"}
+)
 
 _GROUPS = frozenset(
     {"", "apps", "autoscaling", "batch", "flowcontrol.apiserver.k8s.io", "policy", "rbac.authorization.k8s.io"}
@@ -32,7 +34,7 @@ _GROUPS = frozenset(
         "coordination", "discovery", "events", "meta", "networking", "node", "resource", "scheduling", "storage",
     )
 }  # fmt: skip
-_META = frozenset(
+_META_KINDS = frozenset(
     {"APIGroup", "APIGroupList", "APIResourceList", "APIVersions", "DeleteOptions", "Status", "WatchEvent"}
 )
 
@@ -56,7 +58,7 @@ class Message:
     is_either: bool = False
 
 
-def package_of(api_version: str) -> str:
+def package_for_api_version(api_version: str) -> str:
     """Return the Protobuf package of an API version, such as core_v1 for `v1`.
 
     Return "" for groups that are not built in, because their kinds may reuse built-in names.
@@ -68,45 +70,45 @@ def package_of(api_version: str) -> str:
     return f"{first or 'core'}_{version}"
 
 
-def name_of(api_version: str, kind: str) -> str:
+def message_name_for_kind(api_version: str, kind: str) -> str:
     """Return the full message name of a kind. Kinds from meta.k8s.io, such as Status, are valid in every API group."""
-    return f"{'meta_v1' if kind in _META else package_of(api_version)}.{kind}"
+    return f"{'meta_v1' if kind in _META_KINDS else package_for_api_version(api_version)}.{kind}"
 
 
-def find(name: str) -> Message | None:
+def find_message(name: str) -> Message | None:
     """Return the message named `package.Name`, or None if it does not exist."""
     package, _, message = name.rpartition(".")
-    return _package(package).get(message) if package in _packages() else None
+    return _load_package(package).get(message) if package in _known_packages() else None
 
 
 @cache
-def _packages() -> frozenset[str]:
+def _known_packages() -> frozenset[str]:
     """Return the known packages. Package names come from clients, so others must not be looked up or cached."""
     names = (file.name for file in resources.files(protos).iterdir())
     return frozenset(name.removesuffix(".proto") for name in names if name.endswith(".proto"))
 
 
 @cache
-def _package(package: str) -> dict[str, Message]:
+def _load_package(package: str) -> dict[str, Message]:
     file = resources.files(protos) / f"{package}.proto"
     found: dict[str, Message] = {}
     name, is_list, is_either = "", False, False
     fields: dict[int, Field] = {}
     for text in file.read_text().splitlines():
-        if start := _MESSAGE.match(text):
+        if start := _MESSAGE_PATTERN.match(text):
             name, fields, is_list, is_either = start[1], {}, False, False
         elif text == "}":
             found[name] = Message(fields, is_list, is_either)
-        elif field := _FIELD.match(text):
+        elif field := _FIELD_PATTERN.match(text):
             is_list = is_list or field["mark"] == "list"
             is_either = is_either or field["mark"] == "either"
-            fields[int(field["number"])] = _field(field, package)
+            fields[int(field["number"])] = _parse_field(field, package)
     return found
 
 
-def _field(match: re.Match[str], package: str) -> Field:
+def _parse_field(match: re.Match[str], package: str) -> Field:
     kind = match["value"] or match["type"]
-    if kind not in SCALARS and kind not in SPECIAL and "." not in kind:
+    if kind not in SCALARS and kind not in SPECIAL_MESSAGES and "." not in kind:
         kind = f"{package}.{kind}"
     return Field(
         name=match["name"],

@@ -15,11 +15,11 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.serializer.protobuf.catalog import Field, Message, find, name_of
+from kubus.actors.apiserver.serializer.protobuf.catalog import Field, Message, find_message, message_name_for_kind
 from kubus.actors.apiserver.serializer.protobuf.wire import MAGIC
 from kubus.api.protobuf.wire import BYTES, FIXED64, VARINT, delimited, varint
 
-Encode = Callable[[Any], bytes]  # value -> its bytes, without the tag
+Encoder = Callable[[Any], bytes]  # value -> its bytes, without the tag
 
 ENCODER_CACHE_SIZE = 4096  # cache size; exceeded only if CRDs are constantly created and deleted
 
@@ -31,15 +31,15 @@ class ProtobufEncodeError(ValueError):
     """A kind has no Protobuf form, or an object does not match the schema of its kind."""
 
 
-def is_known(api_version: str, kind: str) -> bool:
+def is_supported_kind(api_version: str, kind: str) -> bool:
     """Return whether the kind, which may be a list kind, can be encoded as Protobuf."""
-    return _encoder_of(api_version, kind) is not None
+    return _encoder_for_kind(api_version, kind) is not None
 
 
 def encode(obj: Mapping[str, Any]) -> bytes:
     """Return an object, or a list, in its envelope. Raises ProtobufEncodeError."""
     api_version, kind = obj.get("apiVersion", ""), obj.get("kind", "")
-    encoder = _encoder_of(api_version, kind)
+    encoder = _encoder_for_kind(api_version, kind)
     if encoder is None:
         raise ProtobufEncodeError(f"{api_version} {kind} cannot be encoded as Protobuf")
     try:
@@ -50,19 +50,19 @@ def encode(obj: Mapping[str, Any]) -> bytes:
     return b"%b%b%b\x1a\x00\x22\x00" % (MAGIC, named, delimited(2, raw))  # no content encoding, no content type
 
 
-def frame(kind: str, obj: Mapping[str, Any]) -> bytes:
+def encode_watch_frame(kind: str, obj: Mapping[str, Any]) -> bytes:
     """Return the watch stream frame for an event of type `kind`. Raises ProtobufEncodeError."""
     event = delimited(1, kind.encode()) + delimited(2, delimited(1, encode(obj)))
     return len(event).to_bytes(4, "big") + event
 
 
 @lru_cache(maxsize=ENCODER_CACHE_SIZE)
-def _encoder_of(api_version: str, kind: str) -> Encode | None:
-    name = name_of(api_version, kind)
-    if find(name) is not None:
-        return _encoder(name)
+def _encoder_for_kind(api_version: str, kind: str) -> Encoder | None:
+    name = message_name_for_kind(api_version, kind)
+    if find_message(name) is not None:
+        return _encoder_for_message(name)
     of_items = name.removesuffix(_LIST)
-    if not kind.endswith(_LIST) or find(of_items) is None:
+    if not kind.endswith(_LIST) or find_message(of_items) is None:
         return None
     return _message_encoder(
         Message({1: Field("metadata", "meta_v1.ListMeta"), 2: Field("items", of_items, is_repeated=True)})
@@ -70,9 +70,9 @@ def _encoder_of(api_version: str, kind: str) -> Encode | None:
 
 
 @cache
-def _encoder(name: str) -> Encode:
-    message = find(name)
-    assert message is not None, f"{name} is used and not declared"
+def _encoder_for_message(name: str) -> Encoder:
+    message = find_message(name)
+    assert message is not None, f"Protobuf message {name} is referenced but not defined"
     if message.is_list:
         (number, field), *_ = message.fields.items()
         put = _field_encoder(number, field)
@@ -82,7 +82,7 @@ def _encoder(name: str) -> Encode:
     return _message_encoder(message)
 
 
-def _message_encoder(message: Message) -> Encode:
+def _message_encoder(message: Message) -> Encoder:
     # Field encoders are built lazily because messages can be recursive.
     putters: dict[int, Callable[[Any], list[bytes]]] = {}
     fields = sorted(message.fields.items())
@@ -102,34 +102,34 @@ def _message_encoder(message: Message) -> Encode:
     return encode_message
 
 
-def _union_encoder(message: Message) -> Encode:
+def _union_encoder(message: Message) -> Encoder:
     """Return an encoder for a union of a schema with a boolean, a list of schemas or a list of names."""
     by_name = {field.name: _field_encoder(number, field) for number, field in message.fields.items()}
     (plain,) = by_name.keys() - {"schema"}
 
-    def encode_either(value: Any) -> bytes:
+    def encode_union(value: Any) -> bytes:
         if type(value) is not dict:
             return b"".join(by_name[plain](value))
         allowed = by_name[plain](True) if plain == "allows" else []
         return b"".join(allowed + by_name["schema"](value))
 
-    return encode_either
+    return encode_union
 
 
 def _field_encoder(number: int, field: Field) -> Callable[[Any], list[bytes]]:
     """Return a function that encodes the value of a field, including its tags."""
-    wire, encode_value = _by_kind(field.kind)
+    wire, encode_value = _wire_type_and_encoder(field.kind)
     tag = varint(number << 3 | wire)
     is_sized = wire == BYTES
 
-    def one(value: Any) -> bytes:
+    def encode_single(value: Any) -> bytes:
         data = encode_value(value)
         return b"%b%b%b" % (tag, varint(len(data)), data) if is_sized else tag + data
 
     if field.is_map:
         outer, inner = varint(number << 3 | BYTES), varint(2 << 3 | wire)
 
-        def entries(value: Any) -> list[bytes]:
+        def encode_map_entries(value: Any) -> list[bytes]:
             out = []
             for key in sorted(value):
                 data = encode_value(value[key])
@@ -138,23 +138,23 @@ def _field_encoder(number: int, field: Field) -> Callable[[Any], list[bytes]]:
                 out += [outer, varint(len(entry)), entry]
             return out
 
-        return entries
+        return encode_map_entries
     if field.is_repeated:
-        return lambda value: [one(item) for item in value]
+        return lambda value: [encode_single(item) for item in value]
     if field.is_inline:
-        return lambda value: [made] if (made := one(value)) != tag + b"\0" else []
-    return lambda value: [one(value)]
+        return lambda value: [made] if (made := encode_single(value)) != tag + b"\0" else []
+    return lambda value: [encode_single(value)]
 
 
-def _by_kind(kind: str) -> tuple[int, Encode]:
-    scalar = _SCALARS.get(kind)
+def _wire_type_and_encoder(kind: str) -> tuple[int, Encoder]:
+    scalar = _SCALAR_ENCODERS.get(kind)
     if scalar is not None:
         return scalar
-    special = _SPECIAL.get(kind)
-    return BYTES, special if special is not None else _encoder(kind)
+    special = _SPECIAL_ENCODERS.get(kind)
+    return BYTES, special if special is not None else _encoder_for_message(kind)
 
 
-def _number(value: Any) -> bytes:
+def _encode_integer(value: Any) -> bytes:
     if type(value) is not int:
         if type(value) is bool or int(value) != value:
             raise TypeError(f"{value!r} is not an integer")
@@ -162,44 +162,44 @@ def _number(value: Any) -> bytes:
     return varint(value & _UINT64)  # negative numbers use 64-bit two's complement
 
 
-def _raw_bytes(value: str) -> bytes:
+def _decode_base64(value: str) -> bytes:
     try:
         return base64.b64decode(value, validate=True)
     except binascii.Error as error:
         raise ValueError(f"bytes are not in base64: {error}") from error
 
 
-def _time(value: str) -> bytes:
+def _encode_time(value: str) -> bytes:
     moment = datetime.fromisoformat(value).astimezone(UTC)
     seconds, nanos = int(moment.timestamp()), moment.microsecond * 1000
-    return varint(1 << 3) + _number(seconds) + varint(2 << 3) + _number(nanos)
+    return varint(1 << 3) + _encode_integer(seconds) + varint(2 << 3) + _encode_integer(nanos)
 
 
-def _int_or_string(value: int | str) -> bytes:
+def _encode_int_or_string(value: int | str) -> bytes:
     if isinstance(value, str):
         return b"\x08\x01\x10\x00" + delimited(3, value.encode())
-    return b"\x08\x00\x10" + _number(value) + b"\x1a\x00"
+    return b"\x08\x00\x10" + _encode_integer(value) + b"\x1a\x00"
 
 
-def _embedded(value: Any) -> bytes:
+def _encode_embedded_json(value: Any) -> bytes:
     return delimited(1, orjson.dumps(value))
 
 
-_SCALARS: Mapping[str, tuple[int, Encode]] = {
+_SCALAR_ENCODERS: Mapping[str, tuple[int, Encoder]] = {
     "string": (BYTES, str.encode),
-    "bytes": (BYTES, _raw_bytes),
+    "bytes": (BYTES, _decode_base64),
     "bool": (VARINT, lambda value: b"\x01" if value else b"\x00"),
-    "int32": (VARINT, _number),
-    "int64": (VARINT, _number),
-    "uint32": (VARINT, _number),
+    "int32": (VARINT, _encode_integer),
+    "int64": (VARINT, _encode_integer),
+    "uint32": (VARINT, _encode_integer),
     "double": (FIXED64, lambda value: struct.pack("<d", value)),
 }
-_SPECIAL: Mapping[str, Encode] = {
-    "Time": _time,
-    "MicroTime": _time,
+_SPECIAL_ENCODERS: Mapping[str, Encoder] = {
+    "Time": _encode_time,
+    "MicroTime": _encode_time,
     "Quantity": lambda value: delimited(1, str(value).encode()),
-    "IntOrString": _int_or_string,
-    "RawExtension": _embedded,
-    "FieldsV1": _embedded,
-    "JSON": _embedded,
+    "IntOrString": _encode_int_or_string,
+    "RawExtension": _encode_embedded_json,
+    "FieldsV1": _encode_embedded_json,
+    "JSON": _encode_embedded_json,
 }

@@ -13,7 +13,7 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.serializer.protobuf.catalog import Field, Message, find, name_of
+from kubus.actors.apiserver.serializer.protobuf.catalog import Field, Message, find_message, message_name_for_kind
 from kubus.api import errors
 
 MEDIA_TYPE = "application/vnd.kubernetes.protobuf"
@@ -21,7 +21,7 @@ MAGIC = b"k8s\0"
 MAX_DEPTH = 64  # the deepest Kubernetes type other than JSONSchemaProps nests about 15 messages
 
 _VARINT, _FIXED64, _BYTES, _FIXED32 = 0, 1, 2, 5
-_SIGN = 1 << 63
+_INT64_SIGN_BIT = 1 << 63
 
 
 class MalformedProtobufError(ValueError):
@@ -41,209 +41,209 @@ def to_json(body: bytes) -> bytes:
 def decode(body: bytes) -> dict[str, Any]:
     """Decode a Protobuf body. Raises MalformedProtobufError, or ApiError (UnsupportedMediaType) for an unknown kind."""
     if not body.startswith(MAGIC):
-        raise MalformedProtobufError("it does not begin with the magic number")
-    api_version, kind, raw = _envelope(memoryview(body)[len(MAGIC) :])
-    message = find(name_of(api_version, kind))
+        raise MalformedProtobufError("the Protobuf magic number is missing")
+    api_version, kind, raw = _decode_envelope(memoryview(body)[len(MAGIC) :])
+    message = find_message(message_name_for_kind(api_version, kind))
     if message is None:
         raise errors.unsupported_media_type(f"{api_version} {kind} is not supported in Protobuf; send JSON")
-    return {"kind": kind, "apiVersion": api_version} | _object(message, raw, 0)
+    return {"kind": kind, "apiVersion": api_version} | _decode_message(message, raw, 0)
 
 
-def _envelope(data: memoryview) -> tuple[str, str, memoryview]:
+def _decode_envelope(data: memoryview) -> tuple[str, str, memoryview]:
     api_version = kind = ""
     raw = data[:0]
-    for number, value in _fields(data):
+    for number, value in _iter_fields(data):
         if number == 1 and isinstance(value, memoryview):
-            for inner, text in _fields(value):
+            for inner, text in _iter_fields(value):
                 if inner == 1:
-                    api_version = _text(text)
+                    api_version = _decode_string(text)
                 elif inner == 2:
-                    kind = _text(text)
+                    kind = _decode_string(text)
         elif number == 2 and isinstance(value, memoryview):
             raw = value
-        elif number == 3 and _text(value):
-            raise MalformedProtobufError(f"content encoding {_text(value)!r} is not known")
+        elif number == 3 and _decode_string(value):
+            raise MalformedProtobufError(f"content encoding {_decode_string(value)!r} is not known")
     if not kind:
         raise MalformedProtobufError("the envelope has no kind")
     return api_version, kind, raw
 
 
-def _object(message: Message, data: memoryview, depth: int) -> dict[str, Any]:
+def _decode_message(message: Message, data: memoryview, depth: int) -> dict[str, Any]:
     if depth > MAX_DEPTH:
-        raise MalformedProtobufError(f"more than {MAX_DEPTH} messages are nested")
+        raise MalformedProtobufError(f"Protobuf messages are nested deeper than {MAX_DEPTH} levels")
     made: dict[str, Any] = {}
-    for number, value in _fields(data):
+    for number, value in _iter_fields(data):
         field = message.fields.get(number)
         if field is not None:
-            _put(made, field, value, depth)
+            _decode_field_into(made, field, value, depth)
     return made
 
 
-def _put(made: dict[str, Any], field: Field, value: int | memoryview, depth: int) -> None:
+def _decode_field_into(made: dict[str, Any], field: Field, value: int | memoryview, depth: int) -> None:
     """Decode a field's value and add it to `made` in its JSON form."""
     if field.is_map:
-        key, item = _map_entry(field, value, depth)
+        key, item = _decode_map_entry(field, value, depth)
         made.setdefault(field.name, {})[key] = item
     elif field.is_repeated:
         items = made.setdefault(field.name, [])
         if field.kind in ("int32", "int64", "uint32", "bool") and isinstance(value, memoryview):
-            items.extend(_value(field.kind, number, depth) for number in _packed(value))
+            items.extend(_decode_value(field.kind, number, depth) for number in _iter_packed_varints(value))
         else:
-            items.append(_value(field.kind, value, depth))
+            items.append(_decode_value(field.kind, value, depth))
     else:
-        decoded = _value(field.kind, value, depth)
+        decoded = _decode_value(field.kind, value, depth)
         if field.is_inline:
             made.update(decoded)
         elif decoded is not None and (field.is_pointer or decoded not in ("", 0, {}, [])):
             made[field.name] = decoded
 
 
-def _map_entry(field: Field, value: int | memoryview, depth: int) -> tuple[str, Any]:
+def _decode_map_entry(field: Field, value: int | memoryview, depth: int) -> tuple[str, Any]:
     key = ""
     item: Any = None
-    for number, part in _fields(_bytes(value)):
+    for number, part in _iter_fields(_expect_bytes(value)):
         if number == 1:
-            key = _text(part)
+            key = _decode_string(part)
         elif number == 2:
-            item = _value(field.kind, part, depth)
+            item = _decode_value(field.kind, part, depth)
     if item is None:
-        item = _value(field.kind, memoryview(b"") if field.kind not in ("int32", "int64", "bool") else 0, depth)
+        item = _decode_value(field.kind, memoryview(b"") if field.kind not in ("int32", "int64", "bool") else 0, depth)
     return key, item
 
 
-def _value(kind: str, value: int | memoryview, depth: int) -> Any:
+def _decode_value(kind: str, value: int | memoryview, depth: int) -> Any:
     if kind == "string":
-        return _text(value)
+        return _decode_string(value)
     if kind == "bool":
-        return bool(_number(value))
+        return bool(_expect_number(value))
     if kind in ("int32", "int64", "uint32"):
-        number = _number(value)
-        return number - (1 << 64) if number >= _SIGN else number
+        number = _expect_number(value)
+        return number - (1 << 64) if number >= _INT64_SIGN_BIT else number
     if kind == "bytes":
-        return base64.b64encode(_bytes(value)).decode()
+        return base64.b64encode(_expect_bytes(value)).decode()
     if kind == "double":
-        return struct.unpack("<d", _number(value).to_bytes(8, "little"))[0]
-    if kind in _SPECIAL:
-        return _SPECIAL[kind](_bytes(value))
-    message = find(kind)
-    assert message is not None, f"{kind} is used and not declared"
-    made = _object(message, _bytes(value), depth + 1)
+        return struct.unpack("<d", _expect_number(value).to_bytes(8, "little"))[0]
+    if kind in _SPECIAL_DECODERS:
+        return _SPECIAL_DECODERS[kind](_expect_bytes(value))
+    message = find_message(kind)
+    assert message is not None, f"Protobuf message {kind} is referenced but not defined"
+    made = _decode_message(message, _expect_bytes(value), depth + 1)
     if message.is_either:
         return max(made.values(), key=lambda one: type(one) is not bool, default={})
     return made.get("items", []) if message.is_list else made
 
 
-def _time(data: memoryview) -> str | None:
+def _decode_time(data: memoryview) -> str | None:
     """Decode a Time. Return None for the zero value, which JSON omits."""
-    numbers = _numbers(data)
+    numbers = _decode_integer_fields(data)
     if not numbers:
         return None
-    return _moment(numbers.get(1, 0)).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return _to_datetime(numbers.get(1, 0)).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def _micro_time(data: memoryview) -> str | None:
-    numbers = _numbers(data)
+def _decode_micro_time(data: memoryview) -> str | None:
+    numbers = _decode_integer_fields(data)
     if not numbers:
         return None
     micros = numbers.get(2, 0) // 1000
-    return _moment(numbers.get(1, 0)).strftime("%Y-%m-%dT%H:%M:%S.") + f"{micros:06d}Z"
+    return _to_datetime(numbers.get(1, 0)).strftime("%Y-%m-%dT%H:%M:%S.") + f"{micros:06d}Z"
 
 
-def _moment(seconds: int) -> datetime:
+def _to_datetime(seconds: int) -> datetime:
     try:
         return datetime.fromtimestamp(seconds, UTC)
     except (ValueError, OverflowError, OSError) as error:
         raise MalformedProtobufError(f"{seconds} is not a valid timestamp") from error
 
 
-def _quantity(data: memoryview) -> str:
-    for number, value in _fields(data):
+def _decode_quantity(data: memoryview) -> str:
+    for number, value in _iter_fields(data):
         if number == 1:
-            return _text(value) or "0"
+            return _decode_string(value) or "0"
     return "0"
 
 
-def _int_or_string(data: memoryview) -> int | str:
+def _decode_int_or_string(data: memoryview) -> int | str:
     kind, number, text = 0, 0, ""
-    for field, value in _fields(data):
+    for field, value in _iter_fields(data):
         if field == 1:
-            kind = _number(value)
+            kind = _expect_number(value)
         elif field == 2:
-            number = _value("int32", value, 0)
+            number = _decode_value("int32", value, 0)
         elif field == 3:
-            text = _text(value)
+            text = _decode_string(value)
     return text if kind == 1 else number
 
 
-def _raw(data: memoryview) -> Any:
+def _decode_embedded_json(data: memoryview) -> Any:
     """Decode a RawExtension, FieldsV1 or JSON message, which holds JSON in field 1."""
-    for number, value in _fields(data):
+    for number, value in _iter_fields(data):
         if number == 1:
             try:
-                return orjson.loads(_bytes(value))
+                return orjson.loads(_expect_bytes(value))
             except orjson.JSONDecodeError as error:
                 raise MalformedProtobufError(f"embedded JSON: {error}") from error
     return None
 
 
-def _duration(data: memoryview) -> str:
-    return f"{_numbers(data).get(1, 0) / 1e9:g}s"
+def _decode_duration(data: memoryview) -> str:
+    return f"{_decode_integer_fields(data).get(1, 0) / 1e9:g}s"
 
 
-_SPECIAL = {
-    "Time": _time,
-    "MicroTime": _micro_time,
-    "Quantity": _quantity,
-    "IntOrString": _int_or_string,
-    "RawExtension": _raw,
-    "FieldsV1": _raw,
-    "JSON": _raw,
-    "Duration": _duration,
+_SPECIAL_DECODERS = {
+    "Time": _decode_time,
+    "MicroTime": _decode_micro_time,
+    "Quantity": _decode_quantity,
+    "IntOrString": _decode_int_or_string,
+    "RawExtension": _decode_embedded_json,
+    "FieldsV1": _decode_embedded_json,
+    "JSON": _decode_embedded_json,
+    "Duration": _decode_duration,
 }
 
 
-def _numbers(data: memoryview) -> dict[int, int]:
-    return {field: _value("int64", value, 0) for field, value in _fields(data)}
+def _decode_integer_fields(data: memoryview) -> dict[int, int]:
+    return {field: _decode_value("int64", value, 0) for field, value in _iter_fields(data)}
 
 
-def _text(value: int | memoryview) -> str:
+def _decode_string(value: int | memoryview) -> str:
     try:
-        return str(_bytes(value), "utf-8")
+        return str(_expect_bytes(value), "utf-8")
     except UnicodeDecodeError as error:
         raise MalformedProtobufError(f"a string is not UTF-8: {error}") from error
 
 
-def _bytes(value: int | memoryview) -> memoryview:
+def _expect_bytes(value: int | memoryview) -> memoryview:
     if isinstance(value, int):
         raise MalformedProtobufError("expected a length-delimited field, got a number")
     return value
 
 
-def _number(value: int | memoryview) -> int:
+def _expect_number(value: int | memoryview) -> int:
     if not isinstance(value, int):
         raise MalformedProtobufError("expected a number, got a length-delimited field")
     return value
 
 
-def _packed(data: memoryview) -> Iterator[int]:
+def _iter_packed_varints(data: memoryview) -> Iterator[int]:
     at = 0
     while at < len(data):
-        value, at = _varint(data, at)
+        value, at = _read_varint(data, at)
         yield value
 
 
-def _fields(data: memoryview) -> Iterator[tuple[int, int | memoryview]]:
+def _iter_fields(data: memoryview) -> Iterator[tuple[int, int | memoryview]]:
     """Yield (number, value) for each field of a message. Fixed-width values are yielded as raw integers."""
     at, end = 0, len(data)
     while at < end:
-        tag, at = _varint(data, at)
+        tag, at = _read_varint(data, at)
         wire = tag & 7
         if wire == _VARINT:
-            value, at = _varint(data, at)
+            value, at = _read_varint(data, at)
             yield tag >> 3, value
             continue
         if wire == _BYTES:
-            size, at = _varint(data, at)
+            size, at = _read_varint(data, at)
         elif wire in (_FIXED64, _FIXED32):
             size = 8 if wire == _FIXED64 else 4
         else:
@@ -255,7 +255,7 @@ def _fields(data: memoryview) -> Iterator[tuple[int, int | memoryview]]:
         yield tag >> 3, part if wire == _BYTES else int.from_bytes(part, "little")
 
 
-def _varint(data: memoryview, at: int) -> tuple[int, int]:
+def _read_varint(data: memoryview, at: int) -> tuple[int, int]:
     result = shift = 0
     while True:
         if at >= len(data) or shift > 63:

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from kubus.actors.apiserver.request.offload import in_thread
+from kubus.actors.apiserver.request.offload import run_in_thread
 from kubus.actors.apiserver.storage.allocation.ranges import NODE_PORTS, RANGES, TAKEN_PAGE, RangeAllocator
 from kubus.actors.apiserver.storage.allocation.service_events import Send, ServiceEvents, ServiceWarning
 from kubus.actors.apiserver.storage.cache.entry import Entry
@@ -140,7 +140,7 @@ class NodePortRepair:
             await self._state.txn(Txn([], [DeleteRange(ADDRESS_CLAIMS, ADDRESS_CLAIMS[:-1] + b"0")]))
             self._is_clean = True
         allocations = {kv.key: kv async for kv in self._allocations()}
-        services = await in_thread(_services_with_node_ports, sorted(self._services.entries.items()))
+        services = await run_in_thread(_services_with_node_ports, sorted(self._services.entries.items()))
         for found in repairs(services, allocations, self._places):
             if isinstance(found, Txn):
                 await self._state.txn(found)

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from kubus.actors.apiserver.request.offload import in_thread
+from kubus.actors.apiserver.request.offload import run_in_thread
 from kubus.actors.apiserver.resources.bootstrap.service_network import FINALIZER
 from kubus.actors.apiserver.storage.allocation import ip_addresses, networks
 from kubus.actors.apiserver.storage.allocation.service_events import Send, ServiceEvents, ServiceWarning
@@ -201,7 +201,7 @@ class ServiceIPRepair:
         """Check and repair all objects, and return whether nothing was left to do. Failed writes are retried later."""
         cidrs, wall, now = networks.service_cidrs(self._cache), self._clock.wall(), now_rfc3339(self._clock)
         entries = list(self._services.entries.values()), list(self._addresses.entries.values())
-        writes, troubles = await in_thread(_all_writes, *entries, cidrs, wall, now)
+        writes, troubles = await run_in_thread(_all_writes, *entries, cidrs, wall, now)
         await self._apply(writes, troubles)
         return not writes and not any(obj["metadata"].get("deletionTimestamp") for obj in cidrs)
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 import orjson
 
-from kubus.actors.apiserver.request.steps import Steps, run_steps_async
+from kubus.actors.apiserver.request.offload import Steps, run_steps_async
 from kubus.actors.apiserver.resources.resource import Registry, Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry, Fields
 from kubus.actors.apiserver.storage.cache.event import ERROR, OVERFLOW_LINE, CacheEvent, encode_event

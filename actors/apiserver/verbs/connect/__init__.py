@@ -1,12 +1,12 @@
 """Subresources that use a long-lived connection: exec, attach, port-forward and proxy.
 
-connect                                   validates and upgrades exec, attach and portforward requests
-command, outcome                          relays a command's streams and reports its exit status
-port_forward, port_channels               port forwarding over SPDY and over WebSocket
-wire, websocket, channels, spdy_session   upgraded connections and their protocols
-websocket_watch                           watches and logs over WebSocket
-proxy, target                             pods/proxy, services/proxy and nodes/proxy, and their targets
-pipe, exchange, proxied_response          the connection to a proxied server, and its response
+    connect                                    validates and upgrades exec, attach and portforward requests
+    command                                    relays a command's streams and reports its exit status
+    port_forward, port_channels                port forwarding over SPDY and over WebSocket
+    upgraded_connection, websocket, channels   upgraded connections and their protocols
+    websocket_watch                            watches and logs over WebSocket
+    proxy, target                              pods/proxy, services/proxy and nodes/proxy, and their targets
+    pipe, exchange, proxied_response           the connection to a proxied server, and its response
 
 Traffic to a Pod goes through a bus stream to its kubelet.
 """

@@ -13,12 +13,12 @@ import json
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from kubus.actors.apiserver.verbs.connect.websocket import MESSAGE_BYTES, Fragment
+from kubus.actors.apiserver.verbs.connect.websocket import OUTGOING_MESSAGE_BYTES, Fragment
 from kubus.actors.kubelet.messages import Input, InputEnd, ProcessInput, Resize
 
 MAX_TEXT_BYTES = 1024 * 1024  # for a base64 message, which is buffered until it is complete
 MAX_RESIZE_BYTES = 1024
-MAX_SIDE = 65_535  # maximum terminal width or height, in characters
+MAX_TERMINAL_DIMENSION = 65_535  # maximum terminal width or height, in characters
 
 
 class Channel(enum.IntEnum):
@@ -61,7 +61,7 @@ PORT_PROTOCOLS = (
 )
 
 
-def choose(offered: Sequence[str], known: Sequence[Protocol]) -> Protocol | None:
+def choose_protocol(offered: Sequence[str], known: Sequence[Protocol]) -> Protocol | None:
     """Return the first offered protocol that is supported, or the unnamed protocol if none is offered."""
     by_name = {protocol.name: protocol for protocol in known}
     return next((by_name[name] for name in offered or [""] if name in by_name), None)
@@ -74,9 +74,9 @@ def encode(protocol: Protocol, channel: int, data: bytes) -> bytes:
     return bytes((channel,)) + data
 
 
-def encode_all(protocol: Protocol, channel: int, data: bytes) -> Iterator[bytes]:
-    """Yield data as messages of at most `MESSAGE_BYTES`. Empty data gives one empty message."""
-    room = MESSAGE_BYTES - 1
+def encode_in_chunks(protocol: Protocol, channel: int, data: bytes) -> Iterator[bytes]:
+    """Yield data as messages of at most `OUTGOING_MESSAGE_BYTES`. Empty data gives one empty message."""
+    room = OUTGOING_MESSAGE_BYTES - 1
     if protocol.is_base64:
         room = room // 4 * 3
     for at in range(0, len(data) or 1, room):
@@ -110,12 +110,12 @@ class Decoder:
             self._text.clear()
         self._text += piece.data
         if len(self._text) > MAX_TEXT_BYTES:
-            raise ChannelError(f"a base64 message has at most {MAX_TEXT_BYTES} bytes")
+            raise ChannelError(f"base64 WebSocket message exceeds {MAX_TEXT_BYTES} bytes")
         if not piece.ends or not self._text:
             return
         digit = self._text[:1]
         if not digit.isdigit():
-            raise ChannelError("a base64 message begins with the digit of its channel")
+            raise ChannelError("base64 WebSocket message must start with a channel digit")
         try:
             yield int(digit), base64.b64decode(self._text[1:])
         except binascii.Error as error:
@@ -128,7 +128,7 @@ class CommandDecoder:
     def __init__(self, protocol: Protocol) -> None:
         self._protocol = protocol
         self._decoder = Decoder(protocol)
-        self.sizes = SizeReader()
+        self.sizes = TerminalSizeReader()
 
     def feed(self, piece: Fragment) -> Iterator[ProcessInput]:
         """Yield stdin data, stdin EOF and resize events, ignoring other channels. Raises ChannelError."""
@@ -142,7 +142,7 @@ class CommandDecoder:
                 yield InputEnd()
 
 
-class SizeReader:
+class TerminalSizeReader:
     """An incremental parser for terminal sizes, which arrive as a sequence of JSON documents."""
 
     def __init__(self) -> None:
@@ -160,15 +160,20 @@ class SizeReader:
                     self._text = ""
                 return
             self._text = self._text[end:].lstrip()
-            size = _size(document)
+            size = _parse_terminal_size(document)
             if size is not None:
                 yield size
 
 
-def _size(document: object) -> Resize | None:
+def _parse_terminal_size(document: object) -> Resize | None:
     if not isinstance(document, dict):
         return None
     width, height = document.get("Width"), document.get("Height")
-    if type(width) is int and type(height) is int and 0 < width <= MAX_SIDE and 0 < height <= MAX_SIDE:
+    if (
+        type(width) is int
+        and type(height) is int
+        and 0 < width <= MAX_TERMINAL_DIMENSION
+        and 0 < height <= MAX_TERMINAL_DIMENSION
+    ):
         return Resize(width, height)
     return None

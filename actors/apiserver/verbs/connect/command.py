@@ -10,15 +10,72 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 from typing import Any, Protocol
 
-from kubus.actors.apiserver.verbs.connect import channels, outcome
-from kubus.actors.apiserver.verbs.connect.channels import Channel, ChannelError, CommandDecoder, SizeReader
+from kubus.actors.apiserver.verbs.connect import channels
+from kubus.actors.apiserver.verbs.connect.channels import Channel, ChannelError, CommandDecoder, TerminalSizeReader
+from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError
 from kubus.actors.apiserver.verbs.connect.websocket import WebSocket
-from kubus.actors.apiserver.verbs.connect.wire import WireClosedError
-from kubus.actors.kubelet.messages import UNHEARD_BYTES, Accepted, Exited, HangUp, Input, InputEnd, Output, ProcessInput
+from kubus.actors.kubelet.messages import (
+    BAD_REQUEST,
+    FAILED,
+    NOT_FOUND,
+    NOT_RUNNING,
+    UNHEARD_BYTES,
+    UNREACHABLE,
+    UNSUPPORTED,
+    Accepted,
+    Exited,
+    HangUp,
+    Input,
+    InputEnd,
+    Output,
+    ProcessInput,
+)
+from kubus.api import errors
 from kubus.api.spdy.session import Session, SessionEnded, SpdyStream
-from kubus.bus import BusError
+from kubus.bus import BusError, Overloaded, RemoteError
 
-STREAMS_S = 30.0  # timeout for an SPDY client to open its streams, as in Kubernetes
+NON_ZERO_EXIT_CODE = "NonZeroExitCode"  # the Status reason
+EXIT_CODE = "ExitCode"  # the reason of the cause that holds the exit code
+
+_BAD_REQUEST_KINDS = frozenset({BAD_REQUEST, NOT_RUNNING, UNSUPPORTED})
+
+
+def exit_status(exit_code: int) -> dict[str, Any]:
+    """Return the Status of a command that exited with this code."""
+    if exit_code == 0:
+        return {"metadata": {}, "status": "Success"}
+    return {
+        "metadata": {},
+        "status": "Failure",
+        "message": f"command terminated with non-zero exit code: exit status {exit_code}",
+        "reason": NON_ZERO_EXIT_CODE,
+        "details": {"causes": [{"reason": EXIT_CODE, "message": str(exit_code)}]},
+    }
+
+
+def failure_status(error: errors.ApiError) -> dict[str, Any]:
+    """Return the Status of a command that could not start or whose exit was not observed."""
+    return error.status()
+
+
+def kubelet_error(error: BusError, node: str, pod: str) -> errors.ApiError:
+    """Convert an error from a kubelet, or a failure to reach it, to an ApiError."""
+    if isinstance(error, RemoteError):
+        if error.kind == NOT_FOUND:
+            return errors.ApiError(404, "NotFound", error.message, {"name": pod, "kind": "pods"})
+        if error.kind in _BAD_REQUEST_KINDS:
+            return errors.bad_request(error.message)
+        if error.kind == UNREACHABLE:
+            return errors.unavailable(error.message)
+        if error.kind == FAILED:
+            return errors.internal(f"error executing command in container: {error.message}")
+        return errors.internal(error.message)
+    if isinstance(error, Overloaded):
+        return errors.too_many_requests(f"the kubelet of node {node} is overloaded", 1)
+    return errors.unavailable(f"the kubelet of node {node} is not responding: {error}")
+
+
+STREAM_CREATION_TIMEOUT_S = 30.0  # timeout for an SPDY client to open its streams, as in Kubernetes
 
 
 class CommandClient(Protocol):
@@ -45,8 +102,8 @@ class KubeletStream(Protocol):
 
 async def relay(client: CommandClient, kubelet: KubeletStream, node: str, pod: str) -> None:
     """Relay data until the command exits, or the client has disconnected and the kubelet has all its input."""
-    feeding = asyncio.ensure_future(_feed(client, kubelet))
-    running = asyncio.ensure_future(_run(client, kubelet, node, pod))
+    feeding = asyncio.ensure_future(_forward_input(client, kubelet))
+    running = asyncio.ensure_future(_forward_output(client, kubelet, node, pod))
     try:
         await asyncio.wait([feeding, running], return_when=asyncio.FIRST_COMPLETED)
         if feeding.done() and not running.done():
@@ -58,7 +115,7 @@ async def relay(client: CommandClient, kubelet: KubeletStream, node: str, pod: s
         feeding.cancel()
         await asyncio.wait([feeding])
         await client.finish(status)
-    except (WireClosedError, SessionEnded):
+    except (ConnectionClosedError, SessionEnded):
         return  # the client disconnected
     finally:
         for task in (feeding, running):
@@ -66,17 +123,17 @@ async def relay(client: CommandClient, kubelet: KubeletStream, node: str, pod: s
         await asyncio.wait([feeding, running])
 
 
-async def _feed(client: CommandClient, kubelet: KubeletStream) -> None:
-    """Forward the client's input and then its disconnect. `_run` detects a failed kubelet stream."""
+async def _forward_input(client: CommandClient, kubelet: KubeletStream) -> None:
+    """Forward the client's input and then its disconnect. `_forward_output` detects a failed kubelet stream."""
     takes = True
     async with aclosing(client.inputs()) as items:
         async for item in items:
-            takes = takes and await _send(kubelet, item)
+            takes = takes and await _try_send_to_kubelet(kubelet, item)
     if takes:
-        await _send(kubelet, HangUp())
+        await _try_send_to_kubelet(kubelet, HangUp())
 
 
-async def _send(kubelet: KubeletStream, item: ProcessInput) -> bool:
+async def _try_send_to_kubelet(kubelet: KubeletStream, item: ProcessInput) -> bool:
     """Send an item to the kubelet, and return whether that succeeded."""
     try:
         await kubelet.send(item)
@@ -85,36 +142,36 @@ async def _send(kubelet: KubeletStream, item: ProcessInput) -> bool:
     return True
 
 
-async def _run(client: CommandClient, kubelet: KubeletStream, node: str, pod: str) -> dict[str, Any]:
+async def _forward_output(client: CommandClient, kubelet: KubeletStream, node: str, pod: str) -> dict[str, Any]:
     """Forward the command's output while the client is connected, and return the exit Status."""
     discarded_bytes = 0
     try:
         async for item in kubelet:
             match item:
                 case Output(data, is_stderr):
-                    if discarded_bytes or not await _output(client, data, is_stderr):
+                    if discarded_bytes or not await _try_send_output(client, data, is_stderr):
                         discarded_bytes += len(data)
                     if discarded_bytes > UNHEARD_BYTES:
                         break
                 case Exited(exit_code):
-                    return outcome.exit_status(exit_code)
+                    return exit_status(exit_code)
                 case Accepted():
                     continue
     except BusError as error:
-        return outcome.failure_status(outcome.kubelet_error(error, node, pod))
-    return outcome.failure_status(outcome.kubelet_error(BusError("the stream ended before the command did"), node, pod))
+        return failure_status(kubelet_error(error, node, pod))
+    return failure_status(kubelet_error(BusError("the kubelet closed the stream before the command exited"), node, pod))
 
 
-async def _output(client: CommandClient, data: bytes, is_stderr: bool) -> bool:
+async def _try_send_output(client: CommandClient, data: bytes, is_stderr: bool) -> bool:
     """Send output to the client, and return whether it is still connected."""
     try:
         await client.output(data, is_stderr)
-    except (WireClosedError, SessionEnded):
+    except (ConnectionClosedError, SessionEnded):
         return False
     return True
 
 
-class WebSocketCommand:
+class WebSocketCommandClient:
     """An exec or attach client that uses a WebSocket channel protocol."""
 
     def __init__(self, socket: WebSocket, protocol: channels.Protocol) -> None:
@@ -131,7 +188,7 @@ class WebSocketCommand:
             while (piece := await self._socket.receive()) is not None:
                 for item in decoder.feed(piece):
                     yield item
-        except (ChannelError, WireClosedError):
+        except (ChannelError, ConnectionClosedError):
             return
 
     async def output(self, data: bytes, is_stderr: bool) -> None:
@@ -149,10 +206,12 @@ class WebSocketCommand:
         self._socket.hang_up()
 
     async def _send(self, channel: Channel, data: bytes) -> None:
-        await self._socket.send(*channels.encode_all(self._protocol, channel, data), text=self._protocol.is_base64)
+        await self._socket.send(
+            *channels.encode_in_chunks(self._protocol, channel, data), text=self._protocol.is_base64
+        )
 
 
-class SpdyCommand:
+class SpdyCommandClient:
     """An exec or attach client that uses SPDY, as kubectl before 1.31 and many libraries do."""
 
     def __init__(self, session: Session, streams: dict[str, SpdyStream], has_status: bool) -> None:
@@ -163,8 +222,8 @@ class SpdyCommand:
     async def inputs(self) -> AsyncGenerator[ProcessInput, None]:
         """Yield stdin data and resize events until the session has ended and both streams are drained."""
         items: asyncio.Queue[ProcessInput | None] = asyncio.Queue(1)
-        pumps = [asyncio.ensure_future(self._pump_stdin(items)), asyncio.ensure_future(self._pump_sizes(items))]
-        ending = asyncio.ensure_future(self._end_with_session(items, pumps))
+        pumps = [asyncio.ensure_future(self._pump_stdin(items)), asyncio.ensure_future(self._pump_resize_events(items))]
+        ending = asyncio.ensure_future(self._end_input_after_session(items, pumps))
         try:
             while (item := await items.get()) is not None:
                 yield item
@@ -173,7 +232,7 @@ class SpdyCommand:
                 task.cancel()
             await asyncio.wait([*pumps, ending])
 
-    async def _end_with_session(
+    async def _end_input_after_session(
         self, items: "asyncio.Queue[ProcessInput | None]", pumps: list[asyncio.Task[None]]
     ) -> None:
         await self._session.ended.wait()
@@ -187,9 +246,9 @@ class SpdyCommand:
                 await items.put(Input(data))
             await items.put(InputEnd())
 
-    async def _pump_sizes(self, items: "asyncio.Queue[ProcessInput | None]") -> None:
+    async def _pump_resize_events(self, items: "asyncio.Queue[ProcessInput | None]") -> None:
         stream = self._streams.get("resize")
-        sizes = SizeReader()
+        sizes = TerminalSizeReader()
         while stream is not None and (data := await stream.read()):
             for size in sizes.feed(data):
                 await items.put(size)
@@ -240,7 +299,7 @@ class SpdyStreams:
     async def complete(self) -> dict[str, SpdyStream] | None:
         """Return the streams once all are open, or None if the client times out or disconnects."""
         try:
-            async with asyncio.timeout(STREAMS_S):
+            async with asyncio.timeout(STREAM_CREATION_TIMEOUT_S):
                 await self._complete.wait()
         except TimeoutError:
             return None

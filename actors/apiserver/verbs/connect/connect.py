@@ -12,7 +12,7 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from kubus.actors.apiserver.admission import chain
-from kubus.actors.apiserver.admission.attributes import CONNECT, Admission
+from kubus.actors.apiserver.admission.attributes import CONNECT, AdmissionAttributes
 from kubus.actors.apiserver.authorization.authorizer import attributes
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, UpgradeResponse
 from kubus.actors.apiserver.request.integers import MAX_PORT, parse_port
@@ -20,14 +20,19 @@ from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
 from kubus.actors.apiserver.request.resource_version import wait_for_version
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.verbs.connect import channels, outcome
+from kubus.actors.apiserver.verbs.connect import channels
+from kubus.actors.apiserver.verbs.connect import command as outcome
 from kubus.actors.apiserver.verbs.connect.channels import Channel
-from kubus.actors.apiserver.verbs.connect.command import SpdyCommand, SpdyStreams, WebSocketCommand, relay
+from kubus.actors.apiserver.verbs.connect.command import SpdyCommandClient, SpdyStreams, WebSocketCommandClient, relay
 from kubus.actors.apiserver.verbs.connect.port_channels import MAX_PORTS, PortChannels
 from kubus.actors.apiserver.verbs.connect.port_forward import PortForward
-from kubus.actors.apiserver.verbs.connect.spdy_session import run_with_session
-from kubus.actors.apiserver.verbs.connect.websocket import WebSocket, WebSocketBytes, handshake, handshake_error
-from kubus.actors.apiserver.verbs.connect.wire import Wire
+from kubus.actors.apiserver.verbs.connect.upgraded_connection import UpgradedConnection, run_with_session
+from kubus.actors.apiserver.verbs.connect.websocket import (
+    WebSocket,
+    WebSocketByteStream,
+    handshake_error,
+    handshake_response_headers,
+)
 from kubus.actors.apiserver.verbs.subresources.log import container_name
 from kubus.actors.kubelet.messages import AttachRequest, ExecStreamRequest, TunnelRequest
 from kubus.api import errors
@@ -36,12 +41,12 @@ from kubus.api.spdy.session import Session
 from kubus.bus import BusError, Request
 
 WEBSOCKET, SPDY = "websocket", "spdy/3.1"
-TUNNEL = "SPDY/3.1+portforward.k8s.io"  # the WebSocket protocol that carries SPDY frames
+SPDY_TUNNEL_PROTOCOL = "SPDY/3.1+portforward.k8s.io"  # the WebSocket protocol that carries SPDY frames
 PORT_FORWARD = "portforward.k8s.io"
 SPDY_COMMAND_PROTOCOLS = ("v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io")
 STREAM_PROTOCOL = "x-stream-protocol-version"
 
-Run = Callable[[Wire], Awaitable[None]]
+ConnectionHandler = Callable[[UpgradedConnection], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,42 +81,42 @@ class Stdio:
 
 async def exec_(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse | UpgradeResponse:
     """Run a command in a container."""
-    fields = _fields(call)
-    stdio = _stdio(fields)
+    fields = _parse_query_fields(call)
+    stdio = _parse_stdio_options(fields)
     command = fields.get("command", [])
     if not command:
         raise errors.bad_request("you must specify at least one command for the container")
-    options = {"kind": "PodExecOptions", "apiVersion": "v1", **_options(fields, stdio), "command": command}
-    pod = await _admit(server, call, info, pods, options)
+    options = {"kind": "PodExecOptions", "apiVersion": "v1", **_admission_options(fields, stdio), "command": command}
+    pod = await _authorize_and_admit(server, call, info, pods, options)
     request = ExecStreamRequest(
         pod.namespace, pod.name, container_name(pod.document, options["container"]), command,
         stdio.stdin, stdio.stdout, stdio.stderr, stdio.tty, pod.uid,
     )  # fmt: skip
-    return await _command(server, call, pod, request, stdio)
+    return await _start_command_session(server, call, pod, request, stdio)
 
 
 async def attach(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse | UpgradeResponse:
     """Attach to the main process of a container."""
-    fields = _fields(call)
-    stdio = _stdio(fields)
-    options = {"kind": "PodAttachOptions", "apiVersion": "v1", **_options(fields, stdio)}
-    pod = await _admit(server, call, info, pods, options)
+    fields = _parse_query_fields(call)
+    stdio = _parse_stdio_options(fields)
+    options = {"kind": "PodAttachOptions", "apiVersion": "v1", **_admission_options(fields, stdio)}
+    pod = await _authorize_and_admit(server, call, info, pods, options)
     request = AttachRequest(
         pod.namespace, pod.name, container_name(pod.document, options["container"]),
         stdio.stdin, stdio.stdout, stdio.stderr, pod.uid,
     )  # fmt: skip
-    return await _command(server, call, pod, request, stdio)
+    return await _start_command_session(server, call, pod, request, stdio)
 
 
 async def port_forward(
     server: Server, call: ApiCall, info: RequestInfo, pods: Resource
 ) -> ApiResponse | UpgradeResponse:
     """Forward TCP connections to a Pod's ports."""
-    fields = _fields(call)
-    ports = _ports(fields)
+    fields = _parse_query_fields(call)
+    ports = _parse_ports(fields)
     options = {"kind": "PodPortForwardOptions", "apiVersion": "v1", "ports": ports}
-    pod = await _admit(server, call, info, pods, options)
-    kind = _upgrade_kind(call)
+    pod = await _authorize_and_admit(server, call, info, pods, options)
+    kind = _requested_upgrade_protocol(call)
 
     def open_tunnel(port: int) -> AbstractAsyncContextManager[Any]:
         if not 0 < port <= MAX_PORT:
@@ -121,18 +126,18 @@ async def port_forward(
 
     target = f"{pod.name}, uid {pod.uid}"
     if kind == SPDY:
-        chosen = _spdy_protocol(call, (PORT_FORWARD,))
+        chosen = _negotiate_spdy_protocol(call, (PORT_FORWARD,))
         return UpgradeResponse(_spdy_headers(chosen), lambda wire: PortForward(wire, open_tunnel, target).run())
-    offered = _offered(call)
-    if TUNNEL in offered:
-        headers = handshake(call.header("sec-websocket-key"), TUNNEL)
+    offered = _offered_subprotocols(call)
+    if SPDY_TUNNEL_PROTOCOL in offered:
+        headers = handshake_response_headers(call.header("sec-websocket-key"), SPDY_TUNNEL_PROTOCOL)
         return UpgradeResponse(
-            headers, lambda wire: PortForward(WebSocketBytes(WebSocket(wire)), open_tunnel, target).run()
+            headers, lambda wire: PortForward(WebSocketByteStream(WebSocket(wire)), open_tunnel, target).run()
         )
-    protocol = _protocol(offered, channels.PORT_PROTOCOLS)
+    protocol = _negotiate_websocket_protocol(offered, channels.PORT_PROTOCOLS)
     if not ports:
         raise errors.bad_request('query parameter "port" is required')
-    headers = handshake(call.header("sec-websocket-key"), protocol.name)
+    headers = handshake_response_headers(call.header("sec-websocket-key"), protocol.name)
     return UpgradeResponse(
         headers, lambda wire: PortChannels(WebSocket(wire), protocol, ports, open_tunnel, target).run()
     )
@@ -141,14 +146,14 @@ async def port_forward(
 # Request parsing
 
 
-def _fields(call: ApiCall) -> dict[str, list[str]]:
+def _parse_query_fields(call: ApiCall) -> dict[str, list[str]]:
     fields: dict[str, list[str]] = {}
     for name, value in parse_qsl(call.query, keep_blank_values=True):
         fields.setdefault(name, []).append(value)
     return fields
 
 
-def _stdio(fields: dict[str, list[str]]) -> Stdio:
+def _parse_stdio_options(fields: dict[str, list[str]]) -> Stdio:
     stdin, stdout, stderr, tty = (
         is_true(fields.get(name, ["false"])[0]) for name in ("stdin", "stdout", "stderr", "tty")
     )
@@ -158,7 +163,7 @@ def _stdio(fields: dict[str, list[str]]) -> Stdio:
     return Stdio(stdin, stdout, stderr, tty)
 
 
-def _options(fields: dict[str, list[str]], stdio: Stdio) -> dict[str, Any]:
+def _admission_options(fields: dict[str, list[str]], stdio: Stdio) -> dict[str, Any]:
     return {
         "stdin": stdio.stdin,
         "stdout": stdio.stdout,
@@ -168,7 +173,7 @@ def _options(fields: dict[str, list[str]], stdio: Stdio) -> dict[str, Any]:
     }
 
 
-def _ports(fields: dict[str, list[str]]) -> list[int]:
+def _parse_ports(fields: dict[str, list[str]]) -> list[int]:
     texts = [text for value in fields.get("ports", []) + fields.get("port", []) for text in value.split(",") if text]
     if len(texts) > MAX_PORTS:
         raise errors.bad_request(f"at most {MAX_PORTS} ports may be forwarded by one request")
@@ -181,7 +186,9 @@ def _ports(fields: dict[str, list[str]]) -> list[int]:
     return found
 
 
-async def _admit(server: Server, call: ApiCall, info: RequestInfo, pods: Resource, options: dict[str, Any]) -> Pod:
+async def _authorize_and_admit(
+    server: Server, call: ApiCall, info: RequestInfo, pods: Resource, options: dict[str, Any]
+) -> Pod:
     """Authorize the `create` verb, run admission on the options, and return the Pod. Raises ApiError."""
     attrs = attributes(info)
     if attrs.verb != "create":
@@ -193,11 +200,11 @@ async def _admit(server: Server, call: ApiCall, info: RequestInfo, pods: Resourc
     entry = server.cache.of(pods).entries.get(pods.key(info.namespace, info.name))
     if entry is None:
         raise errors.not_found("pods", info.name)
-    admission = Admission(
+    admission = AdmissionAttributes(
         server, call.identity, pods, info.namespace, info.name, info.subresource, operation=CONNECT, options=None,
         annotations=call.annotations,
     )  # fmt: skip
-    await chain.admit_body(server.hooks, admission, options)
+    await chain.admit_subresource_body(server.hooks, admission, options)
     document = entry.content()
     node = (document.get("spec") or {}).get("nodeName", "")
     if not node:
@@ -208,15 +215,17 @@ async def _admit(server: Server, call: ApiCall, info: RequestInfo, pods: Resourc
 # Protocol negotiation and relaying
 
 
-async def _command(server: Server, call: ApiCall, pod: Pod, request: Request, stdio: Stdio) -> UpgradeResponse:
+async def _start_command_session(
+    server: Server, call: ApiCall, pod: Pod, request: Request, stdio: Stdio
+) -> UpgradeResponse:
     """Negotiate a protocol, open the stream to the kubelet, and return the response that relays between them."""
-    if _upgrade_kind(call) == SPDY:
-        chosen = _spdy_protocol(call, SPDY_COMMAND_PROTOCOLS)
+    if _requested_upgrade_protocol(call) == SPDY:
+        chosen = _negotiate_spdy_protocol(call, SPDY_COMMAND_PROTOCOLS)
         headers = _spdy_headers(chosen)
         serve = lambda kubelet: _spdy_relay(chosen, kubelet, pod, stdio)  # noqa: E731
     else:
-        protocol = _protocol(_offered(call), channels.COMMAND_PROTOCOLS)
-        headers = handshake(call.header("sec-websocket-key"), protocol.name)
+        protocol = _negotiate_websocket_protocol(_offered_subprotocols(call), channels.COMMAND_PROTOCOLS)
+        headers = handshake_response_headers(call.header("sec-websocket-key"), protocol.name)
         serve = lambda kubelet: _websocket_relay(protocol, kubelet, pod, stdio)  # noqa: E731
     stack = AsyncExitStack()
     try:
@@ -231,24 +240,24 @@ async def _command(server: Server, call: ApiCall, pod: Pod, request: Request, st
     return UpgradeResponse(headers, serve(kubelet), stack.aclose)
 
 
-def _websocket_relay(protocol: channels.Protocol, kubelet: Any, pod: Pod, stdio: Stdio) -> Run:
-    async def run(wire: Wire) -> None:
-        client = WebSocketCommand(WebSocket(wire), protocol)
+def _websocket_relay(protocol: channels.Protocol, kubelet: Any, pod: Pod, stdio: Stdio) -> ConnectionHandler:
+    async def run(wire: UpgradedConnection) -> None:
+        client = WebSocketCommandClient(WebSocket(wire), protocol)
         await client.begin(stdio.first_output)
         await relay(client, kubelet, pod.node, pod.name)
 
     return run
 
 
-def _spdy_relay(chosen: str, kubelet: Any, pod: Pod, stdio: Stdio) -> Run:
-    async def run(wire: Wire) -> None:
+def _spdy_relay(chosen: str, kubelet: Any, pod: Pod, stdio: Stdio) -> ConnectionHandler:
+    async def run(wire: UpgradedConnection) -> None:
         streams = SpdyStreams(stdio.spdy_streams)
         session = Session(Role.SERVER, wire, streams.on_stream)
 
         async def serve() -> None:
             found = await streams.complete()
             if found is not None:
-                client = SpdyCommand(session, found, has_status=chosen.startswith("v4"))
+                client = SpdyCommandClient(session, found, has_status=chosen.startswith("v4"))
                 await relay(client, kubelet, pod.node, pod.name)
 
         await run_with_session(session, serve(), streams.give_up)
@@ -256,7 +265,7 @@ def _spdy_relay(chosen: str, kubelet: Any, pod: Pod, stdio: Stdio) -> Run:
     return run
 
 
-def _upgrade_kind(call: ApiCall) -> str:
+def _requested_upgrade_protocol(call: ApiCall) -> str:
     """Return the requested upgrade protocol. Raises ApiError if it is unsupported or the handshake is invalid."""
     kind = call.upgrade.lower()
     if kind == WEBSOCKET:
@@ -268,21 +277,21 @@ def _upgrade_kind(call: ApiCall) -> str:
     return kind
 
 
-def _offered(call: ApiCall) -> list[str]:
+def _offered_subprotocols(call: ApiCall) -> list[str]:
     return [name.strip() for name in call.header("sec-websocket-protocol").split(",") if name.strip()]
 
 
-def _protocol(offered: list[str], known: tuple[channels.Protocol, ...]) -> channels.Protocol:
-    chosen = channels.choose(offered, known)
+def _negotiate_websocket_protocol(offered: list[str], known: tuple[channels.Protocol, ...]) -> channels.Protocol:
+    chosen = channels.choose_protocol(offered, known)
     if chosen is None:
         names = ", ".join(protocol.name for protocol in known if protocol.name)
         raise errors.ApiError(
-            403, "Forbidden", f"unable to upgrade: {offered} are not supported; supported are {names}"
+            403, "Forbidden", f"unable to upgrade: subprotocols {offered} are not supported; use one of {names}"
         )
     return chosen
 
 
-def _spdy_protocol(call: ApiCall, known: tuple[str, ...]) -> str:
+def _negotiate_spdy_protocol(call: ApiCall, known: tuple[str, ...]) -> str:
     """Return the first offered protocol that is supported, or the oldest if the client offers none."""
     offered = [name.strip() for name in call.header(STREAM_PROTOCOL).split(",") if name.strip()]
     chosen = next((name for name in offered or known[-1:] if name in known), None)

@@ -11,17 +11,17 @@ from collections.abc import AsyncGenerator, Iterable, Iterator
 import httptools
 
 from kubus.actors.apiserver.verbs.connect.pipe import Pipe, PipeError
-from kubus.actors.apiserver.verbs.connect.wire import Wire, WireClosedError
+from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError, UpgradedConnection
 
-MAX_HEAD_BYTES = 64 * 1024  # for response headers; Go allows 1 MB, but typical servers send a few hundred bytes
+MAX_HEADER_BYTES = 64 * 1024  # for response headers; Go allows 1 MB, but typical servers send a few hundred bytes
 
 # Headers that apply to a single connection and are not forwarded (RFC 9110, section 7.6.1).
-HOP_BY_HOP = frozenset(
+HOP_BY_HOP_HEADERS = frozenset(
     {"connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "proxy-connection", "te", "trailer",
      "transfer-encoding", "upgrade", "content-length", "host"}
 )  # fmt: skip
 
-Pairs = list[tuple[str, str]]
+HeaderList = list[tuple[str, str]]
 
 
 class HeaderPairs:
@@ -40,12 +40,19 @@ class HeaderPairs:
         return len(self._pairs)
 
 
-def request_head(
-    method: str, target: str, host: str, headers: Pairs, body_bytes: int, upgrade: str = "", *, is_last: bool = True
+def encode_request_head(
+    method: str,
+    target: str,
+    host: str,
+    headers: HeaderList,
+    body_bytes: int,
+    upgrade: str = "",
+    *,
+    is_last: bool = True,
 ) -> bytes:
     """Encode a request line and headers, dropping hop-by-hop headers. `is_last` adds `Connection: close`."""
     lines = [f"{method} {target} HTTP/1.1", f"Host: {host}"]
-    lines += [f"{name}: {value}" for name, value in headers if name not in HOP_BY_HOP]
+    lines += [f"{name}: {value}" for name, value in headers if name not in HOP_BY_HOP_HEADERS]
     if body_bytes or method in ("POST", "PUT", "PATCH"):
         lines.append(f"Content-Length: {body_bytes}")
     if upgrade:
@@ -55,8 +62,8 @@ def request_head(
     return "\r\n".join(lines).encode("latin-1") + b"\r\n\r\n"
 
 
-class Exchange:
-    """One HTTP request and its response. `status` and `headers` are set after `begin` returns."""
+class HttpExchange:
+    """One HTTP request and its response. `status` and `headers` are set after `send_request` returns."""
 
     def __init__(self, pipe: Pipe, method: str, *, may_upgrade: bool = False) -> None:
         self._pipe = pipe
@@ -71,7 +78,7 @@ class Exchange:
         self._has_surplus = False  # unexpected data follows the response
         self._is_last = True  # the connection cannot be reused
         self.status = 0
-        self.headers: Pairs = []
+        self.headers: HeaderList = []
         self.is_whole = False  # the body is complete
         self.is_upgraded = False
         self.early = b""  # data of the upgraded protocol that arrived with the headers
@@ -97,7 +104,7 @@ class Exchange:
             data = await self._pipe.read()
             if data:
                 self._feed(data)
-            elif self._ends_with_connection:
+            elif self._is_close_delimited:
                 return
             else:
                 raise PipeError("unexpected EOF")
@@ -120,7 +127,7 @@ class Exchange:
         return self.is_whole and not self._has_surplus and not self._is_last
 
     @property
-    def _ends_with_connection(self) -> bool:
+    def _is_close_delimited(self) -> bool:
         return not self.header("content-length") and "chunked" not in self.header("transfer-encoding").lower()
 
     def _feed(self, data: bytes) -> None:
@@ -129,7 +136,7 @@ class Exchange:
             return
         if not self._has_head:
             self._head_bytes += len(data)
-            if self._head_bytes > MAX_HEAD_BYTES + len(data):
+            if self._head_bytes > MAX_HEADER_BYTES + len(data):
                 raise PipeError("the server's response headers are too large")
         try:
             self._parser.feed_data(data)
@@ -172,26 +179,26 @@ class Exchange:
             self.headers.clear()  # discard the headers of a 1xx response
 
 
-async def splice(wire: Wire, pipe: Pipe, early: bytes) -> None:
+async def splice(wire: UpgradedConnection, pipe: Pipe, early: bytes) -> None:
     """Copy data in both directions between an upgraded client and server until either closes."""
 
-    async def to_server() -> None:
+    async def copy_to_server() -> None:
         while data := await wire.read():
             await pipe.write(data)
 
-    async def to_client() -> None:
+    async def copy_to_client() -> None:
         if early:
             await wire.write(early)
         while data := await pipe.read():
             await wire.write(data)
 
-    ways = [asyncio.ensure_future(to_server()), asyncio.ensure_future(to_client())]
+    ways = [asyncio.ensure_future(copy_to_server()), asyncio.ensure_future(copy_to_client())]
     try:
         await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
         for way in ways:
             if way.done():
                 way.result()
-    except (PipeError, WireClosedError):
+    except (PipeError, ConnectionClosedError):
         return
     finally:
         for way in ways:

@@ -22,10 +22,10 @@ from kubus.bus import BusError
 from kubus.runtime.sending import send
 
 READ_BYTES = 128 * 1024
-CONNECT_S = 10.0
-TLS_S = 15.0  # for the handshake
-UNREAD_S = 30.0  # how long the peer may take to read buffered data after close()
-UNCHECKED = TlsSettings(is_insecure=True)
+CONNECT_TIMEOUT_S = 10.0
+TLS_HANDSHAKE_TIMEOUT_S = 15.0  # for the handshake
+CLOSE_FLUSH_TIMEOUT_S = 30.0  # how long the peer may take to read buffered data after close()
+INSECURE_TLS_SETTINGS = TlsSettings(is_insecure=True)
 
 
 class PipeError(Exception):
@@ -92,7 +92,7 @@ class TcpPipe:
         """Connect to an IP address or host name. Raises PipeError."""
         peer = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
         try:
-            async with asyncio.timeout(CONNECT_S):
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 return TcpPipe(*await asyncio.open_connection(address, port, limit=READ_BYTES))
         except TimeoutError as error:
             raise PipeError(f"dial tcp {peer}: i/o timeout") from error
@@ -105,20 +105,22 @@ class TcpPipe:
         try:
             return await self._reader.read(READ_BYTES)
         except OSError as error:
-            raise PipeError(f"read: {_error_text(error)}", was_reset=_is_reset(error)) from error
+            raise PipeError(f"read: {_error_text(error)}", was_reset=_is_connection_reset(error)) from error
 
     async def write(self, data: bytes) -> None:
         try:
             await send(self._writer, data)
         except OSError as error:
-            raise PipeError(f"write: {_error_text(error)}", was_reset=_is_reset(error)) from error
+            raise PipeError(f"write: {_error_text(error)}", was_reset=_is_connection_reset(error)) from error
 
     def close(self) -> None:
-        """Close after sending buffered data, but abort if the peer has not read it within UNREAD_S."""
+        """Close the connection after sending buffered data. Abort it if the peer takes over CLOSE_FLUSH_TIMEOUT_S to
+        read.
+        """
         transport = self._writer.transport
         self._writer.close()
         if transport.get_write_buffer_size():
-            asyncio.get_running_loop().call_later(UNREAD_S, transport.abort)
+            asyncio.get_running_loop().call_later(CLOSE_FLUSH_TIMEOUT_S, transport.abort)
 
     def abort(self) -> None:
         """Close immediately and discard unsent data."""
@@ -130,7 +132,7 @@ def _error_text(error: Exception) -> str:
     return os.strerror(code).lower() if code else str(error) or type(error).__name__
 
 
-def _is_reset(error: OSError) -> bool:
+def _is_connection_reset(error: OSError) -> bool:
     return isinstance(error, ConnectionResetError | BrokenPipeError)
 
 
@@ -143,7 +145,7 @@ class TlsPipe:
 
     def __init__(self, below: Pipe, host: str, tls: TlsContext | None = None) -> None:
         self._below = below
-        self._settings = tls or tls_context(UNCHECKED)
+        self._settings = tls or tls_context(INSECURE_TLS_SETTINGS)
         self._host = self._settings.name_of(host)
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = self._settings.context.wrap_bio(self._incoming, self._outgoing, server_hostname=self._host)
@@ -151,7 +153,7 @@ class TlsPipe:
     async def handshake(self) -> None:
         """Perform the TLS handshake and verify the server. Raises PipeError if either fails."""
         try:
-            async with asyncio.timeout(TLS_S):
+            async with asyncio.timeout(TLS_HANDSHAKE_TIMEOUT_S):
                 await self._do_handshake()
             self._settings.check(self._tls, self._host)
         except TimeoutError as error:

@@ -10,14 +10,14 @@ from contextlib import suppress
 
 from kubus.actors.apiserver.verbs.connect import channels
 from kubus.actors.apiserver.verbs.connect.channels import ChannelError, Decoder
-from kubus.actors.apiserver.verbs.connect.port_forward import LINGER_S, OpenTunnel, TunnelStream
+from kubus.actors.apiserver.verbs.connect.port_forward import LINGER_TIMEOUT_S, OpenTunnel, TunnelStream
+from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError
 from kubus.actors.apiserver.verbs.connect.websocket import WebSocket
-from kubus.actors.apiserver.verbs.connect.wire import WireClosedError
 from kubus.actors.kubelet.messages import UNHEARD_BYTES, TunnelData
 from kubus.bus import BusError
 
 MAX_PORTS = 100  # per request; a channel number is one byte and each port uses two
-UNREAD_ITEMS = 8  # queued items per port before the whole WebSocket is paused
+MAX_QUEUED_CHUNKS = 8  # queued items per port before the whole WebSocket is paused
 
 
 class PortChannels:
@@ -28,7 +28,7 @@ class PortChannels:
         self._ports = ports
         self._open_tunnel = open_tunnel
         self._target = target
-        self._inputs: list[asyncio.Queue[bytes]] = [asyncio.Queue(UNREAD_ITEMS) for _ in ports]
+        self._inputs: list[asyncio.Queue[bytes]] = [asyncio.Queue(MAX_QUEUED_CHUNKS) for _ in ports]
         self._ended: set[int] = set()  # indexes of the closed connections
 
     async def run(self) -> None:
@@ -37,7 +37,7 @@ class PortChannels:
             for index, port in enumerate(self._ports):
                 for channel in (2 * index, 2 * index + 1):
                     await self._send(channel, struct.pack("<H", port))
-        except WireClosedError:
+        except ConnectionClosedError:
             return
         reading = asyncio.ensure_future(self._read())
         forwarding = asyncio.ensure_future(self._forward_all())
@@ -47,7 +47,7 @@ class PortChannels:
                 await self._socket.close()
             else:  # the client disconnected; let the Pod receive the remaining data
                 self._socket.hang_up()
-                await asyncio.wait([forwarding], timeout=LINGER_S)
+                await asyncio.wait([forwarding], timeout=LINGER_TIMEOUT_S)
         finally:
             for task in (reading, forwarding):
                 task.cancel()
@@ -61,7 +61,7 @@ class PortChannels:
     async def _read(self) -> None:
         """Queue the client's data for each port, followed by b"" at EOF."""
         decoder = Decoder(self._protocol)
-        with suppress(ChannelError, WireClosedError):
+        with suppress(ChannelError, ConnectionClosedError):
             while (piece := await self._socket.receive()) is not None:
                 for channel, data in decoder.feed(piece):
                     if channel % 2 == 0 and channel // 2 < len(self._inputs) and data:
@@ -79,7 +79,7 @@ class PortChannels:
             async with self._open_tunnel(port) as tunnel:
                 feeding = asyncio.ensure_future(self._feed(index, tunnel))
                 try:
-                    await self._to_client(index, tunnel)
+                    await self._copy_to_client(index, tunnel)
                 finally:
                     feeding.cancel()
                     await asyncio.wait([feeding])
@@ -91,7 +91,7 @@ class PortChannels:
             while not self._inputs[index].empty():
                 self._inputs[index].get_nowait()
 
-    async def _to_client(self, index: int, tunnel: TunnelStream) -> None:
+    async def _copy_to_client(self, index: int, tunnel: TunnelStream) -> None:
         """Send the Pod's data to the client. EOF closes the connection, because channels cannot be half-closed."""
         connected = False
         discarded_bytes = 0
@@ -103,7 +103,7 @@ class PortChannels:
                 if item.data and not discarded_bytes:
                     await self._send(2 * index, item.data)
                     continue
-            except WireClosedError:
+            except ConnectionClosedError:
                 pass  # the client disconnected, but the Pod may still be reading its data
             discarded_bytes += len(item.data)
             if discarded_bytes > UNHEARD_BYTES:
@@ -118,8 +118,10 @@ class PortChannels:
     async def _send_error(self, index: int, message: str) -> None:
         try:
             await self._send(2 * index + 1, message.encode())
-        except WireClosedError:
+        except ConnectionClosedError:
             return
 
     async def _send(self, channel: int, data: bytes) -> None:
-        await self._socket.send(*channels.encode_all(self._protocol, channel, data), text=self._protocol.is_base64)
+        await self._socket.send(
+            *channels.encode_in_chunks(self._protocol, channel, data), text=self._protocol.is_base64
+        )

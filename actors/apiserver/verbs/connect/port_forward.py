@@ -11,14 +11,14 @@ from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any, Protocol
 
 from kubus.actors.apiserver.request.integers import parse_port
-from kubus.actors.apiserver.verbs.connect.wire import WireClosedError
+from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError
 from kubus.actors.kubelet.messages import UNHEARD_BYTES, TunnelData
 from kubus.api.spdy.connection import Role, SpdyError
 from kubus.api.spdy.session import ByteStream, Session, SessionEnded, SpdyStream
 from kubus.bus import BusError
 
-PAIR_S = 30.0  # timeout for opening the second stream of a pair, as in Kubernetes
-LINGER_S = 30.0  # how long the Pod may keep reading after the client disconnects
+STREAM_PAIR_TIMEOUT_S = 30.0  # timeout for opening the second stream of a pair, as in Kubernetes
+LINGER_TIMEOUT_S = 30.0  # how long the Pod may keep reading after the client disconnects
 
 
 class TunnelStream(Protocol):
@@ -48,10 +48,10 @@ class PortForward:
     async def run(self) -> None:
         """Forward connections until the client has disconnected and the Pod has received its data."""
         try:
-            with suppress(SpdyError, SessionEnded, WireClosedError):
+            with suppress(SpdyError, SessionEnded, ConnectionClosedError):
                 await self._session.run()
             if self._forwarding:
-                await asyncio.wait(self._forwarding, timeout=LINGER_S)
+                await asyncio.wait(self._forwarding, timeout=LINGER_TIMEOUT_S)
         finally:
             tasks = self._forwarding | self._tasks
             for task in tasks:
@@ -65,7 +65,7 @@ class PortForward:
         request_id = stream.headers.get("requestid") or str(stream.id if kind == "error" else stream.id - 2)
         if kind == "error":
             self._waiting[request_id] = stream
-            self._spawn(self._expire(request_id), self._tasks)
+            self._spawn(self._reset_unpaired_stream(request_id), self._tasks)
         elif kind == "data" and request_id in self._waiting:
             self._spawn(self._forward(stream, self._waiting.pop(request_id)), self._forwarding)
         else:
@@ -76,10 +76,10 @@ class PortForward:
         tasks.add(task)
         task.add_done_callback(tasks.discard)
 
-    async def _expire(self, request_id: str) -> None:
+    async def _reset_unpaired_stream(self, request_id: str) -> None:
         """Reset an error stream whose data stream is not opened in time."""
         stream = self._waiting[request_id]
-        await asyncio.sleep(PAIR_S)
+        await asyncio.sleep(STREAM_PAIR_TIMEOUT_S)
         if self._waiting.get(request_id) is stream:
             del self._waiting[request_id]
             await stream.reset()
@@ -91,11 +91,11 @@ class PortForward:
             if number is None:
                 raise BusError(f'"{port[:64]}" is not a valid port')
             async with self._open_tunnel(number) as tunnel:
-                await _join(data, tunnel, self._session.ended)
+                await _copy_both_directions(data, tunnel, self._session.ended)
         except BusError as failure:
             message = f"error forwarding port {port} to pod {self._target}: {failure.message}"
             await _write_error(error, message)
-        except (SessionEnded, WireClosedError):
+        except (SessionEnded, ConnectionClosedError):
             return
         finally:
             try:
@@ -107,14 +107,14 @@ class PortForward:
 async def _write_error(error: SpdyStream, message: str) -> None:
     try:
         await error.write(message.encode())
-    except (SessionEnded, WireClosedError):
+    except (SessionEnded, ConnectionClosedError):
         return
 
 
-async def _join(data: SpdyStream, tunnel: TunnelStream, client_gone: asyncio.Event) -> None:
+async def _copy_both_directions(data: SpdyStream, tunnel: TunnelStream, client_gone: asyncio.Event) -> None:
     """Copy data in both directions until both are closed or the client resets the stream."""
-    incoming = asyncio.ensure_future(_to_pod(data, tunnel))
-    outgoing = asyncio.ensure_future(_to_client(data, tunnel, client_gone))
+    incoming = asyncio.ensure_future(_copy_to_pod(data, tunnel))
+    outgoing = asyncio.ensure_future(_copy_to_client(data, tunnel, client_gone))
     try:
         await asyncio.wait([incoming, outgoing], return_when=asyncio.FIRST_COMPLETED)
         if incoming.done() and data.was_reset and not client_gone.is_set():
@@ -126,7 +126,7 @@ async def _join(data: SpdyStream, tunnel: TunnelStream, client_gone: asyncio.Eve
         await asyncio.wait([incoming, outgoing])
 
 
-async def _to_pod(data: SpdyStream, tunnel: TunnelStream) -> None:
+async def _copy_to_pod(data: SpdyStream, tunnel: TunnelStream) -> None:
     try:
         while piece := await data.read():
             await tunnel.send(TunnelData(piece))
@@ -135,7 +135,7 @@ async def _to_pod(data: SpdyStream, tunnel: TunnelStream) -> None:
         return  # the other direction reports the tunnel's failure
 
 
-async def _to_client(data: SpdyStream, tunnel: TunnelStream, client_gone: asyncio.Event) -> None:
+async def _copy_to_client(data: SpdyStream, tunnel: TunnelStream, client_gone: asyncio.Event) -> None:
     connected = False
     discarded_bytes = 0
     async for item in tunnel:
@@ -144,7 +144,7 @@ async def _to_client(data: SpdyStream, tunnel: TunnelStream, client_gone: asynci
         elif item.data:
             try:
                 await data.write(item.data)
-            except (SessionEnded, WireClosedError) as error:
+            except (SessionEnded, ConnectionClosedError) as error:
                 if isinstance(error, SessionEnded) and not client_gone.is_set():
                     return  # the client reset only this stream
                 discarded_bytes = len(item.data)

@@ -5,13 +5,13 @@ from contextlib import AsyncExitStack
 from typing import cast
 
 from kubus.actors.apiserver.request.call import ApiResponse, StreamResponse, UpgradeResponse
-from kubus.actors.apiserver.verbs.connect.exchange import Exchange, HeaderPairs, Pairs, splice
+from kubus.actors.apiserver.verbs.connect.exchange import HeaderList, HeaderPairs, HttpExchange, splice
 from kubus.actors.apiserver.verbs.connect.pipe import Pipe, PipeError
 from kubus.api import errors
 
 
 async def proxied_response(
-    exchange: Exchange, pipe: Pipe, stack: AsyncExitStack, headers: Pairs
+    exchange: HttpExchange, pipe: Pipe, stack: AsyncExitStack, headers: HeaderList
 ) -> ApiResponse | StreamResponse:
     """Return the proxied response with `headers`. `stack` owns the connection and is closed when the response ends."""
     if exchange.is_upgraded:
@@ -25,12 +25,12 @@ async def proxied_response(
     if whole is not None:
         await stack.aclose()
         return ApiResponse(exchange.status, whole, content_type, passed)
-    response = StreamResponse(_body(exchange), content_type, exchange.status, release=stack.aclose)
+    response = StreamResponse(_stream_response_body(exchange), content_type, exchange.status, release=stack.aclose)
     response.headers = passed
     return response
 
 
-async def _body(exchange: Exchange) -> AsyncGenerator[bytes, None]:
+async def _stream_response_body(exchange: HttpExchange) -> AsyncGenerator[bytes, None]:
     try:
         async for piece in exchange.body():
             yield piece

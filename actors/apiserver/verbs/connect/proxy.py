@@ -13,9 +13,14 @@ from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.resource_version import wait_for_version
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.verbs.connect import outcome
+from kubus.actors.apiserver.verbs.connect import command
 from kubus.actors.apiserver.verbs.connect import target as targets
-from kubus.actors.apiserver.verbs.connect.exchange import HOP_BY_HOP, Exchange, Pairs, request_head
+from kubus.actors.apiserver.verbs.connect.exchange import (
+    HOP_BY_HOP_HEADERS,
+    HeaderList,
+    HttpExchange,
+    encode_request_head,
+)
 from kubus.actors.apiserver.verbs.connect.pipe import Pipe, PipeError, TcpPipe, TlsPipe, TunnelPipe
 from kubus.actors.apiserver.verbs.connect.proxied_response import proxied_response
 from kubus.actors.apiserver.verbs.connect.target import Target
@@ -24,13 +29,13 @@ from kubus.api import errors
 from kubus.bus import BusError
 
 RESPONSE_TIMEOUT_S = 600.0  # timeout for the response headers; long polling can take minutes
-REDIRECT = 301
+REDIRECT_STATUS = 301
 
 
 async def proxy(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse | StreamResponse:
     """Proxy a request to a Pod, Service or Node."""
     await wait_for_version(server, "")
-    prefix, path = _split(call.raw_path, info)
+    prefix, path = _split_proxy_path(call.raw_path, info)
     wanted = targets.parse_name(info.name)
     if resource.plural == "nodes":
         target = targets.node_target(server, resource, wanted)
@@ -42,19 +47,19 @@ async def proxy(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
         target = targets.service_target(server, resource, info.namespace, wanted, server.random)
     if not path and call.method in ("GET", "HEAD") and not call.upgrade:
         query = f"?{call.query}" if call.query else ""
-        return ApiResponse(REDIRECT, b"", "text/plain", {"Location": f"{call.raw_path}/{query}"})
-    return await _exchange(server, call, target, prefix, path or "/")
+        return ApiResponse(REDIRECT_STATUS, b"", "text/plain", {"Location": f"{call.raw_path}/{query}"})
+    return await _forward_request(server, call, target, prefix, path or "/")
 
 
-async def _exchange(
+async def _forward_request(
     server: Server, call: ApiCall, target: Target, prefix: str, path: str
 ) -> ApiResponse | StreamResponse:
     stack = AsyncExitStack()
     try:
         async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-            pipe = await _open(server, target, stack)
-            exchange = Exchange(pipe, call.method, may_upgrade=bool(call.upgrade))
-            await exchange.begin(_head(call, target, path), call.body)
+            pipe = await _connect_to_target(server, target, stack)
+            exchange = HttpExchange(pipe, call.method, may_upgrade=bool(call.upgrade))
+            await exchange.begin(_build_request_head(call, target, path), call.body)
     except TimeoutError:
         await stack.aclose()
         raise errors.timeout("the proxied server did not respond in time") from None
@@ -67,7 +72,7 @@ async def _exchange(
     return await proxied_response(exchange, pipe, stack, _response_headers(exchange.headers, target, prefix))
 
 
-async def _open(server: Server, target: Target, stack: AsyncExitStack) -> Pipe:
+async def _connect_to_target(server: Server, target: Target, stack: AsyncExitStack) -> Pipe:
     """Open a pipe to the target and register its cleanup on `stack`."""
     pipe: Pipe
     if target.pod:
@@ -94,32 +99,34 @@ async def _proxy_to_kubelet(server: Server, call: ApiCall, target: Target, path:
     try:
         reply = await server.kubelets.ask(target.node, NodeRequest(target.node, path or "/", call.query))
     except BusError as error:
-        raise outcome.kubelet_error(error, target.node, "") from error
+        raise command.kubelet_error(error, target.node, "") from error
     return ApiResponse(reply.status, reply.body, reply.content_type)
 
 
 # Paths and headers
 
 
-def _split(raw_path: str, info: RequestInfo) -> tuple[str, str]:
+def _split_proxy_path(raw_path: str, info: RequestInfo) -> tuple[str, str]:
     """Split a raw path after `/proxy`, without decoding either part."""
     own = 1 + (3 if info.group else 2) + (2 if info.namespace else 0) + 3
     parts = raw_path.split("/", own)
     return "/".join(parts[:own]), f"/{parts[own]}" if len(parts) > own else ""
 
 
-def _head(call: ApiCall, target: Target, path: str) -> bytes:
+def _build_request_head(call: ApiCall, target: Target, path: str) -> bytes:
     host = f"[{target.address}]" if ":" in target.address else target.address
-    headers: Pairs = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in call.others]
+    headers: HeaderList = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in call.others]
     for name, value in (("accept", call.accept), ("content-type", call.content_type), ("user-agent", call.user_agent)):
         if value:
             headers.append((name, value))
     request_target = f"{path}?{call.query}" if call.query else path
-    return request_head(call.method, request_target, f"{host}:{target.port}", headers, len(call.body), call.upgrade)
+    return encode_request_head(
+        call.method, request_target, f"{host}:{target.port}", headers, len(call.body), call.upgrade
+    )
 
 
-def _response_headers(headers: Pairs, target: Target, prefix: str) -> Pairs:
-    passed = [(name, value) for name, value in headers if name not in HOP_BY_HOP and name != "content-type"]
+def _response_headers(headers: HeaderList, target: Target, prefix: str) -> HeaderList:
+    passed = [(name, value) for name, value in headers if name not in HOP_BY_HOP_HEADERS and name != "content-type"]
     return [(name, _rewrite_location(value, target, prefix) if name == "location" else value) for name, value in passed]
 
 

@@ -16,7 +16,7 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.api import errors
 
-SERVICE_NAME = "kubernetes.io/service-name"  # the label that links an EndpointSlice to its Service
+SERVICE_NAME_LABEL = "kubernetes.io/service-name"  # the label that links an EndpointSlice to its Service
 KUBELET_PORT = 10250  # the kubelet's HTTPS port; requests for it are sent over the bus
 DEFAULT_PORTS = {"http": 80, "https": 443}
 
@@ -57,10 +57,10 @@ def parse_name(text: str) -> TargetName:
 
 
 def pod_target(server: Server, pods: Resource, namespace: str, wanted: TargetName) -> Target:
-    pod = _object(server, pods, namespace, wanted.name)
+    pod = _get_cached_object(server, pods, namespace, wanted.name)
     port, address = _pod_port(pod, wanted), (pod.get("status") or {}).get("podIP", "")
     if not pod["spec"].get("nodeName") or not address:
-        raise errors.bad_request(f"address not allowed: pod {wanted.name} has none yet")
+        raise errors.bad_request(f"address not allowed: pod {wanted.name} has no IP address yet")
     return _pod_target(pod, wanted.scheme, address, port)
 
 
@@ -71,21 +71,23 @@ def _pod_port(pod: dict[str, Any], wanted: TargetName) -> int:
     if not wanted.port:
         return declared[0]["containerPort"] if declared else DEFAULT_PORTS[wanted.scheme]
     by_name = {port.get("name"): port["containerPort"] for port in declared if port.get("name")}
-    return by_name.get(wanted.port) or _number(wanted.port)
+    return by_name.get(wanted.port) or _parse_port_number(wanted.port)
 
 
 def _pod_target(pod: dict[str, Any], scheme: str, address: str, port: int) -> Target:
     metadata, node = pod["metadata"], pod["spec"]["nodeName"]
-    return Target(scheme, _proxyable(address), port, metadata["namespace"], metadata["name"], metadata["uid"], node)
+    return Target(
+        scheme, _validate_proxy_address(address), port, metadata["namespace"], metadata["name"], metadata["uid"], node
+    )
 
 
 def service_target(server: Server, services: Resource, namespace: str, wanted: TargetName, random: Random) -> Target:
-    service = _object(server, services, namespace, wanted.name)
+    service = _get_cached_object(server, services, namespace, wanted.name)
     name = _service_port_name(service, wanted)
-    candidates = list(_endpoints(server, namespace, wanted.name, name))
+    candidates = list(_ready_endpoints(server, namespace, wanted.name, name))
     for endpoint, port in random.sample(candidates, len(candidates)):
         pod = _endpoint_pod(server, namespace, endpoint)
-        if pod is not None and (addresses := _addresses_of(pod) & set(endpoint["addresses"])):
+        if pod is not None and (addresses := _pod_ips(pod) & set(endpoint["addresses"])):
             return _pod_target(pod, wanted.scheme, random.choice(sorted(addresses)), port)
     raise errors.unavailable(f'no endpoints available for service "{wanted.name}"')
 
@@ -101,7 +103,7 @@ def _endpoint_pod(server: Server, namespace: str, endpoint: dict[str, Any]) -> d
     return None if entry is None else entry.content()
 
 
-def _addresses_of(pod: dict[str, Any]) -> set[str]:
+def _pod_ips(pod: dict[str, Any]) -> set[str]:
     return {item["ip"] for item in (pod.get("status") or {}).get("podIPs") or () if pod["spec"].get("nodeName")}
 
 
@@ -116,13 +118,15 @@ def _service_port_name(service: dict[str, Any], wanted: TargetName) -> str:
     raise errors.unavailable(f'no service port {wanted.port} found for service "{wanted.name}"')
 
 
-def _endpoints(server: Server, namespace: str, service: str, port_name: str) -> Iterator[tuple[dict[str, Any], int]]:
+def _ready_endpoints(
+    server: Server, namespace: str, service: str, port_name: str
+) -> Iterator[tuple[dict[str, Any], int]]:
     """Yield each ready endpoint of a Service with the number of the named port."""
     slices = server.registry.lookup("discovery.k8s.io", "v1", "endpointslices")
     assert slices is not None, "endpoint slices are built in"
     cache = server.cache.of(slices)
     for entry in cache.within(slices.key(namespace, "")):
-        if entry.traits(cache.fields)[0].get(SERVICE_NAME) != service:
+        if entry.traits(cache.fields)[0].get(SERVICE_NAME_LABEL) != service:
             continue
         found = entry.content()
         numbers = [port["port"] for port in found.get("ports") or () if (port.get("name") or "") == port_name]
@@ -133,7 +137,7 @@ def _endpoints(server: Server, namespace: str, service: str, port_name: str) -> 
 
 def node_target(server: Server, nodes: Resource, wanted: TargetName) -> Target:
     """Return the target for a Node. A target without an address stands for the kubelet."""
-    node = _object(server, nodes, "", wanted.name)
+    node = _get_cached_object(server, nodes, "", wanted.name)
     if not wanted.port or wanted.port == str(KUBELET_PORT):
         return Target(wanted.scheme, "", KUBELET_PORT, node=wanted.name)
     listed = (node.get("status") or {}).get("addresses") or ()
@@ -141,24 +145,24 @@ def node_target(server: Server, nodes: Resource, wanted: TargetName) -> Target:
     address = addresses.get("InternalIP") or addresses.get("ExternalIP")
     if not address:
         raise errors.unavailable(f"node {wanted.name} has no address")
-    return Target(wanted.scheme, _proxyable(address), _number(wanted.port))
+    return Target(wanted.scheme, _validate_proxy_address(address), _parse_port_number(wanted.port))
 
 
-def _object(server: Server, resource: Resource, namespace: str, name: str) -> dict[str, Any]:
+def _get_cached_object(server: Server, resource: Resource, namespace: str, name: str) -> dict[str, Any]:
     entry = server.cache.of(resource).entries.get(resource.key(namespace, name))
     if entry is None:
         raise errors.not_found(resource.group_resource, name)
     return entry.content()
 
 
-def _number(text: str) -> int:
+def _parse_port_number(text: str) -> int:
     number = parse_port(text)
     if number is None:
         raise errors.bad_request(f'"{text[:64]}" is not a port')
     return number
 
 
-def _proxyable(address: str) -> str:
+def _validate_proxy_address(address: str) -> str:
     """Return the address in canonical form. Raises ApiError for loopback, link-local and similar addresses."""
     found = destination(address)
     if found is None:

@@ -14,10 +14,10 @@ from websockets.frames import CloseCode, Frame, Opcode
 from websockets.protocol import Protocol, Side, State
 from websockets.utils import accept_key
 
-from kubus.actors.apiserver.verbs.connect.wire import Wire, WireClosedError
+from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError, UpgradedConnection
 
 MAX_MESSAGE_BYTES = 16 * 1024 * 1024  # for received messages; Kubernetes clients send at most about 32 KiB
-MESSAGE_BYTES = 32 * 1024  # for sent messages, as in Kubernetes; some clients drop messages above 64 KiB
+OUTGOING_MESSAGE_BYTES = 32 * 1024  # for sent messages, as in Kubernetes; some clients drop messages above 64 KiB
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +29,7 @@ class Fragment:
     ends: bool = True
 
 
-def handshake(key: str, protocol: str) -> dict[str, str]:
+def handshake_response_headers(key: str, protocol: str) -> dict[str, str]:
     """Return the headers of the 101 response that accepts a WebSocket."""
     headers = {"Upgrade": "websocket", "Connection": "Upgrade", "Sec-WebSocket-Accept": accept_key(key)}
     return headers | ({"Sec-WebSocket-Protocol": protocol} if protocol else {})
@@ -47,7 +47,7 @@ def handshake_error(header: Callable[[str], str]) -> str:
 class WebSocket:
     """A server-side WebSocket. Only one task may receive, but any task may send."""
 
-    def __init__(self, wire: Wire) -> None:
+    def __init__(self, wire: UpgradedConnection) -> None:
         self._wire = wire
         self._protocol = Protocol(Side.SERVER, state=State.OPEN, max_size=MAX_MESSAGE_BYTES)
         self._pieces: deque[Fragment] = deque()
@@ -63,10 +63,10 @@ class WebSocket:
             else:
                 self._protocol.receive_eof()
             for frame in self._protocol.events_received():
-                assert isinstance(frame, Frame), "no handshake happens here"
+                assert isinstance(frame, Frame), "the WebSocket handshake is already complete"
                 if frame.opcode in (Opcode.TEXT, Opcode.BINARY, Opcode.CONT):
                     self._pieces.append(Fragment(bytes(frame.data), frame.opcode is not Opcode.CONT, frame.fin))
-            with suppress(WireClosedError):  # fragments that have already arrived must still be delivered
+            with suppress(ConnectionClosedError):  # fragments that have already arrived must still be delivered
                 await self._flush()
             if not data and not self._pieces:
                 return None
@@ -78,7 +78,7 @@ class WebSocket:
             for message in messages:
                 self._put(message, text=text)
         except InvalidState as error:
-            raise WireClosedError("the WebSocket is closed") from error
+            raise ConnectionClosedError("the WebSocket is closed") from error
         await self._flush()
 
     async def close(self, last: bytes = b"", *, text: bool = False) -> None:
@@ -95,7 +95,7 @@ class WebSocket:
         self._protocol.send_close(CloseCode.NORMAL_CLOSURE)
         try:
             await self._flush()  # no timeout
-        except WireClosedError:
+        except ConnectionClosedError:
             return
 
     def hang_up(self) -> None:
@@ -114,7 +114,7 @@ class WebSocket:
             await self._wire.write(out[0] if len(out) == 1 else b"".join(out))
 
 
-class WebSocketBytes:
+class WebSocketByteStream:
     """A byte stream over a WebSocket that ignores message boundaries."""
 
     def __init__(self, socket: WebSocket) -> None:
@@ -127,4 +127,6 @@ class WebSocketBytes:
         return b""
 
     async def write(self, data: bytes) -> None:
-        await self._socket.send(*(data[at : at + MESSAGE_BYTES] for at in range(0, len(data), MESSAGE_BYTES)))
+        await self._socket.send(
+            *(data[at : at + OUTGOING_MESSAGE_BYTES] for at in range(0, len(data), OUTGOING_MESSAGE_BYTES))
+        )

@@ -11,15 +11,20 @@ from collections.abc import Iterator
 
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResponse, UpgradeResponse
 from kubus.actors.apiserver.serializer.protobuf.wire import MEDIA_TYPE as PROTOBUF
-from kubus.actors.apiserver.verbs.connect.websocket import MESSAGE_BYTES, WebSocket, handshake, handshake_error
-from kubus.actors.apiserver.verbs.connect.wire import Wire, WireClosedError
+from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError, UpgradedConnection
+from kubus.actors.apiserver.verbs.connect.websocket import (
+    OUTGOING_MESSAGE_BYTES,
+    WebSocket,
+    handshake_error,
+    handshake_response_headers,
+)
 from kubus.api import errors
 
 BINARY, BASE64 = "binary.k8s.io", "base64.binary.k8s.io"
 WEBSOCKET = "websocket"
 
 
-def protocol_of(call: ApiCall, *, is_watch: bool) -> str | None:
+def negotiate_subprotocol(call: ApiCall, *, is_watch: bool) -> str | None:
     """Return the subprotocol to use (possibly ""), or None if this is not a WebSocket request. Raises ApiError."""
     if call.upgrade.lower() != WEBSOCKET:
         return None
@@ -35,17 +40,17 @@ def protocol_of(call: ApiCall, *, is_watch: bool) -> str | None:
     raise errors.ApiError(403, "Forbidden", message)
 
 
-def over_websocket(
+def upgrade_to_websocket(
     call: ApiCall, response: ApiResponse | StreamResponse, protocol: str, *, is_watch: bool
 ) -> UpgradeResponse:
     """Wrap a watch or log response in a WebSocket upgrade."""
     if is_watch and call.encoding is not None:
         response = call.encoding.of(response)
 
-    async def run(wire: Wire) -> None:
+    async def run(wire: UpgradedConnection) -> None:
         socket = WebSocket(wire)
-        sending = asyncio.ensure_future(_send(socket, response, protocol, is_watch))
-        listening = asyncio.ensure_future(_closed(socket))
+        sending = asyncio.ensure_future(_send_response(socket, response, protocol, is_watch))
+        listening = asyncio.ensure_future(_wait_for_close(socket))
         try:
             await asyncio.wait([sending, listening], return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -56,25 +61,27 @@ def over_websocket(
         socket.hang_up()
 
     release = response.close if isinstance(response, StreamResponse) else None
-    return UpgradeResponse(handshake(call.header("sec-websocket-key"), protocol), run, release)
+    return UpgradeResponse(handshake_response_headers(call.header("sec-websocket-key"), protocol), run, release)
 
 
-async def _send(socket: WebSocket, response: ApiResponse | StreamResponse, protocol: str, is_watch: bool) -> None:
+async def _send_response(
+    socket: WebSocket, response: ApiResponse | StreamResponse, protocol: str, is_watch: bool
+) -> None:
     try:
         if not is_watch:
             await socket.send(b"", text=protocol == BASE64)
         if not isinstance(response, StreamResponse):
-            await socket.send(*_pieces(response.body, protocol), text=protocol == BASE64)
+            await socket.send(*_split_into_messages(response.body, protocol), text=protocol == BASE64)
             return
         is_text = not response.content_type.startswith(PROTOBUF) if is_watch else protocol == BASE64
         async for chunk in response.chunks:
-            messages = _events(chunk, is_text) if is_watch else _pieces(chunk, protocol)
+            messages = _split_watch_events(chunk, is_text) if is_watch else _split_into_messages(chunk, protocol)
             await socket.send(*messages, text=is_text)
-    except (WireClosedError, errors.ApiError):
+    except (ConnectionClosedError, errors.ApiError):
         return  # the client disconnected or the log failed; either way, just close
 
 
-def _events(chunk: bytes, is_text: bool) -> Iterator[bytes]:
+def _split_watch_events(chunk: bytes, is_text: bool) -> Iterator[bytes]:
     """Yield one message per event: a JSON line, or a Protobuf frame without its length prefix."""
     if is_text:
         yield from chunk.splitlines(keepends=True)
@@ -85,12 +92,12 @@ def _events(chunk: bytes, is_text: bool) -> Iterator[bytes]:
         chunk = chunk[end:]
 
 
-def _pieces(data: bytes, protocol: str) -> Iterator[bytes]:
-    for at in range(0, len(data), MESSAGE_BYTES):
-        piece = data[at : at + MESSAGE_BYTES]
+def _split_into_messages(data: bytes, protocol: str) -> Iterator[bytes]:
+    for at in range(0, len(data), OUTGOING_MESSAGE_BYTES):
+        piece = data[at : at + OUTGOING_MESSAGE_BYTES]
         yield base64.b64encode(piece) if protocol == BASE64 else piece
 
 
-async def _closed(socket: WebSocket) -> None:
+async def _wait_for_close(socket: WebSocket) -> None:
     while await socket.receive() is not None:
         pass

@@ -2,18 +2,17 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import Admission
-from kubus.actors.apiserver.admission.chain import admit_body
-from kubus.actors.apiserver.admission.plugins.nodes import topology_labels
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
+from kubus.actors.apiserver.admission.chain import admit_subresource_body
+from kubus.actors.apiserver.admission.plugins import taints_and_topology
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
-from kubus.actors.apiserver.verbs.bodies import read_as
 from kubus.actors.apiserver.verbs.create import check_namespace
-from kubus.actors.apiserver.verbs.write_options import create_options, is_dry_run, success
+from kubus.actors.apiserver.verbs.write_requests import create_options, is_dry_run, read_body_as_kind, success_response
 from kubus.api import errors
 from kubus.api.errors import Cause
 from kubus.api.meta import now_rfc3339, set_condition
@@ -21,28 +20,28 @@ from kubus.api.meta import now_rfc3339, set_condition
 
 async def bind(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse:
     """Bind the Pod that the URL path or the Binding names. `pods` is the Pod resource."""
-    binding, _ = await read_as(call, info, "", "v1", "Binding")
+    binding, _ = await read_body_as_kind(call, info, "", "v1", "Binding")
     metadata = binding.setdefault("metadata", {})
     check_namespace(pods, info, metadata)
     name = info.name or metadata.get("name", "")
-    _check(binding, name, metadata)
+    _validate_binding(binding, name, metadata)
     dry_run = is_dry_run(info)
-    attrs = Admission(
+    attrs = AdmissionAttributes(
         server, call.identity, pods, info.namespace, name, "binding", dry_run=dry_run, options=create_options(info),
         annotations=call.annotations,
     )  # fmt: skip
-    topology_labels.admit(attrs, binding, binding["target"]["name"])
-    await admit_body(server.hooks, attrs, binding)
+    taints_and_topology.copy_topology_labels(attrs, binding, binding["target"]["name"])
+    await admit_subresource_body(server.hooks, attrs, binding)
 
-    async def change(pod: dict[str, Any], entry: Entry) -> Write:
-        _assign(pod, binding, now_rfc3339(server.clock))
+    async def build_write(pod: dict[str, Any], entry: Entry) -> Write:
+        _assign_node(pod, binding, now_rfc3339(server.clock))
         return Write(pod)
 
-    await server.store.update(pods, info.namespace, name, change, dry_run=dry_run)
-    return success(code=201, warnings=attrs.warnings)
+    await server.store.update(pods, info.namespace, name, build_write, dry_run=dry_run)
+    return success_response(code=201, warnings=attrs.warnings)
 
 
-def _check(binding: dict[str, Any], name: str, metadata: dict[str, Any]) -> None:
+def _validate_binding(binding: dict[str, Any], name: str, metadata: dict[str, Any]) -> None:
     target = binding.get("target") or {}
     causes = []
     if metadata.get("name") and metadata["name"] != name:
@@ -58,7 +57,7 @@ def _check(binding: dict[str, Any], name: str, metadata: dict[str, Any]) -> None
         raise errors.invalid("Binding", name, causes)
 
 
-def _assign(pod: dict[str, Any], binding: dict[str, Any], now: str) -> None:
+def _assign_node(pod: dict[str, Any], binding: dict[str, Any], now: str) -> None:
     """Set the Pod's node. Raises ApiError (Conflict) if it is bound, terminating, gated or fails a precondition."""
     metadata, spec, wanted = pod["metadata"], pod["spec"], binding["metadata"]
     name = metadata["name"]

@@ -7,8 +7,8 @@ AlwaysAllow. It is then deleted only if it has not changed since that check.
 from dataclasses import replace
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import Admission
-from kubus.actors.apiserver.admission.chain import admit_body
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
+from kubus.actors.apiserver.admission.chain import admit_subresource_body
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.resource_version import wait_for_version
@@ -16,42 +16,43 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
-from kubus.actors.apiserver.verbs.bodies import read_as
-from kubus.actors.apiserver.verbs.delete import delete_attributes, remove
+from kubus.actors.apiserver.verbs.delete import delete_attributes, delete_object
 from kubus.actors.apiserver.verbs.deletion import DeleteOptions
-from kubus.actors.apiserver.verbs.write_options import create_options, is_dry_run, success
+from kubus.actors.apiserver.verbs.write_requests import create_options, is_dry_run, read_body_as_kind, success_response
 from kubus.api import errors, meta, selectors
 from kubus.api.objects.disruption import disruption_target, tell_allowed
 
-NOT_COUNTED = frozenset({"Succeeded", "Failed", "Pending"})  # Pod phases that no PDB protects
+PDB_EXEMPT_PHASES = frozenset({"Succeeded", "Failed", "Pending"})  # Pod phases that no PDB protects
 RETRY_AFTER_S = 10  # Retry-After while the PDB's status is out of date
 MAX_DISRUPTED_PODS = 2000  # evictions that the disruption controller has not confirmed yet, as in Kubernetes
 MAX_ATTEMPTS = 20  # retries after conflicts, as in Kubernetes
-REASON = "EvictionByEvictionAPI"
-SEVERAL = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support."
-MESSAGE = "Cannot evict pod as it would violate the pod's disruption budget."
+DISRUPTION_REASON = "EvictionByEvictionAPI"
+MULTIPLE_PDBS_MESSAGE = (
+    "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support."
+)
+PDB_VIOLATION_MESSAGE = "Cannot evict pod as it would violate the pod's disruption budget."
 
 Object = dict[str, Any]
 
 
 async def evict(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse:
-    eviction, _ = await read_as(call, info, "policy", "v1", "Eviction", older="policy/v1beta1")
+    eviction, _ = await read_body_as_kind(call, info, "policy", "v1", "Eviction", older="policy/v1beta1")
     name = eviction.get("metadata", {}).get("name") or info.name
     if name != info.name:
         raise errors.bad_request("name in URL does not match name in Eviction object")
-    options = _options(eviction, info)
-    attrs = Admission(
+    options = _delete_options(eviction, info)
+    attrs = AdmissionAttributes(
         server, call.identity, pods, info.namespace, name, "eviction", dry_run=options.dry_run,
         options=create_options(info), annotations=call.annotations,
     )  # fmt: skip
-    await admit_body(server.hooks, attrs, eviction)
+    await admit_subresource_body(server.hooks, attrs, eviction)
     for attempts_left in reversed(range(MAX_ATTEMPTS)):
         if await _try_evict(server, call, info, pods, options, attempts_left):
             break
-    return success(code=201, warnings=attrs.warnings)
+    return success_response(code=201, warnings=attrs.warnings)
 
 
-def _options(eviction: Object, info: RequestInfo) -> DeleteOptions:
+def _delete_options(eviction: Object, info: RequestInfo) -> DeleteOptions:
     given = eviction.get("deleteOptions") or {}
     preconditions = given.get("preconditions") or {}
     return DeleteOptions(
@@ -72,15 +73,15 @@ async def _try_evict(
         raise errors.not_found("pods", info.name)
     pod = entry.content()
     budget, guarded = None, options
-    if _is_protected(pod):
+    if _is_subject_to_pdb(pod):
         await wait_for_version(server, "")  # another API server may have just created a PDB
-        budget = _budget_of(server, info.namespace, pod)
-    if budget is not None and not _can_skip_budget(budget, pod):
-        await _charge(server, info.namespace, budget["metadata"]["name"], info.name, options.dry_run)
+        budget = _find_pdb(server, info.namespace, pod)
+    if budget is not None and not _can_bypass_pdb(budget, pod):
+        await _consume_disruption(server, info.namespace, budget["metadata"]["name"], info.name, options.dry_run)
     elif budget is not None or _may_become_healthy(pod):
         guarded = replace(options, resource_version=options.resource_version or pod["metadata"]["resourceVersion"])
     try:
-        await remove(
+        await delete_object(
             server,
             delete_attributes(server, call, pods, info.namespace, info.name, guarded),
             guarded,
@@ -90,7 +91,7 @@ async def _try_evict(
         if error.reason != "Conflict" or guarded is options or options.resource_version:
             raise
         if budget is not None:
-            raise _budget_not_processed(budget["metadata"]["name"]) from error
+            raise _pdb_not_processed_error(budget["metadata"]["name"]) from error
         if not attempts_left:
             raise
         return False
@@ -99,12 +100,14 @@ async def _try_evict(
 
 def _mark_disruption_target(pod: Object, now: float) -> None:
     """Add the DisruptionTarget condition to an evicted Pod."""
-    pod["status"] = (pod.get("status") or {}) | (disruption_target(pod, REASON, "Eviction API: evicting", now) or {})
+    pod["status"] = (pod.get("status") or {}) | (
+        disruption_target(pod, DISRUPTION_REASON, "Eviction API: evicting", now) or {}
+    )
 
 
-def _is_protected(pod: Object) -> bool:
+def _is_subject_to_pdb(pod: Object) -> bool:
     """Return whether a PDB can protect this Pod."""
-    return not pod["metadata"].get("deletionTimestamp") and _phase(pod) not in NOT_COUNTED
+    return not pod["metadata"].get("deletionTimestamp") and _phase(pod) not in PDB_EXEMPT_PHASES
 
 
 def _may_become_healthy(pod: Object) -> bool:
@@ -115,22 +118,22 @@ def _phase(pod: Object) -> str:
     return (pod.get("status") or {}).get("phase") or "Pending"
 
 
-def _budget_of(server: Server, namespace: str, pod: Object) -> Object | None:
+def _find_pdb(server: Server, namespace: str, pod: Object) -> Object | None:
     """Return the PDB that selects a Pod, or None. Raises ApiError if several do."""
     budgets = server.registry.lookup("policy", "v1", "poddisruptionbudgets")
     assert budgets is not None, "disruption budgets are built in"
     found = [entry.content() for entry in server.cache.of(budgets).within(budgets.key(namespace, ""))]
-    covering = [budget for budget in found if _covers(budget, pod["metadata"].get("labels") or {})]
+    covering = [budget for budget in found if _pdb_selects_labels(budget, pod["metadata"].get("labels") or {})]
     if len(covering) > 1:
-        raise errors.ApiError(500, "", SEVERAL)
+        raise errors.ApiError(500, "", MULTIPLE_PDBS_MESSAGE)
     return covering[0] if covering else None
 
 
-def _covers(budget: Object, labels: dict[str, str]) -> bool:
+def _pdb_selects_labels(budget: Object, labels: dict[str, str]) -> bool:
     return selectors.matches((budget.get("spec") or {}).get("selector"), labels)
 
 
-def _can_skip_budget(budget: Object, pod: Object) -> bool:
+def _can_bypass_pdb(budget: Object, pod: Object) -> bool:
     ready = meta.get_condition((pod.get("status") or {}).get("conditions"), "Ready")
     if ready is not None and ready.get("status") == "True":
         return False
@@ -140,12 +143,12 @@ def _can_skip_budget(budget: Object, pod: Object) -> bool:
     return always or healthy >= desired > 0
 
 
-async def _charge(server: Server, namespace: str, budget_name: str, pod_name: str, dry_run: bool) -> None:
+async def _consume_disruption(server: Server, namespace: str, budget_name: str, pod_name: str, dry_run: bool) -> None:
     """Consume one disruption from a PDB. Raises ApiError (TooManyRequests) if none is allowed."""
     budgets = server.registry.lookup("policy", "v1", "poddisruptionbudgets")
     assert budgets is not None, "disruption budgets are built in"
 
-    async def spend(budget: Object, entry: Entry) -> Write:
+    async def decrement_disruptions(budget: Object, entry: Entry) -> Write:
         status = budget.setdefault("status", {})
         _check_disruptions_allowed(budget, status)
         status["disruptionsAllowed"] -= 1
@@ -154,20 +157,20 @@ async def _charge(server: Server, namespace: str, budget_name: str, pod_name: st
         status.setdefault("disruptedPods", {})[pod_name] = meta.now_rfc3339(server.clock)
         return Write(budget)
 
-    await server.store.update(budgets, namespace, budget_name, spend, dry_run=dry_run)
+    await server.store.update(budgets, namespace, budget_name, decrement_disruptions, dry_run=dry_run)
 
 
 def _check_disruptions_allowed(budget: Object, status: Object) -> None:
     name, allowed = budget["metadata"]["name"], status.get("disruptionsAllowed", 0)
     if status.get("observedGeneration", 0) < budget["metadata"].get("generation", 0):
-        raise _budget_not_processed(name)
+        raise _pdb_not_processed_error(name)
     if allowed < 0:
         raise errors.forbidden("poddisruptionbudget.policy", name, "pdb disruptions allowed is negative")
     if len(status.get("disruptedPods") or ()) > MAX_DISRUPTED_PODS:
         reason = "DisruptedPods map too big - too many evictions not confirmed by PDB controller"
         raise errors.forbidden("poddisruptionbudget.policy", name, reason)
     if not allowed:
-        raise _violated(_denial_reason(name, status))
+        raise _pdb_violation_error(_denial_reason(name, status))
 
 
 def _denial_reason(name: str, status: Object) -> str:
@@ -182,9 +185,9 @@ def _denial_reason(name: str, status: Object) -> str:
     return f"The disruption budget {name} does not allow evicting pods currently{more}"
 
 
-def _budget_not_processed(name: str) -> errors.ApiError:
-    return _violated(f"The disruption budget {name} is still being processed by the server.", RETRY_AFTER_S)
+def _pdb_not_processed_error(name: str) -> errors.ApiError:
+    return _pdb_violation_error(f"The disruption budget {name} is still being processed by the server.", RETRY_AFTER_S)
 
 
-def _violated(reason: str, retry_after_s: int = 0) -> errors.ApiError:
-    return errors.too_many_requests(MESSAGE, retry_after_s, [errors.Cause("DisruptionBudget", reason)])
+def _pdb_violation_error(reason: str, retry_after_s: int = 0) -> errors.ApiError:
+    return errors.too_many_requests(PDB_VIOLATION_MESSAGE, retry_after_s, [errors.Cause("DisruptionBudget", reason)])

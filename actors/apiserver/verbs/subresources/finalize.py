@@ -10,17 +10,16 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
-from kubus.actors.apiserver.verbs.bodies import read_object
 from kubus.actors.apiserver.verbs.deletion import can_be_removed
 from kubus.actors.apiserver.verbs.update import check_name, check_preconditions
-from kubus.actors.apiserver.verbs.write_options import is_dry_run, write_response
+from kubus.actors.apiserver.verbs.write_requests import is_dry_run, read_object, write_response
 
 
 async def finalize(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     wanted, warnings = await read_object(call, info, resource)
     check_name(resource, info, wanted)
 
-    async def change(current: dict[str, Any], entry: Entry) -> Write:
+    async def update_finalizers(current: dict[str, Any], entry: Entry) -> Write:
         check_preconditions(resource, wanted, entry, current)
         finalizers = (wanted.get("spec") or {}).get("finalizers")
         spec = current.setdefault("spec", {})
@@ -30,5 +29,5 @@ async def finalize(server: Server, call: ApiCall, info: RequestInfo, resource: R
             spec.pop("finalizers", None)
         return Write(None, last=current) if can_be_removed(resource, current) else Write(current)
 
-    entry, _ = await server.store.update(resource, "", info.name, change, dry_run=is_dry_run(info))
+    entry, _ = await server.store.update(resource, "", info.name, update_finalizers, dry_run=is_dry_run(info))
     return write_response(server, call, info, resource, entry, 200, warnings)

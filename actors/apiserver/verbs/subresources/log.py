@@ -18,13 +18,15 @@ TEXT = "text/plain"
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 
 
-async def log(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse | StreamResponse:
+async def serve_pod_log(
+    server: Server, call: ApiCall, info: RequestInfo, pods: Resource
+) -> ApiResponse | StreamResponse:
     await wait_for_version(server, "")
     entry = server.cache.of(pods).entries.get(pods.key(info.namespace, info.name))
     if entry is None:
         raise errors.not_found("pods", info.name)
     pod = entry.content()
-    request = _request(info, pod)
+    request = _parse_log_options(info, pod)
     node = (pod.get("spec") or {}).get("nodeName", "")
     if not node:
         return ApiResponse(200, b"", TEXT)
@@ -33,10 +35,10 @@ async def log(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) 
         first = await anext(chunks)  # errors arrive before any data, so they can still be returned as a Status
     except StopAsyncIteration:
         return ApiResponse(200, b"", TEXT)
-    return StreamResponse(_prepend(first, chunks), TEXT)
+    return StreamResponse(_prepend_chunk(first, chunks), TEXT)
 
 
-async def _prepend(first: bytes, chunks: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+async def _prepend_chunk(first: bytes, chunks: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
     try:
         yield first
         async for chunk in chunks:
@@ -45,7 +47,7 @@ async def _prepend(first: bytes, chunks: AsyncGenerator[bytes, None]) -> AsyncGe
         await chunks.aclose()
 
 
-def _request(info: RequestInfo, pod: dict[str, Any]) -> LogsRequest:
+def _parse_log_options(info: RequestInfo, pod: dict[str, Any]) -> LogsRequest:
     """Parse PodLogOptions from the query. Raises ApiError if they are invalid."""
     query = info.query
     request = LogsRequest(
@@ -53,17 +55,17 @@ def _request(info: RequestInfo, pod: dict[str, Any]) -> LogsRequest:
         pod=info.name,
         container=container_name(pod, query.get("container", "")),
         uid=pod["metadata"]["uid"],
-        follow=_flag(query, "follow"),
-        previous=_flag(query, "previous"),
+        follow=_bool_param(query, "follow"),
+        previous=_bool_param(query, "previous"),
         tail_lines=_int_param(query, "tailLines", 0),
         since_seconds=_int_param(query, "sinceSeconds", 1),
         since_time=_timestamp_param(query.get("sinceTime", "")),
-        timestamps=_flag(query, "timestamps"),
+        timestamps=_bool_param(query, "timestamps"),
         limit_bytes=_int_param(query, "limitBytes", 1),
         stream_name=query.get("stream") or "All",
     )
     if request.since_seconds is not None and request.since_time:
-        raise _invalid(
+        raise _invalid_option_error(
             "sinceSeconds", "at most one of `sinceTime` or `sinceSeconds` may be specified", "FieldValueForbidden"
         )
     return request
@@ -94,7 +96,7 @@ def container_name(pod: dict[str, Any], wanted: str) -> str:
     raise errors.bad_request(message)
 
 
-def _flag(query: dict[str, str], name: str) -> bool:
+def _bool_param(query: dict[str, str], name: str) -> bool:
     return name in query and is_true(query[name])
 
 
@@ -111,9 +113,11 @@ def _timestamp_param(text: str) -> str:
 def _int_param(query: dict[str, str], name: str, least: int) -> int | None:
     number = parse_int_param(name, query.get(name, ""))
     if number is not None and number < least:
-        raise _invalid(name, f"Invalid value: {number}: must be greater than or equal to {least}", "FieldValueInvalid")
+        raise _invalid_option_error(
+            name, f"Invalid value: {number}: must be greater than or equal to {least}", "FieldValueInvalid"
+        )
     return number
 
 
-def _invalid(field: str, message: str, reason: str) -> errors.ApiError:
+def _invalid_option_error(field: str, message: str, reason: str) -> errors.ApiError:
     return errors.invalid("PodLogOptions", "", [Cause(reason, message, field)])

@@ -16,15 +16,19 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.serializer.negotiation import negotiate
 from kubus.actors.apiserver.serializer.representation import Representation
 from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.verbs.bodies import read_as, read_configuration
-from kubus.actors.apiserver.verbs.field_manager import check_apply_options, writer_of
 from kubus.actors.apiserver.verbs.update import ObjectUpdate
-from kubus.actors.apiserver.verbs.write_options import field_validation
+from kubus.actors.apiserver.verbs.write_requests import (
+    check_apply_options,
+    field_manager_for_request,
+    field_validation,
+    read_apply_configuration,
+    read_body_as_kind,
+)
 from kubus.api import errors
 from kubus.api.meta import copied
 
 GROUP, VERSION, KIND = "autoscaling", "v1", "Scale"
-SCALES = Resource(  # used to render a Scale
+SCALE_RESOURCE = Resource(  # used to render a Scale
     group=GROUP, version=VERSION, kind=KIND, plural="scales", singular="scale", namespaced=True,
     columns=(NAME_COLUMN, integer_column("Desired", "spec.replicas"),
              integer_column("Available", "status.replicas"), AGE_COLUMN),
@@ -36,17 +40,17 @@ async def get_scale(server: Server, call: ApiCall, info: RequestInfo, resource: 
     entry = server.cache.of(resource).entries.get(resource.key(info.namespace, info.name))
     if entry is None:
         raise errors.not_found(resource.group_resource, info.name)
-    return _answer(server, call, info, resource, entry)
+    return _scale_response(server, call, info, resource, entry)
 
 
 async def update_scale(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
-    scale, warnings = await read_as(call, info, GROUP, VERSION, KIND)
+    scale, warnings = await read_body_as_kind(call, info, GROUP, VERSION, KIND)
 
-    def make(current: dict[str, Any]) -> dict[str, Any]:
+    def build_object(current: dict[str, Any]) -> dict[str, Any]:
         return apply_scale(resource, copied(current), scale)
 
-    entry = await ObjectUpdate(server, call, info, resource).run(make)
-    return _answer(server, call, info, resource, entry, warnings)
+    entry = await ObjectUpdate(server, call, info, resource).run(build_object)
+    return _scale_response(server, call, info, resource, entry, warnings)
 
 
 async def patch_scale(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
@@ -55,33 +59,33 @@ async def patch_scale(server: Server, call: ApiCall, info: RequestInfo, resource
         return await _apply_scale(server, call, info, resource)
     warnings: list[str] = []
 
-    def make(current: dict[str, Any]) -> dict[str, Any]:
+    def build_object(current: dict[str, Any]) -> dict[str, Any]:
         seen = to_scale(resource, current)
         scale, warnings[:] = apply_patch_for_kind(
             f"{GROUP}/{VERSION}", KIND, seen, call.body, call.content_type, field_validation(info)
         )
         return apply_scale(resource, copied(current), scale)
 
-    entry = await ObjectUpdate(server, call, info, resource).run(make)
-    return _answer(server, call, info, resource, entry, warnings)
+    entry = await ObjectUpdate(server, call, info, resource).run(build_object)
+    return _scale_response(server, call, info, resource, entry, warnings)
 
 
 async def _apply_scale(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     """Apply the replica count of a Scale to its parent object with server-side apply."""
-    scale, warnings = await read_configuration(call, info, f"{GROUP}/{VERSION}", KIND)
+    scale, warnings = await read_apply_configuration(call, info, f"{GROUP}/{VERSION}", KIND)
     config: dict[str, Any] = {**empty_object(resource), "metadata": {"name": info.name}}
     if "replicas" in (scale.get("spec") or {}):
         config = apply_scale(resource, {**config, "spec": {}}, scale)
     force = is_true(info.query.get("force"))
 
-    def make(current: dict[str, Any]) -> dict[str, Any]:
-        return apply_configuration(current, config, writer_of(server, call, info, resource), force)
+    def build_object(current: dict[str, Any]) -> dict[str, Any]:
+        return apply_configuration(current, config, field_manager_for_request(server, call, info, resource), force)
 
-    entry = await ObjectUpdate(server, call, info, resource, is_tracked=True).run(make)
-    return _answer(server, call, info, resource, entry, warnings)
+    entry = await ObjectUpdate(server, call, info, resource, is_tracked=True).run(build_object)
+    return _scale_response(server, call, info, resource, entry, warnings)
 
 
-def _answer(
+def _scale_response(
     server: Server,
     call: ApiCall,
     info: RequestInfo,
@@ -90,6 +94,6 @@ def _answer(
     warnings: list[str] | None = None,
 ) -> ApiResponse:
     """Return the object's Scale in the format that the client accepts."""
-    representation = Representation(SCALES, negotiate(call.accept), info.query, server.clock)
+    representation = Representation(SCALE_RESOURCE, negotiate(call.accept), info.query, server.clock)
     scale = orjson.dumps(to_scale(resource, entry.decode()))
     return ApiResponse(200, representation.one(scale), representation.content_type, warnings=warnings)

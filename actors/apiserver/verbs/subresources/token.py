@@ -2,42 +2,41 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import Admission
-from kubus.actors.apiserver.admission.chain import admit_body
-from kubus.actors.apiserver.admission.plugins.nodes.node_restriction import admit_token
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
+from kubus.actors.apiserver.admission.chain import admit_subresource_body
+from kubus.actors.apiserver.admission.plugins.node_restriction import admit_token
 from kubus.actors.apiserver.authentication.tokens import MAX_LIFETIME_S, MIN_LIFETIME_S
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, object_response
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.verbs.bodies import read_as
 from kubus.actors.apiserver.verbs.create import check_namespace
-from kubus.actors.apiserver.verbs.write_options import create_options, is_dry_run
+from kubus.actors.apiserver.verbs.write_requests import create_options, is_dry_run, read_body_as_kind
 from kubus.api import errors
 from kubus.api.errors import Cause
 from kubus.api.meta import now_rfc3339, rfc3339
 
 DEFAULT_LIFETIME_S = 3600
-BINDABLE = {("v1", "Pod"): "pods", ("v1", "Secret"): "secrets", ("v1", "Node"): "nodes"}
+BINDABLE_KINDS = {("v1", "Pod"): "pods", ("v1", "Secret"): "secrets", ("v1", "Node"): "nodes"}
 
 
 async def create_token(server: Server, call: ApiCall, info: RequestInfo, accounts: Resource) -> ApiResponse:
-    request, warnings = await read_as(call, info, "authentication.k8s.io", "v1", "TokenRequest")
+    request, warnings = await read_body_as_kind(call, info, "authentication.k8s.io", "v1", "TokenRequest")
     metadata = request.setdefault("metadata", {})
     check_namespace(accounts, info, metadata)
-    attrs = Admission(
+    attrs = AdmissionAttributes(
         server, call.identity, accounts, info.namespace, info.name, "token", dry_run=is_dry_run(info),
         options=create_options(info), annotations=call.annotations,
     )  # fmt: skip
     if call.identity.nodes:
         admit_token(attrs, request)
-    await admit_body(server.hooks, attrs, request)
+    await admit_subresource_body(server.hooks, attrs, request)
     spec = request.get("spec") or {}
     lifetime_s = _lifetime_s(spec)
     entry = await server.store.read(accounts.key(info.namespace, info.name))
     if entry is None:
         raise errors.not_found(accounts.group_resource, info.name)
-    bound, node = await _bound(server, info, spec.get("boundObjectRef"))
+    bound, node = await _resolve_bound_object(server, info, spec.get("boundObjectRef"))
     audiences = spec.get("audiences") or [server.tokens.issuer]
     token, _ = server.tokens.issue(entry.content(), audiences, lifetime_s, bound, node)
     expires = int(server.clock.wall()) + lifetime_s
@@ -68,14 +67,14 @@ def _lifetime_s(spec: dict[str, Any]) -> int:
     return lifetime_s
 
 
-async def _bound(
+async def _resolve_bound_object(
     server: Server, info: RequestInfo, reference: dict[str, Any] | None
 ) -> tuple[dict[str, Any] | None, dict[str, str] | None]:
     """Return the reference to the token's bound object, with its UID, and the node if that object is a Pod."""
     if not reference:
         return None, None
     kind, name = reference.get("kind", ""), reference.get("name", "")
-    plural = BINDABLE.get((reference.get("apiVersion") or "v1", kind))
+    plural = BINDABLE_KINDS.get((reference.get("apiVersion") or "v1", kind))
     if plural is None:
         raise errors.bad_request(f"cannot bind token for serviceaccount to object of type {kind}")
     resource = server.registry.lookup("", "v1", plural)
@@ -93,10 +92,10 @@ async def _bound(
     spec = obj.get("spec") or {}
     if spec.get("serviceAccountName") != info.name:
         raise errors.bad_request(f"cannot bind token to a pod running with a different serviceaccount: {name}")
-    return {"kind": kind, "name": name, "uid": uid}, _node(server, spec.get("nodeName", ""))
+    return {"kind": kind, "name": name, "uid": uid}, _node_reference(server, spec.get("nodeName", ""))
 
 
-def _node(server: Server, name: str) -> dict[str, str] | None:
+def _node_reference(server: Server, name: str) -> dict[str, str] | None:
     if not name:
         return None
     nodes = server.cache.at(b"/registry/nodes/")

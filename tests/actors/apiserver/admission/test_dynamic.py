@@ -5,7 +5,7 @@ import threading
 from unittest.mock import patch
 
 from kubus.actors.apiserver.admission import dynamic
-from kubus.actors.apiserver.request.offload import LARGE_BYTES
+from kubus.actors.apiserver.request.offload import LARGE_OBJECT_BYTES
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from tests.actors.apiserver.admission.plugins.policy_objects import CMS, binding, install, policy
 from tests.actors.apiserver.api_harness import config_map, with_api
@@ -21,7 +21,7 @@ async def test_a_large_policy_is_compiled_once_in_a_thread_and_counts_for_the_ne
         ran.append(threading.current_thread())
         return compile_all(*args)
 
-    large = [{**NO, "expression": f"false && '{'x' * LARGE_BYTES}' == ''"}]
+    large = [{**NO, "expression": f"false && '{'x' * LARGE_OBJECT_BYTES}' == ''"}]
     await install(api, binding())
     await api.must("POST", CMS, config_map("before"))
     with patch.object(dynamic, "apply_changes", noted):

@@ -10,7 +10,7 @@ import pytest
 from kubus.actors.apiserver.customresources import version_checks
 from kubus.actors.apiserver.customresources.definition import CustomResourceDefinitionStrategy
 from kubus.actors.apiserver.customresources.versions import Version
-from kubus.actors.apiserver.request.offload import LARGE_BYTES
+from kubus.actors.apiserver.request.offload import LARGE_OBJECT_BYTES
 from tests.actors.apiserver.api_harness import with_api
 from tests.actors.apiserver.customresources.definitions import DEFINITIONS, cron_tab, definition, established, version
 from tests.stalls import watched
@@ -68,7 +68,7 @@ async def test_expensive_rules_do_not_block_the_event_loop(api):
 @with_api()
 async def test_large_custom_objects_are_converted_in_a_thread(api):
     await established(api, definition())
-    made, threads, original = cron_tab(image="i" * LARGE_BYTES), set(), Version.prune_and_default
+    made, threads, original = cron_tab(image="i" * LARGE_OBJECT_BYTES), set(), Version.prune_and_default
 
     def noted(*args: Any) -> Any:
         threads.add(threading.current_thread())

@@ -8,11 +8,11 @@ import pytest
 from kubus.actors.apiserver.flowcontrol import defaults
 from kubus.actors.apiserver.flowcontrol.fairness import Fairness, RequestRejectedError
 from kubus.actors.apiserver.flowcontrol.queues import deal_hand
-from kubus.actors.apiserver.request.call import ANONYMOUS, AUTHENTICATED, MASTERS, Identity
+from kubus.actors.apiserver.request.call import ANONYMOUS, AUTHENTICATED, SYSTEM_MASTERS_GROUP, Identity
 from kubus.actors.apiserver.request.request_info import parse
 from tests.actors.apiserver.flowcontrol.objects import level, schema
 
-ADMIN = Identity("admin", (MASTERS, AUTHENTICATED))
+ADMIN = Identity("admin", (SYSTEM_MASTERS_GROUP, AUTHENTICATED))
 CONTROLLERS = Identity("system:kube-controller-manager", (AUTHENTICATED,))
 NODE = Identity("system:node:w1", ("system:nodes", AUTHENTICATED))
 ACCOUNT = Identity("system:serviceaccount:shop:web", ("system:serviceaccounts", AUTHENTICATED))

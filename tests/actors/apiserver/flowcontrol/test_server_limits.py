@@ -8,7 +8,12 @@ from prometheus_client import generate_latest
 from kubus.actors.apiserver.monitoring import health
 from kubus.actors.apiserver.monitoring.component_metrics import ApiServiceAvailability, BuildInfo
 from kubus.actors.apiserver.monitoring.metrics import ServerGauges
-from kubus.actors.apiserver.request.deadlines import REQUEST_TIMEOUT_S, Deadlines, parse_duration_s, timeout_of
+from kubus.actors.apiserver.request.deadlines import (
+    REQUEST_TIMEOUT_S,
+    RequestDeadlines,
+    parse_duration_s,
+    request_timeout_s,
+)
 from kubus.actors.apiserver.request.request_info import parse
 from kubus.api.errors import ApiError
 from kubus.runtime.clock import ManualClock
@@ -29,18 +34,18 @@ def test_a_timeout_parameter_is_read(text, seconds):
 
 
 def test_request_timeout_is_bounded():
-    assert timeout_of(parse("GET", CMS, "")) == REQUEST_TIMEOUT_S
-    assert timeout_of(parse("GET", CMS, "timeout=5s")) == 5.0
-    assert timeout_of(parse("GET", CMS, "timeout=5h")) == REQUEST_TIMEOUT_S
-    assert timeout_of(parse("GET", CMS, "timeout=0")) == REQUEST_TIMEOUT_S
+    assert request_timeout_s(parse("GET", CMS, "")) == REQUEST_TIMEOUT_S
+    assert request_timeout_s(parse("GET", CMS, "timeout=5s")) == 5.0
+    assert request_timeout_s(parse("GET", CMS, "timeout=5h")) == REQUEST_TIMEOUT_S
+    assert request_timeout_s(parse("GET", CMS, "timeout=0")) == REQUEST_TIMEOUT_S
     with pytest.raises(ApiError, match="invalid timeout"):
-        timeout_of(parse("GET", CMS, "timeout=soon"))
+        request_timeout_s(parse("GET", CMS, "timeout=soon"))
 
 
 def test_only_overdue_requests_are_cancelled():
     async def main():
         clock = ManualClock()
-        deadlines = Deadlines(clock)
+        deadlines = RequestDeadlines(clock)
         never = asyncio.Event()
 
         async def work(query: str) -> str:

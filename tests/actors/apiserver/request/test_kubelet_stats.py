@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.apiserver.request import kubelets as kubelets_module
-from kubus.actors.apiserver.request.kubelets import STATS_TIMEOUT_S, UNRESPONSIVE_TIMEOUT_S, BusKubelets
+from kubus.actors.apiserver.request.kubelets import STATS_TIMEOUT_S, UNRESPONSIVE_TIMEOUT_S, BusKubeletClient
 from kubus.actors.kubelet.messages import StatsReply
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.machine import added_nodes
@@ -42,7 +42,7 @@ def test_concurrent_callers_share_one_stats_request(tmp_path: Path) -> None:
         config = ClusterConfig(nodes={"simulated": NodeConfig(count=2)})
         nodes = ["w1", "w2", "added", "simulated-0", "simulated-1", "by-hand"]
         added_nodes.write(tmp_path, {"added": NodeConfig(roles=["kubelet"])})
-        kubelets = BusKubelets(client, Directory(), config, AddedNodes(tmp_path))  # type: ignore[arg-type]
+        kubelets = BusKubeletClient(client, Directory(), config, AddedNodes(tmp_path))  # type: ignore[arg-type]
         leaving = asyncio.create_task(kubelets.stats(nodes))
         await asyncio.sleep(0)
         leaving.cancel()  # whoever asked first has gone, and the others get their answer all the same
@@ -62,7 +62,7 @@ def test_unresponsive_kubelet_delays_callers_only_once(tmp_path: Path, monkeypat
 
     async def run() -> list[float]:
         client = Client()
-        kubelets = BusKubelets(client, Directory(), ClusterConfig(nodes={}), AddedNodes(tmp_path))  # type: ignore[arg-type]
+        kubelets = BusKubeletClient(client, Directory(), ClusterConfig(nodes={}), AddedNodes(tmp_path))  # type: ignore[arg-type]
         for silent in ("tcp://kubelet@w1", "tcp://kubelet@w1", "", "tcp://kubelet@w1"):
             client.silent = silent
             await kubelets.stats(["w1", "w2"])

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from kubus.actors.apiserver.request import offload
-from kubus.actors.apiserver.request.offload import THREADS, in_thread
+from kubus.actors.apiserver.request.offload import THREAD_POOL_SIZE, run_in_thread
 from kubus.api.errors import ApiError
 
 
@@ -18,14 +18,16 @@ def endless() -> None:
 
 async def every_thread_is_free() -> None:
     async with asyncio.timeout(20):
-        await asyncio.gather(*(in_thread(time.sleep, 0.01) for _ in range(THREADS)))
+        await asyncio.gather(*(run_in_thread(time.sleep, 0.01) for _ in range(THREAD_POOL_SIZE)))
 
 
 def test_work_over_the_cpu_limit_times_out(monkeypatch):
     monkeypatch.setattr(offload, "MAX_CPU_S", 0.05)
 
     async def main() -> None:
-        for refused in await asyncio.gather(*(in_thread(endless) for _ in range(THREADS)), return_exceptions=True):
+        for refused in await asyncio.gather(
+            *(run_in_thread(endless) for _ in range(THREAD_POOL_SIZE)), return_exceptions=True
+        ):
             assert isinstance(refused, ApiError) and (refused.code, refused.reason) == (504, "Timeout")
         await every_thread_is_free()
 
@@ -34,10 +36,10 @@ def test_work_over_the_cpu_limit_times_out(monkeypatch):
 
 def test_work_of_a_cancelled_request_is_interrupted():
     async def main() -> None:
-        for _ in range(THREADS):
+        for _ in range(THREAD_POOL_SIZE):
             with pytest.raises(TimeoutError):
                 async with asyncio.timeout(0.1):
-                    await in_thread(endless)
+                    await run_in_thread(endless)
         await every_thread_is_free()
 
     asyncio.run(main())

@@ -11,7 +11,7 @@ from typing import Any
 import orjson
 import pytest
 
-from kubus.actors.apiserver.request.steps import run_steps
+from kubus.actors.apiserver.request.offload import run_steps
 from kubus.actors.apiserver.resources.apply.managers import FieldManager
 from kubus.actors.apiserver.resources.apply.tracking import track_create
 from kubus.actors.apiserver.resources.columns.table import to_table

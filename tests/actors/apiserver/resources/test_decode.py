@@ -6,7 +6,7 @@ import pytest
 
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.serializer import body as bodies
-from kubus.actors.apiserver.serializer.decode import decode, decode_as, decode_options
+from kubus.actors.apiserver.serializer.decode import decode, decode_as_kind, decode_delete_options
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.objects import resource
 
@@ -242,24 +242,24 @@ def test_media_type_parameters_are_ignored():
 
 def test_subresource_kinds():
     body = b'{"kind":"Scale","apiVersion":"autoscaling/v1","spec":{"replicas":3}}'
-    assert decode_as("autoscaling", "v1", "Scale", body, JSON)[0]["spec"] == {"replicas": 3}
+    assert decode_as_kind("autoscaling", "v1", "Scale", body, JSON)[0]["spec"] == {"replicas": 3}
     body = b'{"apiVersion":"v1","kind":"Binding","metadata":{"name":"p"},"target":{"kind":"Node","name":"n"}}'
-    assert decode_as("", "v1", "Binding", body, JSON)[0]["target"]["name"] == "n"
+    assert decode_as_kind("", "v1", "Binding", body, JSON)[0]["target"]["name"] == "n"
 
 
 class TestDeleteOptions:
     def test_an_empty_body_says_nothing(self):
-        assert decode_options(b"", JSON) == {}
+        assert decode_delete_options(b"", JSON) == {}
 
     @pytest.mark.parametrize("api_version", ["v1", "meta.k8s.io/v1", "apps/v1"])
     def test_any_version(self, api_version):
         body = orjson.dumps({"kind": "DeleteOptions", "apiVersion": api_version, "gracePeriodSeconds": 0})
-        assert decode_options(body, JSON)["gracePeriodSeconds"] == 0
+        assert decode_delete_options(body, JSON)["gracePeriodSeconds"] == 0
 
     @pytest.mark.parametrize("body", [b"[]", b'{"kind":"Pod"}', b'{"gracePeriodSeconds":"0"}', b"{"])
     def test_refused(self, body):
         with pytest.raises(ApiError) as caught:
-            decode_options(body, JSON)
+            decode_delete_options(body, JSON)
         assert caught.value.code == 400
 
 

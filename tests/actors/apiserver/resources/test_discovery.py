@@ -2,7 +2,7 @@
 
 import orjson
 
-from kubus.actors.apiserver.request.steps import run_steps
+from kubus.actors.apiserver.request.offload import run_steps
 from kubus.actors.apiserver.resources.discovery import discovery
 from kubus.actors.apiserver.resources.discovery.discovery import Discovery, version_info
 from kubus.actors.apiserver.resources.discovery.priorities import Priority, sort_by_priority

@@ -8,7 +8,7 @@ from kubus.actors.apiserver.resources.apply.managers import FieldManager
 from kubus.actors.apiserver.resources.apply.request import apply_configuration, decode_configuration, empty_object
 from kubus.actors.apiserver.resources.patch.patch import apply_patch
 from kubus.actors.apiserver.resources.prepare import prepare_for_create
-from kubus.actors.apiserver.serializer.decode import decode, decode_as
+from kubus.actors.apiserver.serializer.decode import decode, decode_as_kind
 from tests.actors.apiserver.resources.objects import resource
 
 JSON = "application/json"
@@ -68,7 +68,7 @@ def test_names_of_definitions_are_those_of_the_schemas():
 
 
 def test_scaling_to_zero_replicas():
-    scale, _ = decode_as("autoscaling", "v1", "Scale", b'{"spec":{"replicas":0}}', JSON, "Strict")
+    scale, _ = decode_as_kind("autoscaling", "v1", "Scale", b'{"spec":{"replicas":0}}', JSON, "Strict")
     assert scale["spec"] == {}
 
 

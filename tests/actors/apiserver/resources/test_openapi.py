@@ -11,7 +11,7 @@ import kubernetes.client.api
 import orjson
 import pytest
 
-from kubus.actors.apiserver.request.steps import run_steps
+from kubus.actors.apiserver.request.offload import run_steps
 from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat, OpenApiDocuments
 from kubus.actors.apiserver.resources.registry import REGISTRY
 

@@ -30,7 +30,7 @@ def sample(kind: str, within: tuple[str, ...] = ()) -> Any:
     """A value with every field of a message, but for messages within themselves."""
     if kind in SAMPLES:
         return SAMPLES[kind]
-    message = catalog.find(kind)
+    message = catalog.find_message(kind)
     assert message is not None
     if message.is_either:
         return True if "allows" in {field.name for field in message.fields.values()} else {"type": "string"}
@@ -61,7 +61,7 @@ KINDS = sorted({(one.api_version, one.kind) for one in REGISTRY if one.verbs != 
 
 @pytest.mark.parametrize(("api_version", "kind"), KINDS)
 def test_object_with_every_field_survives_a_round_trip(api_version, kind):
-    obj = {"kind": kind, "apiVersion": api_version, **sample(catalog.name_of(api_version, kind))}
+    obj = {"kind": kind, "apiVersion": api_version, **sample(catalog.message_name_for_kind(api_version, kind))}
     assert wire.decode(encode.encode(obj)) == obj
 
 
@@ -94,10 +94,10 @@ def test_unencodable_object_is_rejected():
 
 def items_of(body: bytes) -> tuple[str, list[dict[str, Any]]]:
     """The kind of a list in Protobuf, and the ConfigMaps in it."""
-    _, kind, raw = wire._envelope(memoryview(body)[4:])
-    message = catalog.find("core_v1.ConfigMap")
+    _, kind, raw = wire._decode_envelope(memoryview(body)[4:])
+    message = catalog.find_message("core_v1.ConfigMap")
     assert message is not None
-    return kind, [wire._object(message, item, 0) for number, item in wire._fields(raw) if number == 2]
+    return kind, [wire._decode_message(message, item, 0) for number, item in wire._iter_fields(raw) if number == 2]
 
 
 async def answered(api, method: str, path: str, accept: str, body: Any = None) -> ApiResponse:
@@ -150,8 +150,8 @@ def events_of(data: bytes) -> list[tuple[str, dict[str, Any]]]:
     found = []
     while data:
         size = int.from_bytes(data[:4], "big")
-        parts = dict(wire._fields(memoryview(data)[4 : 4 + size]))
-        ((_, embedded),) = wire._fields(parts[2])
+        parts = dict(wire._iter_fields(memoryview(data)[4 : 4 + size]))
+        ((_, embedded),) = wire._iter_fields(parts[2])
         found.append((bytes(parts[1]).decode(), wire.decode(bytes(embedded))))
         data = data[4 + size :]
     return found
@@ -197,13 +197,13 @@ async def test_yaml(api):
 
 @with_api()
 async def test_encoding_a_large_response_does_not_block_other_requests(api):
-    written, write = [], encodings._yaml
+    written, write = [], encodings._to_yaml
     for number in range(10):
         await api.must("POST", CMS, config_map(f"n{number}", data={"text": "x" * 200}))
     encodings._encoding_for_accept.cache_clear()  # which has encodings with the function as it is
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(encodings, "MAX_INLINE_BYTES", 2000)
-        patch.setattr(encodings, "_yaml", lambda body: written.append(threading.current_thread()) or write(body))
+        patch.setattr(encodings, "_to_yaml", lambda body: written.append(threading.current_thread()) or write(body))
         one = await api.raw("GET", f"{CMS}/n1", accept="application/yaml")
         every = await api.raw("GET", CMS, accept="application/yaml")
     encodings._encoding_for_accept.cache_clear()

@@ -2,22 +2,22 @@
 
 import orjson
 
-from kubus.actors.apiserver.request.steps import run_steps
+from kubus.actors.apiserver.request.offload import run_steps
 from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat, OpenApiDocuments
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.serializer.protobuf import wire
-from kubus.actors.apiserver.serializer.protobuf.catalog import find
-from kubus.actors.apiserver.serializer.protobuf.openapi_v2 import encode, start
+from kubus.actors.apiserver.serializer.protobuf.catalog import find_message
+from kubus.actors.apiserver.serializer.protobuf.openapi_v2 import encode, encode_document_header
 from kubus.api.protobuf.wire import delimited
 
 
 def read(data: bytes) -> dict:
     """Read a document as any reader of Protobuf does: messages of one field that follow each other are one."""
     found: dict[int, bytes] = {}
-    for number, value in wire._fields(memoryview(data)):
+    for number, value in wire._iter_fields(memoryview(data)):
         found[number] = found.get(number, b"") + bytes(value)
     merged = b"".join(delimited(number, value) for number, value in found.items())
-    return wire._object(find("openapi_v2.Document"), memoryview(merged), 0)
+    return wire._decode_message(find_message("openapi_v2.Document"), memoryview(merged), 0)
 
 
 def definition(document: dict, name: str) -> dict:
@@ -35,7 +35,9 @@ def test_protobuf_document_survives_a_round_trip():
             "d": {"type": "number", "minimum": 0.5, "additionalProperties": True, "enum": [1, 2]},
         },
     }
-    made = read(start({"title": "T", "version": "v1"}, {}) + encode({}, {"D": schema}) + encode({}, {"E": {}}))
+    made = read(
+        encode_document_header({"title": "T", "version": "v1"}, {}) + encode({}, {"D": schema}) + encode({}, {"E": {}})
+    )
     assert made["swagger"] == "2.0"
     assert made["info"] == {"title": "T", "version": "v1"}
     assert [one["name"] for one in made["definitions"]["additional_properties"]] == ["D", "E"]

@@ -111,25 +111,25 @@ def test_nesting_is_bounded():
     for _ in range(200):
         raw = field(4, raw)
     schema = catalog.Message({4: catalog.Field("next", "meta_v1.Loop")})
-    catalog._package("meta_v1")["Loop"] = schema
+    catalog._load_package("meta_v1")["Loop"] = schema
     try:
         with pytest.raises(wire.MalformedProtobufError, match="nested"):
-            wire._object(schema, memoryview(raw), 0)
+            wire._decode_message(schema, memoryview(raw), 0)
     finally:
-        del catalog._package("meta_v1")["Loop"]
+        del catalog._load_package("meta_v1")["Loop"]
 
 
 @pytest.mark.parametrize(
     "version", ["v7", "v" + "1" * 300, "v" + "1" * 100_000, "../v1", "v1\0", "\n", ""], ids=lambda text: text[:8]
 )
 def test_unknown_api_version_is_rejected_and_not_cached(version):
-    known = catalog._package.cache_info().currsize
+    known = catalog._load_package.cache_info().currsize
     for group in ("apps/", "", "policy/"):
         if group + version not in ("v1", ""):
             with pytest.raises(ApiError) as refused:
                 wire.to_json(envelope(group + version, "Deployment", b""))
             assert refused.value.code == 415
-    assert catalog._package.cache_info().currsize == known
+    assert catalog._load_package.cache_info().currsize == known
 
 
 def test_catalog_knows_every_built_in_kind_and_every_message_it_uses():
@@ -137,14 +137,19 @@ def test_catalog_knows_every_built_in_kind_and_every_message_it_uses():
         f"{resource.api_version} {resource.kind}"
         for resource in REGISTRY
         if resource.verbs != GET_LIST_VERBS  # nobody writes those, and they are read as JSON
-        and catalog.find(f"{catalog.package_of(resource.api_version)}.{resource.kind}") is None
+        and catalog.find_message(f"{catalog.package_for_api_version(resource.api_version)}.{resource.kind}") is None
     ]
     assert missing == []
-    packages = {catalog.package_of(resource.api_version) for resource in REGISTRY} | {"meta_v1", "policy_v1"}
-    for package in packages & catalog._packages():
-        for name, message in catalog._package(package).items():
+    packages = {catalog.package_for_api_version(resource.api_version) for resource in REGISTRY} | {
+        "meta_v1",
+        "policy_v1",
+    }
+    for package in packages & catalog._known_packages():
+        for name, message in catalog._load_package(package).items():
             for one in message.fields.values():
-                known = one.kind in catalog.SCALARS | catalog.SPECIAL or catalog.find(one.kind) is not None
+                known = (
+                    one.kind in catalog.SCALARS | catalog.SPECIAL_MESSAGES or catalog.find_message(one.kind) is not None
+                )
                 assert known, (package, name, one)
 
 
@@ -163,18 +168,18 @@ def names_of(message: catalog.Message) -> set[str]:
     """The fields of a message in JSON, those of inlined ones too."""
     found = set()
     for one in message.fields.values():
-        inlined = catalog.find(one.kind) if one.is_inline else None
+        inlined = catalog.find_message(one.kind) if one.is_inline else None
         found |= names_of(inlined) if inlined else {one.name}
     return found
 
 
 def test_every_field_of_the_schemas_has_a_number():
     schemas = {name: orjson.loads(bytes(raw)) for name, raw in definitions.read_full_definitions().items()}
-    packages = {catalog.package_of(resource.api_version) for resource in REGISTRY} | {"meta_v1"}
+    packages = {catalog.package_for_api_version(resource.api_version) for resource in REGISTRY} | {"meta_v1"}
     missing = set()
     for full_name, schema in schemas.items():
         name = "_".join(full_name.split(".")[-3:-1]) + "." + full_name.rpartition(".")[2]
-        message = catalog.find(name) if name.partition(".")[0] in packages else None
+        message = catalog.find_message(name) if name.partition(".")[0] in packages else None
         if message is not None:
             unknown = set(schema.get("properties", {})) - {"kind", "apiVersion"} - names_of(message)
             missing |= {f"{name}.{one}" for one in unknown}

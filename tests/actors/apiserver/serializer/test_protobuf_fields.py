@@ -11,7 +11,7 @@ from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS, Resource
 from kubus.actors.apiserver.resources.schema.omitempty import ALWAYS_SERIALIZED_FIELDS
 from kubus.actors.apiserver.resources.schema.shapes import LeafShape, ListOf, MapOf, Shape, Struct
-from kubus.actors.apiserver.serializer.decode import IGNORE, conform_object
+from kubus.actors.apiserver.serializer.decode import IGNORE, normalize_to_schema
 from kubus.actors.apiserver.serializer.protobuf import encode, wire
 from tests.actors.apiserver.api_harness import with_api
 from tests.actors.apiserver.resources.documents import DOCUMENTS, path_of
@@ -48,7 +48,7 @@ def filled(shape: Shape, leaves: dict[str, Any], within: tuple[str, ...] = ()) -
 
 def conformed(obj: dict[str, Any]) -> dict[str, Any]:
     """Return an object as the API server keeps it."""
-    return conform_object(orjson.loads(orjson.dumps(obj)), obj["apiVersion"], obj["kind"], IGNORE, [])[0]
+    return normalize_to_schema(orjson.loads(orjson.dumps(obj)), obj["apiVersion"], obj["kind"], IGNORE, [])[0]
 
 
 def is_empty(shape: Shape, value: Any) -> bool:

@@ -413,7 +413,7 @@ async def test_timeout_ends_a_watch(api):
 
 @on_every_state
 def test_restarted_server_serves_what_is_stored(monkeypatch):
-    monkeypatch.setattr(reads, "FUTURE_WAIT_S", 0.1)
+    monkeypatch.setattr(reads, "REVISION_WAIT_TIMEOUT_S", 0.1)
 
     async def main():
         async with states.opened() as state:

@@ -235,7 +235,7 @@ async def test_pod_is_given_account_priority_and_tolerations(api):
 
 @with_api()
 async def test_pod_waits_a_moment_for_its_account(api):
-    with patch.object(service_account, "APPEAR_WAIT_S", LIMIT_S):
+    with patch.object(service_account, "ACCOUNT_WAIT_TIMEOUT_S", LIMIT_S):
         creating = asyncio.ensure_future(api.post(PODS, pod("p")))
         await asyncio.sleep(0.01)
         assert not creating.done()

@@ -102,11 +102,11 @@ def validate_expression(
 
     A dynamic result type is accepted because it is known only at evaluation. `variables` are the policy's variables.
     """
-    from kubus.actors.apiserver.admission.policies.declared_inputs import compile_declared
+    from kubus.actors.apiserver.admission.policies.declared_inputs import compile_with_type_check
     from kubus.cel.errors import CompileError  # imported lazily because it loads CEL
 
     try:
-        made = compile_declared(expression, more_names, variables).result_type()
+        made = compile_with_type_check(expression, more_names, variables).result_type()
     except CompileError as error:
         return [field.invalid(at, expression, f"compilation failed: {error}")]
     if not wanted or made in wanted or made == "DYN":

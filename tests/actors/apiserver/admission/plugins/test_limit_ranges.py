@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubus.actors.apiserver.admission.plugins.quota.limits import (
+from kubus.actors.apiserver.admission.plugins.limit_ranger import (
     apply_defaults,
     claim_violations,
     join_messages,

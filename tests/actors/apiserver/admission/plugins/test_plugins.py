@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubus.actors.apiserver.admission.plugins.nodes.node_restriction import _is_allowed_label
+from kubus.actors.apiserver.admission.plugins.node_restriction import _is_allowed_label
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from tests.actors.apiserver.api_harness import pod, with_account, with_api
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from kubus.actors.apiserver.admission.pod_security.evaluate import findings
-from kubus.actors.apiserver.admission.pod_security.levels import LATEST, LevelVersion, policy_of
+from kubus.actors.apiserver.admission.pod_security.levels import LATEST, LevelVersion, namespace_policy
+from kubus.actors.apiserver.admission.pod_security.restricted import find_violations
 from tests.actors.apiserver.api_harness import pod, with_account, with_api
 
 PREFIX = "pod-security.kubernetes.io/"
@@ -22,7 +22,7 @@ def spec(*contexts: dict, **more) -> dict:
 
 
 def said(level: LevelVersion, of: dict, metadata: dict | None = None) -> str:
-    return ", ".join(str(one) for one in findings(level, metadata or {}, of))
+    return ", ".join(str(one) for one in find_violations(level, metadata or {}, of))
 
 
 @pytest.mark.parametrize(
@@ -131,15 +131,15 @@ def test_restricted_level_reports_violations(of, expected):
     ],
 )
 def test_check_applies_only_from_its_version(level, minor, of, allowed):
-    assert (findings(LevelVersion(level, minor), {}, of) == []) is allowed
+    assert (find_violations(LevelVersion(level, minor), {}, of) == []) is allowed
 
 
 def test_levels_are_read_from_a_namespaces_labels():
-    policy, complaints = policy_of({PREFIX + "enforce": "baseline", PREFIX + "enforce-version": "v1.30"})
+    policy, complaints = namespace_policy({PREFIX + "enforce": "baseline", PREFIX + "enforce-version": "v1.30"})
     assert str(policy.enforce) == str(policy.warn) == "baseline:v1.30"
     assert str(policy.audit) == "privileged:latest"
     assert complaints == []
-    policy, complaints = policy_of({PREFIX + "enforce": "strict", PREFIX + "warn-version": "1.30"})
+    policy, complaints = namespace_policy({PREFIX + "enforce": "strict", PREFIX + "warn-version": "1.30"})
     assert policy.enforce.level == "restricted"
     assert [key.removeprefix(PREFIX) for key, _, _ in complaints] == ["enforce", "warn-version"]
 

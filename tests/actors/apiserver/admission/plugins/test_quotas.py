@@ -4,7 +4,11 @@ import asyncio
 
 import pytest
 
-from kubus.actors.apiserver.admission.plugins.quota.quota_rules import QuotaExceededError, affects_usage, charge
+from kubus.actors.apiserver.admission.plugins.resource_quota import (
+    QuotaExceededError,
+    affects_usage,
+    usage_after_write,
+)
 from tests.actors.apiserver.api_harness import config_map, pod, with_account, with_api
 
 NAMESPACE = "/api/v1/namespaces/default"
@@ -58,7 +62,7 @@ def test_only_some_writes_affect_quota_usage(write, concerned):
 
 def test_a_pod_is_charged_to_the_quotas_usage():
     of = with_used({"pods": "2", "requests.cpu": "3"}, {"pods": "1", "requests.cpu": "1"})
-    after = charge(of, ["pods", "requests.cpu"], "pods", with_cpu("p", "1500m"), None, 0)
+    after = usage_after_write(of, ["pods", "requests.cpu"], "pods", with_cpu("p", "1500m"), None, 0)
     assert after == {"pods": "2", "requests.cpu": "2500m"}
 
 
@@ -66,7 +70,7 @@ def test_error_names_the_exceeded_resources():
     of = with_used({"pods": "1", "requests.cpu": "1", "limits.cpu": "9"}, dict.fromkeys(("pods",), "1")
                    | {"requests.cpu": "500m", "limits.cpu": "1"})  # fmt: skip
     with pytest.raises(QuotaExceededError) as exceeded:
-        charge(of, ["pods", "requests.cpu", "limits.cpu"], "pods", with_cpu("p", "1"), None, 0)
+        usage_after_write(of, ["pods", "requests.cpu", "limits.cpu"], "pods", with_cpu("p", "1"), None, 0)
     assert str(exceeded.value) == (
         "exceeded quota: q, requested: pods=1,requests.cpu=1, used: pods=1,requests.cpu=500m, limited: "
         "pods=1,requests.cpu=1"
@@ -78,11 +82,11 @@ def test_an_update_is_charged_with_the_difference():
     names = ["services.nodeports", "services"]
     old = {"metadata": {}, "spec": {"type": "NodePort", "ports": [{}]}}
     two = {"metadata": {}, "spec": {"type": "NodePort", "ports": [{}, {}]}}
-    assert charge(of, names, "services", two, old, 0) == {"services.nodeports": "2", "services": "1"}
-    assert charge(of, names, "services", old, two, 0) is None
+    assert usage_after_write(of, names, "services", two, old, 0) == {"services.nodeports": "2", "services": "1"}
+    assert usage_after_write(of, names, "services", old, two, 0) is None
     three = {"metadata": {}, "spec": {"type": "NodePort", "ports": [{}, {}, {}]}}
     with pytest.raises(QuotaExceededError, match=r"requested: services\.nodeports=2, used: services\.nodeports=1"):
-        charge(of, names, "services", three, old, 0)
+        usage_after_write(of, names, "services", three, old, 0)
 
 
 @with_api()

@@ -7,7 +7,7 @@ import pytest
 
 from kubus.actors.apiserver.admission.plugins.settings import Settings, load_settings
 from kubus.actors.apiserver.authentication.config_files import InvalidConfigurationError
-from kubus.actors.apiserver.request.call import AUTHENTICATED, MASTERS, Identity
+from kubus.actors.apiserver.request.call import AUTHENTICATED, SYSTEM_MASTERS_GROUP, Identity
 from kubus.api.config import AccessConfig, ApiServerConfig
 from tests.actors.apiserver.api_harness import pod, with_account, with_api
 
@@ -66,7 +66,7 @@ async def test_cluster_wide_pod_security_defaults_apply(api):
     wanted = pod("p", containers=PRIVILEGED)
     status, answer = await api.post(PODS.format("held"), wanted)
     assert status == 403 and 'violates PodSecurity "baseline:latest": privileged' in answer["message"]
-    bob = Identity("bob", (MASTERS, AUTHENTICATED))
+    bob = Identity("bob", (SYSTEM_MASTERS_GROUP, AUTHENTICATED))
     assert (await api.post(PODS.format("held"), wanted, identity=bob))[0] == 201
     assert (await api.post(PODS.format("held"), pod("q", containers=PRIVILEGED, runtimeClassName="sandboxed")))[
         0

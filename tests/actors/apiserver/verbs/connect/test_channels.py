@@ -6,8 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubus.actors.apiserver.verbs.connect import channels, outcome
-from kubus.actors.apiserver.verbs.connect.channels import ChannelError, CommandDecoder, Decoder, choose, encode
+from kubus.actors.apiserver.verbs.connect import channels
+from kubus.actors.apiserver.verbs.connect import command as outcome
+from kubus.actors.apiserver.verbs.connect.channels import ChannelError, CommandDecoder, Decoder, choose_protocol, encode
 from kubus.actors.apiserver.verbs.connect.websocket import Fragment
 from kubus.actors.kubelet.messages import BAD_REQUEST, FAILED, NOT_FOUND, Input, InputEnd, Resize
 from kubus.bus import RemoteError, Unavailable
@@ -26,11 +27,11 @@ V5, V4, B64 = BY_NAME["v5.channel.k8s.io"], BY_NAME["v4.channel.k8s.io"], BY_NAM
     ],
 )
 def test_first_supported_protocol_is_chosen(offered, chosen):
-    assert choose(offered, channels.COMMAND_PROTOCOLS).name == chosen
+    assert choose_protocol(offered, channels.COMMAND_PROTOCOLS).name == chosen
 
 
 def test_no_common_protocol_returns_none():
-    assert choose(["mqtt"], channels.COMMAND_PROTOCOLS) is None
+    assert choose_protocol(["mqtt"], channels.COMMAND_PROTOCOLS) is None
 
 
 def heard(protocol, *pieces):
@@ -83,7 +84,7 @@ def test_invalid_resize_data_is_ignored(text):
 
 def test_resize_data_may_be_split_anywhere():
     text = b'{"Width":80,"Height":24}\n{"Width":81,"Height":25}'
-    reader = channels.SizeReader()
+    reader = channels.TerminalSizeReader()
     assert [size for at in range(len(text)) for size in reader.feed(text[at : at + 1])] == [
         Resize(80, 24), Resize(81, 25),
     ]  # fmt: skip

@@ -7,17 +7,21 @@ not a failure. TCP keepalive detects dead clients.
 import asyncio
 import socket
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from kubus.api.spdy.connection import SpdyError
+from kubus.api.spdy.session import Session, SessionEnded
 
 MAX_UNREAD_BYTES = 256 * 1024
 KEEPALIVE_S = (30, 10, 6)  # (idle time, probe interval, probe count); detects a dead client in 90 s
 
 
-class WireClosedError(ConnectionError):
+class ConnectionClosedError(ConnectionError):
     """The client has disconnected."""
 
 
-class Wire:
+class UpgradedConnection:
     """The byte stream of an upgraded connection. `drained` returns a future to await while writing is paused."""
 
     def __init__(self, transport: asyncio.Transport, drained: "Callable[[], asyncio.Future[None] | None]") -> None:
@@ -28,7 +32,7 @@ class Wire:
         self._paused = False
         self._ended = False
         self._changed = asyncio.Event()
-        _keep_alive(transport.get_extra_info("socket"))
+        _enable_tcp_keepalive(transport.get_extra_info("socket"))
 
     async def read(self) -> bytes:
         """Return the next received bytes, or b"" at EOF."""
@@ -47,12 +51,12 @@ class Wire:
     async def write(self, data: bytes) -> None:
         """Send data and wait for buffer space. Raises WireClosedError."""
         if self._transport.is_closing():
-            raise WireClosedError("the connection is closed")
+            raise ConnectionClosedError("the connection is closed")
         self._transport.write(data)
         while (drained := self._drained()) is not None:
             await asyncio.shield(drained)
         if self._transport.is_closing():
-            raise WireClosedError("the connection is closed")
+            raise ConnectionClosedError("the connection is closed")
 
     def close(self) -> None:
         """Close the connection after sending the buffered data."""
@@ -74,7 +78,7 @@ class Wire:
         self._changed.set()
 
 
-def _keep_alive(connection: socket.socket | None) -> None:
+def _enable_tcp_keepalive(connection: socket.socket | None) -> None:
     if connection is None:
         return
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -82,3 +86,32 @@ def _keep_alive(connection: socket.socket | None) -> None:
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, idle_s)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, pause_s)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, probes)
+
+
+async def run_with_session(session: Session, work: Coroutine[Any, Any, None], on_end: Callable[[], None]) -> None:
+    """Run an SPDY session until `work` finishes.
+
+    If the client disconnects first, call `on_end`. `work` is not cancelled, because it may still be processing the
+    client's data.
+    """
+    running = asyncio.ensure_future(_run_session_until_closed(session))
+    working = asyncio.ensure_future(work)
+    try:
+        await asyncio.wait([running, working], return_when=asyncio.FIRST_COMPLETED)
+        if running.done():
+            running.result()
+            on_end()
+        await working
+    except (SessionEnded, ConnectionClosedError):
+        return
+    finally:
+        for task in (running, working):
+            task.cancel()
+        await asyncio.wait([running, working])
+
+
+async def _run_session_until_closed(session: Session) -> None:
+    try:
+        await session.run()
+    except (SpdyError, SessionEnded, ConnectionClosedError):
+        return

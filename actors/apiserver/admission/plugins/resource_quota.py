@@ -9,24 +9,90 @@ the request. Only the controller releases quota.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import Admission
-from kubus.actors.apiserver.admission.plugins.quota import quota_rules
+from kubus.actors.apiserver.admission.attributes import CREATE, UPDATE, AdmissionAttributes
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.extra_writes import QuotaChangedError, QuotaCharge
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.api import errors
-from kubus.api.objects.quota.amounts import written
-from kubus.api.objects.quota.usage import group_resource_of, total
-
-PREFIX = b"/registry/resourcequotas/"
-ATTEMPTS = 16  # per charge; more conflicts mean that another client updates the quota continuously
-MAX_NAMESPACES = 4096  # namespaces whose lock and latest entries are cached; unused ones are dropped beyond this
+from kubus.api.objects.quota.amounts import Amounts, added, amounts, masked, shown, written
+from kubus.api.objects.quota.usage import UNCOUNTED, group_resource_of, matching, speaks_of, total, undeclared, usage
 
 Object = dict[str, Any]
+
+_CHARGED_ON_UPDATE = frozenset(
+    {"services", "persistentvolumeclaims"}
+)  # resources whose quota usage can change on update
+
+
+class QuotaExceededError(Exception):
+    """A quota would be exceeded, or requires a value that the object omits. The message matches Kubernetes."""
+
+
+def affects_usage(group_resource: str, subresource: str, operation: str) -> bool:
+    """Return whether this kind of write can change quota usage."""
+    if group_resource in UNCOUNTED:
+        return False
+    if operation == CREATE:
+        return not subresource
+    if operation != UPDATE:
+        return False
+    if group_resource == "pods":
+        return subresource == "resize"
+    return not subresource and group_resource in _CHARGED_ON_UPDATE
+
+
+def charged_resources(quota: Object, group_resource: str, obj: Object) -> list[str]:
+    """Return the quota's resource names that the object is charged for, or [] if the quota does not apply to it."""
+    names = matching(group_resource, (quota.get("spec") or {}).get("hard") or {})
+    return names if speaks_of(quota, group_resource, obj, names) else []
+
+
+def usage_after_write(
+    quota: Object, names: list[str], group_resource: str, obj: Object, old: Object | None, now: float
+) -> dict[str, str] | None:
+    """Return the usage after the write, or None if it is unchanged.
+
+    Raises QuotaExceededError if the quota denies the write.
+
+    The caller must ensure that `quota.status.used` contains all `names`.
+    """
+    name = quota["metadata"]["name"]
+    if group_resource == "pods":
+        missing = undeclared(obj, names)
+        if missing:
+            raise QuotaExceededError(f"failed quota: {name}: must specify {missing}")
+    more = masked(usage(group_resource, obj, now), names)
+    negative = sorted(which for which, one in more.items() if one.value < 0)
+    if negative:
+        raise QuotaExceededError(f"quota usage is negative for resource(s): {','.join(negative)}")
+    if old is not None and speaks_of(quota, group_resource, old, names):
+        more = _increased_amounts(more, usage(group_resource, old, now))
+    more = {which: one for which, one in more.items() if one.value}
+    if not more:
+        return None
+    hard, used = amounts(quota["spec"]["hard"]), amounts(quota["status"]["used"])
+    after = added(used, more)
+    exceeded = [which for which in more if after[which].value > hard[which].value]
+    if exceeded:
+        wanted, had, limit = (shown(masked(listed, exceeded)) for listed in (more, used, hard))
+        raise QuotaExceededError(f"exceeded quota: {name}, requested: {wanted}, used: {had}, limited: {limit}")
+    return written(after)
+
+
+def _increased_amounts(new: Amounts, old: Mapping[str, Any]) -> Amounts:
+    """Return the amounts that increased. Decreases are ignored, because only the quota controller releases usage."""
+    grown = {name: one - old[name] if name in old else one for name, one in new.items()}
+    return {name: one for name, one in grown.items() if one.value > 0}
+
+
+QUOTAS_PREFIX = b"/registry/resourcequotas/"
+MAX_ATTEMPTS = 16  # per charge; more conflicts mean that another client updates the quota continuously
+MAX_NAMESPACES = 4096  # namespaces whose lock and latest entries are cached; unused ones are dropped beyond this
+
 ChargedWrite = Callable[[list[QuotaCharge]], Awaitable[Entry]]
 
 
@@ -37,14 +103,14 @@ class QuotaAccessor:
         self._newer: dict[bytes, Entry] = {}
         self._locks: dict[str, asyncio.Lock] = {}
 
-    def concerns(self, attrs: Admission) -> bool:
+    def concerns(self, attrs: AdmissionAttributes) -> bool:
         """Return whether the namespace has a quota and this request can change usage. This is cheap without quotas."""
-        cache = attrs.deps.cache.at(PREFIX)
+        cache = attrs.deps.cache.at(QUOTAS_PREFIX)
         if not cache.entries or not attrs.namespace:
             return False
-        if not quota_rules.affects_usage(attrs.resource.group_resource, attrs.subresource, attrs.operation):
+        if not affects_usage(attrs.resource.group_resource, attrs.subresource, attrs.operation):
             return False
-        return next(iter(cache.within(_prefix(attrs.namespace))), None) is not None
+        return next(iter(cache.within(_namespace_key_prefix(attrs.namespace))), None) is not None
 
     def lock(self, namespace: str) -> asyncio.Lock:
         if len(self._locks) > MAX_NAMESPACES:
@@ -54,7 +120,7 @@ class QuotaAccessor:
     def quotas(self, deps: Dependencies, namespace: str) -> list[Entry]:
         """Return the latest known version of each quota in a namespace."""
         found = []
-        for entry in deps.cache.at(PREFIX).within(_prefix(namespace)):
+        for entry in deps.cache.at(QUOTAS_PREFIX).within(_namespace_key_prefix(namespace)):
             newer = self._newer.get(entry.key)
             if newer is not None and newer.revision <= entry.revision:
                 del self._newer[entry.key]
@@ -70,14 +136,14 @@ class QuotaAccessor:
 
 
 async def write_with_charges(
-    accessor: QuotaAccessor, attrs: Admission, obj: Object, old: Object | None, write: ChargedWrite
+    accessor: QuotaAccessor, attrs: AdmissionAttributes, obj: Object, old: Object | None, write: ChargedWrite
 ) -> Entry:
     """Perform a write together with its quota charges. Raises ApiError (Forbidden) if a quota would be exceeded."""
     if not accessor.concerns(attrs):
         return await write([])
     async with accessor.lock(attrs.namespace):
-        for _ in range(ATTEMPTS):
-            charges = await charges_for(accessor, attrs, obj, old)
+        for _ in range(MAX_ATTEMPTS):
+            charges = await compute_charges(accessor, attrs, obj, old)
             try:
                 entry = await write(charges)
             except QuotaChangedError as moved:
@@ -95,13 +161,15 @@ def record_charges(accessor: QuotaAccessor, charges: Iterable[QuotaCharge], revi
     accessor.learn(Entry.of_stored(charge.key, charge.value, revision) for charge in charges)
 
 
-async def charges_for(accessor: QuotaAccessor, attrs: Admission, obj: Object, old: Object | None) -> list[QuotaCharge]:
+async def compute_charges(
+    accessor: QuotaAccessor, attrs: AdmissionAttributes, obj: Object, old: Object | None
+) -> list[QuotaCharge]:
     """Return the quota updates that a write requires. Raises ApiError (Forbidden) if a quota would be exceeded."""
     deps, group_resource = attrs.deps, attrs.resource.group_resource
     charges = []
     for entry in accessor.quotas(deps, attrs.namespace):
         quota = entry.decode()
-        names = quota_rules.charged_resources(quota, group_resource, obj)
+        names = charged_resources(quota, group_resource, obj)
         if not names:
             continue
         status = quota.setdefault("status", {})
@@ -109,8 +177,8 @@ async def charges_for(accessor: QuotaAccessor, attrs: Admission, obj: Object, ol
             status["used"] = await compute_usage(deps, quota)
         now = deps.clock.wall()
         try:
-            used = quota_rules.charge(quota, names, group_resource, obj, old, now)
-        except quota_rules.QuotaExceededError as exceeded:
+            used = usage_after_write(quota, names, group_resource, obj, old, now)
+        except QuotaExceededError as exceeded:
             raise attrs.forbidden(str(exceeded)) from None
         if used is not None:
             quota["status"] = status | {"hard": quota["spec"]["hard"], "used": used}
@@ -135,5 +203,5 @@ async def compute_usage(deps: Dependencies, quota: Object) -> dict[str, str]:
     return used
 
 
-def _prefix(namespace: str) -> bytes:
-    return PREFIX + namespace.encode() + b"/"
+def _namespace_key_prefix(namespace: str) -> bytes:
+    return QUOTAS_PREFIX + namespace.encode() + b"/"

@@ -1,14 +1,19 @@
-"""Serves the bus requests for key rotation, which report, replace and reload key files and re-encrypt objects.
+"""Serves the bus requests for key rotation, and fetches missing keys from other API servers.
 
-`storage.encryption` holds the keys and does the encryption.
+The requests report, replace and reload key files and re-encrypt objects. `storage.encryption` holds the keys and does
+the encryption.
+
+A machine that joined with an old bundle, or was restored from an old snapshot, has missed rotations. Its API server
+queries its peers at startup, and again while it finds objects that it cannot decrypt.
 """
 
 import asyncio
 import fcntl
 import os
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import Any
 
 import orjson
 
@@ -36,22 +41,23 @@ from kubus.api.shared_keys import (
     ENCRYPTION_FILE,
     TOKEN_KEY_FILE,
     TOKEN_PUBLIC_FILE,
+    KeyFileError,
     digest_of,
     merge_encryption,
     merge_token_keys,
     mode_of,
 )
-from kubus.bus import Context, RemoteError
+from kubus.bus import BusError, Client, Context, RemoteError
 from kubus.bus.record import Empty
 from kubus.bus.server import Server
 from kubus.runtime.system.files import Fingerprint, file_fingerprint, write_if_changed
 
-POLL_S = 2.0  # interval between checks for changed token keys
-LOCK_POLL_S = 0.02  # while another API server process of this machine writes the files
+TOKEN_KEY_POLL_INTERVAL_S = 2.0  # interval between checks for changed token keys
+LOCK_POLL_INTERVAL_S = 0.02  # while another API server process of this machine writes the files
 ADMIN_LEASE_KEY = f"/registry/coordination.k8s.io/leases/{ADMIN_LEASE_NAMESPACE}/{ADMIN_LEASE}".encode()
 
 
-class KeyRequests:
+class KeyRotationHandler:
     def __init__(
         self, pki: Path, keyring: Keyring, state: EncryptedState, cache: WatchCache, tokens: ServiceAccountTokens
     ) -> None:
@@ -73,7 +79,7 @@ class KeyRequests:
     async def follow_tokens(self) -> None:
         """Load the token keys whenever another process has changed them."""
         while True:
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(TOKEN_KEY_POLL_INTERVAL_S)
             self._reload_token_keys()
 
     async def keyring(self, request: KeyringRequest, context: Context) -> KeyringReply:
@@ -81,7 +87,7 @@ class KeyRequests:
             raise RemoteError(f"{min(strange)!r} is not a key file that control-plane nodes share")
         if request.files:
             async with self._busy:
-                await self._check_holder(request.holder)
+                await self._check_admin_lock_holder(request.holder)
                 await self._replace(request.files, request.expected)
         fault = self._reload()
         revision = await self._settle() if request.settle else 0
@@ -108,7 +114,7 @@ class KeyRequests:
 
     async def merge(self, files: Mapping[str, bytes]) -> bool:
         """Add the keys of another API server's files. Return whether any was new. Raises KeyFileError, OSError."""
-        async with self._busy, self._files_locked():
+        async with self._busy, self._lock_key_files():
             own = {name: self._read(name) for name in REPORTED_KEYS}
             merged = {
                 TOKEN_PUBLIC_FILE: merge_token_keys(own[TOKEN_PUBLIC_FILE], files[TOKEN_PUBLIC_FILE]),
@@ -121,7 +127,7 @@ class KeyRequests:
         self._reload()
         return bool(changed)
 
-    async def _check_holder(self, holder: str) -> None:
+    async def _check_admin_lock_holder(self, holder: str) -> None:
         """Reject a command that has lost the administrative lock. A one-machine cluster has no Lease."""
         if not holder:
             return
@@ -134,11 +140,11 @@ class KeyRequests:
             raise RemoteError("the command no longer holds the administrative lock")
 
     async def _replace(self, files: Mapping[str, bytes], expected: Mapping[str, str]) -> None:
-        async with self._files_locked():
+        async with self._lock_key_files():
             for name in files.keys() & expected.keys():
                 current = self._read(name)
                 if current != files[name] and digest_of(current) != expected[name]:
-                    raise RemoteError(f"{name} has changed since the command read it")
+                    raise RemoteError(f"{name} has changed since the command read it; run the command again")
             try:
                 self._write(files)
             except OSError as error:
@@ -151,12 +157,12 @@ class KeyRequests:
             return self._cache.revision
 
     @asynccontextmanager
-    async def _files_locked(self) -> AsyncIterator[None]:
+    async def _lock_key_files(self) -> AsyncIterator[None]:
         """Exclude the other API server processes that use this directory."""
         descriptor = os.open(self._pki, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             while not _try_lock(descriptor):  # noqa: ASYNC110 - the kernel has no event for a released lock
-                await asyncio.sleep(LOCK_POLL_S)
+                await asyncio.sleep(LOCK_POLL_INTERVAL_S)
             yield
         finally:
             os.close(descriptor)
@@ -200,3 +206,46 @@ def _try_lock(descriptor: int) -> bool:
     except BlockingIOError:
         return False
     return True
+
+
+CONNECT_TIMEOUT_S = 0.2  # peers may be down, and this delays the start
+RESPONSE_TIMEOUT_S = 2.0
+RETRY_INTERVAL_S = 2.0
+
+
+class PeerKeyFetcher:
+    def __init__(self, keys: KeyRotationHandler, client: Client, peers: Mapping[str, str], log: Any) -> None:
+        """`peers` are the endpoints of the API servers on other machines, by name."""
+        self._keys = keys
+        self._client = client
+        self._peers = peers
+        self._log = log
+        self._unanswered = set(peers)
+
+    async def fetch(self) -> None:
+        """Merge the keys of every peer that responds."""
+        await asyncio.gather(*map(self._fetch_from_peer, self._peers))
+
+    async def run(self, has_unreadable: Callable[[], bool]) -> None:
+        """Query each peer until it has responded once, and all peers while `has_unreadable` returns True."""
+        while True:
+            await asyncio.sleep(RETRY_INTERVAL_S)
+            await asyncio.gather(
+                *map(self._fetch_from_peer, list(self._peers if has_unreadable() else self._unanswered))
+            )
+
+    async def _fetch_from_peer(self, name: str) -> None:
+        endpoint = self._peers[name]
+        try:
+            if not await self._client.reaches(endpoint, CONNECT_TIMEOUT_S):
+                return
+            reply: KeyringReply = await self._client.request(endpoint, KeyringRequest(), timeout_s=RESPONSE_TIMEOUT_S)
+        except BusError as error:  # the peer is starting, or runs release 0.1.0, which serves only the CLI
+            self._log.debug("failed to fetch keys from a peer API server", peer=name, error=error.message)
+            return
+        self._unanswered.discard(name)
+        try:
+            if await self._keys.merge(reply.files):
+                self._log.info("fetched missing keys from a peer API server", peer=name)
+        except (KeyFileError, BusError, OSError, UnicodeError) as error:
+            self._log.warning("failed to merge the keys of a peer API server", peer=name, error=str(error))

@@ -11,8 +11,8 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.serializer.negotiation import negotiate
 from kubus.actors.apiserver.storage.cache.selection import pinned_name
-from kubus.actors.apiserver.verbs.bodies import read_object
 from kubus.actors.apiserver.verbs.create import check_namespace
+from kubus.actors.apiserver.verbs.write_requests import read_object
 from kubus.api import errors
 from kubus.api.meta import now_rfc3339
 
@@ -20,7 +20,7 @@ Status = dict[str, Any]
 Reviewer = Callable[[Server, ApiCall, RequestInfo, dict[str, Any]], Status | Awaitable[Status]]
 
 
-async def review(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
+async def serve_review(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     reviewer = _REVIEWERS.get((resource.group, resource.plural))
     if reviewer is None:
         raise errors.method_not_allowed()
@@ -36,26 +36,30 @@ async def review(server: Server, call: ApiCall, info: RequestInfo, resource: Res
     return object_response(obj, 201, warnings)
 
 
-def _self_subject(server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]) -> dict[str, Any]:
+def _self_subject_review(server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]) -> dict[str, Any]:
     return {"userInfo": call.identity.user_info()}
 
 
-def _self_access(server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]) -> Status | Awaitable[Status]:
-    return _decision(server, call.identity, obj)
+def _self_subject_access_review(
+    server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]
+) -> Status | Awaitable[Status]:
+    return _evaluate_access(server, call.identity, obj)
 
 
-def _access(server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]) -> Status | Awaitable[Status]:
+def _subject_access_review(
+    server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]
+) -> Status | Awaitable[Status]:
     spec = obj.get("spec") or {}
     extra = {key: list(values or ()) for key, values in (spec.get("extra") or {}).items()}
     identity = identity_with_groups(spec.get("user", ""), tuple(spec.get("groups") or ()), spec.get("uid", ""), extra)
-    return _decision(server, identity, obj)
+    return _evaluate_access(server, identity, obj)
 
 
-def _decision(server: Server, identity: Identity, obj: dict[str, Any]) -> Status | Awaitable[Status]:
+def _evaluate_access(server: Server, identity: Identity, obj: dict[str, Any]) -> Status | Awaitable[Status]:
     spec = obj.get("spec") or {}
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
     if resource is None:
-        assert path is not None, "one of the two is there"
+        assert path is not None, "validation requires resourceAttributes or nonResourceAttributes"
         attrs = Attributes(path.get("verb", ""), path=path.get("path", ""), is_resource=False)
     else:
         plural, _, below = resource.get("resource", "").partition("/")
@@ -70,12 +74,12 @@ def _decision(server: Server, identity: Identity, obj: dict[str, Any]) -> Status
             version=resource.get("version", ""),
         )
     if server.authorizer.has_webhooks:
-        return _decision_of_all(server, identity, attrs)
+        return _evaluate_access_with_webhooks(server, identity, attrs)
     allowed, reason = server.authorizer.decide(identity, attrs)
     return {"allowed": allowed, "reason": reason} if reason else {"allowed": allowed}
 
 
-async def _decision_of_all(server: Server, identity: Identity, attrs: Attributes) -> Status:
+async def _evaluate_access_with_webhooks(server: Server, identity: Identity, attrs: Attributes) -> Status:
     found = await server.authorizer.decide_with_webhooks(identity, attrs)
     status: Status = {"allowed": bool(found.allowed)}
     if found.allowed is False:
@@ -97,7 +101,7 @@ def _field_selector(resource: dict[str, Any]) -> str:
     return ",".join(pins)
 
 
-def _self_rules(server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]) -> dict[str, Any]:
+def _self_subject_rules_review(server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]) -> dict[str, Any]:
     namespace = (obj.get("spec") or {}).get("namespace", "")
     if not namespace:
         raise errors.bad_request("no namespace on request")
@@ -115,7 +119,7 @@ def _self_rules(server: Server, call: ApiCall, info: RequestInfo, obj: dict[str,
     return {"resourceRules": resources, "nonResourceRules": paths, "incomplete": bool(call.identity.nodes)}
 
 
-async def _token(server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]) -> dict[str, Any]:
+async def _token_review(server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]) -> dict[str, Any]:
     spec = obj.get("spec") or {}
     token = spec.get("token", "")
     if not token:
@@ -124,10 +128,10 @@ async def _token(server: Server, call: ApiCall, info: RequestInfo, obj: dict[str
 
 
 _REVIEWERS: dict[tuple[str, str], Reviewer] = {
-    ("authentication.k8s.io", "selfsubjectreviews"): _self_subject,
-    ("authentication.k8s.io", "tokenreviews"): _token,
-    ("authorization.k8s.io", "selfsubjectaccessreviews"): _self_access,
-    ("authorization.k8s.io", "subjectaccessreviews"): _access,
-    ("authorization.k8s.io", "localsubjectaccessreviews"): _access,
-    ("authorization.k8s.io", "selfsubjectrulesreviews"): _self_rules,
+    ("authentication.k8s.io", "selfsubjectreviews"): _self_subject_review,
+    ("authentication.k8s.io", "tokenreviews"): _token_review,
+    ("authorization.k8s.io", "selfsubjectaccessreviews"): _self_subject_access_review,
+    ("authorization.k8s.io", "subjectaccessreviews"): _subject_access_review,
+    ("authorization.k8s.io", "localsubjectaccessreviews"): _subject_access_review,
+    ("authorization.k8s.io", "selfsubjectrulesreviews"): _self_subject_rules_review,
 }

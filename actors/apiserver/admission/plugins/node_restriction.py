@@ -4,19 +4,77 @@ The Node authorizer sees only the URL path. This plugin checks the request body,
 and the objects that a Pod references.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from cryptography.x509.oid import NameOID
 
-from kubus.actors.apiserver.admission.attributes import Admission
-from kubus.actors.apiserver.admission.plugins.nodes.node_tokens import check_audiences
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.authorization.pod_graph import MIRROR, referenced_objects
+from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.resources.kinds.access.certificates import parse_request
 from kubus.api import errors
 
-PODS = b"/registry/pods/"
-NODES = b"/registry/nodes/"
+AUDIENCE_VERB = "request-serviceaccounts-token-audience"
+PVC_PREFIX = b"/registry/persistentvolumeclaims/"
+PV_PREFIX = b"/registry/persistentvolumes/"
+CSI_DRIVER_PREFIX = b"/registry/storage.k8s.io/csidrivers/"
+
+Object = dict[str, Any]
+
+
+def check_audiences(attrs: AdmissionAttributes, audiences: Sequence[str], pod: Object) -> None:
+    """Raise ApiError if a kubelet requests a token audience that the Pod's volumes do not use and RBAC does not allow.
+
+    This is the ServiceAccountNodeAudienceRestriction feature. Without it, a compromised node could authenticate to
+    services that none of its Pods use. RBAC can allow more audiences, as image credential providers require, with the
+    verb `request-serviceaccounts-token-audience` on a resource named after the audience.
+    """
+    if len(audiences) > 1:
+        raise attrs.forbidden("node may only request 0 or 1 audiences")
+    wanted = audiences[0] if audiences else ""
+    if any(wanted == audience for audience in _pod_token_audiences(attrs, pod)):
+        return
+    attributes = Attributes(AUDIENCE_VERB, "", wanted, namespace=attrs.namespace, name=attrs.name, version="v1")
+    if not wanted or not attrs.deps.authorizer.allows(attrs.identity, attributes):
+        reason = f'audience "{wanted}" not found in pod spec volume, {attrs.identity.user} is not authorized to request'
+        raise attrs.forbidden(f"{reason} tokens for this audience")
+
+
+def _pod_token_audiences(attrs: AdmissionAttributes, pod: Object) -> Iterator[str]:
+    """Yield the audiences of projected tokens ("" is the API server), and of the CSI drivers behind volumes."""
+    for volume in pod["spec"].get("volumes") or ():
+        for source in (volume.get("projected") or {}).get("sources") or ():
+            if "serviceAccountToken" in source:
+                yield source["serviceAccountToken"].get("audience") or ""
+        if driver := _csi_driver_name(attrs, pod, volume):
+            for request in (_cached_object(attrs, CSI_DRIVER_PREFIX, driver).get("spec") or {}).get(
+                "tokenRequests"
+            ) or ():
+                yield request.get("audience") or ""
+
+
+def _csi_driver_name(attrs: AdmissionAttributes, pod: Object, volume: Object) -> str:
+    """Return the name of the CSI driver of a Pod's volume, or "" if it has none."""
+    if "csi" in volume:
+        return volume["csi"].get("driver") or ""
+    claim = (volume.get("persistentVolumeClaim") or {}).get("claimName")
+    if "ephemeral" in volume:
+        claim = f"{pod['metadata']['name']}-{volume['name']}"
+    if not claim:
+        return ""
+    bound = _cached_object(attrs, PVC_PREFIX, f"{pod['metadata']['namespace']}/{claim}").get("spec") or {}
+    spec = _cached_object(attrs, PV_PREFIX, bound.get("volumeName") or "").get("spec") or {}
+    return (spec.get("csi") or {}).get("driver") or ""
+
+
+def _cached_object(attrs: AdmissionAttributes, prefix: bytes, name: str) -> Object:
+    entry = attrs.entry(prefix, name)
+    return {} if entry is None else entry.content()
+
+
+PODS_PREFIX = b"/registry/pods/"
+NODES_PREFIX = b"/registry/nodes/"
 _KUBELET_SIGNERS = frozenset({"kubernetes.io/kubelet-serving", "kubernetes.io/kube-apiserver-client-kubelet"})
 _RESTRICTED_LABEL_PREFIX = "node-restriction.kubernetes.io/"
 # Labels in the Kubernetes domains that a kubelet may set on its Node.
@@ -32,44 +90,42 @@ _KUBELET_LABELS = frozenset(
 )  # fmt: skip
 _KUBELET_LABEL_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
 
-Object = dict[str, Any]
 
-
-def admit_create(attrs: Admission, obj: Object) -> None:
+def admit_create(attrs: AdmissionAttributes, obj: Object) -> None:
     check = _CREATE_CHECKS.get(attrs.resource.group_resource)
     if check is not None:
         check(attrs, obj)
 
 
-def admit_update(attrs: Admission, obj: Object, old: Object) -> None:
+def admit_update(attrs: AdmissionAttributes, obj: Object, old: Object) -> None:
     group_resource = attrs.resource.group_resource
     if group_resource == "nodes":
         _check_labels(attrs, obj, old["metadata"].get("labels") or {}, "modify labels")
         if not attrs.subresource and (obj.get("spec") or {}).get("taints") != (old.get("spec") or {}).get("taints"):
-            raise _forbidden(attrs, f'node "{node_of(attrs)}" is not allowed to modify taints')
+            raise _forbidden(attrs, f'node "{requesting_node_name(attrs)}" is not allowed to modify taints')
         if (obj["metadata"].get("ownerReferences") or []) != (old["metadata"].get("ownerReferences") or []):
-            raise _forbidden(attrs, f'node "{node_of(attrs)}" is not allowed to modify ownerReferences')
+            raise _forbidden(attrs, f'node "{requesting_node_name(attrs)}" is not allowed to modify ownerReferences')
     if group_resource == "pods":
-        _check_own_pod(attrs, old, "update pod status for pods")
+        _check_pod_is_on_node(attrs, old, "update pod status for pods")
         if (obj["metadata"].get("labels") or {}) != (old["metadata"].get("labels") or {}):
-            raise _forbidden(attrs, f'node "{node_of(attrs)}" cannot update labels through pod status')
-        if _claims(obj) != _claims(old):
-            raise _forbidden(attrs, f'node "{node_of(attrs)}" cannot update resource claim statuses')
+            raise _forbidden(attrs, f'node "{requesting_node_name(attrs)}" cannot update labels through pod status')
+        if _resource_claim_statuses(obj) != _resource_claim_statuses(old):
+            raise _forbidden(attrs, f'node "{requesting_node_name(attrs)}" cannot update resource claim statuses')
 
 
-def admit_delete(attrs: Admission, old: Object) -> None:
+def admit_delete(attrs: AdmissionAttributes, old: Object) -> None:
     if attrs.resource.group_resource == "pods":
-        _check_own_pod(attrs, old, "delete pods")
+        _check_pod_is_on_node(attrs, old, "delete pods")
 
 
-def admit_token(attrs: Admission, request: Object) -> None:
+def admit_token(attrs: AdmissionAttributes, request: Object) -> None:
     """Deny a kubelet's token request unless the token is bound to a Pod on that node."""
     bound = (request.get("spec") or {}).get("boundObjectRef") or {}
     if bound.get("kind") != "Pod" or not bound.get("name"):
         raise _forbidden(attrs, "node requested token not bound to a pod")
     if not bound.get("uid"):
         raise _forbidden(attrs, "node requested token with a pod binding without a uid")
-    entry = attrs.entry(PODS, f"{attrs.namespace}/{bound['name']}")
+    entry = attrs.entry(PODS_PREFIX, f"{attrs.namespace}/{bound['name']}")
     if entry is None:
         raise errors.not_found("pods", bound["name"])
     pod = entry.content()
@@ -80,8 +136,8 @@ def admit_token(attrs: Admission, request: Object) -> None:
     check_audiences(attrs, (request.get("spec") or {}).get("audiences") or [], pod)
 
 
-def _check_new_pod(attrs: Admission, pod: Object) -> None:
-    spec, node = pod["spec"], node_of(attrs)
+def _check_new_pod(attrs: AdmissionAttributes, pod: Object) -> None:
+    spec, node = pod["spec"], requesting_node_name(attrs)
     if MIRROR not in (pod["metadata"].get("annotations") or {}):
         reason = f'pod does not have "{MIRROR}" annotation, node "{node}" can only create mirror pods'
         raise _forbidden(attrs, reason)
@@ -91,20 +147,20 @@ def _check_new_pod(attrs: Admission, pod: Object) -> None:
     if spec.get("serviceAccountName"):
         raise _forbidden(attrs, f'node "{node}" can not create pods that reference a service account')
     named = sorted({plural for plural, name in referenced_objects(pod) if plural != "serviceaccounts"})
-    if not named and any("clusterTrustBundle" in source for source in _projected(spec)):
+    if not named and any("clusterTrustBundle" in source for source in _projected_volume_sources(spec)):
         named = ["clustertrustbundles"]
     if named:
         raise _forbidden(attrs, f'node "{node}" can not create pods that reference {named[0]}')
 
 
-def _projected(spec: Object) -> list[Object]:
+def _projected_volume_sources(spec: Object) -> list[Object]:
     volumes = spec.get("volumes") or ()
     return [source for volume in volumes for source in (volume.get("projected") or {}).get("sources") or ()]
 
 
-def _check_owner(attrs: Admission, owners: list[Object]) -> None:
+def _check_owner(attrs: AdmissionAttributes, owners: list[Object]) -> None:
     """Deny a mirror Pod unless its only owner is the kubelet's Node."""
-    node = node_of(attrs)
+    node = requesting_node_name(attrs)
     if len(owners) > 1:
         raise _forbidden(attrs, f'node "{node}" can only create pods with a single owner reference set to itself')
     owner = owners[0] if owners else {}
@@ -114,7 +170,7 @@ def _check_owner(attrs: Admission, owners: list[Object]) -> None:
         raise _forbidden(attrs, f'node "{node}" can only create pods with a controller owner reference set to itself')
     if owner.get("blockOwnerDeletion"):
         raise _forbidden(attrs, f'node "{node}" must not set blockOwnerDeletion on an owner reference')
-    entry = attrs.entry(NODES, owner["name"])
+    entry = attrs.entry(NODES_PREFIX, owner["name"])
     if entry is None:
         raise errors.not_found("nodes", owner["name"])
     uid = entry.content()["metadata"]["uid"]
@@ -122,27 +178,27 @@ def _check_owner(attrs: Admission, owners: list[Object]) -> None:
         raise _forbidden(attrs, f"node {owner['name']} UID mismatch: expected {owner.get('uid')} got {uid}")
 
 
-def _check_new_node(attrs: Admission, obj: Object) -> None:
+def _check_new_node(attrs: AdmissionAttributes, obj: Object) -> None:
     name = obj["metadata"].get("name", "")
     if name not in attrs.identity.nodes:
-        raise _forbidden(attrs, f'node "{node_of(attrs)}" is not allowed to modify node "{name}"')
+        raise _forbidden(attrs, f'node "{requesting_node_name(attrs)}" is not allowed to modify node "{name}"')
     _check_labels(attrs, obj, {}, "set the following labels")
 
 
-def _check_own_name(what: str) -> Callable[[Admission, Object], None]:
-    def check(attrs: Admission, obj: Object) -> None:
+def _require_name_of_node(what: str) -> Callable[[AdmissionAttributes, Object], None]:
+    def check(attrs: AdmissionAttributes, obj: Object) -> None:
         if obj["metadata"].get("name") not in attrs.identity.nodes:
             raise _forbidden(attrs, f"can only access {what} with the same name as the requesting node")
 
     return check
 
 
-def _check_new_slice(attrs: Admission, obj: Object) -> None:
+def _check_new_resource_slice(attrs: AdmissionAttributes, obj: Object) -> None:
     if (obj.get("spec") or {}).get("nodeName") not in attrs.identity.nodes:
         raise _forbidden(attrs, "can only create ResourceSlice with the same NodeName as the requesting node")
 
 
-def _check_certificate(attrs: Admission, obj: Object) -> None:
+def _check_certificate(attrs: AdmissionAttributes, obj: Object) -> None:
     """Deny a kubelet CSR whose common name is not the requesting user."""
     if obj["spec"].get("signerName") not in _KUBELET_SIGNERS:
         return
@@ -154,17 +210,19 @@ def _check_certificate(attrs: Admission, obj: Object) -> None:
         raise _forbidden(attrs, f"can only create a node CSR with CN={attrs.identity.user}")
 
 
-def _claims(pod: Object) -> list[Object]:
+def _resource_claim_statuses(pod: Object) -> list[Object]:
     status = pod.get("status") or {}
     return [*(status.get("resourceClaimStatuses") or ()), status.get("extendedResourceClaimStatus") or {}]
 
 
-def _check_own_pod(attrs: Admission, pod: Object, what: str) -> None:
+def _check_pod_is_on_node(attrs: AdmissionAttributes, pod: Object, what: str) -> None:
     if (pod.get("spec") or {}).get("nodeName") not in attrs.identity.nodes:
-        raise _forbidden(attrs, f'node "{node_of(attrs)}" can only {what} with spec.nodeName set to itself')
+        raise _forbidden(
+            attrs, f'node "{requesting_node_name(attrs)}" can only {what} with spec.nodeName set to itself'
+        )
 
 
-def _check_labels(attrs: Admission, obj: Object, before: dict[str, str], what: str) -> None:
+def _check_labels(attrs: AdmissionAttributes, obj: Object, before: dict[str, str], what: str) -> None:
     labels = obj["metadata"].get("labels") or {}
     changed = (key for key in labels.keys() | before.keys() if labels.get(key) != before.get(key))
     refused = sorted(key for key in changed if not _is_allowed_label(key))
@@ -174,32 +232,32 @@ def _check_labels(attrs: Admission, obj: Object, before: dict[str, str], what: s
 
 def _is_allowed_label(key: str) -> bool:
     domain = key.partition("/")[0] if "/" in key else ""
-    if not (_within(domain, "kubernetes.io") or _within(domain, "k8s.io")):
+    if not (_is_within_domain(domain, "kubernetes.io") or _is_within_domain(domain, "k8s.io")):
         return True
     if key.startswith(_RESTRICTED_LABEL_PREFIX):
         return False
-    return key in _KUBELET_LABELS or any(_within(domain, allowed) for allowed in _KUBELET_LABEL_DOMAINS)
+    return key in _KUBELET_LABELS or any(_is_within_domain(domain, allowed) for allowed in _KUBELET_LABEL_DOMAINS)
 
 
-def _within(domain: str, parent: str) -> bool:
+def _is_within_domain(domain: str, parent: str) -> bool:
     return domain == parent or domain.endswith("." + parent)
 
 
-def _forbidden(attrs: Admission, reason: str) -> errors.ApiError:
+def _forbidden(attrs: AdmissionAttributes, reason: str) -> errors.ApiError:
     return attrs.forbidden(reason)
 
 
-def node_of(attrs: Admission) -> str:
+def requesting_node_name(attrs: AdmissionAttributes) -> str:
     """Return the name of the requesting kubelet's node."""
     return next(iter(sorted(attrs.identity.nodes)), "")
 
 
 # The check for a new object, by resource.
-_CREATE_CHECKS: dict[str, Callable[[Admission, Object], None]] = {
+_CREATE_CHECKS: dict[str, Callable[[AdmissionAttributes, Object], None]] = {
     "nodes": _check_new_node,
     "pods": _check_new_pod,
-    "leases.coordination.k8s.io": _check_own_name("node lease"),
-    "csinodes.storage.k8s.io": _check_own_name("CSINode"),
-    "resourceslices.resource.k8s.io": _check_new_slice,
+    "leases.coordination.k8s.io": _require_name_of_node("node lease"),
+    "csinodes.storage.k8s.io": _require_name_of_node("CSINode"),
+    "resourceslices.resource.k8s.io": _check_new_resource_slice,
     "certificatesigningrequests.certificates.k8s.io": _check_certificate,
 }

@@ -1,15 +1,37 @@
-"""The RuntimeClass plugin, which applies the overhead and scheduling constraints of a Pod's RuntimeClass."""
+"""Admission plugins that control how a Pod's containers are run.
 
+RuntimeClass applies the overhead and scheduling constraints of a Pod's RuntimeClass. AlwaysPullImages (disabled by
+default) stops Pods from using cached images without credentials.
+"""
+
+from collections.abc import Iterator
 from typing import Any
 
-from kubus.actors.apiserver.admission.attributes import Admission
-
-PREFIX = b"/registry/node.k8s.io/runtimeclasses/"
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 
 Object = dict[str, Any]
 
 
-def admit(attrs: Admission, pod: Object) -> None:
+def force_image_pulls(spec: Object, old: Object | None) -> None:
+    """Set the pull policy to Always for every image that is new to the Pod."""
+    known = {one.get("image") for one in _all_containers(old or {})}
+    for container in _all_containers(spec):
+        if container.get("image") not in known:
+            container["imagePullPolicy"] = "Always"
+    for volume in spec.get("volumes") or () if old is None else ():
+        if volume.get("image"):
+            volume["image"]["pullPolicy"] = "Always"
+
+
+def _all_containers(spec: Object) -> Iterator[Object]:
+    for kind in ("initContainers", "containers", "ephemeralContainers"):
+        yield from spec.get(kind) or ()
+
+
+RUNTIME_CLASSES_PREFIX = b"/registry/node.k8s.io/runtimeclasses/"
+
+
+def apply_runtime_class(attrs: AdmissionAttributes, pod: Object) -> None:
     """Copy the overhead, node selector and tolerations from the Pod's RuntimeClass."""
     spec = pod["spec"]
     name = spec.get("runtimeClassName")
@@ -17,7 +39,7 @@ def admit(attrs: Admission, pod: Object) -> None:
         if spec.get("overhead"):
             raise attrs.forbidden("pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead")
         return
-    entry = attrs.entry(PREFIX, name)
+    entry = attrs.entry(RUNTIME_CLASSES_PREFIX, name)
     if entry is None:
         raise attrs.forbidden(f'pod rejected: RuntimeClass "{name}" not found')
     found = entry.content()
@@ -25,7 +47,7 @@ def admit(attrs: Admission, pod: Object) -> None:
     _set_scheduling(attrs, spec, found.get("scheduling") or {})
 
 
-def _set_overhead(attrs: Admission, spec: Object, fixed: Object) -> None:
+def _set_overhead(attrs: AdmissionAttributes, spec: Object, fixed: Object) -> None:
     given = spec.get("overhead")
     if given and given != fixed:
         reason = "Pod's Overhead doesn't match RuntimeClass's defined Overhead"
@@ -36,7 +58,7 @@ def _set_overhead(attrs: Admission, spec: Object, fixed: Object) -> None:
         spec["overhead"] = dict(fixed)
 
 
-def _set_scheduling(attrs: Admission, spec: Object, scheduling: Object) -> None:
+def _set_scheduling(attrs: AdmissionAttributes, spec: Object, scheduling: Object) -> None:
     wanted = scheduling.get("nodeSelector") or {}
     present = spec.get("nodeSelector") or {}
     for key, value in wanted.items():

@@ -1,13 +1,18 @@
-"""Pure functions that apply the defaults and constraints of a LimitRange to a Pod or PersistentVolumeClaim."""
+"""The LimitRanger plugin, which applies a namespace's LimitRanges to Pods and PersistentVolumeClaims.
+
+`apply_limit_range_defaults` runs before object validation, and `check_limit_ranges` runs after it.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from kubus.actors.apiserver.admission.attributes import CREATE, AdmissionAttributes
+from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.api.objects.quota.amounts import Amount, Amounts, added, amounts, largest
 from kubus.api.objects.quota.pod_resources import is_sidecar
 
-ANNOTATION = "kubernetes.io/limit-ranger"
-_PARTS = (("containers", "container"), ("initContainers", "init container"))
+LIMIT_RANGER_ANNOTATION = "kubernetes.io/limit-ranger"
+_CONTAINER_FIELDS = (("containers", "container"), ("initContainers", "init container"))
 
 Object = dict[str, Any]
 
@@ -16,18 +21,18 @@ def apply_defaults(pod: Object, limit_range: Object) -> None:
     """Set default requests and limits on containers that omit them, and record that in an annotation."""
     requests: dict[str, str] = {}
     limits: dict[str, str] = {}
-    for item in _items(limit_range, "Container"):
+    for item in _limits_of_type(limit_range, "Container"):
         requests |= item.get("defaultRequest") or {}
         limits |= item.get("default") or {}
     if not requests and not limits:
         return
     messages: list[str] = []
-    for part, what in _PARTS:
+    for part, what in _CONTAINER_FIELDS:
         for container in pod["spec"].get(part) or ():
-            messages += _fill_container(container, requests, limits, what)
+            messages += _set_container_defaults(container, requests, limits, what)
     if messages:
         annotations = pod["metadata"].setdefault("annotations", {})
-        annotations[ANNOTATION] = "LimitRanger plugin set: " + "; ".join(messages)
+        annotations[LIMIT_RANGER_ANNOTATION] = "LimitRanger plugin set: " + "; ".join(messages)
 
 
 def pod_violations(pod: Object, limit_range: Object) -> list[str]:
@@ -35,7 +40,7 @@ def pod_violations(pod: Object, limit_range: Object) -> list[str]:
     found: list[str] = []
     for item in (limit_range.get("spec") or {}).get("limits") or ():
         if item.get("type") == "Container":
-            for part, _ in _PARTS:
+            for part, _ in _CONTAINER_FIELDS:
                 for container in pod["spec"].get(part) or ():
                     found += _violations(
                         item, _resource_amounts(container, "requests"), _resource_amounts(container, "limits")
@@ -50,7 +55,7 @@ def claim_violations(claim: Object, limit_range: Object) -> list[str]:
     found: list[str] = []
     kind = "PersistentVolumeClaim"
     requests = _resource_amounts(claim["spec"], "requests")
-    for item in _items(limit_range, kind):
+    for item in _limits_of_type(limit_range, kind):
         for bound, word in (("min", "minimum"), ("max", "maximum")):
             for name, enforced in amounts(item.get(bound)).items():
                 request = requests.get(name)
@@ -67,11 +72,13 @@ def join_messages(violations: list[str]) -> str:
     return unique[0] if len(unique) == 1 else f"[{', '.join(unique)}]"
 
 
-def _items(limit_range: Object, kind: str) -> Iterable[Object]:
+def _limits_of_type(limit_range: Object, kind: str) -> Iterable[Object]:
     return (item for item in (limit_range.get("spec") or {}).get("limits") or () if item.get("type") == kind)
 
 
-def _fill_container(container: Object, requests: Mapping[str, str], limits: Mapping[str, str], what: str) -> list[str]:
+def _set_container_defaults(
+    container: Object, requests: Mapping[str, str], limits: Mapping[str, str], what: str
+) -> list[str]:
     resources = container.setdefault("resources", {})
     messages: list[str] = []
     for side, word, defaults in (("requests", "request", requests), ("limits", "limit", limits)):
@@ -87,15 +94,15 @@ def _violations(item: Object, requests: Amounts, limits: Amounts) -> list[str]:
     kind = item["type"]
     found: list[str] = []
     for name, enforced in amounts(item.get("min")).items():
-        found += _below(name, kind, enforced, requests.get(name), limits.get(name))
+        found += _min_violations(name, kind, enforced, requests.get(name), limits.get(name))
     for name, enforced in amounts(item.get("max")).items():
-        found += _above(name, kind, enforced, requests.get(name), limits.get(name))
+        found += _max_violations(name, kind, enforced, requests.get(name), limits.get(name))
     for name, enforced in amounts(item.get("maxLimitRequestRatio")).items():
-        found += _beyond_ratio(name, kind, enforced, requests.get(name), limits.get(name))
+        found += _ratio_violations(name, kind, enforced, requests.get(name), limits.get(name))
     return found
 
 
-def _below(name: str, kind: str, enforced: Amount, request: Amount | None, limit: Amount | None) -> list[str]:
+def _min_violations(name: str, kind: str, enforced: Amount, request: Amount | None, limit: Amount | None) -> list[str]:
     start = f"minimum {name} usage per {kind} is {enforced}"
     if request is None:
         return [f"{start}.  No request is specified"]
@@ -106,7 +113,7 @@ def _below(name: str, kind: str, enforced: Amount, request: Amount | None, limit
     return []
 
 
-def _above(name: str, kind: str, enforced: Amount, request: Amount | None, limit: Amount | None) -> list[str]:
+def _max_violations(name: str, kind: str, enforced: Amount, request: Amount | None, limit: Amount | None) -> list[str]:
     start = f"maximum {name} usage per {kind} is {enforced}"
     if limit is None:
         return [f"{start}.  No limit is specified"]
@@ -117,7 +124,9 @@ def _above(name: str, kind: str, enforced: Amount, request: Amount | None, limit
     return []
 
 
-def _beyond_ratio(name: str, kind: str, enforced: Amount, request: Amount | None, limit: Amount | None) -> list[str]:
+def _ratio_violations(
+    name: str, kind: str, enforced: Amount, request: Amount | None, limit: Amount | None
+) -> list[str]:
     start = f"{name} max limit to request ratio per {kind} is {enforced}"
     if request is None or not request.value:
         return [f"{start}, but no request is specified or request is 0"]
@@ -147,3 +156,34 @@ def _pod_total(pod: Object, side: str) -> Amounts:
         if not is_sidecar(one):
             total = largest(total, _resource_amounts(one, side))
     return total | _resource_amounts(spec, side)
+
+
+LIMIT_RANGES_PREFIX = b"/registry/limitranges/"
+RESIZE = "resize"
+
+
+async def apply_limit_range_defaults(attrs: AdmissionAttributes, pod: Object) -> None:
+    for limit_range in _limit_ranges(attrs):
+        await offload_if_large(attrs.size_bytes, apply_defaults, pod, limit_range)
+
+
+async def check_limit_ranges(attrs: AdmissionAttributes, obj: Object) -> None:
+    """Deny an object that violates a LimitRange. Pods are checked only on create and resize, when resources change."""
+    ranges = _limit_ranges(attrs)
+    if not ranges:
+        return
+    is_pod = attrs.resource.plural == "pods"
+    if is_pod and attrs.operation != CREATE and attrs.subresource != RESIZE:
+        return
+    for limit_range in ranges:
+        violations = pod_violations if is_pod else claim_violations
+        found = await offload_if_large(attrs.size_bytes, violations, obj, limit_range)
+        if found:
+            raise attrs.forbidden(join_messages(found))
+
+
+def _limit_ranges(attrs: AdmissionAttributes) -> list[Object]:
+    cache = attrs.deps.cache.at(LIMIT_RANGES_PREFIX)
+    if not cache.entries:
+        return []
+    return [entry.content() for entry in cache.within(LIMIT_RANGES_PREFIX + attrs.namespace.encode() + b"/")]

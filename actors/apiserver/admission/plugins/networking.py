@@ -1,0 +1,47 @@
+"""Admission plugins for Ingresses and Services.
+
+DefaultIngressClass assigns the default IngressClass to an Ingress that specifies none. DenyServiceExternalIPs (disabled
+by default) prevents IP takeover by Services (CVE-2020-8554).
+"""
+
+from typing import Any
+
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
+
+Object = dict[str, Any]
+
+
+def deny_new_external_ips(attrs: AdmissionAttributes, service: Object, old: Object | None) -> None:
+    """Deny the request if it adds an external IP to the Service."""
+    had = (old or {"spec": {}})["spec"].get("externalIPs") or ()
+    if set(service["spec"].get("externalIPs") or ()) - set(had):
+        raise attrs.forbidden("Use of external IPs is denied by admission control")
+
+
+INGRESS_RESOURCE = "ingresses.networking.k8s.io"
+INGRESS_CLASSES_PREFIX = b"/registry/networking.k8s.io/ingressclasses/"
+DEFAULT_INGRESS_CLASS_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
+INGRESS_CLASS_ANNOTATION = "kubernetes.io/ingress.class"
+
+
+def set_default_ingress_class(attrs: AdmissionAttributes, ingress: Object) -> None:
+    """Set the default IngressClass. If there are several, use the newest, and break ties by name."""
+    spec = ingress.setdefault("spec", {})
+    if spec.get("ingressClassName") is not None or INGRESS_CLASS_ANNOTATION in (
+        ingress["metadata"].get("annotations") or {}
+    ):
+        return
+    defaults = [
+        found["metadata"]
+        for entry in attrs.deps.cache.at(INGRESS_CLASSES_PREFIX).entries.values()
+        if b"is-default-class" in entry.body and _is_default_ingress_class(found := entry.content())
+    ]
+    newest = max((metadata["creationTimestamp"] for metadata in defaults), default="")
+    for metadata in defaults:
+        if metadata["creationTimestamp"] == newest:
+            spec["ingressClassName"] = metadata["name"]
+            return
+
+
+def _is_default_ingress_class(ingress_class: Object) -> bool:
+    return (ingress_class["metadata"].get("annotations") or {}).get(DEFAULT_INGRESS_CLASS_ANNOTATION) == "true"

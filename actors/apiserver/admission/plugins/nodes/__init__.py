@@ -1,1 +1,0 @@
-"""Admission plugins about Nodes, taints and tolerations."""

@@ -1,0 +1,88 @@
+"""Admission plugins for PersistentVolumes and PersistentVolumeClaims (PVCs).
+
+DefaultStorageClass assigns the default class to a PVC that specifies none. PersistentVolumeClaimResize allows expanding
+only bound PVCs whose StorageClass permits it. StorageObjectInUseProtection adds a finalizer that blocks deletion while
+the object is in use; a controller adds missing finalizers and removes them.
+"""
+
+from typing import Any
+
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
+from kubus.api.quantity import parse_quantity
+
+PROTECTION_FINALIZERS = {
+    "persistentvolumes": "kubernetes.io/pv-protection",
+    "persistentvolumeclaims": "kubernetes.io/pvc-protection",
+}
+
+
+def add_protection_finalizer(plural: str, obj: dict[str, Any]) -> None:
+    """Add the protection finalizer to a new PersistentVolume or PersistentVolumeClaim."""
+    metadata, finalizer = obj["metadata"], PROTECTION_FINALIZERS[plural]
+    if finalizer not in (metadata.get("finalizers") or ()):
+        metadata["finalizers"] = [*(metadata.get("finalizers") or ()), finalizer]
+
+
+STORAGE_CLASSES_PREFIX = b"/registry/storage.k8s.io/storageclasses/"
+DEFAULT_ANNOTATIONS = (
+    "storageclass.kubernetes.io/is-default-class",
+    "storageclass.beta.kubernetes.io/is-default-class",
+)
+CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
+
+Object = dict[str, Any]
+
+
+def set_default_storage_class(attrs: AdmissionAttributes, claim: Object) -> None:
+    """Set the default StorageClass. An empty `storageClassName` explicitly requests no class and is left unchanged."""
+    if claim["spec"].get("storageClassName") is not None:
+        return
+    if CLASS_ANNOTATION in (claim["metadata"].get("annotations") or {}):
+        return
+    default = _find_default_class(attrs)
+    if default is not None:
+        claim["spec"]["storageClassName"] = default["metadata"]["name"]
+
+
+def _find_default_class(attrs: AdmissionAttributes) -> Object | None:
+    """Return the newest default StorageClass, breaking ties by name."""
+    defaults = [
+        found
+        for entry in attrs.deps.cache.at(STORAGE_CLASSES_PREFIX).entries.values()
+        if b"is-default-class" in entry.body and _is_default(found := entry.content())
+    ]
+    newest = max((found["metadata"]["creationTimestamp"] for found in defaults), default="")
+    return next((found for found in defaults if found["metadata"]["creationTimestamp"] == newest), None)
+
+
+def _is_default(storage_class: Object) -> bool:
+    annotations = storage_class["metadata"].get("annotations") or {}
+    return any(annotations.get(name) == "true" for name in DEFAULT_ANNOTATIONS)
+
+
+BOUND = "Bound"
+
+
+def check_claim_resize(attrs: AdmissionAttributes, claim: Object, old: Object) -> None:
+    """Raise ApiError (Forbidden) if the update expands a PersistentVolumeClaim that cannot be expanded."""
+    wanted, had = _requested_size(claim), _requested_size(old)
+    if wanted == had or parse_quantity(wanted) <= parse_quantity(had):
+        return
+    if (old.get("status") or {}).get("phase") != BOUND:
+        raise attrs.forbidden("Only bound persistent volume claims can be expanded")
+    if not _allows_volume_expansion(attrs, claim):
+        raise attrs.forbidden(
+            "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must "
+            "support resize"
+        )
+
+
+def _requested_size(claim: Object) -> str:
+    return ((claim["spec"].get("resources") or {}).get("requests") or {}).get("storage", "0")
+
+
+def _allows_volume_expansion(attrs: AdmissionAttributes, claim: Object) -> bool:
+    annotations = claim["metadata"].get("annotations") or {}
+    name = annotations.get(CLASS_ANNOTATION) or claim["spec"].get("storageClassName") or ""
+    entry = attrs.entry(STORAGE_CLASSES_PREFIX, name) if name else None
+    return entry is not None and bool(entry.content().get("allowVolumeExpansion"))

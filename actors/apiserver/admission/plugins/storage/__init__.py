@@ -1,1 +1,0 @@
-"""Admission plugins for PersistentVolumes and PersistentVolumeClaims."""

@@ -1,0 +1,148 @@
+"""Serves get and list for the resources that are computed on request and never stored.
+
+NodeMetrics and PodMetrics (metrics.k8s.io) come from querying every kubelet. Unresponsive kubelets are omitted, as
+after a failed metrics-server scrape. Labels are copied from the Node or Pod, so that selectors work.
+
+The deprecated v1 ComponentStatus resource (`kubectl get cs`) comes from a health check of each component.
+"""
+
+from collections.abc import Iterable
+from typing import Any
+
+import orjson
+
+from kubus.actors.apiserver.monitoring.components import OK
+from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
+from kubus.actors.apiserver.request.request_info import RequestInfo
+from kubus.actors.apiserver.request.resource_version import wait_for_version
+from kubus.actors.apiserver.request.server import Server
+from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.serializer.negotiation import METADATA, negotiate
+from kubus.actors.apiserver.serializer.representation import Representation
+from kubus.actors.kubelet.messages import NodeStat, PodStat
+from kubus.api import errors
+from kubus.api.meta import rfc3339
+from kubus.api.selectors import SelectorError, fields_match, parse_field_selector, parse_label_selector
+
+Object = dict[str, Any]
+
+
+def respond_to_get_or_list(
+    server: Server, call: ApiCall, info: RequestInfo, resource: Resource, result: Iterable[Object]
+) -> ApiResponse:
+    """Respond to a get with the named object, or to a list with the selected objects. Raises ApiError."""
+    wanted = negotiate(call.accept)
+    representation = Representation(resource, wanted, info.query, server.clock)
+    if info.verb == "get":
+        found = next((obj for obj in result if obj["metadata"]["name"] == info.name), None)
+        if found is None:
+            raise errors.not_found(resource.group_resource, info.name)
+        return ApiResponse(200, representation.one(orjson.dumps(found)), representation.content_type)
+    if wanted.form == METADATA:
+        raise errors.not_acceptable("a list cannot be returned as PartialObjectMetadata")
+    bodies = [orjson.dumps(obj) for obj in _filter_by_selectors(result, info)]
+    return ApiResponse(200, representation.many(bodies, {}), representation.content_type)
+
+
+def _filter_by_selectors(result: Iterable[Object], info: RequestInfo) -> list[Object]:
+    try:
+        labels = parse_label_selector(info.query.get("labelSelector", ""))
+        fields = parse_field_selector(info.query.get("fieldSelector", ""))
+    except SelectorError as error:
+        raise errors.bad_request(str(error)) from error
+    for requirement in fields:
+        if requirement.field not in ("metadata.name", "metadata.namespace"):
+            raise errors.bad_request(f"field label not supported: {requirement.field}")
+    return [
+        obj
+        for obj in result
+        if labels.matches(obj["metadata"].get("labels"))
+        and fields_match(fields, lambda field, obj=obj: obj["metadata"].get(field.partition(".")[2], ""))  # type: ignore[misc]
+    ]
+
+
+KIB = 1024
+
+
+async def serve_resource_metrics(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
+    if resource.namespaced and info.name and not info.namespace:
+        raise errors.path_not_found()
+    nodes = server.registry.lookup("", "v1", "nodes")
+    assert nodes is not None, "nodes are built in"
+    names = [key.removeprefix(nodes.storage_prefix).decode() for key in server.cache.of(nodes).entries]
+    stats = await server.kubelets.stats(names)
+    await wait_for_version(server, "")
+    result = (
+        _list_pod_metrics(server, stats, info.namespace) if resource.namespaced else _list_node_metrics(server, stats)
+    )
+    return respond_to_get_or_list(server, call, info, resource, result)
+
+
+def _list_node_metrics(server: Server, stats: Iterable[NodeStat]) -> list[Object]:
+    resource = server.registry.lookup("", "v1", "nodes")
+    assert resource is not None, "nodes are built in"
+    entries = server.cache.of(resource).entries
+    result = []
+    for stat in stats:
+        entry = entries.get(resource.key(None, stat.node))
+        if entry is None or stat.cpu_nanos is None:
+            continue
+        metadata = _build_metadata(entry.decode()["metadata"], stat)
+        usage = _format_usage(stat.cpu_nanos, stat.memory_bytes)
+        result.append(_build_metrics_object("NodeMetrics", metadata, stat) | {"usage": usage})
+    return sorted(result, key=_namespace_and_name)
+
+
+def _list_pod_metrics(server: Server, stats: Iterable[NodeStat], namespace: str) -> list[Object]:
+    resource = server.registry.lookup("", "v1", "pods")
+    assert resource is not None, "pods are built in"
+    entries = server.cache.of(resource).entries
+    result = []
+    for stat in stats:
+        for pod in stat.pods:
+            entry = entries.get(resource.key(pod.namespace, pod.name))
+            if entry is not None and namespace in ("", pod.namespace):
+                result.append(_build_pod_metrics(entry.decode()["metadata"], stat, pod))
+    return sorted(result, key=_namespace_and_name)
+
+
+def _build_pod_metrics(metadata: Object, stat: NodeStat, pod: PodStat) -> Object:
+    containers = [
+        {"name": item.name, "usage": _format_usage(item.cpu_nanos, item.memory_bytes)} for item in pod.containers
+    ]
+    return _build_metrics_object("PodMetrics", _build_metadata(metadata, stat), stat) | {"containers": containers}
+
+
+def _build_metrics_object(kind: str, metadata: Object, stat: NodeStat) -> Object:
+    return {
+        "kind": kind,
+        "apiVersion": "metrics.k8s.io/v1beta1",
+        "metadata": metadata,
+        "timestamp": rfc3339(stat.time_s),
+        "window": f"{stat.window_s:.3f}s",
+    }
+
+
+def _build_metadata(of: Object, stat: NodeStat) -> Object:
+    kept = {field: of[field] for field in ("name", "namespace", "labels") if of.get(field)}
+    return kept | {"creationTimestamp": rfc3339(stat.time_s)}
+
+
+def _format_usage(cpu_nanos: int, memory_bytes: int) -> dict[str, str]:
+    return {"cpu": f"{cpu_nanos}n" if cpu_nanos else "0", "memory": f"{memory_bytes // KIB}Ki"}
+
+
+def _namespace_and_name(obj: Object) -> tuple[str, str]:
+    return obj["metadata"].get("namespace", ""), obj["metadata"]["name"]
+
+
+async def serve_component_statuses(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
+    result = [_build_component_status(name, problem) for name, problem in await server.components.checks()]
+    return respond_to_get_or_list(server, call, info, resource, result)
+
+
+def _build_component_status(name: str, problem: str) -> dict[str, Any]:
+    condition = {"type": "Healthy", "status": "True", "message": "ok"}
+    if problem != OK:
+        condition = {"type": "Healthy", "status": "False", "error": problem}
+    return {"kind": "ComponentStatus", "apiVersion": "v1", "metadata": {"name": name}, "conditions": [condition]}
