@@ -203,7 +203,7 @@ class ApiServerActor(Actor):
     async def stop(self) -> None:
         if not hasattr(self, "_handler"):
             return
-        if self._endpoints is not None and not await self._endpoints.leave():
+        if self._endpoints is not None and not await self._endpoints.remove_own_endpoint():
             self.log.warning("could not remove this API server from the endpoints of default/kubernetes")
         self._handler.stopping = True
         await asyncio.sleep(self._config.shutdown_delay_s)

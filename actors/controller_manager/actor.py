@@ -51,7 +51,7 @@ class ControllerManagerActor(Actor):
         )
 
     async def start(self) -> None:
-        self._election = self.spawn(self._elector.run(self._lead), "election")
+        self._election = self.spawn(self._elector.run(self._run_as_leader), "election")
 
     async def stop(self) -> None:
         """Stop the controllers, then release the Lease so that another instance can take over immediately."""
@@ -67,14 +67,14 @@ class ControllerManagerActor(Actor):
         term = self._term.inspect() if self._term is not None else {}
         return {"leader": self._elector.is_leader, **term}
 
-    async def _lead(self) -> None:
-        self._term = LeaderTerm(self._context())
+    async def _run_as_leader(self) -> None:
+        self._term = LeaderTerm(self._create_controller_context())
         try:
             await self._term.run()
         finally:
             self._term = None
 
-    def _context(self) -> ControllerContext:
+    def _create_controller_context(self) -> ControllerContext:
         return ControllerContext(
             api=self._api,
             caches=Caches(self._api, self.log, self.clock),

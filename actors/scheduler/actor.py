@@ -70,7 +70,7 @@ class SchedulerActor(Actor):
         self._claims = PvcBinder(self.api, self.core.volumes, self._pods.get, self._nodes.get)
         claims, handlers = self.core.device_claims, self._on_claim_written
         self._devices = ResourceClaimBinder(
-            self.api, claims.claim, self._pods.get, handlers, self.elector.fence, self.clock
+            self.api, claims.get_claim, self._pods.get, handlers, self.elector.fence, self.clock
         )
         self._victim_deletion = VictimDeleter(self.api, self.recorder, self.clock, self._pods.get, SCHEDULER_NAME)
         self._make_metrics()
@@ -78,7 +78,7 @@ class SchedulerActor(Actor):
     async def start(self) -> None:
         for informer in self._informers:
             self.spawn(informer.run(), f"informer {informer.name}")
-        self.spawn(self.elector.run(self._lead), "election")
+        self.spawn(self.elector.run(self._run_as_leader), "election")
 
     async def stop(self) -> None:
         await self.elector.release()
@@ -88,7 +88,7 @@ class SchedulerActor(Actor):
         return {
             "leader": self.elector.is_leader,
             "nodes": len(self.core.arrays),
-            "queue": self.core.queue.counts(),
+            "queue": self.core.queue.counts_by_state(),
             "assumed": self.core.cache.assumed_count,
             "in_flight": self._in_flight,
             "binding_volumes": self._claims.changes.count,
@@ -107,7 +107,7 @@ class SchedulerActor(Actor):
         self._pods.on_change(self._on_pod)
         source = self.api.source("poddisruptionbudgets.policy")
         budgets = Informer(source, name="budgets", log=self.log, clock=self.clock)
-        budgets.on_change(lambda key, old, new: self.core.budgets.changed(key, new))
+        budgets.on_change(lambda key, old, new: self.core.budgets.on_budget_changed(key, new))
         others = [*self._make_device_informers(), *self._make_volume_informers()]
         return [self._nodes, namespaces, self._pods, budgets, *others]
 
@@ -115,7 +115,9 @@ class SchedulerActor(Actor):
         allocator = self.core.device_claims.allocator
         handlers: dict[str, Callable[[str, Object | None, Object | None], None]] = {
             device_claims.RESOURCE_CLAIMS_RESOURCE: self._on_resource_claim_event,
-            "resourceslices.resource.k8s.io": functools.partial(self._on_resource_slice_event, allocator.pools.changed),
+            "resourceslices.resource.k8s.io": functools.partial(
+                self._on_resource_slice_event, allocator.pools.on_slice_changed
+            ),
             "deviceclasses.resource.k8s.io": self._on_device_class,
         }
         informers = []
@@ -138,7 +140,7 @@ class SchedulerActor(Actor):
             informer.on_change(functools.partial(self._on_storage_event, handler))
             informers.append(informer)
         claims, volumes, _ = informers
-        claims.on_change(lambda key, old, new: self._claims.changed(PVC_RESOURCE, key))
+        claims.on_change(lambda key, old, new: self._claims.on_object_changed(PVC_RESOURCE, key))
         volumes.on_change(self._notify_claim_of_volume_change)
         limits = self.core.volume_limits
         claims.on_change(lambda key, old, new: limits.claim_changed(key))
@@ -168,20 +170,20 @@ class SchedulerActor(Actor):
         self._wake.set()
 
     def _on_resource_claim_event(self, key: str, old: Object | None, new: Object | None) -> None:
-        self.core.device_claim_changed(key, new, self.clock.monotonic())
+        self.core.on_resource_claim_changed(key, new, self.clock.monotonic())
         self._devices.changes.notify(device_claims.RESOURCE_CLAIMS_RESOURCE, key)
         self._wake.set()
 
     def _on_claim_written(self, key: str, claim: Object) -> None:
         """Apply a ResourceClaim write to the cache immediately, without waiting for its watch event."""
-        self.core.device_claim_changed(key, claim, self.clock.monotonic())
+        self.core.on_resource_claim_changed(key, claim, self.clock.monotonic())
         self._wake.set()
 
     def _on_resource_slice_event(
         self, handler: Callable[[str, Object | None], None], key: str, old: Object | None, new: Object | None
     ) -> None:
         handler(key, new)
-        self.core.devices_offered(self.clock.monotonic())
+        self.core.on_resource_slices_changed(self.clock.monotonic())
         self._wake.set()
 
     def _on_device_class(self, key: str, old: Object | None, new: Object | None) -> None:
@@ -191,7 +193,7 @@ class SchedulerActor(Actor):
     def _notify_claim_of_volume_change(self, key: str, old: Object | None, new: Object | None) -> None:
         reference = (new or {}).get("spec", {}).get("claimRef")
         if reference:
-            self._claims.changed(PVC_RESOURCE, f"{reference.get('namespace')}/{reference.get('name')}")
+            self._claims.on_object_changed(PVC_RESOURCE, f"{reference.get('namespace')}/{reference.get('name')}")
 
     def _make_metrics(self) -> None:
         registry = self.metrics
@@ -206,11 +208,11 @@ class SchedulerActor(Actor):
             "scheduler_preemption_victims", "Pods selected as preemption victims.", registry=registry
         )
         pending = Gauge("scheduler_pending_pods", "Pods in the queue by state.", ["queue"], registry=registry)
-        for state in self.core.queue.counts():
+        for state in self.core.queue.counts_by_state():
             pending.labels(state).set_function(functools.partial(self._pending_count, state))
 
     def _pending_count(self, state: str) -> float:
-        return self.core.queue.counts()[state]
+        return self.core.queue.counts_by_state()[state]
 
     def _on_node(self, key: str, old: Object | None, new: Object | None) -> None:
         self.core.node_changed(old, new, self.clock.monotonic())
@@ -223,11 +225,11 @@ class SchedulerActor(Actor):
 
     def _on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         self.core.pod_changed(key, old, new, self.clock.monotonic())
-        self._claims.changed("pods", key)
+        self._claims.on_object_changed("pods", key)
         self._devices.changes.notify("pods", key)
         self._wake.set()
 
-    async def _lead(self) -> None:
+    async def _run_as_leader(self) -> None:
         """Run the scheduling loop until leadership is lost and this task is cancelled."""
         for informer in self._informers:
             await informer.synced()
@@ -235,15 +237,15 @@ class SchedulerActor(Actor):
             await self._wait_for_binding_slot()
             now_s = self.clock.monotonic()
             self._wake.clear()
-            for key in self.core.expire(now_s):
+            for key in self.core.expire_assumed_pods(now_s):
                 self.log.warning("an acknowledged binding did not appear in the watch", pod=key)
-            decided = self._decide(now_s, min(DECISIONS_PER_BATCH, MAX_CONCURRENT_BINDINGS - self._in_flight))
+            decided = self._schedule_batch(now_s, min(DECISIONS_PER_BATCH, MAX_CONCURRENT_BINDINGS - self._in_flight))
             if decided:
                 await asyncio.sleep(0)  # process responses and watch events between batches
             else:
                 await self._wait_for_work(now_s)
 
-    def _decide(self, now_s: float, limit: int) -> int:
+    def _schedule_batch(self, now_s: float, limit: int) -> int:
         decisions = self.core.schedule(now_s, limit)
         for decision in decisions:
             if isinstance(decision, BindDecision):
@@ -287,10 +289,10 @@ class SchedulerActor(Actor):
             plugin = device_claims.NAME
             await self._reserve_devices(decision)
         except (BindingError, NotLeader, BusError) as error:
-            self.core.devices_settled(decision.devices, self.clock.monotonic())
+            self.core.drop_pending_device_allocations(decision.devices, self.clock.monotonic())
             self._handle_binding_failure(decision, error)
             message = f'running PreBind plugin "{plugin}": {error}'
-            await self._report(NotScheduledDecision(decision.key, decision.pod, SCHEDULER_ERROR, message))
+            await self._report_unschedulable(NotScheduledDecision(decision.key, decision.pod, SCHEDULER_ERROR, message))
         else:
             self._in_flight += 1
             await self._bind(decision)
@@ -300,16 +302,16 @@ class SchedulerActor(Actor):
         is_reserved = False
         try:
             if decision.made is not None:
-                await self._devices.make(decision.made)
+                await self._devices.create_extended_resource_claim(decision.made)
             await self._devices.reserve(decision.pod, decision.devices)
             is_reserved = True
-            self.core.devices_settled(decision.devices, self.clock.monotonic())
+            self.core.drop_pending_device_allocations(decision.devices, self.clock.monotonic())
             self._wake.set()
             if decision.note != extended_claim_status(decision.pod):
-                await self._devices.note(decision.pod, decision.note)
+                await self._devices.write_extended_claim_status(decision.pod, decision.note)
             why = f"waiting for binding conditions for device on node {decision.node}"
             handler = functools.partial(self.recorder.event, decision.pod, "Normal", "BindingConditionsPending", why)
-            await self._devices.until_ready(decision.pod, decision.devices, handler)
+            await self._devices.wait_for_binding_conditions(decision.pod, decision.devices, handler)
         except BindingError:
             await self._release_devices(decision, deallocate=is_reserved)
             raise
@@ -353,7 +355,7 @@ class SchedulerActor(Actor):
         if decision.victims:
             await self._preempt(decision)
             return
-        await self._report(decision)
+        await self._report_unschedulable(decision)
         if decision.idle:
             await self._release_claims(decision.pod, decision.idle, deallocate=True)
 
@@ -363,12 +365,12 @@ class SchedulerActor(Actor):
         If the process crashes in between, the next leader finds a nomination without victims and chooses again.
         """
         self._victims.inc(len(decision.victims))
-        await self._report(decision)
+        await self._report_unschedulable(decision)
         for key in decision.displaced:
             await self._clear_nomination(key)
         try:
             self.elector.fence()
-            await self._victim_deletion.end(decision.victims, decision.pod, decision.nominated or "")
+            await self._victim_deletion.delete_victims(decision.victims, decision.pod, decision.nominated or "")
         except (ApiError, BusError, NotLeader) as error:
             self.log.info("could not delete all preemption victims", pod=decision.key, error=str(error))
             self.core.preemption_failed(decision.key, self.clock.monotonic())
@@ -384,7 +386,7 @@ class SchedulerActor(Actor):
         except (ApiError, BusError) as error:
             self.log.debug("could not clear nominatedNodeName", pod=key, error=str(error))
 
-    async def _report(self, decision: NotScheduledDecision) -> None:
+    async def _report_unschedulable(self, decision: NotScheduledDecision) -> None:
         """Report an unscheduled Pod in its status and an Event. This is best effort; the next attempt reports again."""
         async with self._reports:
             pod = self._pods.get(decision.key)

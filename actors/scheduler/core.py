@@ -81,50 +81,50 @@ class SchedulerCore:
             if old is not None:
                 self._nominations.forget_node(old["metadata"]["name"])
                 self.cache.remove_node(old["metadata"]["name"])
-                self._lost_volumes.node_changed(old["metadata"]["name"], None)
+                self._lost_volumes.on_node_changed(old["metadata"]["name"], None)
             return
         if old is not None and has_same_scheduling_fields(old, new):
             return
         self.cache.put_node(node_info(new))
-        self._lost_volumes.node_changed(new["metadata"]["name"], new)
+        self._lost_volumes.on_node_changed(new["metadata"]["name"], new)
         if old is None:
-            self._nominations.node_added()
+            self._nominations.on_node_added()
         for event in cluster_events.events_for_node_change(old, new):
-            self.queue.move(event, now_s)
+            self.queue.requeue_for_event(event, now_s)
 
     def namespace_changed(self, name: str, labels: Mapping[str, str] | None, now_s: float) -> None:
         self.arrays.pods.set_namespace(name, labels)
-        self.queue.move(cluster_events.NAMESPACE_CHANGED, now_s)
+        self.queue.requeue_for_event(cluster_events.NAMESPACE_CHANGED, now_s)
 
     def volumes_changed(self, now_s: float) -> None:
         """Requeue the Pods that wait for volumes. Call this after updating `self.volumes`."""
-        self.queue.move(cluster_events.VOLUMES_CHANGED, now_s)
+        self.queue.requeue_for_event(cluster_events.VOLUMES_CHANGED, now_s)
 
     def csi_node_changed(self, name: str, csi_node: Object | None, now_s: float) -> None:
         if self.volume_limits.csi_node_changed(name, csi_node):
-            self.queue.move(cluster_events.VOLUME_LIMITS_CHANGED, now_s)
+            self.queue.requeue_for_event(cluster_events.VOLUME_LIMITS_CHANGED, now_s)
 
     def attachment_changed(self, name: str, attachment: Object | None, now_s: float) -> None:
         """Handle a VolumeAttachment change. A deletion frees one of the node's volume slots."""
         self.volume_limits.attachment_changed(name, attachment)
         if attachment is None:
-            self.queue.move(cluster_events.VOLUME_DETACHED, now_s)
+            self.queue.requeue_for_event(cluster_events.VOLUME_DETACHED, now_s)
 
-    def device_claim_changed(self, key: str, claim: Object | None, now_s: float) -> None:
+    def on_resource_claim_changed(self, key: str, claim: Object | None, now_s: float) -> None:
         """Handle a ResourceClaim from a watch event or a write response."""
-        self._requeue_claim_waiters((key,), self.device_claims.changed(key, claim), now_s)
+        self._requeue_claim_waiters((key,), self.device_claims.on_claim_changed(key, claim), now_s)
 
-    def devices_offered(self, now_s: float) -> None:
+    def on_resource_slices_changed(self, now_s: float) -> None:
         """Requeue the Pods that wait for devices. Call this after updating `self.device_claims.allocator`."""
-        self.queue.move(cluster_events.RESOURCE_SLICE_CHANGED, now_s)
+        self.queue.requeue_for_event(cluster_events.RESOURCE_SLICE_CHANGED, now_s)
 
     def device_class_changed(self, name: str, device_class: Object | None, now_s: float) -> None:
-        self.device_claims.allocator.classes.changed(name, device_class)
-        self.queue.move(cluster_events.DEVICE_CLASS_CHANGED, now_s)
+        self.device_claims.allocator.classes.on_class_changed(name, device_class)
+        self.queue.requeue_for_event(cluster_events.DEVICE_CLASS_CHANGED, now_s)
 
-    def devices_settled(self, reservations: Iterable[Reservation], now_s: float) -> None:
+    def drop_pending_device_allocations(self, reservations: Iterable[Reservation], now_s: float) -> None:
         """Drop a Pod's pending device allocations after their writes have succeeded or failed."""
-        freed = self.device_claims.settled(reservations)
+        freed = self.device_claims.drop_pending_allocations(reservations)
         self._requeue_claim_waiters([key for key, _ in reservations], freed, now_s)
 
     def pod_changed(self, key: str, old: Object | None, new: Object | None, now_s: float) -> None:
@@ -160,107 +160,121 @@ class SchedulerCore:
 
     def binding_acknowledged(self, key: str, now_s: float) -> None:
         """Record that the API server bound the Pod. The Pod stays assumed until the watch confirms it."""
-        self.volumes.release(key)
-        self.cache.binding_acknowledged(key, now_s)
+        self.volumes.forget_selected_node(key)
+        self.cache.on_binding_acknowledged(key, now_s)
 
     def binding_failed(self, key: str, now_s: float) -> None:
         """Release the resources assumed for a Pod whose binding failed, and requeue it with backoff."""
-        self.volumes.release(key)
-        if self.cache.forget(key):
-            self._claim_users.gone(key)
-            self.queue.move(cluster_events.POD_DELETED, now_s)
+        self.volumes.forget_selected_node(key)
+        if self.cache.forget_assumed_pod(key):
+            self._claim_users.remove_pod(key)
+            self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
         if key in self._pending:
-            self.queue.retry(key, now_s)
+            self.queue.retry_with_backoff(key, now_s)
 
     def preemption_failed(self, key: str, now_s: float) -> None:
         """Drop the Pod's nomination and requeue it, because no victim deletion may ever trigger a retry."""
-        self._nominations.drop(key)
-        self.queue.reconsider(key, now_s)
+        self._nominations.remove(key)
+        self.queue.move_unschedulable_to_backoff(key, now_s)
 
-    def expire(self, now_s: float) -> list[str]:
+    def expire_assumed_pods(self, now_s: float) -> list[str]:
         """Forget assumed pods that the watch never confirmed; return their keys."""
-        expired = self.cache.expired(now_s)
+        expired = self.cache.expired_assumed_pods(now_s)
         for key in expired:
             self.binding_failed(key, now_s)
         return expired
 
     def next_wake_s(self) -> float | None:
-        """Return when the next timer for `schedule` or `expire` is due, or None if there is none."""
+        """Return when the next timer for `schedule` or `expire_assumed_pods` is due, or None if there is none."""
         return min((at_s for at_s in (self.queue.next_wake_s(), self.cache.next_expiry_s()) if at_s), default=None)
 
     def _schedule_pod_with_cpu_limit(self, key: str, pod: Object, now_s: float) -> Decision:
         """Schedule one Pod within the CPU limit. On timeout, requeue it and discard partly computed caches."""
         try:
             self._limit.renew()
-            return self._decide(key, pod, now_s)
+            return self._schedule_pod(key, pod, now_s)
         except TookTooLong as error:
             self._plans.clear()
             self._preemption = Preemption(self.cache, self.budgets)
-            self.queue.retry(key, now_s)
+            self.queue.retry_with_backoff(key, now_s)
             return NotScheduledDecision(key, pod, SCHEDULER_ERROR, f"scheduling exceeded its CPU time limit: {error}")
         except AllocationError as refused:
             self._limit.lift()
-            self.queue.retry(key, now_s)
+            self.queue.retry_with_backoff(key, now_s)
             message = f'running "{device_claims.NAME}" filter plugin: {refused}'
             return NotScheduledDecision(key, pod, SCHEDULER_ERROR, message)
 
-    def _decide(self, key: str, pod: Object, now_s: float) -> Decision:
+    def _schedule_pod(self, key: str, pod: Object, now_s: float) -> Decision:
         """Choose a node for the Pod. The CPU limit is lifted before any state is changed."""
-        placement = self.volumes.place(pod)
+        placement = self.volumes.add_volume_constraints(pod)
         if placement.why:
             return self._mark_unschedulable(key, pod, volumes.NAME, placement.why, now_s)
-        if (claims := pvc_keys_of_pod(pod)) and (why := self._lost_volumes.conflict(pod, self._claim_users.of(claims))):
+        if (claims := pvc_keys_of_pod(pod)) and (
+            why := self._lost_volumes.conflict_reason(pod, self._claim_users.pods_using_claims(claims))
+        ):
             return self._mark_unschedulable(key, pod, lost_node_volumes.NAME, why, now_s)
         devices = None
         classes = device_classes_by_resource(pod, self.device_claims.allocator.classes)
         if classes or pod["spec"].get("resourceClaims"):
-            devices = self.device_claims.place(placement.pod, classes, self.arrays)
+            devices = self.device_claims.resolve_pod_claims(placement.pod, classes, self.arrays)
             with uninterrupted():
-                self.device_claims.waits(key, claim_keys(pod))
+                self.device_claims.register_waiter(key, claim_keys(pod))
             if devices.why:
                 return self._mark_unschedulable(key, pod, device_claims.NAME, devices.why, now_s)
             placement = placement._replace(pod=devices.pod)
-        requirements = self._requirements_of(placement.pod, self.volume_limits.wanted(pod))
+        requirements = self._requirements_of(placement.pod, self.volume_limits.volume_request_for_pod(pod))
         nominated_node = ""
         if len(self._nominations):
             with uninterrupted():
-                self._nominations.hold_for(key, pod["spec"].get("priority") or 0)
-            nominated_node = self._nominations.node_of(key)
-        single_pod_claims = self.volumes.single_pod_claims(pod)
-        if single_pod_claims and (holders := self._claim_users.of(single_pod_claims)):
+                self._nominations.apply_reservations_for_pod(key, pod["spec"].get("priority") or 0)
+            nominated_node = self._nominations.nominated_node(key)
+        single_pod_claims = self.volumes.read_write_once_pod_claims(pod)
+        if single_pod_claims and (holders := self._claim_users.pods_using_claims(single_pod_claims)):
             count = len(self.arrays)
             why = f"0/{count} nodes are available: {count} {volume_restrictions.READ_WRITE_ONCE_POD_CONFLICT_MESSAGE}."
             refused = Diagnosis(why, frozenset({volume_restrictions.NAME}))
             return self._try_preemption(key, pod, requirements, refused, now_s, holders)
         if devices is not None and devices.needs_devices:
-            row = devices.choose(self._plans.ranked(requirements, nominated_node), self.arrays.infos, self._random)
+            row = devices.choose_node(
+                self._plans.ranked_nodes(requirements, nominated_node), self.arrays.infos, self._random
+            )
         else:
-            row = self._plans.choose(requirements, nominated_node)
+            row = self._plans.choose_best_node(requirements, nominated_node)
         if row == NO_FEASIBLE_NODE and devices is not None:
             return self._handle_insufficient_devices(key, pod, devices, requirements, now_s)
         if row == NO_FEASIBLE_NODE:
-            refused = self._plans.diagnosis(requirements)
+            refused = self._plans.diagnose_failure(requirements)
             if placement.pod is not pod:
-                missing = self.volumes.missing_data(pod, self._any_node_has_label)
+                missing = self.volumes.missing_data_message(pod, self._any_node_has_label)
                 message = f"{refused.message} {missing}." if missing else refused.message
                 refused = Diagnosis(message, refused.plugins | {volumes.NAME})
             return self._try_preemption(key, pod, requirements, refused, now_s)
         self._limit.lift()
         node = self.arrays.names[row]
         if nominated_node:
-            self._nominations.drop(key)
+            self._nominations.remove(key)
             if nominated_node != node:
-                self.queue.move(cluster_events.POD_DELETED, now_s)  # frees the capacity reserved on the nominated node
+                self.queue.requeue_for_event(
+                    cluster_events.POD_DELETED, now_s
+                )  # frees the capacity reserved on the nominated node
         if classes:
             requirements = self._requirements_of(pod, requirements.volumes)  # account for the extended resources too
         self.cache.assume(key, build_placed_pod(pod, node, requirements, self.volume_limits.volumes_of(pod)))
-        self._claim_users.placed(key, pod)
+        self._claim_users.add_pod(key, pod)
         if placement.unbound:
-            self.volumes.select(placement.unbound, key, node)
+            self.volumes.record_selected_node(placement.unbound, key, node)
         if devices is None:
             return BindDecision(key, pod, node, placement.unbound)
-        self.device_claims.take(devices.reservations())
-        return BindDecision(key, pod, node, placement.unbound, devices.reservations(), devices.made(), devices.note())
+        self.device_claims.add_pending_allocations(devices.reservations())
+        return BindDecision(
+            key,
+            pod,
+            node,
+            placement.unbound,
+            devices.reservations(),
+            devices.claim_to_create(),
+            devices.extended_resource_claim_status(),
+        )
 
     def _any_node_has_label(self, key: str) -> bool:
         return any(key in info.labels for info in self.arrays.infos.values())
@@ -268,7 +282,7 @@ class SchedulerCore:
     def _mark_unschedulable(self, key: str, pod: Object, plugin: str, why: str, now_s: float) -> NotScheduledDecision:
         """Mark the Pod as unschedulable for a reason that preemption cannot fix."""
         self._limit.lift()
-        self.queue.unschedulable(key, frozenset({plugin}), now_s)
+        self.queue.mark_unschedulable(key, frozenset({plugin}), now_s)
         message = f"0/{len(self.arrays)} nodes are available: {why}."
         return NotScheduledDecision(
             key, pod, UNSCHEDULABLE, f"{message} preemption: {self._preemption.not_helpful_message()}"
@@ -290,15 +304,15 @@ class SchedulerCore:
         message, plugins = refused
         if not len(self.arrays):
             self._limit.lift()
-            self.queue.unschedulable(key, plugins, now_s)
+            self.queue.mark_unschedulable(key, plugins, now_s)
             return NotScheduledDecision(key, pod, UNSCHEDULABLE, message)
-        nominated_node = self._nominations.node_of(key)
-        attempt = self._preemption.attempt(pod, requirements, nominated_node, self._random, holders)
+        nominated_node = self._nominations.nominated_node(key)
+        attempt = self._preemption.try_preempt(pod, requirements, nominated_node, self._random, holders)
         self._limit.lift()
-        self.queue.unschedulable(key, plugins, now_s, backs_off=not attempt.is_waiting)
+        self.queue.mark_unschedulable(key, plugins, now_s, backs_off=not attempt.is_waiting)
         if not attempt.victims:
-            if attempt.is_hopeless and self._nominations.drop(key):
-                self.queue.move(cluster_events.POD_DELETED, now_s)
+            if attempt.is_hopeless and self._nominations.remove(key):
+                self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
             taken_back = "" if attempt.is_hopeless and (pod.get("status") or {}).get("nominatedNodeName") else None
             return NotScheduledDecision(key, pod, UNSCHEDULABLE, f"{message} preemption: {attempt.message}", taken_back)
         displaced = self._nominate_node(
@@ -314,13 +328,15 @@ class SchedulerCore:
         """
         refused = diagnose(self.arrays, requirements, CANNOT_ALLOCATE_MESSAGE)
         plugins = refused.plugins | {volumes.NAME, device_claims.NAME}
-        refused = refused._replace(plugins=plugins | ({node_resources_fit.NAME} if devices.has_extended else set()))
-        idle = devices.idle(self.arrays.infos)
+        refused = refused._replace(
+            plugins=plugins | ({node_resources_fit.NAME} if devices.has_extended_resources else set())
+        )
+        idle = devices.claims_to_deallocate(self.arrays.infos)
         if not idle and devices.on_plugins is not None:
             requirements = self._requirements_of(devices.on_plugins, requirements.volumes)
         elif not idle and devices.needs_devices:
             nodes: list[str] = []
-            if self.cache.has_below(pod["spec"].get("priority") or 0):
+            if self.cache.has_pod_below_priority(pod["spec"].get("priority") or 0):
                 rows = suitable_nodes(self.arrays, requirements).nonzero()[0].tolist()
                 nodes = devices.nodes_with_devices(rows, self.arrays.infos, self._random)
             requirements = self._requirements_of(
@@ -329,22 +345,22 @@ class SchedulerCore:
         if not idle:
             return self._try_preemption(key, pod, requirements, refused, now_s)
         self._limit.lift()
-        self.queue.unschedulable(key, refused.plugins, now_s)
+        self.queue.mark_unschedulable(key, refused.plugins, now_s)
         return NotScheduledDecision(key, pod, UNSCHEDULABLE, refused.message, idle=idle)
 
     def _requeue_claim_waiters(self, claims: Iterable[str], is_any_free: bool, now_s: float) -> None:
         if is_any_free:
-            self.queue.move(cluster_events.DEVICES_FREED, now_s)
+            self.queue.requeue_for_event(cluster_events.DEVICES_FREED, now_s)
         for claim in claims:
-            for pod in self.device_claims.waiting_for(claim):
+            for pod in self.device_claims.pods_waiting_for(claim):
                 self.queue.requeue(pod, now_s)
 
     def _nominate_node(self, key: str, nomination: Nomination, now_s: float) -> tuple[str, ...]:
         """Nominate a node for the Pod and return the lower-priority Pods that lose their nomination there."""
-        displaced = tuple(self._nominations.below(nomination.priority, nomination.node))
+        displaced = tuple(self._nominations.lower_priority_pods_on_node(nomination.priority, nomination.node))
         for other in displaced:
-            self._nominations.drop(other)
-            self.queue.reconsider(other, now_s)
+            self._nominations.remove(other)
+            self.queue.move_unschedulable_to_backoff(other, now_s)
         self._nominations.put(key, nomination)
         return displaced
 
@@ -358,24 +374,24 @@ class SchedulerCore:
 
     def _on_pod_removed(self, key: str, now_s: float) -> None:
         self._remove_pending_pod(key, now_s)
-        self.volumes.release(key)
-        self._claim_users.gone(key)
-        self._lost_volumes.pod_gone(key)
+        self.volumes.forget_selected_node(key)
+        self._claim_users.remove_pod(key)
+        self._lost_volumes.on_pod_removed(key)
         if self.cache.remove(key) is not None:
-            self.queue.move(cluster_events.POD_DELETED, now_s)
+            self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
 
     def _on_pod_assigned(self, key: str, pod: Object, now_s: float) -> None:
         self._remove_pending_pod(key, now_s)
         is_new = self.cache.get(key) is None or self.cache.is_assumed(key)
         requirements = self._requirements_of({**pod, "spec": held_spec(pod)})
         placed = build_placed_pod(pod, pod["spec"]["nodeName"], requirements, self.volume_limits.volumes_of(pod))
-        changed = self.cache.confirm(key, placed)
-        self._claim_users.placed(key, pod)
-        self._lost_volumes.pod_assigned(key, pod)
+        changed = self.cache.confirm_bound_pod(key, placed)
+        self._claim_users.add_pod(key, pod)
+        self._lost_volumes.on_pod_assigned(key, pod)
         if is_new:
-            self.queue.move(cluster_events.POD_ADDED, now_s)
+            self.queue.requeue_for_event(cluster_events.POD_ADDED, now_s)
         elif changed:
-            self.queue.move(cluster_events.POD_UPDATED, now_s)
+            self.queue.requeue_for_event(cluster_events.POD_UPDATED, now_s)
 
     def _on_pod_pending(self, key: str, old: Object | None, new: Object, now_s: float) -> None:
         spec = new["spec"]
@@ -400,17 +416,17 @@ class SchedulerCore:
         before = (old.get("status") or {}).get("nominatedNodeName") if old is not None else None
         if said == before:
             return
-        self._nominations.drop(key)
+        self._nominations.remove(key)
         if said:
             priority = new["spec"].get("priority") or 0
-            requirements = self._requirements_of(new, self.volume_limits.wanted(new))
+            requirements = self._requirements_of(new, self.volume_limits.volume_request_for_pod(new))
             self._nominations.put(key, Nomination(said, priority, requirements))
 
     def _remove_pending_pod(self, key: str, now_s: float) -> None:
         self._pending.pop(key, None)
         self.device_claims.unregister_waiter(key)
-        if self._nominations.drop(key):
-            self.queue.move(cluster_events.POD_DELETED, now_s)
+        if self._nominations.remove(key):
+            self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
         self._gated.pop(key, None)
         self.queue.remove(key)
 

@@ -35,7 +35,7 @@ class NodeRanking:
         self._usage_position = NO_FEASIBLE_NODE
         self._rebuild()
 
-    def choose(self, random: Random) -> int:
+    def choose_best_node(self, random: Random) -> int:
         """Return the row of the best node, breaking ties randomly, or NO_FEASIBLE_NODE if no node is feasible."""
         self._refresh()
         ranked = self._scores_with_inter_pod_plugins() if self._has_inter_pod_constraints() else self._ranked
@@ -47,14 +47,14 @@ class NodeRanking:
         equals = (ranked == best).nonzero()[0]
         return int(equals[0] if len(equals) == 1 else equals[random.randrange(len(equals))])
 
-    def ranks(self) -> np.ndarray:
+    def node_scores(self) -> np.ndarray:
         """Return the total score of each node, or NO_FEASIBLE_NODE for nodes that fail a filter."""
         self._refresh()
         return self._scores_with_inter_pod_plugins() if self._has_inter_pod_constraints() else self._ranked
 
     def _has_inter_pod_constraints(self) -> bool:
         pods = self._arrays.pods
-        return self.requirements.depends_on_pods or bool(pods.anti_owners or pods.weight_owners)
+        return self.requirements.has_inter_pod_constraints or bool(pods.anti_owners or pods.weight_owners)
 
     def _refresh(self) -> None:
         arrays = self._arrays
@@ -64,7 +64,7 @@ class NodeRanking:
         position = arrays.usage_changes.position
         if position == self._usage_position:
             return
-        stale = arrays.usage_changes.since(self._usage_position)
+        stale = arrays.usage_changes.rows_changed_since(self._usage_position)
         self._usage_position = position
         if stale is None:
             self._refresh_usage(arrays.all_rows)
@@ -161,34 +161,34 @@ class NodeRankingCache:
         self._plans: OrderedDict[Requirements, NodeRanking] = OrderedDict()
         self._diagnoses: dict[Requirements, tuple[tuple[int, int], Diagnosis]] = {}
 
-    def choose(self, requirements: Requirements, nominated_node: str) -> int:
+    def choose_best_node(self, requirements: Requirements, nominated_node: str) -> int:
         """Return the row of the best node, or NO_FEASIBLE_NODE if none fits. A nominated node that fits is always
         chosen.
         """
         row = self._arrays.rows.get(nominated_node, NO_FEASIBLE_NODE) if nominated_node else NO_FEASIBLE_NODE
         if row != NO_FEASIBLE_NODE and pod_fits_node(self._arrays, requirements, row):
             return row
-        pinned = requirements.pinned_nodes
+        pinned = requirements.required_node_names
         if pinned is not None and len(pinned) <= 1:
             rows = [self._arrays.rows[name] for name in pinned if name in self._arrays.rows]
             return rows[0] if rows and pod_fits_node(self._arrays, requirements, rows[0]) else NO_FEASIBLE_NODE
-        return self._plan(requirements).choose(self._random)
+        return self._get_or_build_ranking(requirements).choose_best_node(self._random)
 
-    def ranked(self, requirements: Requirements, nominated_node: str) -> Iterator[tuple[int, int]]:
+    def ranked_nodes(self, requirements: Requirements, nominated_node: str) -> Iterator[tuple[int, int]]:
         """Yield (row, rank) for all feasible nodes, starting with the chosen node and then in descending rank."""
-        first = self.choose(requirements, nominated_node)
+        first = self.choose_best_node(requirements, nominated_node)
         if first == NO_FEASIBLE_NODE:
             return
-        if requirements.pinned_nodes is not None and len(requirements.pinned_nodes) <= 1:
+        if requirements.required_node_names is not None and len(requirements.required_node_names) <= 1:
             yield first, 0
             return
-        ranks = self._plan(requirements).ranks()
+        ranks = self._get_or_build_ranking(requirements).node_scores()
         yield first, NOMINATED_NODE_RANK if self._arrays.names[first] == nominated_node else ranks.item(first)
         rows = [row for row in (ranks != NO_FEASIBLE_NODE).nonzero()[0].tolist() if row != first]
         self._random.shuffle(rows)
         yield from sorted(((row, ranks.item(row)) for row in rows), key=lambda one: -one[1])
 
-    def diagnosis(self, requirements: Requirements) -> Diagnosis:
+    def diagnose_failure(self, requirements: Requirements) -> Diagnosis:
         """Explain why no node fits. The result is cached for identical Pods until the cluster state changes."""
         position = (self._arrays.node_changes.position, self._arrays.usage_changes.position)
         known = self._diagnoses.get(requirements)
@@ -206,7 +206,7 @@ class NodeRankingCache:
         self._plans.clear()
         self._diagnoses.clear()
 
-    def _plan(self, requirements: Requirements) -> NodeRanking:
+    def _get_or_build_ranking(self, requirements: Requirements) -> NodeRanking:
         plan = self._plans.get(requirements)
         if plan is None:
             plan = self._plans[requirements] = NodeRanking(self._arrays, requirements)

@@ -60,7 +60,7 @@ class SchedulingQueue:
         pod = self._pods.get(key)
         return pod.state if pod else None
 
-    def counts(self) -> dict[str, int]:
+    def counts_by_state(self) -> dict[str, int]:
         return {state.value: count for state, count in self._counts.items()}
 
     def add(self, key: str, priority: int, now_s: float, gated: bool = False) -> None:
@@ -70,7 +70,7 @@ class SchedulingQueue:
             if pod.state is QueueState.IN_FLIGHT:
                 pod.priority = priority
                 return
-            self._leave(pod)
+            self._leave_current_state(pod)
             self._counts[pod.state] -= 1
         pod = self._pods[key] = QueuedPod(key, priority, QueueState.GATED, now_s, attempts=pod.attempts if pod else 0)
         self._counts[QueueState.GATED] += 1
@@ -81,12 +81,12 @@ class SchedulingQueue:
         """Remove a Pod that was bound, was deleted or belongs to another scheduler."""
         pod = self._pods.pop(key, None)
         if pod is not None:
-            self._leave(pod)
+            self._leave_current_state(pod)
             self._counts[pod.state] -= 1
 
     def pop(self, now_s: float) -> str | None:
         """Return the key of the next Pod to schedule and mark it as in flight, or return None if no Pod is active."""
-        self.flush(now_s)
+        self.activate_expired(now_s)
         while self._active:
             _, _, ticket, key = heapq.heappop(self._active)
             pod = self._pods.get(key)
@@ -97,7 +97,7 @@ class SchedulingQueue:
                 return key
         return None
 
-    def unschedulable(self, key: str, plugins: frozenset[str], now_s: float, backs_off: bool = True) -> None:
+    def mark_unschedulable(self, key: str, plugins: frozenset[str], now_s: float, backs_off: bool = True) -> None:
         """Move an in-flight Pod that `plugins` rejected to the unschedulable set.
 
         Pass `backs_off=False` for a Pod that waits for preemption victims, so it is retried as soon as they are gone.
@@ -105,34 +105,34 @@ class SchedulingQueue:
         pod = self._pods.get(key)
         if pod is None:
             return
-        self._enter(pod, QueueState.UNSCHEDULABLE, now_s)
+        self._enter_state(pod, QueueState.UNSCHEDULABLE, now_s)
         pod.plugins = plugins
         pod.backoff_until_s = now_s + backoff_s(pod.attempts) if backs_off else now_s
         self._unschedulable.setdefault(plugins, set()).add(key)
         heapq.heappush(self._waiting, (now_s + MAX_UNSCHEDULABLE_WAIT_S, pod.ticket, key))
 
-    def retry(self, key: str, now_s: float) -> None:
+    def retry_with_backoff(self, key: str, now_s: float) -> None:
         """Move a Pod whose attempt failed to the backoff queue."""
         pod = self._pods.get(key)
         if pod is not None:
             pod.backoff_until_s = now_s + backoff_s(pod.attempts)
             self._back_off(pod, now_s)
 
-    def reconsider(self, key: str, now_s: float) -> None:
+    def move_unschedulable_to_backoff(self, key: str, now_s: float) -> None:
         """Move an unschedulable Pod to the backoff queue, because the event it waits for will not occur."""
         pod = self._pods.get(key)
         if pod is not None and pod.state is QueueState.UNSCHEDULABLE:
-            self._leave(pod)
-            self.retry(key, now_s)
+            self._leave_current_state(pod)
+            self.retry_with_backoff(key, now_s)
 
     def requeue(self, key: str, now_s: float) -> None:
         """Requeue one unschedulable Pod, because the event it waits for may have occurred."""
         pod = self._pods.get(key)
         if pod is not None and pod.state is QueueState.UNSCHEDULABLE:
-            self._leave(pod)
+            self._leave_current_state(pod)
             self._requeue(pod, now_s)
 
-    def move(self, event: str, now_s: float) -> int:
+    def requeue_for_event(self, event: str, now_s: float) -> int:
         """Requeue the unschedulable Pods that this cluster event may help, and return their number."""
         helped = [plugins for plugins in self._unschedulable if self._event_affects_plugins(event, plugins)]
         moved = 0
@@ -142,14 +142,14 @@ class SchedulingQueue:
                 moved += 1
         return moved
 
-    def flush(self, now_s: float) -> None:
+    def activate_expired(self, now_s: float) -> None:
         """Activate the Pods whose backoff or unschedulable timeout has expired."""
         while self._waiting and self._waiting[0][0] <= now_s:
             _, ticket, key = heapq.heappop(self._waiting)
             pod = self._pods.get(key)
             if pod is None or pod.ticket != ticket:
                 continue
-            self._leave(pod)
+            self._leave_current_state(pod)
             self._activate(pod, now_s)
 
     def next_wake_s(self) -> float | None:
@@ -163,7 +163,7 @@ class SchedulingQueue:
         return None
 
     @property
-    def ready(self) -> bool:
+    def has_active_pods(self) -> bool:
         """Return whether the active queue contains a Pod."""
         while self._active:
             _, _, ticket, key = self._active[0]
@@ -190,14 +190,14 @@ class SchedulingQueue:
             self._activate(pod, now_s)
 
     def _back_off(self, pod: QueuedPod, now_s: float) -> None:
-        self._enter(pod, QueueState.BACKOFF, now_s)
+        self._enter_state(pod, QueueState.BACKOFF, now_s)
         heapq.heappush(self._waiting, (pod.backoff_until_s, pod.ticket, pod.key))
 
     def _activate(self, pod: QueuedPod, now_s: float) -> None:
-        self._enter(pod, QueueState.ACTIVE, now_s)
+        self._enter_state(pod, QueueState.ACTIVE, now_s)
         heapq.heappush(self._active, (-pod.priority, now_s, pod.ticket, pod.key))
 
-    def _enter(self, pod: QueuedPod, state: QueueState, now_s: float) -> None:
+    def _enter_state(self, pod: QueuedPod, state: QueueState, now_s: float) -> None:
         self._tickets += 1
         pod.since_s, pod.ticket = now_s, self._tickets
         self._set_state(pod, state)
@@ -207,7 +207,7 @@ class SchedulingQueue:
         self._counts[state] += 1
         pod.state = state
 
-    def _leave(self, pod: QueuedPod) -> None:
+    def _leave_current_state(self, pod: QueuedPod) -> None:
         pod.ticket = 0
         waiting = self._unschedulable.get(pod.plugins)
         if waiting is not None:

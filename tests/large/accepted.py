@@ -27,7 +27,7 @@ def accepted(place: Place, size_bytes: int = SIZE_BYTES) -> dict[str, Any] | Non
         try:
             obj, _ = decode(kind, orjson.dumps(made), "application/json")
             prepare_for_create(kind, obj, "uid", "2026-01-01T00:00:00Z")
-            kind.strategy.settle(obj)
+            kind.strategy.set_derived_fields(obj)
             validate(kind, obj)
         except ApiError:
             continue

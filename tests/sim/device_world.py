@@ -121,13 +121,13 @@ class Scheduler:
         self._pods: dict[str, Object] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._binding = ResourceClaimBinder(
-            store, self.core.device_claims.claim, self._pods.get, self._learn, _leads, clock
+            store, self.core.device_claims.get_claim, self._pods.get, self._learn, _leads, clock
         )
         for name in ("n1", "n2"):
             self.core.node_changed(None, node(name, pods="3"), 0.0)
         self.core.device_class_changed("gpu", device_class(extendedResourceName=GPU), 0.0)
         for one in DEVICES:
-            self.core.device_claims.allocator.pools.changed(one["metadata"]["name"], one)
+            self.core.device_claims.allocator.pools.on_slice_changed(one["metadata"]["name"], one)
         while self.see():
             pass
 
@@ -165,12 +165,12 @@ class Scheduler:
         try:
             try:
                 if decision.made is not None:
-                    await self._binding.make(decision.made)
+                    await self._binding.create_extended_resource_claim(decision.made)
                 await self._binding.reserve(decision.pod, decision.devices)
             finally:
-                self.core.devices_settled(decision.devices, self._clock.monotonic())
+                self.core.drop_pending_device_allocations(decision.devices, self._clock.monotonic())
             if decision.note != extended_claim_status(decision.pod):
-                await self._binding.note(decision.pod, decision.note)
+                await self._binding.write_extended_claim_status(decision.pod, decision.note)
         except (BindingError, Unavailable):
             self.core.binding_failed(decision.key, self._clock.monotonic())
             return
@@ -183,7 +183,7 @@ class Scheduler:
             await self._binding.release(of, claims, deallocate=True)
 
     def _learn(self, key: str, obj: Object | None) -> None:
-        self.core.device_claim_changed(key, obj, self._clock.monotonic())
+        self.core.on_resource_claim_changed(key, obj, self._clock.monotonic())
 
 
 class DeviceWorld:

@@ -68,7 +68,7 @@ class Aggregator:
             if one["spec"].get("group") != API_REGISTRATION_GROUP
         }
 
-    def served_elsewhere(self) -> dict[GroupVersion, Object]:
+    def extension_server_versions(self) -> dict[GroupVersion, Object]:
         """Return the aggregated discovery entry of each version that an extension API server serves."""
         return {
             (known.remote.group, known.remote.version): _version_discovery(known) for known in self._served_elsewhere()
@@ -89,7 +89,7 @@ class Aggregator:
         return [known for known in self._known.values() if not self._is_local(known.remote.group, known.remote.version)]
 
     def _is_local(self, group: str, version: str) -> bool:
-        return bool(self._registry.of_group_version(group, version))
+        return bool(self._registry.resources_in_group_version(group, version))
 
     def _on_replace(self, entries: list[Entry]) -> None:
         self.generation += 1

@@ -65,7 +65,7 @@ class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
             if version.get("storage") and name and name not in stored:
                 obj["status"] = {**(obj.get("status") or {}), "storedVersions": [*stored, name]}
 
-    def hold_deletion(self, obj: dict[str, Any], now: str) -> None:
+    def add_deletion_finalizers(self, obj: dict[str, Any], now: str) -> None:
         """Add the cleanup finalizer, which keeps the CRD until its objects are deleted."""
         metadata = obj["metadata"]
         if metadata.get("deletionTimestamp"):

@@ -61,7 +61,7 @@ class ServedResources(Registry):
 
     def replace(self, group: str, version: str) -> None:
         """Stop serving a version of one of `REPLACEABLE_GROUPS`, because an APIService names another server."""
-        rows = self.of_group_version(group, version)
+        rows = self.resources_in_group_version(group, version)
         if group in REPLACEABLE_GROUPS and rows:
             for row in rows:
                 self.remove(row)
@@ -72,7 +72,7 @@ class ServedResources(Registry):
         for row in self._replaced_rows.pop((group, version), ()):
             self.add(row)
 
-    def of_group_version(self, group: str, version: str) -> list[Resource]:
+    def resources_in_group_version(self, group: str, version: str) -> list[Resource]:
         """Return the resources of a group version, from an index that avoids scanning hundreds of CRDs."""
         if self._indexed != self.generation:
             self._by_version = {}

@@ -37,10 +37,10 @@ class CustomStrategy(StatusSubresourceStrategy):
     def prepare_for_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
         if self._has_status:
             super().prepare_for_update(obj, old)
-        elif self.generation_parts(obj) != self.generation_parts(old):
+        elif self.generation_tracked_fields(obj) != self.generation_tracked_fields(old):
             obj["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
-    def generation_parts(self, obj: dict[str, Any]) -> Any:
+    def generation_tracked_fields(self, obj: dict[str, Any]) -> Any:
         """Return the fields that affect the generation: all except metadata and a status that is a subresource."""
         left_out = _NO_SPEC | {"status"} if self._has_status else _NO_SPEC
         return {name: part for name, part in obj.items() if name not in left_out}

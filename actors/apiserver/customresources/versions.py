@@ -81,7 +81,7 @@ class Version:
         """The cache of objects converted to this version."""
         return self._cache or self._create_cache({})
 
-    async def settled(self) -> None:
+    async def wait_for_cache_sync(self) -> None:
         """Wait until `cache` has all changes. Raises ApiError if the conversion webhook fails.
 
         The first call converts the existing objects in batches, yielding to the event loop in between.

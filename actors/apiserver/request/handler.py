@@ -329,7 +329,9 @@ class Handler:
             await server.barrier.fresh()
             resource = server.registry.lookup(info.group, info.version, info.resource)
         if resource is None:
-            is_served = any(one.custom is None for one in server.registry.of_group_version(info.group, info.version))
+            is_served = any(
+                one.custom is None for one in server.registry.resources_in_group_version(info.group, info.version)
+            )
             raise errors.path_not_found() if is_served else errors.PageNotFound()
         verb = handler_for(info, resource)
         _check_accept_header(call, info, resource)

@@ -22,14 +22,14 @@ async def wait_for_version(server: Server, version: str, resource: Resource | No
     if not version:
         await server.barrier.fresh()
     if resource is not None and resource.custom is not None:
-        await resource.custom.settled()
+        await resource.custom.wait_for_cache_sync()
 
 
 async def wait_for_revision(server: Server, revision: int, resource: Resource | None = None) -> None:
     """Wait until the cache has reached a revision. Raises ApiError (Timeout) after FUTURE_WAIT_S."""
     await _wait_for_cache_revision(server, revision)
     if resource is not None and resource.custom is not None:
-        await resource.custom.settled()
+        await resource.custom.wait_for_cache_sync()
 
 
 async def _wait_for_cache_revision(server: Server, revision: int) -> None:

@@ -99,7 +99,7 @@ class CustomResourceVersion(Protocol):
     @property
     def stored_api_version(self) -> str: ...
 
-    async def settled(self) -> None:
+    async def wait_for_cache_sync(self) -> None:
         """Wait until `cache` has all changes. Raises ApiError if the conversion fails."""
 
     async def view(self, entry: Any) -> Any: ...
@@ -113,7 +113,7 @@ class Strategy:
     A hook may modify `obj`, must not modify `old`, and may be called more than once. Metadata is validated before the
     validation hooks run. The order is:
 
-        create          `default`, `prepare_for_create`, `settle`, `validate`, `validate_create`
+        create          `default`, `prepare_for_create`, `set_derived_fields`, `validate`, `validate_create`
         update          `default`, `prepare_for_update`, `validate`, `validate_update`
         status update   `default`, `prepare_for_status_update`, `validate_status_update`
     """
@@ -130,7 +130,7 @@ class Strategy:
     def prepare_for_create(self, obj: dict) -> None:
         """Drop the fields that a client may not set on create, such as the status, and set the generation."""
 
-    def settle(self, obj: dict) -> None:
+    def set_derived_fields(self, obj: dict) -> None:
         """Set the derived fields of a new object, after mutating admission and before validation."""
 
     def validate(self, obj: dict) -> list[Cause]:
@@ -166,14 +166,14 @@ class Strategy:
         """Validate a name, or a generateName if `prefix` is set. By default it must be a DNS-1123 subdomain."""
         return names.dns_subdomain(name, prefix)
 
-    def hold_deletion(self, obj: dict, now: str) -> None:
+    def add_deletion_finalizers(self, obj: dict, now: str) -> None:
         """Add finalizers to an object that is being deleted, for cleanup that must finish first."""
 
     def default_grace_period_s(self, obj: dict) -> int | None:
         """Return the default deletion grace period, or None if the kind does not support graceful deletion."""
         return None
 
-    def deletes_at_once(self, obj: dict) -> bool:
+    def is_deleted_immediately(self, obj: dict) -> bool:
         """Return whether the object is deleted immediately, regardless of the requested grace period."""
         return self.default_grace_period_s(obj) is None
 
@@ -226,7 +226,7 @@ class Resource:
             object.__setattr__(self, name, value)
 
     @property
-    def returns_deleted(self) -> bool:
+    def returns_deleted_object(self) -> bool:
         return self.group_resource in RETURNS_DELETED_OBJECT
 
     @property
@@ -282,7 +282,7 @@ class Registry:
                 versions.append(version)
         return found
 
-    def of_group_version(self, group: str, version: str) -> list[Resource]:
+    def resources_in_group_version(self, group: str, version: str) -> list[Resource]:
         return [r for r in self._by_path.values() if r.group == group and r.version == version]
 
     def __iter__(self) -> Iterator[Resource]:

@@ -163,7 +163,7 @@ def normalize_or_raise_mismatch(
         strict: list[str] = duplicates
     else:
         report = DecodeReport(keeps_empty=keeps_empty)
-        data = shape.conform_at(data, "", kind, report)
+        data = shape.check_and_normalize(data, "", kind, report)
         strict = [f'unknown field "{path}"' for path in report.unknown] + duplicates
     if shape is not None and "metadata" in shape.fields and "metadata" not in data:
         data["metadata"] = {}

@@ -147,7 +147,7 @@ async def _admit_and_validate(server: Server, attrs: AdmissionAttributes, obj: d
 
 def _finalize_and_validate(resource: Resource, obj: dict[str, Any]) -> list[str]:
     """Finalize and validate an object after mutating admission, and return the warnings for the client."""
-    resource.strategy.settle(obj)
+    resource.strategy.set_derived_fields(obj)
     validate(resource, obj)
     return resource.strategy.warnings(obj)
 

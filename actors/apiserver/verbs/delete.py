@@ -42,7 +42,7 @@ async def delete(server: Server, call: ApiCall, info: RequestInfo, resource: Res
     if stays and resource.group_resource == "namespaces":
         # so that a create sent after this response sees the namespace as terminating
         await server.cache.wait_for(entry.revision)
-    if stays or resource.returns_deleted:
+    if stays or resource.returns_deleted_object:
         return write_response(server, call, info, resource, entry, 200, attrs.warnings)
     details = {"name": info.name, "kind": resource.plural, "uid": entry.decode()["metadata"].get("uid", "")}
     if resource.group:

@@ -73,7 +73,7 @@ def mark_for_deletion(
 ) -> dict[str, Any] | None:
     """Return the object marked for deletion, or None if it is to be removed immediately. May modify `obj`."""
     metadata = obj["metadata"]
-    resource.strategy.hold_deletion(obj, rfc3339(now_s))
+    resource.strategy.add_deletion_finalizers(obj, rfc3339(now_s))
     finalizers = _finalizers_for_policy(resource, metadata.get("finalizers") or [], options.propagation)
     grace_s = _grace_period_s(resource, obj, options.grace_period_s)
     if grace_s is None and resource.group_resource == "namespaces":
@@ -107,7 +107,7 @@ def _grace_period_s(resource: Resource, obj: dict[str, Any], wanted_s: int | Non
     default_s = resource.strategy.default_grace_period_s(obj)
     if default_s is None:
         return None
-    if resource.strategy.deletes_at_once(obj):
+    if resource.strategy.is_deleted_immediately(obj):
         return 0
     if wanted_s is None:
         return default_s

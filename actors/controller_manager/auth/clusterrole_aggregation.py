@@ -44,7 +44,7 @@ class ClusterRoleAggregationController(Controller):
     workers = 1
 
     def register_watches(self) -> None:
-        self.roles = self.watch(CLUSTER_ROLES, self._keys)
+        self.roles = self.watch(CLUSTER_ROLES, self._aggregated_role_keys)
         self.caches.index(
             self.roles, _HAS_AGGREGATION_RULE_INDEX, lambda role: ("yes",) if "aggregationRule" in role else ()
         )
@@ -55,6 +55,6 @@ class ClusterRoleAggregationController(Controller):
             return []
         return reconcile(role, self.roles.list())
 
-    def _keys(self, key: str, old: Object | None, new: Object | None) -> set[str]:
+    def _aggregated_role_keys(self, key: str, old: Object | None, new: Object | None) -> set[str]:
         """Return all aggregated ClusterRoles, because any change may affect them and there are only a few."""
         return {role["metadata"]["name"] for role in self.roles.by_index(_HAS_AGGREGATION_RULE_INDEX, "yes")} | {key}

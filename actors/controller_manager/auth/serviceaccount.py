@@ -68,7 +68,7 @@ class _PerNamespaceController(Controller):
             field_selector=f"metadata.name={self.object_name}",
         )
 
-    def current(self, key: str) -> tuple[Object | None, Object | None]:
+    def get_namespace_and_object(self, key: str) -> tuple[Object | None, Object | None]:
         return self.namespaces.get(key), self.objects.get(f"{key}/{self.object_name}")
 
 
@@ -77,7 +77,7 @@ class ServiceAccountController(_PerNamespaceController):
     resource, object_name = "serviceaccounts", DEFAULT_ACCOUNT
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
-        return reconcile_account(*self.current(key))
+        return reconcile_account(*self.get_namespace_and_object(key))
 
 
 class RootCaPublisher(_PerNamespaceController):
@@ -89,4 +89,4 @@ class RootCaPublisher(_PerNamespaceController):
         self._certificate = path.read_text(encoding="ascii")
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
-        return reconcile_root_ca(*self.current(key), self._certificate)
+        return reconcile_root_ca(*self.get_namespace_and_object(key), self._certificate)

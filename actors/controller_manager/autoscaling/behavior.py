@@ -53,7 +53,7 @@ class ScalingHistory(NamedTuple):
     changes: tuple[TimedValue, ...] = ()
     asked: PendingScaleChange | None = None
 
-    def with_observed(self, current: int, now: float) -> "ScalingHistory":
+    def with_observed_replicas(self, current: int, now: float) -> "ScalingHistory":
         """Return the history updated with the observed replica count."""
         seen = self._replace(asked=None)
         if self.asked is not None and self.asked.after == current:

@@ -25,7 +25,7 @@ class HorizontalPodAutoscalerController(Controller):
 
     def register_watches(self) -> None:
         self.autoscalers = self.cache(AUTOSCALERS)
-        self.autoscalers.on_change(self._changed)
+        self.autoscalers.on_change(self._on_autoscaler_changed)
         self.pods = self.cache("pods")
         index_by_namespace(self.caches, self.pods)
         self._scales = ScaleReader(self.context.api)
@@ -37,9 +37,9 @@ class HorizontalPodAutoscalerController(Controller):
         if autoscaler is None:
             return []
         period_s = self.context.config.controllers.horizontal_pod_autoscaler_sync_period_s
-        return [*await self._decide(key, autoscaler, failure), RequeueAfter(period_s)]
+        return [*await self._reconcile_autoscaler(key, autoscaler, failure), RequeueAfter(period_s)]
 
-    async def _decide(self, key: str, autoscaler: Object, failure: Failure | None) -> list[Action]:
+    async def _reconcile_autoscaler(self, key: str, autoscaler: Object, failure: Failure | None) -> list[Action]:
         from kubus.actors.controller_manager.autoscaling import behavior, reconcile
 
         wanted, namespace = autoscaler["spec"]["scaleTargetRef"], namespace_of(autoscaler)
@@ -50,8 +50,8 @@ class HorizontalPodAutoscalerController(Controller):
         except (ScaleUnavailableError, ApiError) as error:
             return reconcile.report_scale_error(autoscaler, str(error), self.clock.wall())
         text = (scale.get("status") or {}).get("selector") or ""
-        found = await self._read(autoscaler, namespace, text)
-        pods = self._select(key, namespace, text)
+        found = await self._read_metrics(autoscaler, namespace, text)
+        pods = self._select_pods(key, namespace, text)
         target = reconcile.ScaleTarget(resource, scale, pods, self._conflicting_autoscalers(key, pods))
         history = self._histories.get(key, behavior.ScalingHistory())
         decided = reconcile.reconcile(autoscaler, target, found, history, self.clock.wall(), failure)
@@ -59,7 +59,7 @@ class HorizontalPodAutoscalerController(Controller):
             self._histories[key] = decided.history
         return decided.actions
 
-    async def _read(self, autoscaler: Object, namespace: str, selector: str) -> list[Any]:
+    async def _read_metrics(self, autoscaler: Object, namespace: str, selector: str) -> list[Any]:
         """Return the value of each metric, or a MetricsUnavailableError instance for a metric that is unavailable."""
         from kubus.actors.controller_manager.autoscaling.metrics import MetricsReader, MetricsUnavailableError
 
@@ -73,7 +73,7 @@ class HorizontalPodAutoscalerController(Controller):
 
         return await asyncio.gather(*map(read_metric_or_error, autoscaler["spec"].get("metrics") or ()))
 
-    def _select(self, key: str, namespace: str, text: str) -> list[Pod]:
+    def _select_pods(self, key: str, namespace: str, text: str) -> list[Pod]:
         try:
             selector = self._selectors[key] = parse_label_selector(text)
         except SelectorError:
@@ -90,7 +90,7 @@ class HorizontalPodAutoscalerController(Controller):
         found = [name for name, one in near.items() if any(one.matches(pod["metadata"].get("labels")) for pod in pods)]
         return sorted(found) if len(found) > 1 and key in found else []
 
-    def _changed(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_autoscaler_changed(self, key: str, old: Object | None, new: Object | None) -> None:
         if new is None:
             self._histories.pop(key, None)
             self._selectors.pop(key, None)

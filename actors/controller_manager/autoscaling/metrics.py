@@ -157,7 +157,7 @@ class MetricsReader:
             path = f"namespaces/{described}/metrics/{name}"
         else:
             try:
-                found = await self._kinds.of(of.get("apiVersion") or "v1", of["kind"])
+                found = await self._kinds.resource_for_kind(of.get("apiVersion") or "v1", of["kind"])
             except (ScaleUnavailableError, ApiError, BusError) as error:
                 raise MetricsUnavailableError(f"unable to fetch metrics from custom metrics API: {error}") from error
             path = (

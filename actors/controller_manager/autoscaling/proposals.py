@@ -106,13 +106,13 @@ def _replicas_for_value(target: Object, value: int, scaled: TargetState) -> tupl
     if target.get("averageValue") is not None:
         wanted = milli(target["averageValue"])
         running = max(scaled.running, 1)
-        is_right = scaled.running > 0 and scaled.tolerance.covers(value / (wanted * running))
+        is_right = scaled.running > 0 and scaled.tolerance.contains_ratio(value / (wanted * running))
         replicas = scaled.running if is_right else math.ceil(value / wanted)
         return replicas, {"averageValue": _format_milli_quantity(math.ceil(value / running))}
     ratio = value / milli(target["value"])
     if not scaled.replicas:
         replicas = math.ceil(ratio)
-    elif scaled.tolerance.covers(ratio):
+    elif scaled.tolerance.contains_ratio(ratio):
         replicas = scaled.replicas
     else:
         _require_pods(scaled)

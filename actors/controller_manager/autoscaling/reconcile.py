@@ -91,7 +91,7 @@ def reconcile(
         f"{_CONTROLLER_DISPLAY_NAME} was able to get the target's current scale",
         now,
     )
-    history = history.with_observed(current, now)
+    history = history.with_observed_replicas(current, now)
     events: list[Action] = []
     desired, history = _compute_desired_replicas(autoscaler, target, found, history, status, events, now)
     if desired.replicas == current:

@@ -25,7 +25,7 @@ class Tolerance:
     up: float = 0.1
     down: float = 0.1
 
-    def covers(self, ratio: float) -> bool:
+    def contains_ratio(self, ratio: float) -> bool:
         return 1.0 - self.down <= ratio <= 1.0 + self.up
 
 
@@ -66,13 +66,13 @@ def calculate_replicas(
     ratio = ratio_of(groups.samples)
     unready = groups.unready if ratio > 1.0 else []
     if not unready and not groups.missing:
-        return current if tolerance.covers(ratio) else math.ceil(ratio * groups.ready)
+        return current if tolerance.contains_ratio(ratio) else math.ceil(ratio * groups.ready)
     samples = dict(groups.samples)
     for name in groups.missing if ratio != 1.0 else ():
         samples[name] = Sample(assumed(name) if ratio < 1.0 else 0)
     samples |= {name: Sample(0) for name in unready}
     again = ratio_of(samples)
-    if tolerance.covers(again) or (ratio < 1.0 < again) or (again < 1.0 < ratio):
+    if tolerance.contains_ratio(again) or (ratio < 1.0 < again) or (again < 1.0 < ratio):
         return current
     wanted = math.ceil(again * len(samples))
     turned = (again < 1.0 and wanted > current) or (again > 1.0 and wanted < current)

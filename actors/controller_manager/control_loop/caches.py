@@ -64,7 +64,7 @@ class Caches:
                 source = Transformed(source, partial_metadata)
             informer = Informer(source, name=resource, log=self._log, clock=self._clock)
             self._informers[name] = informer
-            self._start(name)
+            self._start_informer(name)
         return informer
 
     def index(self, informer: Informer, name: str, values: Callable[[Object], Iterable[str]]) -> None:
@@ -86,10 +86,10 @@ class Caches:
         async with asyncio.TaskGroup() as group:
             self._group = group
             for name in list(self._informers):
-                self._start(name)
+                self._start_informer(name)
             await asyncio.get_running_loop().create_future()
 
-    def _start(self, name: tuple[str, str, bool]) -> None:
+    def _start_informer(self, name: tuple[str, str, bool]) -> None:
         if self._group is not None:
             self._tasks[name] = self._group.create_task(self._informers[name].run(), name=f"informer {name[0]}")
 

@@ -99,12 +99,12 @@ class Controller:
             self.log,
             self.expectations,
             self._watched_informers.keys(),
-            self.cached,
+            self.get_cached_object,
             context.rng,
         )
         self._limit = CpuLimit(DECISION_CPU_LIMIT_S)
         self.register_watches()
-        self._catch_up()
+        self._replay_cached_objects()
 
     def register_watches(self) -> None:
         """Register the controller's informers by calling `watch` or `cache`."""
@@ -136,13 +136,13 @@ class Controller:
         self._handlers.append((informer, on_object_changed))
         return informer
 
-    def _catch_up(self) -> None:
+    def _replay_cached_objects(self) -> None:
         """Call the handlers for objects that were cached before this controller started."""
         for informer, changed in self._handlers:
             for name in list(informer.keys()):
                 changed(name, None, informer.get(name))
 
-    def cached(self, resource: str, name: str) -> Object | None:
+    def get_cached_object(self, resource: str, name: str) -> Object | None:
         """Return the cached object of a watched resource, or None."""
         informer = self._watched_informers.get(resource)
         return informer.get(name) if informer is not None else None
@@ -165,9 +165,9 @@ class Controller:
 
     def _add_worker(self, group: asyncio.TaskGroup) -> None:
         self._worker_count += 1
-        group.create_task(self._work(group), name=f"{self.name} {self._worker_count}")
+        group.create_task(self._run_worker(group), name=f"{self.name} {self._worker_count}")
 
-    async def _work(self, group: asyncio.TaskGroup) -> None:
+    async def _run_worker(self, group: asyncio.TaskGroup) -> None:
         """Process keys from the queue. Start another worker, up to `workers`, when no idle worker is left."""
         while True:
             self._waiting_workers += 1
@@ -187,7 +187,7 @@ class Controller:
 
     async def _reconcile(self, key: str) -> float:
         """Reconcile a key and return the number of seconds to throttle it afterwards."""
-        wait_s = self.expectations.pending(key, self.clock.monotonic())
+        wait_s = self.expectations.remaining_wait_s(key, self.clock.monotonic())
         if wait_s > 0:
             self.queue.add_after(key, wait_s)
             return 0.0
@@ -206,7 +206,7 @@ class Controller:
             self.log.error("reconcile failed", key=key, error=repr(error), exc_info=error)
             outcome = Outcome(retry=True)
         self._handle_outcome(key, outcome)
-        self.context.measures.reconciled(self.name, outcome.retry, self.clock.monotonic() - began)
+        self.context.measures.record_reconcile(self.name, outcome.retry, self.clock.monotonic() - began)
         return throttle_delay_s(decided_s, len(self._throttled)) if self.throttles_slow_keys else 0.0
 
     def _end_throttle(self, key: str) -> None:

@@ -97,7 +97,7 @@ class Outcome:
     failure: Failure | None = None
     requeue_after_s: float | None = None
 
-    def note(self, failed: "Outcome | None") -> bool:
+    def merge_action_outcome(self, failed: "Outcome | None") -> bool:
         """Merge the outcome of one action into this one and return whether the action succeeded."""
         if failed is None:
             return True
@@ -130,7 +130,9 @@ class Executor:
         for action in actions:
             if isinstance(action, RequeueAfter):
                 outcome.requeue_after_s = action.delay_s
-            elif not outcome.note(await self._run_action(key, action)) and not _is_failure_tolerant_batch(action):
+            elif not outcome.merge_action_outcome(
+                await self._run_action(key, action)
+            ) and not _is_failure_tolerant_batch(action):
                 break
         for action in actions:  # keep the timer even if an earlier action failed
             if isinstance(action, RequeueAfter):
@@ -144,7 +146,7 @@ class Executor:
                 self._emit(action)
                 return None
             case Batch():
-                return await self._batch(key, action)
+                return await self._run_batch(key, action)
             case ConfirmExists() | ConfirmAbsent():
                 return await self._run_confirm_action(key, action)
             case DeleteCollection():
@@ -153,14 +155,14 @@ class Executor:
                 return await self._write(key, action)
         raise AssertionError(f"no such action: {action!r}")
 
-    async def _batch(self, key: str, batch: Batch) -> Outcome | None:
+    async def _run_batch(self, key: str, batch: Batch) -> Outcome | None:
         outcome, failed = Outcome(), False
         waiting = list(batch.writes)
         size = 1 if batch.slow_start else CONCURRENT_WRITES
         while waiting:
             group, waiting = waiting[:size], waiting[size:]
             results = await asyncio.gather(*(self._write(key, write) for write in group))
-            went_well = [outcome.note(result) for result in results]
+            went_well = [outcome.merge_action_outcome(result) for result in results]
             if not all(went_well):
                 failed = True
                 if batch.slow_start:

@@ -38,7 +38,7 @@ class _Expectation:
     uid: str = ""
     version: str = ""
 
-    def met_by(self, new: Object | None) -> bool:
+    def is_satisfied_by(self, new: Object | None) -> bool:
         if new is None or self.kind is _ExpectationKind.CREATION:
             return True
         metadata = new["metadata"]
@@ -82,7 +82,7 @@ class Expectations:
 
     def cancel(self, key: str, resource: str, name: str) -> None:
         """Drop the expectation for a write that failed."""
-        self._drop(key, (resource, name))
+        self._remove_expectation(key, (resource, name))
 
     def observe(self, resource: str, name: str, new: Object | None) -> set[str]:
         """Process a cache change (`new` is None for a deletion). Return the keys that have stopped waiting."""
@@ -90,16 +90,16 @@ class Expectations:
         waiting = self._waiting.get(item)
         if not waiting:
             return set()
-        met = {key for key in waiting if self._by_key[key][item].met_by(new)}
+        met = {key for key in waiting if self._by_key[key][item].is_satisfied_by(new)}
         for key in met:
-            self._drop(key, item)
+            self._remove_expectation(key, item)
         return {key for key in met if key not in self._by_key}
 
-    def pending(self, key: str, now: float) -> float:
+    def remaining_wait_s(self, key: str, now: float) -> float:
         """Return the maximum number of seconds that the key must still wait, or 0 if it has no expectations."""
         expectations = self._by_key.get(key, {})
         for item in [item for item, expectation in expectations.items() if expectation.expires <= now]:
-            self._drop(key, item)
+            self._remove_expectation(key, item)
         return max((expectation.expires - now for expectation in expectations.values()), default=0.0)
 
     def __len__(self) -> int:
@@ -111,14 +111,14 @@ class Expectations:
         metadata = wanted["metadata"]
         version = metadata.get("resourceVersion", "")
         expectation = _Expectation(kind, expires, metadata.get("uid", ""), version)
-        if not expectation.met_by(cached):
+        if not expectation.is_satisfied_by(cached):
             self._add_expectation(key, item, expectation)
 
     def _add_expectation(self, key: str, item: ObjectRef, expectation: _Expectation) -> None:
         self._by_key.setdefault(key, {})[item] = expectation
         self._waiting.setdefault(item, set()).add(key)
 
-    def _drop(self, key: str, item: ObjectRef) -> None:
+    def _remove_expectation(self, key: str, item: ObjectRef) -> None:
         expectations = self._by_key.get(key)
         if expectations is None or expectations.pop(item, None) is None:
             return

@@ -19,7 +19,7 @@ class ControllerMetrics:
             "workqueue_retries", "Reconciles that failed and were requeued", ["name"], registry=registry
         )
 
-    def reconciled(self, controller: str, retry: bool, seconds: float) -> None:
+    def record_reconcile(self, controller: str, retry: bool, seconds: float) -> None:
         self._duration.labels(controller).observe(seconds)
         if retry:
             self._retries.labels(controller).inc()

@@ -69,7 +69,7 @@ class OwnerResolver:
         self._kind = kind
         self._matches = matches
 
-    def keys(self, old: Object | None, new: Object | None) -> set[str]:
+    def affected_owner_keys(self, old: Object | None, new: Object | None) -> set[str]:
         """Return the keys of a dependent's old and new owners, and of the owners that could adopt it."""
         keys = {key for key in (self.owner_key(old), self.owner_key(new)) if key is not None}
         if new is not None and controller_of(new) is None and self._may_be_adopted(old, new):

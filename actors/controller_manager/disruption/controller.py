@@ -42,7 +42,7 @@ class DisruptionController(Controller):
         budget = self.budgets.get(key)
         if budget is None:
             return []
-        pods, size = self._pods_of(budget), scale.ExpectedScale()
+        pods, size = self._pods_selected_by(budget), scale.ExpectedScale()
         if reconcile.needs_owner_scale(budget):
             try:
                 size = await scale.sum_owner_replicas(
@@ -52,7 +52,7 @@ class DisruptionController(Controller):
                 return reconcile.disallow_disruptions(budget, str(error), self.clock.wall())
         return reconcile.reconcile(budget, pods, size, self.clock.wall())
 
-    def _pods_of(self, budget: Object) -> list[Pod]:
+    def _pods_selected_by(self, budget: Object) -> list[Pod]:
         selector = budget["spec"].get("selector")
         return [
             pod

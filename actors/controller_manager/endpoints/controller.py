@@ -36,7 +36,7 @@ class _ServiceController(Controller):
         self.caches.index(self.services, _BY_SELECTOR, _selector_index_values)
         self.caches.index(self.pods, _BY_LABEL, _label_index_values)
 
-    def selected(self, service: Object) -> list[Pod]:
+    def selected_pods(self, service: Object) -> list[Pod]:
         """Return the Pods that the Service selects, sorted by name."""
         selector = from_labels(service["spec"]["selector"])
         (term,) = _selector_index_values(service)
@@ -71,7 +71,7 @@ class EndpointSliceController(_ServiceController):
         if service is None or not selects_pods(service) or is_terminating(service):
             return []  # the garbage collector deletes the slices of a deleted Service
         existing = sorted(self.slices.by_index(_BY_SERVICE, key), key=lambda found: found["metadata"]["name"])
-        return slices.reconcile(service, self.selected(service), existing, self.nodes.get, self.clock.wall())
+        return slices.reconcile(service, self.selected_pods(service), existing, self.nodes.get, self.clock.wall())
 
 
 class EndpointsController(_ServiceController):
@@ -93,7 +93,7 @@ class EndpointsController(_ServiceController):
             )
         if not selects_pods(service) or is_terminating(service):
             return []
-        return legacy.reconcile(service, self.selected(service), current)
+        return legacy.reconcile(service, self.selected_pods(service), current)
 
 
 class EndpointSliceMirroringController(Controller):

@@ -112,10 +112,10 @@ def _reconcile_family(
         by_ports.setdefault(_ports_of_slice(found), []).append(found)
     plan = _SlicePlan(service, family)
     for ports, endpoints in wanted.items():
-        plan.place(ports, dict(endpoints), by_ports.pop(ports, []))
+        plan.distribute_endpoints(ports, dict(endpoints), by_ports.pop(ports, []))
     leftover = [found for slices in by_ports.values() for found in slices]
     if not wanted:
-        plan.keep_one_empty(leftover)
+        plan.keep_placeholder_slice(leftover)
     plan.remove(leftover)
     return plan.actions(_trigger_time(service, plan.touched, pods, existing), now)
 
@@ -143,7 +143,9 @@ class _SlicePlan:
         self._removed: list[Object] = []
         self.touched: set[str] = set()  # UIDs of Pods whose endpoint was added or changed
 
-    def place(self, ports: Ports, wanted: dict[EndpointIdentity, Object], existing: list[Object]) -> None:
+    def distribute_endpoints(
+        self, ports: Ports, wanted: dict[EndpointIdentity, Object], existing: list[Object]
+    ) -> None:
         """Put all `wanted` endpoints with these ports into the existing slices and new ones."""
         rests: list[tuple[Object, list[Object], bool]] = []
         for found in existing:
@@ -183,7 +185,7 @@ class _SlicePlan:
             entries.append(new)
         return entries, changed
 
-    def keep_one_empty(self, leftover: list[Object]) -> None:
+    def keep_placeholder_slice(self, leftover: list[Object]) -> None:
         """Keep one empty slice for a Service without endpoints, so that consumers know it was reconciled."""
         if leftover:
             keep = min(leftover, key=lambda found: (bool(found.get("endpoints")), found["metadata"]["name"]))
@@ -215,7 +217,7 @@ class _SlicePlan:
         return Update(
             ENDPOINT_SLICES,
             {**found, "metadata": metadata, "endpoints": entries, "ports": port_objects(ports)},
-            failed=self._failed("FailedToUpdateEndpointSlices"),
+            failed=self._failure_event("FailedToUpdateEndpointSlices"),
         )
 
     def _create(self, entries: list[Object], ports: Ports, trigger_time: str | None) -> Create:
@@ -235,9 +237,9 @@ class _SlicePlan:
         }
         if trigger_time:
             obj["metadata"]["annotations"] = {TRIGGER_TIME_ANNOTATION: trigger_time}
-        return Create(ENDPOINT_SLICES, obj, failed=self._failed("FailedToUpdateEndpointSlices"))
+        return Create(ENDPOINT_SLICES, obj, failed=self._failure_event("FailedToUpdateEndpointSlices"))
 
-    def _failed(self, reason: str) -> EmitEvent:
+    def _failure_event(self, reason: str) -> EmitEvent:
         name = f"{self._service['metadata']['namespace']}/{self._service['metadata']['name']}"
         return EmitEvent(
             self._service, "Warning", reason, f"Error updating Endpoint Slices for Service {name}: {{error}}"

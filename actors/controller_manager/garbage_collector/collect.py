@@ -23,9 +23,9 @@ class OwnerState(enum.Enum):
 
 def collect(item: GraphNode, owners: Mapping[str, OwnerState], dependents: Sequence[GraphNode]) -> list[Action]:
     """Return the garbage collection actions for an object. `owners` maps each owner's UID to its state."""
-    if item.orphans_dependents:
+    if item.is_orphaning_dependents:
         return orphan_dependents(item, dependents)
-    if item.deletes_dependents:
+    if item.is_deleting_dependents:
         return finish_foreground_deletion(item, dependents)
     if item.is_deleting or not item.owners:
         return []
@@ -54,7 +54,7 @@ def finish_foreground_deletion(item: GraphNode, dependents: Sequence[GraphNode])
 
 def _delete_in_foreground(item: GraphNode, dependents: Sequence[GraphNode]) -> list[Action]:
     """Delete an object after its dependents. Clear blockOwnerDeletion first if an ownership cycle could deadlock."""
-    circle = any(dependent.deletes_dependents and item.is_blocked_by(dependent) for dependent in dependents)
+    circle = any(dependent.is_deleting_dependents and item.is_blocked_by(dependent) for dependent in dependents)
     actions: list[Action] = []
     if circle and any(reference.get("blockOwnerDeletion") for reference in item.owners):
         references = [{**reference, "blockOwnerDeletion": False} for reference in item.owners]

@@ -61,7 +61,7 @@ class GarbageCollector(Controller):
                 break
             await asyncio.sleep(DISCOVERY_RETRY_S)
         self._synced = True
-        for uid in self.graph.unsettled():
+        for uid in self.graph.uids_to_reconcile():
             self.queue.add(uid)
 
     async def run(self) -> None:
@@ -93,7 +93,7 @@ class GarbageCollector(Controller):
         uid = reference["uid"]
         owner = self.graph.get(uid)
         if owner is not None and owner.is_owner_of(item, reference):
-            return (OwnerState.WAITS if owner.deletes_dependents else OwnerState.KEEPS), True
+            return (OwnerState.WAITS if owner.is_deleting_dependents else OwnerState.KEEPS), True
         if uid in self._absent:
             return OwnerState.ABSENT, True
         type_ = self._kinds.get((reference["apiVersion"].rpartition("/")[0], reference["kind"]))
@@ -142,7 +142,7 @@ class GarbageCollector(Controller):
         while True:
             await self._wait_for_next_discovery()
             if self._synced and await self._discover():
-                for uid in self.graph.unsettled():
+                for uid in self.graph.uids_to_reconcile():
                     self.queue.add_after(uid, OWNER_LOOKUP_DELAY_S)
 
     async def _wait_for_next_discovery(self) -> None:
@@ -163,7 +163,7 @@ class GarbageCollector(Controller):
         wanted = {type_.resource: type_ for type_ in discovered.types if _supports_garbage_collection(type_)}
         if not discovered.failures:  # a group whose discovery failed may still exist
             for resource in self._types.keys() - wanted.keys():
-                self._forget(resource)
+                self._stop_watching_resource(resource)
         added = [type_ for resource, type_ in wanted.items() if resource not in self._types]
         informers = [self._watch_metadata(type_) for type_ in added]
         await self._wait_for_sync(informers)
@@ -184,17 +184,17 @@ class GarbageCollector(Controller):
         informer = self.caches.informer(type_.resource, metadata_only=True)
 
         def on_object_changed(name: str, old: Object | None, new: Object | None) -> None:
-            self._changed(type_, old, new)
+            self._update_graph(type_, old, new)
             for key in self.expectations.observe(type_.resource, name, new):
                 self.queue.add(key)
 
         for found in informer.list():  # a shared cache may already contain objects
-            self._changed(type_, None, found)
+            self._update_graph(type_, None, found)
         informer.on_change(on_object_changed)
         self._watched_informers[type_.resource] = informer
         return informer
 
-    def _changed(self, type_: ResourceType, old: Object | None, new: Object | None) -> None:
+    def _update_graph(self, type_: ResourceType, old: Object | None, new: Object | None) -> None:
         worth: set[str] = set()
         if type_.resource in API_DEFINING_RESOURCES and (old is None or new is None):
             self._definitions_changed.set()
@@ -211,12 +211,12 @@ class GarbageCollector(Controller):
             for uid in worth:
                 self.queue.add(uid)
 
-    def _forget(self, resource: str) -> None:
+    def _stop_watching_resource(self, resource: str) -> None:
         """Stop watching a resource that is no longer served and remove its objects from the graph."""
         del self._types[resource]
         self._watched_informers.pop(resource, None)
         self.caches.drop(resource)
-        for uid in self.graph.of_resource(resource):
+        for uid in self.graph.uids_of_resource(resource):
             for dependent in self.graph.remove(uid):
                 self.queue.add(dependent)
 

@@ -30,12 +30,12 @@ class GraphNode(msgspec.Struct, frozen=True, eq=False, gc=False):
     is_deleting: bool = False
 
     @property
-    def deletes_dependents(self) -> bool:
+    def is_deleting_dependents(self) -> bool:
         """Return whether the object is in foreground deletion, waiting for its dependents."""
         return self.is_deleting and FOREGROUND_FINALIZER in self.finalizers
 
     @property
-    def orphans_dependents(self) -> bool:
+    def is_orphaning_dependents(self) -> bool:
         return self.is_deleting and ORPHAN_FINALIZER in self.finalizers
 
     def is_blocked_by(self, dependent: "GraphNode") -> bool:
@@ -91,13 +91,13 @@ class OwnershipGraph:
             worth: set[str] = set()
         else:
             worth = self._reindex(old, item)
-        if not self.is_settled(item):
+        if not self.has_only_live_owners(item):
             worth.add(item.uid)
-        if item.orphans_dependents:
+        if item.is_orphaning_dependents:
             worth.add(item.uid)
-        if item.deletes_dependents:
+        if item.is_deleting_dependents:
             worth.add(item.uid)
-            if old is None or not old.deletes_dependents:
+            if old is None or not old.is_deleting_dependents:
                 worth |= self._dependents.get(item.uid, set())
         return worth
 
@@ -110,22 +110,22 @@ class OwnershipGraph:
             self._unindex(reference["uid"], uid)
         return self._dependents.get(uid, set()) | self._terminating_owner_uids(item)
 
-    def is_settled(self, item: GraphNode) -> bool:
+    def has_only_live_owners(self, item: GraphNode) -> bool:
         """Return whether all owners of an object are in the graph and none is in foreground deletion."""
-        return not item.owners or all(self._holds(item, reference) for reference in item.owners)
+        return not item.owners or all(self._is_live_owner(item, reference) for reference in item.owners)
 
-    def unsettled(self) -> Iterator[str]:
+    def uids_to_reconcile(self) -> Iterator[str]:
         """Yield the UIDs of all objects that need to be reconciled after the caches have synced."""
         for item in self._items.values():
-            if item.is_deleting or not self.is_settled(item):
+            if item.is_deleting or not self.has_only_live_owners(item):
                 yield item.uid
 
-    def of_resource(self, resource: str) -> list[str]:
+    def uids_of_resource(self, resource: str) -> list[str]:
         return [item.uid for item in self._items.values() if item.resource == resource]
 
-    def _holds(self, item: GraphNode, reference: Object) -> bool:
+    def _is_live_owner(self, item: GraphNode, reference: Object) -> bool:
         owner = self._items.get(reference["uid"])
-        return owner is not None and owner.is_owner_of(item, reference) and not owner.deletes_dependents
+        return owner is not None and owner.is_owner_of(item, reference) and not owner.is_deleting_dependents
 
     def _reindex(self, old: GraphNode | None, new: GraphNode) -> set[str]:
         """Index an object under its current owners and return its previous owners that are terminating."""

@@ -27,7 +27,7 @@ class Backend(NamedTuple):
     kubelet_port: int  # not available to Services on this node
     ipv6: str = ""  # the node's IPv6 address, if any
 
-    def at(self, family: str) -> str:
+    def address_for_family(self, family: str) -> str:
         """Return the node's address of the given IP family, or "" if it has none."""
         return self.ipv6 if family == "IPv6" else self.address
 
@@ -52,7 +52,11 @@ def backend_for_node(node: Object | None) -> Backend | None:
 
 def backends_for_family(backends: Mapping[str, Backend], family: str) -> dict[str, Backend]:
     """Return the backends that have an address of the IP family, with `address` set to that address."""
-    return {name: each._replace(address=each.at(family)) for name, each in backends.items() if each.at(family)}
+    return {
+        name: each._replace(address=each.address_for_family(family))
+        for name, each in backends.items()
+        if each.address_for_family(family)
+    }
 
 
 def internal_ips(node: Object) -> list[str]:
@@ -109,7 +113,7 @@ def limit_addresses(addresses: list[str], present: Collection[str]) -> list[str]
 def can_add_address(present: Collection[str], families: Iterable[str], backend: Backend) -> bool:
     """Return whether an address of this node can be added to the Service's without exceeding MAX_ADDRESSES."""
     counts = Counter(map(ip_family, present))
-    return any(backend.at(family) and counts[family] < MAX_ADDRESSES for family in families)
+    return any(backend.address_for_family(family) and counts[family] < MAX_ADDRESSES for family in families)
 
 
 def choose_announcing_node(addresses: list[str], service: str, present: str) -> str:

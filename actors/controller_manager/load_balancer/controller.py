@@ -86,24 +86,24 @@ class ServiceController(Controller):
 
     async def on_caches_synced(self) -> None:
         for service in self.services.by_index(_BY_TYPE, LOAD_BALANCER):
-            if self._is_wanted(service) and (present := ingress_ips(service)):
+            if self._should_handle_service(service) and (present := ingress_ips(service)):
                 try:
-                    self._hold(key_of(service), service, present)
+                    self._restore_allocation(key_of(service), service, present)
                 except AddressUnavailableError as error:
                     self.log.info(
                         "could not restore a Service's address allocation", key=key_of(service), error=str(error)
                     )
 
-    def _hold(self, key: str, service: Object, present: Iterable[str]) -> None:
+    def _restore_allocation(self, key: str, service: Object, present: Iterable[str]) -> None:
         if self._config.addresses:
-            self._pool.hold(key, present)
+            self._pool.reserve_existing(key, present)
         else:
-            self._ports.take(key, service_ports(service))
+            self._ports.allocate(key, service_ports(service))
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
-        had = self._allocator.held(key)
+        had = self._allocator.allocated_to(key)
         actions = self._reconcile_service(key, self.services.get(key))
-        if had - self._allocator.held(key):
+        if had - self._allocator.allocated_to(key):
             for other in self._waiting - {key}:
                 self.queue.add(other)
         return actions
@@ -112,7 +112,7 @@ class ServiceController(Controller):
         if (
             service is None
             or is_terminating(service)
-            or not self._is_wanted(service)
+            or not self._should_handle_service(service)
             or self._is_managed_externally(key, service)
         ):
             self._waiting.discard(key)
@@ -133,12 +133,14 @@ class ServiceController(Controller):
             )
         except AddressUnavailableError as error:
             self._waiting.add(key)
-            taken = self._ensure(key, service, LoadBalancerAddresses((), BY_NOBODY)) if is_ours(service) else []
+            taken = (
+                self._publish_addresses(key, service, LoadBalancerAddresses((), BY_NOBODY)) if is_ours(service) else []
+            )
             return [*taken, *report_sync_failure(service, str(error))]
         self._waiting.discard(key)
-        return self._ensure(key, service, answering)
+        return self._publish_addresses(key, service, answering)
 
-    def _ensure(self, key: str, service: Object, answering: LoadBalancerAddresses) -> list[Action]:
+    def _publish_addresses(self, key: str, service: Object, answering: LoadBalancerAddresses) -> list[Action]:
         self._given[key] = (tuple(ingress_ips(service)), answering.addresses)
         return publish_addresses(service, answering)
 
@@ -159,14 +161,16 @@ class ServiceController(Controller):
         known = any(address in (backend.address, backend.ipv6) for backend in self._backends.values())
         return known or any(address in internal_ips(node) for node in self.nodes.list())
 
-    def _is_wanted(self, service: Object) -> bool:
+    def _should_handle_service(self, service: Object) -> bool:
         spec, config = service["spec"], self._config
         is_served = config.enabled and (spec.get("loadBalancerClass") or "") == config.class_name
         return is_served and spec.get("type") == LOAD_BALANCER
 
     def _assign_pool_addresses(self, key: str, service: Object) -> LoadBalancerAddresses:
         families = supported_ip_families(service, self._pool.families)
-        addresses = self._pool.take(key, families, service["spec"].get("loadBalancerIP") or "", ingress_ips(service))
+        addresses = self._pool.allocate(
+            key, families, service["spec"].get("loadBalancerIP") or "", ingress_ips(service)
+        )
         by = announcer(service)
         nodes = eligible_addresses(self._backends, self._local_endpoint_nodes(service), {by})
         return LoadBalancerAddresses(addresses, choose_announcing_node(nodes, key, by) if nodes else by or BY_NOBODY)
@@ -178,7 +182,7 @@ class ServiceController(Controller):
             ingress_ips(service),
             service["spec"].get("loadBalancerIP") or "",
         )
-        self._ports.take(key, ports)
+        self._ports.allocate(key, ports)
         if not self._backends and present and asked in ("", *present):
             return LoadBalancerAddresses(
                 tuple(present), BY_NODES
@@ -245,7 +249,7 @@ class ServiceController(Controller):
 
     def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         changed = _occupied_host_ports(old) ^ _occupied_host_ports(new)
-        return {holder for port in changed if (holder := self._ports.holder(port))}
+        return {holder for port in changed if (holder := self._ports.service_using(port))}
 
 
 def _keys_affected_by_service(key: str, old: Object | None, new: Object | None) -> Iterable[str]:

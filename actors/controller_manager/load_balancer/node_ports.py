@@ -38,10 +38,10 @@ class NodePortAllocator:
         self._holders: dict[Port, str] = {}
         self._held: dict[str, frozenset[Port]] = {}
 
-    def holder(self, port: Port) -> str | None:
+    def service_using(self, port: Port) -> str | None:
         return self._holders.get(port)
 
-    def take(self, service: str, ports: frozenset[Port]) -> None:
+    def allocate(self, service: str, ports: frozenset[Port]) -> None:
         """Replace the Service's ports. If one is taken, release all and raise AddressUnavailableError."""
         self.release(service)
         for port in ports:
@@ -52,7 +52,7 @@ class NodePortAllocator:
         self._held[service] = ports
         self._holders |= dict.fromkeys(ports, service)
 
-    def held(self, service: str) -> frozenset[Port]:
+    def allocated_to(self, service: str) -> frozenset[Port]:
         return self._held.get(service, frozenset())
 
     def release(self, service: str) -> None:

@@ -37,7 +37,7 @@ class AddressPool:
     def families(self) -> Collection[str]:
         return self._of_family.keys()
 
-    def take(
+    def allocate(
         self, service: str, families: Sequence[str] = ("IPv4",), asked: str = "", had: Iterable[str] = ()
     ) -> tuple[str, ...]:
         """Allocate the Service's requested, current, previous or any free addresses, in that order of preference.
@@ -55,10 +55,10 @@ class AddressPool:
         }
         self.release(service)
         for family, address in chosen.items():
-            self._of_family[family].give(service, address)
+            self._of_family[family].assign(service, address)
         return tuple(chosen.values())
 
-    def hold(self, service: str, addresses: Iterable[str]) -> None:
+    def reserve_existing(self, service: str, addresses: Iterable[str]) -> None:
         """Reserve a Service's existing addresses. Raises AddressUnavailableError if one is taken or not in the pool."""
         refused = [address for address in addresses if not self._try_reserve(service, address)]
         if refused:
@@ -66,13 +66,13 @@ class AddressPool:
 
     def _try_reserve(self, service: str, address: str) -> bool:
         found = self._of_family.get(ip_family(address))
-        if found is None or address not in found or found.holder(address) not in ("", service):
+        if found is None or address not in found or found.service_using(address) not in ("", service):
             return False
-        found.give(service, address)
+        found.assign(service, address)
         return True
 
-    def held(self, service: str) -> frozenset[str]:
-        return frozenset(address for found in self._of_family.values() if (address := found.held(service)))
+    def allocated_to(self, service: str) -> frozenset[str]:
+        return frozenset(address for found in self._of_family.values() if (address := found.allocated_to(service)))
 
     def release(self, service: str) -> None:
         """Release all addresses allocated to the Service."""
@@ -92,7 +92,7 @@ class _SingleFamilyPool:
 
     def __contains__(self, address: str) -> bool:
         try:
-            number = int(self._read(address))
+            number = int(self._parse_address(address))
         except AddressValueError:
             return False
         return any(number in each for each in self._ranges)
@@ -103,16 +103,16 @@ class _SingleFamilyPool:
             return self._requested_address(service, asked)
         if service in self._held:
             return self._held[service]
-        return had if had and had not in self._holders and had in self else self._free()
+        return had if had and had not in self._holders and had in self else self._next_free_address()
 
-    def give(self, service: str, address: str) -> None:
+    def assign(self, service: str, address: str) -> None:
         self.release(service)
         self._holders[address], self._held[service] = service, address
 
-    def held(self, service: str) -> str:
+    def allocated_to(self, service: str) -> str:
         return self._held.get(service, "")
 
-    def holder(self, address: str) -> str:
+    def service_using(self, address: str) -> str:
         return self._holders.get(address, "")
 
     def release(self, service: str) -> None:
@@ -120,17 +120,17 @@ class _SingleFamilyPool:
             del self._holders[self._held.pop(service)]
 
     def _requested_address(self, service: str, text: str) -> str:
-        address = str(self._read(text))
+        address = str(self._parse_address(text))
         if (holder := self._holders.get(address, service)) != service:
             raise AddressUnavailableError(f"{text} belongs to Service {holder}")
         return address
 
-    def _free(self) -> str:
+    def _next_free_address(self) -> str:
         count = self._ends[-1]
         for step in range(count):
             index = (self._next + step) % count
-            number = self._at(index)
-            address = str(self._read(number))
+            number = self._address_at_index(index)
+            address = str(self._parse_address(number))
             if address not in self._holders and number & 0xFF not in AVOIDED_LAST_OCTETS:
                 self._next = index + 1  # delays reuse of released addresses, which may still be in ARP caches
                 return address
@@ -139,11 +139,11 @@ class _SingleFamilyPool:
             f"all {self._family} addresses of the load balancer's pool are taken, by {taken} Services"
         )
 
-    def _at(self, index: int) -> int:
+    def _address_at_index(self, index: int) -> int:
         place = bisect.bisect_right(self._ends, index)
         return self._ranges[place][index - (self._ends[place - 1] if place else 0)]
 
-    def _read(self, address: str | int) -> IPv4Address | IPv6Address:
+    def _parse_address(self, address: str | int) -> IPv4Address | IPv6Address:
         return IPv6Address(address) if self._family == "IPv6" else IPv4Address(address)
 
 

@@ -43,7 +43,7 @@ class SubnetPool:
 
     def occupy(self, node: str, subnet: str) -> bool:
         """Reserve a Node's existing subnet. Return False if it is outside the pool or overlaps another Node's."""
-        indexes = self._indexes(subnet)
+        indexes = self._overlapping_subnet_indexes(subnet)
         for index in indexes:
             self._owners.setdefault(index, set()).add(node)
         self._taken.setdefault(node, set()).update(indexes)
@@ -74,7 +74,7 @@ class SubnetPool:
                 freed = True
         return freed
 
-    def _indexes(self, subnet: str) -> set[int]:
+    def _overlapping_subnet_indexes(self, subnet: str) -> set[int]:
         """Return which subnets of the pool a network overlaps."""
         try:
             network = ipaddress.ip_network(subnet)
@@ -127,7 +127,7 @@ class NodeIpamController(Controller):
         lengths = (network.node_cidr_mask, network.node_cidr_mask_ipv6)
         self._pools = [SubnetPool(*each) for each in zip(network.pod_cidrs, lengths, strict=False)]
         self._waiting: set[str] = set()
-        self.nodes = self.watch("nodes", self._keys)
+        self.nodes = self.watch("nodes", self._keys_affected_by_node)
 
     async def on_caches_synced(self) -> None:
         for node in self.nodes.list():
@@ -147,7 +147,7 @@ class NodeIpamController(Controller):
         self._waiting.discard(key)
         return actions
 
-    def _keys(self, key: str, old: Object | None, new: Object | None) -> set[str]:
+    def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> set[str]:
         if new is None:
             self._waiting.discard(key)
             return set(self._waiting) if any([pool.release(key) for pool in self._pools]) else set()

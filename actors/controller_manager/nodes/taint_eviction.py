@@ -96,7 +96,7 @@ class TaintEvictionController(Controller):
 
     async def on_caches_synced(self) -> None:
         for name in list(self._first_seen):
-            for key in self._pods_of(name):
+            for key in self._pod_keys_on_node(name):
                 self.queue.add(key)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
@@ -116,7 +116,7 @@ class TaintEvictionController(Controller):
             self._first_seen.pop(key, None)
             return ()
         self._first_seen.setdefault(key, self.clock.wall())
-        return () if taints == no_execute_taints(old) else self._pods_of(key)
+        return () if taints == no_execute_taints(old) else self._pod_keys_on_node(key)
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if new is None or new["spec"].get("nodeName") not in self._first_seen:
@@ -125,5 +125,5 @@ class TaintEvictionController(Controller):
             return ()
         return (key,)
 
-    def _pods_of(self, node: str) -> list[str]:
+    def _pod_keys_on_node(self, node: str) -> list[str]:
         return [key_of(pod) for pod in self.pods.by_index(BY_NODE, node)]

@@ -44,7 +44,7 @@ class RestMapper:
         self._api = api
         self._known: dict[tuple[str, str], ResourceMapping] = {}
 
-    async def of(self, api_version: str, kind: str) -> ResourceMapping:
+    async def resource_for_kind(self, api_version: str, kind: str) -> ResourceMapping:
         """Return the resource for a kind. Raises ScaleUnavailableError for an unknown kind, ApiError or BusError."""
         known = self._known.get((api_version, kind))
         if known is None:
@@ -81,7 +81,7 @@ class ScaleReader:
 
     async def get(self, api_version: str, kind: str, namespace: str, name: str) -> tuple[str, Object]:
         """Return (resource, Scale) of an object. Raises ScaleUnavailableError, ApiError (NotFound too), BusError."""
-        found = await self.kinds.of(api_version, kind)
+        found = await self.kinds.resource_for_kind(api_version, kind)
         if not found.has_scale:
             raise ScaleUnavailableError(f"{found.name} does not implement the scale subresource")
         try:

@@ -58,14 +58,14 @@ class ResourceClaimController(Controller):
         return [POD + key, *(f"{CLAIM}{namespace_of(pod)}/{name}" for name in sorted(names))]
 
     def _keys_affected_by_claim(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        keys = [CLAIM + key, *self._pods(BY_CLAIM, key)]
+        keys = [CLAIM + key, *self._pod_keys_by_index(BY_CLAIM, key)]
         owner = controller_of(new or old or {"metadata": {}})
         return [*keys, f"{POD}{key.partition('/')[0]}/{owner['name']}"] if owner is not None else keys
 
     def _keys_affected_by_template(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        return self._pods(BY_TEMPLATE, key) if new is not None else ()
+        return self._pod_keys_by_index(BY_TEMPLATE, key) if new is not None else ()
 
-    def _pods(self, index: str, value: str) -> list[str]:
+    def _pod_keys_by_index(self, index: str, value: str) -> list[str]:
         found = self.pods.by_index(index, value)
         return [f"{POD}{namespace_of(pod)}/{pod['metadata']['name']}" for pod in found]
 

@@ -101,7 +101,7 @@ class ResourceQuotaController(Controller):
         self.caches.index(self.quotas, BY_COUNTED_RESOURCE, counted_resources)
         self.caches.informer(CRD_RESOURCE, metadata_only=True).on_change(self._on_crd_changed)
         for resource in _FULLY_CACHED_RESOURCES:
-            self._follow(resource, self.cache(resource))
+            self._watch_counted_resource(resource, self.cache(resource))
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         cached = self.quotas.get(key)
@@ -119,7 +119,7 @@ class ResourceQuotaController(Controller):
         for name, resource in served.items():
             informer = self.caches.informer(resource, metadata_only=True)
             if self._followed.get(name) is not informer:  # new resource, or its served version changed
-                self._follow(name, informer)
+                self._watch_counted_resource(name, informer)
         lists = await asyncio.gather(*(self._list(resource, metadata["namespace"]) for resource in served.values()))
         content = {name: objs for name, objs in zip(served, lists, strict=True) if objs is not None}
         return [*reconcile(quota, content, self.clock.wall()), RequeueAfter(RESYNC_S)]
@@ -141,7 +141,7 @@ class ResourceQuotaController(Controller):
             raise
         return found.get("items") or []
 
-    def _follow(self, name: str, informer: Informer) -> None:
+    def _watch_counted_resource(self, name: str, informer: Informer) -> None:
         self._followed[name] = informer
 
         def on_object_changed(key: str, old: Object | None, new: Object | None) -> None:

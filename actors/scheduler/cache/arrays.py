@@ -37,13 +37,13 @@ class ChangeLog:
     def position(self) -> int:
         return self._start + len(self._rows)
 
-    def mark(self, row: int) -> None:
+    def mark_changed(self, row: int) -> None:
         self._rows.append(row)
         if len(self._rows) > 2 * self._limit:
             self._start += self._limit
             del self._rows[: self._limit]
 
-    def since(self, position: int) -> list[int] | None:
+    def rows_changed_since(self, position: int) -> list[int] | None:
         """Return the distinct rows changed since `position`, or None if those entries were discarded."""
         if position < self._start:
             return None
@@ -94,7 +94,7 @@ class NodeArrays:
     def all_rows(self) -> slice:
         return slice(0, self.size)
 
-    def column(self, resource: str) -> int:
+    def resource_column(self, resource: str) -> int:
         """Return the column of a resource, adding one if the resource is new."""
         column = self.resources.get(resource)
         if column is None:
@@ -104,7 +104,7 @@ class NodeArrays:
             self.requested = np.concatenate([self.requested, row])
         return column
 
-    def remember(self, key: Hashable, make: Callable[[], MemoizedValue]) -> MemoizedValue:
+    def memoize(self, key: Hashable, make: Callable[[], MemoizedValue]) -> MemoizedValue:
         """Return the result of `make()`, cached under `key` until any Node changes."""
         if self._remembered_at != self.node_changes.position:
             self._remembered.clear()
@@ -129,13 +129,13 @@ class NodeArrays:
         self.unschedulable[row] = info.unschedulable
         self.allocatable[:, row] = 0
         for resource, quantity in info.allocatable.items():
-            column = self.column(resource)
+            column = self.resource_column(resource)
             self.allocatable[column, row] = quantity
-        self.labels.replace(row, old.labels if old else {}, info.labels)
+        self.labels.replace_node_labels(row, old.labels if old else {}, info.labels)
         self._replace_taints(row, old.taints if old else (), info.taints)
         self._replace_images(row, old.images if old else {}, info.images)
-        self.node_changes.mark(row)
-        self.usage_changes.mark(row)
+        self.node_changes.mark_changed(row)
+        self.usage_changes.mark_changed(row)
         return row
 
     def remove_node(self, name: str) -> None:
@@ -145,7 +145,7 @@ class NodeArrays:
         assert not self.requested[:, row].any(), (
             f"cannot remove node {name} from the scheduler cache: it still has Pods"
         )
-        self.labels.replace(row, info.labels, {})
+        self.labels.replace_node_labels(row, info.labels, {})
         self._replace_taints(row, info.taints, ())
         self._replace_images(row, info.images, {})
         self.valid[row] = False
@@ -153,16 +153,16 @@ class NodeArrays:
         self.allocatable[:, row] = 0
         self.names[row] = ""
         self._free.append(row)
-        self.node_changes.mark(row)
-        self.usage_changes.mark(row)
+        self.node_changes.mark_changed(row)
+        self.usage_changes.mark_changed(row)
 
     def add_pod(self, row: int, requirements: Requirements) -> None:
-        self._charge(row, requirements, 1)
+        self._adjust_requested(row, requirements, 1)
         if requirements.host_ports:
             self.ports.add(row, requirements.host_ports)
 
     def remove_pod(self, row: int, requirements: Requirements) -> None:
-        self._charge(row, requirements, -1)
+        self._adjust_requested(row, requirements, -1)
         if requirements.host_ports:
             self.ports.remove(row, requirements.host_ports)
 
@@ -173,18 +173,18 @@ class NodeArrays:
         assert all(self.names[row] == name for name, row in self.rows.items())
         assert not self.requested[:, ~self.valid].any()
 
-    def _charge(self, row: int, requirements: Requirements, sign: int) -> None:
+    def _adjust_requested(self, row: int, requirements: Requirements, sign: int) -> None:
         requested = self.requested
         for resource, quantity in requirements.requests.items():
             column = self.resources.get(resource)
             if column is None:
-                column = self.column(resource)
+                column = self.resource_column(resource)
                 requested = self.requested
             requested[column, row] += sign * quantity
         requested[PODS, row] += sign
         self.nonzero[CPU, row] += sign * requirements.nonzero_cpu_millis
         self.nonzero[MEMORY, row] += sign * requirements.nonzero_memory_bytes
-        self.usage_changes.mark(row)
+        self.usage_changes.mark_changed(row)
 
     def _allocate_row(self, name: str) -> int:
         if self._free:

@@ -84,29 +84,29 @@ class Cache:
     def assumed_count(self) -> int:
         return len(self._assumed)
 
-    def on_node(self, name: str) -> Collection[PlacedPod]:
+    def pods_on_node(self, name: str) -> Collection[PlacedPod]:
         found = self._by_node.get(name)
         return found.values() if found is not None else ()
 
-    def has_below(self, priority: int) -> bool:
+    def has_pod_below_priority(self, priority: int) -> bool:
         """Return whether any placed Pod has a priority below `priority`."""
         return any(other < priority for other in self._priorities)
 
-    def lift(self, row: int, pod: PlacedPod) -> None:
+    def remove_pod_temporarily(self, row: int, pod: PlacedPod) -> None:
         """Temporarily remove a Pod's resource usage from its node to simulate preemption. Undo this with
         `restore_pod`.
         """
         self._remove_pod_usage(row, pod)
 
-    def put_back(self, row: int, pod: PlacedPod) -> None:
-        self._charge(row, pod)
+    def restore_pod(self, row: int, pod: PlacedPod) -> None:
+        self._add_pod_usage(row, pod)
 
     def put_node(self, info: NodeInfo) -> None:
         new = info.name not in self.arrays.rows
         row = self.arrays.put_node(info)
         if new:
             for pod in self._by_node.get(info.name, {}).values():
-                self._charge(row, pod)
+                self._add_pod_usage(row, pod)
 
     def remove_node(self, name: str) -> None:
         row = self.arrays.rows.get(name)
@@ -122,22 +122,22 @@ class Cache:
         self._assumed.add(key)
         self._add(key, pod)
 
-    def binding_acknowledged(self, key: str, now_s: float) -> None:
+    def on_binding_acknowledged(self, key: str, now_s: float) -> None:
         if key in self._assumed:
             self._expiring[key] = now_s + ASSUMED_POD_TTL_S
 
-    def forget(self, key: str) -> bool:
+    def forget_assumed_pod(self, key: str) -> bool:
         """Remove an assumed Pod from its node and return whether it was assumed."""
         if key not in self._assumed:
             return False
         self.remove(key)
         return True
 
-    def confirm(self, key: str, pod: PlacedPod) -> bool:
+    def confirm_bound_pod(self, key: str, pod: PlacedPod) -> bool:
         """Record a bound Pod from the watch and return whether the cached state changed."""
         old = self._pods.get(key)
         if old is not None and old.node == pod.node and old.uid == pod.uid and _has_same_usage(old, pod):
-            self._settle(key)
+            self._clear_assumed_state(key)
             self._update_start_time(old, pod.started)
             return False
         if old is not None:
@@ -154,14 +154,14 @@ class Cache:
         if row is not None:
             self.arrays.volumes.remove(pod.node, pod.volumes)
             self.arrays.volumes.add(pod.node, volumes)
-            self.arrays.usage_changes.mark(row)
+            self.arrays.usage_changes.mark_changed(row)
         pod.volumes = volumes
 
     def remove(self, key: str) -> PlacedPod | None:
         pod = self._pods.pop(key, None)
         if pod is None:
             return None
-        self._settle(key)
+        self._clear_assumed_state(key)
         left = self._priorities[pod.priority] = self._priorities[pod.priority] - 1
         if not left:
             del self._priorities[pod.priority]
@@ -174,7 +174,7 @@ class Cache:
             self._remove_pod_usage(row, pod)
         return pod
 
-    def expired(self, now_s: float) -> list[str]:
+    def expired_assumed_pods(self, now_s: float) -> list[str]:
         """Return the assumed Pods whose acknowledged binding did not appear in the watch in time."""
         expired = []
         for key, deadline_s in self._expiring.items():
@@ -186,7 +186,7 @@ class Cache:
     def next_expiry_s(self) -> float | None:
         return next(iter(self._expiring.values()), None)
 
-    def _settle(self, key: str) -> None:
+    def _clear_assumed_state(self, key: str) -> None:
         self._assumed.discard(key)
         self._expiring.pop(key, None)
 
@@ -196,16 +196,16 @@ class Cache:
         self._by_node.setdefault(pod.node, {})[key] = pod
         row = self.arrays.rows.get(pod.node)
         if row is not None:
-            self._charge(row, pod)
+            self._add_pod_usage(row, pod)
 
     def _update_start_time(self, pod: PlacedPod, started: str) -> None:
         if pod.started != started:
             pod.started = started
             row = self.arrays.rows.get(pod.node)
             if row is not None:
-                self.order_changes.mark(row)
+                self.order_changes.mark_changed(row)
 
-    def _charge(self, row: int, pod: PlacedPod) -> None:
+    def _add_pod_usage(self, row: int, pod: PlacedPod) -> None:
         self.arrays.add_pod(row, pod.requirements)
         self.arrays.pods.add(row, pod.namespace, pod.labels, pod.requirements.affinity, pod.terminating)
         if pod.volumes:

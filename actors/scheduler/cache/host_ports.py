@@ -43,7 +43,7 @@ class HostPorts:
             if not rows:
                 del self._rows[(protocol, port)]
 
-    def conflicts(self, ports: tuple[HostPort, ...]) -> set[int]:
+    def conflicting_rows(self, ports: tuple[HostPort, ...]) -> set[int]:
         """Return the rows of the nodes on which any of these host ports is in use."""
         taken: set[int] = set()
         for ip, protocol, port in ports:

@@ -27,9 +27,9 @@ class LabelColumn:
 
     def set(self, row: int, value: str | None) -> None:
         self.used += (value is not None) - bool(self.ids[row] != LABEL_ABSENT)
-        self.ids[row] = LABEL_ABSENT if value is None else self._number(value)
+        self.ids[row] = LABEL_ABSENT if value is None else self._intern_value(value)
 
-    def accepting(self, values: Iterable[str], absent: bool = False) -> np.ndarray:
+    def lookup_table_for_values(self, values: Iterable[str], absent: bool = False) -> np.ndarray:
         """Return a boolean lookup table for these values. Index it with `ids`; the last entry means "no label"."""
         table = np.zeros(len(self.values) + 1, dtype=bool)
         for value in values:
@@ -39,10 +39,10 @@ class LabelColumn:
         table[LABEL_ABSENT] = absent
         return table
 
-    def accepting_where(self, predicate: Callable[[str], bool]) -> np.ndarray:
-        return self.accepting(value for value in self.values if predicate(value))
+    def lookup_table_for_predicate(self, predicate: Callable[[str], bool]) -> np.ndarray:
+        return self.lookup_table_for_values(value for value in self.values if predicate(value))
 
-    def _number(self, value: str) -> int:
+    def _intern_value(self, value: str) -> int:
         number = self.values.get(value)
         if number is None:
             if len(self.values) > MAX_VALUE_IDS_PER_NODE * len(self.ids):
@@ -74,7 +74,7 @@ class LabelColumns:
         for column in self._columns.values():
             column.grow(capacity)
 
-    def replace(self, row: int, old: Mapping[str, str], new: Mapping[str, str]) -> None:
+    def replace_node_labels(self, row: int, old: Mapping[str, str], new: Mapping[str, str]) -> None:
         for key in old.keys() - new.keys():
             column = self._columns[key]
             column.set(row, None)

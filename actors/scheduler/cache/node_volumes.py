@@ -28,13 +28,13 @@ class NodeVolumes:
         self._taken: Counter[tuple[str, str]] = Counter()  # (node, driver) -> slots in use
         self._left: dict[str, dict[int, set[str]]] = {}  # driver -> free slots -> nodes that have a limit
 
-    def limit(self, node: str, most: Mapping[str, int]) -> None:
+    def set_node_limits(self, node: str, most: Mapping[str, int]) -> None:
         """Set a node's volume limit for each driver. Drivers that are not listed are unlimited."""
         for driver in self._limits.get(node, ()):
-            self._leave(node, driver)
+            self._remove_from_free_slot_index(node, driver)
         self._limits[node] = most
         for driver in most:
-            self._enter(node, driver)
+            self._add_to_free_slot_index(node, driver)
         if not most:
             del self._limits[node]
 
@@ -43,7 +43,7 @@ class NodeVolumes:
             nodes = self._users.setdefault(volume, Counter())
             nodes[node] += 1
             if nodes[node] == 1:
-                self._take(node, volume.driver, 1)
+                self._adjust_used_slots(node, volume.driver, 1)
 
     def remove(self, node: str, volumes: Iterable[Volume]) -> None:
         for volume in volumes:
@@ -51,22 +51,22 @@ class NodeVolumes:
             nodes[node] -= 1
             if not nodes[node]:
                 del nodes[node]
-                self._take(node, volume.driver, -1)
+                self._adjust_used_slots(node, volume.driver, -1)
             if not nodes:
                 del self._users[volume]
 
-    def promise(self, node: str, wanted: VolumeRequest) -> None:
+    def reserve_slots(self, node: str, wanted: VolumeRequest) -> None:
         """Reserve volume slots on a node for a nominated Pod."""
         self.add(node, wanted.known)
         for driver, count in wanted.new:
-            self._take(node, driver, count)
+            self._adjust_used_slots(node, driver, count)
 
-    def take_back(self, node: str, wanted: VolumeRequest) -> None:
+    def release_slots(self, node: str, wanted: VolumeRequest) -> None:
         self.remove(node, wanted.known)
         for driver, count in wanted.new:
-            self._take(node, driver, -count)
+            self._adjust_used_slots(node, driver, -count)
 
-    def wanted(self, volumes: Iterable[Volume]) -> VolumeRequest | None:
+    def build_volume_request(self, volumes: Iterable[Volume]) -> VolumeRequest | None:
         """Return the slots that a Pod with these volumes needs, or None if no node limits their drivers."""
         limited = sorted({volume for volume in volumes if volume.driver in self._left})
         if not limited:
@@ -74,7 +74,7 @@ class NodeVolumes:
         new = Counter(volume.driver for volume in limited if volume not in self._users)
         return VolumeRequest(tuple(new.items()), tuple(volume for volume in limited if volume in self._users))
 
-    def takes(self, node: str, wanted: VolumeRequest) -> bool:
+    def has_free_slots(self, node: str, wanted: VolumeRequest) -> bool:
         most = self._limits.get(node)
         if most is None:
             return True
@@ -82,7 +82,7 @@ class NodeVolumes:
         needed.update(volume.driver for volume in wanted.known if node not in self._users.get(volume, ()))
         return all(self._free_slots(node, driver) >= count for driver, count in needed.items() if driver in most)
 
-    def full(self, wanted: VolumeRequest) -> list[str]:
+    def nodes_without_free_slots(self, wanted: VolumeRequest) -> list[str]:
         """Return the nodes that lack free slots for these volumes."""
         needed = Counter(dict(wanted.new))
         needed.update(volume.driver for volume in wanted.known)
@@ -93,25 +93,25 @@ class NodeVolumes:
             if more < count
             for node in nodes
         }
-        return [node for node in scarce if not wanted.known or not self.takes(node, wanted)]
+        return [node for node in scarce if not wanted.known or not self.has_free_slots(node, wanted)]
 
     def _free_slots(self, node: str, driver: str) -> int:
         return self._limits[node][driver] - self._taken[node, driver]
 
-    def _take(self, node: str, driver: str, count: int) -> None:
+    def _adjust_used_slots(self, node: str, driver: str, count: int) -> None:
         is_limited = driver in self._limits.get(node, ())
         if is_limited:
-            self._leave(node, driver)
+            self._remove_from_free_slot_index(node, driver)
         self._taken[node, driver] += count
         if not self._taken[node, driver]:
             del self._taken[node, driver]
         if is_limited:
-            self._enter(node, driver)
+            self._add_to_free_slot_index(node, driver)
 
-    def _enter(self, node: str, driver: str) -> None:
+    def _add_to_free_slot_index(self, node: str, driver: str) -> None:
         self._left.setdefault(driver, {}).setdefault(self._free_slots(node, driver), set()).add(node)
 
-    def _leave(self, node: str, driver: str) -> None:
+    def _remove_from_free_slot_index(self, node: str, driver: str) -> None:
         by_count, more = self._left[driver], self._free_slots(node, driver)
         by_count[more].discard(node)
         if not by_count[more]:

@@ -43,16 +43,16 @@ class _MatchingPodCounts:
         self.without_terminating = without_terminating
         self._verdicts: dict[PodLabelGroup, bool] = {}
 
-    def wants(self, group: PodLabelGroup, namespaces: NamespaceLabels) -> bool:
+    def matches_group(self, group: PodLabelGroup, namespaces: NamespaceLabels) -> bool:
         verdict = self._verdicts.get(group)
         if verdict is None:
             verdict = not (group.terminating and self.without_terminating) and all(
-                s.selects(group.namespace, group.labels, namespaces) for s in self.selectors
+                s.matches_pod(group.namespace, group.labels, namespaces) for s in self.selectors
             )
             self._verdicts[group] = verdict
         return verdict
 
-    def forget(self, group: PodLabelGroup) -> None:
+    def forget_group(self, group: PodLabelGroup) -> None:
         self._verdicts.pop(group, None)
 
 
@@ -74,7 +74,7 @@ class AffinityTermWeights:
         if self._array is not None:
             self._array[row] += amount
 
-    def by_row(self, capacity: int) -> np.ndarray:
+    def weights_per_node(self, capacity: int) -> np.ndarray:
         """Return the weight for each node. The array is valid only until the next change."""
         if self._array is None or len(self._array) != capacity:
             self._array = np.zeros(capacity, dtype=np.int64)
@@ -119,34 +119,34 @@ class PodIndex:
         if group is None:
             group = self._groups[key] = PodLabelGroup(namespace, labels, terminating)
         group.rows[row] = group.rows.get(row, 0) + 1
-        self._follow(group, row, 1)
-        if not affinity.empty:
-            self._hold(row, affinity, 1)
+        self._update_selector_counts(group, row, 1)
+        if not affinity.is_empty:
+            self._update_affinity_terms(row, affinity, 1)
 
     def remove(
         self, row: int, namespace: str, labels: Mapping[str, str], affinity: PodAffinity, terminating: bool
     ) -> None:
         key = (namespace, frozenset(labels.items()), terminating)
         group = self._groups[key]
-        self._follow(group, row, -1)
+        self._update_selector_counts(group, row, -1)
         group.rows[row] -= 1
         if not group.rows[row]:
             del group.rows[row]
         if not group.rows:
             del self._groups[key]
             for count in self._counts.values():
-                count.forget(group)
-        if not affinity.empty:
-            self._hold(row, affinity, -1)
+                count.forget_group(group)
+        if not affinity.is_empty:
+            self._update_affinity_terms(row, affinity, -1)
 
-    def count(self, selectors: Selectors, without_terminating: bool = False) -> np.ndarray:
+    def count_matching_pods(self, selectors: Selectors, without_terminating: bool = False) -> np.ndarray:
         """Return the number of Pods per node that match all `selectors`. The array is valid until the next change."""
         key = (selectors, without_terminating)
         count = self._counts.get(key)
         if count is None:
             count = _MatchingPodCounts(selectors, self._capacity, without_terminating)
             for group in self._groups.values():
-                if count.wants(group, self.namespace_labels):
+                if count.matches_group(group, self.namespace_labels):
                     for row, pods in group.rows.items():
                         count.rows[row] += pods
             self._counts[key] = count
@@ -156,12 +156,12 @@ class PodIndex:
             self._counts.move_to_end(key)
         return count.rows
 
-    def _follow(self, group: PodLabelGroup, row: int, change: int) -> None:
+    def _update_selector_counts(self, group: PodLabelGroup, row: int, change: int) -> None:
         for count in self._counts.values():
-            if count.wants(group, self.namespace_labels):
+            if count.matches_group(group, self.namespace_labels):
                 count.rows[row] += change
 
-    def _hold(self, row: int, affinity: PodAffinity, sign: int) -> None:
+    def _update_affinity_terms(self, row: int, affinity: PodAffinity, sign: int) -> None:
         for term in affinity.required_anti:
             _adjust_term_weight(self.anti_owners, term, row, sign, sign)
         for term in affinity.required:

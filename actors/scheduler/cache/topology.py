@@ -14,17 +14,17 @@ class TopologyDomains:
         self.present = ids != LABEL_ABSENT
         self._one_row_each = len(np.unique(ids[self.present])) == int(self.present.sum())
 
-    def sums(self, per_row: np.ndarray) -> np.ndarray:
+    def sum_by_domain(self, per_row: np.ndarray) -> np.ndarray:
         """Sum per-node values by topology domain. Index the result with `of_row` to get the sum for a node's domain."""
         sums = np.bincount(self.of_row, weights=per_row, minlength=1).astype(np.int64)
         sums[0] = 0
         return sums
 
-    def near(self, per_row: np.ndarray) -> np.ndarray:
+    def domain_sum_per_node(self, per_row: np.ndarray) -> np.ndarray:
         """Return, for each node, the sum of `per_row` over its topology domain, or 0 if it lacks the topology label."""
         if self._one_row_each:
             return per_row * self.present
-        return self.sums(per_row)[self.of_row]
+        return self.sum_by_domain(per_row)[self.of_row]
 
 
 def any_node_has_topology_key(arrays: NodeArrays, topology_key: str) -> bool:
@@ -38,4 +38,4 @@ def topology_domains(arrays: NodeArrays, topology_key: str) -> TopologyDomains:
         absent = np.full(arrays.size, LABEL_ABSENT, dtype=np.int32)
         return TopologyDomains(absent if column is None else column.ids[: arrays.size])
 
-    return arrays.remember(topology_key, compute_domains)
+    return arrays.memoize(topology_key, compute_domains)

@@ -16,7 +16,7 @@ class ChangeNotifier:
             event.set()
 
     @contextmanager
-    def of(self, *names: tuple[str, str]) -> Iterator[asyncio.Event]:
+    def subscribe(self, *names: tuple[str, str]) -> Iterator[asyncio.Event]:
         """Yield an asyncio.Event that is set when any of the (resource, key) objects changes."""
         changed = asyncio.Event()
         for name in names:

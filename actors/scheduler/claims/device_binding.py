@@ -56,7 +56,7 @@ class ResourceClaimBinder:
     async def reserve(self, pod: Object, reservations: Iterable[Reservation]) -> None:
         """Allocate and reserve all claims for the Pod. Raises BindingError or NotLeader."""
         for key, allocation in reservations:
-            claim = self._known(key)
+            claim = self._get_cached_claim(key)
             tries, failed = 0, ""
             while not _is_reserved(claim, pod, allocation):
                 if tries == MAX_WRITE_ATTEMPTS:
@@ -64,15 +64,15 @@ class ResourceClaimBinder:
                 tries += 1
                 self._fence()
                 try:
-                    claim = await self._write(key, claim, pod, allocation)
+                    claim = await self._write_reservation(key, claim, pod, allocation)
                     self._learn(key, claim)
                 except (ApiError, BusError) as error:
                     if isinstance(error, ApiError) and error.code < 500 and error.reason != "Conflict":
                         raise BindingError(f"add reservation to claim {key}: {error.message}") from error
                     failed = str(error)
-                    claim = await self._read(key, claim)
+                    claim = await self._read_claim_with_retry(key, claim)
 
-    async def make(self, claim: Object) -> None:
+    async def create_extended_resource_claim(self, claim: Object) -> None:
         """Create the claim for extended resources. Raises BindingError, or BusError if the outcome is unknown."""
         self._fence()
         try:
@@ -81,7 +81,7 @@ class ResourceClaimBinder:
             raise BindingError(f"create claim for extended resources {key_of(claim)}: {error.message}") from error
         self._learn(key_of(claim), made)
 
-    async def note(self, pod: Object, note: Object | None) -> None:
+    async def write_extended_claim_status(self, pod: Object, note: Object | None) -> None:
         """Write the Pod's extendedResourceClaimStatus. Raises BindingError or BusError."""
         metadata = pod["metadata"]
         patch = {"metadata": {"uid": metadata["uid"]}, "status": {CLAIM_STATUS_FIELD: note}}
@@ -91,12 +91,18 @@ class ResourceClaimBinder:
         except ApiError as error:
             raise BindingError(f"update {CLAIM_STATUS_FIELD} of pod {key_of(pod)}: {error.message}") from error
 
-    async def until_ready(self, pod: Object, reservations: Iterable[Reservation], waits: Callable[[], None]) -> None:
+    async def wait_for_binding_conditions(
+        self, pod: Object, reservations: Iterable[Reservation], waits: Callable[[], None]
+    ) -> None:
         """Wait for the devices' binding conditions, calling `waits` once if any is pending. Raises BindingError."""
         keys, is_told = [key for key, _ in reservations], False
-        with self.changes.of(("pods", key_of(pod)), *((RESOURCE_CLAIMS_RESOURCE, key) for key in keys)) as changed:
+        with self.changes.subscribe(
+            ("pods", key_of(pod)), *((RESOURCE_CLAIMS_RESOURCE, key) for key in keys)
+        ) as changed:
             while begun := [
-                at_s for key in keys if (at_s := _conditions_pending_since(key, self._known(key))) is not None
+                at_s
+                for key in keys
+                if (at_s := _conditions_pending_since(key, self._get_cached_claim(key))) is not None
             ]:
                 if not self._pod_exists(pod):
                     raise BindingError(f"pod {key_of(pod)} is gone")
@@ -130,16 +136,16 @@ class ResourceClaimBinder:
             claim = await self._api.update(RESOURCE_CLAIMS_RESOURCE, {**claim, "status": status}, "status")
             self._learn(key, claim)
             if frees and is_claim_created_for_pod(pod, claim):
-                await self._remove(claim)
+                await self._delete_claim(claim)
 
-    async def _remove(self, claim: Object) -> None:
+    async def _delete_claim(self, claim: Object) -> None:
         metadata = claim["metadata"]
         if FINALIZER in (metadata.get("finalizers") or ()):
             left = [one for one in metadata["finalizers"] if one != FINALIZER]
             await self._api.update(RESOURCE_CLAIMS_RESOURCE, {**claim, "metadata": {**metadata, "finalizers": left}})
         await self._api.delete(RESOURCE_CLAIMS_RESOURCE, metadata["name"], metadata["namespace"], uid=metadata["uid"])
 
-    async def _write(self, key: str, claim: Object, pod: Object, allocation: Object | None) -> Object:
+    async def _write_reservation(self, key: str, claim: Object, pod: Object, allocation: Object | None) -> Object:
         metadata, status = claim["metadata"], claim.get("status") or {}
         if "deletionTimestamp" in metadata:
             raise BindingError(f"claim {key} got deleted in the meantime")
@@ -156,7 +162,7 @@ class ResourceClaimBinder:
         status = {**status, "reservedFor": [*(status.get("reservedFor") or ()), user]}
         return await self._api.update(RESOURCE_CLAIMS_RESOURCE, {**claim, "status": status}, "status")
 
-    async def _read(self, key: str, before: Object) -> Object:
+    async def _read_claim_with_retry(self, key: str, before: Object) -> Object:
         """Read the claim from the API server, retrying until it responds."""
         namespace, name = split_key(key)
         while True:
@@ -178,7 +184,7 @@ class ResourceClaimBinder:
         is_same = found is not None and found["metadata"]["uid"] == pod["metadata"]["uid"]
         return is_same and "deletionTimestamp" not in (found or pod)["metadata"]
 
-    def _known(self, key: str) -> Object:
+    def _get_cached_claim(self, key: str) -> Object:
         claim = self._claim_of(key)
         if claim is None:
             raise BindingError(f"claim {key} got deleted in the meantime")

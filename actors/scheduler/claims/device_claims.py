@@ -40,33 +40,33 @@ class ResourceClaimCache:
         self._waiting: dict[str, set[str]] = {}  # claim -> Pods waiting for it to change
         self._awaited: dict[str, Sequence[str]] = {}  # waiting Pod -> its claims
 
-    def claim(self, key: str) -> Object | None:
+    def get_claim(self, key: str) -> Object | None:
         return self._claims.get(key)
 
-    def changed(self, key: str, claim: Object | None) -> bool:
+    def on_claim_changed(self, key: str, claim: Object | None) -> bool:
         """Handle a claim from a watch event or a write response. Return whether any devices were freed."""
         known = self._claims.get(key)
         if claim is None:
             self._claims.pop(key, None)
         elif known is None or _resource_version(known) <= _resource_version(claim):
             self._claims[key] = claim
-        return self._count(key)
+        return self._update_devices_in_use(key)
 
-    def take(self, reservations: Iterable[Reservation]) -> None:
+    def add_pending_allocations(self, reservations: Iterable[Reservation]) -> None:
         """Mark the devices of pending allocations as in use until `drop_pending_allocations` is called."""
         for key, allocation in reservations:
             if allocation is not None:
                 self._pending[key] = allocation
-                self._count(key)
+                self._update_devices_in_use(key)
 
-    def settled(self, reservations: Iterable[Reservation]) -> bool:
+    def drop_pending_allocations(self, reservations: Iterable[Reservation]) -> bool:
         """Drop pending allocations whose writes have finished. Return whether any devices were freed."""
         pending = [key for key, allocation in reservations if self._pending.get(key) is allocation is not None]
         for key in pending:
             del self._pending[key]
-        return any([self._count(key) for key in pending])
+        return any([self._update_devices_in_use(key) for key in pending])
 
-    def waits(self, pod: str, claims: Sequence[str]) -> None:
+    def register_waiter(self, pod: str, claims: Sequence[str]) -> None:
         """Register the Pod to be requeued when any of these claims changes."""
         self.unregister_waiter(pod)
         self._awaited[pod] = claims
@@ -80,10 +80,10 @@ class ResourceClaimCache:
             if not pods:
                 del self._waiting[claim]
 
-    def waiting_for(self, claim: str) -> list[str]:
+    def pods_waiting_for(self, claim: str) -> list[str]:
         return sorted(self._waiting.get(claim, ()))
 
-    def place(self, pod: Object, classes: Mapping[str, str], arrays: NodeArrays) -> PodDevices:
+    def resolve_pod_claims(self, pod: Object, classes: Mapping[str, str], arrays: NodeArrays) -> PodDevices:
         """Return the node constraints from the Pod's ResourceClaims, or the reason why it must wait.
 
         `classes` maps the Pod's extended resources to DeviceClasses. These are allocated through one more claim.
@@ -98,22 +98,24 @@ class ResourceClaimCache:
                 return PodDevices(pod, {}, None, why)
             key = _claim_key(pod, name)
             claim = self._claims.get(key)
-            if claim is None or (why := self._obstacle(key, claim, pod, is_generated)):
+            if claim is None or (why := self._claim_unusable_reason(key, claim, pod, is_generated)):
                 return PodDevices(pod, {}, None, why if claim else f'resourceclaim.resource.k8s.io "{name}" not found')
             claims[key] = claim
         wanting = [(key, claim) for key, claim in claims.items() if not allocation_of(claim)]
         try:
-            attempt = self.allocator.attempt(wanting) if wanting else None
+            attempt = self.allocator.start_attempt(wanting) if wanting else None
         except AllocationError as refused:
             return PodDevices(pod, {}, None, str(refused))
         if not classes:
             return PodDevices(pod, claims, attempt)
         key = _claim_key(pod, claim_name(pod))
         resources = ExtendedResources(pod, classes, claims.get(key), arrays)
-        extended = ExtendedResourceClaim(resources, key, lambda claim: self.allocator.attempt([*wanting, (key, claim)]))
+        extended = ExtendedResourceClaim(
+            resources, key, lambda claim: self.allocator.start_attempt([*wanting, (key, claim)])
+        )
         return PodDevices(pod, claims, attempt, extended=extended)
 
-    def _obstacle(self, key: str, claim: Object, pod: Object, is_generated: bool) -> str:
+    def _claim_unusable_reason(self, key: str, claim: Object, pod: Object, is_generated: bool) -> str:
         if "deletionTimestamp" in claim["metadata"]:
             return f'resourceclaim "{claim["metadata"]["name"]}" is being deleted'
         if is_generated and not is_controlled_by(claim, pod):
@@ -125,10 +127,10 @@ class ResourceClaimCache:
         is_full = len(users) >= MAX_PODS_PER_CLAIM and pod["metadata"].get("uid") not in users
         return "resourceclaim in use" if is_full else ""
 
-    def _count(self, key: str) -> bool:
+    def _update_devices_in_use(self, key: str) -> bool:
         claim = self._claims.get(key)
         allocation = self._pending.get(key) or (allocation_of(claim) if claim is not None else None)
-        return self.allocator.in_use.put(key, allocation)
+        return self.allocator.in_use.set_allocation(key, allocation)
 
 
 def claim_statuses(pod: Object) -> list[Object]:

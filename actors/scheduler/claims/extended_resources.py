@@ -70,13 +70,13 @@ class ExtendedResources:
         requests = pod_requests(pod["spec"])
         self._amounts = {resource: requests.get(resource, 0) for resource in classes}
 
-    def is_offered(self) -> bool:
+    def is_allocatable_on_any_node(self) -> bool:
         """Return whether any node advertises one of the resources as allocatable."""
         arrays = self._arrays
         columns = [arrays.resources[name] for name in self._amounts if name in arrays.resources]
         return bool(arrays.allocatable[columns].any())
 
-    def others(self, pod: Object) -> Object:
+    def pod_without_extended_requests(self, pod: Object) -> Object:
         """Return a copy of the Pod without its requests for these resources."""
         spec = {
             kind: [self._strip_extended_requests(one) for one in pod["spec"].get(kind) or ()]
@@ -84,7 +84,7 @@ class ExtendedResources:
         }
         return {**pod, "spec": {**pod["spec"], **spec}}
 
-    def lacking(self, row: int) -> frozenset[str] | None:
+    def resources_needing_dra(self, row: int) -> frozenset[str] | None:
         """Return the resources that DRA drivers must provide on a node, or None if the Pod cannot run there."""
         arrays, lacking = self._arrays, set[str]()
         for resource, amount in self._amounts.items():
@@ -94,31 +94,31 @@ class ExtendedResources:
                 lacking.add(resource)
             elif offered - arrays.requested.item(column, row) < amount:
                 return None
-        if self._made_for is not None and self._made_for != _request_summary(self.requests(lacking)[0]):
+        if self._made_for is not None and self._made_for != _request_summary(self.build_device_requests(lacking)[0]):
             return None
         return frozenset(lacking)
 
-    def claim(self, lacking: frozenset[str]) -> Object:
+    def build_claim(self, lacking: frozenset[str]) -> Object:
         metadata = {
             "name": claim_name(self._pod),
             "namespace": self._pod["metadata"]["namespace"],
             "annotations": {EXTENDED_CLAIM_ANNOTATION: "true"},
             "ownerReferences": [owner_reference({"apiVersion": "v1", "kind": "Pod", **self._pod})],
         }
-        spec = {"devices": {"requests": self.requests(lacking)[0]}}
+        spec = {"devices": {"requests": self.build_device_requests(lacking)[0]}}
         return {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": metadata, "spec": spec}
 
-    def note(self, lacking: frozenset[str]) -> Object | None:
+    def build_claim_status(self, lacking: frozenset[str]) -> Object | None:
         """Return the extendedResourceClaimStatus for the Pod, or None if it needs no claim."""
         if not lacking:
             return None
-        return {"requestMappings": self.requests(lacking)[1], "resourceClaimName": claim_name(self._pod)}
+        return {"requestMappings": self.build_device_requests(lacking)[1], "resourceClaimName": claim_name(self._pod)}
 
-    def requests(self, lacking: set[str] | frozenset[str]) -> tuple[list[Object], list[Object]]:
+    def build_device_requests(self, lacking: set[str] | frozenset[str]) -> tuple[list[Object], list[Object]]:
         """Return the claim's device requests and their mappings to containers."""
         requests, mappings = list[Object](), list[Object]()
         for resource in sorted(lacking):
-            for part in self._parts(resource, mappings):
+            for part in self._requests_for_resource(resource, mappings):
                 asked = {
                     "deviceClassName": self._classes[resource],
                     "allocationMode": "ExactCount",
@@ -127,7 +127,7 @@ class ExtendedResources:
                 requests.append({"name": part.name, "exactly": asked})
         return sorted(requests, key=lambda one: str(one["name"])), mappings
 
-    def _parts(self, resource: str, mappings: list[Object]) -> list[ContainerRequest]:
+    def _requests_for_resource(self, resource: str, mappings: list[Object]) -> list[ContainerRequest]:
         """Return the device requests for one resource.
 
         Init containers reuse the devices of later containers, and share one extra request for any remainder.

@@ -27,7 +27,7 @@ class LostNodeVolumeGuard:
         self._lost: set[str] = set()  # names of nodes
         self._users: dict[str, Object] = {}  # assigned Pods that have claims, by key
 
-    def node_changed(self, name: str, node: Object | None) -> None:
+    def on_node_changed(self, name: str, node: Object | None) -> None:
         """Track whether a Node is lost. A Node that is deleted while lost stays lost as long as it has Pods."""
         if node is None:
             if not any(pod["spec"]["nodeName"] == name for pod in self._users.values()):
@@ -37,14 +37,14 @@ class LostNodeVolumeGuard:
         else:
             self._lost.discard(name)
 
-    def pod_assigned(self, key: str, pod: Object) -> None:
+    def on_pod_assigned(self, key: str, pod: Object) -> None:
         if pvc_keys_of_pod(pod):
             self._users[key] = pod
 
-    def pod_gone(self, key: str) -> None:
+    def on_pod_removed(self, key: str) -> None:
         self._users.pop(key, None)
 
-    def conflict(self, pod: Object, users: frozenset[str]) -> str:
+    def conflict_reason(self, pod: Object, users: frozenset[str]) -> str:
         """Return why a Pod has to wait, or an empty string. `users` are the keys of the Pods that share its claims."""
         exclusive = {key for key in pvc_keys_of_pod(pod) if self._is_single_node_local_claim(key)}
         for key in sorted(users):
@@ -61,8 +61,8 @@ class LostNodeVolumeGuard:
 
     def _is_single_node_local_claim(self, key: str) -> bool:
         """Return whether a PVC allows only single-node access and is bound to a local directory volume."""
-        spec = (self._volumes.claim(key) or {}).get("spec") or {}
-        source = (self._volumes.volume(spec.get("volumeName") or "") or {}).get("spec") or {}
+        spec = (self._volumes.get_claim(key) or {}).get("spec") or {}
+        source = (self._volumes.get_volume(spec.get("volumeName") or "") or {}).get("spec") or {}
         return MULTI_NODE_ACCESS_MODES.isdisjoint(spec.get("accessModes") or ()) and (
             "hostPath" in source or "local" in source
         )

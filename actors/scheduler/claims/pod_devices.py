@@ -51,8 +51,8 @@ class PodDevices:
         self.pod = with_node_affinity(pod, terms) if terms else pod
         self.on_plugins: Object | None = None  # the Pod as filtered on nodes that advertise its extended resources
         if extended is not None:
-            others = extended.resources.others(self.pod)
-            self.pod, self.on_plugins = others, self.pod if extended.resources.is_offered() else None
+            others = extended.resources.pod_without_extended_requests(self.pod)
+            self.pod, self.on_plugins = others, self.pod if extended.resources.is_allocatable_on_any_node() else None
         self.why = why
         self._claims = claims
         self._attempt = attempt
@@ -66,10 +66,10 @@ class PodDevices:
         return self._attempt is not None or self._extended is not None
 
     @property
-    def has_extended(self) -> bool:
+    def has_extended_resources(self) -> bool:
         return self._extended is not None
 
-    def choose(self, ranked: Iterable[tuple[int, int]], infos: NodeInfosByRow, random: Random) -> int:
+    def choose_node(self, ranked: Iterable[tuple[int, int]], infos: NodeInfosByRow, random: Random) -> int:
         """Return the row of the best node with devices for all claims, or NO_FEASIBLE_NODE. Raises AllocationError.
 
         `ranked` yields (row, rank), best first.
@@ -87,7 +87,7 @@ class PodDevices:
             found, key=lambda one: one[1] + DEVICE_SCORE_WEIGHT * 100 * one[2].preference // most
         )
         if self._extended is not None:
-            self._lacking = self._extended.resources.lacking(row) or frozenset()
+            self._lacking = self._extended.resources.resources_needing_dra(row) or frozenset()
         return row
 
     def nodes_with_devices(self, rows: Iterable[int], infos: NodeInfosByRow, random: Random) -> list[str]:
@@ -103,17 +103,17 @@ class PodDevices:
         allocations = self._allocated.allocations if self._allocated else {}
         return tuple(Reservation(key, allocations.get(key)) for key in {**self._claims, **allocations})
 
-    def made(self) -> Object | None:
+    def claim_to_create(self) -> Object | None:
         """Return the ResourceClaim to create for the Pod's extended resources, or None."""
         if self._extended is None or self._extended.resources.is_made or not self._lacking:
             return None
-        return self._extended.resources.claim(self._lacking)
+        return self._extended.resources.build_claim(self._lacking)
 
-    def note(self) -> Object | None:
+    def extended_resource_claim_status(self) -> Object | None:
         """Return the extendedResourceClaimStatus to write to the Pod, or None."""
-        return self._extended.resources.note(self._lacking) if self._extended is not None else None
+        return self._extended.resources.build_claim_status(self._lacking) if self._extended is not None else None
 
-    def idle(self, infos: NodeInfosByRow) -> tuple[str, ...]:
+    def claims_to_deallocate(self, infos: NodeInfosByRow) -> tuple[str, ...]:
         """Return at most one ResourceClaim to deallocate: one that excludes some nodes and that no other Pod uses."""
         if self._extended is not None and self._extended.resources.is_made:
             return (self._extended.key,)
@@ -145,14 +145,18 @@ class PodDevices:
     def _allocate_on_node(self, row: int, info: NodeInfo, random: Random) -> AllocationOutcome | None:
         attempt = self._attempt
         if self._extended is not None:
-            resources, lacking = self._extended.resources, self._extended.resources.lacking(row)
+            resources, lacking = self._extended.resources, self._extended.resources.resources_needing_dra(row)
             if lacking is None:
                 return None
             if lacking and not resources.is_made:
                 if lacking not in self._with_extended:
-                    self._with_extended[lacking] = self._extended.attempt(resources.claim(lacking))
+                    self._with_extended[lacking] = self._extended.attempt(resources.build_claim(lacking))
                 attempt = self._with_extended[lacking]
-        return attempt.on(_minimal_node_object(info), random) if attempt is not None else AllocationOutcome({}, 0)
+        return (
+            attempt.allocate_on_node(_minimal_node_object(info), random)
+            if attempt is not None
+            else AllocationOutcome({}, 0)
+        )
 
 
 def is_unused_by_other_pods(claim: Object, pod: Object) -> bool:

@@ -48,10 +48,10 @@ class PvcBinder:
 
     async def bind(self, key: str, pod: Object, node: str, claims: tuple[str, ...]) -> None:
         """Wait until all PVCs are bound for the node. Raises BindingError, or BusError if the outcome is unknown."""
-        with self.changes.of(("pods", key), *((PVC_RESOURCE, claim) for claim in claims)) as changed:
+        with self.changes.subscribe(("pods", key), *((PVC_RESOURCE, claim) for claim in claims)) as changed:
             try:
                 async with asyncio.timeout(BIND_TIMEOUT_S):
-                    written = {claim: await self._select(claim, node) for claim in claims}
+                    written = {claim: await self._set_selected_node(claim, node) for claim in claims}
                     while not self._are_all_claims_bound(written, key, pod, node):
                         await changed.wait()
                         changed.clear()
@@ -59,13 +59,13 @@ class PvcBinder:
                 names = ", ".join(claims)
                 raise BindingError(f"binding volumes: {names} not bound within {BIND_TIMEOUT_S:.0f} s") from None
 
-    def changed(self, resource: str, key: str) -> None:
+    def on_object_changed(self, resource: str, key: str) -> None:
         """Wake the bindings that are waiting for this Pod or PersistentVolumeClaim to change."""
         self.changes.notify(resource, key)
 
-    async def _select(self, key: str, node: str) -> Object:
+    async def _set_selected_node(self, key: str, node: str) -> Object:
         """Set the PVC's selected-node annotation if necessary, and return the updated PVC."""
-        claim = self._view.claim(key)
+        claim = self._view.get_claim(key)
         if claim is None:
             raise _pvc_not_found_error(key)
         if not self._needs_node(claim) or selected_node(claim) == node:
@@ -86,7 +86,7 @@ class PvcBinder:
 
     def _is_bound(self, key: str, since: Object, node: str) -> bool:
         """Return whether the PVC is bound. Raises BindingError if it cannot get a volume for this node."""
-        claim = self._view.claim(key)
+        claim = self._view.get_claim(key)
         if claim is None or claim["metadata"]["uid"] != since["uid"] or _is_deleting(claim):
             raise _pvc_not_found_error(key)
         if int(claim["metadata"]["resourceVersion"]) < int(since["resourceVersion"]):
@@ -103,11 +103,11 @@ class PvcBinder:
     def _needs_node(self, claim: Object) -> bool:
         """Return whether the PVC has no volume, or a local volume that has not been created on a machine yet."""
         name = claim["spec"].get("volumeName")
-        volume = self._view.volume(name) if name else None
+        volume = self._view.get_volume(name) if name else None
         return not name or (volume is not None and is_unused_local_volume(volume))
 
     def _is_volume_usable_on_node(self, name: str, node: str) -> bool:
-        volume, found = self._view.volume(name), self._node_of(node)
+        volume, found = self._view.get_volume(name), self._node_of(node)
         if volume is None:
             return False  # the PersistentVolume watch may lag behind
         if found is None or not matches_selector((volume["spec"].get("nodeAffinity") or {}).get("required"), found):

@@ -34,10 +34,10 @@ class VolumeLimits:
 
     def volumes_of(self, pod: Object) -> tuple[Volume, ...]:
         """Return the CSI volumes that a Pod uses or will use."""
-        return self._volumes(pvc_keys_of_pod(pod)) if self._limits else ()
+        return self._csi_volumes_of_claims(pvc_keys_of_pod(pod)) if self._limits else ()
 
-    def wanted(self, pod: Object) -> VolumeRequest | None:
-        return self._cache.arrays.volumes.wanted(self.volumes_of(pod)) if self._limits else None
+    def volume_request_for_pod(self, pod: Object) -> VolumeRequest | None:
+        return self._cache.arrays.volumes.build_volume_request(self.volumes_of(pod)) if self._limits else None
 
     def csi_node_changed(self, name: str, csi_node: Object | None) -> bool:
         """Update a node's volume limits from its CSINode and return whether they changed."""
@@ -45,18 +45,18 @@ class VolumeLimits:
         if limits == self._limits.get(name, {}):
             return False
         if not self._limits:
-            self._recount_pod_volumes(self._users.pods())
+            self._recount_pod_volumes(self._users.pod_keys())
         self._limits[name] = limits
         if not limits:
             del self._limits[name]
-        self._cache.arrays.volumes.limit(name, limits)
-        self._mark(name)
+        self._cache.arrays.volumes.set_node_limits(name, limits)
+        self._mark_node_changed(name)
         return True
 
     def claim_changed(self, key: str) -> None:
         """Recount the volumes of the Pods that use a changed PersistentVolumeClaim."""
         if self._limits:
-            self._recount_pod_volumes(self._users.of((key,)))
+            self._recount_pod_volumes(self._users.pods_using_claims((key,)))
 
     def volume_changed(self, name: str, volume: Object | None) -> None:
         """Recount the Pods and attachments that use a changed PersistentVolume."""
@@ -81,7 +81,7 @@ class VolumeLimits:
         found = self._attachments.pop(name, None)
         if found is None:
             return
-        self._replace(found.node, self._attached.pop(name, ()), ())
+        self._replace_node_volumes(found.node, self._attached.pop(name, ()), ())
         names = self._of_volume[found.volume]
         names.discard(name)
         if not names:
@@ -89,36 +89,36 @@ class VolumeLimits:
 
     def _count_attachment(self, name: str) -> None:
         node, attacher, volume = self._attachments[name]
-        source = ((self._view.volume(volume) or {}).get("spec") or {}).get("csi")
+        source = ((self._view.get_volume(volume) or {}).get("spec") or {}).get("csi")
         counts = (Volume(attacher, source["volumeHandle"]),) if source else ()
-        self._replace(node, self._attached.get(name, ()), counts)
+        self._replace_node_volumes(node, self._attached.get(name, ()), counts)
         self._attached[name] = counts
 
-    def _replace(self, node: str, old: tuple[Volume, ...], new: tuple[Volume, ...]) -> None:
+    def _replace_node_volumes(self, node: str, old: tuple[Volume, ...], new: tuple[Volume, ...]) -> None:
         if old != new:
             self._cache.arrays.volumes.remove(node, old)
             self._cache.arrays.volumes.add(node, new)
-            self._mark(node)
+            self._mark_node_changed(node)
 
-    def _mark(self, node: str) -> None:
+    def _mark_node_changed(self, node: str) -> None:
         arrays = self._cache.arrays
         if node in arrays.rows:
-            arrays.usage_changes.mark(arrays.rows[node])
+            arrays.usage_changes.mark_changed(arrays.rows[node])
 
     def _recount_pod_volumes(self, keys: Iterable[str]) -> None:
         for key in keys:
-            self._cache.set_volumes(key, self._volumes(self._users.claims(key)))
+            self._cache.set_volumes(key, self._csi_volumes_of_claims(self._users.claims_of_pod(key)))
 
-    def _volumes(self, claims: Iterable[str]) -> tuple[Volume, ...]:
-        found = (self._volume(claim) for claim in claims)
+    def _csi_volumes_of_claims(self, claims: Iterable[str]) -> tuple[Volume, ...]:
+        found = (self._csi_volume_of_claim(claim) for claim in claims)
         return tuple(sorted({volume for volume in found if volume is not None}))
 
-    def _volume(self, key: str) -> Volume | None:
+    def _csi_volume_of_claim(self, key: str) -> Volume | None:
         """Return the CSI volume that a PVC has or will have, or None if it is unknown or not a CSI volume."""
-        claim = self._view.claim(key)
+        claim = self._view.get_claim(key)
         if claim is None:
             return None
-        volume = self._view.volume(claim["spec"].get("volumeName") or "")
+        volume = self._view.get_volume(claim["spec"].get("volumeName") or "")
         if volume is not None:
             source = volume["spec"].get("csi")
             return Volume(source["driver"], source["volumeHandle"]) if source else None

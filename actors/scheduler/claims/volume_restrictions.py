@@ -24,18 +24,18 @@ class PvcUsageIndex:
         self._users: dict[str, set[str]] = {}  # claim -> keys of placed pods
         self._claims: dict[str, list[str]] = {}  # key of a placed pod -> its claims
 
-    def placed(self, key: str, pod: Object) -> None:
+    def add_pod(self, key: str, pod: Object) -> None:
         """Record the PersistentVolumeClaims of an assumed or bound Pod."""
         claims = pvc_keys_of_pod(pod)
         if not claims and key not in self._claims:
             return
-        self.gone(key)
+        self.remove_pod(key)
         if claims:
             self._claims[key] = claims
             for claim in claims:
                 self._users.setdefault(claim, set()).add(key)
 
-    def gone(self, key: str) -> None:
+    def remove_pod(self, key: str) -> None:
         """Forget a Pod that has finished, was deleted or failed to bind."""
         for claim in self._claims.pop(key, ()):
             users = self._users[claim]
@@ -43,13 +43,13 @@ class PvcUsageIndex:
             if not users:
                 del self._users[claim]
 
-    def pods(self) -> Iterable[str]:
+    def pod_keys(self) -> Iterable[str]:
         """Return the keys of all pods that use claims."""
         return self._claims.keys()
 
-    def claims(self, key: str) -> list[str]:
+    def claims_of_pod(self, key: str) -> list[str]:
         return self._claims[key]
 
-    def of(self, claims: Iterable[str]) -> frozenset[str]:
+    def pods_using_claims(self, claims: Iterable[str]) -> frozenset[str]:
         """Return the keys of all pods that use any of these claims."""
         return frozenset(user for claim in claims for user in self._users.get(claim, ()))

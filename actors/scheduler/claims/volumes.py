@@ -49,22 +49,22 @@ class StorageCache:
         self._claims_by_pod: dict[str, tuple[str, ...]] = {}  # assumed Pod -> the PVCs being bound for it
         self._selected: dict[str, dict[str, str]] = {}  # PVC being bound -> Pod -> node
 
-    def claim(self, key: str) -> Object | None:
+    def get_claim(self, key: str) -> Object | None:
         return self._claims.get(key)
 
-    def volume(self, name: str) -> Object | None:
+    def get_volume(self, name: str) -> Object | None:
         return self._volumes.get(name)
 
     def storage_class(self, name: str) -> Object | None:
         return self._classes.get(name)
 
-    def select(self, claims: tuple[str, ...], pod: str, node: str) -> None:
+    def record_selected_node(self, claims: tuple[str, ...], pod: str, node: str) -> None:
         """Record the node chosen for a Pod and its unbound PersistentVolumeClaims."""
         self._claims_by_pod[pod] = claims
         for claim in claims:
             self._selected.setdefault(claim, {})[pod] = node
 
-    def release(self, pod: str) -> None:
+    def forget_selected_node(self, pod: str) -> None:
         """Forget the node chosen for a Pod's PVCs after its binding has finished. Their annotations apply from now
         on.
         """
@@ -83,7 +83,7 @@ class StorageCache:
     def class_changed(self, key: str, storage_class: Object | None) -> None:
         _set_or_delete(self._classes, key, storage_class)
 
-    def single_pod_claims(self, pod: Object) -> list[str]:
+    def read_write_once_pod_claims(self, pod: Object) -> list[str]:
         """Return the namespace/name keys of the Pod's ReadWriteOncePod claims."""
         keys = pvc_keys_of_pod(pod)
         return [
@@ -92,7 +92,7 @@ class StorageCache:
             if READ_WRITE_ONCE_POD in (self._claims.get(key, {}).get("spec", {}).get("accessModes") or ())
         ]
 
-    def place(self, pod: Object) -> VolumePlacement:
+    def add_volume_constraints(self, pod: Object) -> VolumePlacement:
         """Return the Pod with node affinity added for its PersistentVolumeClaims, or the reason why it must wait."""
         names = pvc_names_of_pod(pod)
         if not names:
@@ -159,7 +159,7 @@ class StorageCache:
             f'the machine that holds volume "{name}" is not known; see the events of PersistentVolumeClaim {key}',
         )
 
-    def missing_data(self, pod: Object, has_label: Callable[[str], bool]) -> str:
+    def missing_data_message(self, pod: Object, has_label: Callable[[str], bool]) -> str:
         """Return an error message if no node has the data of one of the Pod's local volumes, otherwise ""."""
         for name in pvc_names_of_pod(pod):
             namespace = pod["metadata"]["namespace"]

@@ -38,12 +38,16 @@ def preference_score(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> int
         MAX_ALTERNATIVES - i
         for alternatives in claim.requests
         for i, wanted in enumerate(alternatives)
-        if wanted.name in names and wanted.name != wanted.request
+        if wanted.name in names and wanted.name != wanted.parent_request_name
     )
 
 
 def max_preference_score(claim: PendingClaim) -> int:
-    return sum(MAX_ALTERNATIVES for alternatives in claim.requests if alternatives[0].name != alternatives[0].request)
+    return sum(
+        MAX_ALTERNATIVES
+        for alternatives in claim.requests
+        if alternatives[0].name != alternatives[0].parent_request_name
+    )
 
 
 def _device_allocation_result(chosen: ChosenDevice, random: Random) -> Object:
@@ -81,7 +85,7 @@ def _class_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Itera
 
 def _claim_configs(claim: PendingClaim, chosen: Sequence[ChosenDevice]) -> Iterator[Object]:
     """Yield the claim's own configuration, except entries for alternatives that were not chosen."""
-    served = {name for one in chosen for name in (one.wanted.name, one.wanted.request)}
+    served = {name for one in chosen for name in (one.wanted.name, one.wanted.parent_request_name)}
     for config in (claim.obj["spec"].get("devices") or {}).get("config") or ():
         requests = config.get("requests") or []
         if not requests or not served.isdisjoint(requests):
@@ -124,7 +128,7 @@ class Allocator:
         self.in_use = DevicesInUse()
         self.classes = DeviceClasses()
 
-    def attempt(self, claims: Sequence[tuple[str, Object]]) -> "AllocationAttempt":
+    def start_attempt(self, claims: Sequence[tuple[str, Object]]) -> "AllocationAttempt":
         """Start an allocation attempt for these claims. Raises AllocationError if a DeviceClass does not exist."""
         return AllocationAttempt(self, [requests.parse_claim(key, claim, self.classes.get) for key, claim in claims])
 
@@ -139,9 +143,9 @@ class AllocationAttempt:
         self._hopeless: set[tuple[int, ...]] = set()
         self.best_preference = sum(map(max_preference_score, claims))
 
-    def on(self, node: Object, random: Random) -> AllocationOutcome | None:
+    def allocate_on_node(self, node: Object, random: Random) -> AllocationOutcome | None:
         """Allocate devices for all claims on a node, or return None if there are not enough. Raises AllocationError."""
-        offers = self._allocator.pools.offers(node)
+        offers = self._allocator.pools.devices_accessible_from(node)
         reached = tuple(id(offer) for offer in offers)
         if reached in self._hopeless:
             return None

@@ -22,7 +22,7 @@ class DeviceClasses:
     def get(self, name: str) -> Object | None:
         return self._classes.get(name)
 
-    def changed(self, name: str, device_class: Object | None) -> None:
+    def on_class_changed(self, name: str, device_class: Object | None) -> None:
         before = _extended_resource_name(self._classes.pop(name, None))
         if before:
             self._naming[before].discard(name)

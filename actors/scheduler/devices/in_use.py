@@ -20,30 +20,30 @@ class DevicesInUse:
         self._shares: Counter[DeviceId] = Counter()
         self._consumed: dict[DeviceId, Counter[str]] = {}
 
-    def put(self, claim: str, allocation: Object | None) -> bool:
+    def set_allocation(self, claim: str, allocation: Object | None) -> bool:
         """Record a claim's current allocation and return whether it replaced or removed an earlier one."""
         before, now = self._given.get(claim), None if allocation is None else allocation.get("devices") or {}
         if before == now:
             return False
         if before is not None:
-            self._count(self._given.pop(claim), -1)
+            self._adjust_usage(self._given.pop(claim), -1)
         if now is not None:
             self._given[claim] = now
-            self._count(now, 1)
+            self._adjust_usage(now, 1)
         return before is not None
 
-    def is_taken(self, device: Device) -> bool:
+    def is_allocated_exclusively(self, device: Device) -> bool:
         """Return whether the device is allocated exclusively to one claim."""
         return device.id in self._exclusive
 
     def is_used(self, device: Device) -> bool:
         return device.id in self._exclusive or device.id in self._shares
 
-    def consumed(self, device: Device) -> Mapping[str, int]:
+    def consumed_capacity(self, device: Device) -> Mapping[str, int]:
         """Return the consumed capacity of a shared device."""
         return self._consumed.get(device.id, _NO_CONSUMED_CAPACITY)
 
-    def _count(self, devices: Object, by: int) -> None:
+    def _adjust_usage(self, devices: Object, by: int) -> None:
         for result in devices.get("results") or ():
             if result.get("adminAccess"):
                 continue

@@ -49,7 +49,7 @@ class Pool:
         self._contradicts_itself = self._has_invalid_counter_sets([one["name"] for one in sets])
         self._offers: dict[tuple[Any, ...], AccessibleDevices] = {}
 
-    def offer(self, node: Object) -> AccessibleDevices | None:
+    def devices_accessible_from(self, node: Object) -> AccessibleDevices | None:
         """Return the pool's devices that the node can access, or None if there are none."""
         reached: dict[int, tuple[int, ...]] = dict.fromkeys(self._at.get(node["metadata"]["name"], ()), ())
         for i in self._at.get(ANY_NODE_KEY, ()):
@@ -89,11 +89,11 @@ class Pools:
         self._at: dict[str, Counter[PoolId]] = {}  # node, or EVERYWHERE -> pools with slices for it
         self._made: dict[PoolId, Pool] = {}
 
-    def changed(self, name: str, new: Object | None) -> None:
+    def on_slice_changed(self, name: str, new: Object | None) -> None:
         """Handle a ResourceSlice that was added, updated or deleted (`new` is None)."""
         old = self._slices.pop(name, None)
         if old is not None:
-            self._drop(name, old["spec"])
+            self._remove_slice(name, old["spec"])
         if new is not None:
             self._slices[name] = new
             pool = _pool_id(new["spec"])
@@ -101,20 +101,20 @@ class Pools:
             self._at.setdefault(new["spec"].get("nodeName") or ANY_NODE_KEY, Counter())[pool] += 1
             self._made.pop(pool, None)
 
-    def offers(self, node: Object) -> list[AccessibleDevices]:
+    def devices_accessible_from(self, node: Object) -> list[AccessibleDevices]:
         """Return the devices that a node can access in allocation order, with pools that have binding conditions
         last.
         """
         near = {*self._at.get(node["metadata"]["name"], ()), *self._at.get(ANY_NODE_KEY, ())}
-        pools = sorted((self._pool(pool) for pool in near), key=lambda pool: (pool.binds_late, pool.id))
-        return [offer for pool in pools if (offer := pool.offer(node)) is not None]
+        pools = sorted((self._get_or_build_pool(pool) for pool in near), key=lambda pool: (pool.binds_late, pool.id))
+        return [offer for pool in pools if (offer := pool.devices_accessible_from(node)) is not None]
 
-    def _pool(self, pool: PoolId) -> Pool:
+    def _get_or_build_pool(self, pool: PoolId) -> Pool:
         if pool not in self._made:
             self._made[pool] = Pool(self._of_pool[pool].values())
         return self._made[pool]
 
-    def _drop(self, name: str, spec: Object) -> None:
+    def _remove_slice(self, name: str, spec: Object) -> None:
         pool, place = _pool_id(spec), spec.get("nodeName") or ANY_NODE_KEY
         del self._of_pool[pool][name]
         if not self._of_pool[pool]:

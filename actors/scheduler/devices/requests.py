@@ -38,7 +38,7 @@ class DeviceRequest(NamedTuple):
     capacity: Object
 
     @property
-    def request(self) -> str:
+    def parent_request_name(self) -> str:
         return self.name.partition("/")[0]
 
 

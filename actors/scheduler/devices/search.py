@@ -30,7 +30,7 @@ class AttributeConstraint:
         self._name: str = spec["distinctAttribute" if self._is_distinct else "matchAttribute"]
         self._values: list[Object] = []
 
-    def allows(self, wanted: DeviceRequest, device: Device) -> bool:
+    def allows_device(self, wanted: DeviceRequest, device: Device) -> bool:
         """Return whether the device is compatible with the devices added so far."""
         if not self._applies_to_request(wanted):
             return True
@@ -43,13 +43,13 @@ class AttributeConstraint:
         if self._applies_to_request(wanted):
             self._values.append(_get_device_attribute(device, self._name) or {})
 
-    def take_back(self, wanted: DeviceRequest) -> None:
+    def remove_last_device(self, wanted: DeviceRequest) -> None:
         """Forget the device that was added last."""
         if self._applies_to_request(wanted):
             self._values.pop()
 
     def _applies_to_request(self, wanted: DeviceRequest) -> bool:
-        return not self._requests or not self._requests.isdisjoint((wanted.name, wanted.request))
+        return not self._requests or not self._requests.isdisjoint((wanted.name, wanted.parent_request_name))
 
 
 def _get_device_attribute(device: Device, name: str) -> Object | None:
@@ -130,9 +130,9 @@ class DeviceSearch:
         elif at.alternative < 0:
             yield from (at._replace(alternative=i) for i in range(len(requests[at.request])))
         else:
-            yield from self._devices(at, requests[at.request][at.alternative])
+            yield from self._try_candidate_devices(at, requests[at.request][at.alternative])
 
-    def _devices(self, at: SearchPosition, wanted: DeviceRequest) -> Iterator[SearchPosition]:
+    def _try_candidate_devices(self, at: SearchPosition, wanted: DeviceRequest) -> Iterator[SearchPosition]:
         candidates = self._candidates_for(at, wanted)
         left = (wanted.device_count or len(candidates)) - at.taken
         if not left and at.taken:
@@ -140,15 +140,17 @@ class DeviceSearch:
         if not left or len(self._chosen[at.claim]) + left > MAX_DEVICES_PER_CLAIM:
             return
         for i in range(at.begin, len(candidates) - left + 1):
-            if self._take(at.claim, wanted, candidates[i]):
+            if self._try_allocate_device(at.claim, wanted, candidates[i]):
                 yield at._replace(taken=at.taken + 1, begin=i + 1)
-                self._release(at.claim)
+                self._release_last_device(at.claim)
 
-    def _take(self, claim: int, wanted: DeviceRequest, device: Device) -> bool:
+    def _try_allocate_device(self, claim: int, wanted: DeviceRequest, device: Device) -> bool:
         constraints = self._constraints[claim]
-        if not _tolerates_device_taints(wanted, device) or not all(one.allows(wanted, device) for one in constraints):
+        if not _tolerates_device_taints(wanted, device) or not all(
+            one.allows_device(wanted, device) for one in constraints
+        ):
             return False
-        chosen = self._held.take(claim, wanted, device)
+        chosen = self._held.try_allocate(claim, wanted, device)
         if chosen is None:
             return False
         self._chosen[claim].append(chosen)
@@ -156,20 +158,20 @@ class DeviceSearch:
             one.add(wanted, device)
         return True
 
-    def _release(self, claim: int) -> None:
+    def _release_last_device(self, claim: int) -> None:
         chosen = self._chosen[claim].pop()
         self._held.release(chosen)
         for one in self._constraints[claim]:
-            one.take_back(chosen.wanted)
+            one.remove_last_device(chosen.wanted)
 
     def _candidates_for(self, at: SearchPosition, wanted: DeviceRequest) -> list[Device]:
         key = at.claim, at.request, at.alternative
         if key not in self._candidates:
-            find = self._free if wanted.device_count else self._all_matching_devices
+            find = self._available_devices if wanted.device_count else self._all_matching_devices
             self._candidates[key] = list(find(self._claims[at.claim], wanted))
         return self._candidates[key]
 
-    def _free(self, claim: PendingClaim, wanted: DeviceRequest) -> Iterator[Device]:
+    def _available_devices(self, claim: PendingClaim, wanted: DeviceRequest) -> Iterator[Device]:
         """Yield the matching devices that would be available if this were the only request."""
         for offer in self._offers:
             for device in () if offer.wrong else offer.devices:
@@ -194,7 +196,7 @@ class DeviceSearch:
             yield from (
                 one
                 for one in offer.devices
-                if device_matches_selectors(wanted.selectors, one) and self._held.suffices(one, wanted)
+                if device_matches_selectors(wanted.selectors, one) and self._held.has_enough_capacity(one, wanted)
             )
 
 

@@ -38,7 +38,7 @@ class FreePoolCounters:
         self._in_use = in_use
         self._of: dict[PoolId, Counters] = {}
 
-    def of(self, pool: Pool) -> Counters:
+    def for_pool(self, pool: Pool) -> Counters:
         if pool.id not in self._of:
             free = dict(pool.counters)
             for device in pool.consumers:
@@ -60,23 +60,23 @@ class TentativeAllocations:
 
     def is_available(self, device: Device, wanted: DeviceRequest) -> bool:
         """Return whether the device is available for the request before the search has allocated anything."""
-        return self.is_free(device, wanted, -1) and self.suffices(device, wanted)
+        return self.is_free(device, wanted, -1) and self.has_enough_capacity(device, wanted)
 
-    def suffices(self, device: Device, wanted: DeviceRequest) -> bool:
+    def has_enough_capacity(self, device: Device, wanted: DeviceRequest) -> bool:
         """Return whether the device has enough remaining capacity for the request."""
-        return consumed_capacity(device, wanted.capacity, self._used(device)) is not None
+        return consumed_capacity(device, wanted.capacity, self._used_capacity(device)) is not None
 
-    def take(self, claim: int, wanted: DeviceRequest, device: Device) -> ChosenDevice | None:
+    def try_allocate(self, claim: int, wanted: DeviceRequest, device: Device) -> ChosenDevice | None:
         """Tentatively allocate a device to a claim, or return None if it is unavailable."""
         if not self.is_free(device, wanted, claim):
             return None
-        consumed = consumed_capacity(device, wanted.capacity, self._used(device))
-        counters = self._needed(device, wanted)
-        if consumed is None or not self._has(device, counters):
+        consumed = consumed_capacity(device, wanted.capacity, self._used_capacity(device))
+        counters = self._counters_needed(device, wanted)
+        if consumed is None or not self._has_free_counters(device, counters):
             return None
         chosen = ChosenDevice(claim, wanted, device, consumed if device.is_shared else {}, counters)
         self._claims.setdefault(device.id, []).append(claim)
-        self._count(chosen, 1)
+        self._adjust_consumption(chosen, 1)
         return chosen
 
     def release(self, chosen: ChosenDevice) -> None:
@@ -84,35 +84,35 @@ class TentativeAllocations:
         claims.pop()
         if not claims:
             del self._claims[chosen.device.id]
-        self._count(chosen, -1)
+        self._adjust_consumption(chosen, -1)
 
     def is_free(self, device: Device, wanted: DeviceRequest, claim: int) -> bool:
         """Return whether the device is free. Admin access may use an allocated device, but only once per claim."""
         holders = self._claims.get(device.id, ())
         if device.is_shared:
-            return wanted.is_admin or not self._in_use.is_taken(device)
+            return wanted.is_admin or not self._in_use.is_allocated_exclusively(device)
         if wanted.is_admin:
             return claim not in holders
         return not holders and not self._in_use.is_used(device)
 
-    def _used(self, device: Device) -> Counter[str]:
+    def _used_capacity(self, device: Device) -> Counter[str]:
         if not device.is_shared:
             return Counter()
-        return Counter(self._in_use.consumed(device)) + self._consumed.get(device.id, Counter())
+        return Counter(self._in_use.consumed_capacity(device)) + self._consumed.get(device.id, Counter())
 
-    def _needed(self, device: Device, wanted: DeviceRequest) -> Counters:
+    def _counters_needed(self, device: Device, wanted: DeviceRequest) -> Counters:
         if wanted.is_admin or (device.is_shared and (self._in_use.is_used(device) or device.id in self._claims)):
             return {}
         return device.consumes
 
-    def _has(self, device: Device, counters: Counters) -> bool:
+    def _has_free_counters(self, device: Device, counters: Counters) -> bool:
         if not counters:
             return True
         pool = self._pools[device.id]
-        free, spent = self._free.of(pool), self._spent.get(pool.id, Counter())
+        free, spent = self._free.for_pool(pool), self._spent.get(pool.id, Counter())
         return all(free[counter] - spent[counter] >= amount for counter, amount in counters.items())
 
-    def _count(self, chosen: ChosenDevice, by: int) -> None:
+    def _adjust_consumption(self, chosen: ChosenDevice, by: int) -> None:
         device = chosen.device
         if chosen.counters:
             spent = self._spent.setdefault(self._pools[device.id].id, Counter())

@@ -44,11 +44,11 @@ def _affinity_mask(arrays: NodeArrays, requirements: Requirements) -> np.ndarray
     if not terms:
         return allowed
     selectors = tuple(dict.fromkeys(term.selector for term in terms))
-    wanted = arrays.pods.count(selectors)[: arrays.size]
+    wanted = arrays.pods.count_matching_pods(selectors)[: arrays.size]
     first_of_its_kind = not wanted.any() and all(_selects_incoming_pod(arrays, s, requirements) for s in selectors)
     for key in dict.fromkeys(term.topology_key for term in terms):
         topology = topology_domains(arrays, key)
-        allowed &= topology.present & (first_of_its_kind | (topology.near(wanted) > 0))
+        allowed &= topology.present & (first_of_its_kind | (topology.domain_sum_per_node(wanted) > 0))
         if not allowed.any():
             break
     return allowed
@@ -58,8 +58,8 @@ def _anti_affinity_mask(arrays: NodeArrays, requirements: Requirements) -> np.nd
     allowed = np.ones(arrays.size, dtype=bool)
     for term in dict.fromkeys(requirements.affinity.required_anti):
         if any_node_has_topology_key(arrays, term.topology_key):
-            unwanted = arrays.pods.count((term.selector,))[: arrays.size]
-            allowed &= topology_domains(arrays, term.topology_key).near(unwanted) == 0
+            unwanted = arrays.pods.count_matching_pods((term.selector,))[: arrays.size]
+            allowed &= topology_domains(arrays, term.topology_key).domain_sum_per_node(unwanted) == 0
     return allowed
 
 
@@ -69,10 +69,12 @@ def _existing_pods_anti_affinity_mask(arrays: NodeArrays, requirements: Requirem
         if any_node_has_topology_key(arrays, term.topology_key) and _selects_incoming_pod(
             arrays, term.selector, requirements
         ):
-            near = topology_domains(arrays, term.topology_key).near(owners.by_row(arrays.capacity)[: arrays.size])
+            near = topology_domains(arrays, term.topology_key).domain_sum_per_node(
+                owners.weights_per_node(arrays.capacity)[: arrays.size]
+            )
             allowed &= near == 0
     return allowed
 
 
 def _selects_incoming_pod(arrays: NodeArrays, selector: PodSelector, requirements: Requirements) -> bool:
-    return selector.selects(requirements.namespace, requirements.labels, arrays.pods.namespace_labels)
+    return selector.matches_pod(requirements.namespace, requirements.labels, arrays.pods.namespace_labels)

@@ -64,16 +64,16 @@ def _match_label(arrays: NodeArrays, requirement: Requirement, rows: Rows) -> np
         everywhere = operator in ("NotIn", "DoesNotExist")
         return np.full_like(arrays.valid[rows], everywhere)
     if operator == "In":
-        table = column.accepting(values)
+        table = column.lookup_table_for_values(values)
     elif operator == "NotIn":
-        table = ~column.accepting(values)
+        table = ~column.lookup_table_for_values(values)
     elif operator == "Exists":
-        table = ~column.accepting(())
+        table = ~column.lookup_table_for_values(())
         table[-1] = False
     elif operator == "DoesNotExist":
-        table = column.accepting((), absent=True)
+        table = column.lookup_table_for_values((), absent=True)
     else:
-        table = column.accepting_where(lambda value: _matches_gt_or_lt(value, operator, values))
+        table = column.lookup_table_for_predicate(lambda value: _matches_gt_or_lt(value, operator, values))
     return table[column.ids[rows]]
 
 

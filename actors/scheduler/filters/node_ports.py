@@ -14,12 +14,12 @@ def feasible_mask(arrays: NodeArrays, requirements: Requirements, rows: Rows) ->
     if not requirements.host_ports:
         return np.ones_like(arrays.valid[rows])
     free = np.ones(arrays.capacity, dtype=bool)
-    free[list(arrays.ports.conflicts(requirements.host_ports))] = False
+    free[list(arrays.ports.conflicting_rows(requirements.host_ports))] = False
     return free[rows]
 
 
 def is_row_feasible(arrays: NodeArrays, requirements: Requirements, row: int) -> bool:
-    return not requirements.host_ports or row not in arrays.ports.conflicts(requirements.host_ports)
+    return not requirements.host_ports or row not in arrays.ports.conflicting_rows(requirements.host_ports)
 
 
 def count_failure_reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]:

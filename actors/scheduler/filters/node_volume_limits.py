@@ -14,12 +14,18 @@ def feasible_mask(arrays: NodeArrays, requirements: Requirements, rows: Rows) ->
     if requirements.volumes is None:
         return np.ones_like(arrays.valid[rows])
     free = np.ones(arrays.capacity, dtype=bool)
-    free[[arrays.rows[name] for name in arrays.volumes.full(requirements.volumes) if name in arrays.rows]] = False
+    free[
+        [
+            arrays.rows[name]
+            for name in arrays.volumes.nodes_without_free_slots(requirements.volumes)
+            if name in arrays.rows
+        ]
+    ] = False
     return free[rows]
 
 
 def is_row_feasible(arrays: NodeArrays, requirements: Requirements, row: int) -> bool:
-    return requirements.volumes is None or arrays.volumes.takes(arrays.names[row], requirements.volumes)
+    return requirements.volumes is None or arrays.volumes.has_free_slots(arrays.names[row], requirements.volumes)
 
 
 def count_failure_reasons(arrays: NodeArrays, requirements: Requirements, rows: np.ndarray) -> dict[str, int]:

@@ -54,7 +54,7 @@ def eligible_nodes_and_domains(
         taking_part = _eligible_node_mask(arrays, requirements, constraint, all_of) & topology.present
         return taking_part, np.unique(topology.of_row[taking_part])
 
-    return arrays.remember((requirements, constraint.topology_key, constraint.hard), compute_nodes_and_domains)
+    return arrays.memoize((requirements, constraint.topology_key, constraint.hard), compute_nodes_and_domains)
 
 
 def _eligible_node_mask(
@@ -73,11 +73,11 @@ def _eligible_node_mask(
         return eligible
 
     honored = constraint.honor_affinity, constraint.honor_taints
-    return arrays.remember((requirements, "eligible", constraint.hard, *honored), compute_mask)
+    return arrays.memoize((requirements, "eligible", constraint.hard, *honored), compute_mask)
 
 
 def matching_pod_counts(arrays: NodeArrays, constraint: SpreadConstraint) -> np.ndarray:
-    return arrays.pods.count((constraint.pods,), without_terminating=True)[: arrays.size]
+    return arrays.pods.count_matching_pods((constraint.pods,), without_terminating=True)[: arrays.size]
 
 
 def _within_max_skew_mask(
@@ -85,7 +85,7 @@ def _within_max_skew_mask(
 ) -> np.ndarray:
     topology = topology_domains(arrays, constraint.topology_key)
     taking_part, existing = eligible_nodes_and_domains(arrays, requirements, constraint, hard)
-    sums = topology.sums(matching_pod_counts(arrays, constraint) * taking_part)
+    sums = topology.sum_by_domain(matching_pod_counts(arrays, constraint) * taking_part)
     least = int(sums[existing].min()) if len(existing) >= max(1, constraint.min_domains) else 0
     itself = int(constraint.pods.labels.matches(requirements.labels))
     return topology.present & (sums[topology.of_row] + itself - least <= constraint.max_skew)

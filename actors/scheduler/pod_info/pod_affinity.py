@@ -29,7 +29,7 @@ class PodSelector:
     namespaces: frozenset[str]
     namespace_selector: Selector | None = None
 
-    def selects(self, namespace: str, labels: Mapping[str, str], namespaces: NamespaceLabels) -> bool:
+    def matches_pod(self, namespace: str, labels: Mapping[str, str], namespaces: NamespaceLabels) -> bool:
         return self._matches_namespace(namespace, namespaces) and self.labels.matches(labels)
 
     def _matches_namespace(self, namespace: str, namespaces: NamespaceLabels) -> bool:
@@ -63,7 +63,7 @@ class PodAffinity:
     preferred: tuple[WeightedTerm, ...] = ()
 
     @property
-    def empty(self) -> bool:
+    def is_empty(self) -> bool:
         return not (self.required or self.required_anti or self.preferred)
 
 

@@ -52,12 +52,12 @@ class Requirements:
     volumes: VolumeRequest | None  # None if no node volume limit applies to the Pod
 
     @property
-    def depends_on_pods(self) -> bool:
+    def has_inter_pod_constraints(self) -> bool:
         """Return whether the Pod has inter-Pod affinity or topology spread constraints."""
-        return bool(self.spread) or not self.affinity.empty
+        return bool(self.spread) or not self.affinity.is_empty
 
     @property
-    def pinned_nodes(self) -> frozenset[str] | None:
+    def required_node_names(self) -> frozenset[str] | None:
         """Return the node names that the required affinity restricts the Pod to, as for DaemonSet Pods, or None."""
         if self.required_terms is None or not self.required_terms:
             return None

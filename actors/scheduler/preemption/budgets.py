@@ -20,7 +20,7 @@ class DisruptionBudgets:
         self._by_namespace: dict[str, dict[str, DisruptionBudget]] = {}
         self.version = 0  # incremented on every change
 
-    def changed(self, key: str, budget: Object | None) -> None:
+    def on_budget_changed(self, key: str, budget: Object | None) -> None:
         """Handle a PodDisruptionBudget that was added, updated or deleted (None)."""
         self.version += 1
         namespace = key.partition("/")[0]
@@ -35,7 +35,7 @@ class DisruptionBudgets:
             if not self._by_namespace[namespace]:
                 del self._by_namespace[namespace]
 
-    def split(self, pods: Iterable[PlacedPod]) -> tuple[list[PlacedPod], list[PlacedPod]]:
+    def split_by_pdb_violation(self, pods: Iterable[PlacedPod]) -> tuple[list[PlacedPod], list[PlacedPod]]:
         """Split Pods into those whose deletion, in this order, would violate a PodDisruptionBudget and the rest."""
         if not self._by_namespace:
             return [], list(pods)

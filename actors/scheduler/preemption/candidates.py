@@ -29,10 +29,10 @@ class LowerPriorityRequests:
         self._sums = np.zeros((0, 0), dtype=np.int64)
         self._position = 0
 
-    def sums(self) -> np.ndarray:
+    def totals_per_node(self) -> np.ndarray:
         """Return the requests of the lower-priority Pods, in the same layout as `NodeArrays.requested`."""
         arrays = self._cache.arrays
-        rows = arrays.usage_changes.since(self._position)
+        rows = arrays.usage_changes.rows_changed_since(self._position)
         if rows is None or self._sums.shape != arrays.requested.shape:
             self._sums = np.zeros_like(arrays.requested)
             rows = list(range(arrays.size))
@@ -44,7 +44,7 @@ class LowerPriorityRequests:
     def _requests_on_node(self, row: int) -> list[int]:
         arrays = self._cache.arrays
         found = [0] * len(arrays.resources)
-        for pod in self._cache.on_node(arrays.names[row]):
+        for pod in self._cache.pods_on_node(arrays.names[row]):
             if pod.priority < self._priority:
                 found[PODS] += 1
                 for resource, quantity in pod.requirements.requests.items():
@@ -79,19 +79,19 @@ class PreemptionCandidates:
         self._other_pods = PodRemovalSimulation(cache, requirements)
         self._begin = -1  # row at which the search starts; chosen again after a failed search
 
-    def best(self, random: Random) -> Victims | None:
+    def lowest_cost_victims(self, random: Random) -> Victims | None:
         """Return the victims on the node where preemption costs least, or None if there is no candidate."""
         found = self._find_candidates(random)
         if not found:
             return None
         least = min(one.cost() for one in found)
-        return max((one for one in found if one.cost() == least), key=Victims.since)
+        return max((one for one in found if one.cost() == least), key=Victims.earliest_start_time)
 
-    def refusals(self) -> Counter[str]:
+    def count_rejection_reasons(self) -> Counter[str]:
         """Count the nodes by the reason why preemption would not help on them."""
         arrays, rows = self._cache.arrays, self._cache.arrays.all_rows
-        suits, free = suitable_nodes(arrays, self._requirements), self._free()
-        has_lower = suits & (self._lower.sums()[PODS, rows] > 0)
+        suits, free = suitable_nodes(arrays, self._requirements), self._free_resources_after_preemption()
+        has_lower = suits & (self._lower.totals_per_node()[PODS, rows] > 0)
         lacking = {"Too many pods": has_lower & (free[PODS] < 1)}
         for resource, quantity in self._requirements.requests.items():
             if resource in arrays.resources:
@@ -112,7 +112,7 @@ class PreemptionCandidates:
         self._other_pods.spent = 0
         found: list[Victims] = []
         for row in np.roll(rows, -int(np.searchsorted(rows, self._begin))).tolist():
-            victims = self._victims(row)
+            victims = self._victims_on_node(row)
             if victims is not None:
                 found.append(victims)
             if len(found) >= enough or self._other_pods.spent > MAX_SEARCH_COST:
@@ -121,7 +121,7 @@ class PreemptionCandidates:
             self._begin = -1
         return found
 
-    def _victims(self, row: int) -> Victims | None:
+    def _victims_on_node(self, row: int) -> Victims | None:
         if row not in self._known:
             self._known[row] = select_victims_on_node(self._cache, row, self._other_pods, self._priority, self._budgets)
         return self._known[row]
@@ -130,26 +130,26 @@ class PreemptionCandidates:
         arrays, cache = self._cache.arrays, self._cache
         usage, order, budgets = self._seen
         self._seen = arrays.usage_changes.position, cache.order_changes.position, self._budgets.version
-        changed = arrays.usage_changes.since(usage), cache.order_changes.since(order)
-        if self._other_pods.matters or budgets != self._budgets.version or None in changed:
+        changed = arrays.usage_changes.rows_changed_since(usage), cache.order_changes.rows_changed_since(order)
+        if self._other_pods.has_inter_pod_constraints or budgets != self._budgets.version or None in changed:
             self._known.clear()
         for row in (row for rows in changed for row in rows or ()):
             self._known.pop(row, None)
 
     def _nodes_with_enough_resources(self) -> np.ndarray:
         """Return a mask of the nodes that have enough resources once all lower-priority Pods are removed."""
-        arrays, rows, free = self._cache.arrays, self._cache.arrays.all_rows, self._free()
-        has_lower = self._lower.sums()[PODS, rows] > 0
+        arrays, rows, free = self._cache.arrays, self._cache.arrays.all_rows, self._free_resources_after_preemption()
+        has_lower = self._lower.totals_per_node()[PODS, rows] > 0
         possible = suitable_nodes(arrays, self._requirements) & has_lower & (free[PODS] > 0)
         for resource, quantity in self._requirements.requests.items():
             column = arrays.resources.get(resource)
             possible &= False if column is None else free[column] >= quantity
         return possible
 
-    def _free(self) -> np.ndarray:
+    def _free_resources_after_preemption(self) -> np.ndarray:
         """Return each node's free resources if all lower-priority Pods were removed."""
         arrays, rows = self._cache.arrays, self._cache.arrays.all_rows
-        return arrays.allocatable[:, rows] - arrays.requested[:, rows] + self._lower.sums()[:, rows]
+        return arrays.allocatable[:, rows] - arrays.requested[:, rows] + self._lower.totals_per_node()[:, rows]
 
 
 def suitable_nodes(arrays: NodeArrays, requirements: Requirements) -> np.ndarray:
@@ -165,4 +165,4 @@ def suitable_nodes(arrays: NodeArrays, requirements: Requirements) -> np.ndarray
             suits &= False if column is None else arrays.allocatable[column, rows] >= quantity
         return suits
 
-    return arrays.remember((requirements, "suits"), compute_mask)
+    return arrays.memoize((requirements, "suits"), compute_mask)

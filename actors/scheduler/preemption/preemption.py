@@ -49,7 +49,7 @@ class Preemption:
         self._candidates: OrderedDict[tuple[Requirements, int], PreemptionCandidates] = OrderedDict()
         self._lower: OrderedDict[int, LowerPriorityRequests] = OrderedDict()
 
-    def attempt(
+    def try_preempt(
         self, pod: Object, requirements: Requirements, nominated: str, random: Random, holders: frozenset[str]
     ) -> PreemptionResult:
         """Choose a node and victims for the Pod, whose current nominated node is `nominated`.
@@ -62,7 +62,7 @@ class Preemption:
         if nominated in self._cache.arrays.rows and self._has_terminating_victims(nominated, requirements, priority):
             return PreemptionResult(message=VICTIMS_TERMINATING_MESSAGE, is_waiting=True)
         arrays = self._cache.arrays
-        if not self._cache.has_below(priority):
+        if not self._cache.has_pod_below_priority(priority):
             return PreemptionResult(message=self._no_victims_message(requirements), is_hopeless=True)
         if holders:
             victims = self._victims_including_claim_holders(holders, requirements, priority)
@@ -72,10 +72,11 @@ class Preemption:
                 else PreemptionResult(message=self.not_helpful_message(), is_hopeless=True)
             )
         candidates = self._candidates_for(requirements, priority)
-        victims = candidates.best(random)
+        victims = candidates.lowest_cost_victims(random)
         if victims is None:
             return PreemptionResult(
-                message=diagnosis.format_failure_message(len(arrays), candidates.refusals()), is_hopeless=True
+                message=diagnosis.format_failure_message(len(arrays), candidates.count_rejection_reasons()),
+                is_hopeless=True,
             )
         return self._result_for_victims(victims)
 
@@ -113,7 +114,7 @@ class Preemption:
         arrays = self._cache.arrays
         if not suitable_nodes(arrays, requirements)[arrays.rows[node]]:
             return False
-        return any(pod.preempted and pod.priority < priority for pod in self._cache.on_node(node))
+        return any(pod.preempted and pod.priority < priority for pod in self._cache.pods_on_node(node))
 
     def _candidates_for(self, requirements: Requirements, priority: int) -> PreemptionCandidates:
         key = requirements, priority

@@ -32,7 +32,7 @@ class VictimDeleter:
         self._cached = cached
         self._message = f"{name}: preempting to accommodate a higher priority pod"
 
-    async def end(self, victims: tuple[PlacedPod, ...], preemptor: Object, node: str) -> None:
+    async def delete_victims(self, victims: tuple[PlacedPod, ...], preemptor: Object, node: str) -> None:
         """Delete all victims. If some deletions fail, finish the others and raise the first ApiError or BusError."""
         places = asyncio.Semaphore(MAX_CONCURRENT_DELETIONS)
 

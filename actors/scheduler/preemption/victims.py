@@ -41,7 +41,7 @@ class PodRemovalSimulation:
         self._unwanted = unwanted
 
     @property
-    def matters(self) -> bool:
+    def has_inter_pod_constraints(self) -> bool:
         """Return whether the preemptor has port, volume, affinity or spread constraints that involve other Pods."""
         arrays, wanted = self._cache.arrays, self.requirements
         return bool(wanted.host_ports or wanted.volumes) or any(
@@ -49,26 +49,26 @@ class PodRemovalSimulation:
         )
 
     @contextmanager
-    def without(self, row: int, lower: Iterable[PlacedPod]) -> Iterator[None]:
+    def with_pods_removed(self, row: int, lower: Iterable[PlacedPod]) -> Iterator[None]:
         """Temporarily remove the lower-priority Pods that affect the preemptor's constraints from a node."""
         self._row, self._removed, self._conflicting = row, {}, set()
-        for pod in lower if self.matters else ():
-            if self._conflicts(pod):
+        for pod in lower if self.has_inter_pod_constraints else ():
+            if self._conflicts_with_preemptor(pod):
                 self._conflicting.add(pod.key)
-            elif not self._counts(pod):
+            elif not self._affects_constraints(pod):
                 continue
             self._removed[pod.key] = pod
-            self._cache.lift(row, pod)
+            self._cache.remove_pod_temporarily(row, pod)
         self.spent += len(self._removed)
         try:
             yield
         finally:
             for pod in self._removed.values():
-                self._cache.put_back(row, pod)
+                self._cache.restore_pod(row, pod)
 
-    def suits(self) -> bool:
+    def passes_filters(self) -> bool:
         """Return whether the preemptor passes the filters on the node in its simulated state."""
-        if not self.matters:
+        if not self.has_inter_pod_constraints:
             return True
         self.spent += FILTER_RUN_COST
         arrays, rows = self._cache.arrays, np.array([self._row])
@@ -82,14 +82,14 @@ class PodRemovalSimulation:
             return False
         if pod.key not in self._removed:
             return True
-        self._cache.put_back(self._row, pod)
-        if self.suits():
+        self._cache.restore_pod(self._row, pod)
+        if self.passes_filters():
             del self._removed[pod.key]
             return True
-        self._cache.lift(self._row, pod)
+        self._cache.remove_pod_temporarily(self._row, pod)
         return False
 
-    def _conflicts(self, pod: PlacedPod) -> bool:
+    def _conflicts_with_preemptor(self, pod: PlacedPod) -> bool:
         """Return whether this Pod and the preemptor can never share the node."""
         wanted, held = self.requirements, pod.requirements
         if _any_ports_conflict(wanted.host_ports, held.host_ports):
@@ -98,7 +98,7 @@ class PodRemovalSimulation:
         its = (term for term in held.affinity.required_anti if self._selects_preemptor(term.selector))
         return any(self._node_has_topology_key(term) for terms in (mine, its) for term in terms)
 
-    def _counts(self, pod: PlacedPod) -> bool:
+    def _affects_constraints(self, pod: PlacedPod) -> bool:
         wanted = self.requirements
         if wanted.volumes is not None and pod.volumes:
             return True
@@ -107,11 +107,11 @@ class PodRemovalSimulation:
         return any(self._selects_placed_pod(selector, pod) for selector in selectors)
 
     def _selects_placed_pod(self, selector: PodSelector, pod: PlacedPod) -> bool:
-        return selector.selects(pod.namespace, pod.labels, self._cache.arrays.pods.namespace_labels)
+        return selector.matches_pod(pod.namespace, pod.labels, self._cache.arrays.pods.namespace_labels)
 
     def _selects_preemptor(self, selector: PodSelector) -> bool:
         wanted = self.requirements
-        return selector.selects(wanted.namespace, wanted.labels, self._cache.arrays.pods.namespace_labels)
+        return selector.matches_pod(wanted.namespace, wanted.labels, self._cache.arrays.pods.namespace_labels)
 
     def _node_has_topology_key(self, term: AffinityTerm) -> bool:
         return bool(topology_domains(self._cache.arrays, term.topology_key).present[self._row])
@@ -136,7 +136,7 @@ class Victims(NamedTuple):
         priorities = [pod.priority for pod in self.pods]
         return self.violations, max(priorities), sum(one - MIN_POD_PRIORITY for one in priorities), len(priorities)
 
-    def since(self) -> str:
+    def earliest_start_time(self) -> str:
         """Return the earliest start time among the highest-priority victims."""
         highest = max(pod.priority for pod in self.pods)
         return min(pod.started or UNSTARTED_POD_SORT_KEY for pod in self.pods if pod.priority == highest)
@@ -152,24 +152,24 @@ def select_victims_on_node(
 ) -> Victims | None:
     """Return the Pods to preempt on a node, or None if preemption does not make the Pod fit."""
     lower = sorted(
-        (pod for pod in cache.on_node(cache.arrays.names[row]) if pod.priority < priority), key=importance_sort_key
+        (pod for pod in cache.pods_on_node(cache.arrays.names[row]) if pod.priority < priority), key=importance_sort_key
     )
     room = _SpareCapacity(cache.arrays, other_pods.requirements, row, lower)
-    if not lower or not room.is_enough:
+    if not lower or not room.fits_preemptor:
         return None
-    with uninterrupted(), other_pods.without(row, lower):
-        if not other_pods.suits():
+    with uninterrupted(), other_pods.with_pods_removed(row, lower):
+        if not other_pods.passes_filters():
             return None
-        violating, others = budgets.split(lower)
+        violating, others = budgets.split_by_pdb_violation(lower)
         protected = [pod for pod in violating if not _try_reprieve_pod(pod, room, other_pods)]
         gone = protected + [pod for pod in others if not _try_reprieve_pod(pod, room, other_pods)]
     return Victims(row, tuple(sorted(gone, key=importance_sort_key)), len(protected)) if gone else None
 
 
 def _try_reprieve_pod(pod: PlacedPod, room: "_SpareCapacity", other_pods: PodRemovalSimulation) -> bool:
-    if not room.has(pod) or not other_pods.try_restore(pod):
+    if not room.can_fit_pod(pod) or not other_pods.try_restore(pod):
         return False
-    room.take(pod)
+    room.subtract_pod(pod)
     return True
 
 
@@ -190,14 +190,14 @@ class _SpareCapacity:
                 self._left[resource] += pod.requirements.requests.get(resource, 0)
 
     @property
-    def is_enough(self) -> bool:
+    def fits_preemptor(self) -> bool:
         return self._pods >= 0 and all(left >= 0 for left in self._left.values())
 
-    def has(self, pod: PlacedPod) -> bool:
+    def can_fit_pod(self, pod: PlacedPod) -> bool:
         requests = pod.requirements.requests
         return self._pods > 0 and all(left >= requests.get(resource, 0) for resource, left in self._left.items())
 
-    def take(self, pod: PlacedPod) -> None:
+    def subtract_pod(self, pod: PlacedPod) -> None:
         self._pods -= 1
         for resource in self._left:
             self._left[resource] -= pod.requirements.requests.get(resource, 0)

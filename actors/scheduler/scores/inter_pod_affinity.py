@@ -19,13 +19,15 @@ def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndar
     total = np.zeros(arrays.size, dtype=np.int64)
     for weight, term in requirements.affinity.preferred:
         if any_node_has_topology_key(arrays, term.topology_key):
-            pods = arrays.pods.count((term.selector,))[: arrays.size]
-            total += weight * topology_domains(arrays, term.topology_key).near(pods)
+            pods = arrays.pods.count_matching_pods((term.selector,))[: arrays.size]
+            total += weight * topology_domains(arrays, term.topology_key).domain_sum_per_node(pods)
     for term, weights in arrays.pods.weight_owners.items():
-        if any_node_has_topology_key(arrays, term.topology_key) and term.selector.selects(
+        if any_node_has_topology_key(arrays, term.topology_key) and term.selector.matches_pod(
             requirements.namespace, requirements.labels, arrays.pods.namespace_labels
         ):
-            total += topology_domains(arrays, term.topology_key).near(weights.by_row(arrays.capacity)[: arrays.size])
+            total += topology_domains(arrays, term.topology_key).domain_sum_per_node(
+                weights.weights_per_node(arrays.capacity)[: arrays.size]
+            )
     return total[rows]
 
 

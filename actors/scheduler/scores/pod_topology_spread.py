@@ -35,7 +35,7 @@ def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndar
         if constraint.requires_key and not topology.present.all():
             ignored = ~topology.present if ignored is None else ignored | ~topology.present
         if existing.size:
-            pods = topology.near(matching_pod_counts(arrays, constraint) * taking_part)
+            pods = topology.domain_sum_per_node(matching_pod_counts(arrays, constraint) * taking_part)
             total += (pods * math.log(existing.size + 2) + (constraint.max_skew - 1)) * topology.present
     rounded = np.rint(total).astype(np.int64)
     if ignored is not None:

@@ -36,9 +36,9 @@ def test_object_with_known_owners_is_not_queued():
 def test_object_with_unknown_owner_is_queued_until_owner_appears():
     graph = graph_of()
     assert graph.put(item("child", "owner")) == {"child"}
-    assert list(graph.unsettled()) == ["child"]
+    assert list(graph.uids_to_reconcile()) == ["child"]
     graph.put(item("owner"))
-    assert list(graph.unsettled()) == []
+    assert list(graph.uids_to_reconcile()) == []
 
 
 def test_owner_deletion_queues_dependents():

@@ -257,12 +257,12 @@ def test_allocation_converges_after_crashes_without_duplicates(config: LoadBalan
 
 def test_pool_assigns_unusual_addresses_only_on_request():
     pool = AddressPool(["10.0.0.255-10.0.1.1", "192.0.2.8/31"])
-    assert [pool.take(name) for name in "abc"] == [("10.0.1.1",), ("192.0.2.8",), ("192.0.2.9",)]
+    assert [pool.allocate(name) for name in "abc"] == [("10.0.1.1",), ("192.0.2.8",), ("192.0.2.9",)]
     with pytest.raises(AddressUnavailableError, match="all IPv4 addresses"):
-        pool.take("d")
-    assert pool.take("d", asked="10.0.1.0") == ("10.0.1.0",)
+        pool.allocate("d")
+    assert pool.allocate("d", asked="10.0.1.0") == ("10.0.1.0",)
     pool.release("b")
-    assert pool.take("e") == ("192.0.2.8",)
+    assert pool.allocate("e") == ("192.0.2.8",)
 
 
 DUAL_STACK = {"ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "PreferDualStack"}
@@ -310,8 +310,8 @@ def test_a_service_that_requires_both_families_gets_both_or_none():
 
 def test_waiting_dual_stack_service_holds_no_address():
     pool = AddressPool(["10.0.0.1", "fd00::1", "fd00::2"])
-    assert pool.take("a", ["IPv6", "IPv4"]) == ("fd00::1", "10.0.0.1")
+    assert pool.allocate("a", ["IPv6", "IPv4"]) == ("fd00::1", "10.0.0.1")
     with pytest.raises(AddressUnavailableError, match="all IPv4 addresses"):
-        pool.take("b", ["IPv6", "IPv4"])
-    assert pool.held("b") == frozenset()
-    assert pool.take("c", ["IPv6"]) == ("fd00::2",)
+        pool.allocate("b", ["IPv6", "IPv4"])
+    assert pool.allocated_to("b") == frozenset()
+    assert pool.allocate("c", ["IPv6"]) == ("fd00::2",)

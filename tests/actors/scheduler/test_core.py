@@ -80,9 +80,9 @@ def test_unconfirmed_assumed_pod_expires():
     cluster.pod(pod("a", "1"))
     cluster.schedule()
     cluster.core.binding_acknowledged("default/a", 0.0)
-    assert cluster.core.expire(ASSUMED_POD_TTL_S - 1) == []
+    assert cluster.core.expire_assumed_pods(ASSUMED_POD_TTL_S - 1) == []
     assert cluster.core.next_wake_s() == ASSUMED_POD_TTL_S
-    assert cluster.core.expire(ASSUMED_POD_TTL_S) == ["default/a"]
+    assert cluster.core.expire_assumed_pods(ASSUMED_POD_TTL_S) == ["default/a"]
     assert cluster.core.queue.state("default/a") is QueueState.BACKOFF
 
 

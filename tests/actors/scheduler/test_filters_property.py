@@ -108,7 +108,7 @@ def build(all_nodes: list[Object], placed: dict[str, list[Object]]) -> tuple[Nod
         cache.put_node(node_info(obj))
     for on, pods in placed.items():
         for obj in pods:
-            cache.confirm(obj["metadata"]["name"], build_placed_pod(obj, on, compile_requirements(obj)))
+            cache.confirm_bound_pod(obj["metadata"]["name"], build_placed_pod(obj, on, compile_requirements(obj)))
     arrays.validate()
     return arrays, cache
 
@@ -124,7 +124,7 @@ def test_arrays_agree_with_the_naive_filters(cluster, new):
         name = obj["metadata"]["name"]
         row = arrays.rows[name]
         expected = naive.feasible(new, obj, placed.get(name, []))
-        assert (plan.ranks()[row] != NO_FEASIBLE_NODE) == expected
+        assert (plan.node_scores()[row] != NO_FEASIBLE_NODE) == expected
         assert pod_fits_node(arrays, requirements, row) == expected
 
 
@@ -137,10 +137,10 @@ def test_incremental_plan_equals_rebuilt_plan(cluster, new, later):
     kept = NodeRanking(arrays, requirements)
     for number, (place, obj) in enumerate(later):
         on = all_nodes[place % len(all_nodes)]["metadata"]["name"]
-        cache.confirm(f"later-{number}", build_placed_pod(obj, on, compile_requirements(obj)))
+        cache.confirm_bound_pod(f"later-{number}", build_placed_pod(obj, on, compile_requirements(obj)))
         if number == 3:
             cache.remove("later-1")
-        assert kept.ranks().tolist() == NodeRanking(arrays, requirements).ranks().tolist()
+        assert kept.node_scores().tolist() == NodeRanking(arrays, requirements).node_scores().tolist()
         arrays.validate()
 
 
@@ -186,5 +186,5 @@ def test_node_filters_and_usage_filters_are_separate():
     before = [f.feasible_mask(arrays, requirements, arrays.all_rows).tolist() for f in NODE_FILTERS]
     for number in range(200):
         obj = pod(f"p{number}", "1", on="n0")
-        cache.confirm(f"p{number}", build_placed_pod(obj, "n0", compile_requirements(obj)))
+        cache.confirm_bound_pod(f"p{number}", build_placed_pod(obj, "n0", compile_requirements(obj)))
     assert [f.feasible_mask(arrays, requirements, arrays.all_rows).tolist() for f in NODE_FILTERS] == before

@@ -176,7 +176,7 @@ def test_lowest_cost_candidate_is_chosen(victims, chosen):
         for name, priority, started in pods:
             labels = {"app": "guarded"} if name == "guarded" else {}
             cluster.pod(placed(name, on, priority, cpu=str(2 // len(pods)), started=started, labels=labels))
-    cluster.core.budgets.changed("default/b", budget(0, "guarded"))
+    cluster.core.budgets.on_budget_changed("default/b", budget(0, "guarded"))
     cluster.pod(pod("p", "2", priority=10))
     assert preempts(cluster) == (chosen, {name for name, _, _ in victims[chosen]})
 
@@ -185,7 +185,7 @@ def test_budget_protects_pods_if_other_victims_exist():
     cluster = Cluster(node("n1", cpu="3"))
     for number in range(3):
         cluster.pod(placed(f"g{number}", "n1", 5 * (number < 2), labels={"app": "g" if number else "free"}))
-    cluster.core.budgets.changed("default/b", budget(0, "g"))
+    cluster.core.budgets.on_budget_changed("default/b", budget(0, "g"))
     cluster.pod(pod("p", "1", priority=10))
     assert preempts(cluster) == ("n1", {"g0"})  # though g2 has a lower priority
 
@@ -273,7 +273,7 @@ def test_victims_match_naive_implementation(placements, cpu, port, priority, all
         made = placed(f"p{number}", on, its_priority, its_cpu, started, labels=labels, ports=ports_of(its_port))
         pods.append(made)
         cluster.pod(made)
-    cluster.core.budgets.changed("default/b", budget(allowed, "a"))
+    cluster.core.budgets.on_budget_changed("default/b", budget(allowed, "a"))
     wanted = pod("wanted", cpu, priority=priority, ports=ports_of(port))
     cluster.pod(wanted)
     (decision,) = cluster.core.schedule(0.0, 10)
@@ -319,16 +319,16 @@ def test_victim_set_is_sufficient_and_minimal(placements, keeps_off, spreads, pr
     cluster.core.arrays.validate()
     if isinstance(decision, BindDecision) or not decision.victims:
         return
-    cluster.core._nominations.drop("default/wanted")
+    cluster.core._nominations.remove("default/wanted")
     cache, arrays, requirements = cluster.core.cache, cluster.core.arrays, compile_requirements(wanted)
     row = arrays.rows[decision.nominated]
     for victim in decision.victims:
-        cache.lift(row, victim)
+        cache.remove_pod_temporarily(row, victim)
     assert pod_fits_node(arrays, requirements, row)
     for victim in decision.victims:
-        cache.put_back(row, victim)
+        cache.restore_pod(row, victim)
         assert not pod_fits_node(arrays, requirements, row)
-        cache.lift(row, victim)
+        cache.remove_pod_temporarily(row, victim)
 
 
 # -- how much it costs ------------------------------------------------------------------------------------------------
@@ -340,13 +340,13 @@ def test_identical_pods_reuse_candidate_search():
     for number in range(4000):
         cluster.pod(placed(f"p{number}", f"n{number % 1000}", number % 3))
     looked_at = []
-    on_node = Cache.on_node
+    on_node = Cache.pods_on_node
 
     def counted(cache: Cache, name: str) -> list[PlacedPod]:
         looked_at.append(name)
         return list(on_node(cache, name))
 
-    cluster.core.cache.on_node = counted.__get__(cluster.core.cache)
+    cluster.core.cache.pods_on_node = counted.__get__(cluster.core.cache)
     counts = []
     cluster.core._random.seed(1)
     for number in range(20):

@@ -49,7 +49,7 @@ def test_a_failed_binding_waits_out_its_backoff():
     queue = make()
     queue.add("a", 0, 0.0)
     assert queue.pop(0.0) == "a"
-    queue.retry("a", 0.0)
+    queue.retry_with_backoff("a", 0.0)
     assert queue.state("a") is QueueState.BACKOFF
     assert queue.pop(INITIAL_BACKOFF_S - 0.01) is None
     assert queue.next_wake_s() == INITIAL_BACKOFF_S
@@ -61,11 +61,11 @@ def test_only_relevant_event_requeues_unschedulable_pod():
     for key, plugin in (("fit", "Fit"), ("affinity", "Affinity")):
         queue.add(key, 0, 0.0)
         assert queue.pop(0.0) == key
-        queue.unschedulable(key, frozenset({plugin}), 0.0)
-    assert queue.move(POD_DELETED, 60.0) == 1
+        queue.mark_unschedulable(key, frozenset({plugin}), 0.0)
+    assert queue.requeue_for_event(POD_DELETED, 60.0) == 1
     assert pop_all(queue, 60.0) == ["fit"]
     assert queue.state("affinity") is QueueState.UNSCHEDULABLE
-    assert queue.move(NODE_ADDED, 61.0) == 1
+    assert queue.requeue_for_event(NODE_ADDED, 61.0) == 1
     assert pop_all(queue, 61.0) == ["affinity"]
 
 
@@ -73,8 +73,8 @@ def test_an_event_during_the_backoff_does_not_shorten_it():
     queue = make()
     queue.add("a", 0, 0.0)
     queue.pop(0.0)
-    queue.unschedulable("a", frozenset({"Fit"}), 0.0)
-    queue.move(NODE_ADDED, 0.5)
+    queue.mark_unschedulable("a", frozenset({"Fit"}), 0.0)
+    queue.requeue_for_event(NODE_ADDED, 0.5)
     assert queue.state("a") is QueueState.BACKOFF
     assert queue.pop(0.9) is None
     assert queue.pop(1.0) == "a"
@@ -84,7 +84,7 @@ def test_unschedulable_pod_is_requeued_after_timeout():
     queue = make()
     queue.add("a", 0, 0.0)
     queue.pop(0.0)
-    queue.unschedulable("a", frozenset({"Fit"}), 0.0)
+    queue.mark_unschedulable("a", frozenset({"Fit"}), 0.0)
     assert queue.pop(MAX_UNSCHEDULABLE_WAIT_S - 1) is None
     assert queue.next_wake_s() == MAX_UNSCHEDULABLE_WAIT_S
     assert queue.pop(MAX_UNSCHEDULABLE_WAIT_S) == "a"
@@ -103,10 +103,10 @@ def test_spec_change_activates_pod_immediately():
     queue = make()
     queue.add("a", 0, 0.0)
     queue.pop(0.0)
-    queue.unschedulable("a", frozenset({"Affinity"}), 0.0)
+    queue.mark_unschedulable("a", frozenset({"Affinity"}), 0.0)
     queue.add("a", 0, 0.1)
     assert pop_all(queue, 0.1) == ["a"]
-    assert queue.move(NODE_ADDED, 5.0) == 0
+    assert queue.requeue_for_event(NODE_ADDED, 5.0) == 0
 
 
 def test_pod_removed_in_flight_is_not_requeued():
@@ -114,7 +114,7 @@ def test_pod_removed_in_flight_is_not_requeued():
     queue.add("a", 0, 0.0)
     queue.pop(0.0)
     queue.remove("a")
-    queue.retry("a", 0.0)
-    queue.unschedulable("a", frozenset({"Fit"}), 0.0)
+    queue.retry_with_backoff("a", 0.0)
+    queue.mark_unschedulable("a", frozenset({"Fit"}), 0.0)
     assert queue.pop(1e6) is None
-    assert sum(queue.counts().values()) == 0
+    assert sum(queue.counts_by_state().values()) == 0

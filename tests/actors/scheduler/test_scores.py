@@ -29,7 +29,7 @@ def arrays_of(*nodes: Object, placed: tuple[Object, ...] = ()) -> NodeArrays:
         cache.put_node(node_info(obj))
     for obj in placed:
         on = obj["spec"]["nodeName"]
-        cache.confirm(obj["metadata"]["name"], build_placed_pod(obj, on, compile_requirements(obj)))
+        cache.confirm_bound_pod(obj["metadata"]["name"], build_placed_pod(obj, on, compile_requirements(obj)))
     return arrays
 
 
@@ -170,6 +170,6 @@ def test_different_requirements_have_different_signatures():
 def test_the_plan_adds_weighted_scores():
     arrays = arrays_of(node("n1", "4", "10000Mi"))
     obj = pod("new", "1", "2500Mi")
-    ranks = NodeRanking(arrays, compile_requirements(obj)).ranks().tolist()
+    ranks = NodeRanking(arrays, compile_requirements(obj)).node_scores().tolist()
     least, balanced, image, taints, affinities = 75, 75, 0, 3 * 100, 0
     assert ranks == [least + balanced + image + taints + affinities]

@@ -196,7 +196,7 @@ async def compute_usage(deps: Dependencies, quota: Object) -> dict[str, str]:
     for resource in deps.registry:
         if resource.group_resource in plurals and resource.namespaced and not resource.is_virtual:
             if resource.custom is not None:
-                await resource.custom.settled()
+                await resource.custom.wait_for_cache_sync()
             entries = deps.cache.of(resource).within(resource.key(namespace, ""))
             objs = (entry.content() for entry in entries)
             used |= written(total(quota, resource.group_resource, objs, deps.clock.wall()))

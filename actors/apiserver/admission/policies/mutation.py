@@ -103,7 +103,7 @@ def _merge_apply_configuration(seen: Object, value: Any) -> Object:
     for name in _TYPE_META_FIELDS:
         if value.get(name, seen[name]) != seen[name]:
             raise MutationError(f"ApplyConfiguration may not change {name}")
-    of = MERGE_TYPES.of(seen["apiVersion"], seen["kind"])
+    of = MERGE_TYPES.for_kind(seen["apiVersion"], seen["kind"])
     config = {name: seen[name] for name in _TYPE_META_FIELDS} | value
     try:
         normalize_to_schema(orjson.loads(orjson.dumps(config)), seen["apiVersion"], seen["kind"], STRICT, [])

@@ -129,7 +129,7 @@ def _cel_type_for_schema(shape: Shape, depth: int) -> Declared:
         return ANYTHING
     fields = {
         declared.escape(name): _cel_type_for_schema(field.shape, depth + 1)
-        for name, field in shape.resolved().fields.items()
+        for name, field in shape.resolve_fields().fields.items()
     }
     fields.pop("", None)
     return Declared(declared.OBJECT, fields=fields) if fields else ANYTHING

@@ -19,14 +19,14 @@ OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 
 
 def metadata_shape() -> Struct:
-    return schema.SCHEMAS.of_definition(OBJECT_META).resolved()
+    return schema.SCHEMAS.shape_for_definition(OBJECT_META).resolve_fields()
 
 
 def prune_metadata(value: dict[str, Any], prefix: str, unknown: list[str]) -> None:
     """Normalize the metadata of an embedded object. Metadata with wrong types is left for validation to report."""
     report = DecodeReport()
     try:
-        value["metadata"] = metadata_shape().conform_at(
+        value["metadata"] = metadata_shape().check_and_normalize(
             value["metadata"], prefix + "metadata", "ObjectMeta.metadata", report
         )
     except TypeMismatchError:
@@ -46,7 +46,7 @@ def validate_embedded(value: dict[str, Any], prefix: str, causes: list[Cause]) -
             causes += field.to_causes(prefix + name, given, check(given))
     metadata = value.get("metadata") or {}
     try:
-        metadata_shape().conform_at(metadata, "metadata", "ObjectMeta.metadata", DecodeReport())
+        metadata_shape().check_and_normalize(metadata, "metadata", "ObjectMeta.metadata", DecodeReport())
     except TypeMismatchError as error:
         causes.append(field.invalid(prefix + "metadata", value["metadata"], str(error)))
         return

@@ -72,12 +72,14 @@ class CustomShape:
             return False
         return self.schema.fits(value)
 
-    def conform_at(self, value: dict[str, Any], path: str, field: str, report: DecodeReport) -> dict[str, Any]:
+    def check_and_normalize(self, value: dict[str, Any], path: str, field: str, report: DecodeReport) -> dict[str, Any]:
         """Prune a value in place. Raises TypeMismatchError if its metadata has a value of the wrong type."""
         metadata = value.get("metadata")
         if metadata is None:
             value.pop("metadata", None)
         else:
-            value["metadata"] = metadata_shape().conform_at(metadata, "metadata", "ObjectMeta.metadata", report)
+            value["metadata"] = metadata_shape().check_and_normalize(
+                metadata, "metadata", "ObjectMeta.metadata", report
+            )
         self.schema.prune(value, "", report.unknown)
         return value

@@ -80,7 +80,7 @@ def normalize_nested_schemas(schema: Schema) -> None:
     """
     if _NESTING_KEYWORDS.isdisjoint(schema):
         return
-    shape = SCHEMAS.of_definition(JSON_SCHEMA_PROPS)
+    shape = SCHEMAS.shape_for_definition(JSON_SCHEMA_PROPS)
     parts = [schema.get("not"), *(schema.get("properties") or {}).values()]
     for junctor in JUNCTORS:
         parts += schema.get(junctor) or ()
@@ -89,7 +89,7 @@ def normalize_nested_schemas(schema: Schema) -> None:
             continue
         if not shape.fits(schema[name]):
             try:
-                schema[name] = shape.conform_at(schema[name], "", "JSONSchemaProps", DecodeReport())
+                schema[name] = shape.check_and_normalize(schema[name], "", "JSONSchemaProps", DecodeReport())
             except TypeMismatchError:
                 continue
         parts.append(schema[name])
@@ -100,11 +100,11 @@ def normalize_nested_schemas(schema: Schema) -> None:
 
 def _schema_type_error(inner: Any) -> str:
     """Return why a value is not a valid JSONSchemaProps, or "" if it is valid."""
-    shape = SCHEMAS.of_definition(JSON_SCHEMA_PROPS)
+    shape = SCHEMAS.shape_for_definition(JSON_SCHEMA_PROPS)
     if shape.fits(inner):
         return ""
     try:
-        shape.conform_at(inner, "", "JSONSchemaProps", DecodeReport())
+        shape.check_and_normalize(inner, "", "JSONSchemaProps", DecodeReport())
     except TypeMismatchError as error:
         return str(error)
     return "must be a schema without nulls and unknown fields"

@@ -52,61 +52,61 @@ class MergeTypeCache:
         self._kinds: dict[tuple[str, str], GranularObject] = {}
         self._structs: dict[str, GranularObject] = {}
 
-    def of(self, api_version: str, kind: str) -> GranularObject:
+    def for_kind(self, api_version: str, kind: str) -> GranularObject:
         """Return the merge type of a kind."""
         return self._kinds.get((api_version, kind)) or self._build_kind_type(api_version, kind)
 
     def _build_kind_type(self, api_version: str, kind: str) -> GranularObject:
         with self._lock:
-            custom = schema.SCHEMAS.of_custom_kind(api_version, kind)
+            custom = schema.SCHEMAS.shape_for_custom_kind(api_version, kind)
             if custom is not None:
                 struct = merge_type_from_schema(custom.structural)
             else:
                 name = schema.SCHEMAS.definition_name(api_version, kind)
-                struct = self._struct(name) if name else DEDUCED_TYPE
-            found = self._kinds[api_version, kind] = self.rooted(struct)
+                struct = self._struct_type(name) if name else DEDUCED_TYPE
+            found = self._kinds[api_version, kind] = self.build_root_type(struct)
             return found
 
     def add(self, api_version: str, kind: str, struct: GranularObject) -> None:
         """Register or replace the merge type of a custom kind. `struct` is a result of `merge_type_from_schema`."""
         with self._lock:
-            self._kinds[api_version, kind] = self.rooted(struct)
+            self._kinds[api_version, kind] = self.build_root_type(struct)
 
     def discard(self, api_version: str, kind: str) -> None:
         self._kinds.pop((api_version, kind), None)
 
-    def rooted(self, struct: GranularObject) -> GranularObject:
+    def build_root_type(self, struct: GranularObject) -> GranularObject:
         """Return the merge type of a top-level object: `struct` plus metadata, with the untracked fields marked."""
-        meta = self._struct(OBJECT_META)
+        meta = self._struct_type(OBJECT_META)
         metadata = GranularObject(meta.fields, untracked=_UNTRACKED_METADATA)
         fields = {**struct.fields, "metadata": metadata}
         return GranularObject(fields, other=struct.other, is_open=struct.is_open, untracked=_UNTRACKED_FIELDS)
 
-    def _struct(self, name: str) -> GranularObject:
+    def _struct_type(self, name: str) -> GranularObject:
         struct = self._structs.get(name)
         if struct is None:
             struct = self._structs[name] = (
                 GranularObject()
             )  # registered before its fields, because types can be recursive
             definition = schema.SCHEMAS.compact_definition(name)
-            struct.fields.update({field: self._type(kind) for field, kind in definition["fields"].items()})
+            struct.fields.update({field: self._merge_type_of(kind) for field, kind in definition["fields"].items()})
         return struct
 
-    def _type(self, compact: Any) -> MergeType:
+    def _merge_type_of(self, compact: Any) -> MergeType:
         if isinstance(compact, str) or compact.get("topology") == "atomic":
             return None
         if "list" in compact:
-            return self._items(compact)
+            return self._list_type(compact)
         if "map" in compact:
-            return GranularObject(other=self._type(compact["map"]), is_open=True)
+            return GranularObject(other=self._merge_type_of(compact["map"]), is_open=True)
         name = compact["ref"]
         atomic = schema.SCHEMAS.compact_definition(name).get("topology") == "atomic"
-        return None if atomic and compact.get("topology") != "granular" else self._struct(name)
+        return None if atomic and compact.get("topology") != "granular" else self._struct_type(name)
 
-    def _items(self, compact: dict[str, Any]) -> AssociativeList | None:
+    def _list_type(self, compact: dict[str, Any]) -> AssociativeList | None:
         topology = compact.get("topology")
         if topology == "map":
-            return AssociativeList(self._type(compact["list"]), tuple(compact["keys"]), _KEY_DEFAULTS)
+            return AssociativeList(self._merge_type_of(compact["list"]), tuple(compact["keys"]), _KEY_DEFAULTS)
         return AssociativeList(None) if topology == "set" else None
 
 

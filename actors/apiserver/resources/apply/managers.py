@@ -42,7 +42,7 @@ class FieldManager(NamedTuple):
             self.subresource,
         )
 
-    def entry(self, operation: str, fields: Fields) -> Entry:
+    def new_entry(self, operation: str, fields: Fields) -> Entry:
         """Return a new managedFields entry for this writer."""
         made = {
             "manager": self.manager or UNKNOWN_MANAGER,

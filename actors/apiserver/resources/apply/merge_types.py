@@ -43,7 +43,7 @@ class GranularObject:
         self.untracked = untracked
         self._elements: dict[str, tuple[str, MergeType]] = {}
 
-    def at(self, name: str) -> tuple[str, MergeType]:
+    def element_and_type(self, name: str) -> tuple[str, MergeType]:
         """Return the path element and the type of a field."""
         found = self._elements.get(name)
         if found is None:
@@ -52,7 +52,7 @@ class GranularObject:
                 self._elements[name] = found
         return found
 
-    def added(self, value: Any) -> Fields:
+    def fields_of_new_value(self, value: Any) -> Fields:
         """Return the field set node of a new value, with the value itself and all its children."""
         if type(value) is not dict or not value:
             return LEAF_MEMBER
@@ -63,11 +63,11 @@ class GranularObject:
             return found
         known = self._elements
         for name, part in value.items():
-            element, inner = known.get(name) or self.at(name)
-            found[element] = LEAF_MEMBER if inner is None else inner.added(part)
+            element, inner = known.get(name) or self.element_and_type(name)
+            found[element] = LEAF_MEMBER if inner is None else inner.fields_of_new_value(part)
         return found
 
-    def created(self, blank: dict[str, Any], value: dict[str, Any]) -> Fields:
+    def fields_set_on_create(self, blank: dict[str, Any], value: dict[str, Any]) -> Fields:
         """Return the fields of a new object that differ from the zero value `blank`. This is a fast path of
         `compare`.
         """
@@ -76,16 +76,16 @@ class GranularObject:
         for name, part in value.items():
             if name in untracked:
                 continue
-            element, inner = known.get(name) or self.at(name)
+            element, inner = known.get(name) or self.element_and_type(name)
             before = blank.get(name, _ABSENT)
             if before is _ABSENT:
-                taken[element] = LEAF_MEMBER if inner is None else inner.added(part)
+                taken[element] = LEAF_MEMBER if inner is None else inner.fields_of_new_value(part)
             elif before == part:
                 continue
             elif inner is None:
                 taken[element] = LEAF_MEMBER
             elif type(inner) is GranularObject and type(part) is dict:
-                if (node := inner.created(before, part)) is not EMPTY_SET:
+                if (node := inner.fields_set_on_create(before, part)) is not EMPTY_SET:
                     taken[element] = node
             elif (change := inner.compare(before, part)[0]) is not None:
                 taken[element] = change
@@ -102,17 +102,17 @@ class GranularObject:
             before = before_of(name, _ABSENT)
             if before is part or before == part or name in untracked:
                 continue
-            element, inner = known.get(name) or self.at(name)
+            element, inner = known.get(name) or self.element_and_type(name)
             if inner is None:
                 taken[element] = LEAF_MEMBER
             elif before is _ABSENT:
-                taken[element] = inner.added(part)
+                taken[element] = inner.fields_of_new_value(part)
             else:
                 _record_change(element, inner.compare(before, part), taken, removed)
         if not old.keys() <= new.keys():
             for name in old.keys() - new.keys() - untracked:
-                element, inner = self.at(name)
-                removed[element] = LEAF_MEMBER if inner is None else inner.added(old[name])
+                element, inner = self.element_and_type(name)
+                removed[element] = LEAF_MEMBER if inner is None else inner.fields_of_new_value(old[name])
         return taken or None, removed or None
 
 
@@ -129,28 +129,28 @@ class AssociativeList:
         self.keys = tuple(sorted(keys))
         self.defaults = {key: value for key, value in (defaults or {}).items() if key in keys}
 
-    def element(self, item: Any) -> str:
+    def path_element(self, item: Any) -> str:
         return field_set.key_element(item, self.keys, self.defaults) if self.keys else field_set.value_element(item)
 
-    def elements(self, items: list) -> Iterator[tuple[str, Any]]:
+    def with_path_elements(self, items: list) -> Iterator[tuple[str, Any]]:
         for item in items:
-            yield self.element(item), item
+            yield self.path_element(item), item
 
-    def grouped(self, items: list) -> dict[str, list]:
+    def group_by_path_element(self, items: list) -> dict[str, list]:
         """Group items by path element. Only duplicates share a group."""
         found: dict[str, list] = {}
-        for element, item in self.elements(items):
+        for element, item in self.with_path_elements(items):
             found.setdefault(element, []).append(item)
         return found
 
-    def added(self, value: Any) -> Fields:
+    def fields_of_new_value(self, value: Any) -> Fields:
         if type(value) is not list or not value:
             return LEAF_MEMBER
         found: Fields = {SELF_ELEMENT: LEAF_MEMBER}
         inner = self.item
         for item in value:
-            element = self.element(item)
-            found[element] = LEAF_MEMBER if inner is None or element in found else inner.added(item)
+            element = self.path_element(item)
+            found[element] = LEAF_MEMBER if inner is None or element in found else inner.fields_of_new_value(item)
         return found
 
     def compare(self, old: Any, new: Any) -> FieldChanges:
@@ -158,26 +158,26 @@ class AssociativeList:
             return _replacement_change(self, old, new)
         taken: Fields = {}
         removed: Fields = {}
-        before, now = self.grouped(old), self.grouped(new)
+        before, now = self.group_by_path_element(old), self.group_by_path_element(new)
         for element, items in now.items():
             _record_change(element, self._compare_item(before.get(element), items), taken, removed)
         for element in before.keys() - now.keys():
-            removed[element] = self._whole(before[element])
+            removed[element] = self._fields_of_new_item(before[element])
         return taken or None, removed or None
 
     def _compare_item(self, old: list | None, new: list) -> FieldChanges:
         if old == new:
             return None, None
         if old is None:
-            return self._whole(new), None
+            return self._fields_of_new_item(new), None
         if len(old) == len(new) == 1:
             return (LEAF_MEMBER, None) if self.item is None else self.item.compare(old[0], new[0])
         if len(old) > 1 and len(new) > 1:
             return LEAF_MEMBER, None
-        return self._whole(new), self._whole(old)
+        return self._fields_of_new_item(new), self._fields_of_new_item(old)
 
-    def _whole(self, items: list) -> Fields:
-        return LEAF_MEMBER if self.item is None or len(items) > 1 else self.item.added(items[0])
+    def _fields_of_new_item(self, items: list) -> Fields:
+        return LEAF_MEMBER if self.item is None or len(items) > 1 else self.item.fields_of_new_value(items[0])
 
 
 def _record_change(element: str, change: FieldChanges, taken: Fields, removed: Fields) -> None:
@@ -189,8 +189,8 @@ def _record_change(element: str, change: FieldChanges, taken: Fields, removed: F
 
 def _replacement_change(of: GranularObject | AssociativeList, old: Any, new: Any) -> FieldChanges:
     """Return the change when the old or new value does not match its type, usually because it is null."""
-    lost = {element: node for element, node in of.added(old).items() if element != SELF_ELEMENT}
-    return of.added(new), lost or None
+    lost = {element: node for element, node in of.fields_of_new_value(old).items() if element != SELF_ELEMENT}
+    return of.fields_of_new_value(new), lost or None
 
 
 DEDUCED_TYPE = GranularObject(is_open=True)

@@ -96,7 +96,7 @@ def decode_configuration(
     if duplicates and field_validation == decode.STRICT:
         raise errors.bad_request(f"error strict decoding YAML: {', '.join(duplicates)}")
     _check_type_meta(data, api_version, kind)
-    shape, of = schema.shape_for_kind(api_version, kind), MERGE_TYPES.of(api_version, kind)
+    shape, of = schema.shape_for_kind(api_version, kind), MERGE_TYPES.for_kind(api_version, kind)
     try:
         config, unknown = decode.normalize_to_schema(data, api_version, kind, decode.WARN, [], keeps_empty=True)
         if unknown:
@@ -141,11 +141,11 @@ def _format_gvk(api_version: str, kind: Any) -> str:
 
 def custom_apply_error(config: dict[str, Any], error: ApiError) -> ApiError:
     """Return the error for an invalid apply of a custom object. Type errors take precedence over `error`."""
-    custom = schema.SCHEMAS.of_custom_kind(config["apiVersion"], config["kind"])
+    custom = schema.SCHEMAS.shape_for_custom_kind(config["apiVersion"], config["kind"])
     if custom is None or error.reason != "Invalid":
         return error
     return _typed_patch_error(
-        config, shape_from_schema(custom.structural), MERGE_TYPES.of(config["apiVersion"], config["kind"]), error
+        config, shape_from_schema(custom.structural), MERGE_TYPES.for_kind(config["apiVersion"], config["kind"]), error
     )
 
 
@@ -186,16 +186,16 @@ def apply_configuration(
 
     A live object without a uid stands for one that does not exist yet. Raises ApiError (Conflict).
     """
-    of = MERGE_TYPES.of(live["apiVersion"], live["kind"])
+    of = MERGE_TYPES.for_kind(live["apiVersion"], live["kind"])
     is_kubectl = writer.manager == KUBECTL_MANAGER
     try:
         made = apply(of, live, config, writer, force)
     except ApplyConflictError as conflict:
         rest = conflict
         if is_kubectl:
-            rest = conflict.without(client_side_applied_fields(of, live))
+            rest = conflict.excluding_fields(client_side_applied_fields(of, live))
         if rest.conflicts:
-            raise rest.api_error() from conflict
+            raise rest.to_api_error() from conflict
         made = apply(of, live, config, writer, True)
     made, _ = decode.normalize_to_schema(
         orjson.loads(orjson.dumps(made)), live["apiVersion"], live["kind"], decode.IGNORE, []

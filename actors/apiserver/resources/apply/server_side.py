@@ -29,17 +29,17 @@ class ApplyConflictError(Exception):
         super().__init__("the configuration conflicts with other managers")
         self.conflicts = conflicts
 
-    def fields(self) -> Fields:
+    def conflicting_fields(self) -> Fields:
         found = EMPTY_SET
         for _, fields in self.conflicts:
             found = field_set.union(found, fields)
         return found
 
-    def without(self, allowed: Fields) -> "ApplyConflictError":
+    def excluding_fields(self, allowed: Fields) -> "ApplyConflictError":
         rest = [(entry, field_set.difference(fields, allowed)) for entry, fields in self.conflicts]
         return ApplyConflictError([(entry, fields) for entry, fields in rest if fields])
 
-    def api_error(self) -> ApiError:
+    def to_api_error(self) -> ApiError:
         found = sorted(
             (managers.format_manager(entry), field_set.format_path(path))
             for entry, fields in self.conflicts
@@ -85,7 +85,7 @@ def apply(
     after = [{**entry, "fieldsV1": field_set.difference(entry["fieldsV1"], gone)} for entry in others]
     mine = [entry for entry in entries if managers.entry_identity(entry) == own]
     if not mine or gone or wanted != before or mine[0].get("apiVersion") != writer.api_version:
-        mine = [writer.entry(APPLY, wanted)]
+        mine = [writer.new_entry(APPLY, wanted)]
     metadata = {name: part for name, part in applied["metadata"].items() if name != tracking.MANAGED_FIELDS}
     found = {**applied, "metadata": metadata}
     tracking.set_managed_fields(found, managers.sort_entries(entry for entry in [*mine, *after] if entry["fieldsV1"]))
@@ -99,7 +99,7 @@ def _managed_fields_entries(of: GranularObject, live: dict[str, Any], writer: Fi
         return entries or []
     first = FieldManager(BEFORE_FIRST_APPLY, writer.api_version, writer.subresource, writer.now)
     fields = tracking.fields_set_on_create(live, has_status=False)
-    return [first.entry(managers.UPDATE, fields)] if fields else []
+    return [first.new_entry(managers.UPDATE, fields)] if fields else []
 
 
 def _prune_unapplied_fields(

@@ -25,7 +25,7 @@ def track_create(obj: dict[str, Any], writer: FieldManager, has_status: bool) ->
     given = obj["metadata"].pop(MANAGED_FIELDS, None)
     fields = fields_set_on_create(obj, has_status)
     if given is None:
-        set_managed_fields(obj, [writer.entry(UPDATE, fields)] if fields else [])
+        set_managed_fields(obj, [writer.new_entry(UPDATE, fields)] if fields else [])
     else:
         set_managed_fields(
             obj, entries_after_update(_decode_client_entries(obj, given) or [], fields, EMPTY_SET, writer)
@@ -34,9 +34,9 @@ def track_create(obj: dict[str, Any], writer: FieldManager, has_status: bool) ->
 
 def fields_set_on_create(obj: dict[str, Any], has_status: bool) -> Fields:
     """Return the fields that the creator of an object sets."""
-    of = MERGE_TYPES.of(obj["apiVersion"], obj["kind"])
+    of = MERGE_TYPES.for_kind(obj["apiVersion"], obj["kind"])
     seen = {name: part for name, part in obj.items() if name not in STATUS_FIELDS} if has_status else obj
-    return of.created(_cached_zero_value(obj, of), seen)
+    return of.fields_set_on_create(_cached_zero_value(obj, of), seen)
 
 
 def _cached_zero_value(obj: dict[str, Any], of: GranularObject) -> dict[str, Any]:
@@ -58,7 +58,7 @@ def track_update(obj: dict[str, Any], old: dict[str, Any], writer: FieldManager)
         before if writer.subresource or given is None or given == before else _decode_client_entries(obj, given, before)
     )
     if entries:
-        taken, removed = MERGE_TYPES.of(obj["apiVersion"], obj["kind"]).compare(old, obj)
+        taken, removed = MERGE_TYPES.for_kind(obj["apiVersion"], obj["kind"]).compare(old, obj)
         if taken is not None or removed is not None:
             entries = entries_after_update(entries, taken or EMPTY_SET, removed or EMPTY_SET, writer)
     set_managed_fields(obj, entries)
@@ -98,7 +98,7 @@ def entries_after_update(entries: list[Entry], taken: Fields, removed: Fields, w
     if not differs:
         return entries
     if taken:
-        kept.append(writer.entry(UPDATE, fields))
+        kept.append(writer.new_entry(UPDATE, fields))
     return managers.cap_update_entries(managers.sort_entries(kept)) if len(kept) > 1 else kept
 
 

@@ -65,7 +65,7 @@ def _list_type_errors(shape: ListOf, of: MergeType, value: Any, path: str) -> It
         return
     keyed = of if isinstance(of, AssociativeList) and of.keys else None
     for i, item in enumerate(value):
-        where = field_set.format_element(keyed.element(item)) if keyed else f"[{i}]"
+        where = field_set.format_element(keyed.path_element(item)) if keyed else f"[{i}]"
         yield from type_errors(shape.item, keyed.item if keyed else None, item, path + where)
 
 
@@ -79,14 +79,14 @@ def _map_type_errors(shape: Struct | MapOf, of: MergeType, value: Any, path: str
             yield f"{path}.{name}: field not declared in schema"
         else:
             yield from type_errors(
-                inner, of.at(name)[1] if isinstance(of, GranularObject) else None, part, f"{path}.{name}"
+                inner, of.element_and_type(name)[1] if isinstance(of, GranularObject) else None, part, f"{path}.{name}"
             )
 
 
 def _child_shape(shape: Struct | MapOf, name: str) -> Shape | None:
     if isinstance(shape, MapOf):
         return shape.value
-    field = shape.resolved().fields.get(name)
+    field = shape.resolve_fields().fields.get(name)
     return field.shape if field else LEAF_SHAPES["any"] if shape.name == _CUSTOM else None
 
 

@@ -29,7 +29,7 @@ def check_list_keys(of: MergeType, value: Any, path: str = "") -> None:
 
 def _check_items(of: AssociativeList, items: list, path: str) -> None:
     seen: set[str] = set()
-    for i, (element, item) in enumerate(of.elements(items)):
+    for i, (element, item) in enumerate(of.with_path_elements(items)):
         if element == field_set.EMPTY_KEY_ELEMENT:
             names = ", ".join(f'"{key}"' for key in of.keys)
             raise InvalidConfigurationError(
@@ -53,7 +53,7 @@ def _object_field_set(of: GranularObject, value: dict[str, Any]) -> Fields:
     for name, part in value.items():
         if name in of.untracked:
             continue
-        element, inner = of.at(name)
+        element, inner = of.element_and_type(name)
         if inner is None or part is None or part == {}:
             found[element] = LEAF_MEMBER
             continue
@@ -74,7 +74,7 @@ def _child_fields(of: GranularObject | AssociativeList, value: Any) -> Fields | 
     if type(value) is not list:
         return None
     found: Fields = {}
-    for element, items in of.grouped(value).items():
+    for element, items in of.group_by_path_element(value).items():
         inner = _child_fields(of.item, items[0]) if of.item is not None and len(items) == 1 else None
         found[element] = {SELF_ELEMENT: LEAF_MEMBER, **inner} if inner else LEAF_MEMBER
     return found
@@ -99,8 +99,8 @@ def _merge_items(of: AssociativeList, live: list, config: list) -> Iterator[Any]
     shared item, unless that item was already yielded. If the live object has duplicates of an item, the configured item
     replaces them without merging.
     """
-    before = of.grouped(live)
-    wanted = [of.element(item) for item in config]
+    before = of.group_by_path_element(live)
+    wanted = [of.path_element(item) for item in config]
     waiting = [element for element in wanted if element in before]  # shared items, in configuration order
     configured, at, shared = set(wanted), 0, 0
 
@@ -108,7 +108,7 @@ def _merge_items(of: AssociativeList, live: list, config: list) -> Iterator[Any]
         found = before.get(wanted[i], ())
         return merge(of.item, found[0], config[i]) if len(found) == 1 else config[i]
 
-    for element, item in of.elements(live):
+    for element, item in of.with_path_elements(live):
         if element not in configured:
             yield item
         elif shared < len(waiting) and element == waiting[shared]:
@@ -127,13 +127,15 @@ def remove_fields(of: MergeType, value: Any, fields: Fields) -> Any:
     if isinstance(of, GranularObject) and type(value) is dict:
         kept = {}
         for name, part in value.items():
-            element, inner = of.at(name)
+            element, inner = of.element_and_type(name)
             left = _remove_from_child(inner, part, fields.get(element))
             if left is not None:
                 kept[name] = left
         return kept or None
     if isinstance(of, AssociativeList) and type(value) is list:
-        lefts = (_remove_from_child(of.item, item, fields.get(element)) for element, item in of.elements(value))
+        lefts = (
+            _remove_from_child(of.item, item, fields.get(element)) for element, item in of.with_path_elements(value)
+        )
         return [left for left in lefts if left is not None] or None
     return value
 

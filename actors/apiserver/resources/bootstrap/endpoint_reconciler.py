@@ -90,7 +90,7 @@ class EndpointReconciler:
             await self._reconcile()
             await asyncio.sleep(RECONCILE_INTERVAL_S)
 
-    async def leave(self) -> bool:
+    async def remove_own_endpoint(self) -> bool:
         """Remove this API server from the endpoints, unless it is the last one. Return False on timeout."""
         self._is_leaving = True
         try:

@@ -29,14 +29,14 @@ class _PodStatusSummary:
             c.get("name") for c in self.spec.get("initContainers") or () if c.get("restartPolicy") == "Always"
         }
         self.total = len(self.spec.get("containers") or ()) + len(self.sidecars)
-        if self._condition("PodScheduled").get("reason") == "SchedulingGated":
+        if self._find_condition("PodScheduled").get("reason") == "SchedulingGated":
             self.reason = "SchedulingGated"
         initializing = self._inspect_init_containers()
-        if not initializing or self._condition("Initialized").get("status") == "True":
+        if not initializing or self._find_condition("Initialized").get("status") == "True":
             self._inspect_containers()
         self._inspect_deletion()
 
-    def _condition(self, kind: str) -> dict[str, Any]:
+    def _find_condition(self, kind: str) -> dict[str, Any]:
         return next((c for c in self.status.get("conditions") or () if c.get("type") == kind), {})
 
     def _count_restarts(self, status: dict[str, Any]) -> None:
@@ -83,7 +83,7 @@ class _PodStatusSummary:
                 running = True
                 self.ready += 1
         if self.reason == "Completed" and running:
-            self.reason = "Running" if self._condition("Ready").get("status") == "True" else "NotReady"
+            self.reason = "Running" if self._find_condition("Ready").get("status") == "True" else "NotReady"
 
     def _inspect_deletion(self) -> None:
         if not self.pod["metadata"].get("deletionTimestamp"):

@@ -77,7 +77,7 @@ class AggregatedApis(Protocol):
     def priorities(self) -> Mapping[GroupVersion, Priority]:
         """Return the priorities that the APIServices specify."""
 
-    def served_elsewhere(self) -> Mapping[GroupVersion, dict[str, Any]]:
+    def extension_server_versions(self) -> Mapping[GroupVersion, dict[str, Any]]:
         """Return the aggregated discovery entry of each group version that an extension API server serves."""
 
 
@@ -89,7 +89,7 @@ class NoAggregatedApis:
     def priorities(self) -> Mapping[GroupVersion, Priority]:
         return {}
 
-    def served_elsewhere(self) -> Mapping[GroupVersion, dict[str, Any]]:
+    def extension_server_versions(self) -> Mapping[GroupVersion, dict[str, Any]]:
         return {}
 
 
@@ -118,11 +118,11 @@ class Discovery:
 
     def groups(self, by_api_service: bool = False) -> dict[str, list[str]]:
         """Return the versions of each group, with groups and versions in priority order."""
-        self._refresh()
+        self._invalidate_if_changed()
         if by_api_service not in self._orders:
             specified = self.others.priorities()
             found = {(group, version) for group, versions in self._registry.groups().items() for version in versions}
-            found |= self.others.served_elsewhere().keys()
+            found |= self.others.extension_server_versions().keys()
             priorities = {one: specified.get(one) or default_priority(*one) for one in found}
             self._orders[by_api_service] = sort_by_priority(priorities, by_api_service)
         return self._orders[by_api_service]
@@ -139,19 +139,21 @@ class Discovery:
             return None
         return {"kind": "APIGroup", "apiVersion": "v1", **_build_api_group(group, versions)}
 
-    def aggregated(self, core_only: bool) -> Steps[DocumentWithETag]:
+    def aggregated_document(self, core_only: bool) -> Steps[DocumentWithETag]:
         """Return the APIGroupDiscoveryList of /api (the core group only) or of /apis (all the others)."""
-        self._refresh()
+        self._invalidate_if_changed()
         if core_only in self._documents:
             return self._documents[core_only]
-        seen, elsewhere, items = self._seen, self.others.served_elsewhere(), []
+        seen, elsewhere, items = self._seen, self.others.extension_server_versions(), []
         for group, versions in self.groups().items():
             if (group == "") != core_only:
                 continue
             made = []
             for version in versions:
                 other = elsewhere.get((group, version))
-                made.append((yield from self._version(group, version)) if other is None else orjson.dumps(other))
+                made.append(
+                    (yield from self._encode_group_version(group, version)) if other is None else orjson.dumps(other)
+                )
             metadata = orjson.dumps({"name": group} if group else {})
             items.append(b'{"metadata":%b,"versions":[%b]}' % (metadata, b",".join(made)))
         body = _DISCOVERY_LIST_PREFIX + b",".join(items) + b"]}\n"
@@ -160,8 +162,8 @@ class Discovery:
             self._documents[core_only] = tagged
         return tagged
 
-    def _version(self, group: str, version: str) -> Steps[bytes]:
-        rows, kept = self._registry.of_group_version(group, version), self._versions.get((group, version))
+    def _encode_group_version(self, group: str, version: str) -> Steps[bytes]:
+        rows, kept = self._registry.resources_in_group_version(group, version), self._versions.get((group, version))
         if kept is None or kept.rows != rows:
             kept = self._versions[group, version] = _CachedVersion(
                 rows, orjson.dumps(_build_version_discovery(version, rows))
@@ -169,14 +171,14 @@ class Discovery:
             yield
         return kept.body
 
-    def _refresh(self) -> None:
+    def _invalidate_if_changed(self) -> None:
         """Invalidate cached documents if the registry or the APIServices changed."""
         seen = (self._registry.generation, self.others.generation)
         if seen != self._seen:
             self._seen = seen
             self._orders.clear()
             self._documents.clear()
-            for gone in [one for one in self._versions if not self._registry.of_group_version(*one)]:
+            for gone in [one for one in self._versions if not self._registry.resources_in_group_version(*one)]:
                 del self._versions[gone]
 
 
@@ -193,7 +195,7 @@ def _build_api_group(group: str, versions: list[str]) -> dict[str, Any]:
 
 def api_resource_list(group: str, version: str, registry: Registry) -> dict[str, Any] | None:
     """Return the response for /apis/GROUP/VERSION or /api/v1, or None if the version does not exist."""
-    resources = registry.of_group_version(group, version)
+    resources = registry.resources_in_group_version(group, version)
     if not resources:
         return None
     rows: list[dict[str, Any]] = []

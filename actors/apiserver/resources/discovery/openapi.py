@@ -89,7 +89,7 @@ class OpenApiDocuments:
         self._index: tuple[int, dict[str, str]] = (-1, {})
         self._pruned = -1
 
-    def index(self) -> Steps[Mapping[str, str]]:
+    def v3_index(self) -> Steps[Mapping[str, str]]:
         """Return the hash of each v3 document by its name: `api/v1`, `apis/apps/v1`, `version`."""
         registry = self._registry
         generation = registry.generation
@@ -99,25 +99,27 @@ class OpenApiDocuments:
         found = {name: _hash_inputs([name]) for name in non_resource_paths(_builtin_groups(registry))}
         for group, versions in groups.items():
             for version in versions:
-                found[f"apis/{group}/{version}" if group else f"api/{version}"] = yield from self._hash(group, version)
+                found[f"apis/{group}/{version}" if group else f"api/{version}"] = yield from self._hash_group_version(
+                    group, version
+                )
         self._index = generation, found
         return found
 
-    def version_two_tag(self, form: DocumentFormat) -> Steps[str]:
+    def v2_etag(self, form: DocumentFormat) -> Steps[str]:
         """Return the ETag of the v2 document without building the document."""
-        index = yield from self.index()
+        index = yield from self.v3_index()
         return _hash_inputs([form.value, *(f"{name}:{digest}" for name, digest in sorted(index.items()))])
 
-    def version_two(self, form: DocumentFormat) -> Steps[Document]:
+    def v2_document(self, form: DocumentFormat) -> Steps[Document]:
         """Return the OpenAPI v2 document, which most client generators use."""
         rows = list(self._registry)
         custom = sorted(filter(openapi_custom.is_custom, rows), key=lambda row: (row.group, row.version, row.plural))
         builtin = [row for row in rows if row.custom is None]
         items = [*non_resource_paths(_distinct_groups(builtin)).values(), LOG_FILE_PATH]
         items += [group_version_path(*found) for found in dict.fromkeys((row.group, row.version) for row in builtin)]
-        parts = [*(yield from self._base("", form, builtin, items, _COMMON_DEFINITIONS))]
+        parts = [*(yield from self._builtin_parts("", form, builtin, items, _COMMON_DEFINITIONS))]
         for row in custom:
-            parts.append((yield from self._custom(row, form)))
+            parts.append((yield from self._custom_resource_part(row, form)))
         if form is DocumentFormat.V2_PROTOBUF:
             return Document([(b"", part.definitions) for part in parts], b"")
         rest = {
@@ -129,14 +131,14 @@ class OpenApiDocuments:
             start, parts, b'},"definitions":{', b"}," + orjson.dumps({**rest, "security": _SECURITY_REQUIREMENTS})[1:]
         )
 
-    def version_three(self, name: str) -> Steps[Document | None]:
+    def v3_document(self, name: str) -> Steps[Document | None]:
         """Return the OpenAPI v3 document with this name, or None if it does not exist."""
         found = non_resource_paths(_builtin_groups(self._registry)).get(name)
         if found is not None:
             items = [found, LOG_FILE_PATH] if name == "logs" else [found]
-            return _assemble_v3_document((yield from self._base(name, DocumentFormat.V3, [], items, ())))
+            return _assemble_v3_document((yield from self._builtin_parts(name, DocumentFormat.V3, [], items, ())))
         group, version = parse_document_name(name)
-        rows = self._registry.of_group_version(group, version)
+        rows = self._registry.resources_in_group_version(group, version)
         if not rows:
             return None
         builtin = [row for row in rows if row.custom is None]
@@ -146,14 +148,16 @@ class OpenApiDocuments:
             *(_COMMON_DEFINITIONS if builtin else ()),
             *((*_CUSTOM_RESOURCE_DEFINITIONS, _SCALE_DEFINITION) if custom else ()),
         )
-        parts = [*(yield from self._base(name if builtin else "custom", DocumentFormat.V3, builtin, items, needed))]
+        parts = [
+            *(yield from self._builtin_parts(name if builtin else "custom", DocumentFormat.V3, builtin, items, needed))
+        ]
         for row in custom:
-            parts.append((yield from self._custom(row, DocumentFormat.V3)))
+            parts.append((yield from self._custom_resource_part(row, DocumentFormat.V3)))
         return _assemble_v3_document(parts)
 
-    def _hash(self, group: str, version: str) -> Steps[str]:
+    def _hash_group_version(self, group: str, version: str) -> Steps[str]:
         """Return a hash of the inputs of a group version's document."""
-        rows, kept = self._registry.of_group_version(group, version), self._hashes.get((group, version))
+        rows, kept = self._registry.resources_in_group_version(group, version), self._hashes.get((group, version))
         if kept is not None and kept.rows == rows:
             return kept.made
         digests = []
@@ -164,9 +168,9 @@ class OpenApiDocuments:
         self._hashes[group, version] = _CacheEntry(rows, _hash_inputs(digests))
         return self._hashes[group, version].made
 
-    def _custom(self, row: Resource, form: DocumentFormat) -> Steps[DocumentPart]:
+    def _custom_resource_part(self, row: Resource, form: DocumentFormat) -> Steps[DocumentPart]:
         """Return the document part for a custom resource."""
-        self._prune()
+        self._drop_stale_parts()
         key = (form, row.api_version, row.plural)
         kept = self._parts.get(key)
         if kept is None or kept.rows != [row]:
@@ -178,7 +182,7 @@ class OpenApiDocuments:
             yield
         return kept.made
 
-    def _prune(self) -> None:
+    def _drop_stale_parts(self) -> None:
         """Drop the cached parts of resources that no longer exist."""
         registry = self._registry
         if self._pruned == registry.generation:
@@ -188,10 +192,10 @@ class OpenApiDocuments:
         gone = [key for key, kept in self._parts.items() if there.get(key[1:]) is not kept.rows[0]]
         for key in gone:
             del self._parts[key]
-        for version in [key for key in self._hashes if not registry.of_group_version(*key)]:
+        for version in [key for key in self._hashes if not registry.resources_in_group_version(*key)]:
             del self._hashes[version]
 
-    def _base(
+    def _builtin_parts(
         self, name: str, form: DocumentFormat, rows: list[Resource], items: list[PathItem], needed: Iterable[str]
     ) -> Steps[list[DocumentPart]]:
         """Return the parts for built-in resources from memory or the cache directory, or else build them.
@@ -224,8 +228,8 @@ def _build_builtin_parts(
         parts.insert(
             0,
             DocumentPart(
-                CompressedBytes.of(b""),
-                CompressedBytes.of(protobuf.encode_document_header(_DOCUMENT_INFO, shared_parameters())),
+                CompressedBytes.compress(b""),
+                CompressedBytes.compress(protobuf.encode_document_header(_DOCUMENT_INFO, shared_parameters())),
             ),
         )
     for row in rows:
@@ -273,9 +277,11 @@ def _render_paths(form: DocumentFormat, items: Iterable[PathItem]) -> dict[str, 
 
 def _encode_part(form: DocumentFormat, paths: dict[str, Any], definitions: dict[str, Any]) -> DocumentPart:
     if form is DocumentFormat.V2_PROTOBUF:
-        return DocumentPart(CompressedBytes.of(b""), CompressedBytes.of(protobuf.encode(paths, definitions)))
+        return DocumentPart(
+            CompressedBytes.compress(b""), CompressedBytes.compress(protobuf.encode(paths, definitions))
+        )
     return DocumentPart(
-        CompressedBytes.of(orjson.dumps(paths)[1:-1]), CompressedBytes.of(orjson.dumps(definitions)[1:-1])
+        CompressedBytes.compress(orjson.dumps(paths)[1:-1]), CompressedBytes.compress(orjson.dumps(definitions)[1:-1])
     )
 
 

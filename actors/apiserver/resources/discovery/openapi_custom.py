@@ -40,13 +40,13 @@ def is_custom(resource: Resource) -> bool:
 
 def structural_schema(resource: Resource) -> dict[str, Any]:
     """Return the structural schema of a custom resource."""
-    shape = schema.SCHEMAS.of_custom_kind(resource.api_version, resource.kind)
+    shape = schema.SCHEMAS.shape_for_custom_kind(resource.api_version, resource.kind)
     return dict(shape.structural) if shape is not None else {"type": "object"}
 
 
 def schema_digest(resource: Resource) -> str:
     """Return the digest of a custom resource's schema."""
-    shape = schema.SCHEMAS.of_custom_kind(resource.api_version, resource.kind)
+    shape = schema.SCHEMAS.shape_for_custom_kind(resource.api_version, resource.kind)
     return "" if shape is None else shape.digest
 
 

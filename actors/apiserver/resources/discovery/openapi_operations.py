@@ -135,20 +135,20 @@ class OperationTarget:
             body = ""
         return Operation(
             method=rule.method,
-            operation_id=self._id(rule.word, many, in_namespace),
+            operation_id=self._operation_id(rule.word, many, in_namespace),
             tag=operation_tag(resource.group or "core", resource.version),
             description=f"{rule.description} {self.what}",
             answers=dict.fromkeys(rule.statuses, answer),
             parameters=rule.parameters,
             body=body,
             needs_body=body != DELETE_OPTIONS,
-            consumes=self._consumed(verb),
+            consumes=self._request_media_types(verb),
             produces=(_JSON, _YAML) if is_custom else _WATCH_MEDIA_TYPES if verb == "list" else MEDIA_TYPES,
             action=rule.action,
             kind=self.kind,
         )
 
-    def log(self) -> Operation:
+    def log_operation(self) -> Operation:
         """Return the operation that reads a Pod's log."""
         base = self.operation("get", self.resource.namespaced)
         return _replace_operation_fields(
@@ -158,14 +158,15 @@ class OperationTarget:
             produces=("text/plain", *MEDIA_TYPES),
         )
 
-    def connection(self, method: str, has_path: bool) -> Operation:
+    def connect_operation(self, method: str, has_path: bool) -> Operation:
         """Return a connect operation, such as exec or proxy. Its ID includes the HTTP method."""
         many = method.capitalize()
         base = self.operation("get", self.resource.namespaced)
         return _replace_operation_fields(
             base,
             method=method,
-            operation_id=self._id("connect", many, self.resource.namespaced) + ("WithPath" if has_path else ""),
+            operation_id=self._operation_id("connect", many, self.resource.namespaced)
+            + ("WithPath" if has_path else ""),
             description=f"connect {method.upper()} requests to {self.what}",
             answers={"200": STRING_RESPONSE},
             parameters=_SUBRESOURCE_PARAMETERS[self.part],
@@ -173,11 +174,11 @@ class OperationTarget:
             action="connect",
         )
 
-    def watch(self, is_list: bool, in_namespace: bool) -> Operation:
+    def watch_operation(self, is_list: bool, in_namespace: bool) -> Operation:
         """Return the operation for a deprecated /watch/ path."""
         base = self.operation("get", in_namespace)
         everywhere = "ForAllNamespaces" if self.resource.namespaced and not in_namespace else ""
-        name = self._id("watch", "", in_namespace).removesuffix("ForAllNamespaces")
+        name = self._operation_id("watch", "", in_namespace).removesuffix("ForAllNamespaces")
         return _replace_operation_fields(
             base,
             operation_id=f"{name}{'List' if is_list else ''}{everywhere}",
@@ -189,14 +190,14 @@ class OperationTarget:
         )
 
     def _delete_response_schema(self) -> str:
-        return self.schema if self.resource.returns_deleted else STATUS
+        return self.schema if self.resource.returns_deleted_object else STATUS
 
-    def _consumed(self, verb: str) -> tuple[str, ...]:
+    def _request_media_types(self, verb: str) -> tuple[str, ...]:
         if self.resource.custom is None:
             return _PATCH_MEDIA_TYPES if verb == "patch" else ANY_MEDIA_TYPE
         return (_JSON_PATCH, _MERGE_PATCH, _APPLY) if verb == "patch" else (_JSON, _YAML)
 
-    def _id(self, word: str, many: str, in_namespace: bool) -> str:
+    def _operation_id(self, word: str, many: str, in_namespace: bool) -> str:
         resource = self.resource
         everywhere = "ForAllNamespaces" if resource.namespaced and not in_namespace else ""
         scope = "Namespaced" if in_namespace else ""

@@ -17,10 +17,10 @@ class CompressedBytes(NamedTuple):
     data: bytes
 
     @classmethod
-    def of(cls, data: bytes) -> "CompressedBytes":
+    def compress(cls, data: bytes) -> "CompressedBytes":
         return cls(len(data), zlib.compress(data, COMPRESSION_LEVEL) if data else b"")
 
-    def read(self) -> bytes:
+    def decompress(self) -> bytes:
         return zlib.decompress(self.data) if self.data else b""
 
 
@@ -52,10 +52,10 @@ class Document:
         self._end = end
         self.size_bytes = sum(len(before) + zipped.size_bytes for before, zipped in parts) + len(end)
 
-    def pieces(self) -> Iterator[bytes]:
+    def chunks(self) -> Iterator[bytes]:
         """Yield the uncompressed document in chunks."""
         for before, zipped in self._parts:
-            data = before + zipped.read()
+            data = before + zipped.decompress()
             for first in range(0, len(data), CHUNK_BYTES):
                 yield data[first : first + CHUNK_BYTES]
         if self._end:
@@ -63,7 +63,7 @@ class Document:
 
     def read(self) -> bytes:
         """Return the whole uncompressed document."""
-        return b"".join(self.pieces())
+        return b"".join(self.chunks())
 
 
 def assemble_json_document(start: bytes, parts: Sequence[DocumentPart], middle: bytes, end: bytes) -> Document:
@@ -79,4 +79,4 @@ def _comma_separated_parts(start: bytes, zipped: Sequence[CompressedBytes]) -> I
             yield before, one
             before = b","
     if before is start:
-        yield before, CompressedBytes.of(b"")
+        yield before, CompressedBytes.compress(b"")

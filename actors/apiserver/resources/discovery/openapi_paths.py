@@ -65,14 +65,14 @@ def _subresource_paths(
     kind = (resource.group, resource.version, resource.kind) if is_custom else (part.group, part.version, part.kind)
     subject = OperationTarget(resource, schema, kind, part.name)
     if part.name in _CONNECT_SUBRESOURCES:
-        yield PathItem(path, tuple(subject.connection(method, False) for method in ("get", "post")), part.kind)
+        yield PathItem(path, tuple(subject.connect_operation(method, False) for method in ("get", "post")), part.kind)
     elif part.name == "proxy":
-        yield PathItem(path, tuple(subject.connection(method, False) for method in _PROXY_METHODS), part.kind)
+        yield PathItem(path, tuple(subject.connect_operation(method, False) for method in _PROXY_METHODS), part.kind)
         yield PathItem(
-            path + "/{path}", tuple(subject.connection(method, True) for method in _PROXY_METHODS), part.kind
+            path + "/{path}", tuple(subject.connect_operation(method, True) for method in _PROXY_METHODS), part.kind
         )
     elif part.name == "log":
-        yield PathItem(path, (subject.log(),), part.kind)
+        yield PathItem(path, (subject.log_operation(),), part.kind)
     else:
         yield from _build_path_item(path, subject, tuple(VERB_DESCRIPTIONS), part.verbs, resource.namespaced)
 
@@ -80,10 +80,10 @@ def _subresource_paths(
 def _watch_paths(root: str, collection: str, own: OperationTarget) -> Iterator[PathItem]:
     """Yield the deprecated /watch/ paths of a resource."""
     resource, kind = own.resource, own.kind[2]
-    yield PathItem(f"{root}/watch{collection}", (own.watch(True, resource.namespaced),), kind)
-    yield PathItem(f"{root}/watch{collection}/{{name}}", (own.watch(False, resource.namespaced),), kind)
+    yield PathItem(f"{root}/watch{collection}", (own.watch_operation(True, resource.namespaced),), kind)
+    yield PathItem(f"{root}/watch{collection}/{{name}}", (own.watch_operation(False, resource.namespaced),), kind)
     if resource.namespaced:
-        yield PathItem(f"{root}/watch/{resource.plural}", (own.watch(True, False),), kind)
+        yield PathItem(f"{root}/watch/{resource.plural}", (own.watch_operation(True, False),), kind)
 
 
 def group_version_path(group: str, version: str) -> PathItem:

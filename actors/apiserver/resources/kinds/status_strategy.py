@@ -74,10 +74,10 @@ class StatusSubresourceStrategy(Strategy):
 
     def prepare_for_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
         _copy_field(obj, old, "status")
-        if self.tracks_generation and self.generation_parts(obj) != self.generation_parts(old):
+        if self.tracks_generation and self.generation_tracked_fields(obj) != self.generation_tracked_fields(old):
             obj["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
-    def generation_parts(self, obj: dict[str, Any]) -> Any:
+    def generation_tracked_fields(self, obj: dict[str, Any]) -> Any:
         """Return the parts of an object whose change increments metadata.generation."""
         return obj.get("spec")
 

@@ -50,13 +50,13 @@ class _Patcher:
 
     def add(self, operation: Operation) -> None:
         path = _read_pointer(operation, "path", "add operation failed to decode path")
-        container, key = self._find(path, f'add operation does not apply: doc is missing path: "{path}"')
+        container, key = self._resolve_path(path, f'add operation does not apply: doc is missing path: "{path}"')
         with _error_context(f"error in add for path: '{path}'"):
             _add_member(container, key, operation.get("value"))
 
     def remove(self, operation: Operation) -> None:
         path = _read_pointer(operation, "path", "remove operation failed to decode path")
-        container, key = self._find(path, f'remove operation does not apply: doc is missing path: "{path}"')
+        container, key = self._resolve_path(path, f'remove operation does not apply: doc is missing path: "{path}"')
         with _error_context(f"error in remove for path: '{path}'"):
             _remove_member(container, key)
 
@@ -68,7 +68,7 @@ class _Patcher:
                 raise JsonPatchError("replace operation value must be object or array")
             self.document = value
             return
-        container, key = self._find(path, f"replace operation does not apply: doc is missing path: {path}")
+        container, key = self._resolve_path(path, f"replace operation does not apply: doc is missing path: {path}")
         try:
             container[key if type(container) is dict else _list_index(container, key)] = value
         except JsonPatchError:
@@ -77,22 +77,30 @@ class _Patcher:
 
     def move(self, operation: Operation) -> None:
         source = _read_pointer(operation, "from", "move operation failed to decode from")
-        container, key = self._find(source, f"move operation does not apply: doc is missing from path: {source}")
+        container, key = self._resolve_path(
+            source, f"move operation does not apply: doc is missing from path: {source}"
+        )
         with _error_context(f"error in move for path: '{key}'"):
             value = _get_member(container, key)
             _remove_member(container, key)
         path = _read_pointer(operation, "path", "move operation failed to decode path")
-        container, key = self._find(path, f"move operation does not apply: doc is missing destination path: {path}")
+        container, key = self._resolve_path(
+            path, f"move operation does not apply: doc is missing destination path: {path}"
+        )
         with _error_context(f"error in move for path: '{path}'"):
             _add_member(container, key, value)
 
     def copy(self, operation: Operation) -> None:
         source = _read_pointer(operation, "from", "copy operation failed to decode from")
-        container, key = self._find(source, f"copy operation does not apply: doc is missing from path: {source}")
+        container, key = self._resolve_path(
+            source, f"copy operation does not apply: doc is missing from path: {source}"
+        )
         with _error_context(f"error in copy for from: '{source}'"):
             value = _get_member(container, key)
         path = _read_pointer(operation, "path", "copy operation failed to decode path")
-        container, key = self._find(path, f"copy operation does not apply: doc is missing destination path: {path}")
+        container, key = self._resolve_path(
+            path, f"copy operation does not apply: doc is missing destination path: {path}"
+        )
         copied = self._copy_within_limit(value)
         with _error_context("error while adding value during copy"):
             _add_member(container, key, copied)
@@ -101,13 +109,13 @@ class _Patcher:
         path = _read_pointer(operation, "path", "test operation failed to decode path")
         found = self.document
         if path:
-            container, key = self._find(path, f"test operation does not apply: is missing path: {path}")
+            container, key = self._resolve_path(path, f"test operation does not apply: is missing path: {path}")
             with _error_context(f"error in test for path: '{path}'"):
                 found = _get_member(container, key)
         if _to_sorted_json(found) != _to_sorted_json(operation.get("value")):
             raise JsonPatchError(f"testing value {path} failed: test failed")
 
-    def _find(self, path: str, missing: str) -> tuple[Any, str]:
+    def _resolve_path(self, path: str, missing: str) -> tuple[Any, str]:
         """Return the (container, key) that a path refers to. The key does not have to exist."""
         _, *parts = path.split("/")
         container = self.document

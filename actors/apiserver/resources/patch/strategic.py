@@ -58,7 +58,7 @@ def merge(original: dict[str, Any], patch: dict[str, Any], shape: Shape | None) 
 def _lookup_field(shape: Shape | None, key: str) -> Field | None:
     """Return the Field for a key. The values of a map have no merge strategy."""
     if isinstance(shape, Struct):
-        return shape.resolved().fields.get(key)
+        return shape.resolve_fields().fields.get(key)
     if isinstance(shape, MapOf):
         return Field(shape.value, {})
     return None

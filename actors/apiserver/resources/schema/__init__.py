@@ -32,44 +32,44 @@ class SchemaRegistry:
     def discard_kind(self, api_version: str, kind: str) -> None:
         self._custom.pop((api_version, kind), None)
 
-    def of_custom_kind(self, api_version: str, kind: str) -> CustomKindShape | None:
+    def shape_for_custom_kind(self, api_version: str, kind: str) -> CustomKindShape | None:
         return self._custom.get((api_version, kind))
 
-    def of_kind(self, api_version: str, kind: str) -> Struct | CustomKindShape | None:
+    def shape_for_kind(self, api_version: str, kind: str) -> Struct | CustomKindShape | None:
         """Return the compiled schema of a kind, or None if the kind has no schema."""
         key = (api_version, kind)
         found = self._custom.get(key) or self._known.get(key)
         if found is None and (name := self.definition_name(api_version, kind)):
-            found = self._known[key] = self.of_definition(name)
+            found = self._known[key] = self.shape_for_definition(name)
         return found
 
     def definition_name(self, api_version: str, kind: str) -> str:
         """Return the OpenAPI definition name of a kind, or "" if it has none."""
-        return self._definitions().kinds.get(f"{api_version}/{kind}", "")
+        return self._load_definitions().kinds.get(f"{api_version}/{kind}", "")
 
-    def of_definition(self, name: str) -> Struct:
+    def shape_for_definition(self, name: str) -> Struct:
         struct = self._structs.get(name)
         if struct is None:
-            struct = self._structs[name] = Struct(name, self.compact_definition(name), self._shape)
+            struct = self._structs[name] = Struct(name, self.compact_definition(name), self._build_shape)
         return struct
 
     def compact_definition(self, name: str) -> dict[str, Any]:
         """Return an OpenAPI definition reduced to the form that decoding and patching need (see `definitions`)."""
-        return msgspec.json.decode(self._definitions().definitions[name])
+        return msgspec.json.decode(self._load_definitions().definitions[name])
 
-    def _definitions(self) -> CompactDefinitions:
+    def _load_definitions(self) -> CompactDefinitions:
         if self._compact is None:
             self._compact = read_compact_definitions(self.cache_dir)
         return self._compact
 
-    def _shape(self, compact: Any) -> Shape:
+    def _build_shape(self, compact: Any) -> Shape:
         if isinstance(compact, str):
             return LEAF_SHAPES[compact]
         if "ref" in compact:
-            return self.of_definition(compact["ref"])
+            return self.shape_for_definition(compact["ref"])
         if "list" in compact:
-            return ListOf(self._shape(compact["list"]))
-        return MapOf(self._shape(compact["map"]))
+            return ListOf(self._build_shape(compact["list"]))
+        return MapOf(self._build_shape(compact["map"]))
 
 
 SCHEMAS = SchemaRegistry()
@@ -82,4 +82,4 @@ def set_cache_dir(cache_dir: Path) -> None:
 
 def shape_for_kind(api_version: str, kind: str) -> Struct | CustomKindShape | None:
     """Return the compiled schema of a kind, or None if the kind has no schema."""
-    return SCHEMAS.of_kind(api_version, kind)
+    return SCHEMAS.shape_for_kind(api_version, kind)

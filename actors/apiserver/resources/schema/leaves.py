@@ -37,7 +37,7 @@ class LeafTypeError(ValueError):
         self.message = message
         self.go_type = go_type
 
-    def at(self, field: str) -> str:
+    def message_for_field(self, field: str) -> str:
         """Return the full Go error message. `field` is `Struct.path`, or only a type name for the whole object."""
         if not self.go_type:
             return self.message

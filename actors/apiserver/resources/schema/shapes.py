@@ -3,9 +3,10 @@
 `fits(value)` is the fast path, which nearly all requests take. It returns True if the value has the right types and is
 already in the form that Go would serialize, without nulls or unknown fields.
 
-`conform_at` is the slow path. It drops nulls and omitted empty values, adds zero values and normalizes scalars. It
-drops and reports unknown fields, and raises `TypeMismatchError` for a wrong type. Its `path` includes indexes and keys
-and is used for unknown fields. Its `field` is the form in Go's type errors, such as `EnvVar.spec.containers.env.value`.
+`check_and_normalize` is the slow path. It drops nulls and omitted empty values, adds zero values and normalizes
+scalars. It drops and reports unknown fields, and raises `TypeMismatchError` for a wrong type. Its `path` includes
+indexes and keys and is used for unknown fields. Its `field` is the form in Go's type errors, such as
+`EnvVar.spec.containers.env.value`.
 
 Structs are compiled on first use.
 """
@@ -24,7 +25,7 @@ class TypeMismatchError(ValueError):
 
 
 class DecodeReport:
-    """The paths of the unknown fields that `conform_at` found, in order.
+    """The paths of the unknown fields that `check_and_normalize` found, in order.
 
     `keeps_empty` retains empty values and adds no zero values, as an applied configuration requires.
     """
@@ -41,9 +42,9 @@ class Shape(Protocol):
 
     fits: Callable[[Any], bool]
 
-    def conform_at(self, value: Any, path: str, field: str, report: DecodeReport) -> Any: ...
+    def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> Any: ...
 
-    def of_null(self) -> Any: ...
+    def value_for_null(self) -> Any: ...
 
 
 class CustomKindShape(Protocol):
@@ -63,7 +64,7 @@ class CustomKindShape(Protocol):
 
     def fits(self, value: Any) -> bool: ...
 
-    def conform_at(self, value: Any, path: str, field: str, report: DecodeReport) -> dict: ...
+    def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> dict: ...
 
 
 class LeafShape:
@@ -75,21 +76,22 @@ class LeafShape:
         self.leaf = leaf
         self.fits = leaf.fits
 
-    def conform_at(self, value: Any, path: str, field: str, report: DecodeReport) -> Any:
+    def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> Any:
         try:
             return self.leaf.conform(value)
         except LeafTypeError as error:
-            raise TypeMismatchError(error.at(field)) from error
+            raise TypeMismatchError(error.message_for_field(field)) from error
 
-    def of_null(self) -> Any:
+    def value_for_null(self) -> Any:
         return self.leaf.zero
 
 
 class Struct:
     """The Shape of an object with declared fields. `name` is the definition name, which ends in the Go type name.
 
-    `omitted` lists the fields that are dropped when empty. After `resolved`, `demanding` lists the fields that contain
-    structs and so may have required fields. `zeros` holds the values for missing scalars that Go always serializes.
+    `omitted` lists the fields that are dropped when empty. After `resolve_fields`, `demanding` lists the fields that
+    contain structs and so may have required fields. `zeros` holds the values for missing scalars that Go always
+    serializes.
     """
 
     __slots__ = (
@@ -110,7 +112,7 @@ class Struct:
         self._resolve = resolve
         self.fits = self._resolve_and_check
 
-    def resolved(self) -> "Struct":
+    def resolve_fields(self) -> "Struct":
         """Build the fields if necessary and return self. Nested structs are resolved on use, which allows recursive
         types.
         """
@@ -133,12 +135,12 @@ class Struct:
         return shape.leaf.zero if may_be_zero else None
 
     def _resolve_and_check(self, value: Any) -> bool:
-        return self.resolved().fits(value)
+        return self.resolve_fields().fits(value)
 
-    def conform_at(self, value: Any, path: str, field: str, report: DecodeReport) -> dict:
+    def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> dict:
         if type(value) is not dict:
-            raise TypeMismatchError(leaf_type_error(value, f"v1.{self.go_name}").at(field))
-        fields, omitted = self.resolved().fields, self.omitted
+            raise TypeMismatchError(leaf_type_error(value, f"v1.{self.go_name}").message_for_field(field))
+        fields, omitted = self.resolve_fields().fields, self.omitted
         names = [self.go_name, *field.split(".")[1:]]
         conformed = {}
         for key, part in value.items():
@@ -147,14 +149,14 @@ class Struct:
             if known is None:
                 report.unknown.append(where)
             elif part is not None:
-                found = known.shape.conform_at(part, where, ".".join((*names, key)), report)
+                found = known.shape.check_and_normalize(part, where, ".".join((*names, key)), report)
                 if found or key not in omitted or report.keeps_empty:
                     conformed[key] = found
         for key in self.zeros if not report.keeps_empty else ():
             conformed.setdefault(key, self.zeros[key])
         return conformed
 
-    def of_null(self) -> dict:
+    def value_for_null(self) -> dict:
         return {}
 
 
@@ -167,16 +169,16 @@ class ListOf:
         self.item = item
         self.fits = _compile_list_check(item)
 
-    def conform_at(self, value: Any, path: str, field: str, report: DecodeReport) -> list:
+    def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> list:
         if type(value) is not list:
-            raise TypeMismatchError(leaf_type_error(value, f"[]{_go_type(self.item)}").at(field))
+            raise TypeMismatchError(leaf_type_error(value, f"[]{_go_type(self.item)}").message_for_field(field))
         item = self.item
         return [
-            item.of_null() if part is None else item.conform_at(part, f"{path}[{i}]", field, report)
+            item.value_for_null() if part is None else item.check_and_normalize(part, f"{path}[{i}]", field, report)
             for i, part in enumerate(value)
         ]
 
-    def of_null(self) -> None:
+    def value_for_null(self) -> None:
         return None
 
 
@@ -189,16 +191,20 @@ class MapOf:
         self.value = value
         self.fits = _compile_map_check(value)
 
-    def conform_at(self, value: Any, path: str, field: str, report: DecodeReport) -> dict:
+    def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> dict:
         if type(value) is not dict:
-            raise TypeMismatchError(leaf_type_error(value, f"map[string]{_go_type(self.value)}").at(field))
+            raise TypeMismatchError(
+                leaf_type_error(value, f"map[string]{_go_type(self.value)}").message_for_field(field)
+            )
         inner = self.value
         return {
-            key: inner.of_null() if part is None else inner.conform_at(part, f"{path}.{key}", field, report)
+            key: inner.value_for_null()
+            if part is None
+            else inner.check_and_normalize(part, f"{path}.{key}", field, report)
             for key, part in value.items()
         }
 
-    def of_null(self) -> None:
+    def value_for_null(self) -> None:
         return None
 
 
@@ -282,7 +288,7 @@ def _lazy_check(struct: Struct, checks: dict[str, Callable[[Any], bool]], name: 
     """Return a check that resolves the struct on first use and then replaces itself with the compiled check."""
 
     def resolve_and_check(value: Any) -> bool:
-        checks[name] = struct.resolved().fits
+        checks[name] = struct.resolve_fields().fits
         return checks[name](value)
 
     return resolve_and_check

@@ -83,7 +83,7 @@ def validate_required_fields(resource: Resource, obj: dict[str, Any]) -> list[Ca
     shape = schema.shape_for_kind(resource.api_version, resource.kind)
     causes: list[Cause] = []
     if isinstance(shape, Struct):
-        demanding = shape.resolved().demanding
+        demanding = shape.resolve_fields().demanding
         for name, part in obj.items():
             if name in demanding and name not in ("metadata", "status"):
                 _find_missing_fields(shape.fields[name].shape, part, name, causes)
@@ -93,7 +93,7 @@ def validate_required_fields(resource: Resource, obj: dict[str, Any]) -> list[Ca
 
 def _find_missing_fields(shape: Shape, value: Any, path: str, causes: list[Cause]) -> None:
     if isinstance(shape, Struct):
-        _find_missing_in_struct(shape.resolved(), value, path + ".", causes)
+        _find_missing_in_struct(shape.resolve_fields(), value, path + ".", causes)
         for name, part in value.items():
             inner = shape.fields.get(name)
             if inner is not None and (type(part) is dict or type(part) is list):

@@ -43,7 +43,7 @@ class CertificateAuthority:
         self._key = cast(CertificateIssuerPrivateKeyTypes, serialization.load_pem_private_key(key_pem, password=None))
 
     @classmethod
-    def of_files(cls, directory: Path) -> "CertificateAuthority":
+    def from_directory(cls, directory: Path) -> "CertificateAuthority":
         return cls((directory / "ca.crt").read_bytes(), (directory / "ca.key").read_bytes())
 
     def issue(self, csr: dict[str, Any], now_s: float) -> str:
@@ -131,7 +131,7 @@ class SigningController(Controller):
         self.requests = self.watch(RESOURCE, lambda key, old, new: (key,))
 
     async def on_caches_synced(self) -> None:
-        self._authority = CertificateAuthority.of_files(Path(self.context.data_dir) / "pki")
+        self._authority = CertificateAuthority.from_directory(Path(self.context.data_dir) / "pki")
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         csr = self.requests.get(key)

@@ -47,7 +47,7 @@ class NodeLifecycleController(Controller):
             return []
         monotonic, now = self.clock.monotonic(), self.clock.wall()
         grace_s = health.grace_period_s(node, self.context.config.controllers.node_monitor_grace_period_s)
-        actions = health.check_heartbeat(node, self._heartbeats.silence_s(key, monotonic), grace_s, now)
+        actions = health.check_heartbeat(node, self._heartbeats.seconds_since_heartbeat(key, monotonic), grace_s, now)
         if any(not isinstance(action, RequeueAfter) for action in actions):
             return actions  # the status update triggers another reconcile, which sets the taints
         eviction, wait_s = self._eviction_decision(node, monotonic)
@@ -59,7 +59,7 @@ class NodeLifecycleController(Controller):
         return [*marking, *tainting, *([RequeueAfter(min(waits))] if waits else [])]
 
     def _eviction_decision(self, node: Object, monotonic: float) -> tuple[EvictionDecision, float | None]:
-        if self._zones.all_lost:
+        if self._zones.are_all_nodes_not_ready:
             return EvictionDecision.SUSPENDED, None
         if not taints.needs_no_execute_taint(node):
             return EvictionDecision.NOT_YET, None
@@ -82,7 +82,7 @@ class NodeLifecycleController(Controller):
 
     def _on_lease(self, key: str, old: Object | None, new: Object | None) -> None:
         if new is not None and namespace_of(new) == NODE_LEASE_NAMESPACE:
-            self._heartbeats.note_lease(new["metadata"]["name"], new, self.clock.monotonic())
+            self._heartbeats.observe_lease(new["metadata"]["name"], new, self.clock.monotonic())
 
     def _on_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         if new is None:
@@ -90,20 +90,20 @@ class NodeLifecycleController(Controller):
             self._zones.remove(key)
             self._marked.pop(key, None)
             if old is not None:
-                self._announce(old, "RemovingNode", f"Removing Node {key} from Controller")
+                self._record_node_event(old, "RemovingNode", f"Removing Node {key} from Controller")
         else:
-            self._heartbeats.note_node(key, new, self.clock.monotonic())
-            self._zones.put(key, _zone_of(new), health.ready_status(new) == "True")
+            self._heartbeats.observe_node_status(key, new, self.clock.monotonic())
+            self._zones.update_node(key, _zone_of(new), health.ready_status(new) == "True")
             if old is None and self.nodes.has_synced:
-                self._announce(new, "RegisteredNode", f"Registered Node {key} in Controller")
+                self._record_node_event(new, "RegisteredNode", f"Registered Node {key} in Controller")
         return {key} | self._nodes_of_changed_zones()
 
-    def _announce(self, node: Object, reason: str, what: str) -> None:
+    def _record_node_event(self, node: Object, reason: str, what: str) -> None:
         self.recorder.event(node, "Normal", reason, f"Node {node['metadata']['name']} event: {what}")
 
     def _nodes_of_changed_zones(self) -> set[str]:
         """Return all Node names if a zone's state changed, because that can allow or block their eviction."""
-        states, all_lost = self._zones.states(), self._zones.all_lost
+        states, all_lost = self._zones.states(), self._zones.are_all_nodes_not_ready
         if states == self._zone_states and all_lost == self._all_lost:
             return set()
         if self._all_lost and not all_lost:

@@ -19,14 +19,14 @@ class HeartbeatTracker:
         self._last_values: dict[tuple[str, str], str] = {}
         self._last_seen: dict[str, float] = {}
 
-    def note_lease(self, node: str, lease: Object, now: float) -> None:
-        self._note(node, "lease", str((lease.get("spec") or {}).get("renewTime")), now)
+    def observe_lease(self, node: str, lease: Object, now: float) -> None:
+        self._record_heartbeat(node, "lease", str((lease.get("spec") or {}).get("renewTime")), now)
 
-    def note_node(self, node: str, obj: Object, now: float) -> None:
+    def observe_node_status(self, node: str, obj: Object, now: float) -> None:
         ready = condition(obj, "Ready") or {}
-        self._note(node, "status", str(ready.get("lastHeartbeatTime")), now)
+        self._record_heartbeat(node, "status", str(ready.get("lastHeartbeatTime")), now)
 
-    def silence_s(self, node: str, now: float) -> float:
+    def seconds_since_heartbeat(self, node: str, now: float) -> float:
         """Return the seconds since the Node's last heartbeat. The first call for an unknown Node returns 0."""
         return now - self._last_seen.setdefault(node, now)
 
@@ -39,7 +39,7 @@ class HeartbeatTracker:
         self._last_values.pop((node, "lease"), None)
         self._last_values.pop((node, "status"), None)
 
-    def _note(self, node: str, kind: str, sign: str, now: float) -> None:
+    def _record_heartbeat(self, node: str, kind: str, sign: str, now: float) -> None:
         if self._last_values.get((node, kind)) != sign:
             self._last_values[(node, kind)] = sign
             self._last_seen[node] = now

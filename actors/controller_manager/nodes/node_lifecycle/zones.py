@@ -50,7 +50,7 @@ class ZoneHealthTracker:
         self._nodes: dict[str, tuple[str, bool]] = {}
         self._zones: dict[str, _Zone] = {}
 
-    def put(self, node: str, zone: str, ready: bool) -> None:
+    def update_node(self, node: str, zone: str, ready: bool) -> None:
         self.remove(node)
         self._nodes[node] = (zone, ready)
         counted = self._zones.setdefault(zone, _Zone())
@@ -70,7 +70,7 @@ class ZoneHealthTracker:
         return {name: zone.state for name, zone in self._zones.items() if zone.ready + zone.not_ready}
 
     @property
-    def all_lost(self) -> bool:
+    def are_all_nodes_not_ready(self) -> bool:
         """Return whether there are Nodes and none of them is ready."""
         states = self.states()
         return bool(states) and all(state is ZoneState.FULL for state in states.values())
@@ -81,7 +81,7 @@ class ZoneHealthTracker:
             return None
         zone = self._zones[self._nodes[node][0]]
         rate = zone.evictions_per_s
-        if rate == 0.0 or self.all_lost:
+        if rate == 0.0 or self.are_all_nodes_not_ready:
             return None
         if now < zone.next_eviction:
             return zone.next_eviction - now

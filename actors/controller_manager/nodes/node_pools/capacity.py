@@ -32,26 +32,26 @@ class NodeCapacity:
         self._ports: set[tuple[int, str]] = set()
         for pod in pods:
             if not is_terminal(pod):
-                self._fill(pod)
+                self._add_pod(pod)
 
-    def take(self, pod: Pod) -> bool:
+    def try_add_pod(self, pod: Pod) -> bool:
         """Reserve capacity for the Pod if it is allowed on the Node and fits, and return whether it did."""
-        if not self._matches_labels_and_taints(pod) or self._conflicts(pod):
+        if not self._matches_labels_and_taints(pod) or self._conflicts_with_existing_pods(pod):
             return False
         needs = requests_of(pod)
         if any(amount > self.free.get(name, amount) for name, amount in needs.items()):
             return False
-        self._fill(pod)
+        self._add_pod(pod)
         return True
 
-    def _conflicts(self, pod: Pod) -> bool:
+    def _conflicts_with_existing_pods(self, pod: Pod) -> bool:
         return (
             not self._ports.isdisjoint(_host_ports(pod))
             or any(_term_selects_pod(owner, term, pod) for owner, term in self._repelling)
             or any(_term_selects_pod(pod, term, other) for term in _node_anti_affinity(pod) for other in self._pods)
         )
 
-    def _fill(self, pod: Pod) -> None:
+    def _add_pod(self, pod: Pod) -> None:
         self._pods.append(pod)
         self._repelling += [(pod, term) for term in _node_anti_affinity(pod)]
         self._ports |= _host_ports(pod)

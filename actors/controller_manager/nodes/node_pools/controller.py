@@ -116,7 +116,7 @@ class NodePoolController(Controller):
     def _resize_all_pools(self) -> list[Action]:
         now = self.clock.monotonic()
         there = [node for node in self.nodes.list() if not is_terminating(node)]
-        self._absences.note({node["metadata"]["name"]: ready_status(node) == "True" for node in there}, now)
+        self._absences.update({node["metadata"]["name"]: ready_status(node) == "True" for node in there}, now)
         members: dict[str, list[PoolMember]] = {name: [] for name in self._pools}
         for node in there:
             if (pool := pool_of(node)) in members:
@@ -128,7 +128,9 @@ class NodePoolController(Controller):
             placed,
         )
         found = [
-            action for name, pool in self._pools.items() for action in self._size(name, pool, members[name], demand)
+            action
+            for name, pool in self._pools.items()
+            for action in self._resize_pool(name, pool, members[name], demand)
         ]
         if self._has_autoscaled_pool:
             found.append(RequeueAfter(IDLE_SCAN_INTERVAL_S))
@@ -137,23 +139,23 @@ class NodePoolController(Controller):
             RequeueAfter(wait_s) for wait_s in sorted(waits)[:1]
         ]
 
-    def _size(self, name: str, pool: PoolConfig, members: list[PoolMember], demand: PoolDemand) -> list[Action]:
+    def _resize_pool(self, name: str, pool: PoolConfig, members: list[PoolMember], demand: PoolDemand) -> list[Action]:
         majority_ready = self._absences.majority_ready
         if pool.count is not None:
             return sizes.reconcile(name, pool, members, majority_ready)
         nodes = [member.node for member in members]
         kept = {member.name for member in members if member.holds_volumes}
-        more = demand.more(name, pool, nodes)
-        idle = self._idle(pool, nodes, demand, {member.name for member in members} if more else kept)
+        more = demand.nodes_to_add(name, pool, nodes)
+        idle = self._select_idle_node(pool, nodes, demand, {member.name for member in members} if more else kept)
         return sizes.reconcile(name, pool, members, majority_ready, more, idle)
 
-    def _idle(self, pool: PoolConfig, nodes: list[Object], demand: PoolDemand, kept: set[str]) -> str:
+    def _select_idle_node(self, pool: PoolConfig, nodes: list[Object], demand: PoolDemand, kept: set[str]) -> str:
         """Return the Node to remove as idle, or "". Only one Node is removed at a time.
 
         The Nodes in `kept` are not idle, and their timers restart.
         """
         now, all_nodes = self.clock.monotonic(), {node["metadata"]["name"]: node for node in self.nodes.list()}
-        idle = demand.idle(nodes, all_nodes, self._budgets.list()) - kept if len(nodes) > pool.min else set()
+        idle = demand.idle_node_names(nodes, all_nodes, self._budgets.list()) - kept if len(nodes) > pool.min else set()
         for node in nodes:
             name = node["metadata"]["name"]
             if name in idle:
@@ -169,7 +171,9 @@ class NodePoolController(Controller):
     def _build_pool_member(self, node: Object, now: float) -> PoolMember:
         name = node["metadata"]["name"]
         pods = len(self.pods.by_index(BY_NODE, name))
-        return PoolMember(node, self._absences.of(name, now), pods, bool(self._volume_removal_blocker(node)))
+        return PoolMember(
+            node, self._absences.not_ready_duration_s(name, now), pods, bool(self._volume_removal_blocker(node))
+        )
 
     async def _run_step(self, step: MachineStep, node: Object, pods: list[Pod]) -> list[Action]:
         """Execute a Node's next step. Raises MachineError, NotLeader, BusError or ApiError."""
@@ -180,7 +184,7 @@ class NodePoolController(Controller):
             return [EmitEvent(node, "Warning", "VolumesOnMachine", machine_removal_blocker), RequeueAfter(RETRY_S)]
         match step:
             case MachineStep.MAKE if pool is not None:
-                creator = await machines.make(name, pool_name, pool)
+                creator = await machines.create(name, pool_name, pool)
                 self._confirmed.add(name)
                 return [] if made_by(node) else machine_lifecycle.record_creator(node, creator)
             case MachineStep.CORDON:

@@ -44,9 +44,9 @@ def nodes_needed(
     """Return the number of new Nodes needed for Pods that do not fit in `rooms`, and the Pods that still do not fit."""
     rooms, count, left = list(rooms), 0, []
     for pod in pending:
-        if any(room.take(pod) for room in rooms):
+        if any(room.try_add_pod(pod) for room in rooms):
             continue
-        if count < at_most and (room := new_room()).take(pod):
+        if count < at_most and (room := new_room()).try_add_pod(pod):
             rooms.append(room)
             count += 1
         else:
@@ -70,7 +70,7 @@ class PoolDemand:
         self._pending = pending
         self._pods_of = pods_of
 
-    def more(self, name: str, pool: PoolConfig, nodes: Sequence[Object]) -> int:
+    def nodes_to_add(self, name: str, pool: PoolConfig, nodes: Sequence[Object]) -> int:
         """Return how many Nodes the pool should add. Pods that fit on them are not counted again for later pools."""
         rooms = [
             NodeCapacity(node, pods)
@@ -97,7 +97,9 @@ class PoolDemand:
         daemons = [pod for pod in self._pods_of(_node_name(known)) if stays(pod)] if known is not None else []
         return lambda: NodeCapacity(made | {"status": {"allocatable": allocatable}}, daemons)
 
-    def idle(self, nodes: Sequence[Object], all_nodes: Mapping[str, Object], budgets: Collection[Object]) -> set[str]:
+    def idle_node_names(
+        self, nodes: Sequence[Object], all_nodes: Mapping[str, Object], budgets: Collection[Object]
+    ) -> set[str]:
         """Return the Nodes that could each be removed on their own. `all_nodes` has every Node in the cluster."""
         taking = [node for node in all_nodes.values() if _is_schedulable(node)]
         return {

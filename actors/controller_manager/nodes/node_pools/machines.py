@@ -27,7 +27,7 @@ class MachineProvisioner:
         self._client = client
         self._supervisor = ipc_endpoint(run_dir, NAME, "control")
 
-    async def make(self, node: str, name: str, pool: PoolConfig) -> str:
+    async def create(self, node: str, name: str, pool: PoolConfig) -> str:
         """Create a machine for a node of pool `name` and return its creator, HOOK or SUPERVISOR. Raises
         MachineFailed.
         """

@@ -25,7 +25,7 @@ class NotReadyTimers:
         self._since: dict[str, float] = {}
         self.majority_ready = True
 
-    def note(self, ready: Mapping[str, bool], now: float) -> None:
+    def update(self, ready: Mapping[str, bool], now: float) -> None:
         """Update the timers from the current readiness of all Nodes."""
         majority_ready = 2 * sum(ready.values()) > len(ready)
         if majority_ready and not self.majority_ready:
@@ -33,7 +33,7 @@ class NotReadyTimers:
         self.majority_ready = majority_ready
         self._since = {name: self._since.get(name, now) for name, is_ready in ready.items() if not is_ready}
 
-    def of(self, node: str, now: float) -> float | None:
+    def not_ready_duration_s(self, node: str, now: float) -> float | None:
         """Return for how many seconds the Node has not been Ready, or None if it is Ready."""
         return now - self._since[node] if node in self._since else None
 

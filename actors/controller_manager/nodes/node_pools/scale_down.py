@@ -33,7 +33,7 @@ def is_idle(node: Object, pods: Sequence[Pod], budgets: Collection[Object], othe
     ):
         return False
     rooms = list(others) if moving else []
-    return all(any(room.take(pod) for room in rooms) for pod in moving)
+    return all(any(room.try_add_pod(pod) for room in rooms) for pod in moving)
 
 
 def _utilization(node: Object, pods: Sequence[Pod]) -> float:

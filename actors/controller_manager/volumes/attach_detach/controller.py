@@ -45,7 +45,9 @@ class AttachDetachController(Controller):
             return []
         attachments = self.attachments.by_index(BY_VOLUME, key)
         driver = self.drivers.get(source["driver"])
-        return reconcile(volume, driver, self._users(volume), attachments, self.nodes.get, self.clock.wall())
+        return reconcile(
+            volume, driver, self._pods_using_volume(volume), attachments, self.nodes.get, self.clock.wall()
+        )
 
     def _actions_for_node(self, name: str) -> list[Action]:
         node = self.nodes.get(name)
@@ -55,7 +57,7 @@ class AttachDetachController(Controller):
             else update_volumes_attached(node, self.attachments.by_index(BY_ATTACHED_NODE, name), self.volumes.get)
         )
 
-    def _users(self, volume: Object) -> list[Object]:
+    def _pods_using_volume(self, volume: Object) -> list[Object]:
         pods = self.pods.by_index(BY_CLAIM, claim_key(volume))
         running = [pod for pod in pods if pod["spec"].get("nodeName") and not is_terminal(pod)]
         return sorted(running, key=lambda pod: pod["metadata"]["name"])

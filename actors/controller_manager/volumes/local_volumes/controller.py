@@ -65,7 +65,7 @@ class LocalVolumeController(Controller):
         }
         state = replace(state, reports=reports)
         retry = [RequeueAfter(RETRY_S)] if len(reports) < len(names) else []
-        return [*await self._request(state, lifecycle.plan(state)), *retry]
+        return [*await self._send_kubelet_requests(state, lifecycle.plan(state)), *retry]
 
     def _build_volume_state(self, volume: Object) -> VolumeState:
         claim = self.claims.get(claim_key(volume))
@@ -83,7 +83,7 @@ class LocalVolumeController(Controller):
             return None
         return report
 
-    async def _request(self, state: VolumeState, plan: Plan) -> list[Action]:
+    async def _send_kubelet_requests(self, state: VolumeState, plan: Plan) -> list[Action]:
         """Send a plan's requests, and return the actions that follow."""
         for node, request in plan.requests.items():
             self.context.fence()

@@ -27,14 +27,14 @@ class KubeletClient:
 
     async def _endpoint(self, node: str) -> str:
         name = f"kubelet@{node}"
-        joined = await self._joined(node)
+        joined = await self._get_joined_node(node)
         if joined is not None and joined.config is not None:
             endpoints = bus_endpoints(ClusterConfig(nodes={node: joined.config}))
             if name in endpoints:
                 return named(endpoints[name]["work"], name)
         return self._directory.work(name)
 
-    async def _joined(self, node: str) -> joined_nodes.JoinedNode | None:
+    async def _get_joined_node(self, node: str) -> joined_nodes.JoinedNode | None:
         try:
             secret = await self._api.get("secrets", joined_nodes.secret_name(node), joined_nodes.NAMESPACE)
         except ApiError as error:

@@ -40,7 +40,11 @@ def nodes_to_search(state: VolumeState) -> list[str]:
         return [
             name for name in migration.candidate_nodes(state) if migration.can_report_volume_copies(state.nodes[name])
         ]
-    return _ready_nodes_with_store(state, store)[:1] if state.accepts_loss and store != local.SIMULATED_STORE else []
+    return (
+        _ready_nodes_with_store(state, store)[:1]
+        if state.is_data_loss_accepted and store != local.SIMULATED_STORE
+        else []
+    )
 
 
 def plan(state: VolumeState) -> Plan:
@@ -51,7 +55,7 @@ def plan(state: VolumeState) -> Plan:
     if local.is_unused(state.volume):
         return _plan_initial_placement(state)
     if store := local.store_of(state.volume):
-        if state.accepts_loss:
+        if state.is_data_loss_accepted:
             return _plan_data_loss_recovery(state, store)
         return Plan(migration.delete_misplaced_pods(state) or _check_store_location(state, store))
     return migration.plan(state)
@@ -59,9 +63,9 @@ def plan(state: VolumeState) -> Plan:
 
 def _plan_initial_placement(state: VolumeState) -> Plan:
     """Create the volume on the node of its first Pod, or on the node that the scheduler selected for that Pod."""
-    if state.accepts_loss:
+    if state.is_data_loss_accepted:
         return Plan([state.annotate_claim({local.ACCEPT_DATA_LOSS: None, SELECTED_NODE: None})])
-    selected = state.requested(SELECTED_NODE)
+    selected = state.claim_annotation(SELECTED_NODE)
     name = min(_nodes_of_consumers(state), default=selected)
     reschedule = [state.annotate_claim({SELECTED_NODE: None})] if selected else []
     if name not in state.nodes:
@@ -69,14 +73,14 @@ def _plan_initial_placement(state: VolumeState) -> Plan:
     node = state.nodes[name]
     stores = local.stores_of(node)
     if local.SIMULATED_STORE in stores:
-        return Plan([state.place(local.SIMULATED_STORE, name)])
+        return Plan([state.assign_to_store(local.SIMULATED_STORE, name)])
     if not store_instance_id(node):  # a kubelet of an earlier release creates the directory itself
         return Plan(state.annotate({local.UNUSED: "", local.NODES: name, local.MOUNTED: "false"}))
     if not stores or not is_ready(node):
         why = "is not ready" if stores else "cannot write to volumes/ in its data directory; see the kubelet's log"
         return Plan([*reschedule, state.event("Warning", "ProvisioningFailed", f"Node {name} {why}.")])
     request = CreateVolumeRequest(state.name, stores[0], state.claim_key)
-    return Plan([state.place(stores[0], name)], {name: request}, "ProvisioningFailed", reschedule)
+    return Plan([state.assign_to_store(stores[0], name)], {name: request}, "ProvisioningFailed", reschedule)
 
 
 def _nodes_of_consumers(state: VolumeState) -> Iterator[str]:
@@ -92,12 +96,12 @@ def _nodes_of_consumers(state: VolumeState) -> Iterator[str]:
 
 def _check_store_location(state: VolumeState, store: str) -> list[Action]:
     """Emit a warning Event if the volume's store (its parent directory) is on no node or on several machines."""
-    holders, last = state.nodes_with(store), local.nodes_of(state.volume)
+    holders, last = state.nodes_with_store(store), local.nodes_of(state.volume)
     if store == local.SIMULATED_STORE:
         is_obsolete = not holders and state.claim is not None and any(map(store_instance_id, state.nodes.values()))
         return [state.annotate_claim({local.ACCEPT_DATA_LOSS: "true"})] if is_obsolete else []  # it never had data
     if not holders:
-        return state.missing(local.no_node_has(state.volume))
+        return state.report_missing_data(local.no_node_has(state.volume))
     if len({store_instance_id(state.nodes[name]) for name in holders}) == 1:
         kept = [name for name in last if name in holders] or holders[:1]
         return state.annotate({local.NODES: ",".join(kept), local.CONFLICT: ""})
@@ -111,9 +115,9 @@ def _check_store_location(state: VolumeState, store: str) -> list[Action]:
 
 def _plan_data_loss_recovery(state: VolumeState, store: str) -> Plan:
     """Give the PVC an empty volume after the user has accepted data loss, but only if the data is really missing."""
-    holders = state.nodes_with(store)
+    holders = state.nodes_with_store(store)
     if not holders:
-        return Plan(state.replace())
+        return Plan(state.replace_with_empty_volume())
     done = state.annotate_claim({local.ACCEPT_DATA_LOSS: None})
     if store == local.SIMULATED_STORE or any(report.copies for report in state.reports.values()):
         message = f'The data of volume "{state.name}" exists on node {holders[0]} and was kept.'
@@ -125,7 +129,7 @@ def _plan_data_loss_recovery(state: VolumeState, store: str) -> Plan:
         )
         return Plan([state.event("Warning", "VolumeUnreachable", message)])
     request = CreateVolumeRequest(state.name, store, state.claim_key)
-    return Plan([done, state.loss_accepted()], dict.fromkeys(state.reports, request), "ProvisioningFailed")
+    return Plan([done, state.data_loss_accepted_event()], dict.fromkeys(state.reports, request), "ProvisioningFailed")
 
 
 def _must_delete(state: VolumeState) -> bool:
@@ -148,7 +152,7 @@ def _delete(state: VolumeState) -> Plan:
         stores = {name: local.stores_of(state.nodes[name])[0] for name in names}
         requests = {name: DeleteVolumeRequest(state.name, each, state.path) for name, each in stores.items()}
         return Plan(done, requests, "VolumeFailedDelete")
-    holders = state.nodes_with(store)
+    holders = state.nodes_with_store(store)
     if not holders and is_deleting(state.volume):
         return Plan(done)
     if not holders:
@@ -175,4 +179,4 @@ def _remove_finalizer(state: VolumeState) -> list[Action]:
 
 
 def _ready_nodes_with_store(state: VolumeState, store: str) -> list[str]:
-    return [name for name in state.nodes_with(store) if is_ready(state.nodes[name])]
+    return [name for name in state.nodes_with_store(store) if is_ready(state.nodes[name])]

@@ -35,7 +35,7 @@ class VolumeCopy:
     is_empty: bool
 
     @property
-    def names(self) -> list[str]:
+    def locations(self) -> list[str]:
         return [f"{node}:{path}" for node, path in self.paths.items()]
 
 
@@ -81,16 +81,16 @@ def plan(state: VolumeState) -> Plan:
         return _resolve_conflict(state, copies, progress)
     if copies and not _may_be_empty_replacement(copies[0], used_on, removed):
         return _adopt_copy(state, copies, copies[0], min(copies[0].paths, key=lambda name: (name not in used_on, name)))
-    if state.accepts_loss:
-        return Plan(state.replace())
-    has_kubelets = bool(state.reports or state.nodes_with(local.SIMULATED_STORE))
+    if state.is_data_loss_accepted:
+        return Plan(state.replace_with_empty_volume())
+    has_kubelets = bool(state.reports or state.nodes_with_store(local.SIMULATED_STORE))
     if not has_kubelets or any(name in state.nodes and not has_real_kubelet(state.nodes[name]) for name in used_on):
         return Plan(state.annotate(progress))  # no kubelet can report its copies
     has_searched_all = not removed and all(report.is_complete for report in state.reports.values())
     if mounted != "true" and has_searched_all and (state.reports or not state.volume["spec"].get("nodeAffinity")):
         return unused
     why = "it is from an earlier release, and no node has its directory"
-    return Plan([*state.annotate(progress), *state.missing(why), RequeueAfter(RECHECK_S)])
+    return Plan([*state.annotate(progress), *state.report_missing_data(why), RequeueAfter(RECHECK_S)])
 
 
 def _pods_on_real_nodes(state: VolumeState) -> list[Object]:
@@ -108,7 +108,7 @@ def _nodes_that_used_volume(state: VolumeState) -> set[str]:
         is_earlier_kubelet = node is not None and not store_instance_id(node)  # an older kubelet mounts any volume
         if name and (has_started(pod) or is_earlier_kubelet):
             found.add(name)
-    return found - set(state.nodes_with(local.SIMULATED_STORE))
+    return found - set(state.nodes_with_store(local.SIMULATED_STORE))
 
 
 def _find_copies(state: VolumeState, used_on: set[str]) -> list[VolumeCopy]:
@@ -137,11 +137,11 @@ def _allowed_nodes(state: VolumeState, used_on: set[str], copies: list[VolumeCop
 
 
 def _resolve_conflict(state: VolumeState, copies: list[VolumeCopy], progress: dict[str, str]) -> Plan:
-    wanted = state.requested(local.USE_COPY)
+    wanted = state.claim_annotation(local.USE_COPY)
     for copy in copies:
-        if wanted in copy.names:
+        if wanted in copy.locations:
             return _adopt_copy(state, copies, copy, wanted.partition(":")[0])
-    names = ", ".join(copy.names[0] + (" (empty)" if copy.is_empty else "") for copy in copies)
+    names = ", ".join(copy.locations[0] + (" (empty)" if copy.is_empty else "") for copy in copies)
     namespace, _, claim = state.claim_key.partition("/")
     message = (
         (f"{wanted} is not one of the copies. " if wanted else "")
@@ -156,10 +156,10 @@ def _adopt_copy(state: VolumeState, copies: list[VolumeCopy], copy: VolumeCopy, 
     store = local.stores_of(state.nodes[node])[0]
     request = AdoptVolumeRequest(state.name, store, state.claim_key, state.path, copy.paths[node])
     message = f'Volume "{state.name}" is stored on the machine of node {node}.'
-    if others := [other.names[0] for other in copies if other is not copy]:
+    if others := [other.locations[0] for other in copies if other is not copy]:
         message += f" Delete the unused copies by hand: {', '.join(others)}"
     migrated = state.event("Normal", "VolumeMigrated", message)
-    place = state.place(store, node, _pods_on_wrong_machine(state, state.nodes_with(store)))
+    place = state.assign_to_store(store, node, _pods_on_wrong_machine(state, state.nodes_with_store(store)))
     return Plan([place, migrated], {node: request}, "VolumeMigrationFailed")
 
 

@@ -43,15 +43,15 @@ class VolumeState:
     def claim_key(self) -> str:
         return claim_key(self.volume)
 
-    def requested(self, annotation: str) -> str:
+    def claim_annotation(self, annotation: str) -> str:
         """Return the value of an annotation on the claim."""
         return annotations(self.claim).get(annotation, "") if self.claim is not None else ""
 
     @property
-    def accepts_loss(self) -> bool:
-        return self.requested(local.ACCEPT_DATA_LOSS) == "true"
+    def is_data_loss_accepted(self) -> bool:
+        return self.claim_annotation(local.ACCEPT_DATA_LOSS) == "true"
 
-    def nodes_with(self, store: str) -> list[str]:
+    def nodes_with_store(self, store: str) -> list[str]:
         label = local.STORE_LABEL + store
         return sorted(name for name, node in self.nodes.items() if label in (node["metadata"].get("labels") or ()))
 
@@ -69,7 +69,7 @@ class VolumeState:
         assert self.claim is not None, "only a bound volume has a claim to annotate"
         return conditional_patch(CLAIMS, self.claim, {"metadata": {"annotations": dict(changes)}})
 
-    def place(self, store: str, node: str, stranded: Sequence[str] = ()) -> Action:
+    def assign_to_store(self, store: str, node: str, stranded: Sequence[str] = ()) -> Action:
         """Return the write that assigns the volume to a store. An existing node affinity is immutable and stays."""
         cleared = dict.fromkeys((local.UNUSED, local.UNCHECKED, local.MOUNTED, local.CONFLICT))
         placed = {local.STORE: store, local.NODES: node, local.STRANDED: ",".join(stranded) or None}
@@ -79,7 +79,7 @@ class VolumeState:
         affinity = self.volume["spec"].get("nodeAffinity") or local.affinity_to(store)
         return conditional_patch(VOLUMES, self.volume, {"metadata": metadata, "spec": {"nodeAffinity": affinity}})
 
-    def replace(self) -> list[Action]:
+    def replace_with_empty_volume(self) -> list[Action]:
         """Return the writes that replace the volume by an unused one, because its node affinity cannot be changed."""
         metadata = self.volume["metadata"]
         kept = {key: value for key, value in annotations(self.volume).items() if not key.startswith(local.PREFIX)}
@@ -93,13 +93,13 @@ class VolumeState:
             Delete(VOLUMES, None, self.name, metadata["uid"], metadata["resourceVersion"]),
             Patch(VOLUMES, None, self.name, {"metadata": {"uid": metadata["uid"], "finalizers": None}}),
             Create(VOLUMES, {"kind": "PersistentVolume", "apiVersion": "v1", "metadata": fresh, "spec": spec}),
-            self.loss_accepted(),
+            self.data_loss_accepted_event(),
         ]
 
-    def loss_accepted(self) -> EmitEvent:
+    def data_loss_accepted_event(self) -> EmitEvent:
         return self.event("Warning", "DataLossAccepted", f'The data of volume "{self.name}" is lost; it is now empty.')
 
-    def missing(self, why: str) -> list[Action]:
+    def report_missing_data(self, why: str) -> list[Action]:
         if self.claim is None:
             return []
         remedy = local.remedy(self.claim["metadata"]["namespace"], self.claim["metadata"]["name"])

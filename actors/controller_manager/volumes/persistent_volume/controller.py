@@ -82,9 +82,9 @@ class PersistentVolumeBinder(Controller):
         directory, actions = reconcile_volume(volume, self.claims.get(claim_key(volume)))
         if directory is None:
             return actions
-        return await self._remove(volume, directory) or actions
+        return await self._remove_host_path(volume, directory) or actions
 
-    async def _remove(self, volume: Object, directory: Path) -> list[Action]:
+    async def _remove_host_path(self, volume: Object, directory: Path) -> list[Action]:
         """Remove the directory of a user-created hostPath volume.
 
         The directory is removed on the nodes in the volume's node affinity, or else on this machine, as in Kubernetes.
@@ -121,11 +121,11 @@ class PersistentVolumeBinder(Controller):
             volumes=tuple(volumes.values()),
             storage_class=self.classes.get(storage_class_name(claim)),
             default_class=provisioner.default_class_name(self.classes.list()),
-            node=self._node_of(claim),
+            node=self._selected_node(claim),
             data_dir=Path(self.context.data_dir),
         )
 
-    def _node_of(self, claim: Object) -> Object | None:
+    def _selected_node(self, claim: Object) -> Object | None:
         """Return the node that a scheduler selected for a claim, else that of the first pod that uses it."""
         name = annotations(claim).get(SELECTED_NODE)
         if not name:
@@ -145,11 +145,11 @@ class PersistentVolumeBinder(Controller):
         keys = [VOLUME + key]
         keys += [CLAIM + name for item in (old, new) if item is not None and (name := claim_key(item))]
         if new is not None and not claim_key(new):
-            keys += self._waiting(storage_class_name(new))
+            keys += self._unbound_claim_keys(storage_class_name(new))
         return dict.fromkeys(keys)
 
     def _keys_affected_by_class(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        return [*self._waiting(key), *self._waiting("")] if new is not None else ()
+        return [*self._unbound_claim_keys(key), *self._unbound_claim_keys("")] if new is not None else ()
 
     def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         """Return the claims of a Pod that has just been scheduled."""
@@ -161,7 +161,7 @@ class PersistentVolumeBinder(Controller):
         """Return the claims whose selected node was deleted."""
         return [CLAIM + key_of(claim) for claim in self.claims.by_index(BY_NODE, key)] if new is None else ()
 
-    def _waiting(self, storage_class: str) -> list[str]:
+    def _unbound_claim_keys(self, storage_class: str) -> list[str]:
         claims = self.claims.by_index(BY_CLASS, storage_class)
         return [CLAIM + key_of(claim) for claim in claims if BIND_COMPLETED not in annotations(claim)]
 

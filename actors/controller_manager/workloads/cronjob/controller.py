@@ -47,7 +47,7 @@ class CronJobController(Controller):
         """Return the key of a Job's CronJob if the Job was created, has finished or was deleted."""
         if old is not None and new is not None and is_finished(old) == is_finished(new):
             return ()
-        keys = self._relation.keys(old, new)
+        keys = self._relation.affected_owner_keys(old, new)
         if old is None and new is not None:
             for owner in keys:
                 start = scheduled_time_of_job(owner.rpartition("/")[2], new, self.clock.wall())

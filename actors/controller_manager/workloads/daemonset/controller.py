@@ -36,7 +36,9 @@ class DaemonSetController(Controller):
 
     def register_watches(self) -> None:
         self.sets = self.watch(DAEMON_SETS, self._keys_affected_by_set)
-        self.revisions = self.watch(CONTROLLER_REVISIONS, lambda key, old, new: self._relation.keys(old, new))
+        self.revisions = self.watch(
+            CONTROLLER_REVISIONS, lambda key, old, new: self._relation.affected_owner_keys(old, new)
+        )
         self.pods = self.watch("pods", self._keys_affected_by_pod)
         self.nodes = self.watch("nodes", self._keys_affected_by_node)
         index_by_namespace(self.caches, self.sets)
@@ -90,7 +92,7 @@ class DaemonSetController(Controller):
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if old is not None and new is not None and _relevant_fields(old) == _relevant_fields(new):
             return ()
-        return self._relation.keys(old, new)
+        return self._relation.affected_owner_keys(old, new)
 
 
 def _selector_matches(daemon_set: Object, dependent: Object) -> bool:

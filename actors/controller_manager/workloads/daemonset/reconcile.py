@@ -110,7 +110,7 @@ class _PodPlanner:
         changes, allowed = PodChanges(), resolve_limits(self._set, len(self.wanted))
         events: list[Action] = []
         for node, pods in self._by_node.items():
-            events += self._clean(node, pods, bool(allowed.surge), changes)
+            events += self._delete_unneeded_pods(node, pods, bool(allowed.surge), changes)
         changes.create_on += sorted(node for node in self.wanted if not self._by_node.get(node))
         if (self._set["spec"].get("updateStrategy") or {}).get("type") != ON_DELETE:
             gone = {pod["metadata"]["uid"] for pod in changes.delete}
@@ -123,7 +123,7 @@ class _PodPlanner:
             changes.create_on += more.create_on
         return events + self._pod_writes(changes)
 
-    def _clean(self, node: str, pods: list[Pod], surges: bool, changes: PodChanges) -> list[Action]:
+    def _delete_unneeded_pods(self, node: str, pods: list[Pod], surges: bool, changes: PodChanges) -> list[Action]:
         """Mark a Node's finished and duplicate Pods for deletion, or all its Pods if the Node is no longer eligible."""
         present = [pod for pod in pods if not is_terminating(pod)]
         if self._eligibility.get(node, NodeShouldRun.NO) is NodeShouldRun.NO:

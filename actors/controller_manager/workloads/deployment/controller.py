@@ -29,7 +29,7 @@ class DeploymentController(Controller):
 
     def register_watches(self) -> None:
         self.deployments = self.watch(DEPLOYMENTS, lambda key, old, new: (key,))
-        self.replica_sets = self.watch(REPLICA_SETS, lambda key, old, new: self._relation.keys(old, new))
+        self.replica_sets = self.watch(REPLICA_SETS, lambda key, old, new: self._relation.affected_owner_keys(old, new))
         self.pods = self.watch("pods", self._keys_affected_by_pod)
         index_by_namespace(self.caches, self.deployments)
         index_by_controller(self.caches, self.replica_sets)

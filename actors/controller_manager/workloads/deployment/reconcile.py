@@ -68,7 +68,7 @@ def _advance_rollout(rollout: Rollout, observed: ObservedState, status: Object, 
     elif not _recreate_must_wait(rollout, observed) and rollout.new is not None:
         rollout.resize(rollout.new, rolling.new_replica_set_size(rollout))
     actions = rollout.patches()
-    if not rollout.changed and progress.is_complete(rollout.deployment, status):
+    if not rollout.has_size_changes and progress.is_complete(rollout.deployment, status):
         actions += _prune_history(rollout)
     progress.update_progressing_condition(rollout, status, now)
     copy_replica_failure(status, rollout, now)
@@ -78,7 +78,7 @@ def _advance_rollout(rollout: Rollout, observed: ObservedState, status: Object, 
 def _recreate_must_wait(rollout: Rollout, observed: ObservedState) -> bool:
     """Scale the old ReplicaSets to zero for Recreate, and return whether any of their Pods may still be running."""
     held = rolling.scale_old_to_zero(rollout)
-    return held or rollout.changed or rolling.has_running_pods(observed.old_pods)
+    return held or rollout.has_size_changes or rolling.has_running_pods(observed.old_pods)
 
 
 def _sync_new_replica_set(rollout: Rollout, status: Object, now: float) -> None:

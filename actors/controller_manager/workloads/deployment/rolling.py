@@ -26,7 +26,7 @@ def new_replica_set_size(rollout: Rollout) -> int:
     current = rollout.size(rollout.new) if rollout.new is not None else 0
     if not is_rolling(rollout.deployment) or current >= wanted:
         return wanted
-    room = wanted + max_surge(rollout.deployment) - rollout.most(rollout.all)
+    room = wanted + max_surge(rollout.deployment) - rollout.max_pod_count(rollout.all_replica_sets)
     return current + max(0, min(room, wanted - current))
 
 
@@ -39,24 +39,24 @@ def step_rolling_update(rollout: Rollout) -> bool:
 
 def scale_down_old_replica_sets(rollout: Rollout) -> bool:
     """Scale down the old ReplicaSets as far as maxUnavailable allows, and return whether any changed."""
-    if rollout.total(rollout.old) == 0:
+    if rollout.total_replicas(rollout.old) == 0:
         return False
     floor = min_available(rollout.deployment)
     new_unavailable = 0
     if rollout.new is not None:
-        new_unavailable = rollout.size(rollout.new) - rollout.least_available(rollout.new)
-    spare = rollout.total(rollout.all) - floor - new_unavailable
+        new_unavailable = rollout.size(rollout.new) - rollout.min_available_pods(rollout.new)
+    spare = rollout.total_replicas(rollout.all_replica_sets) - floor - new_unavailable
     if spare <= 0:
         return False
     _scale_down_unhealthy(rollout, spare)
-    available = sum(rollout.least_available(found) for found in rollout.all)
+    available = sum(rollout.min_available_pods(found) for found in rollout.all_replica_sets)
     _scale_down_oldest_first(rollout, available - floor)
-    return rollout.changed
+    return rollout.has_size_changes
 
 
 def _scale_down_unhealthy(rollout: Rollout, most: int) -> None:
     """Scale down old ReplicaSets by their unavailable Pods, which serve no traffic and may never recover."""
-    for replica_set in rollout.active_old:
+    for replica_set in rollout.active_old_replica_sets:
         size = rollout.size(replica_set)
         unhealthy = size - min(size, status_count(replica_set, "availableReplicas"))
         drop = min(most, unhealthy)
@@ -66,7 +66,7 @@ def _scale_down_unhealthy(rollout: Rollout, most: int) -> None:
 
 
 def _scale_down_oldest_first(rollout: Rollout, most: int) -> None:
-    for replica_set in rollout.active_old:
+    for replica_set in rollout.active_old_replica_sets:
         drop = min(most, rollout.size(replica_set))
         if drop > 0:
             rollout.resize(replica_set, rollout.size(replica_set) - drop)
@@ -75,8 +75,8 @@ def _scale_down_oldest_first(rollout: Rollout, most: int) -> None:
 
 def scale_old_to_zero(rollout: Rollout) -> bool:
     """Scale all old ReplicaSets to zero for Recreate, and return whether any of them had Pods."""
-    held = rollout.most(rollout.old) > 0
-    for replica_set in rollout.active_old:
+    held = rollout.max_pod_count(rollout.old) > 0
+    for replica_set in rollout.active_old_replica_sets:
         rollout.resize(replica_set, 0)
     return held
 

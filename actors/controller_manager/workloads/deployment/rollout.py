@@ -35,11 +35,11 @@ class Rollout:
     _min_ready_s: dict[str, int] = field(default_factory=dict)
 
     @property
-    def all(self) -> list[Object]:
+    def all_replica_sets(self) -> list[Object]:
         return [*self.old, self.new] if self.new is not None else list(self.old)
 
     @property
-    def active_old(self) -> list[Object]:
+    def active_old_replica_sets(self) -> list[Object]:
         return [replica_set for replica_set in self.old if self.size(replica_set) > 0]
 
     def size(self, replica_set: Object) -> int:
@@ -64,24 +64,24 @@ class Rollout:
         if (replica_set["spec"].get("minReadySeconds") or 0) != seconds:
             self._min_ready_s[replica_set["metadata"]["uid"]] = seconds
 
-    def most(self, replica_sets: Iterable[Object]) -> int:
+    def max_pod_count(self, replica_sets: Iterable[Object]) -> int:
         """Return an upper bound on the Pods of these ReplicaSets, using the larger of spec and status for each."""
         return sum(max(self.size(found), status_count(found, "replicas")) for found in replica_sets)
 
-    def total(self, replica_sets: Iterable[Object]) -> int:
+    def total_replicas(self, replica_sets: Iterable[Object]) -> int:
         return sum(self.size(found) for found in replica_sets)
 
-    def least_available(self, replica_set: Object) -> int:
+    def min_available_pods(self, replica_set: Object) -> int:
         """Return a lower bound on a ReplicaSet's available Pods, capped at its desired replica count."""
         return min(self.size(replica_set), status_count(replica_set, "availableReplicas"))
 
     @property
-    def changed(self) -> bool:
+    def has_size_changes(self) -> bool:
         return bool(self._sizes)
 
     def patches(self) -> list[Action]:
         """Return one patch for each ReplicaSet that changes."""
-        return [patch for found in self.all if (patch := self._patch(found)) is not None]
+        return [patch for found in self.all_replica_sets if (patch := self._patch(found)) is not None]
 
     def _patch(self, replica_set: Object) -> Patch | None:
         metadata = replica_set["metadata"]

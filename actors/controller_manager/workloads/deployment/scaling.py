@@ -23,7 +23,7 @@ Object = dict[str, Any]
 def is_scaling_event(rollout: Rollout) -> bool:
     """Return whether the Deployment's replica count has changed since an active ReplicaSet was last scaled."""
     wanted = replicas_of(rollout.deployment)
-    active = [found for found in rollout.all if rollout.size(found) > 0]
+    active = [found for found in rollout.all_replica_sets if rollout.size(found) > 0]
     return any(number_annotation(found, DESIRED_REPLICAS) not in (None, wanted) for found in active)
 
 
@@ -35,7 +35,7 @@ def scale(rollout: Rollout) -> None:
         rollout.resize(only, wanted)
         rollout.annotate(only, size_annotations(rollout.deployment))
     elif _is_saturated(rollout):
-        for replica_set in rollout.active_old:
+        for replica_set in rollout.active_old_replica_sets:
             rollout.resize(replica_set, 0)
     elif is_rolling(rollout.deployment):
         _scale_in_proportion(rollout)
@@ -43,10 +43,10 @@ def scale(rollout: Rollout) -> None:
 
 def _active_or_latest(rollout: Rollout) -> Object | None:
     """Return the only ReplicaSet with replicas, or the newest if none has any. Return None if several are active."""
-    active = [found for found in rollout.all if rollout.size(found) > 0]
+    active = [found for found in rollout.all_replica_sets if rollout.size(found) > 0]
     if len(active) == 1:
         return active[0]
-    if active or not rollout.all:
+    if active or not rollout.all_replica_sets:
         return None
     return rollout.new if rollout.new is not None else rollout.old[-1]
 
@@ -64,10 +64,10 @@ def _is_saturated(rollout: Rollout) -> bool:
 
 
 def _scale_in_proportion(rollout: Rollout) -> None:
-    active = [found for found in rollout.all if rollout.size(found) > 0]
+    active = [found for found in rollout.all_replica_sets if rollout.size(found) > 0]
     wanted = replicas_of(rollout.deployment)
     allowed = wanted + max_surge(rollout.deployment) if wanted > 0 else 0
-    change = allowed - rollout.total(active)
+    change = allowed - rollout.total_replicas(active)
     if change == 0:
         for replica_set in active:
             rollout.annotate(replica_set, size_annotations(rollout.deployment))

@@ -24,7 +24,7 @@ def calculate_status(rollout: Rollout, now: float) -> Object:
         "updatedReplicas": status_count(rollout.new, "replicas") if rollout.new is not None else 0,
         "readyReplicas": _sum_status_field(rollout, "readyReplicas"),
         "availableReplicas": available,
-        "unavailableReplicas": max(rollout.total(rollout.all) - available, 0),
+        "unavailableReplicas": max(rollout.total_replicas(rollout.all_replica_sets) - available, 0),
         "terminatingReplicas": _sum_status_field(rollout, "terminatingReplicas"),
     }
     for name, count in counts.items():
@@ -38,7 +38,7 @@ def calculate_status(rollout: Rollout, now: float) -> Object:
 
 
 def _sum_status_field(rollout: Rollout, name: str) -> int:
-    return sum(status_count(replica_set, name) for replica_set in rollout.all)
+    return sum(status_count(replica_set, name) for replica_set in rollout.all_replica_sets)
 
 
 def _set_available_condition(status: Object, available: bool, now: float) -> None:

@@ -70,7 +70,7 @@ def _failure_outcome(job: Object, pods: Sequence[Pod], counted: FinishedPodCount
                 return Outcome(FAILURE_TARGET, "PodFailurePolicy", judged.message)
     limit = job["spec"].get("backoffLimit")
     limit = DEFAULT_BACKOFF_LIMIT if limit is None else limit
-    if counted.all_failed > limit or _restarted_too_often(job, pods, limit):
+    if counted.total_failed > limit or _restarted_too_often(job, pods, limit):
         return Outcome(FAILURE_TARGET, "BackoffLimitExceeded", "Job has reached the specified backoff limit")
     left_s = seconds_until_deadline(job, now)
     if left_s is not None and left_s <= 0:
@@ -102,7 +102,7 @@ def _success_outcome(job: Object, pods: Sequence[Pod], counted: FinishedPodCount
     completions = job["spec"].get("completions")
     if is_indexed(job) and (message := match_success_policy(job, counted.indexes, completions or 0)):
         return Outcome(SUCCESS_CRITERIA_MET, "SuccessPolicy", message)
-    is_enough = counted.all_succeeded > 0 if completions is None else counted.all_succeeded >= completions
+    is_enough = counted.total_succeeded > 0 if completions is None else counted.total_succeeded >= completions
     if is_enough and not any(map(is_active, pods)):
         return Outcome(SUCCESS_CRITERIA_MET, "CompletionsReached", "Reached expected number of succeeded pods")
     return None

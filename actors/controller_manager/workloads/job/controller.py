@@ -52,9 +52,9 @@ class JobController(Controller):
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if old is None or new is None or _relevant_fields(old) != _relevant_fields(new):
-            return self._relation.keys(old, new)
+            return self._relation.affected_owner_keys(old, new)
         if is_ready(old) != is_ready(new):
-            for owner in self._relation.keys(old, new):
+            for owner in self._relation.affected_owner_keys(old, new):
                 self.queue.add_after(owner, READY_LAG_S)
         return ()
 

@@ -43,26 +43,26 @@ class FinishedPodCounts:
     later: Counter[str] = field(default_factory=Counter)
 
     @property
-    def all_succeeded(self) -> int:
+    def total_succeeded(self) -> int:
         return self.succeeded + len(self.listed["succeeded"]) + self.later["succeeded"]
 
     @property
-    def all_failed(self) -> int:
+    def total_failed(self) -> int:
         return self.failed + len(self.listed["failed"]) + self.later["failed"]
 
-    def list(self, uid: str, how: str) -> None:
+    def add_uncounted_pod(self, uid: str, how: str) -> None:
         if len(self.release) < MAX_UNCOUNTED_PODS:
             self.listed[how].append(uid)
         else:
             self.later[how] += 1
 
-    def settle(self) -> bool:
+    def flush_uncounted_pods(self) -> bool:
         """Move all listed Pods into the counters if every tracked Pod has finished. Return whether that was the
         case.
         """
         if len(self.release) < self.held:
             return False
-        self.succeeded, self.failed = self.all_succeeded, self.all_failed
+        self.succeeded, self.failed = self.total_succeeded, self.total_failed
         self.listed = {kind: [] for kind in self.listed}
         return True
 
@@ -97,11 +97,11 @@ def _record_finished(job: Object, pods: Sequence[Pod], known: set[str], found: F
             if is_indexed(job):
                 done.append(completion_index(pod))
             elif uid not in known:
-                found.list(uid, "succeeded")
+                found.add_uncounted_pod(uid, "succeeded")
         elif not has_failed(job, pod):
             continue
         elif uid not in known and _counts_as_failure(job, pod):
-            found.list(uid, "failed")
+            found.add_uncounted_pod(uid, "failed")
         if len(found.release) < MAX_UNCOUNTED_PODS:
             found.release.append(pod)
     completions = job["spec"].get("completions") or 0

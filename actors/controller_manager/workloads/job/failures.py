@@ -30,7 +30,7 @@ class IndexFailures:
     counts: dict[int, tuple[int, int]] = field(default_factory=dict)
 
     @property
-    def held(self) -> set[str]:
+    def uids_keeping_finalizer(self) -> set[str]:
         return {pod["metadata"]["uid"] for pod in self.last.values()}
 
 

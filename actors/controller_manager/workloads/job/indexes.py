@@ -42,7 +42,9 @@ class IndexSet:
         return sum(self._lasts) - sum(self._firsts) + len(self._firsts)
 
     def __str__(self) -> str:
-        return ",".join(self._text(first, last) for first, last in zip(self._firsts, self._lasts, strict=True))
+        return ",".join(
+            self._format_interval(first, last) for first, last in zip(self._firsts, self._lasts, strict=True)
+        )
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, IndexSet) and (self._firsts, self._lasts) == (other._firsts, other._lasts)
@@ -53,22 +55,22 @@ class IndexSet:
         more = [(index, index) for index in others]
         return IndexSet([*zip(self._firsts, self._lasts, strict=True), *more]) if more else self
 
-    def runs(self) -> Iterator[tuple[int, int]]:
+    def intervals(self) -> Iterator[tuple[int, int]]:
         return zip(self._firsts, self._lasts, strict=True)
 
     def first_missing(self, count: int, limit: int) -> list[int]:
         """Return the lowest `count` numbers below `limit` that are not in the set."""
-        return list(islice(self._missing(limit), count))
+        return list(islice(self._iter_missing(limit), count))
 
-    def _missing(self, limit: int) -> Iterator[int]:
+    def _iter_missing(self, limit: int) -> Iterator[int]:
         begin = 0
-        for first, last in self.runs():
+        for first, last in self.intervals():
             yield from range(begin, min(first, limit))
             begin = last + 1
         yield from range(begin, limit)
 
     @staticmethod
-    def _text(first: int, last: int) -> str:
+    def _format_interval(first: int, last: int) -> str:
         """Format an interval as `1`, `1,2` or `1-3`, depending on its length."""
         if first == last:
             return str(first)

@@ -64,7 +64,7 @@ def match_success_policy(job: Object, succeeded: IndexSet, completions: int) -> 
         wanted = rule.get("succeededIndexes")
         indexes = IndexSet.parse(wanted, completions) if wanted is not None else IndexSet([(0, completions - 1)])
         count = rule.get("succeededCount")
-        if _intersection_size(indexes.runs(), succeeded.runs()) >= (len(indexes) if count is None else count):
+        if _intersection_size(indexes.intervals(), succeeded.intervals()) >= (len(indexes) if count is None else count):
             return f"Matched rules at index {number}"
     return ""
 

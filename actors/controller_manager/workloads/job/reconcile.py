@@ -63,8 +63,12 @@ def reconcile(job: Object, pods: Sequence[Pod], now: float, was_refused: bool = 
         )
         return [Batch(tracked, tolerant=True)] if tracked else []
     failures = compute_index_failures(job, pods)
-    certain = determine_outcome(job, pods, count_finished_pods(job, pods, failures.held), failures, now)
-    held = set() if certain is not None else failures.held  # a Job with a decided outcome replaces no Pods
+    certain = determine_outcome(
+        job, pods, count_finished_pods(job, pods, failures.uids_keeping_finalizer), failures, now
+    )
+    held = (
+        set() if certain is not None else failures.uids_keeping_finalizer
+    )  # a Job with a decided outcome replaces no Pods
     counted = count_finished_pods(job, pods, held)
     actions, status = _next_status(job, pods, counted, failures, certain, now)
     scaled = [] if certain is not None else scale(job, pods, counted, failures, now)
@@ -94,7 +98,7 @@ def _next_status(
     now: float,
 ) -> tuple[list[Action], Object]:
     """Return the Events for the status change, and the new status."""
-    is_over = certain is not None and all(map(is_terminal, pods)) and counted.settle()
+    is_over = certain is not None and all(map(is_terminal, pods)) and counted.flush_uncounted_pods()
     status = _status_with_counters(job, pods, counted, failures)
     events: list[Action] = []
     if certain is None:

@@ -45,8 +45,8 @@ def desired_active_pods(job: Object, active: int, counted: FinishedPodCounts) ->
     if is_suspended(job):
         return 0
     if completions is None:  # work queue: after the first success, active Pods finish and no new ones start
-        return active if counted.all_succeeded else parallelism
-    return max(0, min(parallelism, completions - counted.all_succeeded))
+        return active if counted.total_succeeded else parallelism
+    return max(0, min(parallelism, completions - counted.total_succeeded))
 
 
 def scale(
@@ -134,7 +134,7 @@ def _free_indexes(
     job: Object, busy: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures, count: int
 ) -> list[int]:
     taken = counted.indexes | [completion_index(pod) for pod in busy if completion_index(pod) >= 0]
-    taken |= [index for first, last in failures.failed.runs() for index in range(first, last + 1)]
+    taken |= [index for first, last in failures.failed.intervals() for index in range(first, last + 1)]
     return taken.first_missing(count, job["spec"].get("completions") or 0)
 
 

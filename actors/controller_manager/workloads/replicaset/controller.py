@@ -72,7 +72,7 @@ class ReplicaSetController(Controller):
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if old is not None and new is not None and _relevant_fields(old) == _relevant_fields(new):
             return ()
-        return self._relation.keys(old, new)
+        return self._relation.affected_owner_keys(old, new)
 
     def _selector_matches(self, owner: Object, pod: Pod) -> bool:
         return self.selector_of(owner).matches(pod["metadata"].get("labels"))

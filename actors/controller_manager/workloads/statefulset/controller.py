@@ -29,7 +29,9 @@ class StatefulSetController(Controller):
 
     def register_watches(self) -> None:
         self.sets = self.watch(STATEFUL_SETS, lambda key, old, new: (key,))
-        self.revisions = self.watch(CONTROLLER_REVISIONS, lambda key, old, new: self._relation.keys(old, new))
+        self.revisions = self.watch(
+            CONTROLLER_REVISIONS, lambda key, old, new: self._relation.affected_owner_keys(old, new)
+        )
         self.pods = self.watch("pods", self._keys_affected_by_pod)
         self.claims = self.watch(CLAIMS, self._keys_affected_by_claim)
         index_by_namespace(self.caches, self.sets)
@@ -68,7 +70,7 @@ class StatefulSetController(Controller):
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if old is not None and new is not None and _relevant_fields(old) == _relevant_fields(new):
             return ()
-        return self._pod_relation.keys(old, new)
+        return self._pod_relation.affected_owner_keys(old, new)
 
     def _keys_affected_by_claim(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         """Return the StatefulSets that match a PVC's name (TEMPLATE-SET-ORDINAL) if its existence or owners changed."""

@@ -105,19 +105,19 @@ class _PodPlanner:
         """Create missing Pods, then delete surplus Pods, then update outdated Pods."""
         steps: list[Action] = []
         for ordinal, pod in self._slots.items():
-            step = list(self._fill(ordinal, pod))
+            step = list(self._ensure_pod(ordinal, pod))
             steps += step
-            if self._in_order and not self._is_settled(pod):
+            if self._in_order and not self._is_healthy(pod):
                 return steps
         leaving = self._scale_down()
         if not self._in_order:
-            return _group_into_batches(steps + leaving + self._replace())
-        return leaving if self._leaving else steps + self._replace()
+            return _group_into_batches(steps + leaving + self._delete_outdated_pods())
+        return leaving if self._leaving else steps + self._delete_outdated_pods()
 
-    def _is_settled(self, pod: Pod | None) -> bool:
+    def _is_healthy(self, pod: Pod | None) -> bool:
         return pod is not None and not is_terminal(pod) and is_running_and_available(self._set, pod, self._now)
 
-    def _fill(self, ordinal: int, pod: Pod | None) -> Iterator[Action]:
+    def _ensure_pod(self, ordinal: int, pod: Pod | None) -> Iterator[Action]:
         if pod is None:
             if not claims.has_stale_claims(self._set, ordinal, self._claim_of):
                 yield from claims.create_missing_claims(self._set, ordinal, self._claim_of)
@@ -157,7 +157,7 @@ class _PodPlanner:
                 break
         return steps
 
-    def _replace(self) -> list[Action]:
+    def _delete_outdated_pods(self) -> list[Action]:
         """Delete Pods of old revisions, highest ordinal first, within maxUnavailable."""
         strategy = self._set["spec"].get("updateStrategy") or {}
         if strategy.get("type") == ON_DELETE:

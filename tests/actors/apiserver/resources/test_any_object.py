@@ -38,8 +38,8 @@ RARE = ("deletionTimestamp", "ownerReferences", "finalizers", "creationTimestamp
 @pytest.fixture(scope="module")
 def schemas() -> dict[str, Any]:
     documents, found = OpenApiDocuments(REGISTRY), {}
-    for name in run_steps(documents.index()):
-        document = run_steps(documents.version_three(name))
+    for name in run_steps(documents.v3_index()):
+        document = run_steps(documents.v3_document(name))
         assert document is not None
         found |= orjson.loads(document.read())["components"]["schemas"]
     return found
@@ -116,7 +116,7 @@ def made_of(resource: Resource, obj: dict[str, Any]) -> dict[str, Any] | None:
     shown(resource, made)
     for read in resource.selectable_fields.values():
         assert isinstance(read(made), str)
-    strategy.deletes_at_once(made)
+    strategy.is_deleted_immediately(made)
     return made
 
 

@@ -21,7 +21,7 @@ def test_every_resource_is_in_aggregated_and_unaggregated_discovery():
     }
     aggregated = set()
     for core_only in (True, False):
-        for group in orjson.loads(run_steps(DISCOVERY.aggregated(core_only)).body)["items"]:
+        for group in orjson.loads(run_steps(DISCOVERY.aggregated_document(core_only)).body)["items"]:
             for version in group["versions"]:
                 for item in version["resources"]:
                     at = (group["metadata"].get("name", ""), version["version"])

@@ -48,7 +48,7 @@ def values(shape: Shape, level: int = 0) -> st.SearchStrategy:
     if isinstance(shape, MapOf):
         return st.dictionaries(st.sampled_from(["a", "b/c", "x y", ""]), values(shape.value, level + 1), max_size=2)
     assert isinstance(shape, Struct)
-    fields = shape.resolved().fields
+    fields = shape.resolve_fields().fields
     names = st.lists(st.sampled_from(sorted(fields)), max_size=6, unique=True) if fields else st.just([])
     return names.flatmap(
         lambda chosen: st.fixed_dictionaries({name: values(fields[name].shape, level + 1) for name in chosen})

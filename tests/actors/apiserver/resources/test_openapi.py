@@ -21,19 +21,19 @@ NEWER = {"shardSelector"}  # parameters that the client's release knows, and our
 
 
 def version_three(name: str) -> Object:
-    document = run_steps(DOCUMENTS.version_three(name))
+    document = run_steps(DOCUMENTS.v3_document(name))
     assert document is not None, name
     return orjson.loads(document.read())
 
 
 @pytest.fixture(scope="module")
 def documents() -> dict[str, Object]:
-    return {name: version_three(name) for name in run_steps(DOCUMENTS.index())}
+    return {name: version_three(name) for name in run_steps(DOCUMENTS.v3_index())}
 
 
 @pytest.fixture(scope="module")
 def old() -> Object:
-    return orjson.loads(run_steps(DOCUMENTS.version_two(DocumentFormat.V2)).read())
+    return orjson.loads(run_steps(DOCUMENTS.v2_document(DocumentFormat.V2)).read())
 
 
 def strings(value: Any, key: str) -> Iterator[str]:
@@ -56,8 +56,8 @@ def operations(document: Object) -> Iterator[tuple[str, str, Object]]:
 def test_each_path_of_discovery_has_a_document(documents):
     assert {"api", "api/v1", "apis", "apis/apps", "apis/apps/v1", "version", "openid/v1/jwks"} <= documents.keys()
     assert list(documents["apis/apps"]["paths"]) == ["/apis/apps/"]
-    assert run_steps(DOCUMENTS.version_three("apis/nope/v1")) is None
-    assert run_steps(DOCUMENTS.version_three("nope")) is None
+    assert run_steps(DOCUMENTS.v3_document("apis/nope/v1")) is None
+    assert run_steps(DOCUMENTS.v3_document("nope")) is None
 
 
 def test_references_resolve(documents, old):

@@ -140,11 +140,11 @@ class TestPod:
     def test_deletion_is_graceful_where_a_kubelet_runs_it(self):
         strategy = resource("Pod").strategy
         pod = self.old()
-        assert (strategy.default_grace_period_s(pod), strategy.deletes_at_once(pod)) == (0, True)
+        assert (strategy.default_grace_period_s(pod), strategy.is_deleted_immediately(pod)) == (0, True)
         pod["spec"]["nodeName"] = "n"
-        assert (strategy.default_grace_period_s(pod), strategy.deletes_at_once(pod)) == (30, False)
+        assert (strategy.default_grace_period_s(pod), strategy.is_deleted_immediately(pod)) == (30, False)
         pod["status"]["phase"] = "Failed"
-        assert strategy.deletes_at_once(pod)
+        assert strategy.is_deleted_immediately(pod)
         assert resource("ConfigMap").strategy.default_grace_period_s(created("ConfigMap")) is None
 
     def test_binding(self):

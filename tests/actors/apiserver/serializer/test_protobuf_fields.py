@@ -38,7 +38,7 @@ def filled(shape: Shape, leaves: dict[str, Any], within: tuple[str, ...] = ()) -
     if shape.name in within or shape.go_name == SCHEMAS_WITHIN:
         return None
     made = {}
-    for name, field in shape.resolved().fields.items():
+    for name, field in shape.resolve_fields().fields.items():
         if name not in NO_NUMBER and (name not in TYPES or "kind" not in shape.fields or "spec" not in shape.fields):
             made[name] = filled(field.shape, leaves, (*within, shape.name))
     if shape.go_name == "CustomResourceSubresources":
@@ -65,7 +65,7 @@ def lean(shape: Shape, value: Any) -> Any:
         return {key: lean(shape.value, part) for key, part in value.items()}
     if not isinstance(shape, Struct):
         return value
-    fields = shape.resolved().fields
+    fields = shape.resolve_fields().fields
     parts = {name: lean(fields[name].shape, part) for name, part in value.items()}
     always = {*shape.required, *ALWAYS_SERIALIZED_FIELDS.get(shape.name, ())}
     return {

@@ -39,7 +39,7 @@ APPROVED = {"type": "Approved", "status": "True", "lastUpdateTime": rfc3339(NOW)
 @pytest.fixture(scope="module")
 def authority(tmp_path_factory) -> CertificateAuthority:
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])})
-    return CertificateAuthority.of_files(prepare(tmp_path_factory.mktemp("pki"), config).directory)
+    return CertificateAuthority.from_directory(prepare(tmp_path_factory.mktemp("pki"), config).directory)
 
 
 def request(signer: str, pem: bytes, usages: tuple[str, ...] = CLIENT, *conditions: dict, **spec) -> dict:

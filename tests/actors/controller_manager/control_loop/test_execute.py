@@ -68,7 +68,7 @@ class Bench:
 
     @property
     def awaited(self):
-        return self.expectations.pending(KEY, self.clock.monotonic())
+        return self.expectations.remaining_wait_s(KEY, self.clock.monotonic())
 
 
 @pytest.fixture

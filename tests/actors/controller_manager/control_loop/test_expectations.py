@@ -6,10 +6,10 @@ def test_key_waits_for_each_created_object():
     expectations = Expectations()
     expectations.expect_creation("default/web", "pods", "default/web-a", 60.0)
     expectations.expect_creation("default/web", "pods", "default/web-b", 60.0)
-    assert expectations.pending("default/web", 0.0) == 60.0
+    assert expectations.remaining_wait_s("default/web", 0.0) == 60.0
     assert expectations.observe("pods", "default/web-a", pod("web-a")) == set()
     assert expectations.observe("pods", "default/web-b", pod("web-b")) == {"default/web"}
-    assert expectations.pending("default/web", 0.0) == 0.0
+    assert expectations.remaining_wait_s("default/web", 0.0) == 0.0
 
 
 def test_immediately_deleted_object_meets_creation_expectation():
@@ -38,7 +38,7 @@ def test_already_cached_write_is_not_awaited():
     expectations = Expectations()
     written = pod("a", uid="u", version=10)
     expectations.expect_revision("k", "pods", "default/a", written, written, 60.0)
-    assert expectations.pending("k", 0.0) == 0.0
+    assert expectations.remaining_wait_s("k", 0.0) == 0.0
 
 
 def test_conflict_waits_for_cache_change():
@@ -51,7 +51,7 @@ def test_conflict_waits_for_cache_change():
 def test_expired_expectations_are_removed():
     expectations = Expectations()
     expectations.expect_creation("k", "pods", "default/a", 60.0)
-    assert expectations.pending("k", 61.0) == 0.0
+    assert expectations.remaining_wait_s("k", 61.0) == 0.0
     assert len(expectations) == 0
     assert expectations.observe("pods", "default/a", pod("a")) == set()
 
@@ -60,4 +60,4 @@ def test_rejected_write_is_not_awaited():
     expectations = Expectations()
     expectations.expect_creation("k", "pods", "default/a", 60.0)
     expectations.cancel("k", "pods", "default/a")
-    assert expectations.pending("k", 0.0) == 0.0
+    assert expectations.remaining_wait_s("k", 0.0) == 0.0

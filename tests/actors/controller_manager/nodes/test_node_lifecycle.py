@@ -28,23 +28,23 @@ def lease(renewed: str):
 
 def test_heartbeat_age_uses_local_clock():
     heartbeats = HeartbeatTracker()
-    heartbeats.note_lease("w1", lease("2199-01-01T00:00:00.000000Z"), 100.0)
-    heartbeats.note_lease("w1", lease("2199-01-01T00:00:00.000000Z"), 130.0)
-    assert heartbeats.silence_s("w1", 140.0) == 40.0
-    heartbeats.note_lease("w1", lease("1999-01-01T00:00:00.000000Z"), 150.0)
-    assert heartbeats.silence_s("w1", 151.0) == 1.0
+    heartbeats.observe_lease("w1", lease("2199-01-01T00:00:00.000000Z"), 100.0)
+    heartbeats.observe_lease("w1", lease("2199-01-01T00:00:00.000000Z"), 130.0)
+    assert heartbeats.seconds_since_heartbeat("w1", 140.0) == 40.0
+    heartbeats.observe_lease("w1", lease("1999-01-01T00:00:00.000000Z"), 150.0)
+    assert heartbeats.seconds_since_heartbeat("w1", 151.0) == 1.0
 
 
 def test_kubelet_status_is_heartbeat_but_controller_write_is_not():
     heartbeats, found = HeartbeatTracker(), node()
-    heartbeats.note_node("w1", found, 100.0)
+    heartbeats.observe_node_status("w1", found, 100.0)
     (update,) = health.check_heartbeat(found, 41.0, GRACE_S, NOW)
-    heartbeats.note_node("w1", update.obj, 150.0)
-    assert heartbeats.silence_s("w1", 150.0) == 50.0
+    heartbeats.observe_node_status("w1", update.obj, 150.0)
+    assert heartbeats.seconds_since_heartbeat("w1", 150.0) == 50.0
 
 
 def test_new_node_gets_full_grace_period():
-    assert HeartbeatTracker().silence_s("w1", 1000.0) == 0.0
+    assert HeartbeatTracker().seconds_since_heartbeat("w1", 1000.0) == 0.0
 
 
 def test_healthy_node_is_requeued_at_end_of_grace_period():
@@ -128,7 +128,7 @@ def test_taint_time_is_kept_from_not_ready_to_unreachable():
 def zones_of(ready: int, not_ready: int, zone: str = "a", zones: ZoneHealthTracker | None = None) -> ZoneHealthTracker:
     zones = zones or ZoneHealthTracker()
     for number in range(ready + not_ready):
-        zones.put(f"{zone}{number}", zone, number < ready)
+        zones.update_node(f"{zone}{number}", zone, number < ready)
     return zones
 
 
@@ -150,16 +150,16 @@ def test_zone_rate_limits_evictions():
 def test_no_eviction_in_small_partial_outage_or_total_outage():
     assert zones_of(2, 4).take_eviction_slot("a5", 0.0) is None
     assert zones_of(20, 40).take_eviction_slot("a59", 1000.0) == 0.0
-    assert zones_of(0, 3).all_lost
+    assert zones_of(0, 3).are_all_nodes_not_ready
     assert zones_of(0, 3).take_eviction_slot("a0", 0.0) is None
     beside = zones_of(3, 0, "b", zones_of(0, 3))
-    assert not beside.all_lost
+    assert not beside.are_all_nodes_not_ready
     assert beside.take_eviction_slot("a0", 0.0) == 0.0
 
 
 def test_zone_counts_follow_moved_and_deleted_nodes():
     zones = zones_of(1, 1)
-    zones.put("a1", "b", True)
+    zones.update_node("a1", "b", True)
     assert zones.states() == {"a": ZoneState.NORMAL, "b": ZoneState.NORMAL}
     zones.remove("a0")
     zones.remove("a0")

@@ -82,9 +82,9 @@ def test_no_replacement_without_ready_majority(size):
     for seen in range(size + 1):
         absences = NotReadyTimers()
         ready = {str(number): number < seen for number in range(size)}
-        absences.note(ready, 0.0)
-        absences.note(ready, 1000.0)
-        members = [member(name, absences.of(name, 1000.0)) for name in ready]
+        absences.update(ready, 0.0)
+        absences.update(ready, 1000.0)
+        members = [member(name, absences.not_ready_duration_s(name, 1000.0)) for name in ready]
         replaced[seen] = bool(done(reconcile("web", pool(size), members, absences.majority_ready))[0])
     assert not any(replaced[seen] and replaced[size - seen] for seen in replaced)
     assert not any(replaced[seen] for seen in replaced if 2 * seen <= size)
@@ -93,11 +93,11 @@ def test_no_replacement_without_ready_majority(size):
 
 def test_timers_restart_when_majority_returns():
     absences = NotReadyTimers()
-    absences.note(dict.fromkeys("abcd", True), 0.0)
-    absences.note({"a": True, "b": True, "c": False, "d": False}, 10.0)
-    absences.note({"a": True, "b": True, "c": True, "d": False}, 500.0)
-    assert absences.of("c", 500.0) is None
-    assert absences.of("d", 501.0) == 1.0
+    absences.update(dict.fromkeys("abcd", True), 0.0)
+    absences.update({"a": True, "b": True, "c": False, "d": False}, 10.0)
+    absences.update({"a": True, "b": True, "c": True, "d": False}, 500.0)
+    assert absences.not_ready_duration_s("c", 500.0) is None
+    assert absences.not_ready_duration_s("d", 501.0) == 1.0
 
 
 def of_pool(*, by="", deleting=False, **more):
@@ -179,19 +179,19 @@ def demand(pending, running=()):
 def test_pending_pods_grow_a_pool_by_as_many_nodes_as_they_fill():
     full = [sized("a")], [needing("busy", "4", "a")]
     waiting = [needing(f"p{number}", "2") for number in range(5)]
-    assert demand(waiting, full[1]).more("web", pool(max=9), full[0]) == 3
-    assert demand(waiting, full[1]).more("web", pool(max=2), full[0]) == 1
+    assert demand(waiting, full[1]).nodes_to_add("web", pool(max=9), full[0]) == 3
+    assert demand(waiting, full[1]).nodes_to_add("web", pool(max=2), full[0]) == 1
     huge, elsewhere = needing("huge", "5"), needing("elsewhere")
     elsewhere["spec"]["nodeSelector"] = {"disk": "ssd"}
-    assert demand([huge, elsewhere], full[1]).more("web", pool(max=9), full[0]) == 0
+    assert demand([huge, elsewhere], full[1]).nodes_to_add("web", pool(max=9), full[0]) == 0
 
 
 def test_no_scale_up_if_pods_fit_on_empty_node():
     coming = node("b", ready=None)
-    assert demand([needing("p")]).more("web", pool(max=9), [coming]) == 0
+    assert demand([needing("p")]).nodes_to_add("web", pool(max=9), [coming]) == 0
     first = demand([needing("p")])
-    assert first.more("web", pool(max=9), []) == 1
-    assert first.more("db", pool(max=9), []) == 0  # the other pool has it
+    assert first.nodes_to_add("web", pool(max=9), []) == 1
+    assert first.nodes_to_add("db", pool(max=9), []) == 0  # the other pool has it
 
 
 def test_only_unschedulable_pods_trigger_scale_up():
@@ -204,7 +204,7 @@ def test_only_unschedulable_pods_trigger_scale_up():
 
 def idle(running, budgets=()):
     nodes = [sized("a"), sized("b")]
-    return demand([], running).idle(nodes[:1], {"a": nodes[0], "b": nodes[1]}, budgets)
+    return demand([], running).idle_node_names(nodes[:1], {"a": nodes[0], "b": nodes[1]}, budgets)
 
 
 def test_node_is_idle_if_its_pods_fit_elsewhere():
@@ -249,8 +249,8 @@ def test_a_pod_whose_volume_is_on_another_machine_grows_only_a_local_pool():
     waiting = needing("p")
     waiting["spec"]["volumes"] = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
     wanted = PoolDemand([waiting], lambda name: [], claims_with_local_data([volume_on("gone")]))
-    assert wanted.more("cloud", pool(max=3, hook=["make"]), []) == 0
-    assert wanted.more("web", pool(max=3), []) == 1
+    assert wanted.nodes_to_add("cloud", pool(max=3, hook=["make"]), []) == 0
+    assert wanted.nodes_to_add("web", pool(max=3), []) == 1
 
 
 def test_a_node_with_volumes_is_the_last_to_leave_a_pool_that_shrinks():
@@ -296,16 +296,16 @@ def listening(name, node=None):
 
 @pytest.mark.parametrize("make", [avoiding, listening])
 def test_pods_that_cannot_share_a_node_get_one_each_and_keep_it(make):
-    assert demand([make("p"), make("q")]).more("web", pool(max=5), []) == 2
+    assert demand([make("p"), make("q")]).nodes_to_add("web", pool(max=5), []) == 2
     nodes = {name: sized(name) for name in "ab"}
-    assert demand([], [make("p", "a"), make("q", "b")]).idle(list(nodes.values()), nodes, []) == set()
-    assert demand([], [make("p", "a")]).idle(list(nodes.values()), nodes, []) == {"a", "b"}
+    assert demand([], [make("p", "a"), make("q", "b")]).idle_node_names(list(nodes.values()), nodes, []) == set()
+    assert demand([], [make("p", "a")]).idle_node_names(list(nodes.values()), nodes, []) == {"a", "b"}
 
 
 @pytest.mark.parametrize("rule", [{"kind": "podAffinity"}, {"topology": "topology.kubernetes.io/zone"}])
 def test_a_pod_whose_affinity_spans_nodes_keeps_its_node(rule):
     nodes = {name: sized(name) for name in "ab"}
-    assert demand([], [avoiding("p", "a", **rule)]).idle(list(nodes.values()), nodes, []) == {"b"}
+    assert demand([], [avoiding("p", "a", **rule)]).idle_node_names(list(nodes.values()), nodes, []) == {"b"}
 
 
 @pytest.mark.parametrize(

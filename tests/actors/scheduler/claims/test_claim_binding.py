@@ -37,7 +37,7 @@ class Claims:
         spec = {"volumeName": volume} if volume else {}
         claim = {"metadata": metadata | {"annotations": annotations}, "spec": spec}
         self.view.claim_changed(f"default/{name}", claim)
-        self.binding.changed("persistentvolumeclaims", f"default/{name}")
+        self.binding.on_object_changed("persistentvolumeclaims", f"default/{name}")
         return claim
 
     async def patch(self, resource: str, name: str, patch: Object, namespace: str) -> Object:
@@ -47,7 +47,7 @@ class Claims:
 
     async def begin(self) -> "asyncio.Task[None]":
         task = asyncio.create_task(self.binding.bind("default/p", pod("p"), "n1", ("default/a", "default/b")))
-        while not all(selected_node(self.view.claim(f"default/{name}") or {}) for name in ("a", "b")):
+        while not all(selected_node(self.view.get_claim(f"default/{name}") or {}) for name in ("a", "b")):
             await asyncio.sleep(0)
         assert not task.done()
         return task
@@ -78,7 +78,10 @@ ENDS: dict[str, tuple[Any, str]] = {
     "another node was selected": (lambda claims: claims.put("a", **{SELECTED: "n2"}), 'failed for PVC "a"'),
     "the volume is elsewhere": (lambda claims: claims.provide("a", on="n2"), 'pv "pv-a" node affinity doesn\'t match'),
     "the claim was made anew": (lambda claims: claims.put("a", uid="2"), 'persistentvolumeclaim "a" not found'),
-    "the pod is gone": (lambda claims: (claims.pods.clear(), claims.binding.changed("pods", "default/p")), "is gone"),
+    "the pod is gone": (
+        lambda claims: (claims.pods.clear(), claims.binding.on_object_changed("pods", "default/p")),
+        "is gone",
+    ),
 }
 
 

@@ -81,7 +81,9 @@ def test_a_pod_waits_until_its_devices_are_ready() -> None:
         said: list[int] = []
         await claims.reserve(**CONDITIONS)
         waits = asyncio.create_task(
-            claims.binding.until_ready(pod("p"), [Reservation("default/c", None)], lambda: said.append(1))
+            claims.binding.wait_for_binding_conditions(
+                pod("p"), [Reservation("default/c", None)], lambda: said.append(1)
+            )
         )
         for told in ({"other": "True"}, {"attached": "False"}):
             claims.tell(**told)
@@ -109,6 +111,6 @@ def test_binding_fails_if_devices_do_not_become_ready(name: str) -> None:
         do, said = ENDS[name]
         do(claims)
         with pytest.raises(BindingError, match=said):
-            await claims.binding.until_ready(pod("p"), [Reservation("default/c", None)], lambda: None)
+            await claims.binding.wait_for_binding_conditions(pod("p"), [Reservation("default/c", None)], lambda: None)
 
     run(scenario)

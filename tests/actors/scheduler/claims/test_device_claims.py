@@ -26,18 +26,18 @@ class World:
         self.now_s = 0.0
         for i in range(nodes):
             self.core.node_changed(None, node(f"n{i + 1}"), 0.0)
-        self.core.device_claims.allocator.classes.changed("gpu", device_class())
+        self.core.device_claims.allocator.classes.on_class_changed("gpu", device_class())
         self.offer(*slices)
 
     def offer(self, *slices: Object) -> None:
         for one in slices:
-            self.core.device_claims.allocator.pools.changed(one["metadata"]["name"], one)
-        self.core.devices_offered(self.now_s)
+            self.core.device_claims.allocator.pools.on_slice_changed(one["metadata"]["name"], one)
+        self.core.on_resource_slices_changed(self.now_s)
 
     def claim(self, obj: Object, **status: object) -> None:
         version = str(int(obj["metadata"]["resourceVersion"]) + 1)
         obj["metadata"]["resourceVersion"], obj["status"] = version, status
-        self.core.device_claim_changed(f"default/{obj['metadata']['name']}", {**obj}, self.now_s)
+        self.core.on_resource_claim_changed(f"default/{obj['metadata']['name']}", {**obj}, self.now_s)
 
     def pod(self, name: str, *claims: str, **more: object) -> None:
         asked = [{"name": one, "resourceClaimName": one} for one in claims]
@@ -75,15 +75,15 @@ def test_pod_waits_for_devices_and_is_placed_on_their_node() -> None:
     noted = waits | {"status": {"resourceClaimStatuses": [{"name": "gpu", "resourceClaimName": "p-gpu-x"}]}}
     core.pod_changed("default/p", waits, noted, 10.0)
     assert said(10.0).startswith('resourceclaim.resource.k8s.io "p-gpu-x" not found')
-    core.device_claim_changed("default/p-gpu-x", made, 30.0)
+    core.on_resource_claim_changed("default/p-gpu-x", made, 30.0)
     assert said(30.0).startswith("ResourceClaim default/p-gpu-x was not created for pod default/p (pod is not owner)")
     made["metadata"]["ownerReferences"] = [{"uid": "uid-p", "controller": True}]
-    core.device_claim_changed("default/p-gpu-x", made, 60.0)
+    core.on_resource_claim_changed("default/p-gpu-x", made, 60.0)
     assert said(60.0).startswith("request gpu: device class gpu does not exist")
-    core.device_claims.allocator.classes.changed("gpu", device_class())
-    core.devices_offered(90.0)
+    core.device_claims.allocator.classes.on_class_changed("gpu", device_class())
+    core.on_resource_slices_changed(90.0)
     assert said(90.0).startswith("3 cannot allocate all claims. preemption: ")
-    core.device_claim_changed("default/p-gpu-x", made | {"status": {"allocation": on("n2")}}, 120.0)
+    core.on_resource_claim_changed("default/p-gpu-x", made | {"status": {"allocation": on("n2")}}, 120.0)
     assert said(120.0) == "n2"
 
 
@@ -102,7 +102,7 @@ def test_pods_get_distinct_devices_and_excess_pods_wait() -> None:
     first = bound[0]
     (index,) = (i for i in range(4) if first.devices[0].key == f"default/c{i}")
     world.claim(claims[index], allocation=first.devices[0].allocation)
-    world.core.devices_settled(first.devices, world.now_s)
+    world.core.drop_pending_device_allocations(first.devices, world.now_s)
     assert world.decide() == {}  # what was written is still in use
     world.claim(claims[index])
     assert list(world.decide().values()) == [first.node]
@@ -116,7 +116,7 @@ def test_devices_are_freed_if_allocation_was_not_written() -> None:
     found = world.decide()
     winner = next(one for one in world.last.values() if isinstance(one, BindDecision))
     assert sorted(found.values()) == ["3 cannot allocate all claims", "n1"]
-    world.core.devices_settled(winner.devices, world.now_s)
+    world.core.drop_pending_device_allocations(winner.devices, world.now_s)
     world.core.binding_failed(winner.key, world.now_s)
     assert sorted(world.decide().values()) == ["3 cannot allocate all claims", "n1"]
 
@@ -130,7 +130,7 @@ def test_pods_sharing_claim_are_placed_with_its_devices() -> None:
     assert world.decide() == {"first": "n2", "second": "resource claim default/c is in the process of being allocated"}
     bound = world.last["first"]
     world.claim(shared, allocation=bound.devices[0].allocation, reservedFor=[{"uid": "uid-first"}])
-    world.core.devices_settled(bound.devices, world.now_s)
+    world.core.drop_pending_device_allocations(bound.devices, world.now_s)
     assert world.decide() == {"second": "n2"}
     assert world.last["second"].devices == (("default/c", None),)  # to be reserved only
 

@@ -205,17 +205,17 @@ def test_incremental_counts_equal_full_recount() -> None:
         match rng.randrange(4):
             case 0:
                 limits[name] = {driver: rng.randrange(6) for driver in drivers if rng.random() < 0.7}
-                volumes.limit(name, limits[name])
+                volumes.set_node_limits(name, limits[name])
             case 1 if held:
                 volumes.remove(*held.pop(rng.randrange(len(held))))
             case _ if len(held) < 6:
                 held.append((name, tuple(some)))
                 volumes.add(*held[-1])
-        wanted = volumes.wanted(some)
-        refusing = set() if wanted is None else set(volumes.full(wanted))
+        wanted = volumes.build_volume_request(some)
+        refusing = set() if wanted is None else set(volumes.nodes_without_free_slots(wanted))
         there = {one: {volume for on, held_there in held if on == one for volume in held_there} for one in nodes}
         assert refusing == {one for one in nodes if _exceeds(limits[one], there[one], some)}
-        assert wanted is None or refusing == {one for one in nodes if not volumes.takes(one, wanted)}
+        assert wanted is None or refusing == {one for one in nodes if not volumes.has_free_slots(one, wanted)}
 
 
 def _exceeds(limits: dict[str, int], there: set[Volume], new: set[Volume]) -> bool:

@@ -23,7 +23,7 @@ def user(name: str = "p", **more: Any) -> Object:
 
 def test_pod_without_claims_is_unchanged() -> None:
     made = pod("p")
-    assert StorageCache().place(made).pod is made
+    assert StorageCache().add_volume_constraints(made).pod is made
 
 
 def test_a_bound_claim_decides_the_node() -> None:

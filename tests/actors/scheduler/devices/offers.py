@@ -52,7 +52,7 @@ def allocator(*objects: Object) -> Allocator:
     """Of slices and classes."""
     made = Allocator()
     for obj in objects:
-        changed = made.pools.changed if "driver" in obj["spec"] else made.classes.changed
+        changed = made.pools.on_slice_changed if "driver" in obj["spec"] else made.classes.on_class_changed
         changed(obj["metadata"]["name"], obj)
     return made
 
@@ -63,9 +63,11 @@ def node(name: str = "n1", **labels: str) -> Object:
 
 def allocate(made: Allocator, *claims: Object, on: Object | None = None) -> AllocationOutcome | None:
     """Return what a node gives to claims, whose devices are in use from then on."""
-    found = made.attempt([(one["metadata"]["name"], one) for one in claims]).on(on or node(), RANDOM)
+    found = made.start_attempt([(one["metadata"]["name"], one) for one in claims]).allocate_on_node(
+        on or node(), RANDOM
+    )
     for key, allocation in (found.allocations if found else {}).items():
-        made.in_use.put(key, allocation)
+        made.in_use.set_allocation(key, allocation)
     return found
 
 

@@ -94,9 +94,9 @@ def test_allocated_device_is_available_only_with_admin_access() -> None:
     assert allocate(made, claim(request(), name="d")) is None
     found = allocate(made, claim(request(adminAccess=True), name="admin"))
     assert found is not None and found.allocations["admin"]["devices"]["results"][0]["adminAccess"] is True
-    assert made.in_use.put("admin", None)
+    assert made.in_use.set_allocation("admin", None)
     assert allocate(made, claim(request(), name="d")) is None  # what an administrator lets go was never theirs
-    assert made.in_use.put("c", None)
+    assert made.in_use.set_allocation("c", None)
     assert names(allocate(made, claim(request(), name="d"))) == ["a"]
 
 
@@ -210,7 +210,7 @@ def test_no_device_is_allocated_twice(steps: list[tuple[int, int, str]]) -> None
     for number, count, at in steps:
         name = f"c{number}"
         if held.pop(name, None):
-            made.in_use.put(name, None)
+            made.in_use.set_allocation(name, None)
         elif found := allocate(made, claim(request(count=count), name=name), on=node(at)):
             held[name] = names(found)
         given = [one for each in held.values() for one in each]

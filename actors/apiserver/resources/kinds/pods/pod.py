@@ -98,7 +98,7 @@ class PodStrategy(StatusSubresourceStrategy):
     def default(self, obj: dict[str, Any]) -> None:
         set_pod_defaults(obj)
 
-    def settle(self, obj: dict[str, Any]) -> None:
+    def set_derived_fields(self, obj: dict[str, Any]) -> None:
         merge_label_keys(obj["spec"], obj["metadata"].get("labels") or {})
 
     def initial_status(self, obj: dict[str, Any]) -> dict[str, Any]:
@@ -152,7 +152,7 @@ class PodStrategy(StatusSubresourceStrategy):
         period = spec.get("terminationGracePeriodSeconds", DEFAULT_GRACE_PERIOD_S)
         return period if period >= 0 else 1
 
-    def deletes_at_once(self, obj: dict[str, Any]) -> bool:
+    def is_deleted_immediately(self, obj: dict[str, Any]) -> bool:
         return self.default_grace_period_s(obj) == 0
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:

@@ -94,10 +94,10 @@ class _JobStatus:
         self.true = {one.get("type") for one in self.fields.get("conditions") or () if one.get("status") == "True"}
         self.is_finished = not self.true.isdisjoint(FINISHED_CONDITIONS)
 
-    def number(self, name: str) -> int:
+    def pod_count(self, name: str) -> int:
         return self.fields.get(name) or 0
 
-    def has(self, *kinds: str) -> bool:
+    def has_conditions(self, *kinds: str) -> bool:
         return self.true.issuperset(kinds)
 
 
@@ -111,19 +111,24 @@ class _StatusRule(NamedTuple):
 
 
 def _mutual_exclusion_rule(one: str, other: str, detail: str) -> _StatusRule:
-    return _StatusRule((one, other), "conditions", lambda status: status.has(one, other), detail)
+    return _StatusRule((one, other), "conditions", lambda status: status.has_conditions(one, other), detail)
 
 
 def _zero_when_finished_rule(name: str) -> _StatusRule:
     detail = f"{name}>0 is invalid for finished job"
     return _StatusRule(
-        (*FINISHED_CONDITIONS, name), name, lambda status: status.is_finished and status.number(name), detail
+        (*FINISHED_CONDITIONS, name), name, lambda status: status.is_finished and status.pod_count(name), detail
     )
 
 
 def _prerequisite_condition_rule(kind: str, needed: str) -> _StatusRule:
     detail = f"cannot set {kind}=True condition without the {needed}=true condition"
-    return _StatusRule((kind, needed), "conditions", lambda status: status.has(kind) and not status.has(needed), detail)
+    return _StatusRule(
+        (kind, needed),
+        "conditions",
+        lambda status: status.has_conditions(kind) and not status.has_conditions(needed),
+        detail,
+    )
 
 
 _STATUS_RULES = (
@@ -148,13 +153,13 @@ _STATUS_RULES = (
     _StatusRule(
         ("ready", "active"),
         "ready",
-        lambda status: status.number("ready") > status.number("active"),
+        lambda status: status.pod_count("ready") > status.pod_count("active"),
         "cannot set more ready pods than active",
     ),
     _StatusRule(
         (COMPLETE, "completionTime"),
         "completionTime",
-        lambda status: status.fields.get("completionTime") and not status.has(COMPLETE),
+        lambda status: status.fields.get("completionTime") and not status.has_conditions(COMPLETE),
         "cannot set completionTime when there is no Complete=True condition",
     ),
     _StatusRule(
@@ -185,7 +190,7 @@ def validate_status(job: Object, old: Object) -> list[Cause]:
     status, before = _JobStatus(job), _JobStatus(old)
     names = {*status.fields, *before.fields}
     changed = {name for name in names if status.fields.get(name) != before.fields.get(name)}
-    changed |= {kind for kind in _CONDITION_TYPES if status.has(kind) != before.has(kind)}
+    changed |= {kind for kind in _CONDITION_TYPES if status.has_conditions(kind) != before.has_conditions(kind)}
     causes = [
         _invalid_status(status, rule.at, rule.detail)
         for rule in _STATUS_RULES
@@ -221,7 +226,11 @@ def _validate_required_times(status: _JobStatus, changed: set[str]) -> list[Caus
         and changed & {*FINISHED_CONDITIONS, "startTime"}
     ):
         causes.append(field.required("status.startTime", "startTime is required for finished job"))
-    if status.has(COMPLETE) and not status.fields.get("completionTime") and changed & {COMPLETE, "completionTime"}:
+    if (
+        status.has_conditions(COMPLETE)
+        and not status.fields.get("completionTime")
+        and changed & {COMPLETE, "completionTime"}
+    ):
         causes.append(field.required("status.completionTime", "completionTime is required for Complete jobs"))
     return causes
 
@@ -261,15 +270,17 @@ def _validate_no_regression(status: _JobStatus, before: _JobStatus) -> list[Caus
     causes = [
         _invalid_status(status, "conditions", f"cannot disable the terminal {kind}=True condition")
         for kind in (FAILED, COMPLETE, FAILURE_TARGET)
-        if before.has(kind) and not status.has(kind)
+        if before.has_conditions(kind) and not status.has_conditions(kind)
     ]
-    if before.has(SUCCESS_CRITERIA_MET) and not status.has(SUCCESS_CRITERIA_MET):
+    if before.has_conditions(SUCCESS_CRITERIA_MET) and not status.has_conditions(SUCCESS_CRITERIA_MET):
         causes.append(_invalid_status(status, "conditions", "cannot disable the SuccessCriteriaMet=True condition"))
     spec = status.spec
     is_elastic = spec.get("completionMode") == "Indexed" and spec.get("completions") == spec.get("parallelism")
     for name in ("failed",) if is_elastic else ("failed", "succeeded"):
-        if status.number(name) < before.number(name):
-            causes.append(field.invalid(f"status.{name}", status.number(name), f"cannot decrease the {name} counter"))
+        if status.pod_count(name) < before.pod_count(name):
+            causes.append(
+                field.invalid(f"status.{name}", status.pod_count(name), f"cannot decrease the {name} counter")
+            )
     ended, now = (one.fields.get("completionTime") for one in (before, status))
     if ended and now and ended != now:
         causes.append(field.invalid("status.completionTime", now, "field is immutable"))
@@ -279,7 +290,7 @@ def _validate_no_regression(status: _JobStatus, before: _JobStatus) -> list[Caus
 def _validate_start_time(status: _JobStatus, before: _JobStatus) -> list[Cause]:
     """Reject a change of startTime unless the Job is suspended or being resumed."""
     began, now = (one.fields.get("startTime") for one in (before, status))
-    resumes = before.has("Suspended") and not status.has("Suspended")
+    resumes = before.has_conditions("Suspended") and not status.has_conditions("Suspended")
     if not began or began == now or status.spec.get("suspend") or resumes:
         return []
     return [field.invalid("status.startTime", now, "field is immutable for unsuspended job once set")]

@@ -87,9 +87,9 @@ class WorkloadStrategy(StatusSubresourceStrategy):
         if self.template_is_value:
             spec.setdefault("template", {}).setdefault("spec", {})
         set_template_defaults(spec.get("template"))
-        self.default_spec(spec)
+        self.set_spec_defaults(spec)
 
-    def default_spec(self, spec: dict[str, Any]) -> None:
+    def set_spec_defaults(self, spec: dict[str, Any]) -> None:
         """Set the defaults that are specific to the kind."""
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
@@ -99,10 +99,12 @@ class WorkloadStrategy(StatusSubresourceStrategy):
         causes += field.non_negative("spec.revisionHistoryLimit", spec.get("revisionHistoryLimit"))
         causes += self.validate_selector(spec)
         return (
-            causes + validate_long_running_template(self.checked_template(spec), self.kind) + self.validate_spec(spec)
+            causes
+            + validate_long_running_template(self.template_to_validate(spec), self.kind)
+            + self.validate_spec(spec)
         )
 
-    def checked_template(self, spec: dict[str, Any]) -> dict[str, Any] | None:
+    def template_to_validate(self, spec: dict[str, Any]) -> dict[str, Any] | None:
         """Return the template to validate, including anything that the controller adds to its Pods."""
         return spec.get("template")
 
@@ -165,7 +167,7 @@ class DeploymentStrategy(WorkloadStrategy):
     kind, selector_kind = "ReplicaSet", "deployment"
     collisions_only_grow = True
 
-    def default_spec(self, spec: dict[str, Any]) -> None:
+    def set_spec_defaults(self, spec: dict[str, Any]) -> None:
         strategy = spec.setdefault("strategy", {})
         strategy.setdefault("type", "RollingUpdate")
         if strategy["type"] == "RollingUpdate":
@@ -175,7 +177,7 @@ class DeploymentStrategy(WorkloadStrategy):
         spec.setdefault("revisionHistoryLimit", 10)
         spec.setdefault("progressDeadlineSeconds", 600)
 
-    def generation_parts(self, obj: dict[str, Any]) -> Any:
+    def generation_tracked_fields(self, obj: dict[str, Any]) -> Any:
         return obj.get("spec"), obj["metadata"].get("annotations") or {}
 
     def validate_spec(self, spec: dict[str, Any]) -> list[Cause]:
@@ -246,7 +248,7 @@ class DaemonSetStrategy(WorkloadStrategy):
     collisions_only_grow = True
     counts = ("currentNumberScheduled", "desiredNumberScheduled", "numberMisscheduled", "numberReady")
 
-    def default_spec(self, spec: dict[str, Any]) -> None:
+    def set_spec_defaults(self, spec: dict[str, Any]) -> None:
         strategy = spec.setdefault("updateStrategy", {})
         strategy.setdefault("type", "RollingUpdate")
         if strategy["type"] == "RollingUpdate":
@@ -283,7 +285,7 @@ class StatefulSetStrategy(WorkloadStrategy):
         "persistentVolumeClaimRetentionPolicy", "minReadySeconds",
     )  # fmt: skip
 
-    def default_spec(self, spec: dict[str, Any]) -> None:
+    def set_spec_defaults(self, spec: dict[str, Any]) -> None:
         spec.setdefault("podManagementPolicy", "OrderedReady")
         strategy = spec.setdefault("updateStrategy", {})
         strategy.setdefault("type", "RollingUpdate")
@@ -302,7 +304,7 @@ class StatefulSetStrategy(WorkloadStrategy):
     def validate_name(self, name: str, prefix: bool = False) -> list[str]:
         return names.dns_label(name, prefix)
 
-    def checked_template(self, spec: dict[str, Any]) -> dict[str, Any] | None:
+    def template_to_validate(self, spec: dict[str, Any]) -> dict[str, Any] | None:
         """Return the template with a volume for each volumeClaimTemplate, which replaces any volume of the same
         name.
         """

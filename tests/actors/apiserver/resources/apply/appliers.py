@@ -52,7 +52,7 @@ STRUCTURAL = {
     },
 }
 MERGE_TYPES.add(*WIDGET, merge_type_from_schema(STRUCTURAL))
-WIDGETS = MERGE_TYPES.of(*WIDGET)
+WIDGETS = MERGE_TYPES.for_kind(*WIDGET)
 
 
 def writer(manager: str, now: int = 0, subresource: str = "", api_version: str = "v1") -> FieldManager:

@@ -192,8 +192,8 @@ def test_creator_owns_fields_that_differ_from_a_blank_object(kind):
     obj = created(kind)
     obj["metadata"] |= {"labels": {"a": "b"}, "finalizers": ["x/y"], "annotations": {}}
     obj["status"] = {"conditions": [{"type": "Ready"}]}
-    of = MERGE_TYPES.of(obj["apiVersion"], kind)
-    assert of.created(zero_value(of), obj) == of.compare(zero_value(of), obj)[0]
-    assert of.created(zero_value(of), zero_value(of)) == {}
+    of = MERGE_TYPES.for_kind(obj["apiVersion"], kind)
+    assert of.fields_set_on_create(zero_value(of), obj) == of.compare(zero_value(of), obj)[0]
+    assert of.fields_set_on_create(zero_value(of), zero_value(of)) == {}
     odd = {**obj, "metadata": {**obj["metadata"], "labels": None}, "status": 1}
-    assert of.created(zero_value(of), odd) == of.compare(zero_value(of), odd)[0]
+    assert of.fields_set_on_create(zero_value(of), odd) == of.compare(zero_value(of), odd)[0]
