@@ -21,7 +21,7 @@ import msgspec
 from kubus.api import config
 from kubus.bus.record import Request
 from kubus.cli.main import kubus
-from kubus.cluster.client import methods
+from kubus.cluster.client import calling
 from kubus.cluster.up.checks import ROLES
 from tests.differential import intended
 
@@ -182,11 +182,11 @@ def method_rows(title: str, found: dict[str, type[Request]]) -> str:
 
 def pages() -> dict[str, str]:
     """Return the text of each generated page, by file name."""
-    by_role = {f"{role}@NODE": methods.of_role(role) for role in ROLES}
+    by_role = {f"{role}@NODE": calling.of_role(role) for role in ROLES}
     answered = {
-        "Control socket of every actor": methods.of_control(),
-        "Every actor that listens on TCP": methods.of_keys(),
-        "Supervisor": methods.of_supervisor(),
+        "Control socket of every actor": calling.of_control(),
+        "Every actor that listens on TCP": calling.of_keys(),
+        "Supervisor": calling.of_supervisor(),
     }
     tables = [method_rows(title, found) for title, found in (answered | by_role).items() if found]
     return {

@@ -24,7 +24,7 @@ from kubus.actors.apiserver.authorization import authorization_config
 from kubus.actors.apiserver.storage.encryption import configuration
 from kubus.api.config import ApiServerConfig, ClusterConfig
 from kubus.cli.main import kubus
-from kubus.cluster.client import methods
+from kubus.cluster.client import calling
 from kubus.cluster.up.checks import check
 from kubus.runtime.config import parse
 from tests.pages import PAGES, PART, ROOT, Example, all_examples, examples
@@ -63,9 +63,9 @@ def wrong_with(command: str) -> str:
     except click.UsageError as error:
         return "" if LEFT_OPEN.search(error.format_message()) else error.format_message()
     actor, method = said.get("actor"), said.get("method")
-    if words[0] != "call" or not methods.is_declared(role := str(actor).partition("@")[0]):
+    if words[0] != "call" or not calling.is_declared(role := str(actor).partition("@")[0]):
         return ""
-    answered = methods.of_control() | methods.of_keys() | methods.of_role(role)
+    answered = calling.of_control() | calling.of_keys() | calling.of_role(role)
     return "" if method in answered else f"{role} has no method {method}"
 
 

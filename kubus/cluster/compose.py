@@ -7,20 +7,41 @@ on other machines contribute only their addresses.
 
 import functools
 import os
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
-from kubus.api.addresses import NAME_SERVER_PORT, bus_endpoints, nodes_gateway, processes_of, roles_of
+from kubus.api.addresses import BALANCER, NAME_SERVER_PORT, bus_endpoints, nodes_gateway, processes_of, roles_of
 from kubus.api.config import ClusterConfig, NodeConfig
-from kubus.bus.address import node_of
+from kubus.bus.address import node_of, role_of
 from kubus.cluster.keys import bus_keys
-from kubus.cluster.node_network.placing import placed
+from kubus.cluster.node_network.desired_state import namespace_path
 from kubus.runtime.forkserver.messages import Restraint, Sandbox
 from kubus.runtime.supervisor.spec import ActorLaunch, ChildSpec, CommandLaunch
+
+
+def placed(specs: Sequence[ChildSpec], config: ClusterConfig, data_dir: Path) -> list[ChildSpec]:
+    """Return the specs with their network namespaces, and with the endpoints of actors in other namespaces."""
+    endpoints = bus_endpoints(config)
+    networks = {name: _namespace_owner(config, role_of(name), node_of(name)) for name in endpoints}
+    made = []
+    for spec in specs:
+        own, launch = _namespace_owner(config, spec.role, spec.node), spec.launch
+        if isinstance(launch, ActorLaunch):
+            remote = {name: sockets for name, sockets in endpoints.items() if networks[name] != own}
+            launch = msgspec.structs.replace(launch, remote=remote)
+        namespace = str(namespace_path(data_dir, own)) if own else ""
+        made.append(msgspec.structs.replace(spec, launch=launch, network_namespace=namespace))
+    return made
+
+
+def _namespace_owner(config: ClusterConfig, role: str, node: str) -> str:
+    """Return the node whose namespace an actor runs in, or an empty string for the host namespace."""
+    return node if config.nodes[node].own_network and role != BALANCER else ""
+
 
 TARGETS = {
     "state": "kubus.actors.state.actor:StateActor",

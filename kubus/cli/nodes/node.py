@@ -247,7 +247,7 @@ def _is_here(data_dir: Path, name: str) -> bool:
     """
     from kubus.api.addresses import MASTER_ROLES
     from kubus.cluster.compose import nodes_here
-    from kubus.cluster.up.planned_nodes import node_names
+    from kubus.cluster.up.pool_nodes import node_names
     from kubus.cluster.up.records import recorded_here
 
     config = _recorded(data_dir)

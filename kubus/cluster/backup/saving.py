@@ -8,7 +8,8 @@ import asyncio
 import contextlib
 import os
 import stat
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO
@@ -27,6 +28,7 @@ from kubus.api.machine.data_dir_location import former
 from kubus.api.machine.network import instance_id
 from kubus.api.machine.volume_store import VOLUMES
 from kubus.api.meta import now_rfc3339
+from kubus.api.shared_keys import KeyFileError
 from kubus.bus import Client, Directory
 from kubus.bus.address import node_of
 from kubus.bus.errors import BusError
@@ -36,12 +38,38 @@ from kubus.cluster.client.connection import directory_of, sender
 from kubus.cluster.client.identity import client_of
 from kubus.cluster.compose import needs_containerd, nodes_here
 from kubus.cluster.control_plane.founders import members_with_data
-from kubus.cluster.keys.masters import KeyChangeError
-from kubus.cluster.keys.snapshot_keys import NO_API_SERVER, matching_keys
+from kubus.cluster.keys import encryption
+from kubus.cluster.keys.masters import KeyChangeError, Masters
 from kubus.cluster.up.records import CONFIG_RECORD, UNFINISHED, recorded_here
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.supervisor import datadir, rundir
 from kubus.runtime.system.output_files import check_output, output_file, starts_with
+
+NO_API_SERVER = (
+    "this machine runs no API server, so its encryption keys may be outdated; "
+    "also save a snapshot on a machine that runs one"
+)
+
+
+@asynccontextmanager
+async def matching_keys(
+    client: Client, directory: Directory, pki: Path, warn: Callable[[str], None]
+) -> AsyncIterator[None]:
+    """Enclose the capture of a running cluster's state and the reading of `pki`. Raises KeyChangeError, OSError.
+
+    The administrative lock excludes rotations, but a command that is paused can lose it, and one that did not reach the
+    Lease never had it.
+    """
+    if directory.remote.keys() >= set(directory.of_role("apiserver")):
+        try:
+            await Masters(client, directory, pki).fetch_encryption()
+        except (KeyChangeError, KeyFileError) as error:
+            warn(f"{NO_API_SERVER} ({error})")
+    before = encryption.read(pki)
+    yield
+    if encryption.read(pki) != before:
+        raise KeyChangeError("the encryption keys changed while the state was read; run the command again")
+
 
 PKI = "pki"
 PULL_RECORDS = "image_manager"  # in a node's directory: which credentials a Pod needs for each private image

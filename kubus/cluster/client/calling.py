@@ -4,6 +4,9 @@ The methods of built-in roles come from their message modules. Custom actors are
 """
 
 import difflib
+import importlib
+import importlib.util
+import inspect
 from collections.abc import AsyncIterator, Collection, Mapping
 from typing import Any
 
@@ -11,10 +14,48 @@ from kubus.bus.address import Directory, ipc_endpoint, role_of
 from kubus.bus.client import Client
 from kubus.bus.errors import Refused, Unavailable
 from kubus.bus.record import Request
-from kubus.cluster.client import methods
 from kubus.cluster.client.record_json import InvalidArgumentError, of_record, to_record
 from kubus.runtime.own_methods import Arguments, OwnMethod, OwnMethodsRequest, Value, request_of
 from kubus.runtime.supervisor.messages import NAME as SUPERVISOR
+
+CONTROL = "kubus.runtime.messages"  # methods on every actor's control socket
+KEYS = "kubus.runtime.key_messages"  # methods on the work socket of every actor that other machines can reach
+NO_ROLES = ("api", "cluster")  # former packages, which `kubus.former_names` still resolves
+SUPERVISOR_MESSAGES_MODULE = "kubus.runtime.supervisor.messages"
+NODES = "kubus.api.supervisor_messages"  # the supervisor's additional methods for managing nodes
+
+
+def of_control() -> dict[str, type[Request]]:
+    return _requests(CONTROL)
+
+
+def of_keys() -> dict[str, type[Request]]:
+    return _requests(KEYS)
+
+
+def of_supervisor() -> dict[str, type[Request]]:
+    return _requests(SUPERVISOR_MESSAGES_MODULE) | _requests(NODES)
+
+
+def is_declared(role: str) -> bool:
+    """Return whether a role is built in, so that its methods are declared in a message module."""
+    return importlib.util.find_spec(f"kubus.actors.{role.replace('-', '_')}") is not None and role not in NO_ROLES
+
+
+def of_role(role: str) -> dict[str, type[Request]]:
+    """Return the methods on a role's work socket. The result is empty if the role has no message module."""
+    module = f"kubus.actors.{role.replace('-', '_')}.messages"
+    return _requests(module) if importlib.util.find_spec(module) is not None else {}
+
+
+def _requests(module: str) -> dict[str, type[Request]]:
+    found = vars(importlib.import_module(module)).values()
+    return {
+        kind.method: kind
+        for kind in found
+        if inspect.isclass(kind) and issubclass(kind, Request) and kind is not Request
+    }
+
 
 TIMEOUT_S = 10.0
 NO_ACTOR = "containerd"  # a supervised process that is not on the bus
@@ -82,7 +123,7 @@ class Caller:
             for known in (method, f"{role}.{method}"):
                 if known in requests:
                     return self._endpoint(name, socket), requests[known]
-        if name == SUPERVISOR or methods.is_declared(role):
+        if name == SUPERVISOR or is_declared(role):
             known_methods = [known for requests in offered.values() for known in requests]
             raise InvalidCallError(f"{name} has no method {method}; it has {', '.join(known_methods)}")
         return await self._find_custom(name, method, timeout_s)
@@ -110,9 +151,9 @@ class Caller:
 def _declared(name: str) -> dict[str, dict[str, type[Request]]]:
     """Return an actor's declared methods, by socket."""
     if name == SUPERVISOR:
-        return {"control": methods.of_supervisor()}
+        return {"control": of_supervisor()}
     role = role_of(name)
-    return {"control": methods.of_control(), "work": methods.of_role(role) if methods.is_declared(role) else {}}
+    return {"control": of_control(), "work": of_role(role) if is_declared(role) else {}}
 
 
 def _build_request(kind: type[Request], arguments: Mapping[str, Any]) -> Request:

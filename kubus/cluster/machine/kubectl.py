@@ -14,6 +14,7 @@ SERVER_MINOR = 36  # of the Kubernetes 1.x API that Kubus serves
 MAX_SKEW = 1  # minor versions between kubectl and the API server, as in Kubernetes' version skew policy
 PACKAGES = ("kubectl", "kubernetes-client")  # in Debian 13 and Kubernetes' own repository; in Debian 12
 VERSION_COMMAND = ("version", "--client", "--output=json")
+VERSION_TIMEOUT_S = 5.0
 DOWNLOAD = "https://kubernetes.io/docs/tasks/tools/"
 NOT_INSTALLED = (
     f"`kubus up --install-missing` installs the distribution's package, if there is one; otherwise see {DOWNLOAD}"
@@ -31,6 +32,22 @@ def minor_version(output: str) -> int | None:
     return int(found[1]) if found else None
 
 
+def installed_minor_version() -> int | None:
+    """Return the minor version of the installed kubectl, or None if there is none or it reports no version."""
+    import subprocess
+
+    path = find()
+    if path is None:
+        return None
+    try:
+        result = subprocess.run(
+            [path, *VERSION_COMMAND], capture_output=True, text=True, timeout=VERSION_TIMEOUT_S, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+    return minor_version(result.stdout)
+
+
 def skew_warning(minor: int) -> str:
     """Return a warning if Kubernetes does not support this version of kubectl with the API server, else ""."""
     if abs(minor - SERVER_MINOR) <= MAX_SKEW:
@@ -45,13 +62,13 @@ def install_if_missing(report: Callable[[str], None]) -> None:
     """Install the distribution's kubectl unless the machine has one. `report` gets a line for each step or problem."""
     if find() is not None:
         return
-    from kubus.cluster.machine import install, machine_facts
+    from kubus.cluster.machine import install
 
     try:
         install.install_first_offered(PACKAGES, report)
     except install.InstallError as error:
         report(f"kubectl was not installed: {error}. See {DOWNLOAD}")
         return
-    minor = machine_facts.kubectl_minor_version()
+    minor = installed_minor_version()
     if minor is not None and (warning := skew_warning(minor)):
         report(f"The distribution's {warning}. For a current one, see {DOWNLOAD}")

@@ -82,7 +82,7 @@ def gather(
         "apt": find_program("apt-get") is not None,
         "dual_stack": dual_stack,
         "kubectl_path": kubectl.find() or "",
-        "kubectl_minor": kubectl_minor_version(),
+        "kubectl_minor": kubectl.installed_minor_version(),
     }
     if sys.platform != "linux":
         return Facts(**common)
@@ -108,12 +108,6 @@ def gather(
         ipv6=has_ipv6(),
         process_limit=resource.getrlimit(resource.RLIMIT_NPROC)[0],
     )
-
-
-def kubectl_minor_version() -> int | None:
-    """Return the minor version of the installed kubectl, or None if there is none or it reports no version."""
-    path = kubectl.find()
-    return kubectl.minor_version(_command_output(path, *kubectl.VERSION_COMMAND)) if path else None
 
 
 def _cel_problem() -> str:

@@ -30,7 +30,6 @@ from kubus.cluster.node_network import joining
 from kubus.cluster.node_network.addressing import AddressesExhaustedError
 from kubus.cluster.node_network.desired_state import NodeNetworks, node_networks
 from kubus.cluster.nodes import node_tasks
-from kubus.cluster.nodes.allowed_nodes import is_allowed
 from kubus.cluster.up import control_plane_user
 from kubus.cluster.up.changes import number_nodes
 from kubus.cluster.up.checks import check
@@ -39,6 +38,19 @@ from kubus.cluster.up.records import record_nodes
 from kubus.runtime.config import ConfigError, Loaded
 from kubus.runtime.forkserver.messages import Restraint
 from kubus.runtime.supervisor.shell import Supervisor
+
+
+def is_allowed(config: ClusterConfig, node: NodeConfig) -> bool:
+    models = [*config.nodes.values(), *(pool.node for pool in config.pools.values() if not pool.hook)]
+    return any(_is_like(node, model) for model in models)
+
+
+def _is_like(node: NodeConfig, model: NodeConfig) -> bool:
+    """Return whether a node equals `model`, apart from its labels and having fewer roles or a count of 1."""
+    if not set(node.roles) <= set(model.roles) or node.count not in (1, model.count):
+        return False
+    return msgspec.structs.replace(node, roles=model.roles, count=model.count, labels=model.labels) == model
+
 
 IMPORTED_IMAGES = "image_manager/loaded"  # the kubelet's records of imported images, relative to the node's directory
 

@@ -8,7 +8,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import get_condition
 from kubus.cluster.up.readiness import NotReadyError
 
-POLL_S = 0.05
+NODE_POLL_INTERVAL_S = 0.05
 
 
 async def until_ready(api: ApiClient, name: str, within_s: float) -> None:
@@ -25,5 +25,5 @@ async def until_ready(api: ApiClient, name: str, within_s: float) -> None:
             if ready.get("status") == "True":
                 return
             said = ready.get("message") or said
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(NODE_POLL_INTERVAL_S)
     raise NotReadyError(f"{name} is not Ready after {within_s:g} s: {said}")

@@ -18,12 +18,10 @@ from kubus.api.addresses import (
 )
 from kubus.api.config import ClusterConfig, ControllerConfig, NodeConfig
 from kubus.cluster.up.dns_placement import check_dns
-from kubus.cluster.up.load_balancer_checks import check_load_balancer
-from kubus.cluster.up.network_checks import check_second_networks
+from kubus.cluster.up.network_checks import check_load_balancer, check_second_networks
 from kubus.cluster.up.node_checks import WITH_OWN_NETWORK, check_node, is_address, may_have_own_network
-from kubus.cluster.up.planned_nodes import node_names, subnets, too_few_subnets
 from kubus.cluster.up.pool_checks import check_pools
-from kubus.cluster.up.pool_nodes import without_pooled
+from kubus.cluster.up.pool_nodes import node_names, subnets, too_few_subnets, without_pooled
 from kubus.runtime.config import Loaded, suggestion
 
 ROLES = ("state", "apiserver", "scheduler", "controller-manager", "kubelet", "proxy", "balancer", "dns")

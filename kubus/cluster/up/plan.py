@@ -14,8 +14,7 @@ from kubus.api.config import ClusterConfig
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.dns_placement import with_dns_role
 from kubus.cluster.up.node_checks import WITH_OWN_NETWORK, may_have_own_network
-from kubus.cluster.up.planned_nodes import node_names, subnets, too_few_subnets
-from kubus.cluster.up.pool_nodes import with_pool_networks, without_pooled
+from kubus.cluster.up.pool_nodes import node_names, subnets, too_few_subnets, with_pool_networks, without_pooled
 from kubus.runtime.config import ConfigError, Loaded, load, parse, suggestion
 
 DEFAULT = "single.yaml"

@@ -16,20 +16,44 @@ from kubus.cluster.compose import Composition, nodes_here
 from kubus.cluster.control_plane import members
 from kubus.cluster.keys import kubeconfig
 from kubus.cluster.keys.renewing import keep_renewed, renew_in_process
-from kubus.cluster.node_network.repair_loop import keep
+from kubus.cluster.node_network.desired_state import NodeNetworks
 from kubus.cluster.nodes.running import RunningNodes
 from kubus.cluster.up import after_reset, other_machines
 from kubus.cluster.up.control_plane_user import maintain_key_ownership
 from kubus.cluster.up.notify import ServiceReport
 from kubus.cluster.up.options import UpOptions
-from kubus.cluster.up.planned_nodes import node_names
-from kubus.cluster.up.pool_nodes import is_pooled, without_pooled
+from kubus.cluster.up.pool_nodes import is_pooled, node_names, without_pooled
 from kubus.cluster.up.readiness import NotReadyError, Readiness
 from kubus.cluster.up.report import Report
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.forkserver.link import ForkServerLink
 from kubus.runtime.supervisor.events import Announce
 from kubus.runtime.supervisor.shell import Cluster, Supervisor, handle_signals
+
+POLL_S = 2.0
+
+
+async def keep(wanted: Callable[[], NodeNetworks | None], note: Callable[[str, str], None]) -> None:
+    """Periodically compare the kernel's state with `wanted()` and repair it. Runs until it is canceled."""
+    said = ""
+    while True:
+        await asyncio.sleep(POLL_S)
+        networks = wanted()
+        if networks is None:
+            continue
+        from kubus.cluster.node_network import kernel  # few clusters have such nodes
+
+        try:
+            if kernel.is_complete(networks):
+                continue
+            await asyncio.to_thread(kernel.make, networks)
+            said = ""
+            note("node networks", "restored a missing namespace, link or rule")
+        except (kernel.NodeNetworkError, OSError) as error:
+            if str(error) != said:
+                said = str(error)
+                note("node networks", said)
+
 
 READY_DEADLINE_S = 120.0  # until the API is ready and every node registered; a long log may have to be replayed
 READY_PER_NODE_S = 0.1  # more for each simulated node

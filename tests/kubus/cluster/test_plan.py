@@ -14,7 +14,7 @@ from kubus.cluster.compose import OWN, TARGETS, compose, preload_of, preparation
 from kubus.cluster.machine.simulate import has_real_nodes, simulated
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.plan import check_here, load_cluster, with_absolute_paths, with_overrides
-from kubus.cluster.up.planned_nodes import node_names
+from kubus.cluster.up.pool_nodes import node_names
 from kubus.runtime.config import ConfigError, parse
 from kubus.runtime.supervisor.spec import ActorLaunch, CommandLaunch, check_specs
 

@@ -4,7 +4,7 @@ import pytest
 
 from kubus.actors.state.messages import Compare, Event, KeyValue, Put, Range, RangeRequest, Txn, TxnRequest, WatchBatch
 from kubus.bus.record import decode, encode
-from kubus.cluster.client.methods import of_control, of_role, of_supervisor
+from kubus.cluster.client.calling import of_control, of_role, of_supervisor
 from kubus.cluster.client.record_json import InvalidArgumentError, of_record, to_record
 
 

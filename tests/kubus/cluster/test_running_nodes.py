@@ -10,8 +10,7 @@ import pytest
 from kubus.api import supervisor_messages
 from kubus.api.config import ClusterConfig, NodeConfig, PoolConfig
 from kubus.bus import RemoteError
-from kubus.cluster.nodes.allowed_nodes import is_allowed
-from kubus.cluster.nodes.running import RunningNodes
+from kubus.cluster.nodes.running import RunningNodes, is_allowed
 
 WORKER = NodeConfig(roles=["kubelet", "proxy"], actors={"greeter": "greeter:Greeter"}, labels={"disk": "fast"})
 POOLED = NodeConfig(roles=["kubelet"], runtime="simulated", capacity={"cpu": "4"})

@@ -10,9 +10,9 @@ import pytest
 from kubus.actors.apiserver.messages import KeyringReply
 from kubus.api.shared_keys import keys_of
 from kubus.bus import Directory
+from kubus.cluster.backup.saving import matching_keys
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.masters import KeyChangeError
-from kubus.cluster.keys.snapshot_keys import matching_keys
 
 NOW = datetime.datetime.now(datetime.UTC)
 OLD = encryption.first_file(NOW)

@@ -9,7 +9,7 @@ from kubus.api.config import ClusterConfig
 from kubus.cli import main
 from kubus.cluster.machine import runtime_choice
 from kubus.cluster.up import bringup, records
-from kubus.cluster.up.planned_nodes import node_names
+from kubus.cluster.up.pool_nodes import node_names
 from tests.pages import examples, words_of
 
 THREE, HUNDRED = (words_of(line)[1:] for line in examples("README.md", "Tour")[2:])

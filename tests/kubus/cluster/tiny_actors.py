@@ -7,7 +7,7 @@ import orjson
 from kubus.actors.apiserver.messages import ApiReply, ApiRequest
 from kubus.actors.state.messages import Range, RangeReply, RangeRequest, RangeResult
 from kubus.api.config import of_settings
-from kubus.cluster.up.planned_nodes import node_names
+from kubus.cluster.up.pool_nodes import node_names
 from kubus.runtime.actor import Actor
 
 
