@@ -23,7 +23,7 @@ from kubus.api.client.election import LeaderElector, NotLeader
 from kubus.api.config import of_settings
 from kubus.api.errors import DATA_ERRORS, ApiError
 from kubus.bus import BusError, Context, RemoteError
-from kubus.cluster.client.calling import TIMEOUT_S, Caller
+from kubus.cluster.client.calling import TIMEOUT_S, MethodCaller
 from kubus.runtime.actor import Actor as RuntimeActor
 from kubus.runtime.actor import CannotServe, Setup
 from kubus.runtime.informer import Informer
@@ -68,7 +68,7 @@ class Actor(RuntimeActor):
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
         self.api = ApiClient.of_node(self.client, setup.directory, setup.node)
-        self._caller = Caller(self.client, setup.directory)
+        self._caller = MethodCaller(self.client, setup.directory)
         self._elector: LeaderElector | None = None
         nodes = of_settings(setup.settings).nodes.values()
         self._callers = OPERATORS | {role for node in nodes for role in node.actors}

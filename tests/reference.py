@@ -182,11 +182,11 @@ def method_rows(title: str, found: dict[str, type[Request]]) -> str:
 
 def pages() -> dict[str, str]:
     """Return the text of each generated page, by file name."""
-    by_role = {f"{role}@NODE": calling.of_role(role) for role in ROLES}
+    by_role = {f"{role}@NODE": calling.role_methods(role) for role in ROLES}
     answered = {
-        "Control socket of every actor": calling.of_control(),
-        "Every actor that listens on TCP": calling.of_keys(),
-        "Supervisor": calling.of_supervisor(),
+        "Control socket of every actor": calling.control_methods(),
+        "Every actor that listens on TCP": calling.key_methods(),
+        "Supervisor": calling.supervisor_methods(),
     }
     tables = [method_rows(title, found) for title, found in (answered | by_role).items() if found]
     return {

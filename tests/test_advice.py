@@ -20,7 +20,7 @@ FOLLOWED = {
         "state/wal/damage.py:RESTORE",
         "cli/shared_options.py:running",
     ],
-    f"{ONE_MACHINE}::test_a_second_start_points_to_the_running_cluster": ["cluster/up/bringup.py:_open"],
+    f"{ONE_MACHINE}::test_a_second_start_points_to_the_running_cluster": ["cluster/up/bringup.py:_lock_data_dir"],
     f"{ONE_MACHINE}::test_encryption_is_enabled_before_a_rotation": ["cli/keys/encryption.py:turn"],
     f"{ONE_MACHINE}::test_the_nodes_are_listed_after_a_wrong_name": ["cli/nodes/node.py:remove"],
     f"{ONE_MACHINE}::test_a_cluster_is_purged_before_a_restore": [
@@ -31,10 +31,12 @@ FOLLOWED = {
     ],
     f"{ONE_MACHINE}::test_an_old_token_key_is_rotated": [
         "cli/lifecycle/status.py:_warn",
-        "cluster/keys/key_checks.py:_tokens",
+        "cluster/keys/key_checks.py:_check_token_key",
     ],
     f"{ONE_MACHINE}::test_the_merged_context_is_selected": ["cli/keys/kubeconfig.py:_merge"],
-    f"{ONE_MACHINE}::test_a_copy_starts_once_the_original_is_moved_away": ["cluster/machine/moving.py:_refuse_copy"],
+    f"{ONE_MACHINE}::test_a_copy_starts_once_the_original_is_moved_away": [
+        "cluster/machine/moving.py:_reject_copied_data_dir"
+    ],
     f"{ONE_MACHINE}::test_a_snapshot_replaces_a_state_directory_that_is_gone": [
         "cluster/up/changes.py:_check_missing_data"
     ],
@@ -55,15 +57,17 @@ FOLLOWED = {
     ],
     f"{ONE_MACHINE}::test_a_config_without_the_lost_members_starts_after_a_reset": ["state/actor.py:_check_config"],
     f"{MACHINES}::test_machines_without_a_bundle_and_without_join_become_members": [
-        "cluster/up/bringup.py:take_bundle",
-        "cluster/up/other_machines.py:_votes",
+        "cluster/up/bringup.py:install_bundle",
+        "cluster/up/other_machines.py:_is_voting_member",
     ],
-    f"{MACHINES}::test_a_member_that_lost_its_data_is_removed_and_added": ["cluster/up/other_machines.py:check_is_new"],
+    f"{MACHINES}::test_a_member_that_lost_its_data_is_removed_and_added": [
+        "cluster/up/other_machines.py:check_not_already_voter"
+    ],
     f"{MACHINES}::test_the_first_member_does_not_start_an_empty_cluster_after_losing_its_data": [
-        "cluster/control_plane/founders.py:_check_founded_once"
+        "cluster/control_plane/founders.py:_check_not_bootstrapping_again"
     ],
     f"{MACHINES}::test_node_commands_refer_to_the_commands_for_control_plane_nodes": [
-        "cluster/nodes/machines.py:with_machine",
+        "cluster/nodes/machines.py:with_remote_worker",
         "cli/nodes/node.py:_is_here",
     ],
     f"{MACHINES}::test_a_late_initial_member_joins_instead": ["state/group/bootstrap.py:_founded_without"],
@@ -74,7 +78,7 @@ FOLLOWED = {
         "cluster/up/after_reset.py:prepare_start"
     ],
     "e2e/test_changed_config.py::test_a_renamed_master_takes_its_objects_along": [
-        "cluster/up/changes.py:_check_masters"
+        "cluster/up/changes.py:_check_state_actors_kept"
     ],
     "e2e/test_changed_config.py::test_a_node_that_leaves_takes_its_containers_along": [
         "cluster/up/changes.py:_check_nodes",
@@ -91,14 +95,14 @@ FOLLOWED = {
         "cli/volume_deletion.py:confirm_volume_deletion",
     ],
     "actors/state/snapshots/test_archive.py::test_a_restoration_that_is_killed_starts_nothing_and_begins_anew": [
-        "cluster/up/bringup.py:_prepare"
+        "cluster/up/bringup.py:_prepare_startup"
     ],
 }
 
 # These mention a command without proposing it as a remedy, or propose one that only displays something.
 NO_REMEDY = [
     "api/shared_keys.py:HEAD",
-    "cluster/backup/schedule.py:new_file",
+    "cluster/backup/schedule.py:next_snapshot_path",
     "chaos/run.py:_exclusive_run",
     "cli/admin_lock.py:_take_lease",
     "cli/keys/certs.py:_renew_kubelet_certificate",
@@ -107,13 +111,13 @@ NO_REMEDY = [
     "cli/lifecycle/snapshot.py:trigger",
     "cli/nodes/member.py:_run",
     "cli/nodes/node.py:_warn_of_volumes",
-    "cluster/exits.py:TEXT",
-    "cluster/keys/key_checks.py:_certificates",
-    "cluster/machine/service.py:UNIT",
-    "cluster/nodes/removal.py:until_gone",
+    "cluster/exits.py:EXIT_STATUS_HELP",
+    "cluster/keys/key_checks.py:_check_certificates",
+    "cluster/machine/service.py:UNIT_TEMPLATE",
+    "cluster/nodes/removal.py:wait_until_removed",
     "cluster/up/bringup.py:_check_ipv6",
-    "cluster/up/other_machines.py:until_votes",
-    "cluster/up/pool_readiness.py:until_filled",
+    "cluster/up/other_machines.py:wait_until_voting_members",
+    "cluster/up/pool_readiness.py:wait_for_minimum_pool_sizes",
     "kubelet/containerd/images/images.py:remove_images",
 ]
 
@@ -121,32 +125,32 @@ NO_REMEDY = [
 NOT_FOLLOWED = [
     # They change the host: packages, privileges or systemd.
     "cluster/backup/restoring.py:_check_machine",
-    "cluster/machine/doctor.py:_root",
+    "cluster/machine/doctor.py:_check_root",
     "cluster/machine/doctor.py:evaluate",
-    "cluster/machine/install.py:sentence",
-    "cluster/machine/kubectl.py:NOT_INSTALLED",
+    "cluster/machine/install.py:format_missing_prerequisites",
+    "cluster/machine/kubectl.py:INSTALL_ADVICE",
     "cluster/machine/moving.py:_clean_up_old_path",
-    "cluster/machine/service.py:_need_systemd",
+    "cluster/machine/service.py:_require_systemd",
     "cluster/machine/service.py:install",
     # They need an external etcd, or a key file that the user wrote.
     "api/shared_keys.py:_document",
     "cluster/backup/saving.py:write_state",
     "cli/keys/encryption.py:_change",
     "cli/keys/encryption.py:_defragment",
-    "cluster/keys/encryption.py:_after",
+    "cluster/keys/encryption.py:_next_key_time",
     # They follow an interruption or a timeout.
     "chaos/steady_state.py:remove",
     "cli/keys/encryption.py:turn_on",
     "cli/nodes/node.py:_create",
     "cluster/up/detach.py:run_detached",
-    "cluster/up/supervise.py:_join",
+    "cluster/up/supervise.py:_join_datastore",
     # They need real nodes or further workers.
     "chaos/plan.py:NO_NODES",
     "cluster/node_network/addressing.py:_keep_existing_placement",
-    "cluster/nodes/machines.py:admit",
+    "cluster/nodes/machines.py:register_worker",
     "cluster/nodes/running.py:_check",
     "cluster/nodes/running.py:remove",
-    "cluster/up/bringup.py:_with_keys",
+    "cluster/up/bringup.py:_without_keyless_dns_roles",
     "controller_manager/volumes/persistent_volume/controller.py:_remove",
     "kubelet/containerd/cri/errors.py:pull_fault_of",
     "images/bases.py:_pull",
@@ -155,7 +159,7 @@ NOT_FOLLOWED = [
     "cluster/client/connection.py:__init__",
     "cli/keys/kubeconfig.py:_without_additions",
     "cli/nodes/bundle.py:introduce",
-    "cluster/purge/purge.py:_check",
+    "cluster/purge/purge.py:_check_can_purge",
     "cluster/up/supervise.py:_on_readiness_done",
 ]
 

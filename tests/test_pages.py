@@ -63,9 +63,9 @@ def wrong_with(command: str) -> str:
     except click.UsageError as error:
         return "" if LEFT_OPEN.search(error.format_message()) else error.format_message()
     actor, method = said.get("actor"), said.get("method")
-    if words[0] != "call" or not calling.is_declared(role := str(actor).partition("@")[0]):
+    if words[0] != "call" or not calling.is_builtin_role(role := str(actor).partition("@")[0]):
         return ""
-    answered = calling.of_control() | calling.of_keys() | calling.of_role(role)
+    answered = calling.control_methods() | calling.key_methods() | calling.role_methods(role)
     return "" if method in answered else f"{role} has no method {method}"
 
 

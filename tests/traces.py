@@ -12,7 +12,7 @@ import psutil
 
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.api.machine.network import instance_id, namespace_name
-from kubus.cluster.node_network.desired_state import NAMESPACES
+from kubus.cluster.node_network.desired_state import NETNS_DIRECTORY
 
 CGROUPS = Path("/sys/fs/cgroup")
 UID = re.compile(r"[0-9a-f]{8}-(?:[0-9a-f]{4}-){3}[0-9a-f]{12}")
@@ -64,7 +64,7 @@ def _network(data_dir: Path, namespace: str) -> list[str]:
 def _namespaces(data_dir: Path) -> list[str]:
     """Nodes with networks of their own have one each."""
     own = namespace_name(instance_id(data_dir), "")
-    return [f"network namespace {path.name}" for path in NAMESPACES.glob(f"{own}*")]
+    return [f"network namespace {path.name}" for path in NETNS_DIRECTORY.glob(f"{own}*")]
 
 
 def _cgroups(data_dir: Path) -> list[str]:

@@ -17,7 +17,7 @@ from contextlib import asynccontextmanager
 from typing import NamedTuple
 
 from kubus.chaos.faults import Cut, Slow
-from kubus.cluster.node_network.desired_state import INTERFACE, NodeNetworks, OwnNetwork
+from kubus.cluster.node_network.desired_state import INTERFACE, NodeNetwork, NodeNetworks
 from kubus.runtime.system.command import CommandFailed, find_program, run
 
 QUEUE_MS = 500  # maximum queueing delay on a throttled link; excess packets are dropped
@@ -61,7 +61,7 @@ def changes(fault: Cut | Slow, networks: NodeNetworks, outside: Command) -> list
     return [end for way, end in ends.items() if fault.way in (way, "both")]
 
 
-def node_of(name: str, networks: NodeNetworks) -> OwnNetwork:
+def node_of(name: str, networks: NodeNetworks) -> NodeNetwork:
     return next(node for node in networks.nodes if node.node == name)
 
 

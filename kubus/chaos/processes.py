@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 from kubus.bus import BusError, Client, ipc_endpoint
 from kubus.bus.record import Request
-from kubus.cluster.control_plane.rolling import DEADLINE_S, SERVING, in_order
+from kubus.cluster.control_plane.rolling import DEADLINE_S, SERVING, actors_in_restart_order
 from kubus.runtime.supervisor import messages, process
 from kubus.runtime.supervisor.messages import NOT_RUNNING, ChildStatus, KillRequest, RestartRequest, StatusRequest
 
@@ -49,7 +49,7 @@ class Processes:
     async def renew(self) -> None:
         """Restart all actors in order, in case an earlier run left one stuck. Raises NoEffectError or BusError."""
         rows = await self._rows()
-        for name in in_order(rows, list(dict.fromkeys(row.node for row in rows))):
+        for name in actors_in_restart_order(rows, list(dict.fromkeys(row.node for row in rows))):
             before, deadline = (await self.pids())[name], _now() + DEADLINE_S
             await self.ask(messages.NAME, RestartRequest(name), PROOF_S)
             while not any(row.name == name and _is_back(row, before) for row in await self._rows()):

@@ -31,7 +31,7 @@ from kubus.chaos.site import Site, site_of
 from kubus.chaos.steady_state import NotSteady, SteadyState
 from kubus.chaos.timeline import Recorder, Timeline
 from kubus.chaos.verdict import judge
-from kubus.cluster.client.calling import NO_ACTOR, NotRunning
+from kubus.cluster.client.calling import NON_ACTOR_ROLE, NotRunning
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.messages import FailpointsRequest
 from kubus.runtime.supervisor import messages
@@ -182,7 +182,7 @@ class Chaos:
         failpoints: dict[str, tuple[str, ...]] = {}
         for actor in actors:
             role = role_of(actor)
-            if role != NO_ACTOR and role not in failpoints:
+            if role != NON_ACTOR_ROLE and role not in failpoints:
                 failpoints[role] = tuple((await self._processes.ask(actor, FailpointsRequest(), ANSWER_S)).names)
         networks = self._site.networks
         return Targets(actors, failpoints, tuple(node.node for node in networks.nodes) if networks else ())

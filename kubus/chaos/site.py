@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from kubus.bus import Directory
-from kubus.cluster.compose import actor_names, nodes_here
+from kubus.cluster.compose import actor_names, local_nodes
 from kubus.cluster.node_network.desired_state import NodeNetworks, node_networks
-from kubus.cluster.up.records import recorded_config, recorded_here
+from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 from kubus.runtime.supervisor.datadir import holder
 
 
@@ -25,14 +25,14 @@ class Site:
 
 
 def site_of(data_dir: Path, run_dir: Path) -> Site:
-    config, here = recorded_config(data_dir), recorded_here(data_dir)
+    config, here = recorded_config(data_dir), recorded_local_nodes(data_dir)
     assert config is not None, "a running cluster has a recorded config"
     network = config.network
     return Site(
         run_dir,
         Directory(run_dir, actor_names(config, here)).work_of_role("apiserver"),
         [cidr for cidr in (*network.pod_cidrs, *network.service_cidrs, network.node_cidr) if cidr],
-        node_networks(config, data_dir, nodes_here(config, here)),
+        node_networks(config, data_dir, local_nodes(config, here)),
         _nsenter_prefix(holder(data_dir)),
         {"KUBUS_DATA_DIR": str(data_dir), "KUBECONFIG": str(data_dir / "kubeconfig")},
     )

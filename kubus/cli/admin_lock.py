@@ -59,13 +59,13 @@ def _needs_lease(data_dir: Path) -> bool:
     """Return whether this is a running control-plane machine of a cluster that spans several machines."""
     if not holder(data_dir):
         return False
-    from kubus.cluster.client.identity import keyring_of
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.client.identity import load_keyring
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
-    config, here = recorded_config(data_dir), recorded_here(data_dir)
+    config, here = recorded_config(data_dir), recorded_local_nodes(data_dir)
     if config is None or not here:
         return False
-    keyring = keyring_of(data_dir, config, here)
+    keyring = load_keyring(data_dir, config, here)
     return keyring is not None and keyring.name.startswith("cli@")
 
 
@@ -95,15 +95,17 @@ def _take_lease(stack: ExitStack, data_dir: Path, scope: Scope) -> None:
 
 def _connect(data_dir: Path) -> "tuple[Client, ApiClient]":
     from kubus.api.client import ApiClient
-    from kubus.cluster.client.connection import directory_of, sender
-    from kubus.cluster.client.identity import client_of
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.client.connection import default_sender_name, load_actor_directory
+    from kubus.cluster.client.identity import create_bus_client
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
     from kubus.runtime.supervisor.rundir import find
 
     config = recorded_config(data_dir)
     assert config is not None, "a running cluster has a recorded config"
-    client = client_of(data_dir, config, recorded_here(data_dir), sender())
-    return client, ApiClient.of_node(client, directory_of(data_dir, find(data_dir)), client.sender.partition("@")[2])
+    client = create_bus_client(data_dir, config, recorded_local_nodes(data_dir), default_sender_name())
+    return client, ApiClient.of_node(
+        client, load_actor_directory(data_dir, find(data_dir)), client.sender.partition("@")[2]
+    )
 
 
 def _report(message: str) -> None:

@@ -57,7 +57,7 @@ class Commands(click.Group):
             raise
 
 
-@click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]}, epilog=exits.TEXT)
+@click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]}, epilog=exits.EXIT_STATUS_HELP)
 def kubus() -> None:
     """Run and manage a Kubus cluster: Kubernetes as a multiprocess actor system."""
     if os.environ.get("NO_COLOR"):  # https://no-color.org

@@ -13,7 +13,7 @@ from kubus.cli.shared_options import fail, running
 from kubus.cluster import exits
 from kubus.cluster.client import calling
 from kubus.cluster.client.calling import InvalidCallError, UnknownActorError
-from kubus.cluster.client.connection import Cluster, directory_of, sender
+from kubus.cluster.client.connection import Cluster, default_sender_name, load_actor_directory
 from kubus.runtime.supervisor import messages
 
 TIMEOUT_S = 5.0
@@ -22,7 +22,7 @@ TIMEOUT_S = 5.0
 @contextmanager
 def client() -> Iterator[BlockingClient]:
     """Provide a bus client whose errors exit the command with a message instead of a traceback."""
-    with BlockingClient(sender()) as blocking, explained_errors():
+    with BlockingClient(default_sender_name()) as blocking, explained_errors():
         yield blocking
 
 
@@ -77,17 +77,17 @@ def with_api(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -> None:
 
     from kubus.api.client import ApiClient
     from kubus.api.errors import ApiError
-    from kubus.cluster.client.identity import client_of
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.client.identity import create_bus_client
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
     data_dir = data_dir.absolute()
     config = recorded_config(data_dir)
     assert config is not None, "a running cluster has a recorded config"
 
     async def run() -> None:
-        client = client_of(data_dir, config, recorded_here(data_dir), sender())
+        client = create_bus_client(data_dir, config, recorded_local_nodes(data_dir), default_sender_name())
         try:
-            await work(ApiClient(client, directory_of(data_dir, run_dir).work_of_role("apiserver")))
+            await work(ApiClient(client, load_actor_directory(data_dir, run_dir).work_of_role("apiserver")))
         finally:
             client.close()
 
@@ -102,20 +102,20 @@ def with_masters(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -> None:
     run_dir, _ = running(data_dir)
     import asyncio
 
-    from kubus.cluster.client.identity import client_of
-    from kubus.cluster.keys.masters import KeyChangeError, Masters
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.client.identity import create_bus_client
+    from kubus.cluster.keys.masters import KeyChangeClient, KeyChangeError
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
     data_dir = data_dir.absolute()
-    config, here = recorded_config(data_dir), recorded_here(data_dir)
+    config, here = recorded_config(data_dir), recorded_local_nodes(data_dir)
     assert config is not None, "a running cluster has a recorded config"
 
     async def run() -> None:
-        client = client_of(data_dir, config, here, sender())
+        client = create_bus_client(data_dir, config, here, default_sender_name())
         elsewhere = config.apiserver.processes > 1 and bool(here)
         try:
-            directory, holder = directory_of(data_dir, run_dir), lease_identity(data_dir)
-            await work(Masters(client, directory, data_dir / "pki", has_processes=elsewhere, holder=holder))
+            directory, holder = load_actor_directory(data_dir, run_dir), lease_identity(data_dir)
+            await work(KeyChangeClient(client, directory, data_dir / "pki", has_processes=elsewhere, holder=holder))
         finally:
             client.close()
 

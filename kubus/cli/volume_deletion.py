@@ -41,7 +41,7 @@ def confirm_volume_deletion(data_dir: Path, *, yes: bool, only: Collection[str] 
         return
     count = f"{len(sizes)} volume{'' if len(sizes) == 1 else 's'}"
     click.echo(f"This deletes the data of {count} in {directory}:", err=True)
-    click.echo("\n".join(inventory.sized_lines(sizes, claims)), err=True)
+    click.echo("\n".join(inventory.format_size_lines(sizes, claims)), err=True)
     if yes or not (sys.stdin and sys.stdin.isatty() and sys.stderr.isatty()):
         return
     click.echo("`kubus snapshot save FILE --volumes` saves this data.", err=True)

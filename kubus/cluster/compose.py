@@ -23,8 +23,12 @@ from kubus.runtime.forkserver.messages import Restraint, Sandbox
 from kubus.runtime.supervisor.spec import ActorLaunch, ChildSpec, CommandLaunch
 
 
-def placed(specs: Sequence[ChildSpec], config: ClusterConfig, data_dir: Path) -> list[ChildSpec]:
-    """Return the specs with their network namespaces, and with the endpoints of actors in other namespaces."""
+def assign_network_namespaces(specs: Sequence[ChildSpec], config: ClusterConfig, data_dir: Path) -> list[ChildSpec]:
+    """Return the specs with their network namespaces, and with the TCP endpoints of actors in other namespaces.
+
+    Unix sockets work across namespaces, but actors in different namespaces use TCP so that a link failure partitions
+    them. A balancer stays in the host namespace with its clients.
+    """
     endpoints = bus_endpoints(config)
     networks = {name: _namespace_owner(config, role_of(name), node_of(name)) for name in endpoints}
     made = []
@@ -43,7 +47,7 @@ def _namespace_owner(config: ClusterConfig, role: str, node: str) -> str:
     return node if config.nodes[node].own_network and role != BALANCER else ""
 
 
-TARGETS = {
+ACTOR_CLASS_BY_ROLE = {
     "state": "kubus.actors.state.actor:StateActor",
     "apiserver": "kubus.actors.apiserver.actor:ApiServerActor",
     "scheduler": "kubus.actors.scheduler.actor:SchedulerActor",
@@ -53,14 +57,16 @@ TARGETS = {
     "balancer": "kubus.actors.balancer.actor:BalancerActor",
     "dns": "kubus.actors.dns.actor:DnsActor",
 }
-OWN = "kubus.own_actor:play"  # runs custom actors; only their processes import the user's module, at each start
+CUSTOM_ACTOR_ENTRY_POINT = (
+    "kubus.own_actor:play"  # runs custom actors; only their processes import the user's module, at each start
+)
 KUBELET, CONTAINERD_DRIVER = "kubus.actors.kubelet.actor", "kubus.actors.kubelet.containerd.driver"
 CONTAINERD = "containerd"  # the role of a node's containerd, which is supervised but is not an actor
 
 # These roles need no root privileges. The others create containers and networks.
-UNPRIVILEGED = frozenset({"state", "apiserver", "scheduler", "controller-manager", "balancer", "dns"})
+UNPRIVILEGED_ROLES = frozenset({"state", "apiserver", "scheduler", "controller-manager", "balancer", "dns"})
 
-FIRST_FREE_PORT = 1024  # binding a lower port requires CAP_NET_BIND_SERVICE
+FIRST_UNPRIVILEGED_PORT = 1024  # binding a lower port requires CAP_NET_BIND_SERVICE
 
 START_DEADLINE_S = {"state": 600.0, "apiserver": 120.0, CONTAINERD: 60.0}  # a state actor may replay a long log
 DEFAULT_START_DEADLINE_S = 60.0
@@ -69,7 +75,7 @@ STOP_DEADLINE_S = 10.0  # in addition to a kubelet's shutdown grace period
 
 @dataclass(frozen=True)
 class Composition:
-    """The processes that run on this machine. Run the steps from `preparations_of` before starting them."""
+    """The processes that run on this machine. Run the steps from `setup_steps` before starting them."""
 
     specs: list[ChildSpec]
     actors: list[str]  # actor names on all machines
@@ -83,7 +89,7 @@ class Composition:
 
 def actor_names(config: ClusterConfig, here: Collection[str] = ()) -> list[str]:
     """Return the names of all actors of a cluster, or of those nodes in `here`, in the config's order."""
-    nodes = nodes_here(config, here)
+    nodes = local_nodes(config, here)
     return [
         actor for name, node in nodes.items() for role in roles_of(node) for actor in processes_of(config, role, name)
     ]
@@ -96,65 +102,70 @@ def compose(
     here: Collection[str] = (),
     restraint: Restraint | None = None,
 ) -> Composition:
-    """Return the composition for the nodes in `here`, or for all nodes. `restraint` applies to unprivileged roles."""
+    """Return the processes to run for the nodes in `here`, or for all nodes.
+
+    `restraint` has the user and capabilities for the roles that do not need root.
+    """
     plain = msgspec.to_builtins(config)
     local = actor_names(config, here)
     specs: list[ChildSpec] = []
-    for name, node in nodes_here(config, here).items():
+    for name, node in local_nodes(config, here).items():
         if needs_containerd(node):
-            specs.append(_containerd(config, data_dir, run_dir, name))
+            specs.append(_containerd_spec(config, data_dir, run_dir, name))
         settings = {"cluster": plain, "node": plain["nodes"][name]}
         for role in roles_of(node):
             first, *others = [
-                _actor(actor, role, name, node, settings, local) for actor in processes_of(config, role, name)
+                _actor_spec(actor, role, name, node, settings, local) for actor in processes_of(config, role, name)
             ]
             specs += [first, *(msgspec.structs.replace(other, after=(first.name,)) for other in others)]
     if nodes_gateway(config):
-        specs = placed(specs, config, data_dir)
+        specs = assign_network_namespaces(specs, config, data_dir)
     if restraint is not None:
-        specs = [_unprivileged(spec, config, restraint) for spec in specs]
+        specs = [_with_dropped_privileges(spec, config, restraint) for spec in specs]
     endpoints = bus_endpoints(config)
     return Composition(
         _in_start_order(specs),
-        [name for name in actor_names(config) if name in local or _is_first(name)],
+        [name for name in actor_names(config) if name in local or _is_first_process_of_role(name)],
         remote={name: sockets for name, sockets in endpoints.items() if name not in local},
         listen={name: sockets for name, sockets in endpoints.items() if name in local},
-        keys_dir=bus_keys.directory_of(data_dir) if endpoints else None,
-        preload=preload_of(config, here),
+        keys_dir=bus_keys.key_directory(data_dir) if endpoints else None,
+        preload=modules_to_preload(config, here),
         restraint=restraint,
     )
 
 
-def _is_first(name: str) -> bool:
+def _is_first_process_of_role(name: str) -> bool:
     """Return whether an actor is the first process of its role on its node. Other machines see only that one."""
     return name.partition("@")[2] == node_of(name)
 
 
-def nodes_here(config: ClusterConfig, here: Collection[str]) -> dict[str, NodeConfig]:
+def local_nodes(config: ClusterConfig, here: Collection[str]) -> dict[str, NodeConfig]:
     """Return the nodes that this machine runs: those in `here`, or all of them."""
     return {name: node for name, node in config.nodes.items() if not here or name in here}
 
 
-def preload_of(config: ClusterConfig, here: Collection[str] = ()) -> tuple[str, ...]:
+def modules_to_preload(config: ClusterConfig, here: Collection[str] = ()) -> tuple[str, ...]:
     """Return the modules for the fork server to import, in the order in which children need them."""
-    nodes = [*nodes_here(config, here).values(), *(pool.node for pool in config.pools.values() if not pool.hook)]
+    nodes = [*local_nodes(config, here).values(), *(pool.node for pool in config.pools.values() if not pool.hook)]
     roles = {role for node in nodes for role in node.roles}
-    modules = [target.partition(":")[0] for role, target in TARGETS.items() if role in roles]
+    modules = [target.partition(":")[0] for role, target in ACTOR_CLASS_BY_ROLE.items() if role in roles]
     if any("kubelet" in node.roles and node.runtime == CONTAINERD for node in nodes):
         modules.insert(modules.index(KUBELET), CONTAINERD_DRIVER)  # that kubelet imports it at startup
     if any(node.actors for node in nodes):
-        modules.append(OWN.partition(":")[0])
+        modules.append(CUSTOM_ACTOR_ENTRY_POINT.partition(":")[0])
     return ("kubus.runtime.actor", *modules)
 
 
-def preparations_of(config: ClusterConfig, data_dir: Path, here: Collection[str] = ()) -> list[Callable[[], Any]]:
+def setup_steps(config: ClusterConfig, data_dir: Path, here: Collection[str] = ()) -> list[Callable[[], Any]]:
     """Return the setup functions that must run before the specs from `compose` start."""
-    nodes = [name for name, node in nodes_here(config, here).items() if needs_containerd(node)]
-    existing = {node.containerd_socket for node in nodes_here(config, here).values() if "kubelet" in node.roles}
-    work: list[Callable[[], Any]] = [functools.partial(_check_existing, socket) for socket in sorted(existing - {""})]
+    nodes = [name for name, node in local_nodes(config, here).items() if needs_containerd(node)]
+    existing = {node.containerd_socket for node in local_nodes(config, here).values() if "kubelet" in node.roles}
+    work: list[Callable[[], Any]] = [
+        functools.partial(_check_external_containerd, socket) for socket in sorted(existing - {""})
+    ]
     work += [functools.partial(_prepare_containerd, config, data_dir, name) for name in nodes]
     if nodes_gateway(config):
-        work.append(functools.partial(_make_networks, config, data_dir, nodes))
+        work.append(functools.partial(_create_node_networks, config, data_dir, nodes))
     return [*work, functools.partial(_build_images, data_dir)] if work else []
 
 
@@ -163,12 +174,14 @@ def needs_containerd(node: NodeConfig) -> bool:
     return "kubelet" in node.roles and node.runtime == "containerd" and not node.containerd_socket
 
 
-def _actor(actor: str, role: str, name: str, node: NodeConfig, settings: dict[str, Any], local: list[str]) -> ChildSpec:
+def _actor_spec(
+    actor: str, role: str, name: str, node: NodeConfig, settings: dict[str, Any], local: list[str]
+) -> ChildSpec:
     after: list[str] = []
     if role == "apiserver":
-        after = _nearest("state", name, local)
+        after = _nearest_actor_of_role("state", name, local)
     elif role != "state":
-        after = _nearest("apiserver", name, local)
+        after = _nearest_actor_of_role("apiserver", name, local)
     if role == "kubelet" and needs_containerd(node):
         after = [*after, f"{CONTAINERD}@{name}"]
     module = node.actors.get(role, "").partition(":")[0]
@@ -177,24 +190,24 @@ def _actor(actor: str, role: str, name: str, node: NodeConfig, settings: dict[st
         name=actor,
         role=role,
         node=name,
-        launch=ActorLaunch(TARGETS.get(role, OWN), settings, sandbox=sandbox),
+        launch=ActorLaunch(ACTOR_CLASS_BY_ROLE.get(role, CUSTOM_ACTOR_ENTRY_POINT), settings, sandbox=sandbox),
         after=tuple(after),
         start_deadline_s=START_DEADLINE_S.get(role, DEFAULT_START_DEADLINE_S),
         stop_deadline_s=STOP_DEADLINE_S + (node.kubelet.shutdown_s if role == "kubelet" else 0.0),
     )
 
 
-def _unprivileged(spec: ChildSpec, config: ClusterConfig, restraint: Restraint) -> ChildSpec:
+def _with_dropped_privileges(spec: ChildSpec, config: ClusterConfig, restraint: Restraint) -> ChildSpec:
     """Return the spec with root privileges dropped, if its role does not need them."""
-    if spec.role not in UNPRIVILEGED:
+    if spec.role not in UNPRIVILEGED_ROLES:
         return spec
     assert isinstance(spec.launch, ActorLaunch), "foreign programs are root's"
-    low_ports = any(0 < port < FIRST_FREE_PORT for port in _ports_of(spec, config))
+    low_ports = any(0 < port < FIRST_UNPRIVILEGED_PORT for port in _listen_ports(spec, config))
     own = msgspec.structs.replace(restraint, low_ports=low_ports)
     return msgspec.structs.replace(spec, launch=msgspec.structs.replace(spec.launch, restraint=own))
 
 
-def _ports_of(spec: ChildSpec, config: ClusterConfig) -> list[int]:
+def _listen_ports(spec: ChildSpec, config: ClusterConfig) -> list[int]:
     own = {
         "state": config.state.etcd.port if config.state.etcd is not None else 0,
         "apiserver": config.apiserver.port,
@@ -204,7 +217,7 @@ def _ports_of(spec: ChildSpec, config: ClusterConfig) -> list[int]:
     return [own.get(spec.role, 0), config.nodes[spec.node].bus_port]
 
 
-def _containerd(config: ClusterConfig, data_dir: Path, run_dir: Path, node: str) -> ChildSpec:
+def _containerd_spec(config: ClusterConfig, data_dir: Path, run_dir: Path, node: str) -> ChildSpec:
     child = _containerd_child(config, data_dir, run_dir, node)
     launch = CommandLaunch([os.fspath(word) for word in child["command"]], os.fspath(child["socket"]), child["env"])
     name = f"{CONTAINERD}@{node}"
@@ -215,14 +228,14 @@ def _prepare_containerd(config: ClusterConfig, data_dir: Path, node: str) -> Non
     _containerd_child(config, data_dir, data_dir / "run", node)["prepare"]()
 
 
-def _make_networks(config: ClusterConfig, data_dir: Path, nodes: Collection[str]) -> None:
+def _create_node_networks(config: ClusterConfig, data_dir: Path, nodes: Collection[str]) -> None:
     from kubus.cluster.node_network import desired_state, kernel
 
     if (networks := desired_state.node_networks(config, data_dir, nodes)) is not None:
-        kernel.make(networks)
+        kernel.ensure_node_networks(networks)
 
 
-def _check_existing(socket: str) -> None:
+def _check_external_containerd(socket: str) -> None:
     from kubus.actors.kubelet.containerd.child import check_existing
 
     check_existing(Path(socket))
@@ -241,7 +254,7 @@ def _build_images(data_dir: Path) -> None:
     build_archives(data_dir / "cache" / "images")
 
 
-def _nearest(role: str, node: str, names: list[str]) -> list[str]:
+def _nearest_actor_of_role(role: str, node: str, names: list[str]) -> list[str]:
     """Return the node's own actor of a role, or else the first local one. One serving actor is enough to start."""
     found = [name for name in names if name.partition("@")[0] == role]
     own = f"{role}@{node}"

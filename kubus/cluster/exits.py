@@ -7,9 +7,10 @@ NOT_RUNNING = 3  # no cluster is running on this data directory
 IN_USE = 4  # a cluster is already running on this data directory
 BAD_CONFIG = 5  # the config has an error; the message names file, line and key
 NOT_READY = 6  # the cluster is running but did not become ready in time
-UNPROVED = 7  # `kubus chaos` is inconclusive, because a fault did not take effect
+FAULT_NOT_EFFECTIVE = 7  # `kubus chaos` is inconclusive, because a fault did not take effect
 INTERRUPTED = 130  # interrupted by Ctrl-C; the shell convention
 
-TEXT = """Exit status: 0 success; 1 failure; 2 invalid usage; 3 no cluster is running on this data directory;
+EXIT_STATUS_HELP = """\
+Exit status: 0 success; 1 failure; 2 invalid usage; 3 no cluster is running on this data directory;
 4 a cluster is already running on it; 5 the config is invalid; 6 the cluster did not become ready in time;
 7 a fault of `kubus chaos` did not take effect."""

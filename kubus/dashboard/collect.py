@@ -11,7 +11,7 @@ from typing import Any
 
 from kubus.api.client import ApiClient
 from kubus.bus import BusError, Client, Subscriber, ipc_endpoint
-from kubus.cluster.client.calling import NO_ACTOR
+from kubus.cluster.client.calling import NON_ACTOR_ROLE
 from kubus.dashboard import pod_steps, rows
 from kubus.dashboard.board import Board
 from kubus.dashboard.cuts import Cuts
@@ -83,7 +83,7 @@ class Collector:
             self._cuts.show()
         self._actors = names
         self._board.put("cluster", "", {"fault": "", "data_dir": answer.supervisor.data_dir})
-        speaking = [each.name for each in answer.actors if each.health == "serving" and each.role != NO_ACTOR]
+        speaking = [each.name for each in answer.actors if each.health == "serving" and each.role != NON_ACTOR_ROLE]
         await asyncio.gather(*map(self._count_messages, speaking))
 
     async def _count_messages(self, name: str) -> None:

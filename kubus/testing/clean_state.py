@@ -26,7 +26,7 @@ from kubus.actors.state.messages import DeleteRange, KeyValue, Operation, Put, R
 from kubus.bus.address import Directory
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError
-from kubus.cluster.client.calling import Caller
+from kubus.cluster.client.calling import MethodCaller
 from kubus.testing.processes import end_pods
 
 OBJECTS = (b"/registry/", b"/registry0")
@@ -146,7 +146,7 @@ class CleanState:
     def __init__(self, client: Client, directory: Directory, data_dir: Path) -> None:
         members = {name: directory.work(name) for name in directory.of_role("state")}
         self._state = BusStateClient(client, members)
-        self._caller = Caller(client, directory)
+        self._caller = MethodCaller(client, directory)
         self._directory = directory
         self._data_dir = data_dir
         self._clean: Objects = {}

@@ -44,7 +44,7 @@ class Cluster(connection.Cluster):
         try:
             self._launched.up()
             super().__init__(self._launched.data_dir)
-            self._names = connection.directory_of(self.data_dir, self._run_dir)
+            self._names = connection.load_actor_directory(self.data_dir, self._run_dir)
             self._writer = BlockingClient(WRITER)
             self._clean: CleanState | None = None
             self._api: ApiClient | None = None

@@ -5,7 +5,7 @@ from pathlib import Path
 import msgspec
 
 from kubus.api.config import ClusterConfig
-from kubus.cluster.machine.simulate import simulated
+from kubus.cluster.machine.simulate import with_simulated_nodes
 from kubus.cluster.up.plan import load_cluster, with_absolute_paths, with_overrides
 
 
@@ -24,7 +24,7 @@ def load(path: Path | None, root: Path) -> ClusterConfig:
 def for_tests(config: ClusterConfig, address: str, *, real: bool) -> str:
     """Return the config as text, with the API bound to `address`. A simulated cluster also uses free ports."""
     if not real:
-        config = with_overrides(simulated(config), port=0)
+        config = with_overrides(with_simulated_nodes(config), port=0)
     doors = {
         "apiserver": msgspec.structs.replace(config.apiserver, bind=address),
         "balancer": msgspec.structs.replace(config.balancer, bind=address),

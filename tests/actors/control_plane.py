@@ -22,7 +22,7 @@ from kubus.api.client import ApiClient
 from kubus.api.config import ApiServerConfig, ClusterConfig, ControllerConfig, NodeConfig
 from kubus.api.errors import ApiError
 from kubus.bus import BusError, Client
-from kubus.cluster.compose import TARGETS
+from kubus.cluster.compose import ACTOR_CLASS_BY_ROLE
 from kubus.cluster.keys import pki
 from kubus.runtime.actor import Setup, run
 from kubus.runtime.messages import InspectRequest
@@ -34,7 +34,7 @@ Object = dict[str, Any]
 
 
 CHILDREN = multiprocessing.get_context("forkserver")
-CHILDREN.set_forkserver_preload(sorted({target.partition(":")[0] for target in TARGETS.values()}))
+CHILDREN.set_forkserver_preload(sorted({target.partition(":")[0] for target in ACTOR_CLASS_BY_ROLE.values()}))
 
 
 def _live(target: str, setup: Setup, log: Path, netns: str) -> None:
@@ -58,7 +58,7 @@ class ControlPlane:
         quick = ControllerConfig(lease_duration_s=3.0, renew_deadline_s=2.0, retry_period_s=0.2)
         self.config = ClusterConfig(nodes=nodes, apiserver=ApiServerConfig(port=0), controllers=quick)
         self.names = [f"{role}@{name}" for name, node in nodes.items() for role in node.roles]
-        pki.prepare(data_dir, self.config)
+        pki.ensure_pki(data_dir, self.config)
         self.processes: dict[str, Any] = {}
         self.client = Client("cli@test")
         self.directory = self._setup("cli@test").directory
@@ -73,7 +73,7 @@ class ControlPlane:
     def start(self, name: str, netns: str = "") -> None:
         """Start an actor, in a network namespace if one is named."""
         log = self.data_dir / "logs" / f"{name}.log"
-        target = TARGETS[name.partition("@")[0]]
+        target = ACTOR_CLASS_BY_ROLE[name.partition("@")[0]]
         process = self._context.Process(target=_live, args=(target, self._setup(name), log, netns))
         process.start()
         self.processes[name] = process

@@ -22,7 +22,7 @@ from kubus.api.client import ApiClient
 from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig
 from kubus.api.errors import ApiError
 from kubus.bus import BusError, Client
-from kubus.cluster.compose import TARGETS
+from kubus.cluster.compose import ACTOR_CLASS_BY_ROLE
 from kubus.cluster.keys import pki
 from kubus.runtime.actor import Setup, run
 from kubus.runtime.messages import InspectRequest
@@ -43,14 +43,14 @@ class Cluster:
         self.config = ClusterConfig(
             nodes={"m1": NodeConfig(roles=ROLES, runtime="simulated")}, apiserver=ApiServerConfig(port=0)
         )
-        pki.prepare(data_dir, self.config)
+        pki.ensure_pki(data_dir, self.config)
         self.processes: list[Any] = []
 
     def start(self, role: str) -> None:
         plain = msgspec.to_builtins(self.config)
         settings = {"cluster": plain, "node": plain["nodes"]["m1"]}
         setup = Setup(f"{role}@m1", role, "m1", settings, self.data_dir, self.run_dir, [f"{r}@m1" for r in ROLES])
-        target = TARGETS[role]
+        target = ACTOR_CLASS_BY_ROLE[role]
         process = multiprocessing.get_context("fork").Process(target=lambda: os._exit(run(target, setup)), name=role)
         process.start()
         self.processes.append(process)

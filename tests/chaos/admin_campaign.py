@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from kubus.actors.state.snapshots import archive
 from kubus.api.shared_keys import keys_of
-from kubus.cluster.locking.cluster_lock import DURATION_S
+from kubus.cluster.locking.cluster_lock import LEASE_DURATION_S
 from tests import installed
 from tests.cluster import eventually
 from tests.hosts import Host, Hosts, booted
@@ -241,7 +241,8 @@ class Campaign:
         fault = {
             "none": "",
             "kill": f"sleep {delay_s:.3f}; kill -KILL $! 2>/dev/null;",
-            "pause": f"sleep {delay_s:.3f}; kill -STOP $! 2>/dev/null && sleep {DURATION_S + 5} && kill -CONT $!;",
+            "pause": f"sleep {delay_s:.3f}; kill -STOP $! 2>/dev/null "
+            f"&& sleep {LEASE_DURATION_S + 5} && kill -CONT $!;",
         }[step.fault]
         began = time.monotonic()
         said = self.hosts[step.machine].run(f'{{ {step.line} 2>&1 & {fault} wait $!; echo "exit $?"; }}')

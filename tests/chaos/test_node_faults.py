@@ -23,8 +23,8 @@ from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.kubelet.runtime.runtime import Resources
 from kubus.api.machine.network import bridge_name
 from kubus.cluster.purge import purge
-from kubus.cluster.purge.leftovers import survey
-from kubus.cluster.purge.removal import Verb, execute
+from kubus.cluster.purge.leftovers import find_machine_resources
+from kubus.cluster.purge.removal import ActionKind, execute
 from kubus.cluster.up.records import recorded_config
 from tests import traces
 from tests.chaos.control import Control
@@ -191,12 +191,12 @@ def stop_machine(cluster: Cluster) -> None:
     eventually(lambda: not any(psutil.pid_exists(pid) for pid in pids), "all have ended")
     config = recorded_config(cluster.data_dir)
     assert config is not None
-    scope = purge.scope_of(cluster.data_dir, bridge_name(cluster.data_dir, config), places.instance)
+    scope = purge.build_purge_scope(cluster.data_dir, bridge_name(cluster.data_dir, config), places.instance)
 
     def end() -> list[str]:
         enter(cluster.namespace)
-        actions = purge.plan(scope, survey(places.instance, [places]))
-        lost = [action for action in actions if action.verb is not Verb.REMOVE_TREE]
+        actions = purge.plan(scope, find_machine_resources(places.instance, [places]))
+        lost = [action for action in actions if action.verb is not ActionKind.REMOVE_TREE]
         return execute([action for action in lost if not action.target.startswith(ON_DISK)])
 
     with ThreadPoolExecutor(1) as aside:

@@ -16,8 +16,8 @@ import pytest
 
 from kubus.api.machine.network import bridge_name
 from kubus.cluster.purge import purge
-from kubus.cluster.purge.leftovers import survey
-from kubus.cluster.purge.removal import Action, Verb, execute
+from kubus.cluster.purge.leftovers import find_machine_resources
+from kubus.cluster.purge.removal import Action, ActionKind, execute
 from kubus.cluster.up.records import recorded_config
 from tests import traces
 from tests.cluster import Cluster, eventually
@@ -29,7 +29,13 @@ pytestmark = [pytest.mark.real, pytest.mark.chaos, pytest.mark.timeout(300)]
 
 SHUTDOWN = 0x8004587D  # EXT4_IOC_SHUTDOWN, _IOR('X', 125, __u32)
 WITHOUT_LOG = struct.pack("I", 2)  # EXT4_GOING_FLAGS_NOLOGFLUSH
-ENDS_WITH_THE_MACHINE = (Verb.KILL, Verb.UNMOUNT, Verb.DELETE_LINK, Verb.DELETE_TABLE, Verb.REMOVE_CGROUP)
+ENDS_WITH_THE_MACHINE = (
+    ActionKind.KILL,
+    ActionKind.UNMOUNT,
+    ActionKind.DELETE_LINK,
+    ActionKind.DELETE_TABLE,
+    ActionKind.REMOVE_CGROUP,
+)
 POD = """
 apiVersion: v1
 kind: Pod
@@ -106,8 +112,10 @@ def what_runs(cluster: Cluster) -> list[Action]:
     config = recorded_config(cluster.data_dir)
     assert config is not None
     path = cluster.data_dir
-    scope = purge.Scope(path, purge.instance_id(path), bridge_name(path, config), purge.nodes_of(path))
-    actions = purge.plan(scope, survey(scope.instance, scope.nodes))
+    scope = purge.PurgeScope(
+        path, purge.instance_id(path), bridge_name(path, config), purge.node_containerd_paths(path)
+    )
+    actions = purge.plan(scope, find_machine_resources(scope.instance, scope.nodes))
     return [action for action in actions if action.verb in ENDS_WITH_THE_MACHINE]
 
 

@@ -14,7 +14,7 @@ import pytest
 from click.testing import CliRunner
 
 from kubus.cli import main
-from kubus.cluster.locking.machine_lock import TIMEOUT_VARIABLE
+from kubus.cluster.locking.machine_lock import TIMEOUT_ENV_VAR
 from kubus.cluster.machine import service
 from tests.cluster import Cluster
 
@@ -126,7 +126,7 @@ def snapshot(simulated_cluster: Cluster, tmp_path_factory: pytest.TempPathFactor
 
 @pytest.mark.parametrize("name", [name for name in LOCKED if not name.startswith("service")])
 def test_a_command_waits_for_the_lock(simulated_cluster: Cluster, snapshot, tmp_path, monkeypatch, name):
-    monkeypatch.setenv(TIMEOUT_VARIABLE, "0")
+    monkeypatch.setenv(TIMEOUT_ENV_VAR, "0")
     words = words_of(name, LOCKED[name], FILE=snapshot, STOPPED=tmp_path)
     with held(simulated_cluster.data_dir), held(tmp_path):
         done = simulated_cluster.kubus(*words, status=1)
@@ -135,9 +135,9 @@ def test_a_command_waits_for_the_lock(simulated_cluster: Cluster, snapshot, tmp_
 
 @pytest.mark.parametrize("name", [name for name in LOCKED if name.startswith("service")])
 def test_a_service_command_waits_for_the_lock(tmp_path, monkeypatch, name):
-    monkeypatch.setenv(TIMEOUT_VARIABLE, "0")
-    monkeypatch.setattr(service, "UNITS", tmp_path)
-    monkeypatch.setattr(service, "BOOTED", tmp_path)
+    monkeypatch.setenv(TIMEOUT_ENV_VAR, "0")
+    monkeypatch.setattr(service, "SYSTEMD_UNIT_DIR", tmp_path)
+    monkeypatch.setattr(service, "SYSTEMD_RUNTIME_DIR", tmp_path)
     monkeypatch.setattr(service, "_systemctl", lambda *words: None)
     options = ["--data-dir", str(tmp_path)]
     if name != "service install":

@@ -58,7 +58,7 @@ def test_renewed_certificates_are_taken_up_without_a_lost_connection(cluster: Cl
     assert {"apiserver", "admin", "kubeconfig", "ca"} <= {line.split()[0] for line in listed.splitlines()}
     doctor = cluster.kubus("doctor", status=None).stdout
     assert "encrypted with the cluster's own key" in doctor
-    assert "and renewed before" in doctor
+    assert "renewed automatically" in doctor
 
 
 def test_tokens_are_good_after_their_key_was_changed(cluster: Cluster):
@@ -71,7 +71,7 @@ def test_tokens_are_good_after_their_key_was_changed(cluster: Cluster):
     old = cluster.kubectl("create", "token", "default").strip()
     long_ago = time.time() - 400 * 24 * 3600
     os.utime(cluster.data_dir / "pki" / "sa.key", (long_ago, long_ago))
-    assert "the key that signs tokens of service accounts is from" in cluster.kubus("status").stderr
+    assert "token signing key has not been rotated since" in cluster.kubus("status").stderr
     assert "token key" in cluster.kubus("doctor", status=None).stdout
     assert "with a new key" in cluster.kubus("certs", "renew", "--due").stdout  # as the cluster itself does each day
     assert not cluster.kubus("certs", "renew", "--due").stdout

@@ -45,7 +45,7 @@ def test_a_renamed_master_takes_its_objects_along(simulated: Cluster, tmp_path):
     simulated.kubectl("create", "configmap", "kept")
     simulated.kubus("down")
     said = refusal(simulated, SIMULATED_CONFIG.replace("m1:", "m0:"))
-    assert "state@m1, which this config does not name: it would come up empty" in said
+    assert "state@m1, which is not in this config. The cluster would start empty" in said
     file = str(tmp_path / "file")
     assert "`kubus snapshot save FILE --volumes --images`" in said
     simulated.kubus("snapshot", "save", file, "--volumes", "--images")
@@ -68,7 +68,7 @@ def test_a_node_that_leaves_takes_its_containers_along(real: Cluster):
     real.kubectl("wait", "--for=condition=Ready", "pod/stays", "--timeout=60s")
     real.kubus("down")
     said = refusal(real, REAL_CONFIG.replace("w1:", "w2:"))
-    assert "w1 is no node of this config, but its containers run here" in said
+    assert "w1 is not in this config, but its containers run here" in said
     assert len(sleepers(real.data_dir)) == 1
     assert "kubectl delete node w1" in real.kubus("down", "--purge", "--only", "w1").stdout
     assert sleepers(real.data_dir) == []

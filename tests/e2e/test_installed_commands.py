@@ -84,12 +84,12 @@ def test_bundle_introduce_and_accept(tmp_path: Path):
     config = ClusterConfig({"m1": NodeConfig(["state", "apiserver"]), "w1": NodeConfig(["kubelet"])})
     here, there = tmp_path / "here", tmp_path / "there"
     for data_dir, actors in ((here, ["kubelet@w1"]), (there, ["state@m1", "apiserver@m1"])):
-        pki.prepare(data_dir, config)
-        bus_keys.prepare(bus_keys.directory_of(data_dir), actors)
+        pki.ensure_pki(data_dir, config)
+        bus_keys.generate_missing_keys(bus_keys.key_directory(data_dir), actors)
     introduction = kubus("bundle", "introduce", "w1", "--data-dir", str(here))
-    trusted_before = len(keys.allowed(bus_keys.directory_of(there)))
+    trusted_before = len(keys.allowed(bus_keys.key_directory(there)))
     kubus("bundle", "accept", "--data-dir", str(there), stdin=introduction)
-    trusted = len(keys.allowed(bus_keys.directory_of(there)))
+    trusted = len(keys.allowed(bus_keys.key_directory(there)))
     assert trusted - trusted_before == len(json.loads(introduction)["public"]) > 0
 
 

@@ -55,7 +55,7 @@ def test_one_master_grows_to_three_without_a_second_cluster(cluster: Cluster):
     cluster.kubus("down")
     cluster.config.write_text(three_masters())
     refused = cluster.kubus("up", "--config", str(cluster.config), "--detach", status=5).stderr
-    assert "state@m2, state@m3 came into the config after state@m1 had founded this cluster" in refused
+    assert "state@m2, state@m3 cannot start: state@m1 bootstrapped this cluster" in refused
     cluster.up("--join")
     assert members(cluster) == {"state@m1": True, "state@m2": True, "state@m3": True}
     assert cluster.get("configmap", "old")["data"] == {"a": "b"}

@@ -38,7 +38,7 @@ def test_a_copy_is_refused_and_a_moved_one_goes_on(cluster: Cluster):
     assert len(before) == 1
     subprocess.run(["cp", "-a", "--one-file-system", home, copy], check=False)  # no network namespace can be copied
     refused = cluster.kubus("up", "--detach", "--data-dir", str(copy), status=exits.BAD_CONFIG)
-    assert f"{copy} is a copy of {home}, which is there still" in refused.stderr
+    assert f"{copy} is a copy of {home}, which still exists" in refused.stderr
     cluster.kubus("down", "--purge", "--data-dir", str(copy))
     assert not copy.exists()
     assert sleepers(home) == before

@@ -59,7 +59,7 @@ def test_a_snapshot_by_etcdctl_holds_the_objects_and_no_keys(saved, tmp_path):
     cluster, file, seen, *_ = saved
     data_dir = tmp_path / "data"
     words = ("snapshot", "restore", str(file.with_name("of-etcdctl")), "--data-dir", str(data_dir))
-    assert "give --config" in cluster.kubus(*words, status=1).stderr
+    assert "specify one with --config" in cluster.kubus(*words, status=1).stderr
     assert "without keys" in cluster.kubus(*words, "--config", str(cluster.config)).stdout
     assert not (data_dir / "pki").exists()
     storage = Storage(DirectoryDisk(data_dir / "actors" / "state@m1"), 1 << 20, "state@m1")
@@ -84,7 +84,7 @@ def test_what_was_saved_is_back_as_it_was(saved):
     said = cluster.kubus("snapshot", "restore", str(file)).stdout
     assert f"revision {revision}" in said
     again = cluster.kubus("snapshot", "restore", str(file), status=1).stderr
-    assert "holds a cluster already" in again
+    assert "already contains a cluster" in again
     cluster.up()
     assert objects(cluster) == seen
     assert cluster.get("configmap", "counter")["data"] == {"value": "2"}

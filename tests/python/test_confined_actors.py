@@ -10,7 +10,7 @@ import yaml
 
 import kubus
 from kubus.bus import keys
-from kubus.cluster.up.custom_users import FIRST_USER, RECORD
+from kubus.cluster.up.custom_users import DEFAULT_FIRST_USER_ID, ROLE_LIST_FILE
 from kubus.testing.cluster import Cluster as PluginCluster
 from tests.cluster import Cluster, eventually
 from tests.ports import own_ports
@@ -112,8 +112,8 @@ def cluster(launched) -> Iterator[kubus.Cluster]:
 
 
 def test_each_role_has_its_own_user(cluster):
-    assert cluster.call("first", "identity") == [FIRST_USER] * 6
-    assert cluster.call("second", "identity") == [FIRST_USER + 1] * 6
+    assert cluster.call("first", "identity") == [DEFAULT_FIRST_USER_ID] * 6
+    assert cluster.call("second", "identity") == [DEFAULT_FIRST_USER_ID + 1] * 6
 
 
 def test_an_actor_reaches_no_files_of_the_cluster_but_its_own(cluster, project):
@@ -121,7 +121,7 @@ def test_an_actor_reaches_no_files_of_the_cluster_but_its_own(cluster, project):
     data = cluster.data_dir
     paths = [str(path) for top in (data, project) for path in top.rglob("*") if not path.is_dir()]
     assert {f"{data}/pki/ca.key", f"{data}/pki/bus/second@w1.key", f"{data}/run/apiserver@m1.work"} <= set(paths)
-    own = (f"{data}/actors/first@w1/", f"{data}/run/u{FIRST_USER}/")
+    own = (f"{data}/actors/first@w1/", f"{data}/run/u{DEFAULT_FIRST_USER_ID}/")
     readable = cluster.call("first", "readable", paths=paths)
     assert [path for path in readable if not path.startswith(own)] == []
     assert [Path(path).name for path in readable if path.endswith((".key", "token"))] == ["first@w1.key"]
@@ -151,7 +151,7 @@ def test_an_actor_calls_what_its_role_may_call(cluster):
     def relay(actor: str, method: str):
         return cluster.call("first", "relay", {"actor": actor, "method": method})
 
-    assert relay("second", "identity") == [FIRST_USER + 1] * 6
+    assert relay("second", "identity") == [DEFAULT_FIRST_USER_ID + 1] * 6
     assert relay("state", "control.health")["state"] == "serving"
     assert relay("supervisor", "supervisor.status")["actors"]
     for actor, method in (("state", "state.status"), ("supervisor", "supervisor.stop"), ("second", "control.stop")):
@@ -159,7 +159,7 @@ def test_an_actor_calls_what_its_role_may_call(cluster):
 
 
 def test_added_and_withdrawn_bus_keys_reach_the_actor(cluster):
-    directory, copies = cluster.data_dir / "pki/bus", cluster.data_dir / f"run/u{FIRST_USER}/keys"
+    directory, copies = cluster.data_dir / "pki/bus", cluster.data_dir / f"run/u{DEFAULT_FIRST_USER_ID}/keys"
     keys.make(directory, "kubelet@new")
     eventually(lambda: "kubelet@new" in keys.allowed(copies), "the key is copied")
     assert not keys.has_secret(copies, "kubelet@new")
@@ -181,7 +181,7 @@ def test_the_pytest_plugin_confines_actors_of_a_private_project(tmp_path):
     (tmp_path / "cluster.yaml").write_text(yaml.safe_dump(write_project(tmp_path, python_path=["."])))
     cluster = PluginCluster(real=False, config=tmp_path / "cluster.yaml", root=tmp_path)
     try:
-        assert cluster.call("first", "identity") == [FIRST_USER] * 6
+        assert cluster.call("first", "identity") == [DEFAULT_FIRST_USER_ID] * 6
         assert cluster.call("first", "version") == "one"
     finally:
         cluster.end()
@@ -201,7 +201,7 @@ def test_an_earlier_data_directory_keeps_root_until_the_config_sets_a_user(tmp_p
     try:
         config = yaml.safe_load(cluster.config.read_text())
         assert user_and_count(config) == (0, 1)
-        (cluster.data_dir / RECORD).unlink()  # release 0.1.0 did not create it
+        (cluster.data_dir / ROLE_LIST_FILE).unlink()  # release 0.1.0 did not create it
         del config["custom_actor_user"]
         assert user_and_count(config) == (0, 2)
         assert "custom_actor_user" not in (cluster.data_dir / "cluster.json").read_text(), "0.1.0 rejects the key"

@@ -10,7 +10,7 @@ import pytest
 
 import kubus
 from kubus.bus import BlockingClient, Directory
-from kubus.cluster.client.calling import Caller
+from kubus.cluster.client.calling import MethodCaller
 from kubus.own_actor import play
 from kubus.runtime.actor import Setup, run
 from kubus.runtime.process.exits import EXIT_BROKEN, EXIT_CANNOT_SERVE, exit_reason_path
@@ -68,7 +68,7 @@ class Asking:
         self._caller = None
 
     def _of(self, client):
-        self._caller = self._caller or Caller(client, Directory(self._place, ["greeter@w1"]))
+        self._caller = self._caller or MethodCaller(client, Directory(self._place, ["greeter@w1"]))
         return self._caller
 
     def call(self, method, **arguments):

@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from kubus.bus import keys
-from kubus.cluster.up.control_plane_user import USER
+from kubus.cluster.up.control_plane_user import DEFAULT_USER_ID
 from tests import installed
 from tests.chaos.machines import Machine, Machines
 from tests.cluster import eventually
@@ -99,7 +99,7 @@ def serve(cloud: Cloud, path: Path) -> socketserver.BaseServer:
 
     server = socketserver.ThreadingUnixStreamServer(str(path), Handler)
     path.chmod(0o600)
-    os.chown(path, USER, USER)
+    os.chown(path, DEFAULT_USER_ID, DEFAULT_USER_ID)
     threading.Thread(target=server.serve_forever).start()
     return server
 

@@ -14,7 +14,7 @@ from kubus.runtime.system.output_files import parses_as
 MAX_SEED = 2**32 - 1
 MAX_DURATION_S = 3600.0
 REPORT_MODE = 0o666  # reports hold no secrets, so the umask decides
-STATUS = {"held": exits.OK, "broken": exits.FAILURE, "unproved": exits.UNPROVED}
+STATUS = {"held": exits.OK, "broken": exits.FAILURE, "unproved": exits.FAULT_NOT_EFFECTIVE}
 
 
 @click.command("chaos")

@@ -39,9 +39,9 @@ def command(data_dir: Path, port: int, opens: bool) -> None:
 async def _serve(data_dir: Path, run_dir: Path, port: int, opens: bool) -> None:
     from kubus.api.client import ApiClient
     from kubus.chaos.site import site_of
-    from kubus.cli.running_cluster import directory_of, sender
-    from kubus.cluster.client.identity import client_of
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cli.running_cluster import default_sender_name, load_actor_directory
+    from kubus.cluster.client.identity import create_bus_client
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
     from kubus.dashboard.board import Board
     from kubus.dashboard.buttons import Buttons
     from kubus.dashboard.collect import Collector
@@ -51,8 +51,8 @@ async def _serve(data_dir: Path, run_dir: Path, port: int, opens: bool) -> None:
 
     config = recorded_config(data_dir)
     assert config is not None, "a running cluster has a recorded config"
-    client = client_of(data_dir, config, recorded_here(data_dir), sender())
-    api = ApiClient(client, directory_of(data_dir, run_dir).work_of_role("apiserver"))
+    client = create_bus_client(data_dir, config, recorded_local_nodes(data_dir), default_sender_name())
+    api = ApiClient(client, load_actor_directory(data_dir, run_dir).work_of_role("apiserver"))
     board = Board()
     events = Events(board)
     cuts = Cuts(board, events, lambda: site_of(data_dir, run_dir) if recorded_config(data_dir) else None)

@@ -11,7 +11,7 @@ from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.shared_options import data_dir_option, fail, running
 
 if TYPE_CHECKING:
-    from kubus.cluster.keys.expiry import Expiry
+    from kubus.cluster.keys.expiry import CertificateExpiry
 
 
 @click.group("certs", short_help="Check and renew certificates.")
@@ -83,13 +83,13 @@ def _renew_token_key(data_dir: Path) -> None:
     """Rotate the token signing key if it is due and this machine is responsible for it."""
     from kubus.cluster.keys import token_keys
     from kubus.cluster.keys.generation import is_bootstrap_machine
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
     from kubus.runtime.supervisor.datadir import holder
 
     config = recorded_config(data_dir)
-    if config is None or not is_bootstrap_machine(config, recorded_here(data_dir)) or not holder(data_dir):
+    if config is None or not is_bootstrap_machine(config, recorded_local_nodes(data_dir)) or not holder(data_dir):
         return
-    is_due = partial(token_keys.is_due, data_dir / "pki", datetime.datetime.now(datetime.UTC))
+    is_due = partial(token_keys.needs_rotation, data_dir / "pki", datetime.datetime.now(datetime.UTC))
     if is_due():
         with admin_lock(data_dir):
             if is_due():  # the previous holder of the lock may have rotated the key
@@ -110,17 +110,19 @@ def _renew_kubelet_certificate(data_dir: Path, due: bool) -> None:
 
     from kubus.api.errors import ApiError
     from kubus.bus import BusError
-    from kubus.cli.running_cluster import directory_of
+    from kubus.cli.running_cluster import load_actor_directory
     from kubus.cluster.keys import kubelet_certificate
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
     pki, config = data_dir / "pki", recorded_config(data_dir)
     if config is None or not (pki / kubelet_certificate.FILE).exists():
         return
-    if due and not kubelet_certificate.is_due(pki, datetime.datetime.now(datetime.UTC)):
+    if due and not kubelet_certificate.needs_renewal(pki, datetime.datetime.now(datetime.UTC)):
         return
     run_dir, _ = running(data_dir)
-    asking = kubelet_certificate.renew(data_dir, config, recorded_here(data_dir), directory_of(data_dir, run_dir))
+    asking = kubelet_certificate.renew(
+        data_dir, config, recorded_local_nodes(data_dir), load_actor_directory(data_dir, run_dir)
+    )
     try:
         asyncio.run(asking)
     except (ApiError, BusError) as error:
@@ -141,12 +143,12 @@ def rotate_token_key(data_dir: Path) -> None:
         _rotate(data_dir)
 
 
-def _read_expiries(data_dir: Path) -> "list[Expiry]":
-    from kubus.cluster.keys.expiry import expiries
+def _read_expiries(data_dir: Path) -> "list[CertificateExpiry]":
+    from kubus.cluster.keys.expiry import read_expiries
 
     if not (data_dir / "pki").is_dir():
         fail(f"there are no certificates in {data_dir}; `kubus up` makes them")
     try:
-        return expiries(data_dir)
+        return read_expiries(data_dir)
     except (OSError, ValueError) as error:
         return fail(str(error))

@@ -12,7 +12,7 @@ from kubus.cli.admin_lock import admin_lock
 from kubus.cli.shared_options import data_dir_option, fail
 
 if TYPE_CHECKING:
-    from kubus.cluster.keys.masters import Masters
+    from kubus.cluster.keys.masters import KeyChangeClient
 
 
 @click.group("encryption", short_help="Manage encryption at rest for Secrets.")
@@ -30,7 +30,7 @@ def status(data_dir: Path) -> None:
     """Show which keys each API server writes with and can read."""
     from kubus.cli.running_cluster import with_masters
 
-    async def show(masters: "Masters") -> None:
+    async def show(masters: "KeyChangeClient") -> None:
         for name, reply in (await masters.status()).items():
             others = ", ".join(one or "plain text" for one in reply.reads[1:])
             click.echo(f"{name}, by {reply.file}:")
@@ -47,7 +47,7 @@ def enable(data_dir: Path) -> None:
     """Encrypt all Secrets, and erase their plaintext from disk."""
     from kubus.api.shared_keys import is_on
 
-    async def turn_on(masters: "Masters") -> None:
+    async def turn_on(masters: "KeyChangeClient") -> None:
         if is_on(await masters.read_encryption()):
             await masters.turn(lambda text: text)  # an interrupted run may not have reached every API server
         else:
@@ -66,7 +66,7 @@ def rotate(data_dir: Path) -> None:
     from kubus.api.shared_keys import is_on
     from kubus.cluster.keys import encryption
 
-    async def turn(masters: "Masters") -> None:
+    async def turn(masters: "KeyChangeClient") -> None:
         if not is_on(await masters.read_encryption()):
             fail("Secrets are not encrypted in this cluster; run `kubus encryption enable` first")
         await _next_key(masters)
@@ -86,8 +86,8 @@ def disable(data_dir: Path) -> None:
     """Store Secrets as plaintext again."""
     from kubus.cluster.keys import encryption
 
-    async def turn_off(masters: "Masters") -> None:
-        await masters.turn(encryption.turned_off)
+    async def turn_off(masters: "KeyChangeClient") -> None:
+        await masters.turn(encryption.with_encryption_disabled)
         await _rewrite(masters)
 
     _change(data_dir, turn_off)
@@ -101,7 +101,7 @@ def rewrite(data_dir: Path) -> None:
     Run it after you have edited an EncryptionConfiguration. It also erases earlier versions from the members' files.
     """
 
-    async def rewrite_all(masters: "Masters") -> None:
+    async def rewrite_all(masters: "KeyChangeClient") -> None:
         await _rewrite(masters)
         if await _compact(masters):
             await _defragment(masters)
@@ -109,7 +109,7 @@ def rewrite(data_dir: Path) -> None:
     _change(data_dir, rewrite_all, changes_keys=False)
 
 
-async def _next_key(masters: "Masters") -> None:
+async def _next_key(masters: "KeyChangeClient") -> None:
     """Distribute a new key, and then encrypt with it."""
     from kubus.cluster.keys import encryption
 
@@ -117,7 +117,7 @@ async def _next_key(masters: "Masters") -> None:
     await masters.turn(encryption.with_newest_first)
 
 
-async def _rewrite(masters: "Masters") -> None:
+async def _rewrite(masters: "KeyChangeClient") -> None:
     await masters.settle()
     done, unreadable = await masters.rewrite(lambda so_far: click.echo(f"{so_far} stored anew ...", err=True))
     click.echo(f"{done} objects stored anew.")
@@ -125,7 +125,7 @@ async def _rewrite(masters: "Masters") -> None:
         click.echo(f"{unreadable} can't be read, and were left as they are: `kubus encryption status`", err=True)
 
 
-async def _compact(masters: "Masters") -> bool:
+async def _compact(masters: "KeyChangeClient") -> bool:
     """Discard the history of all objects. Return False, with a warning, if an API server is too old for that."""
     if await masters.compact():
         return True
@@ -135,7 +135,7 @@ async def _compact(masters: "Masters") -> bool:
     return False
 
 
-async def _defragment(masters: "Masters") -> bool:
+async def _defragment(masters: "KeyChangeClient") -> bool:
     """Erase compacted history from the members' disks. Return False, with a warning, if a member has not done so."""
     if not masters.has_members:
         click.echo("Earlier versions stay in etcd's files until etcd replaces them; see `etcdctl defrag`.", err=True)
@@ -145,7 +145,7 @@ async def _defragment(masters: "Masters") -> bool:
     return not failures
 
 
-def _change(data_dir: Path, work: Callable[["Masters"], Awaitable[None]], *, changes_keys: bool = True) -> None:
+def _change(data_dir: Path, work: Callable[["KeyChangeClient"], Awaitable[None]], *, changes_keys: bool = True) -> None:
     """Run `work` under the administrative lock."""
     from kubus.api.shared_keys import KeyFileError
     from kubus.cli.running_cluster import with_masters

@@ -52,23 +52,23 @@ def _without_additions(text: str, data_dir: Path) -> str:
     """Return only Kubus' entries of DATA/kubeconfig. The user may have added credentials for other clusters to it."""
     from kubus.cluster.keys import kubeconfig, kubeconfig_merge
 
-    if kubeconfig_merge.is_own(text):
+    if kubeconfig_merge.is_generated_by_kubus(text):
         return text
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
     if (config := recorded_config(data_dir)) is None:
         fail(f"no cluster has run on {data_dir}", exits.NOT_RUNNING)
     try:
-        return kubeconfig.render(data_dir, config, recorded_here(data_dir))
+        return kubeconfig.render(data_dir, config, recorded_local_nodes(data_dir))
     except kubeconfig.EndpointUnknownError as error:
         fail(f"{error}; run `kubus up` first", exits.NOT_RUNNING)
 
 
 def _write(text: str, output: Path) -> None:
-    from kubus.cluster.keys.kubeconfig_merge import is_own
+    from kubus.cluster.keys.kubeconfig_merge import is_generated_by_kubus
 
     try:
-        write_output(output, text, parses_as(lambda content: is_own(content.decode(errors="replace"))))
+        write_output(output, text, parses_as(lambda content: is_generated_by_kubus(content.decode(errors="replace"))))
     except ForeignFileError:
         fail(f"{output} has content that Kubus did not write; add --merge to keep it, or choose another file")
     except OSError as error:
@@ -107,13 +107,13 @@ def _merge(text: str, output: Path, user: str | None) -> None:
 
 
 def _user_kubeconfig(administrators: str, data_dir: Path, user: str, groups: tuple[str, ...], days: int | None) -> str:
-    from kubus.cluster.keys.kubeconfig import of_user
-    from kubus.cluster.keys.pki import LEAF_LIFETIME_DAYS, Pki, PkiError, issue_client
+    from kubus.cluster.keys.kubeconfig import with_user_credentials
+    from kubus.cluster.keys.pki import LEAF_LIFETIME_DAYS, PkiError, PkiPaths, issue_client
 
-    pki = Pki(data_dir / "pki")
+    pki = PkiPaths(data_dir / "pki")
     if not pki.ca_key.exists():
         fail(f"{pki.ca_key} is not here: create user certificates on a control-plane machine")
     try:
-        return of_user(administrators, user, *issue_client(pki, user, groups, days or LEAF_LIFETIME_DAYS))
+        return with_user_credentials(administrators, user, *issue_client(pki, user, groups, days or LEAF_LIFETIME_DAYS))
     except (PkiError, OSError, ValueError, OverflowError) as error:
         fail(f"no certificate for {user}: {error}")

@@ -48,7 +48,7 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     if output == "json":
         click.echo(json.dumps([check.to_json() for check in checks], indent=2))
     else:
-        _print(doctor.table(checks))
+        _print(doctor.table_rows(checks))
     if not doctor.can_run_containers(checks):
         raise SystemExit(exits.FAILURE)
 

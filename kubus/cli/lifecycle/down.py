@@ -59,11 +59,13 @@ def command(data_dir: Path, purge: bool, only: str | None, timeout: float, yes: 
 def _kept_snapshots(data_dir: Path) -> str:
     """Return a notice about the scheduled snapshots, which a purge does not delete."""
     from kubus.cluster.backup import schedule
-    from kubus.cluster.up.records import readable_config
+    from kubus.cluster.up.records import recorded_config_if_readable
 
     try:
-        directory = schedule.directory_of(data_dir, schedule.settings_of(readable_config(data_dir)))
-        count = len(schedule.files_in(directory))
+        directory = schedule.snapshot_directory(
+            data_dir, schedule.snapshot_settings(recorded_config_if_readable(data_dir))
+        )
+        count = len(schedule.list_snapshots(directory))
     except OSError as error:
         return f"Scheduled snapshots, if there are any, were kept; they cannot be listed: {error}"
     if not count:
@@ -129,7 +131,7 @@ def _stop(data_dir: Path, pid: int, timeout_s: float) -> None:
 
 
 def _purge(data_dir: Path) -> None:
-    from kubus.cluster.machine.disks import disks_of, mount_points
+    from kubus.cluster.machine.disks import mount_points, user_disk_mounts
     from kubus.cluster.purge import purge
 
     if not os.path.lexists(data_dir) and purge.is_clean(data_dir):
@@ -142,5 +144,5 @@ def _purge(data_dir: Path) -> None:
     if failures:
         fail("could not remove everything:\n  " + "\n  ".join(failures))
     click.echo(f"Removed {data_dir} and all that the cluster made.")
-    for disk in sorted(disks_of(os.path.realpath(data_dir), mount_points())):
+    for disk in sorted(user_disk_mounts(os.path.realpath(data_dir), mount_points())):
         click.echo(f"The disk at {disk} is empty, and still mounted.")

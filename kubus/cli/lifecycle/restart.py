@@ -22,7 +22,7 @@ def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
     run_dir, _ = running(data_dir)
     from kubus.cli.nodes.member import members_of
     from kubus.cli.running_cluster import client, find_actor, status, supervisor_endpoint
-    from kubus.cluster.control_plane.rolling import RestartTimeoutError, RollingRestart, in_order
+    from kubus.cluster.control_plane.rolling import RestartTimeoutError, RollingRestart, actors_in_restart_order
     from kubus.runtime.supervisor.messages import RestartRequest
 
     with client() as blocking:
@@ -43,6 +43,6 @@ def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
             lambda name: blocking.request(supervisor_endpoint(run_dir), RestartRequest(name)), look, group, click.echo
         )
         try:
-            rolling.restart(in_order(rows, wanted))
+            rolling.restart(actors_in_restart_order(rows, wanted))
         except RestartTimeoutError as error:
             fail(str(error))

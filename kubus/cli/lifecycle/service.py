@@ -30,17 +30,17 @@ def install(config: Path | None, data_dir: Path, only: tuple[str, ...], start: b
     """
     from kubus.cluster.backup import schedule
     from kubus.cluster.machine import service
-    from kubus.cluster.up.plan import check_here, file_of, load_cluster
-    from kubus.cluster.up.records import last_config
+    from kubus.cluster.up.plan import check_local_nodes, load_cluster, resolve_config_path
+    from kubus.cluster.up.records import last_config_path
     from kubus.runtime.config import ConfigError
 
     data_dir = data_dir.absolute()
     try:
-        cluster = load_cluster(config or last_config(data_dir)).value
-        check_here(cluster, only)
+        cluster = load_cluster(config or last_config_path(data_dir)).value
+        check_local_nodes(cluster, only)
     except ConfigError as error:
         fail(str(error), exits.BAD_CONFIG)
-    file = file_of(config) if config is not None else None
+    file = resolve_config_path(config) if config is not None else None
     options = ["--config", str(file.absolute() if file.exists() else file)] if file is not None else []
     text = service.unit(data_dir, cluster, [*options, *(word for node in only for word in ("--only", node))])
     if only_print:
@@ -52,7 +52,10 @@ def install(config: Path | None, data_dir: Path, only: tuple[str, ...], start: b
         fail(str(error))
     click.echo(f"Installed {path}: the cluster comes up with the machine.")
     if cluster.takes_snapshots(is_service=True):
-        click.echo(f"It saves scheduled snapshots in {schedule.directory_of(data_dir, schedule.settings_of(cluster))}.")
+        click.echo(
+            f"It saves scheduled snapshots in "
+            f"{schedule.snapshot_directory(data_dir, schedule.snapshot_settings(cluster))}."
+        )
     if not start:
         click.echo(f"Now: systemctl start {path.stem}")
 

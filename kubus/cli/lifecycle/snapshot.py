@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from kubus.actors.state.snapshots.archive import Inventory
     from kubus.api.config import ClusterConfig
     from kubus.cluster.backup.inventory import PersistentVolume
-    from kubus.cluster.backup.restoring import Plan
+    from kubus.cluster.backup.restoring import RestorePlan
 
 SNAPSHOT_FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
@@ -59,15 +59,15 @@ def trigger(data_dir: Path) -> None:
     """
     from kubus.cluster.backup import schedule
     from kubus.cluster.backup.saving import SaveError
-    from kubus.cluster.up.records import recorded_here
+    from kubus.cluster.up.records import recorded_local_nodes
     from kubus.runtime.config import ConfigError
 
     data_dir = data_dir.absolute()
     config = _config_of(data_dir)
-    settings = schedule.settings_of(config)
+    settings = schedule.snapshot_settings(config)
     try:
         with admin_lock(data_dir, Scope.MACHINE):
-            file = schedule.new_file(data_dir, config, recorded_here(data_dir), time.time())
+            file = schedule.next_snapshot_path(data_dir, config, recorded_local_nodes(data_dir), time.time())
             _save(file, data_dir, volumes=settings.volumes, images=settings.images)
         schedule.update_record(data_dir, saved_at=time.time())
         for expired in schedule.prune(file, settings.retention):
@@ -92,13 +92,15 @@ def list_snapshots(data_dir: Path) -> None:
     """
     from kubus.cluster.backup import schedule
     from kubus.cluster.backup.inventory import format_size
-    from kubus.cluster.up.records import readable_config
+    from kubus.cluster.up.records import recorded_config_if_readable
     from kubus.runtime.supervisor.datadir import holder
 
     try:
-        directory = schedule.directory_of(data_dir, schedule.settings_of(readable_config(data_dir)))
-        lines = [f"{path}  {format_size(path.stat().st_size)}" for path in schedule.files_in(directory)]
-        warning = schedule.warning(schedule.read_record(data_dir), holder(data_dir), time.time())
+        directory = schedule.snapshot_directory(
+            data_dir, schedule.snapshot_settings(recorded_config_if_readable(data_dir))
+        )
+        lines = [f"{path}  {format_size(path.stat().st_size)}" for path in schedule.list_snapshots(directory)]
+        warning = schedule.schedule_warning(schedule.read_record(data_dir), holder(data_dir), time.time())
     except OSError as error:
         fail(f"cannot list the snapshots: {error}")
     click.echo("\n".join(lines) or f"No scheduled snapshots in {directory}.", err=not lines)
@@ -188,9 +190,11 @@ def restore(
     data_dir = data_dir.absolute()
     try:
         loaded = load_cluster(config).value if config is not None else None
-        plan = restoring.plan(file, data_dir, restoring.Options(loaded, only, state_from, not no_images, volumes_only))
+        plan = restoring.plan(
+            file, data_dir, restoring.RestoreOptions(loaded, only, state_from, not no_images, volumes_only)
+        )
         with admin_lock(data_dir, Scope.MACHINE), naming_full_disk(data_dir, REMEDY):
-            restoring.carry_out(plan)
+            restoring.execute_restore(plan)
     except ConfigError as error:
         fail(str(error), exits.BAD_CONFIG)
     except (restoring.RestoreError, ImageStoreError, DataDirError, OSError) as error:
@@ -198,7 +202,7 @@ def restore(
     _print_restored(plan)
 
 
-def _print_restored(plan: "Plan") -> None:
+def _print_restored(plan: "RestorePlan") -> None:
     from msgspec.structs import replace
 
     from kubus.api.objects.local_volumes import ACCEPT_DATA_LOSS
@@ -218,7 +222,7 @@ def _print_restored(plan: "Plan") -> None:
     held, known = plan.archive.manifest.inventory, plan.persistent_volumes()
     kept = {} if held.has_volumes else inventory.volume_sizes(data_dir)
     if kept:
-        lines = inventory.sized_lines(kept, inventory.recorded_claims(data_dir))
+        lines = inventory.format_size_lines(kept, inventory.recorded_claims(data_dir))
         click.echo("\n".join([f"Kept the volumes that were already in {data_dir / 'volumes'}:", *lines]))
         known = {name: volume for name, volume in known.items() if name not in kept}
         held = replace(held, volumes={name: size for name, size in held.volumes.items() if name not in kept})
@@ -236,7 +240,7 @@ def _print_contents(
     held: "Inventory", known: "Mapping[str, PersistentVolume]", done: str, omitted: str, has_images: bool
 ) -> None:
     """List every volume and image under a heading that states whether the command handled it."""
-    from kubus.cluster.backup.inventory import capacity_lines, sized_lines
+    from kubus.cluster.backup.inventory import format_capacity_lines, format_size_lines
 
     claims = held.claims | {name: volume.claim for name, volume in known.items()}
     absent = {name: volume for name, volume in known.items() if name not in held.volumes}
@@ -246,10 +250,13 @@ def _print_contents(
     images_hint = "" if held.has_images else " (`kubus snapshot save --images` includes them)"
     no_data = "volumes on other machines; each machine saves and restores its own" if held.nodes else "volumes"
     sections = [
-        (f"{done} volumes" if held.has_volumes else no_volumes, sized_lines(held.volumes, claims)),
-        (f"{omitted}: the data of these {no_data}", capacity_lines(provisioned)),
-        (f"{omitted}: the data of these volumes, which Kubus does not manage", capacity_lines(external)),
-        (f"{done} images" if has_images else f"{omitted}: these images{images_hint}", sized_lines(held.images, {})),
+        (f"{done} volumes" if held.has_volumes else no_volumes, format_size_lines(held.volumes, claims)),
+        (f"{omitted}: the data of these {no_data}", format_capacity_lines(provisioned)),
+        (f"{omitted}: the data of these volumes, which Kubus does not manage", format_capacity_lines(external)),
+        (
+            f"{done} images" if has_images else f"{omitted}: these images{images_hint}",
+            format_size_lines(held.images, {}),
+        ),
     ]
     for heading, lines in sections:
         if lines:

@@ -72,17 +72,19 @@ def _datastore(data_dir: Path, run_dir: Path, actors: list[dict[str, Any]]) -> d
 
     import msgspec
 
-    from kubus.cluster.client.connection import directory_of, sender
-    from kubus.cluster.client.identity import client_of
+    from kubus.cluster.client.connection import default_sender_name, load_actor_directory
+    from kubus.cluster.client.identity import create_bus_client
     from kubus.cluster.control_plane import datastore_health
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
-    config, directory = recorded_config(data_dir), directory_of(data_dir, run_dir)
+    config, directory = recorded_config(data_dir), load_actor_directory(data_dir, run_dir)
     assert config is not None, "a running cluster has a recorded config"
     endpoints = {name: directory.work(name) for name in directory.of_role("state")}
 
     async def check() -> datastore_health.DatastoreHealth:
-        with contextlib.closing(client_of(data_dir, config, recorded_here(data_dir), sender())) as client:
+        with contextlib.closing(
+            create_bus_client(data_dir, config, recorded_local_nodes(data_dir), default_sender_name())
+        ) as client:
             return await datastore_health.check(client, endpoints, local)
 
     document: dict[str, Any] = msgspec.to_builtins(asyncio.run(check()))
@@ -102,9 +104,9 @@ def _warn(data_dir: Path) -> None:
     now = datetime.datetime.now(datetime.UTC)
     for warning in expiry.warnings(data_dir.absolute(), now):
         click.secho(f"{warning}: `kubus certs check-expiration`", fg="yellow", err=True)
-    if warning := token_keys.warning(data_dir / "pki", now):
+    if warning := token_keys.overdue_rotation_warning(data_dir / "pki", now):
         click.secho(f"{warning}: `kubus certs rotate-token-key`", fg="yellow", err=True)
-    if warning := schedule.warning(schedule.read_record(data_dir), holder(data_dir), now.timestamp()):
+    if warning := schedule.schedule_warning(schedule.read_record(data_dir), holder(data_dir), now.timestamp()):
         click.secho(f"{warning}. `kubus snapshot trigger` tries again.", fg="yellow", err=True)
 
 

@@ -64,16 +64,16 @@ def command(
     from kubus.cluster.machine import kubectl
     from kubus.cluster.machine.runtime_choice import with_supported_runtime
     from kubus.cluster.up.bringup import serve
-    from kubus.cluster.up.notify import report_for_user
+    from kubus.cluster.up.notify import create_console_report
     from kubus.cluster.up.options import UpOptions
-    from kubus.cluster.up.plan import check_here, load_cluster, with_absolute_paths, with_overrides
-    from kubus.cluster.up.records import CONFIG_RECORD, last_config, recorded_here
+    from kubus.cluster.up.plan import check_local_nodes, load_cluster, with_absolute_paths, with_overrides
+    from kubus.cluster.up.records import CONFIG_RECORD, last_config_path, recorded_local_nodes
     from kubus.runtime.config import ConfigError
 
-    report = report_for_user()
+    report = create_console_report()
     data_dir = data_dir.absolute()
     brought = _read_bundle(bundle) if config is None and bundle is not None else None
-    again = last_config(data_dir) if config is None and brought is None else None
+    again = last_config_path(data_dir) if config is None and brought is None else None
     try:
         asked = with_absolute_paths(brought[0] if brought else load_cluster(config or again).value)
         affordable_config = with_supported_runtime(asked, install_missing=install_missing, say=report.note)
@@ -82,15 +82,15 @@ def command(
         if lacking and again and again.name != CONFIG_RECORD:
             affordable_config = load_cluster(again.with_name(CONFIG_RECORD)).value
         wanted = with_overrides(affordable_config, nodes=nodes, port=port)
-        here = only or (brought[1] if brought else recorded_here(data_dir) if again else ())
-        check_here(wanted, here)
+        here = only or (brought[1] if brought else recorded_local_nodes(data_dir) if again else ())
+        check_local_nodes(wanted, here)
     except ConfigError as error:
         whose = "; this is the recorded config of the last start; specify another with --config" if again else ""
         fail(f"{error}{whose}", exits.BAD_CONFIG)
     if install_missing:
         kubectl.install_if_missing(report.note)
     elif bundle is None and kubectl.find() is None:
-        report.note(f"kubectl is not installed: {kubectl.NOT_INSTALLED}")
+        report.note(f"kubectl is not installed: {kubectl.INSTALL_ADVICE}")
     if again:
         report.note(f"Without --config: as it last ran here, by {again}.")
     bundle = bundle.absolute() if bundle is not None else None  # a detached process has a different working directory

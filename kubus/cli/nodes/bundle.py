@@ -77,10 +77,10 @@ def _create(data_dir: Path, config: Any, nodes: Sequence[str], output: Path | No
         with naming_full_disk(data_dir):
             for marker in markers if is_new else ():
                 atomic_write(marker, "")
-            text = machine_bundle.make(data_dir, config, nodes, replace=replace)
+            text = machine_bundle.create_bundle(data_dir, config, nodes, replace=replace)
         print_or_write(text, output, machine_bundle.is_bundle)
         if is_new:
-            directory = bus_keys.directory_of(data_dir)
+            directory = bus_keys.key_directory(data_dir)
             new = {name: key.decode() for node in nodes for name, key in keys.of_node(directory, node).items()}
             _announce_keys(data_dir, config, nodes, TrustKeysRequest(new))
             for marker in markers:
@@ -102,17 +102,17 @@ def revoke(nodes: tuple[str, ...], data_dir: Path) -> None:
 
 def _revoke(data_dir: Path, nodes: Sequence[str]) -> None:
     from kubus.bus import keys
-    from kubus.cluster.compose import nodes_here
+    from kubus.cluster.compose import local_nodes
     from kubus.cluster.keys import bus_keys
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
     from kubus.runtime.key_messages import TrustKeysRequest
 
     config = recorded_config(data_dir)
     if config is None:
         fail(f"no cluster has run on {data_dir}", exits.NOT_RUNNING)
-    if own := [node for node in nodes if node in nodes_here(config, recorded_here(data_dir))]:
+    if own := [node for node in nodes if node in local_nodes(config, recorded_local_nodes(data_dir))]:
         fail(f"{', '.join(own)} run on this machine")
-    directory = bus_keys.directory_of(data_dir)
+    directory = bus_keys.key_directory(data_dir)
     void = [name for node in nodes for name in keys.of_node(directory, node)]
     if not void:
         fail(f"there are no keys of {', '.join(nodes)}")
@@ -120,7 +120,7 @@ def _revoke(data_dir: Path, nodes: Sequence[str]) -> None:
         data_dir, config, nodes, TrustKeysRequest(void=void)
     )  # first, so that an interrupted run can be repeated
     for node in nodes:
-        bus_keys.withdraw(directory, node)
+        bus_keys.revoke_node_keys(directory, node)
     click.echo(f"{', '.join(void)} are no longer trusted")
 
 
@@ -136,12 +136,12 @@ def introduce(nodes: tuple[str, ...], data_dir: Path) -> None:
     from kubus.bus.address import node_of
     from kubus.cluster.keys import bus_keys
 
-    directory = bus_keys.directory_of(data_dir.absolute())
+    directory = bus_keys.key_directory(data_dir.absolute())
     try:
         names = [name for name in keys.allowed(directory) if node_of(name) in nodes]
         if unknown := sorted(set(nodes) - {node_of(name) for name in names}):
             fail(f"there are no keys of {', '.join(unknown)}; `kubus bundle create` makes them")
-        text = bus_keys.introduction(directory, names)
+        text = bus_keys.export_public_keys(directory, names)
     except (BadKeys, OSError) as error:
         fail(str(error))
     click.echo(text, nl=False)
@@ -162,7 +162,7 @@ def accept(file: IO[bytes], data_dir: Path) -> None:
     try:
         text = file.read()  # before the lock, which the command that writes to the pipe may need
         with admin_lock(data_dir, Scope.MACHINE), naming_full_disk(data_dir.absolute()):
-            names = bus_keys.unpack(bus_keys.directory_of(data_dir.absolute()), text)
+            names = bus_keys.unpack(bus_keys.key_directory(data_dir.absolute()), text)
     except (BadKeys, OSError) as error:
         fail(str(error))
     click.echo(f"{', '.join(names)} are now trusted")
@@ -181,10 +181,10 @@ def _announce_keys(data_dir: Path, config: Any, about: Collection[str], request:
     reached.
     """
     from kubus.api.addresses import bus_endpoints
-    from kubus.cluster.compose import nodes_here
+    from kubus.cluster.compose import local_nodes
     from kubus.cluster.keys import key_distribution
-    from kubus.cluster.keys.machine_bundle import is_master_node
-    from kubus.cluster.up.records import recorded_here
+    from kubus.cluster.keys.machine_bundle import is_control_plane_node
+    from kubus.cluster.up.records import recorded_local_nodes
     from kubus.runtime.supervisor.datadir import holder
 
     if not holder(data_dir) or not bus_endpoints(config):
@@ -194,23 +194,25 @@ def _announce_keys(data_dir: Path, config: Any, about: Collection[str], request:
     from kubus.api.client import ApiClient
     from kubus.api.errors import ApiError
     from kubus.bus import BusError
-    from kubus.cli.running_cluster import sender
-    from kubus.cluster.client.connection import directory_of
-    from kubus.cluster.client.identity import client_of
+    from kubus.cli.running_cluster import default_sender_name
+    from kubus.cluster.client.connection import load_actor_directory
+    from kubus.cluster.client.identity import create_bus_client
     from kubus.cluster.nodes import machines
     from kubus.runtime.supervisor.rundir import find
 
-    here = recorded_here(data_dir)
-    skipped = {*about, *nodes_here(config, here)}
+    here = recorded_local_nodes(data_dir)
+    skipped = {*about, *local_nodes(config, here)}
 
     async def run() -> dict[str, str]:
-        client = client_of(data_dir, config, here, sender())
+        client = create_bus_client(data_dir, config, here, default_sender_name())
         try:
-            api = ApiClient(client, directory_of(data_dir, find(data_dir)).work_of_role("apiserver"))
+            api = ApiClient(client, load_actor_directory(data_dir, find(data_dir)).work_of_role("apiserver"))
             for node in about if request.keys else ():
-                if not is_master_node(config, node):
-                    await machines.follow(api, node, request.keys)
-            everybody = key_distribution.one_actor_per_node(await key_distribution.with_joined(api, config))
+                if not is_control_plane_node(config, node):
+                    await machines.update_worker_keys(api, node, request.keys)
+            everybody = key_distribution.one_actor_per_node(
+                await key_distribution.endpoints_with_joined_nodes(api, config)
+            )
             others = {name: where for name, where in everybody.items() if name.partition("@")[2] not in skipped}
             return await key_distribution.send_keys(client, others, request)
         finally:

@@ -112,22 +112,22 @@ def _run(data_dir: Path, ask: Any) -> Any:
     """Call `ask` with a bus client and the endpoints of the state actors, and return its result."""
     run_dir, _ = running(data_dir)
     from kubus.bus.errors import BusError
-    from kubus.cli.running_cluster import directory_of, sender
-    from kubus.cluster.client.identity import client_of
+    from kubus.cli.running_cluster import default_sender_name, load_actor_directory
+    from kubus.cluster.client.identity import create_bus_client
     from kubus.cluster.control_plane.members import NoLeaderError
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
     data_dir = data_dir.absolute()
     config = recorded_config(data_dir)
     assert config is not None, "a running cluster has a recorded config"
 
-    directory = directory_of(data_dir, run_dir)
+    directory = load_actor_directory(data_dir, run_dir)
     endpoints = {name: directory.work(name) for name in directory.of_role("state")}
     if not endpoints:
         fail("this cluster's state is in etcd, whose members `etcdctl member list` shows")
 
     async def run() -> Any:
-        client = client_of(data_dir, config, recorded_here(data_dir), sender())
+        client = create_bus_client(data_dir, config, recorded_local_nodes(data_dir), default_sender_name())
         try:
             return await ask(client, endpoints)
         finally:

@@ -29,7 +29,7 @@ def command(data_dir: Path, yes: bool) -> None:
     from kubus.actors.state.snapshots.offline import UnreadableStateError
     from kubus.bus import BadKeys
     from kubus.cluster.control_plane import reset
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
     data_dir = data_dir.absolute()
     with admin_lock(data_dir, Scope.MACHINE):
@@ -38,7 +38,7 @@ def command(data_dir: Path, yes: bool) -> None:
             fail(f"no cluster has run on {data_dir}", exits.NOT_RUNNING)
         try:
             with contextlib.closing(DataDir(data_dir)):
-                _reset(data_dir, config, recorded_here(data_dir), yes=yes)
+                _reset(data_dir, config, recorded_local_nodes(data_dir), yes=yes)
         except DataDirInUse as error:
             fail(f"{error}. Stop it with `kubus down` first; containers keep running", exits.IN_USE)
         except (reset.ResetError, DataDirError) as error:
@@ -60,8 +60,8 @@ def _reset(data_dir: Path, config: "ClusterConfig", here: tuple[str, ...], *, ye
         click.echo(f"{', '.join(plan.lost)} will be removed. Writes that {plan.survivor} did not receive are lost.")
         if not yes and sys.stdin.isatty() and not click.confirm("Reset the cluster?"):
             fail("nothing was changed")
-        record = reset.begin(data_dir, plan)
-    reset.finish(data_dir, record)
+        record = reset.begin_reset(data_dir, plan)
+    reset.finish_reset(data_dir, record)
     _print_next_steps(data_dir, record, config)
 
 

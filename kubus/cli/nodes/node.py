@@ -16,7 +16,7 @@ from kubus.cli.shared_options import data_dir_option, fail, output_option, runni
 from kubus.cluster import exits
 
 if TYPE_CHECKING:
-    from kubus.cluster.nodes.removal import Target
+    from kubus.cluster.nodes.removal import NodeToRemove
 
 READY_S = 60.0  # time allowed for a new node to become Ready
 
@@ -90,9 +90,9 @@ def add(name: str, data_dir: Path, like: str | None, address: str, output: Path 
         _create(data_dir, name, like)
 
     async def ready(api: Any) -> None:
-        from kubus.cluster.nodes.waiting import until_ready
+        from kubus.cluster.nodes.waiting import wait_until_node_ready
 
-        await until_ready(api, name, READY_S)
+        await wait_until_node_ready(api, name, READY_S)
 
     try:
         _with_api(data_dir, ready)
@@ -122,7 +122,7 @@ def remove(name: str, data_dir: Path, timeout: float, force: bool, yes: bool) ->
     data_dir = data_dir.absolute()
     running(data_dir)
     is_here = _is_here(data_dir, name)
-    target = _with_api(data_dir, lambda api: removal.inspect(api, name))
+    target = _with_api(data_dir, lambda api: removal.inspect_node(api, name))
     if target.node is None and not is_here and not _keys_of(data_dir, name):
         fail(f"no node {name}; `kubus node list` lists the nodes")
     is_local = is_here or (target.is_marked and name not in _recorded(data_dir).nodes)
@@ -133,17 +133,19 @@ def remove(name: str, data_dir: Path, timeout: float, force: bool, yes: bool) ->
         is_fenced = is_local or is_for_pool
         _with_api(
             data_dir,
-            lambda api: removal.empty(api, name, is_fenced=is_fenced, force=force, within_s=timeout, say=click.echo),
+            lambda api: removal.drain_for_removal(
+                api, name, is_fenced=is_fenced, force=force, within_s=timeout, say=click.echo
+            ),
         )
     with admin_lock(data_dir):
         if is_for_pool:
-            _with_api(data_dir, lambda api: removal.hand_to_pool(api, target))
+            _with_api(data_dir, lambda api: removal.delete_pool_node(api, target))
         elif is_local:
             _remove_here(data_dir, target)
         else:
             _remove_remote(data_dir, name)
     if is_for_pool:
-        _with_api(data_dir, lambda api: removal.until_gone(api, name, timeout))
+        _with_api(data_dir, lambda api: removal.wait_until_removed(api, name, timeout))
     click.echo(f"{name} is removed")
 
 
@@ -204,11 +206,11 @@ def _create(data_dir: Path, name: str, like: str | None) -> None:
     _request(data_dir, AddNodeRequest(name, msgspec.to_builtins(_local_node_config(data_dir, like))), ADD_S)
 
 
-def _remove_here(data_dir: Path, target: "Target") -> None:
+def _remove_here(data_dir: Path, target: "NodeToRemove") -> None:
     from kubus.api.supervisor_messages import REMOVE_S, RemoveNodeRequest
     from kubus.cluster.nodes import machines, removal
 
-    _with_api(data_dir, lambda api: removal.mark(api, target))
+    _with_api(data_dir, lambda api: removal.mark_for_removal(api, target))
     _request(data_dir, RemoveNodeRequest(target.name), REMOVE_S)
     _with_api(data_dir, lambda api: machines.delete_node(api, target.name))
 
@@ -221,7 +223,7 @@ def _request(data_dir: Path, request: Any, timeout_s: float) -> None:
         blocking.request(supervisor_endpoint(run_dir), request, timeout_s=timeout_s)
 
 
-def _warn_of_volumes(data_dir: Path, target: "Target", *, is_local: bool, yes: bool) -> None:
+def _warn_of_volumes(data_dir: Path, target: "NodeToRemove", *, is_local: bool, yes: bool) -> None:
     """Print what becomes of the volumes that only this node can use. On a terminal, ask before they are deleted."""
     from kubus.api.objects.node_volumes import describe
 
@@ -246,16 +248,16 @@ def _is_here(data_dir: Path, name: str) -> bool:
     nodes.
     """
     from kubus.api.addresses import MASTER_ROLES
-    from kubus.cluster.compose import nodes_here
+    from kubus.cluster.compose import local_nodes
     from kubus.cluster.up.pool_nodes import node_names
-    from kubus.cluster.up.records import recorded_here
+    from kubus.cluster.up.records import recorded_local_nodes
 
     config = _recorded(data_dir)
     if name in config.nodes and not MASTER_ROLES.isdisjoint(config.nodes[name].roles):
         fail(f"{name} is a control-plane node; remove it with `kubus member remove`")
     if name in node_names(config) and name not in config.nodes:
         fail(f"{name} belongs to a group of simulated nodes; change `count` in the config")
-    return name in nodes_here(config, recorded_here(data_dir))
+    return name in local_nodes(config, recorded_local_nodes(data_dir))
 
 
 def _is_elsewhere(data_dir: Path, name: str) -> bool:
@@ -279,9 +281,9 @@ def _admit(data_dir: Path, name: str, address: str, like: str | None) -> bytes:
     config = _recorded(data_dir)
     try:
         model = (None if like else _pool_template(data_dir, config, name)) or _worker_template(config, like)
-        config = machines.with_machine(config, name, address, model)
+        config = machines.with_remote_worker(config, name, address, model)
         text, keys = create_for_new_worker(data_dir, config, name)
-        _with_api(data_dir, lambda api: machines.admit(api, name, config.nodes[name], keys))
+        _with_api(data_dir, lambda api: machines.register_worker(api, name, config.nodes[name], keys))
     except (machines.JoinError, BundleError, BadKeys, OSError) as error:
         fail(str(error))
     return text
@@ -292,14 +294,14 @@ def _keys_of(data_dir: Path, name: str) -> list[str]:
     from kubus.bus import keys
     from kubus.cluster.keys import bus_keys
 
-    return [key.decode() for key in keys.of_node(bus_keys.directory_of(data_dir), name).values()]
+    return [key.decode() for key in keys.of_node(bus_keys.key_directory(data_dir), name).values()]
 
 
 def _remove_remote(data_dir: Path, name: str) -> None:
     """Take another machine out of the cluster, and revoke its keys."""
     from kubus.cluster.nodes import machines
 
-    _with_api(data_dir, lambda api: machines.dismiss(api, name, _keys_of(data_dir, name), time.time()))
+    _with_api(data_dir, lambda api: machines.unregister_worker(api, name, _keys_of(data_dir, name), time.time()))
 
 
 def _pool_template(data_dir: Path, config: Any, name: str) -> Any:

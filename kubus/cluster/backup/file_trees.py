@@ -20,19 +20,19 @@ from kubus.actors.state.snapshots.archive import Entry, Extent, InvalidArchiveEr
 
 EXTENT_BYTES = 1 << 20  # the most file content that is in memory at one time
 MAX_DEPTH = 400  # each level holds a descriptor and a stack frame; a deeper tree is an error
-_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
-_VANISHED = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)  # removed or replaced since its directory was listed
+_OPEN_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+_VANISHED_FILE_ERRORS = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)  # removed or replaced since its directory was listed
 
 
 @dataclass(frozen=True, slots=True)
-class _Found:
+class _WalkEntry:
     parent: int  # a descriptor, valid until the walk continues
     name: bytes  # by which the file is opened relative to `parent`
     path: tuple[bytes, ...]
     status: os.stat_result
 
 
-def _walk(directory: Path, name: str) -> Iterator[_Found]:
+def _walk(directory: Path, name: str) -> Iterator[_WalkEntry]:
     """Yield `directory/name` and everything below it, depth first. `name` itself may be a link to a directory."""
     encoded = os.fsencode(name)
     top = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
@@ -42,15 +42,17 @@ def _walk(directory: Path, name: str) -> Iterator[_Found]:
         os.close(top)
 
 
-def _walk_from(parent: int, name: bytes, path: tuple[bytes, ...]) -> Iterator[_Found]:
-    with _unless_vanished(path):
+def _walk_from(parent: int, name: bytes, path: tuple[bytes, ...]) -> Iterator[_WalkEntry]:
+    with _ignore_vanished_file(path):
         status = os.lstat(name, dir_fd=parent)
-        yield _Found(parent, name, path, status)
+        yield _WalkEntry(parent, name, path, status)
         if not stat.S_ISDIR(status.st_mode):
             return
         if len(path) > MAX_DEPTH:
-            raise OSError(errno.ENAMETOOLONG, f"directories are nested more than {MAX_DEPTH} deep", _shown(path[:3]))
-        directory = os.open(name, _DIRECTORY, dir_fd=parent)
+            raise OSError(
+                errno.ENAMETOOLONG, f"directories are nested more than {MAX_DEPTH} deep", _format_path(path[:3])
+            )
+        directory = os.open(name, _OPEN_DIRECTORY_FLAGS, dir_fd=parent)
         try:
             for child in sorted(map(os.fsencode, os.listdir(directory))):
                 yield from _walk_from(directory, child, (*path, child))
@@ -59,18 +61,18 @@ def _walk_from(parent: int, name: bytes, path: tuple[bytes, ...]) -> Iterator[_F
 
 
 @contextlib.contextmanager
-def _unless_vanished(path: tuple[bytes, ...]) -> Iterator[None]:
+def _ignore_vanished_file(path: tuple[bytes, ...]) -> Iterator[None]:
     """Skip a file that disappears. `fingerprint` detects that the tree has changed."""
     try:
         yield
     except OSError as error:
-        if error.errno not in _VANISHED:
+        if error.errno not in _VANISHED_FILE_ERRORS:
             if not isinstance(error.filename, str):
-                error.filename = _shown(path)
+                error.filename = _format_path(path)
             raise
 
 
-def _shown(path: tuple[bytes, ...]) -> str:
+def _format_path(path: tuple[bytes, ...]) -> str:
     return b"/".join(path).decode(errors="backslashreplace")
 
 
@@ -103,22 +105,24 @@ def read_tree(directory: Path, name: str) -> Iterator[Entry | Extent]:
             skipped.add(found.path)
             continue
         try:
-            yield from _parts_of(found, first_paths)
+            yield from _archive_parts(found, first_paths)
         except OSError as error:
-            if not _is_gone(found):
-                raise OSError(error.errno, error.strerror, _shown(found.path)) from error
+            if not _was_deleted_or_replaced(found):
+                raise OSError(error.errno, error.strerror, _format_path(found.path)) from error
             skipped.add(found.path)  # `fingerprint` detects that the tree has changed
 
 
-def _is_gone(found: _Found) -> bool:
+def _was_deleted_or_replaced(found: _WalkEntry) -> bool:
     try:
         return not os.path.samestat(os.lstat(found.name, dir_fd=found.parent), found.status)
     except FileNotFoundError:
         return True
 
 
-def _parts_of(found: _Found, first_paths: dict[tuple[int, int], tuple[bytes, ...]]) -> Iterator[Entry | Extent]:
-    status, entry = found.status, _entry_of(found)
+def _archive_parts(
+    found: _WalkEntry, first_paths: dict[tuple[int, int], tuple[bytes, ...]]
+) -> Iterator[Entry | Extent]:
+    status, entry = found.status, _archive_entry(found)
     if (first := first_paths.get((status.st_dev, status.st_ino))) is not None:
         yield msgspec.structs.replace(entry, hard_link_to=list(first))
         return
@@ -126,10 +130,10 @@ def _parts_of(found: _Found, first_paths: dict[tuple[int, int], tuple[bytes, ...
     if status.st_nlink > 1 and not stat.S_ISDIR(status.st_mode):
         first_paths[status.st_dev, status.st_ino] = found.path
     if entry.size_bytes:
-        yield from _extents(found)
+        yield from _read_extents(found)
 
 
-def _entry_of(found: _Found) -> Entry:
+def _archive_entry(found: _WalkEntry) -> Entry:
     status, name = found.status, found.name
     return Entry(
         len(found.path) - 1,
@@ -142,16 +146,16 @@ def _entry_of(found: _Found) -> Entry:
         size_bytes=status.st_size if stat.S_ISREG(status.st_mode) else 0,
         device=status.st_rdev,
         target=os.readlink(name, dir_fd=found.parent) if stat.S_ISLNK(status.st_mode) else b"",
-        xattrs=_xattrs(_by_descriptor(found.parent, name)),
+        xattrs=_read_xattrs(_proc_fd_path(found.parent, name)),
     )
 
 
-def _by_descriptor(parent: int, name: bytes) -> bytes:
+def _proc_fd_path(parent: int, name: bytes) -> bytes:
     """Return a path for the xattr calls, which do not take a directory descriptor."""
     return b"/proc/self/fd/%d/%s" % (parent, name)
 
 
-def _xattrs(path: bytes) -> list[tuple[bytes, bytes]]:
+def _read_xattrs(path: bytes) -> list[tuple[bytes, bytes]]:
     if not hasattr(os, "listxattr"):  # not Linux
         return []
     try:
@@ -163,7 +167,7 @@ def _xattrs(path: bytes) -> list[tuple[bytes, bytes]]:
     return [(os.fsencode(name), os.getxattr(path, name, follow_symlinks=False)) for name in sorted(names)]
 
 
-def _extents(found: _Found) -> Iterator[Extent]:
+def _read_extents(found: _WalkEntry) -> Iterator[Extent]:
     # O_NONBLOCK: the file may have been replaced by a FIFO.
     file = os.open(found.name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=found.parent)
     try:
@@ -199,7 +203,7 @@ class TreeWriter:
         self._file: int | None = None
 
     def add(self, part: Entry | Extent) -> None:
-        """Raises InvalidArchiveError and OSError."""
+        """Create or extend a file from one archive part. Raises InvalidArchiveError and OSError."""
         if isinstance(part, Extent):
             self._write(part)
             return
@@ -211,7 +215,9 @@ class TreeWriter:
             self._create(part, self._directories[-1])
 
     def finish(self, depth: int = 0) -> None:
-        """Set the metadata of the open entries at `depth` and below. It comes last because writing changes it."""
+        """Set the metadata of the open entries at `depth` and below. This is done last, because writes change
+        metadata.
+        """
         while len(self._unfinished) > depth:
             entry = self._unfinished.pop()
             descriptor, self._file = self._directories.pop() if self._file is None else self._file, None
@@ -225,7 +231,7 @@ class TreeWriter:
 
     @contextlib.contextmanager
     def _naming(self, entry: Entry) -> Iterator[None]:
-        path = _shown((*(parent.name for parent in self._unfinished[: entry.depth]), entry.name))
+        path = _format_path((*(parent.name for parent in self._unfinished[: entry.depth]), entry.name))
         try:
             yield
         except OSError as error:
@@ -238,7 +244,7 @@ class TreeWriter:
             self._link(entry, parent)
         elif stat.S_ISDIR(entry.mode):
             os.mkdir(entry.name, 0o700, dir_fd=parent)
-            self._directories.append(os.open(entry.name, _DIRECTORY, dir_fd=parent))
+            self._directories.append(os.open(entry.name, _OPEN_DIRECTORY_FLAGS, dir_fd=parent))
             self._unfinished.append(entry)
         elif stat.S_ISREG(entry.mode):
             self._file = os.open(entry.name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=parent)
@@ -256,7 +262,7 @@ class TreeWriter:
         with contextlib.ExitStack() as opened:
             source = self._directories[0]
             for directory in directories:
-                source = os.open(directory, _DIRECTORY, dir_fd=source)
+                source = os.open(directory, _OPEN_DIRECTORY_FLAGS, dir_fd=source)
                 opened.callback(os.close, source)
             os.link(name, entry.name, src_dir_fd=source, dst_dir_fd=parent, follow_symlinks=False)
 
@@ -278,7 +284,7 @@ def _set_metadata(entry: Entry, parent: int) -> None:
     # chown comes first because it clears the setuid bit and file capabilities.
     os.chown(entry.name, entry.uid, entry.gid, dir_fd=parent, follow_symlinks=False)
     for name, value in entry.xattrs:
-        os.setxattr(_by_descriptor(parent, entry.name), name, value, follow_symlinks=False)
+        os.setxattr(_proc_fd_path(parent, entry.name), name, value, follow_symlinks=False)
     if not stat.S_ISLNK(entry.mode):
         os.chmod(entry.name, stat.S_IMODE(entry.mode), dir_fd=parent)
     os.utime(entry.name, ns=(entry.atime_ns, entry.mtime_ns), dir_fd=parent, follow_symlinks=False)

@@ -21,9 +21,9 @@ from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT
 from kubus.actors.kubelet.containerd.paths import slice_path
 
 FREEZE_TIMEOUT_S = 30.0  # a process freezes when its current disk write ends; after this the save fails
-POLL_S = 0.01
-_POD = re.compile(r"pod[\w-]+|.*-pod\w+\.slice")
-_GUARD = 'trap "" HUP INT TERM; read -r _; value=$1; shift; for file; do echo "$value" >"$file"; done'
+POLL_INTERVAL_S = 0.01
+_POD_CGROUP_PATTERN = re.compile(r"pod[\w-]+|.*-pod\w+\.slice")
+_THAW_GUARD_SCRIPT = 'trap "" HUP INT TERM; read -r _; value=$1; shift; for file; do echo "$value" >"$file"; done'
 
 
 class FreezeError(Exception):
@@ -42,7 +42,7 @@ class Freezer:
     status_frozen: str  # a line of `status_file` once every process has stopped
 
 
-def freezer_of_machine() -> Freezer:
+def detect_freezer() -> Freezer:
     if (CGROUP_ROOT / "cgroup.controllers").exists():
         return Freezer(CGROUP_ROOT, "cgroup.freeze", "1", "0", "cgroup.events", "frozen 1")
     return Freezer(CGROUP_ROOT / "freezer", "freezer.state", "FROZEN", "THAWED", "freezer.state", "FROZEN")
@@ -57,7 +57,7 @@ class Mount:
 
 
 @dataclass(frozen=True, slots=True)
-class Group:
+class VolumeGroup:
     """Volumes that must be copied at the same moment because they share a Pod."""
 
     volumes: frozenset[str]
@@ -65,11 +65,11 @@ class Group:
 
 
 def parse_mounts(mountinfo: str) -> list[Mount]:
-    def path(field: str) -> PurePosixPath:
+    def unescape_path(field: str) -> PurePosixPath:
         return PurePosixPath(re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), field))
 
     rows = (line.split(" ") for line in mountinfo.split("\n") if line)
-    return [Mount(row[2], path(row[3]), path(row[4]), "rw" in row[5].split(",")) for row in rows]
+    return [Mount(row[2], unescape_path(row[3]), unescape_path(row[4]), "rw" in row[5].split(",")) for row in rows]
 
 
 def can_write(pod_mounts: Iterable[Mount], host_mounts: list[Mount], volume: Path) -> bool:
@@ -86,21 +86,21 @@ def can_write(pod_mounts: Iterable[Mount], host_mounts: list[Mount], volume: Pat
     )
 
 
-def grouped(writers: dict[str, frozenset[Path]]) -> list[Group]:
+def group_volumes_by_shared_pods(writers: dict[str, frozenset[Path]]) -> list[VolumeGroup]:
     """Partition volumes, given the Pods that write to each, so that all volumes of a Pod are in one group."""
-    groups: list[Group] = []
+    groups: list[VolumeGroup] = []
     for name, pods in writers.items():
         related = [group for group in groups if group.pods & pods]
         volumes = frozenset([name]).union(*(group.volumes for group in related))
         groups = [group for group in groups if group not in related]
-        groups.append(Group(volumes, pods.union(*(group.pods for group in related))))
+        groups.append(VolumeGroup(volumes, pods.union(*(group.pods for group in related))))
     return groups
 
 
-def writers_of(instance: str, directory: Path, volumes: Iterable[str]) -> dict[str, frozenset[Path]]:
+def find_writing_pods(instance: str, directory: Path, volumes: Iterable[str]) -> dict[str, frozenset[Path]]:
     """Return the cgroups of the Pods that can write to each of the volumes in `directory`."""
-    pods = {pod: _mounts_of_pod(pod) for pod in _pod_cgroups(freezer_of_machine(), instance)}
-    host = parse_mounts(_read(Path("/proc/self/mountinfo")))
+    pods = {pod: _mounts_of_pod(pod) for pod in _pod_cgroups(detect_freezer(), instance)}
+    host = parse_mounts(_read_kernel_file(Path("/proc/self/mountinfo")))
     paths = {name: (directory / name).resolve() for name in volumes}
     return {
         name: frozenset(pod for pod, mounts in pods.items() if can_write(mounts, host, path))
@@ -114,19 +114,21 @@ def _pod_cgroups(freezer: Freezer, instance: str) -> list[Path]:
     for top in tops:
         for directory, children, _ in os.walk(freezer.root / top):
             # A node may be called "pod1"; its cgroup is directly below the top.
-            pods = [name for name in children if _POD.fullmatch(name) and Path(directory).name != top]
+            pods = [name for name in children if _POD_CGROUP_PATTERN.fullmatch(name) and Path(directory).name != top]
             found += [Path(directory, name) for name in pods]
             children[:] = [name for name in children if name not in pods]
     return found
 
 
 def _mounts_of_pod(pod: Path) -> set[Mount]:
-    pids = {pid for directory, _, _ in os.walk(pod) for pid in _read(Path(directory, "cgroup.procs")).split()}
-    tables = {_read(Path("/proc", pid, "mountinfo")) for pid in pids}
+    pids = {
+        pid for directory, _, _ in os.walk(pod) for pid in _read_kernel_file(Path(directory, "cgroup.procs")).split()
+    }
+    tables = {_read_kernel_file(Path("/proc", pid, "mountinfo")) for pid in pids}
     return {mount for table in tables for mount in parse_mounts(table)}
 
 
-def _read(path: Path) -> str:
+def _read_kernel_file(path: Path) -> str:
     """Return the content of a kernel file, or nothing if its process or cgroup is gone."""
     try:
         return path.read_text(errors="surrogateescape")
@@ -137,14 +139,14 @@ def _read(path: Path) -> str:
 
 
 @contextlib.contextmanager
-def frozen(pods: Collection[Path]) -> Iterator[None]:
+def freeze_pods(pods: Collection[Path]) -> Iterator[None]:
     """Pause Pods for the duration of the block. Raises FreezeError."""
     if not pods:
         yield
         return
-    freezer = freezer_of_machine()
+    freezer = detect_freezer()
     guard = subprocess.Popen(
-        ["/bin/sh", "-c", _GUARD, "kubus-thaw", freezer.thawed, *(str(pod / freezer.file) for pod in pods)],
+        ["/bin/sh", "-c", _THAW_GUARD_SCRIPT, "kubus-thaw", freezer.thawed, *(str(pod / freezer.file) for pod in pods)],
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
@@ -164,25 +166,25 @@ def _freeze(freezer: Freezer, pods: Collection[Path]) -> None:
     while True:
         for pod in running:  # cgroup v1 may need the request again for a process that forked meanwhile
             try:
-                _write(pod / freezer.file, freezer.frozen)
+                _write_cgroup_file(pod / freezer.file, freezer.frozen)
             except OSError as error:
                 raise FreezeError(f"cannot freeze {pod}: {error.strerror}") from error
-        statuses = {pod: _read(pod / freezer.status_file).splitlines() for pod in running}
+        statuses = {pod: _read_kernel_file(pod / freezer.status_file).splitlines() for pod in running}
         running = [pod for pod, lines in statuses.items() if lines and freezer.status_frozen not in lines]
         if not running:
             return
         if time.monotonic() > deadline:
             raise FreezeError(f"{running[0]} did not freeze within {FREEZE_TIMEOUT_S:g} s; stop that Pod and try again")
-        time.sleep(POLL_S)
+        time.sleep(POLL_INTERVAL_S)
 
 
 def _thaw(freezer: Freezer, pods: Iterable[Path]) -> None:
     for pod in pods:
-        if _read(pod / freezer.file).strip() not in ("", freezer.thawed):
-            _write(pod / freezer.file, freezer.thawed)
+        if _read_kernel_file(pod / freezer.file).strip() not in ("", freezer.thawed):
+            _write_cgroup_file(pod / freezer.file, freezer.thawed)
 
 
-def _write(path: Path, value: str) -> None:
+def _write_cgroup_file(path: Path, value: str) -> None:
     try:
         with open(path, "r+") as file:
             file.write(value)
@@ -193,5 +195,5 @@ def _write(path: Path, value: str) -> None:
 
 def thaw_all(instance: str) -> None:
     """Resume every Pod of a cluster. Raises OSError."""
-    freezer = freezer_of_machine()
+    freezer = detect_freezer()
     _thaw(freezer, _pod_cgroups(freezer, instance))

@@ -24,13 +24,15 @@ CHUNK_BYTES = 1 << 20
 START_TIMEOUT_S = 60.0  # containerd may have to be read from a cold, slow disk
 LIST_TIMEOUT_S = 30.0
 POLL_S = 0.02
-BUILT_IN = ("kubus.local/pause:1", "kubus.local/toolbox:latest")  # every node creates these itself
-WAITING = "nodes/image-*.tar"  # in the data directory: images that a removed node left for the next new one
-_METADATA = "io.containerd.metadata.v1.bolt/meta.db"
-_CONTENT = "io.containerd.content.v1.content"
-_UNITS = {"B": 1, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "TiB": 2**40}
+BUILT_IN_IMAGES = ("kubus.local/pause:1", "kubus.local/toolbox:latest")  # every node creates these itself
+PENDING_IMAGE_ARCHIVES_GLOB = (
+    "nodes/image-*.tar"  # in the data directory: images that a removed node left for the next new one
+)
+_METADATA_DB_PATH = "io.containerd.metadata.v1.bolt/meta.db"
+_CONTENT_STORE_PATH = "io.containerd.content.v1.content"
+_BYTES_PER_UNIT = {"B": 1, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "TiB": 2**40}
 _PR_SET_PDEATHSIG = 1
-_CONFIG = """version = 2
+_CONTAINERD_CONFIG = """version = 2
 imports = []
 disabled_plugins = [
   "io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime",
@@ -49,18 +51,18 @@ def parse_listing(listing: str) -> dict[str, int]:
     images = {}
     for row in listing.splitlines()[1:]:
         name, _, _, amount, unit, *_ = row.split()
-        if not name.startswith("sha256:") and name not in BUILT_IN:  # the CRI also names each image by its ID
-            images[name] = max(0, round(float(amount) * _UNITS[unit])) if unit in _UNITS else 0
+        if not name.startswith("sha256:") and name not in BUILT_IN_IMAGES:  # the CRI also names each image by its ID
+            images[name] = max(0, round(float(amount) * _BYTES_PER_UNIT[unit])) if unit in _BYTES_PER_UNIT else 0
     return images
 
 
 def list_images(address: Path) -> dict[str, int]:
-    return parse_listing(_run(address, "list", timeout_s=LIST_TIMEOUT_S))
+    return parse_listing(_run_ctr(address, "list", timeout_s=LIST_TIMEOUT_S))
 
 
 def export_images(address: Path, names: Sequence[str]) -> Iterator[bytes]:
     """Yield one OCI archive of the images, in chunks."""
-    command = _ctr(address, "export", "-", *names)
+    command = _ctr_command(address, "export", "-", *names)
     with tempfile.TemporaryFile() as errors, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors) as ctr:
         assert ctr.stdout is not None
         while chunk := ctr.stdout.read(CHUNK_BYTES):
@@ -72,28 +74,31 @@ def export_images(address: Path, names: Sequence[str]) -> Iterator[bytes]:
 def import_images(places: ContainerdPaths, archives: Sequence[Path]) -> None:
     """Import OCI archives into a stopped node."""
     places.root.mkdir(mode=0o711, parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(prefix="kubus-") as scratch, _containerd(places.root, Path(scratch)) as address:
+    with (
+        tempfile.TemporaryDirectory(prefix="kubus-") as scratch,
+        _temporary_containerd(places.root, Path(scratch)) as address,
+    ):
         for archive in archives:
-            _run(address, "import", str(archive))
+            _run_ctr(address, "import", str(archive))
 
 
 @contextlib.contextmanager
-def opened(places: ContainerdPaths) -> Iterator[Path]:
+def open_image_store(places: ContainerdPaths) -> Iterator[Path]:
     """Yield the socket of a containerd from which a node's images can be read."""
-    if _accepts(places.socket):
+    if _accepts_connections(places.socket):
         yield places.socket
         return
     with tempfile.TemporaryDirectory(prefix="kubus-") as scratch:
         root = Path(scratch, "root")
-        (root / _METADATA).parent.mkdir(parents=True)
-        shutil.copyfile(places.root / _METADATA, root / _METADATA)
-        (root / _CONTENT).symlink_to(places.root / _CONTENT)
-        with _containerd(root, Path(scratch)) as address:
+        (root / _METADATA_DB_PATH).parent.mkdir(parents=True)
+        shutil.copyfile(places.root / _METADATA_DB_PATH, root / _METADATA_DB_PATH)
+        (root / _CONTENT_STORE_PATH).symlink_to(places.root / _CONTENT_STORE_PATH)
+        with _temporary_containerd(root, Path(scratch)) as address:
             yield address
 
 
 def has_store(places: ContainerdPaths) -> bool:
-    return (places.root / _METADATA).exists()
+    return (places.root / _METADATA_DB_PATH).exists()
 
 
 def is_installed() -> bool:
@@ -101,11 +106,11 @@ def is_installed() -> bool:
 
 
 @contextlib.contextmanager
-def _containerd(root: Path, scratch: Path) -> Iterator[Path]:
+def _temporary_containerd(root: Path, scratch: Path) -> Iterator[Path]:
     address, config = scratch / "containerd.sock", scratch / "config.toml"
-    config.write_text(_CONFIG)
+    config.write_text(_CONTAINERD_CONFIG)
     options = {"config": config, "root": root, "state": scratch / "state", "address": address, "log-level": "error"}
-    command = [_program("containerd"), *(f"--{name}={value}" for name, value in options.items())]
+    command = [_require_program("containerd"), *(f"--{name}={value}" for name, value in options.items())]
     prctl = ctypes.CDLL(None).prctl
     with tempfile.TemporaryFile() as log:
         process = subprocess.Popen(
@@ -117,7 +122,7 @@ def _containerd(root: Path, scratch: Path) -> Iterator[Path]:
         )
         try:
             deadline = time.monotonic() + START_TIMEOUT_S
-            while not _accepts(address):
+            while not _accepts_connections(address):
                 if process.poll() is not None or time.monotonic() > deadline:
                     raise ImageStoreError(f"containerd did not start on {root}: {_last_line(log)}")
                 time.sleep(POLL_S)
@@ -127,14 +132,14 @@ def _containerd(root: Path, scratch: Path) -> Iterator[Path]:
             process.wait()
 
 
-def _accepts(address: Path) -> bool:
+def _accepts_connections(address: Path) -> bool:
     with socket.socket(socket.AF_UNIX) as probe:
         return probe.connect_ex(str(address)) == 0
 
 
-def _run(address: Path, *words: str, timeout_s: float | None = None) -> str:
+def _run_ctr(address: Path, *words: str, timeout_s: float | None = None) -> str:
     try:
-        done = subprocess.run(_ctr(address, *words), capture_output=True, text=True, timeout=timeout_s)
+        done = subprocess.run(_ctr_command(address, *words), capture_output=True, text=True, timeout=timeout_s)
     except subprocess.TimeoutExpired as error:
         raise ImageStoreError(f"containerd at {address} did not respond within {timeout_s:g} s") from error
     if done.returncode:
@@ -142,11 +147,11 @@ def _run(address: Path, *words: str, timeout_s: float | None = None) -> str:
     return done.stdout
 
 
-def _ctr(address: Path, *words: str) -> list[str]:
-    return [_program("ctr"), "--address", str(address), "--namespace", NAMESPACE, "images", *words]
+def _ctr_command(address: Path, *words: str) -> list[str]:
+    return [_require_program("ctr"), "--address", str(address), "--namespace", NAMESPACE, "images", *words]
 
 
-def _program(name: str) -> str:
+def _require_program(name: str) -> str:
     if (path := find_program(name)) is None:
         raise ImageStoreError(f"{name} is not installed")
     return path

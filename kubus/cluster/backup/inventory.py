@@ -23,7 +23,7 @@ class PersistentVolume:
 
 
 def store_entries(data_dir: Path) -> list[str]:
-    """Return the names in DATA/volumes: the volumes, and the dot-entries that hold the bookkeeping."""
+    """Return the names in DATA/volumes, which are the volumes and the hidden metadata entries."""
     directory = data_dir / VOLUMES
     return sorted(path.name for path in directory.iterdir() if path.name not in OF_DISKS) if directory.is_dir() else []
 
@@ -77,14 +77,14 @@ def format_size(size_bytes: int) -> str:
     return f"{size_bytes} B"
 
 
-def sized_lines(sizes: Mapping[str, int], claims: Mapping[str, str]) -> list[str]:
+def format_size_lines(sizes: Mapping[str, int], claims: Mapping[str, str]) -> list[str]:
     """Return an indented line for each volume or image."""
-    return [_line(name, format_size(size), claims.get(name, "")) for name, size in sizes.items()]
+    return [_format_line(name, format_size(size), claims.get(name, "")) for name, size in sizes.items()]
 
 
-def capacity_lines(volumes: Mapping[str, PersistentVolume]) -> list[str]:
-    return [_line(name, f"capacity {volume.capacity}", volume.claim) for name, volume in volumes.items()]
+def format_capacity_lines(volumes: Mapping[str, PersistentVolume]) -> list[str]:
+    return [_format_line(name, f"capacity {volume.capacity}", volume.claim) for name, volume in volumes.items()]
 
 
-def _line(name: str, size: str, claim: str) -> str:
+def _format_line(name: str, size: str, claim: str) -> str:
     return f"  {name}  {size}" + (f"  (claim {claim})" if claim else "")

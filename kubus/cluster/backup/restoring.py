@@ -31,17 +31,23 @@ from kubus.cluster.backup import image_stores, inventory
 from kubus.cluster.backup.file_trees import TreeWriter
 from kubus.cluster.backup.inventory import PersistentVolume
 from kubus.cluster.backup.saving import PKI, PULL_RECORDS
-from kubus.cluster.compose import needs_containerd, nodes_here
+from kubus.cluster.compose import local_nodes, needs_containerd
 from kubus.cluster.up.changes import ConfigChangeError, check_networks
 from kubus.cluster.up.pool_nodes import with_saved_pool_nodes
-from kubus.cluster.up.records import ASKED_RECORD, CONFIG_RECORD, HERE_RECORD, UNFINISHED
+from kubus.cluster.up.records import CONFIG_RECORD, LOCAL_NODES_RECORD, REQUESTED_CONFIG_RECORD, RESTORE_IN_PROGRESS_DIR
 from kubus.runtime.supervisor.datadir import OF_DISKS, DataDir, has_no_files
 from kubus.runtime.system.files import atomic_write, make_directory, sync_directory, sync_trees
 
-STAGED = (PKI, "actors", CONFIG_RECORD, ASKED_RECORD, HERE_RECORD)  # must not exist where a cluster is restored
-OWNS_VOLUMES = "owns-volumes"  # in DATA/restoring: DATA/volumes was empty, so its content is from this restore
-CA = f"{PKI}/ca.crt"
-ENCRYPTION = f"{PKI}/{shared_keys.ENCRYPTION_FILE}"
+STAGED_ENTRIES = (
+    PKI,
+    "actors",
+    CONFIG_RECORD,
+    REQUESTED_CONFIG_RECORD,
+    LOCAL_NODES_RECORD,
+)  # must not exist where a cluster is restored
+OWNS_VOLUMES_MARKER = "owns-volumes"  # in DATA/restoring: DATA/volumes was empty, so its content is from this restore
+CA_CERT_PATH = f"{PKI}/ca.crt"
+ENCRYPTION_CONFIG_PATH = f"{PKI}/{shared_keys.ENCRYPTION_FILE}"
 TOKEN_KEYS = (f"{PKI}/{shared_keys.TOKEN_KEY_FILE}", f"{PKI}/{shared_keys.TOKEN_PUBLIC_FILE}")
 
 
@@ -50,7 +56,7 @@ class RestoreError(Exception):
 
 
 @dataclass(frozen=True)
-class Options:
+class RestoreOptions:
     config: ClusterConfig | None = None  # None: the saved one
     only: tuple[str, ...] = ()
     state_from: Path | None = None
@@ -59,7 +65,7 @@ class Options:
 
 
 @dataclass(frozen=True)
-class Plan:
+class RestorePlan:
     """A validated description of the data that a restore will create."""
 
     archive: Archive
@@ -84,25 +90,27 @@ class Plan:
         return inventory.stored_volumes({kv.key: kv.value for kv in live if kv.key.startswith(inventory.PV_PREFIX)})
 
 
-def plan(file: Path, data_dir: Path, options: Options) -> Plan:
-    """Read and check everything without changing anything. Raises RestoreError and OSError."""
+def plan(file: Path, data_dir: Path, options: RestoreOptions) -> RestorePlan:
+    """Validate a snapshot and return the restore plan, without changing anything. Raises RestoreError and OSError."""
     _check_no_cluster(data_dir)
-    found = _read(file)
+    found = _read_archive(file)
     held = found.manifest.inventory
-    state = found if options.state_from is None else _read_state(options.state_from, found)
-    config = _config_of(found) if options.config is None else _fitting(options.config, found)
+    state = found if options.state_from is None else _read_state_archive(options.state_from, found)
+    config = _read_saved_config(found) if options.config is None else _config_for_snapshot(options.config, found)
     nodes = options.only or (tuple(held.nodes) if options.config is None else ())
     if unknown := sorted(set(nodes) - set(config.nodes)):
         raise RestoreError(f"the config has no node {', '.join(unknown)}")
-    local = nodes_here(config, nodes)
+    local = local_nodes(config, nodes)
     members = [f"state@{node}" for node in nodes_of_role(config, "state")]
     here = [f"state@{node}" for node in nodes_of_role(config, "state") if node in local and not options.volumes_only]
     wants_images = held.has_images and options.images
-    waiting = [name for name in held.images if fnmatch(name, image_stores.WAITING)]
+    waiting = [name for name in held.images if fnmatch(name, image_stores.PENDING_IMAGE_ARCHIVES_GLOB)]
     needs_import = wants_images and len(held.images) > len(waiting)
     image_nodes = [name for name, node in local.items() if needs_containerd(node) and needs_import]
     has_images = bool(image_nodes) if needs_import else wants_images
-    wanted = Plan(found, state, config, nodes, members, here, image_nodes, has_images, data_dir, options.volumes_only)
+    wanted = RestorePlan(
+        found, state, config, nodes, members, here, image_nodes, has_images, data_dir, options.volumes_only
+    )
     _check_machine(wanted)
     if not options.volumes_only:
         _check_state(wanted, options)
@@ -110,14 +118,14 @@ def plan(file: Path, data_dir: Path, options: Options) -> Plan:
 
 
 def _check_no_cluster(data_dir: Path) -> None:
-    used = [name for name in STAGED if (data_dir / name).exists() and not has_no_files(data_dir / name)]
-    if used and not (data_dir / UNFINISHED).exists():
+    used = [name for name in STAGED_ENTRIES if (data_dir / name).exists() and not has_no_files(data_dir / name)]
+    if used and not (data_dir / RESTORE_IN_PROGRESS_DIR).exists():
         raise RestoreError(
-            f"{data_dir} holds a cluster already; `kubus down --purge` removes it, or give another --data-dir"
+            f"{data_dir} already contains a cluster; delete it with `kubus down --purge`, or use another --data-dir"
         )
 
 
-def _read(file: Path) -> Archive:
+def _read_archive(file: Path) -> Archive:
     try:
         found = archive.read(file)
     except InvalidArchiveError as error:
@@ -126,23 +134,23 @@ def _read(file: Path) -> Archive:
         path = PurePosixPath(each.path)
         is_inside = len(path.parts) > 1 and path.parts[0] in (PKI, PULL_RECORDS) and ".." not in path.parts
         if "\0" in each.path or not (is_inside or each.path == CONFIG_RECORD):
-            raise RestoreError(f"{file} wants to write {each.path!r}, which is no file of a cluster")
+            raise RestoreError(f"{file} is not a valid snapshot: it contains the unexpected path {each.path!r}")
     return found
 
 
-def _read_state(file: Path, machine: Archive) -> Archive:
-    state = machine if file.samefile(machine.path) else _read(file)
-    authorities = [_content(each, CA) for each in (state, machine)]
+def _read_state_archive(file: Path, machine: Archive) -> Archive:
+    state = machine if file.samefile(machine.path) else _read_archive(file)
+    authorities = [_file_content(each, CA_CERT_PATH) for each in (state, machine)]
     if all(authorities) and authorities[0] != authorities[1]:
         raise RestoreError(f"{file} and {machine.path} are snapshots of different clusters: their CAs differ")
     return state
 
 
-def _content(found: Archive, path: str) -> bytes:
+def _file_content(found: Archive, path: str) -> bytes:
     return next((file.content for file in found.files if file.path == path), b"")
 
 
-def _check_machine(wanted: Plan) -> None:
+def _check_machine(wanted: RestorePlan) -> None:
     held, file, data_dir = wanted.archive.manifest.inventory, wanted.archive.path, wanted.data_dir
     if wanted.volumes_only and not held.has_volumes:
         raise RestoreError(f"{file} contains no volumes: it was saved without --volumes")
@@ -152,8 +160,12 @@ def _check_machine(wanted: Plan) -> None:
             f"{file} contains the volumes of the machine of {', '.join(held.nodes)}, not of {', '.join(wanted.nodes)}. "
             f"Restore this machine's own snapshot, with `--state-from {file}` on a control-plane machine"
         )
-    if held.has_volumes and inventory.store_entries(data_dir) and not (data_dir / UNFINISHED / OWNS_VOLUMES).exists():
-        raise RestoreError(f"{data_dir / VOLUMES} is not empty; move its content away, or give another --data-dir")
+    if (
+        held.has_volumes
+        and inventory.store_entries(data_dir)
+        and not (data_dir / RESTORE_IN_PROGRESS_DIR / OWNS_VOLUMES_MARKER).exists()
+    ):
+        raise RestoreError(f"{data_dir / VOLUMES} is not empty; move its content away, or use another --data-dir")
     if wanted.image_nodes and not image_stores.is_installed():
         raise RestoreError(
             f"{file} contains images, and importing them needs containerd and ctr. Install containerd (`kubus doctor` "
@@ -161,10 +173,13 @@ def _check_machine(wanted: Plan) -> None:
         )
 
 
-def _check_state(wanted: Plan, options: Options) -> None:
+def _check_state(wanted: RestorePlan, options: RestoreOptions) -> None:
     manifest, file = wanted.archive.manifest, wanted.archive.path
     if not wanted.members and manifest.inventory.has_state:
-        raise RestoreError("the config has no state actors to restore into: where etcd keeps the state, restore that")
+        raise RestoreError(
+            "the config has no state actors to restore into; this cluster uses an external etcd, so restore etcd "
+            "with its own tools"
+        )
     if not wanted.here:
         if manifest.inventory.has_state and set(wanted.nodes) != set(manifest.inventory.nodes):
             raise RestoreError(
@@ -174,20 +189,20 @@ def _check_state(wanted: Plan, options: Options) -> None:
         return
     if not wanted.state.manifest.inventory.has_state:
         raise RestoreError(
-            f"{wanted.state.path} contains no API objects; give --state-from a snapshot of a control-plane machine"
+            f"{wanted.state.path} contains no API objects; use --state-from with a snapshot of a control-plane machine"
         )
     if manifest.format != archive.STATE_FORMAT and wanted.here != wanted.members and options.state_from is None:
         # Members that start from different files form different clusters, and never reach quorum.
         raise RestoreError(
-            f"all state actors must start from the same objects. Choose the snapshot of one control-plane machine, for "
-            f"example {file}, and give it as --state-from on every control-plane machine"
+            "all state actors must start from the same objects. Choose the snapshot of one control-plane machine, "
+            f"for example {file}, and pass it with --state-from on every control-plane machine"
         )
 
 
-def _fitting(config: ClusterConfig, found: Archive) -> ClusterConfig:
-    """Return `config` with the saved nodes of its pools, if the saved objects fit its networks."""
+def _config_for_snapshot(config: ClusterConfig, found: Archive) -> ClusterConfig:
+    """Return `config` plus the snapshot's pool nodes, after checking that the saved objects fit its networks."""
     try:
-        saved = _config_of(found)
+        saved = _read_saved_config(found)
     except RestoreError:  # saved by an etcd client or another release, so there is nothing to compare
         return config
     try:
@@ -197,34 +212,36 @@ def _fitting(config: ClusterConfig, found: Archive) -> ClusterConfig:
     return with_saved_pool_nodes(config, saved)
 
 
-def _config_of(found: Archive) -> ClusterConfig:
-    if not (content := _content(found, CONFIG_RECORD)):
-        raise RestoreError(f"there is no config in {found.path}; give --config")
+def _read_saved_config(found: Archive) -> ClusterConfig:
+    if not (content := _file_content(found, CONFIG_RECORD)):
+        raise RestoreError(f"there is no config in {found.path}; specify one with --config")
     try:
         return msgspec.json.decode(content, type=ClusterConfig)
     except msgspec.DecodeError as error:
-        raise RestoreError(f"the config in {found.path} is not one of this release ({error}); give --config") from error
+        raise RestoreError(
+            f"the config in {found.path} cannot be read by this release ({error}); specify one with --config"
+        ) from error
 
 
-def carry_out(wanted: Plan) -> None:
+def execute_restore(wanted: RestorePlan) -> None:
     """Create the data directory. Raises RestoreError, ImageStoreError, DataDirError and OSError."""
-    data_dir, staging = wanted.data_dir, wanted.data_dir / UNFINISHED
+    data_dir, staging = wanted.data_dir, wanted.data_dir / RESTORE_IN_PROGRESS_DIR
     is_new = not data_dir.exists()
     with contextlib.closing(DataDir(data_dir)):
         _check_no_cluster(data_dir)  # again, now that no other command can create one
         _check_machine(wanted)
         try:
-            _clear(data_dir)
+            _remove_partial_restore(data_dir)
             make_directory(staging, 0o700)
             if not wanted.volumes_only:
-                _stage(wanted, staging)
+                _stage_files(wanted, staging)
             if wanted.archive.manifest.inventory.has_volumes:
                 _write_volumes(wanted, staging)
             if wanted.has_images:
                 _write_images(wanted, staging)
-            _move(data_dir)
+            _move_staged_files(data_dir)
         except BaseException as error:
-            _clear(data_dir)
+            _remove_partial_restore(data_dir)
             if is_new:
                 shutil.rmtree(data_dir)
             if isinstance(error, restoring.DiskFullError):
@@ -234,12 +251,12 @@ def carry_out(wanted: Plan) -> None:
             raise
 
 
-def _clear(data_dir: Path) -> None:
-    """Remove what an unfinished restore has created, and its marker last."""
-    staging = data_dir / UNFINISHED
+def _remove_partial_restore(data_dir: Path) -> None:
+    """Remove the files of an unfinished restore. The directory that marks the restore is removed last."""
+    staging = data_dir / RESTORE_IN_PROGRESS_DIR
     if not staging.exists():
         return
-    for name in (*STAGED, *([VOLUMES] if (staging / OWNS_VOLUMES).exists() else [])):
+    for name in (*STAGED_ENTRIES, *([VOLUMES] if (staging / OWNS_VOLUMES_MARKER).exists() else [])):
         path = data_dir / name
         is_disk = path.is_dir() and (path.is_symlink() or path.is_mount())
         for each in [item for item in path.iterdir() if item.name not in OF_DISKS] if is_disk else [path]:
@@ -250,9 +267,9 @@ def _clear(data_dir: Path) -> None:
     shutil.rmtree(staging)
 
 
-def _move(data_dir: Path) -> None:
-    staging = data_dir / UNFINISHED
-    for name in STAGED:
+def _move_staged_files(data_dir: Path) -> None:
+    staging = data_dir / RESTORE_IN_PROGRESS_DIR
+    for name in STAGED_ENTRIES:
         if (staging / name).is_dir() and (data_dir / name).exists():  # an empty disk is mounted there
             shutil.copytree(staging / name, data_dir / name, dirs_exist_ok=True)
             sync_trees([data_dir / name])
@@ -260,21 +277,24 @@ def _move(data_dir: Path) -> None:
         elif (staging / name).exists():
             (staging / name).rename(data_dir / name)
     sync_directory(data_dir)
-    if (staging / OWNS_VOLUMES).exists():  # both markers must disappear in one step
-        staging = staging.rename(data_dir / f"{UNFINISHED}.done")
-        (staging / OWNS_VOLUMES).unlink()
+    if (staging / OWNS_VOLUMES_MARKER).exists():  # both markers must disappear in one step
+        staging = staging.rename(data_dir / f"{RESTORE_IN_PROGRESS_DIR}.done")
+        (staging / OWNS_VOLUMES_MARKER).unlink()
     staging.rmdir()
     sync_directory(data_dir)
 
 
-def _stage(wanted: Plan, staging: Path) -> None:
+def _stage_files(wanted: RestorePlan, staging: Path) -> None:
     files = {file.path: file for file in wanted.archive.files if file.path.startswith(f"{PKI}/")}
     if wanted.here:
-        files |= {file.path: file for file in _keys_of_state(wanted)}
+        files |= {file.path: file for file in _key_files_for_state(wanted)}
         begun = restoring.new_group(wanted.state, wanted.members)
         for name in wanted.here:
             restoring.restore_member(staging / "actors" / name, wanted.state, begun)
-    records: dict[str, object] = {CONFIG_RECORD: wanted.config, **({HERE_RECORD: wanted.nodes} if wanted.nodes else {})}
+    records: dict[str, object] = {
+        CONFIG_RECORD: wanted.config,
+        **({LOCAL_NODES_RECORD: wanted.nodes} if wanted.nodes else {}),
+    }
     for name, record in records.items():
         files[name] = StoredFile(name, 0o644, msgspec.json.format(msgspec.json.encode(record), indent=2))
     _write_files(staging, files.values())
@@ -284,14 +304,14 @@ def _stage(wanted: Plan, staging: Path) -> None:
         added_nodes.write(wanted.data_dir, {name: node for name, node in wanted.config.nodes.items() if name in added})
 
 
-def _keys_of_state(wanted: Plan) -> Iterator[StoredFile]:
+def _key_files_for_state(wanted: RestorePlan) -> Iterator[StoredFile]:
     """Yield the keys that the objects and their tokens depend on, which may have been rotated between two snapshots.
 
     Every machine then encrypts and signs with the same keys. This machine's other encryption keys are kept too.
     """
     yield from (file for file in wanted.state.files if file.path in TOKEN_KEYS)
-    of_state, own = (_content(each, ENCRYPTION) for each in (wanted.state, wanted.archive))
-    if own and own != of_state and _content(wanted.state, CA):
+    of_state, own = (_file_content(each, ENCRYPTION_CONFIG_PATH) for each in (wanted.state, wanted.archive))
+    if own and own != of_state and _file_content(wanted.state, CA_CERT_PATH):
         with contextlib.suppress(shared_keys.KeyFileError, UnicodeDecodeError):  # a custom file is taken as it is
             text, own_text = of_state.decode(), own.decode()
             keys = {key["name"]: key for key in (*shared_keys.keys_of(text), *shared_keys.keys_of(own_text))}
@@ -299,12 +319,12 @@ def _keys_of_state(wanted: Plan) -> Iterator[StoredFile]:
                 text or own_text, [*keys.values()], writes=shared_keys.is_on(text)
             ).encode()
     if of_state:
-        yield StoredFile(ENCRYPTION, 0o600, of_state)
+        yield StoredFile(ENCRYPTION_CONFIG_PATH, 0o600, of_state)
 
 
-def _write_volumes(wanted: Plan, staging: Path) -> None:
+def _write_volumes(wanted: RestorePlan, staging: Path) -> None:
     volumes = wanted.data_dir / VOLUMES
-    atomic_write(staging / OWNS_VOLUMES, b"")
+    atomic_write(staging / OWNS_VOLUMES_MARKER, b"")
     make_directory(volumes)
     with contextlib.closing(TreeWriter(volumes)) as writer:
         for part in wanted.archive.bulk():
@@ -315,7 +335,7 @@ def _write_volumes(wanted: Plan, staging: Path) -> None:
     sync_trees([volumes])
 
 
-def _write_images(wanted: Plan, staging: Path) -> None:
+def _write_images(wanted: RestorePlan, staging: Path) -> None:
     archives: dict[Path, bool] = {}  # whether each waits for a new node
     for part in wanted.archive.bulk():
         if isinstance(part, ImageData):

@@ -34,41 +34,42 @@ from kubus.bus.address import node_of
 from kubus.bus.errors import BusError
 from kubus.cluster.backup import file_trees, freezer, image_stores, inventory
 from kubus.cluster.backup.inventory import PersistentVolume
-from kubus.cluster.client.connection import directory_of, sender
-from kubus.cluster.client.identity import client_of
-from kubus.cluster.compose import needs_containerd, nodes_here
+from kubus.cluster.client.connection import default_sender_name, load_actor_directory
+from kubus.cluster.client.identity import create_bus_client
+from kubus.cluster.compose import local_nodes, needs_containerd
 from kubus.cluster.control_plane.founders import members_with_data
 from kubus.cluster.keys import encryption
-from kubus.cluster.keys.masters import KeyChangeError, Masters
-from kubus.cluster.up.records import CONFIG_RECORD, UNFINISHED, recorded_here
+from kubus.cluster.keys.masters import KeyChangeClient, KeyChangeError
+from kubus.cluster.up.records import CONFIG_RECORD, RESTORE_IN_PROGRESS_DIR, recorded_local_nodes
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.supervisor import datadir, rundir
 from kubus.runtime.system.output_files import check_output, output_file, starts_with
 
-NO_API_SERVER = (
+NO_API_SERVER_WARNING = (
     "this machine runs no API server, so its encryption keys may be outdated; "
     "also save a snapshot on a machine that runs one"
 )
 
 
 @asynccontextmanager
-async def matching_keys(
+async def ensure_keys_unchanged(
     client: Client, directory: Directory, pki: Path, warn: Callable[[str], None]
 ) -> AsyncIterator[None]:
-    """Enclose the capture of a running cluster's state and the reading of `pki`. Raises KeyChangeError, OSError.
+    """Ensure that the encryption keys in a snapshot can decrypt its objects. Raises KeyChangeError and OSError.
 
-    The administrative lock excludes rotations, but a command that is paused can lose it, and one that did not reach the
-    Lease never had it.
+    Read the running cluster's datastore and the `pki` directory inside this context. The administrative lock normally
+    excludes key rotations, but a paused command can lose the lock, and a command that could not reach the Lease never
+    held it.
     """
     if directory.remote.keys() >= set(directory.of_role("apiserver")):
         try:
-            await Masters(client, directory, pki).fetch_encryption()
+            await KeyChangeClient(client, directory, pki).fetch_encryption()
         except (KeyChangeError, KeyFileError) as error:
-            warn(f"{NO_API_SERVER} ({error})")
+            warn(f"{NO_API_SERVER_WARNING} ({error})")
     before = encryption.read(pki)
     yield
     if encryption.read(pki) != before:
-        raise KeyChangeError("the encryption keys changed while the state was read; run the command again")
+        raise KeyChangeError("the encryption keys changed while the datastore was being read; run the command again")
 
 
 PKI = "pki"
@@ -84,13 +85,13 @@ class SaveError(Exception):
 
 
 @dataclass
-class Saved:
+class SaveResult:
     manifest: Manifest
     persistent_volumes: dict[str, PersistentVolume]
     warnings: list[str] = field(default_factory=list)
 
 
-class _Output:
+class _SnapshotWriter:
     """A snapshot file that is being written."""
 
     def __init__(self, file: BinaryIO):
@@ -98,8 +99,8 @@ class _Output:
         self._packer = archive.Packer()
 
     def begin(self, manifest: Manifest) -> None:
-        """Start the file, discarding whatever was written before."""
-        self._go_back(0, archive.Packer())
+        """Start the snapshot file, discarding anything written before."""
+        self._roll_back(0, archive.Packer())
         self._file.write(self._packer.begin(manifest))
 
     def add(self, parts: Iterable[Part]) -> None:
@@ -109,12 +110,12 @@ class _Output:
     def checkpoint(self) -> Callable[[], None]:
         """Return a function that discards everything that is written after this call."""
         offset, packer = self._file.tell(), self._packer.copy()
-        return lambda: self._go_back(offset, packer)
+        return lambda: self._roll_back(offset, packer)
 
     def end(self) -> None:
         self._file.write(self._packer.end())
 
-    def _go_back(self, offset: int, packer: archive.Packer) -> None:
+    def _roll_back(self, offset: int, packer: archive.Packer) -> None:
         self._file.seek(offset)
         self._file.truncate()
         self._packer = packer
@@ -128,20 +129,20 @@ def save(
     volumes: bool,
     images: bool,
     cluster_lock: contextlib.AbstractContextManager[None],
-) -> Saved:
+) -> SaveResult:
     """Save a snapshot. Raises SaveError, FreezeError, ImageStoreError, ConfigError and OSError.
 
     The caller holds the administrative lock of this machine. `cluster_lock` is held only while the state and the keys
     are read, so that machines can copy their volumes concurrently.
     """
     _check_target(file, data_dir)
-    if (data_dir / UNFINISHED).exists():
+    if (data_dir / RESTORE_IN_PROGRESS_DIR).exists():
         raise SaveError(f"a restore into {data_dir} has not finished, so there is no cluster to save")
-    freezer.thaw_all(_instance_of(data_dir))
+    freezer.thaw_all(_cgroup_instance_id(data_dir))
     with contextlib.ExitStack() as stack:
-        job = _Job(data_dir, config, _Output(stack.enter_context(output_file(file, _is_snapshot))))
+        job = _SaveJob(data_dir, config, _SnapshotWriter(stack.enter_context(output_file(file, _is_snapshot))))
         stores = job.open_image_stores(stack, is_required=images)
-        waiting = sorted(data_dir.glob(image_stores.WAITING))
+        waiting = sorted(data_dir.glob(image_stores.PENDING_IMAGE_ARCHIVES_GLOB))
         listings = [*stores.values(), {f"nodes/{path.name}": path.stat().st_size for path in waiting}]
         added = data_dir / added_nodes.RECORD
         held = Inventory(
@@ -160,10 +161,10 @@ def save(
         if images:
             _write_images(job.output, stores, waiting)
         job.output.end()
-    return Saved(manifest, inventory.stored_volumes(job.volume_objects.values), job.warnings)
+    return SaveResult(manifest, inventory.stored_volumes(job.volume_objects.values), job.warnings)
 
 
-def _instance_of(data_dir: Path) -> str:
+def _cgroup_instance_id(data_dir: Path) -> str:
     """Return the ID in the names of the Pods' cgroups. After a move it changes only at the next start."""
     old = former(data_dir)
     return instance_id(old if old is not None and not old.exists() else data_dir)
@@ -172,21 +173,21 @@ def _instance_of(data_dir: Path) -> str:
 def _check_target(file: Path, data_dir: Path) -> None:
     check_output(file, _is_snapshot)
     if file.exists() and not file.is_file():
-        raise SaveError("it is not a regular file")
+        raise SaveError("the output path is not a regular file")
     for name in ("", *inventory.volume_names(data_dir)):
         if file.resolve().is_relative_to((data_dir / VOLUMES / name).resolve()):
-            raise SaveError("it is inside the volumes; choose a path outside the data directory")
+            raise SaveError("the output path is inside the volumes directory; choose a path outside the data directory")
 
 
-class _Job:
-    def __init__(self, data_dir: Path, config: ClusterConfig, output: _Output):
-        self.here = recorded_here(data_dir)
+class _SaveJob:
+    def __init__(self, data_dir: Path, config: ClusterConfig, output: _SnapshotWriter):
+        self.here = recorded_local_nodes(data_dir)
         self.output = output
         self.volume_objects = archive.LiveValues(inventory.PV_PREFIX)
         self.warnings: list[str] = []
         self._data_dir = data_dir
         self._config = config
-        self._nodes = nodes_here(config, self.here)
+        self._nodes = local_nodes(config, self.here)
 
     def open_image_stores(self, stack: contextlib.ExitStack, *, is_required: bool) -> dict[Path, dict[str, int]]:
         """Return the images of each node, by the socket that serves them until `stack` is closed."""
@@ -198,7 +199,7 @@ class _Job:
             if not needs_containerd(node) or not image_stores.has_store(places):
                 continue
             try:
-                address = stack.enter_context(image_stores.opened(places))
+                address = stack.enter_context(image_stores.open_image_store(places))
                 stores[address] = image_stores.list_images(address)
             except (image_stores.ImageStoreError, OSError) as error:
                 if is_required:
@@ -212,12 +213,14 @@ class _Job:
         is_control_plane = not MASTER_ROLES.isdisjoint(roles)
         if self._config.state.backend == "etcd":
             if is_control_plane and not (held.has_volumes or held.has_images):
-                raise SaveError("this cluster's state is in etcd: save it with `etcdctl snapshot save`")
+                raise SaveError(
+                    "this cluster stores its data in an external etcd: save it with `etcdctl snapshot save`"
+                )
         elif datadir.holder(self._data_dir) and is_control_plane:
             return asyncio.run(self._write_running_state(held))
         elif "state" in roles:
             if "apiserver" not in roles:
-                self.warnings.append(NO_API_SERVER)
+                self.warnings.append(NO_API_SERVER_WARNING)
             return self._write_stopped_state(held)
         manifest = Manifest(self._config.name, "", "", 0, 0, now_rfc3339(SystemClock()), replace(held, has_state=False))
         self._begin(manifest)
@@ -235,18 +238,18 @@ class _Job:
         self.warnings += errors
         newest = max(members, key=lambda member: (member.term, member.machine.applied))
         if len(members) <= sum(newest.members.values()) // 2:
-            self.warnings.append(f"the objects are those of {newest.name}; other members may have newer writes")
+            self.warnings.append(f"the API objects were read from {newest.name}; other members may have newer writes")
         manifest = None
         for chunk in newest.chunks():
             manifest = self._write_chunk(chunk, manifest, newest.name, held)
-        assert manifest is not None, "an image has a head"
+        assert manifest is not None, "a datastore image must start with a header"
         return manifest
 
     async def _write_running_state(self, held: Inventory) -> Manifest:
-        directory = directory_of(self._data_dir, rundir.find(self._data_dir))
-        client = client_of(self._data_dir, self._config, self.here, sender())
+        directory = load_actor_directory(self._data_dir, rundir.find(self._data_dir))
+        client = create_bus_client(self._data_dir, self._config, self.here, default_sender_name())
         try:
-            async with matching_keys(client, directory, self._data_dir / PKI, self.warnings.append):
+            async with ensure_keys_unchanged(client, directory, self._data_dir / PKI, self.warnings.append):
                 return await self._stream_state(client, directory, held)
         except KeyChangeError as error:
             raise SaveError(str(error)) from error
@@ -265,11 +268,11 @@ class _Job:
             except BusError as error:
                 errors.append(f"{member}: {error.message}")
             else:
-                assert manifest is not None, "an image has a head"
+                assert manifest is not None, "a datastore image must start with a header"
                 return manifest
         raise SaveError(
-            f"no state actor provided the state ({'; '.join(errors)}). If the cluster has lost quorum, run "
-            "`kubus down` and save again: a stopped data directory needs no quorum"
+            f"could not read the datastore from any state actor ({'; '.join(errors)}). If the cluster has lost "
+            "quorum, run `kubus down` and save again: a stopped data directory needs no quorum"
         )
 
     def _write_chunk(self, chunk: bytes, manifest: Manifest | None, member: str, held: Inventory) -> Manifest:
@@ -301,8 +304,8 @@ def _stored_files(base: Path, paths: Iterable[Path]) -> Iterator[StoredFile]:
                 yield StoredFile(str(path.relative_to(base)), stat.S_IMODE(mode), path.read_bytes())
 
 
-def _write_volumes(output: _Output, data_dir: Path) -> None:
-    directory, instance = data_dir / VOLUMES, _instance_of(data_dir)
+def _write_volumes(output: _SnapshotWriter, data_dir: Path) -> None:
+    directory, instance = data_dir / VOLUMES, _cgroup_instance_id(data_dir)
     volumes = inventory.volume_names(data_dir)
     for name in inventory.store_entries(data_dir):
         if name not in volumes:
@@ -311,13 +314,15 @@ def _write_volumes(output: _Output, data_dir: Path) -> None:
             raise SaveError(
                 f"volume {name} is a link to {os.readlink(directory / name)}, which is missing; mount its disk"
             )
-    for group in freezer.grouped(freezer.writers_of(instance, directory, volumes)):
+    for group in freezer.group_volumes_by_shared_pods(freezer.find_writing_pods(instance, directory, volumes)):
         names, pods = sorted(group.volumes), group.pods
         for _ in range(COPY_ATTEMPTS):
-            with freezer.frozen(pods):
+            with freezer.freeze_pods(pods):
                 if _copy_if_unchanged(output, directory, names):
                     break
-            pods = frozenset().union(*freezer.writers_of(instance, directory, names).values())  # a Pod may have started
+            pods = frozenset().union(
+                *freezer.find_writing_pods(instance, directory, names).values()
+            )  # a Pod may have started
         else:
             raise SaveError(
                 f"volume {', '.join(names)} changed during each of {COPY_ATTEMPTS} attempts to copy it. Stop the "
@@ -325,7 +330,7 @@ def _write_volumes(output: _Output, data_dir: Path) -> None:
             )
 
 
-def _copy_if_unchanged(output: _Output, directory: Path, names: list[str]) -> bool:
+def _copy_if_unchanged(output: _SnapshotWriter, directory: Path, names: list[str]) -> bool:
     discard = output.checkpoint()
     before = [file_trees.fingerprint(directory, name) for name in names]
     for name in names:
@@ -336,7 +341,7 @@ def _copy_if_unchanged(output: _Output, directory: Path, names: list[str]) -> bo
     return False
 
 
-def _write_images(output: _Output, stores: dict[Path, dict[str, int]], waiting: list[Path]) -> None:
+def _write_images(output: _SnapshotWriter, stores: dict[Path, dict[str, int]], waiting: list[Path]) -> None:
     exported: set[str] = set()
     for number, (address, listing) in enumerate(stores.items()):
         if names := sorted(listing.keys() - exported):

@@ -23,18 +23,18 @@ from kubus.api.config import ClusterConfig, SnapshotsConfig
 from kubus.runtime.system.files import atomic_write
 from kubus.runtime.system.output_files import PARTIAL
 
-RECORD = "snapshots.json"  # in the data directory
+STATUS_FILE = "snapshots.json"  # in the data directory
 RETRY_S = 600.0  # after a failed save, unless the interval is shorter
-QUOTED_BYTES = 1000  # of the end of a failed hook's output
-_FILE = re.compile(r".+-[0-9a-f]{8}-(\d{8}T\d{6}Z)\.snapshot")
+MAX_HOOK_OUTPUT_BYTES = 1000  # of the end of a failed hook's output
+_SNAPSHOT_NAME_PATTERN = re.compile(r".+-[0-9a-f]{8}-(\d{8}T\d{6}Z)\.snapshot")
 
 
 class ScheduleError(Exception):
     """A step of a scheduled snapshot failed. The message is for the user."""
 
 
-class Record(msgspec.Struct, frozen=True):
-    """Times are in seconds since the epoch."""
+class ScheduleStatus(msgspec.Struct, frozen=True):
+    """The result of the last scheduled snapshot. Times are in seconds since the epoch."""
 
     saved_at: float = 0.0
     error: str = ""  # of the last attempt
@@ -43,45 +43,50 @@ class Record(msgspec.Struct, frozen=True):
     overdue_at: float = 0.0  # when the absence of a newer snapshot becomes a warning
 
 
-def settings_of(config: ClusterConfig | None) -> SnapshotsConfig:
+def snapshot_settings(config: ClusterConfig | None) -> SnapshotsConfig:
     return (config.snapshots if config is not None else None) or SnapshotsConfig()
 
 
-def directory_of(data_dir: Path, settings: SnapshotsConfig) -> Path:
+def snapshot_directory(data_dir: Path, settings: SnapshotsConfig) -> Path:
     return Path(settings.directory or f"{os.path.abspath(data_dir)}-snapshots")
 
 
-def new_file(data_dir: Path, config: ClusterConfig, here: Sequence[str], now_s: float) -> Path:
+def next_snapshot_path(data_dir: Path, config: ClusterConfig, here: Sequence[str], now_s: float) -> Path:
     """Return the path of the next snapshot, and create its directory. Raises ScheduleError and OSError."""
-    directory = directory_of(data_dir, settings_of(config))
+    directory = snapshot_directory(data_dir, snapshot_settings(config))
     if directory.resolve().is_relative_to(data_dir.resolve()):
         raise ScheduleError(f"snapshots.directory must be outside {data_dir}, which `kubus down --purge` deletes")
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    _remove_abandoned(directory)
+    _remove_abandoned_temp_files(directory)
     identity = hashlib.sha256((data_dir / "pki" / "ca.crt").read_bytes() + bytes(data_dir.resolve())).hexdigest()[:8]
     stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now_s))
     return directory / f"{'-'.join([config.name, *here[:1], identity, stamp])}.snapshot"
 
 
-def _remove_abandoned(directory: Path) -> None:
-    """Remove the temporary files of killed saves. A save does that only for its own name, which never recurs here."""
+def _remove_abandoned_temp_files(directory: Path) -> None:
+    """Remove the temporary files of killed saves.
+
+    A save cleans up only after earlier saves with the same file name, and scheduled snapshots never reuse a name.
+    """
     for partial in directory.glob(f".*.{PARTIAL}-*"):
         with contextlib.suppress(BlockingIOError, FileNotFoundError), partial.open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)  # a running save holds an exclusive lock
             partial.unlink()
 
 
-def files_in(directory: Path) -> list[Path]:
+def list_snapshots(directory: Path) -> list[Path]:
     """Return the scheduled snapshots in a directory, oldest first. Raises OSError."""
     names = os.listdir(directory) if directory.is_dir() else []
-    matches = sorted((found[1], name) for name in names if (found := _FILE.fullmatch(name)))
+    matches = sorted((found[1], name) for name in names if (found := _SNAPSHOT_NAME_PATTERN.fullmatch(name)))
     return [directory / name for _, name in matches]
 
 
 def prune(newest: Path, retention: int) -> list[Path]:
     """Remove the oldest snapshots of the series that `newest` belongs to, and return them."""
     series = newest.name.rpartition("-")[0]
-    others = [path for path in files_in(newest.parent) if path.name.rpartition("-")[0] == series and path != newest]
+    others = [
+        path for path in list_snapshots(newest.parent) if path.name.rpartition("-")[0] == series and path != newest
+    ]
     expired = others[: max(0, len(others) - (retention - 1))]
     for path in expired:
         path.unlink(missing_ok=True)
@@ -107,35 +112,39 @@ def run_hook(settings: SnapshotsConfig, file: Path) -> None:
                 os.killpg(hook.pid, signal.SIGKILL)
                 hook.wait()
         if failure:
-            output.seek(max(0, os.fstat(output.fileno()).st_size - QUOTED_BYTES))
+            output.seek(max(0, os.fstat(output.fileno()).st_size - MAX_HOOK_OUTPUT_BYTES))
             printed = " ".join(output.read().decode(errors="replace").split())
             raise ScheduleError(f"{file} was saved, but {name} {failure}" + (f": {printed}" if printed else ""))
 
 
-def delay_s(record: Record, interval_s: float, now_s: float) -> float:
+def seconds_until_next_snapshot(record: ScheduleStatus, interval_s: float, now_s: float) -> float:
     """Return the time until the next attempt. Recorded times in the future are ignored: the clock was set back."""
     saved_at, failed_at = (at if at <= now_s else 0.0 for at in (record.saved_at, record.failed_at))
     return max(0.0, saved_at + interval_s - now_s, failed_at + min(interval_s, RETRY_S) - now_s)
 
 
-def read_record(data_dir: Path) -> Record:
+def read_record(data_dir: Path) -> ScheduleStatus:
     with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):  # the next snapshot writes it again
-        return msgspec.json.decode((data_dir / RECORD).read_bytes(), type=Record)
-    return Record()
+        return msgspec.json.decode((data_dir / STATUS_FILE).read_bytes(), type=ScheduleStatus)
+    return ScheduleStatus()
 
 
 def update_record(data_dir: Path, **changes: float | str) -> None:
-    """Raises OSError."""
+    """Update fields of the stored schedule status. Raises OSError."""
     record = msgspec.structs.replace(read_record(data_dir), **changes)
-    atomic_write(data_dir / RECORD, msgspec.json.encode(record), 0o600, beside=f"{os.getpid()}.new")
+    atomic_write(data_dir / STATUS_FILE, msgspec.json.encode(record), 0o600, beside=f"{os.getpid()}.new")
 
 
-def warning(record: Record, supervisor_pid: int, now_s: float) -> str:
-    """Return what is wrong with the scheduled snapshots, or an empty string."""
+def schedule_warning(record: ScheduleStatus, supervisor_pid: int, now_s: float) -> str:
+    """Return a warning if the last scheduled snapshot failed or is overdue, otherwise an empty string."""
     if record.error:
         return f"The scheduled snapshot failed at {format_time(record.failed_at)}: {record.error}"
     if supervisor_pid and record.scheduler_pid == supervisor_pid and now_s > record.overdue_at:
-        last = f"the last one is from {format_time(record.saved_at)}" if record.saved_at else "none has been saved"
+        last = (
+            f"the last one is from {format_time(record.saved_at)}"
+            if record.saved_at
+            else ("no snapshot has been saved yet")
+        )
         return f"The scheduled snapshot is overdue: {last}"
     return ""
 

@@ -13,45 +13,45 @@ from pathlib import Path
 from kubus.cluster.backup import schedule
 from kubus.runtime.system.command import environment_of_python
 
-CHECK_S = 60.0  # the longest sleep, because the monotonic clock stops while the machine is suspended
+MAX_SLEEP_S = 60.0  # the longest sleep, because the monotonic clock stops while the machine is suspended
 OVERDUE_GRACE_S = 600.0  # a snapshot is overdue after one more interval, but at least this long
 
 
-async def follow_schedule(data_dir: Path, interval_s: float, report: Callable[[str], None]) -> None:
+async def run_snapshot_schedule(data_dir: Path, interval_s: float, report: Callable[[str], None]) -> None:
     """Take snapshots until cancelled. `report` receives each failure."""
-    first_delay_s = schedule.delay_s(schedule.read_record(data_dir), interval_s, time.time())
-    _record(data_dir, report, **_expectation(first_delay_s, interval_s))
+    first_delay_s = schedule.seconds_until_next_snapshot(schedule.read_record(data_dir), interval_s, time.time())
+    _update_status_file(data_dir, report, **_overdue_deadline_fields(first_delay_s, interval_s))
     attempted_at = 0.0  # limits the retries even if the record cannot be written
     while True:
         now_s = time.time()
         delay_s = max(
-            schedule.delay_s(schedule.read_record(data_dir), interval_s, now_s),
-            schedule.delay_s(schedule.Record(failed_at=attempted_at), interval_s, now_s),
+            schedule.seconds_until_next_snapshot(schedule.read_record(data_dir), interval_s, now_s),
+            schedule.seconds_until_next_snapshot(schedule.ScheduleStatus(failed_at=attempted_at), interval_s, now_s),
         )
         if delay_s:
-            await asyncio.sleep(min(delay_s, CHECK_S))
+            await asyncio.sleep(min(delay_s, MAX_SLEEP_S))
             continue
-        error = await _trigger(data_dir)
+        error = await _run_snapshot_command(data_dir)
         attempted_at = time.time()
         if error:
             report(f"The scheduled snapshot failed: {error}")
-            _record(data_dir, report, error=error, failed_at=attempted_at)
+            _update_status_file(data_dir, report, error=error, failed_at=attempted_at)
         else:
-            _record(data_dir, report, **_expectation(interval_s, interval_s))
+            _update_status_file(data_dir, report, **_overdue_deadline_fields(interval_s, interval_s))
 
 
-def _expectation(delay_s: float, interval_s: float) -> dict[str, float]:
+def _overdue_deadline_fields(delay_s: float, interval_s: float) -> dict[str, float]:
     return {"scheduler_pid": os.getpid(), "overdue_at": time.time() + delay_s + max(interval_s, OVERDUE_GRACE_S)}
 
 
-def _record(data_dir: Path, report: Callable[[str], None], **changes: float | str) -> None:
+def _update_status_file(data_dir: Path, report: Callable[[str], None], **changes: float | str) -> None:
     try:
         schedule.update_record(data_dir, **changes)
     except OSError as error:
         report(f"Cannot record the state of the scheduled snapshots: {error}")
 
 
-async def _trigger(data_dir: Path) -> str:
+async def _run_snapshot_command(data_dir: Path) -> str:
     """Run the command and return its error message, or an empty string."""
     command = [sys.executable, "-P", "-m", "kubus.cli.main", "snapshot", "trigger", f"--data-dir={data_dir}"]
     quiet = asyncio.subprocess.DEVNULL
@@ -70,4 +70,8 @@ async def _trigger(data_dir: Path) -> str:
     if not process.returncode:
         return ""
     message = printed.decode(errors="replace").strip().rpartition("\n")[2].removeprefix("kubus: ")
-    return message if process.returncode > 0 and message else f"the command ended with status {process.returncode}"
+    return (
+        message
+        if process.returncode > 0 and message
+        else (f"the snapshot command exited with status {process.returncode}")
+    )

@@ -2,7 +2,6 @@
 
 connection    `Cluster`, a program's handle to a running cluster
 calling       calls any method of any actor by name
-methods       lists the declared bus methods
 record_json   converts requests and replies to and from JSON
 identity      selects the name and key that a client authenticates with
 """

@@ -14,41 +14,45 @@ from kubus.bus.address import Directory, ipc_endpoint, role_of
 from kubus.bus.client import Client
 from kubus.bus.errors import Refused, Unavailable
 from kubus.bus.record import Request
-from kubus.cluster.client.record_json import InvalidArgumentError, of_record, to_record
+from kubus.cluster.client.record_json import InvalidArgumentError, to_json_value, to_record
 from kubus.runtime.own_methods import Arguments, OwnMethod, OwnMethodsRequest, Value, request_of
 from kubus.runtime.supervisor.messages import NAME as SUPERVISOR
 
-CONTROL = "kubus.runtime.messages"  # methods on every actor's control socket
-KEYS = "kubus.runtime.key_messages"  # methods on the work socket of every actor that other machines can reach
-NO_ROLES = ("api", "cluster")  # former packages, which `kubus.former_names` still resolves
+CONTROL_MESSAGES_MODULE = "kubus.runtime.messages"  # methods on every actor's control socket
+KEY_MESSAGES_MODULE = (
+    "kubus.runtime.key_messages"  # methods on the work socket of every actor that other machines can reach
+)
+NON_ROLE_PACKAGES = ("api", "cluster")  # former packages, which `kubus.former_names` still resolves
 SUPERVISOR_MESSAGES_MODULE = "kubus.runtime.supervisor.messages"
-NODES = "kubus.api.supervisor_messages"  # the supervisor's additional methods for managing nodes
+NODE_MESSAGES_MODULE = "kubus.api.supervisor_messages"  # the supervisor's additional methods for managing nodes
 
 
-def of_control() -> dict[str, type[Request]]:
-    return _requests(CONTROL)
+def control_methods() -> dict[str, type[Request]]:
+    return _request_types_in(CONTROL_MESSAGES_MODULE)
 
 
-def of_keys() -> dict[str, type[Request]]:
-    return _requests(KEYS)
+def key_methods() -> dict[str, type[Request]]:
+    return _request_types_in(KEY_MESSAGES_MODULE)
 
 
-def of_supervisor() -> dict[str, type[Request]]:
-    return _requests(SUPERVISOR_MESSAGES_MODULE) | _requests(NODES)
+def supervisor_methods() -> dict[str, type[Request]]:
+    return _request_types_in(SUPERVISOR_MESSAGES_MODULE) | _request_types_in(NODE_MESSAGES_MODULE)
 
 
-def is_declared(role: str) -> bool:
+def is_builtin_role(role: str) -> bool:
     """Return whether a role is built in, so that its methods are declared in a message module."""
-    return importlib.util.find_spec(f"kubus.actors.{role.replace('-', '_')}") is not None and role not in NO_ROLES
+    return (
+        importlib.util.find_spec(f"kubus.actors.{role.replace('-', '_')}") is not None and role not in NON_ROLE_PACKAGES
+    )
 
 
-def of_role(role: str) -> dict[str, type[Request]]:
+def role_methods(role: str) -> dict[str, type[Request]]:
     """Return the methods on a role's work socket. The result is empty if the role has no message module."""
     module = f"kubus.actors.{role.replace('-', '_')}.messages"
-    return _requests(module) if importlib.util.find_spec(module) is not None else {}
+    return _request_types_in(module) if importlib.util.find_spec(module) is not None else {}
 
 
-def _requests(module: str) -> dict[str, type[Request]]:
+def _request_types_in(module: str) -> dict[str, type[Request]]:
     found = vars(importlib.import_module(module)).values()
     return {
         kind.method: kind
@@ -58,7 +62,7 @@ def _requests(module: str) -> dict[str, type[Request]]:
 
 
 TIMEOUT_S = 10.0
-NO_ACTOR = "containerd"  # a supervised process that is not on the bus
+NON_ACTOR_ROLE = "containerd"  # a supervised process that is not on the bus
 
 
 class NotRunning(Unavailable):
@@ -77,17 +81,17 @@ def find_actor(names: Collection[str], wanted: str) -> str:
     """Return an actor's full name, given its name or a role that only one actor has. Raises UnknownActorError."""
     if wanted in names:
         return wanted
-    of_role = [name for name in names if role_of(name) == wanted]
-    if len(of_role) == 1:
-        return of_role[0]
-    if of_role:
-        raise UnknownActorError(f"{wanted} is one of {', '.join(of_role)}")
+    role_methods = [name for name in names if role_of(name) == wanted]
+    if len(role_methods) == 1:
+        return role_methods[0]
+    if role_methods:
+        raise UnknownActorError(f"{wanted} is ambiguous; specify one of {', '.join(role_methods)}")
     close = difflib.get_close_matches(wanted, names, 1)
-    hint = f"; did you mean {close[0]}?" if close else f"; there are {', '.join(names)}"
+    hint = f"; did you mean {close[0]}?" if close else (f"; known actors: {', '.join(names)}")
     raise UnknownActorError(f"no actor {wanted}{hint}")
 
 
-class Caller:
+class MethodCaller:
     """Calls methods by name on the actors of a directory and on the local supervisor."""
 
     def __init__(self, client: Client, directory: Directory) -> None:
@@ -100,7 +104,9 @@ class Caller:
         endpoint, kind = await self.find(actor, method, timeout_s)
         if kind.stream:
             raise InvalidCallError(f"{kind.method} is a stream")
-        return _plain(await self._client.request(endpoint, _build_request(kind, arguments), timeout_s=timeout_s))
+        return _to_plain_data(
+            await self._client.request(endpoint, _build_request(kind, arguments), timeout_s=timeout_s)
+        )
 
     async def stream(
         self, actor: str, method: str, arguments: Mapping[str, Any], *, timeout_s: float = TIMEOUT_S
@@ -108,27 +114,29 @@ class Caller:
         """Yield the items of a streaming method, or the reply of a unary one. `timeout_s` limits only the start."""
         endpoint, kind = await self.find(actor, method, timeout_s)
         if not kind.stream:
-            yield _plain(await self._client.request(endpoint, _build_request(kind, arguments), timeout_s=timeout_s))
+            yield _to_plain_data(
+                await self._client.request(endpoint, _build_request(kind, arguments), timeout_s=timeout_s)
+            )
             return
         async with self._client.stream(endpoint, _build_request(kind, arguments), timeout_s=timeout_s) as items:
             async for item in items:
-                yield _plain(item)
+                yield _to_plain_data(item)
 
     async def find(self, actor: str, method: str, timeout_s: float = TIMEOUT_S) -> tuple[str, type[Request]]:
         """Return a method's endpoint and request type. Raises UnknownActorError or InvalidCallError."""
         name = find_actor([SUPERVISOR, *self._directory.names], actor)
-        offered = _declared(name)
+        offered = _declared_methods(name)
         role = role_of(name)
         for socket, requests in offered.items():
             for known in (method, f"{role}.{method}"):
                 if known in requests:
                     return self._endpoint(name, socket), requests[known]
-        if name == SUPERVISOR or is_declared(role):
+        if name == SUPERVISOR or is_builtin_role(role):
             known_methods = [known for requests in offered.values() for known in requests]
-            raise InvalidCallError(f"{name} has no method {method}; it has {', '.join(known_methods)}")
-        return await self._find_custom(name, method, timeout_s)
+            raise InvalidCallError(f"{name} has no method {method}; available methods: {', '.join(known_methods)}")
+        return await self._resolve_custom_method(name, method, timeout_s)
 
-    async def _find_custom(self, name: str, method: str, timeout_s: float) -> tuple[str, type[Request]]:
+    async def _resolve_custom_method(self, name: str, method: str, timeout_s: float) -> tuple[str, type[Request]]:
         endpoint = self._endpoint(name, "work")
         full = method if "." in method else f"{role_of(name)}.{method}"
         if full not in self._own.get(name, {}):
@@ -138,7 +146,8 @@ class Caller:
         if found is None:
             signatures = [f"{each.name}{each.signature}" for each in self._own[name].values()]
             raise InvalidCallError(
-                f"{name} has no method {method}; it has {', '.join([*signatures, *_declared(name)['control']])}"
+                f"{name} has no method {method}; available methods: "
+                f"{', '.join([*signatures, *_declared_methods(name)['control']])}"
             )
         return endpoint, request_of(full, stream=found.stream)
 
@@ -148,12 +157,12 @@ class Caller:
         return self._directory.endpoint(name, socket)
 
 
-def _declared(name: str) -> dict[str, dict[str, type[Request]]]:
+def _declared_methods(name: str) -> dict[str, dict[str, type[Request]]]:
     """Return an actor's declared methods, by socket."""
     if name == SUPERVISOR:
-        return {"control": of_supervisor()}
+        return {"control": supervisor_methods()}
     role = role_of(name)
-    return {"control": of_control(), "work": of_role(role) if is_declared(role) else {}}
+    return {"control": control_methods(), "work": role_methods(role) if is_builtin_role(role) else {}}
 
 
 def _build_request(kind: type[Request], arguments: Mapping[str, Any]) -> Request:
@@ -166,5 +175,5 @@ def _build_request(kind: type[Request], arguments: Mapping[str, Any]) -> Request
     return request
 
 
-def _plain(answer: Any) -> Any:
-    return answer.value if isinstance(answer, Value) else of_record(answer)
+def _to_plain_data(answer: Any) -> Any:
+    return answer.value if isinstance(answer, Value) else to_json_value(answer)

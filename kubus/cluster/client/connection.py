@@ -17,7 +17,7 @@ from kubus.bus.address import Directory, ipc_endpoint
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.client import Client
 from kubus.bus.pubsub import Hint
-from kubus.cluster.client.calling import NO_ACTOR, TIMEOUT_S, Caller, NotRunning, find_actor
+from kubus.cluster.client.calling import NON_ACTOR_ROLE, TIMEOUT_S, MethodCaller, NotRunning, find_actor
 from kubus.runtime.supervisor import messages
 from kubus.runtime.supervisor.datadir import default_data_dir, holder
 from kubus.runtime.supervisor.messages import ChildStatus, KillRequest, Status, StatusRequest
@@ -35,11 +35,11 @@ class Cluster:
     def __init__(self, data_dir: Path) -> None:
         self.data_dir = Path(os.path.abspath(data_dir))
         if not holder(self.data_dir):
-            raise NotRunning(f"no Kubus runs on {self.data_dir}; `kubus up` starts one")
+            raise NotRunning(f"no cluster is running in {self.data_dir}; start one with `kubus up`")
         self._run_dir = find(self.data_dir)
-        self._client = BlockingClient(sender())  # for the local supervisor
+        self._client = BlockingClient(default_sender_name())  # for the local supervisor
         self._cached_actor_client: BlockingClient | None = None  # for all actors, with keys for those on other machines
-        self._caller: Caller | None = None
+        self._caller: MethodCaller | None = None
 
     def call(
         self,
@@ -95,7 +95,7 @@ class Cluster:
 
         Events published between this call and the first iteration are not lost.
         """
-        names = [messages.NAME, *(name for name, actor in self.status().items() if actor.role != NO_ACTOR)]
+        names = [messages.NAME, *(name for name, actor in self.status().items() if actor.role != NON_ACTOR_ROLE)]
         return self._client.hints([ipc_endpoint(self._run_dir, name, "events") for name in names], topic)
 
     def status(self) -> dict[str, ChildStatus]:
@@ -149,12 +149,12 @@ class Cluster:
     @property
     def _actor_client(self) -> BlockingClient:
         if self._cached_actor_client is None:
-            self._cached_actor_client = client_of(self.data_dir)
+            self._cached_actor_client = create_blocking_client(self.data_dir)
         return self._cached_actor_client
 
-    def _get_caller(self, client: Client) -> Caller:
+    def _get_caller(self, client: Client) -> MethodCaller:
         if self._caller is None:
-            self._caller = Caller(client, directory_of(self.data_dir, self._run_dir))
+            self._caller = MethodCaller(client, load_actor_directory(self.data_dir, self._run_dir))
         return self._caller
 
 
@@ -165,7 +165,7 @@ def connect(data_dir: str | os.PathLike[str] | None = None) -> Cluster:
     return Cluster(Path(data_dir))
 
 
-def sender() -> str:
+def default_sender_name() -> str:
     """Return the bus name that commands and scripts use in a single-machine cluster."""
     try:
         user = getpass.getuser()
@@ -174,26 +174,26 @@ def sender() -> str:
     return f"cli@{user}-{socket.gethostname()}"
 
 
-def client_of(data_dir: Path) -> BlockingClient:
+def create_blocking_client(data_dir: Path) -> BlockingClient:
     """Return a client that reaches all actors that the data directory has keys for."""
-    from kubus.cluster.client.identity import keyring_of
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.client.identity import load_keyring
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
     config = recorded_config(data_dir)
-    keyring = keyring_of(data_dir, config, recorded_here(data_dir)) if config is not None else None
-    return BlockingClient(keyring.name if keyring is not None else sender(), keyring=keyring)
+    keyring = load_keyring(data_dir, config, recorded_local_nodes(data_dir)) if config is not None else None
+    return BlockingClient(keyring.name if keyring is not None else default_sender_name(), keyring=keyring)
 
 
-def directory_of(data_dir: Path, run_dir: Path) -> Directory:
+def load_actor_directory(data_dir: Path, run_dir: Path) -> Directory:
     """Return the endpoint directory of the actors of the cluster on `data_dir`."""
     from kubus.api.addresses import bus_endpoints
     from kubus.cluster.compose import actor_names
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
     config = recorded_config(Path(data_dir).absolute())
     if config is None:
         return Directory(run_dir, [])
-    local = actor_names(config, recorded_here(Path(data_dir).absolute()))
+    local = actor_names(config, recorded_local_nodes(Path(data_dir).absolute()))
     elsewhere = {name: sockets for name, sockets in bus_endpoints(config).items() if name not in local}
     return Directory(run_dir, actor_names(config), elsewhere)
 
@@ -207,4 +207,4 @@ def signal_number(given: int | str) -> int:
     try:
         return signals.Signals[name].value
     except KeyError:
-        raise ValueError(f"{text} is not a signal") from None
+        raise ValueError(f"{text} is not a valid signal name or number") from None

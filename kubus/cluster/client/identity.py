@@ -12,21 +12,21 @@ from kubus.api.config import ClusterConfig
 from kubus.bus import BadKeys, Client, Keyring, ZmqTransport
 from kubus.cluster.keys import bus_keys
 
-ROLES = ("cli", "kubelet", "proxy")  # roles that may call an API server, most privileged first
+API_CLIENT_ROLES = ("cli", "kubelet", "proxy")  # roles that may call an API server, most privileged first
 
 
-def client_of(data_dir: Path, config: ClusterConfig, here: Collection[str], local_name: str) -> Client:
+def create_bus_client(data_dir: Path, config: ClusterConfig, here: Collection[str], local_name: str) -> Client:
     """Return a client that reaches all actors. `local_name` is its identity in a single-machine cluster."""
-    keyring = keyring_of(data_dir, config, here)
+    keyring = load_keyring(data_dir, config, here)
     return Client(keyring.name, ZmqTransport(keyring)) if keyring is not None else Client(local_name)
 
 
-def keyring_of(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> Keyring | None:
+def load_keyring(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> Keyring | None:
     """Return the keyring for calls to other machines, or None if there is none."""
     if not any(node.address for node in config.nodes.values()):
         return None
-    directory = bus_keys.directory_of(data_dir)
-    for role in ROLES:
+    directory = bus_keys.key_directory(data_dir)
+    for role in API_CLIENT_ROLES:
         for node in here or config.nodes:
             keyring = Keyring(directory, f"{role}@{node}")
             try:

@@ -38,10 +38,10 @@ def to_record(value: Any, kind: Any, place: str = "") -> Any:
         raise InvalidArgumentError(f"{place or 'argument'}: {error}") from error
 
 
-def of_record(value: Any) -> Any:
+def to_json_value(value: Any) -> Any:
     """Convert a record or a field value to JSON-compatible data."""
     if isinstance(value, Record):
-        fields = {name: of_record(getattr(value, name)) for name in value.__struct_fields__}
+        fields = {name: to_json_value(getattr(value, name)) for name in value.__struct_fields__}
         tag = value.__struct_config__.tag
         return {"type": tag, **fields} if tag is not None else fields
     if isinstance(value, bytes):
@@ -50,13 +50,13 @@ def of_record(value: Any) -> Any:
         except UnicodeDecodeError:
             return {"base64": base64.b64encode(value).decode()}
     if isinstance(value, list | tuple):
-        return [of_record(item) for item in value]
+        return [to_json_value(item) for item in value]
     if isinstance(value, dict):
-        return {str(key): of_record(item) for key, item in value.items()}
+        return {str(key): to_json_value(item) for key, item in value.items()}
     return value
 
 
-def describe(kind: type[Record]) -> str:
+def describe_fields(kind: type[Record]) -> str:
     """Return a record's fields in one line, for an error or a help text."""
     parts = []
     for field in msgspec.structs.fields(kind):
@@ -67,16 +67,18 @@ def describe(kind: type[Record]) -> str:
 
 def _to_struct(value: Any, kind: type[Record], place: str) -> Record:
     if not isinstance(value, dict):
-        raise InvalidArgumentError(f"{place or 'argument'}: expected an object of {describe(kind)}")
+        raise InvalidArgumentError(f"{place or 'argument'}: expected an object with the fields {describe_fields(kind)}")
     fields = {field.name: field for field in msgspec.structs.fields(kind)}
     given = {name: item for name, item in value.items() if name != "type" or name in fields}
     for name in given:
         if name not in fields:
-            raise InvalidArgumentError(f"{_inside(place, name)}: unknown; expected {describe(kind)}")
+            raise InvalidArgumentError(f"{_join_field_path(place, name)}: unknown; expected {describe_fields(kind)}")
     for name, field in fields.items():
         if field.required and name not in given:
-            raise InvalidArgumentError(f"{_inside(place, name)} is missing; expected {describe(kind)}")
-    return kind(**{name: to_record(item, fields[name].type, _inside(place, name)) for name, item in given.items()})
+            raise InvalidArgumentError(f"{_join_field_path(place, name)} is missing; expected {describe_fields(kind)}")
+    return kind(
+        **{name: to_record(item, fields[name].type, _join_field_path(place, name)) for name, item in given.items()}
+    )
 
 
 def _to_union(value: Any, arguments: tuple[Any, ...], place: str) -> Any:
@@ -86,10 +88,12 @@ def _to_union(value: Any, arguments: tuple[Any, ...], place: str) -> Any:
     if isinstance(value, dict) and len(records) > 1:
         by_tag = {kind.__struct_config__.tag: kind for kind in records}
         if value.get("type") not in by_tag:
-            raise InvalidArgumentError(f"{_inside(place, 'type')}: expected one of {', '.join(map(str, by_tag))}")
+            raise InvalidArgumentError(
+                f"{_join_field_path(place, 'type')}: expected one of {', '.join(map(str, by_tag))}"
+            )
         return _to_struct(value, by_tag[value["type"]], place)
     others = [kind for kind in arguments if kind is not type(None)]
-    failure = InvalidArgumentError(f"{place}: nothing fits")
+    failure = InvalidArgumentError(f"{place}: the value matches none of the allowed types")
     for kind in sorted(others, key=lambda kind: kind is bytes):  # try bytes last, because they accept any string
         try:
             return to_record(value, kind, place)
@@ -106,10 +110,10 @@ def _to_bytes(value: Any, place: str) -> bytes:
             return base64.b64decode(value["base64"], validate=True)
         except binascii.Error as error:
             raise InvalidArgumentError(f"{place}: not base64: {error}") from error
-    raise InvalidArgumentError(f'{place}: expected a text, or {{"base64": "..."}}')
+    raise InvalidArgumentError(f'{place}: expected a string, or {{"base64": "..."}}')
 
 
-def _inside(place: str, name: str) -> str:
+def _join_field_path(place: str, name: str) -> str:
     return f"{place}.{name}" if place else name
 
 

@@ -13,8 +13,8 @@ import msgspec
 from kubus.actors.state.messages import MemberListRequest, MembersReply, StatusReply, StatusRequest
 from kubus.bus import BusError, Client
 
-RESPONSE_S = 1.0  # for one member to respond
-SETTLE_S = 2.0  # for an election to end, or for a member to apply what was committed when the check began
+RESPONSE_TIMEOUT_S = 1.0  # for one member to respond
+RECOVERY_WAIT_S = 2.0  # for an election to end, or for a member to apply what was committed when the check began
 POLL_S = 0.1
 
 OK, DEGRADED, NO_QUORUM = "ok", "degraded", "no-quorum"
@@ -32,31 +32,33 @@ class DatastoreHealth(msgspec.Struct, frozen=True):
     members: list[MemberHealth]
 
 
-async def statuses_of(client: Client, endpoints: Mapping[str, str], timeout_s: float) -> dict[str, StatusReply]:
+async def fetch_member_statuses(
+    client: Client, endpoints: Mapping[str, str], timeout_s: float
+) -> dict[str, StatusReply]:
     """Return the status of each member that responds in time."""
 
-    async def status_of(endpoint: str) -> StatusReply | None:
+    async def fetch_status(endpoint: str) -> StatusReply | None:
         try:
             reply: StatusReply = await client.request(endpoint, StatusRequest(), timeout_s=timeout_s)
         except BusError:
             return None
         return reply
 
-    replies = await asyncio.gather(*map(status_of, endpoints.values()))
+    replies = await asyncio.gather(*map(fetch_status, endpoints.values()))
     return {name: reply for name, reply in zip(endpoints, replies, strict=True) if reply is not None}
 
 
 async def check(client: Client, endpoints: Mapping[str, str], local: Sequence[str]) -> DatastoreHealth:
-    """Poll the state actors of the config until they are healthy, or for SETTLE_S. `local` run on this machine."""
-    deadline = time.monotonic() + SETTLE_S
+    """Poll the state actors until they are healthy or RECOVERY_WAIT_S has passed. `local` are those on this machine."""
+    deadline = time.monotonic() + RECOVERY_WAIT_S
     target_index = 0
-    own = await statuses_of(client, {name: endpoints[name] for name in local}, RESPONSE_S)
+    own = await fetch_member_statuses(client, {name: endpoints[name] for name in local}, RESPONSE_TIMEOUT_S)
     # The config may name machines that are not members. The first round does not wait for them.
     members = {*local, *(name for status in own.values() for name in status.members)}
     polled = {name: endpoint for name, endpoint in endpoints.items() if name in members}
     while True:
-        statuses = await statuses_of(client, polled, RESPONSE_S)
-        group = await _member_list(client, endpoints, statuses)
+        statuses = await fetch_member_statuses(client, polled, RESPONSE_TIMEOUT_S)
+        group = await _fetch_member_list(client, endpoints, statuses)
         if group is not None and not target_index:
             target_index = max(status.commit_index for status in statuses.values() if status.leader)
         found = evaluate(list(endpoints), statuses, group, target_index, local)
@@ -73,11 +75,19 @@ def evaluate(
     target_index: int,
     local: Sequence[str] = (),
 ) -> DatastoreHealth:
-    """`group` is the leader's member list, or None without a quorum. Each member should have applied `target_index`."""
+    """Return the health of the datastore and of each member.
+
+    `group` is the leader's member list, or None without a quorum. Each member should have applied `target_index`.
+    """
     if group is None:
         known = next((status.members for status in statuses.values() if status.members), configured)
-        return DatastoreHealth(NO_QUORUM, "", [_without_leader(name, statuses.get(name)) for name in known])
-    members = [_with_leader(each.name, statuses.get(each.name), each.is_active, target_index) for each in group.members]
+        return DatastoreHealth(
+            NO_QUORUM, "", [_member_health_without_leader(name, statuses.get(name)) for name in known]
+        )
+    members = [
+        _member_health_with_leader(each.name, statuses.get(each.name), each.is_active, target_index)
+        for each in group.members
+    ]
     listed = {each.name for each in group.members}
     for name in sorted((statuses.keys() & set(local)) - listed):
         reason = f"it is running but is not a member; add it with `kubus member add {name}`"
@@ -85,23 +95,27 @@ def evaluate(
     return DatastoreHealth(OK if all(each.health == OK for each in members) else DEGRADED, group.leader, members)
 
 
-def _without_leader(name: str, status: StatusReply | None) -> MemberHealth:
+def _member_health_without_leader(name: str, status: StatusReply | None) -> MemberHealth:
     if status is None:
         return MemberHealth(name, "unreachable")
     return MemberHealth(name, "alarm", status.alarms[0]) if status.alarms else MemberHealth(name, "no-leader")
 
 
-def _with_leader(name: str, status: StatusReply | None, is_active: bool, target_index: int) -> MemberHealth:
+def _member_health_with_leader(
+    name: str, status: StatusReply | None, is_active: bool, target_index: int
+) -> MemberHealth:
     if status is None:  # this machine may lack the address of a member that joined later
         return MemberHealth(name, OK if is_active else "unreachable")
     if status.alarms:
         return MemberHealth(name, "alarm", status.alarms[0])
     if status.applied_index < target_index:
         return MemberHealth(name, "behind", f"it has applied {status.applied_index} of {target_index} log entries")
-    return MemberHealth(name, OK) if is_active else MemberHealth(name, "no-leader", "the leader does not reach it")
+    return (
+        MemberHealth(name, OK) if is_active else MemberHealth(name, "no-leader", "the leader cannot reach this member")
+    )
 
 
-async def _member_list(
+async def _fetch_member_list(
     client: Client, endpoints: Mapping[str, str], statuses: Mapping[str, StatusReply]
 ) -> MembersReply | None:
     """Return the leader's member list. The leader responds only after a quorum has confirmed its leadership."""
@@ -109,7 +123,9 @@ async def _member_list(
     if not claims:
         return None
     try:
-        reply: MembersReply = await client.request(endpoints[max(claims)[1]], MemberListRequest(), timeout_s=RESPONSE_S)
+        reply: MembersReply = await client.request(
+            endpoints[max(claims)[1]], MemberListRequest(), timeout_s=RESPONSE_TIMEOUT_S
+        )
     except BusError:
         return None
     return reply

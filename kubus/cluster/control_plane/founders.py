@@ -23,17 +23,17 @@ class BootstrapError(Exception):
 
 def new_members(config: ClusterConfig, data_dir: Path, here: Collection[str]) -> list[str]:
     """Return the state actors of this machine that have no data yet."""
-    return [name for name in _local(config, here) if not _has_data(data_dir, name)]
+    return [name for name in _local_state_actors(config, here) if not _has_data(data_dir, name)]
 
 
 def discard_rejected_bootstraps(config: ClusterConfig, data_dir: Path, here: Collection[str]) -> None:
     """Delete the directories of state actors whose bootstrap was rejected, so they can join. They hold no data."""
-    for name in _local(config, here):
-        if _has_data(data_dir, name) and _is_refused(data_dir, name):
+    for name in _local_state_actors(config, here):
+        if _has_data(data_dir, name) and _is_waiting_to_bootstrap(data_dir, name):
             shutil.rmtree(data_dir / "actors" / name)
 
 
-def _local(config: ClusterConfig, here: Collection[str]) -> list[str]:
+def _local_state_actors(config: ClusterConfig, here: Collection[str]) -> list[str]:
     return [f"state@{node}" for node in nodes_of_role(config, "state") if not here or node in here]
 
 
@@ -50,20 +50,21 @@ def with_initial_members(config: ClusterConfig, data_dir: Path, here: Collection
                 f"--join: {', '.join(new)} cannot join, because this config has no other state actor; without --join "
                 "they bootstrap a new cluster"
             )
-        return _founded_by(config, others)
-    _check_founded_once(config, data_dir, new, every)
+        return _replace_initial_members(config, others)
+    _check_not_bootstrapping_again(config, data_dir, new, every)
     for old in (name for name in every if _has_data(data_dir, name)):
-        founders = _founders(data_dir, old)
+        founders = _initial_members(data_dir, old)
         late = [name for name in new if name not in founders]
         if late:
             raise BootstrapError(
-                f"{', '.join(late)} came into the config after {old} had founded this cluster: `kubus up --join` adds "
-                f"{'it' if len(late) == 1 else 'them'} to its group"
+                f"{', '.join(late)} cannot start: {old} bootstrapped this cluster before "
+                f"{'it was' if len(late) == 1 else 'they were'} added to the config. Run `kubus up --join` to join "
+                "the existing datastore"
             )
     return config
 
 
-def _check_founded_once(config: ClusterConfig, data_dir: Path, new: list[str], every: list[str]) -> None:
+def _check_not_bootstrapping_again(config: ClusterConfig, data_dir: Path, new: list[str], every: list[str]) -> None:
     """Reject initial members that ran here before and have lost their data.
 
     They would not wait for any other member, and would serve an empty cluster beside the real one.
@@ -83,16 +84,16 @@ def _check_founded_once(config: ClusterConfig, data_dir: Path, new: list[str], e
 def members_with_data(data_dir: Path) -> list[str]:
     """Return the state actors that have data on this machine, whether or not the config lists them."""
     names = sorted(folder.name for folder in (data_dir / "actors").glob("state@*"))
-    return [name for name in names if _has_data(data_dir, name) and not _is_refused(data_dir, name)]
+    return [name for name in names if _has_data(data_dir, name) and not _is_waiting_to_bootstrap(data_dir, name)]
 
 
-def _is_refused(data_dir: Path, name: str) -> bool:
+def _is_waiting_to_bootstrap(data_dir: Path, name: str) -> bool:
     """Return whether a state actor is still waiting to bootstrap. It has then never voted and holds no data."""
     found = read_group(data_dir, name)
     return found is not None and found.begun is False
 
 
-def _founded_by(config: ClusterConfig, names: list[str]) -> ClusterConfig:
+def _replace_initial_members(config: ClusterConfig, names: list[str]) -> ClusterConfig:
     return msgspec.structs.replace(config, state=msgspec.structs.replace(config.state, initial_members=names))
 
 
@@ -103,7 +104,7 @@ def _has_data(data_dir: Path, name: str) -> bool:
     )
 
 
-def _founders(data_dir: Path, name: str) -> Collection[str]:
+def _initial_members(data_dir: Path, name: str) -> Collection[str]:
     """Return the initial members of a state actor's group. Data without a group file belongs to a single member."""
     if not (data_dir / "actors" / name / group.NAME).exists():
         return [name]

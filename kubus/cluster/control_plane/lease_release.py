@@ -16,8 +16,8 @@ from kubus.api.errors import ApiError
 from kubus.bus.errors import BusError
 
 LEASES = {"scheduler": "kube-scheduler", "controller-manager": "kube-controller-manager"}  # by role
-WITHIN_S = 5.0  # after this time the actor has restarted or the Lease is expiring anyway
-PAUSE_S = 0.2  # pause between attempts while the API is unavailable
+RELEASE_TIMEOUT_S = 5.0  # after this time the actor has restarted or the Lease is expiring anyway
+RETRY_DELAY_S = 0.2  # pause between attempts while the API is unavailable
 
 
 class LeaseReleaser:
@@ -39,11 +39,11 @@ class LeaseReleaser:
             task.add_done_callback(self._tasks.discard)
 
     async def _release(self, lease: str, name: str) -> None:
-        deadline = asyncio.get_running_loop().time() + WITHIN_S
+        deadline = asyncio.get_running_loop().time() + RELEASE_TIMEOUT_S
         while asyncio.get_running_loop().time() < deadline and not self._pid_of(name):
             try:
                 if await release_of(self._api, lease, name, lambda: not self._pid_of(name)):
                     self._say(f"{name} has exited; its leader Lease was released")
                 return
             except (ApiError, BusError):
-                await asyncio.sleep(PAUSE_S)
+                await asyncio.sleep(RETRY_DELAY_S)

@@ -12,10 +12,10 @@ from kubus.bus.client import Client
 from kubus.bus.errors import DeadlineExceeded, RemoteError, Unavailable
 from kubus.bus.record import Request
 
-ATTEMPT_S = 2.0  # timeout for one member's reply
-PAUSE_S = 0.1  # pause between rounds while there is no leader
-CONNECT_S = 0.5
-CATCH_UP_S = 600.0  # time allowed for a new member to catch up
+ATTEMPT_TIMEOUT_S = 2.0  # timeout for one member's reply
+RETRY_DELAY_S = 0.1  # pause between rounds while there is no leader
+CONNECT_TIMEOUT_S = 0.5
+CATCH_UP_TIMEOUT_S = 600.0  # time allowed for a new member to catch up
 
 
 class NoLeaderError(Exception):
@@ -23,7 +23,12 @@ class NoLeaderError(Exception):
 
 
 async def call_leader(
-    client: Client, members: Mapping[str, str], request: Request, *, within_s: float, answer_s: float = ATTEMPT_S
+    client: Client,
+    members: Mapping[str, str],
+    request: Request,
+    *,
+    within_s: float,
+    answer_s: float = ATTEMPT_TIMEOUT_S,
 ) -> MembersReply:
     """Send a request to the leader among `members` (endpoints by name). Raises NoLeaderError or BusError."""
     deadline = time.monotonic() + within_s
@@ -34,18 +39,18 @@ async def call_leader(
         if not name:
             if time.monotonic() > deadline:
                 raise NoLeaderError("; ".join(f"{each}: {what}" for each, what in said.items()))
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(RETRY_DELAY_S)
             waiting = list(members)
             continue
         try:
-            if not await client.reaches(members[name], CONNECT_S):
+            if not await client.reaches(members[name], CONNECT_TIMEOUT_S):
                 raise Unavailable("cannot be reached")
             reply: MembersReply = await client.request(members[name], request, timeout_s=answer_s)
         except RemoteError as error:
             if error.kind != NOT_LEADER:
                 raise
             leader = (error.detail or {}).get("leader", "")
-            said[name] = f"says that {leader or 'nobody'} leads"
+            said[name] = f"reports the leader as {leader or 'unknown'}"
             if leader in waiting:
                 waiting.remove(leader)
                 waiting.insert(0, leader)
@@ -66,9 +71,9 @@ async def add(client: Client, members: Mapping[str, str], name: str, *, within_s
         left_s = deadline - time.monotonic()
         try:
             return await call_leader(
-                client, others, MemberAddRequest(name), within_s=left_s, answer_s=max(left_s, ATTEMPT_S)
+                client, others, MemberAddRequest(name), within_s=left_s, answer_s=max(left_s, ATTEMPT_TIMEOUT_S)
             )
         except (Unavailable, DeadlineExceeded):
             if time.monotonic() > deadline:
                 raise
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(RETRY_DELAY_S)

@@ -1,8 +1,8 @@
 """Resets the datastore to one member after the loss of quorum.
 
-`plan` checks everything and changes nothing. `begin` copies the state directories and the bus keys, then writes
-`DATA/reset.json`; from then on `kubus up` refuses to start. `finish` derives everything from that copy, so it can be
-repeated after an interruption at any point.
+`plan` checks everything and changes nothing. `begin_reset` copies the state directories and the bus keys, then writes
+`DATA/reset.json`; from then on `kubus up` refuses to start. `finish_reset` derives everything from that copy, so it can
+be repeated after an interruption at any point.
 
 Lost members that return must not be trusted, because two of them can still form a quorum of the old group. The reset
 therefore replaces the bus keys of their nodes with keys that no machine holds; `kubus.cluster.up.after_reset`
@@ -25,14 +25,14 @@ from kubus.api.addresses import bus_endpoints, nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.bus import keys
 from kubus.bus.address import named, node_of
-from kubus.cluster.client.identity import client_of
-from kubus.cluster.compose import nodes_here
+from kubus.cluster.client.identity import create_bus_client
+from kubus.cluster.compose import local_nodes
 from kubus.cluster.control_plane import founders, reset_record, state_copies
-from kubus.cluster.control_plane.datastore_health import statuses_of
+from kubus.cluster.control_plane.datastore_health import fetch_member_statuses
 from kubus.cluster.control_plane.reset_record import ResetRecord
 from kubus.cluster.keys import bus_keys
 
-REACH_S = 3.0  # for another member to respond; longer than one attempt to connect to a machine
+PEER_RESPONSE_TIMEOUT_S = 3.0  # for another member to respond; longer than one attempt to connect to a machine
 
 
 class ResetError(Exception):
@@ -40,24 +40,24 @@ class ResetError(Exception):
 
 
 @dataclass(frozen=True)
-class Plan:
+class ResetPlan:
     survivor: str
     revision: int
     lost: list[str]  # empty: the survivor is the only member already
     fenced_nodes: list[str]
 
 
-def plan(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> Plan:
-    """Choose the survivor among the stopped members of this machine. Raises ResetError."""
+def plan(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> ResetPlan:
+    """Choose the local stopped member from which the datastore continues. Raises ResetError."""
     local = _read_local_members(data_dir)
-    survivor = max(local, key=_position)
-    lost = sorted(_members(survivor).keys() - {survivor.name})
+    survivor = max(local, key=_log_position)
+    lost = sorted(_previous_members(survivor).keys() - {survivor.name})
     if lost:
         remote = asyncio.run(_remote_statuses(data_dir, config, here, lost))
         check_quorum_is_lost(survivor, local, remote)
     # A machine that the config names may have joined after the survivor stopped receiving the log.
-    nodes = {*map(node_of, lost), *nodes_of_role(config, "state")} - nodes_here(config, here).keys()
-    return Plan(survivor.name, survivor.machine.store.revision, lost, sorted(nodes))
+    nodes = {*map(node_of, lost), *nodes_of_role(config, "state")} - local_nodes(config, here).keys()
+    return ResetPlan(survivor.name, survivor.machine.store.revision, lost, sorted(nodes))
 
 
 def check_quorum_is_lost(
@@ -66,7 +66,7 @@ def check_quorum_is_lost(
     """Raise ResetError if the group can continue without a reset, or if another member has more of its data."""
     cluster_id = survivor.group.cluster_id
     running = {name: status for name, status in remote.items() if status.cluster_id == cluster_id and status.last_index}
-    voters = {name for name, votes in _members(survivor).items() if votes}
+    voters = {name for name, votes in _previous_members(survivor).items() if votes}
     intact = {each.name for each in local if each.group.cluster_id == cluster_id and not each.is_repaired}
     intact |= {name for name, status in running.items() if status.can_vote}
     if len(intact & voters) > len(voters) // 2:
@@ -82,15 +82,15 @@ def check_quorum_is_lost(
             )
 
 
-def begin(data_dir: Path, wanted: Plan) -> ResetRecord:
-    """Copy what the reset replaces, and record the reset. Raises OSError."""
+def begin_reset(data_dir: Path, wanted: ResetPlan) -> ResetRecord:
+    """Back up the data that the reset replaces, and record that a reset has started. Raises OSError."""
     copy = state_copies.create(data_dir, [wanted.survivor, *wanted.lost])
     record = ResetRecord(wanted.survivor, wanted.lost, wanted.fenced_nodes, str(copy.relative_to(data_dir)))
     reset_record.write(data_dir, record)
     return record
 
 
-def finish(data_dir: Path, record: ResetRecord) -> None:
+def finish_reset(data_dir: Path, record: ResetRecord) -> None:
     """Carry out a recorded reset. Idempotent. Raises OSError, BadKeys or UnreadableStateError."""
     copy = data_dir / record.copy
     survivor = read_stopped(copy / "actors" / record.survivor)
@@ -98,8 +98,8 @@ def finish(data_dir: Path, record: ResetRecord) -> None:
         state_copies.empty_state_directory(data_dir, name)
     write_group_of_one(data_dir / "actors" / record.survivor, survivor)
     for node in record.fenced_nodes:
-        previous = keys.of_node(bus_keys.directory_of(copy), node)
-        _replace_keys(bus_keys.directory_of(data_dir), node, previous, was_member=f"state@{node}" in record.lost)
+        previous = keys.of_node(bus_keys.key_directory(copy), node)
+        _replace_keys(bus_keys.key_directory(data_dir), node, previous, was_member=f"state@{node}" in record.lost)
     reset_record.write(data_dir, msgspec.structs.replace(record, is_finished=True))
 
 
@@ -130,27 +130,27 @@ def _read_local_members(data_dir: Path) -> list[StoppedMember]:
     return [member for member in members if member.group.cluster_id not in replaced_ids]
 
 
-def _members(member: StoppedMember) -> dict[str, bool]:
-    """Return the old group. A repaired log may have lost the entries that added some of its members."""
+def _previous_members(member: StoppedMember) -> dict[str, bool]:
+    """Return the members before the reset. A repaired log may have lost the entries that added some of them."""
     return dict.fromkeys(member.contacts if member.is_repaired else (), True) | member.members
 
 
-def _position(member: StoppedMember) -> tuple[int, int]:
-    """Order logs as a Raft election does."""
+def _log_position(member: StoppedMember) -> tuple[int, int]:
+    """Return a sort key that compares members' logs by how up to date they are, as a Raft election does."""
     return member.term, member.machine.applied
 
 
 async def _remote_statuses(
     data_dir: Path, config: ClusterConfig, here: Collection[str], members: Collection[str]
 ) -> dict[str, StatusReply]:
-    local = nodes_here(config, here)
+    local = local_nodes(config, here)
     endpoints = {
         name: named(sockets["work"], name)
         for name, sockets in bus_endpoints(config).items()
         if name in members and node_of(name) not in local
     }
-    client = client_of(data_dir, config, here, "cli@reset")
+    client = create_bus_client(data_dir, config, here, "cli@reset")
     try:
-        return await statuses_of(client, endpoints, REACH_S)
+        return await fetch_member_statuses(client, endpoints, PEER_RESPONSE_TIMEOUT_S)
     finally:
         client.close()

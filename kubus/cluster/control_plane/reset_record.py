@@ -6,8 +6,10 @@ import msgspec
 
 from kubus.runtime.system.files import atomic_write
 
-NAME = "reset.json"
-COPIES = "replaced"  # in the data directory: what a reset or a rejoin has replaced, one subdirectory each time
+FILE_NAME = "reset.json"
+REPLACED_DATA_DIR = (
+    "replaced"  # in the data directory: what a reset or a rejoin has replaced, one subdirectory each time
+)
 
 
 class ResetRecord(msgspec.Struct, frozen=True):
@@ -22,11 +24,11 @@ class ResetRecord(msgspec.Struct, frozen=True):
 def read(data_dir: Path) -> ResetRecord | None:
     """Return the record, or None if no reset is in progress."""
     try:
-        return msgspec.json.decode((data_dir / NAME).read_bytes(), type=ResetRecord)
+        return msgspec.json.decode((data_dir / FILE_NAME).read_bytes(), type=ResetRecord)
     except FileNotFoundError:
         return None
 
 
 def write(data_dir: Path, record: ResetRecord) -> None:
     """Store the record atomically. Raises OSError."""
-    atomic_write(data_dir / NAME, msgspec.json.format(msgspec.json.encode(record), indent=2))
+    atomic_write(data_dir / FILE_NAME, msgspec.json.format(msgspec.json.encode(record), indent=2))

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from kubus.actors.state.messages import MembersReply
 from kubus.runtime.supervisor.messages import ChildStatus
 
-ORDER = ("scheduler", "controller-manager", "proxy", "dns", "kubelet", "balancer", "apiserver", "state")
+RESTART_ORDER = ("scheduler", "controller-manager", "proxy", "dns", "kubelet", "balancer", "apiserver", "state")
 SERVING = "serving"
 DEADLINE_S = 120.0  # time allowed for one actor to return; a state actor may replay a long log
 POLL_S = 0.05
@@ -22,7 +22,7 @@ class RestartTimeoutError(Exception):
     """An actor or the datastore did not recover in time. No further actors were restarted."""
 
 
-def in_order(rows: Sequence[ChildStatus], wanted: Sequence[str]) -> list[str]:
+def actors_in_restart_order(rows: Sequence[ChildStatus], wanted: Sequence[str]) -> list[str]:
     """Expand actor and node names into actors in restart order. Raises KeyError for an unknown name."""
     names = {row.name for row in rows}
     found: list[str] = []
@@ -30,10 +30,10 @@ def in_order(rows: Sequence[ChildStatus], wanted: Sequence[str]) -> list[str]:
         if each in names:
             found.append(each)
             continue
-        of_node = [row for row in rows if row.node == each and row.role in ORDER]
+        of_node = [row for row in rows if row.node == each and row.role in RESTART_ORDER]
         if not of_node:
             raise KeyError(each)
-        found += [row.name for row in sorted(of_node, key=lambda row: ORDER.index(row.role))]
+        found += [row.name for row in sorted(of_node, key=lambda row: RESTART_ORDER.index(row.role))]
     return list(dict.fromkeys(found))
 
 
@@ -69,15 +69,15 @@ class RollingRestart:
             )
         begun, before = time.monotonic(), self._rows()[name]
         self._request_restart(name)
-        self._wait(lambda: self._is_back(name, before), f"{name} is not back")
+        self._wait(lambda: self._is_serving_again(name, before), f"{name} is still not serving")
         if is_member:
             self._wait(lambda: self._other_members_caught_up(""), f"{name} has not caught up")
-        self._say(f"{name} serves again, after {time.monotonic() - begun:.1f} s")
+        self._say(f"{name} is serving again after {time.monotonic() - begun:.1f} s")
 
     def _rows(self) -> Mapping[str, ChildStatus]:
         return {row.name: row for row in self._get_statuses()}
 
-    def _is_back(self, name: str, before: ChildStatus) -> bool:
+    def _is_serving_again(self, name: str, before: ChildStatus) -> bool:
         row = self._rows()[name]
         return row.health == SERVING and row.pid not in (0, before.pid)
 
@@ -92,5 +92,5 @@ class RollingRestart:
         deadline = time.monotonic() + DEADLINE_S
         while not condition():
             if time.monotonic() > deadline:
-                raise RestartTimeoutError(f"{complaint} after {DEADLINE_S:.0f} s; nothing more is restarted")
+                raise RestartTimeoutError(f"{complaint} after {DEADLINE_S:.0f} s; no further actors were restarted")
             time.sleep(POLL_S)

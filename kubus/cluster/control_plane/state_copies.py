@@ -6,24 +6,24 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from kubus.actors.state.group import group
-from kubus.cluster.control_plane.reset_record import COPIES
+from kubus.cluster.control_plane.reset_record import REPLACED_DATA_DIR
 from kubus.cluster.keys import bus_keys
 from kubus.runtime.supervisor.datadir import OF_DISKS
 from kubus.runtime.system.files import make_directory, sync_directory, sync_trees
 
-PARTIAL = "partial"  # the name of a copy until it is complete
+PARTIAL_COPY_NAME = "partial"  # the name of a copy until it is complete
 
 
 def create(data_dir: Path, members: Iterable[str]) -> Path:
     """Copy these members' directories and the bus keys, in the layout of a data directory. Raises OSError."""
-    copies = data_dir / COPIES
+    copies = data_dir / REPLACED_DATA_DIR
     make_directory(copies, 0o700)
-    partial = copies / PARTIAL
+    partial = copies / PARTIAL_COPY_NAME
     if partial.exists():
         shutil.rmtree(partial)
     partial.mkdir(mode=0o700)
     try:
-        for source in (*(data_dir / "actors" / name for name in members), bus_keys.directory_of(data_dir)):
+        for source in (*(data_dir / "actors" / name for name in members), bus_keys.key_directory(data_dir)):
             if source.is_dir():
                 shutil.copytree(source, partial / source.relative_to(data_dir))
         sync_trees([partial])

@@ -6,7 +6,6 @@ kubeconfig                                 the administrator's kubeconfig
 kubeconfig_merge                           merges Kubus' entries into a user's kubeconfig
 machine_bundle                             the credentials and config for another machine, in one file
 encryption, token_keys, masters            rotate the keys for encryption at rest and for tokens on all API servers
-snapshot_keys                              the encryption keys that a snapshot must include
 expiry, renewing, kubelet_certificate      certificate expiry and renewal
 key_checks                                 the credential checks of `kubus doctor`
 """

@@ -1,12 +1,13 @@
 """The CURVE keys of a cluster's actors, generated on the first machine and copied to the machines that join.
 
-`prepare` creates a key pair under DATA/pki/bus for each actor and for each node's command line. A joining machine gets
-a secret *bundle* with the secret keys of its nodes and all public keys. Existing machines need only the new public
-keys, from `introduction`. Added and revoked keys take effect immediately, without a restart.
+`generate_missing_keys` creates a key pair under DATA/pki/bus for each actor and for each node's command line. A joining
+machine gets a secret *bundle* with the secret keys of its nodes and all public keys. Existing machines need only the
+new public keys, from `export_public_keys`. Added and revoked keys take effect immediately, without a restart.
 
-    first$    prepare(DATA/pki/bus, all names)      write bundle(DATA/pki/bus, "m2") to a file, copy it to m2
+    first$    generate_missing_keys(DATA/pki/bus, all names)
+    first$    write bundle(DATA/pki/bus, "m2") to a file, copy it to m2
     m2$       unpack(DATA/pki/bus, bundle)
-    others$   unpack(DATA/pki/bus, introduction(DATA/pki/bus, ["state@m2", ...]))
+    others$   unpack(DATA/pki/bus, export_public_keys(DATA/pki/bus, ["state@m2", ...]))
 """
 
 from collections.abc import Collection, Iterable
@@ -18,7 +19,7 @@ from kubus.bus import BadKeys, keys
 from kubus.bus.address import node_of
 
 BUNDLE_FORMAT = 1
-COMMAND_LINE = "cli"  # the role of a node's command line
+CLI_ROLE = "cli"  # the role of a node's command line
 
 
 class Bundle(msgspec.Struct, forbid_unknown_fields=True):
@@ -29,11 +30,11 @@ class Bundle(msgspec.Struct, forbid_unknown_fields=True):
     public: dict[str, str]
 
 
-def directory_of(data_dir: Path) -> Path:
+def key_directory(data_dir: Path) -> Path:
     return Path(data_dir) / "pki" / "bus"
 
 
-def prepare(directory: Path, actors: Iterable[str], here: Collection[str] = ()) -> None:
+def generate_missing_keys(directory: Path, actors: Iterable[str], here: Collection[str] = ()) -> None:
     """Generate the missing keys for `actors` and their nodes' command lines. Raises BadKeys or OSError.
 
     A trusted name without a local secret key has that key on another machine, and keeps it. For the local nodes in
@@ -41,17 +42,17 @@ def prepare(directory: Path, actors: Iterable[str], here: Collection[str] = ()) 
     """
     names, believed = list(actors), keys.allowed(directory)
     nodes = dict.fromkeys(node_of(name) for name in names)
-    for name in [*names, *(f"{COMMAND_LINE}@{node}" for node in nodes)]:
+    for name in [*names, *(f"{CLI_ROLE}@{node}" for node in nodes)]:
         if name not in believed or node_of(name) in here or keys.has_secret(directory, name):
             keys.make(directory, name)
 
 
-def lacking(directory: Path, actors: Iterable[str]) -> list[str]:
+def actors_without_secret_key(directory: Path, actors: Iterable[str]) -> list[str]:
     """Return the names in `actors` that have no secret key on this machine."""
     return sorted(name for name in actors if not keys.has_secret(directory, name))
 
 
-def kept_elsewhere(directory: Path, nodes: Iterable[str]) -> list[str]:
+def actors_with_remote_secret_key(directory: Path, nodes: Iterable[str]) -> list[str]:
     """Return the trusted actors of `nodes` whose secret keys are not on this machine."""
     own = set(nodes)
     believed = [name for name in keys.allowed(directory) if node_of(name) in own]
@@ -65,23 +66,23 @@ def bundle(directory: Path, *nodes: str) -> bytes:
     if missing := set(nodes) - {node_of(name) for name in own}:
         raise BadKeys(f"there are no keys for {', '.join(sorted(missing))}; its actors must be in the config first")
     secret = {name: keys.Keyring(directory, name).secret().decode() for name in own}
-    return _encode(Bundle(BUNDLE_FORMAT, secret, _text(everybody)))
+    return _encode(Bundle(BUNDLE_FORMAT, secret, _keys_as_strings(everybody)))
 
 
-def newcomer(directory: Path, names: Iterable[str]) -> Bundle:
+def bundle_for_new_node(directory: Path, names: Iterable[str]) -> Bundle:
     """Return a bundle with new keys for `names` and all trusted public keys. The new keys are not stored locally."""
     pairs = {name: keys.new_pair() for name in names}
     public = keys.allowed(directory) | {name: pair[0] for name, pair in pairs.items()}
-    return Bundle(BUNDLE_FORMAT, {name: pair[1].decode() for name, pair in pairs.items()}, _text(public))
+    return Bundle(BUNDLE_FORMAT, {name: pair[1].decode() for name, pair in pairs.items()}, _keys_as_strings(public))
 
 
-def introduction(directory: Path, names: Iterable[str]) -> bytes:
+def export_public_keys(directory: Path, names: Iterable[str]) -> bytes:
     """Return a file with the public keys of `names`, for other machines to trust. It contains no secrets."""
     everybody = keys.allowed(directory)
     wanted = list(names)
     if missing := [name for name in wanted if name not in everybody]:
         raise BadKeys(f"there are no keys for {', '.join(missing)}")
-    return _encode(Bundle(BUNDLE_FORMAT, {}, _text({name: everybody[name] for name in wanted})))
+    return _encode(Bundle(BUNDLE_FORMAT, {}, _keys_as_strings({name: everybody[name] for name in wanted})))
 
 
 def unpack(directory: Path, text: bytes) -> list[str]:
@@ -92,9 +93,9 @@ def unpack(directory: Path, text: bytes) -> list[str]:
     try:
         given = msgspec.json.decode(text, type=Bundle)
     except msgspec.DecodeError as error:
-        raise BadKeys(f"this is not a bundle of keys: {error}") from error
+        raise BadKeys(f"the file is not a valid key bundle: {error}") from error
     if given.format != BUNDLE_FORMAT:
-        raise BadKeys(f"the bundle has format {given.format}; this program knows {BUNDLE_FORMAT}")
+        raise BadKeys(f"the bundle has format {given.format}; this release of Kubus supports format {BUNDLE_FORMAT}")
     for name, key in [*given.secret.items(), *given.public.items()]:
         if not keys.NAME.fullmatch(name) or not keys.is_key(key.encode()):
             raise BadKeys(f"the bundle's key of {name!r} is damaged")
@@ -105,7 +106,7 @@ def unpack(directory: Path, text: bytes) -> list[str]:
     return sorted(given.public.keys() | given.secret.keys())
 
 
-def withdraw(directory: Path, node: str) -> list[str]:
+def revoke_node_keys(directory: Path, node: str) -> list[str]:
     """Revoke all keys of a node and return their names. Connected peers are denied from their next request."""
     gone = [name for name in keys.allowed(directory) if node_of(name) == node]
     for name in gone:
@@ -113,7 +114,7 @@ def withdraw(directory: Path, node: str) -> list[str]:
     return gone
 
 
-def _text(public: dict[str, bytes]) -> dict[str, str]:
+def _keys_as_strings(public: dict[str, bytes]) -> dict[str, str]:
     return {name: key.decode() for name, key in sorted(public.items())}
 
 

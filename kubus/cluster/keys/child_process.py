@@ -10,7 +10,7 @@ import traceback
 from collections.abc import Callable, Sequence
 from typing import Any
 
-MESSAGE_BYTES = 65536  # maximum size of the error message that the child returns
+MAX_ERROR_MESSAGE_BYTES = 65536  # maximum size of the error message that the child returns
 
 
 class ForkedTaskError(Exception):
@@ -27,19 +27,19 @@ class ChildProcess:
         self._pid = os.fork()
         if self._pid == 0:
             os.close(self._reader)
-            _work(functions, writer)
+            _run_in_child(functions, writer)
         os.close(writer)
 
     def wait(self) -> None:
         """Block until the child exits. Raises ForkedTaskError if it failed."""
         with os.fdopen(self._reader, "rb") as reader:
-            message = reader.read(MESSAGE_BYTES).decode(errors="replace")
+            message = reader.read(MAX_ERROR_MESSAGE_BYTES).decode(errors="replace")
         _, status = os.waitpid(self._pid, 0)
         if status != 0:
-            raise ForkedTaskError(message or f"ended with status {status}")
+            raise ForkedTaskError(message or (f"the child process exited with status {status}"))
 
 
-def _work(functions: Sequence[Callable[[], Any]], writer: int) -> None:
+def _run_in_child(functions: Sequence[Callable[[], Any]], writer: int) -> None:
     status = 1
     try:
         for function in functions:
@@ -47,6 +47,6 @@ def _work(functions: Sequence[Callable[[], Any]], writer: int) -> None:
         status = 0
     except Exception as error:  # noqa: BLE001 - the last frame of this process; its parent raises the message
         expected = not isinstance(error, (AssertionError, AttributeError, TypeError, NameError, LookupError))
-        os.write(writer, (str(error) if expected else traceback.format_exc()).encode()[:MESSAGE_BYTES])
+        os.write(writer, (str(error) if expected else traceback.format_exc()).encode()[:MAX_ERROR_MESSAGE_BYTES])
     finally:
         os._exit(status)

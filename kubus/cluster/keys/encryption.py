@@ -19,44 +19,47 @@ from kubus.runtime.system.files import atomic_write
 FILE = ENCRYPTION_FILE
 MODE = 0o600
 KEY_BYTES = 32
-KEPT_KEYS = 2  # the newest, and the one before it, for a write that was encrypted just before the rotation
+RETAINED_KEY_COUNT = 2  # the newest, and the one before it, for a write that was encrypted just before the rotation
 
-NAMED = "%Y%m%d-%H%M%S"  # a key's name begins with its creation time
-MOST_AHEAD = datetime.timedelta(minutes=1)  # of the clock: keys that are created within a second get later names
+KEY_NAME_TIME_FORMAT = "%Y%m%d-%H%M%S"  # a key's name begins with its creation time
+MAX_KEY_TIME_SKEW = datetime.timedelta(minutes=1)  # of the clock: keys that are created within a second get later names
 
 
-def first_file(now: datetime.datetime) -> str:
-    """Return the file of a new cluster."""
+def initial_config(now: datetime.datetime) -> str:
+    """Return the encryption config of a new cluster, with its first key."""
     return with_keys("", [_new_key(now)], writes=True)
 
 
 def with_next_key(text: str, now: datetime.datetime) -> str:
-    """Return the file with a new key that only decrypts, unless it has such a key already. Raises KeyFileError."""
+    """Return the encryption config with a new decrypt-only key, unless it already has one. Raises KeyFileError."""
     keys = keys_of(text)
-    if keys and not (is_on(text) and keys[0]["name"] == newest(keys)):
+    if keys and not (is_on(text) and keys[0]["name"] == newest_key_name(keys)):
         return text
-    key = _new_key(now if not keys else _after(newest(keys), now))
+    key = _new_key(now if not keys else _next_key_time(newest_key_name(keys), now))
     return with_keys(text, [*keys, key], writes=is_on(text))
 
 
 def with_newest_first(text: str) -> str:
-    """Return the file in which the newest key encrypts."""
-    return with_keys(text, _sorted(text), writes=True)
+    """Return the encryption config with the newest key first, so that it encrypts new writes."""
+    return with_keys(text, _keys_newest_first(text), writes=True)
 
 
 def without_old_keys(text: str, in_use: Collection[str]) -> str:
-    """Return the file without the old keys whose prefixes, such as `k8s:enc:aesgcm:v1:NAME`, are not `in_use`."""
-    keys = _sorted(text)
-    needed = [key for key in keys[KEPT_KEYS:] if f"k8s:enc:{PROVIDER}:v1:{key['name']}" in in_use]
-    return with_keys(text, [*keys[:KEPT_KEYS], *needed], writes=is_on(text))
+    """Return the encryption config without the old keys that no stored object uses.
+
+    `in_use` has the prefixes of the stored values, such as `k8s:enc:aesgcm:v1:NAME`.
+    """
+    keys = _keys_newest_first(text)
+    needed = [key for key in keys[RETAINED_KEY_COUNT:] if f"k8s:enc:{PROVIDER}:v1:{key['name']}" in in_use]
+    return with_keys(text, [*keys[:RETAINED_KEY_COUNT], *needed], writes=is_on(text))
 
 
-def turned_off(text: str) -> str:
-    """Return the file that stores plaintext and still decrypts with all keys."""
+def with_encryption_disabled(text: str) -> str:
+    """Return the encryption config changed to write plaintext while still decrypting with all keys."""
     return with_keys(text, keys_of(text), writes=False)
 
 
-def newest(keys: Keys) -> str:
+def newest_key_name(keys: Keys) -> str:
     """Return the name of the newest key."""
     return max(key["name"] for key in keys)
 
@@ -71,25 +74,25 @@ def write(pki: Path, text: str) -> None:
     atomic_write(pki / FILE, text.encode(), MODE)
 
 
-def _sorted(text: str) -> Keys:
+def _keys_newest_first(text: str) -> Keys:
     return sorted(keys_of(text), key=lambda key: key["name"], reverse=True)
 
 
-def _after(name: str, now: datetime.datetime) -> datetime.datetime:
+def _next_key_time(name: str, now: datetime.datetime) -> datetime.datetime:
     """Return the creation time for the key that follows the key `name`. Raises KeyFileError."""
     try:
-        made = datetime.datetime.strptime(name[:15], NAMED).replace(tzinfo=now.tzinfo)
+        made = datetime.datetime.strptime(name[:15], KEY_NAME_TIME_FORMAT).replace(tzinfo=now.tzinfo)
     except ValueError as error:
         raise KeyFileError(
             f"Kubus did not create the key {name!r} in {FILE}: change the file by hand, then run "
             "`kubus encryption rewrite`"
         ) from error
-    if made - now > MOST_AHEAD:
+    if made - now > MAX_KEY_TIME_SKEW:
         raise KeyFileError(f"the clock is behind the newest key, {name}: correct the clock first")
     return max(now, made + datetime.timedelta(seconds=1))
 
 
 def _new_key(now: datetime.datetime) -> dict[str, str]:
     """Create a key. The random suffix makes its name unique across clusters."""
-    name = f"{now:{NAMED}}-{os.urandom(3).hex()}"
+    name = f"{now:{KEY_NAME_TIME_FORMAT}}-{os.urandom(3).hex()}"
     return {"name": name, "secret": base64.b64encode(os.urandom(KEY_BYTES)).decode()}

@@ -16,12 +16,12 @@ from cryptography import x509
 from kubus.cluster.keys import kubeconfig
 
 WARN_DAYS = 90  # less than RENEW_BEFORE_DAYS, so that automatic renewal comes first
-WARN_AUTHORITY_DAYS = 365  # replacing a CA requires new kubeconfigs for all users, which takes planning
+WARN_CA_DAYS = 365  # replacing a CA requires new kubeconfigs for all users, which takes planning
 KUBECONFIG = "kubeconfig"
 
 
 @dataclass(frozen=True, slots=True)
-class Expiry:
+class CertificateExpiry:
     name: str  # the file name without its suffix, such as apiserver or etcd/server, or "kubeconfig"
     end: datetime.datetime
     authority: str  # the issuer's common name
@@ -36,42 +36,42 @@ class Expiry:
     def warning(self, now: datetime.datetime) -> str:
         """Return a warning if the certificate has expired or expires soon, and otherwise an empty string."""
         left = self.left(now)
-        if left > datetime.timedelta(days=WARN_AUTHORITY_DAYS if self.is_authority else WARN_DAYS):
+        if left > datetime.timedelta(days=WARN_CA_DAYS if self.is_authority else WARN_DAYS):
             return ""
         said = f"{'has ended' if left < datetime.timedelta() else 'ends'} on {self.end:%Y-%m-%d}"
         return f"the certificate {self.name} {said}"
 
 
-def expiries(data_dir: Path) -> list[Expiry]:
+def read_expiries(data_dir: Path) -> list[CertificateExpiry]:
     """Return all certificates on this machine, CAs last. Raises OSError, or ValueError for a damaged file."""
-    found = [*_files(data_dir / "pki"), *_kubeconfig(data_dir)]
+    found = [*_pki_file_expiries(data_dir / "pki"), *_kubeconfig_expiries(data_dir)]
     return sorted(found, key=lambda each: (each.is_authority, each.name))
 
 
 def warnings(data_dir: Path, now: datetime.datetime) -> list[str]:
     """Return the warnings for expiring or unreadable certificates."""
     try:
-        return [text for each in expiries(data_dir) if (text := each.warning(now))]
+        return [text for each in read_expiries(data_dir) if (text := each.warning(now))]
     except (OSError, ValueError) as error:
         return [str(error)]
 
 
-def _files(pki: Path) -> Iterator[Expiry]:
+def _pki_file_expiries(pki: Path) -> Iterator[CertificateExpiry]:
     for path in [*pki.glob("*.crt"), *pki.glob("etcd/*.crt"), *pki.glob("kubelet.pem")]:
-        yield _expiry(str(path.relative_to(pki).with_suffix("")), path.read_bytes(), path)
+        yield _parse_expiry(str(path.relative_to(pki).with_suffix("")), path.read_bytes(), path)
 
 
-def _kubeconfig(data_dir: Path) -> Iterator[Expiry]:
+def _kubeconfig_expiries(data_dir: Path) -> Iterator[CertificateExpiry]:
     path = kubeconfig.path(data_dir)
     if path.exists():
         user = yaml.safe_load(path.read_text())["users"][0]["user"]
-        yield _expiry(KUBECONFIG, base64.b64decode(user["client-certificate-data"]), path)
+        yield _parse_expiry(KUBECONFIG, base64.b64decode(user["client-certificate-data"]), path)
 
 
-def _expiry(name: str, content: bytes, path: Path) -> Expiry:
+def _parse_expiry(name: str, content: bytes, path: Path) -> CertificateExpiry:
     try:
         certificate = x509.load_pem_x509_certificate(content)
     except ValueError as error:
-        raise ValueError(f"{path} holds no certificate: {error}") from error
+        raise ValueError(f"{path} does not contain a valid certificate: {error}") from error
     issuer = certificate.issuer.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[0].value
-    return Expiry(name, certificate.not_valid_after_utc, str(issuer))
+    return CertificateExpiry(name, certificate.not_valid_after_utc, str(issuer))

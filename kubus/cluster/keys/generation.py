@@ -19,10 +19,12 @@ def prepare_keys(data_dir: Path, config: ClusterConfig, here: Collection[str]) -
     from kubus.cluster.keys import bus_keys, kubeconfig, pki
 
     if is_bootstrap_machine(config, here) and bus_endpoints(config):
-        bus_keys.prepare(bus_keys.directory_of(data_dir), actor_names(config), here or tuple(config.nodes))
-    if pki.Pki(data_dir / "pki").ca_crt.exists() and not pki.Pki(data_dir / "pki").ca_key.exists():
+        bus_keys.generate_missing_keys(
+            bus_keys.key_directory(data_dir), actor_names(config), here or tuple(config.nodes)
+        )
+    if pki.PkiPaths(data_dir / "pki").ca_crt.exists() and not pki.PkiPaths(data_dir / "pki").ca_key.exists():
         return  # a worker machine has no CA key
-    pki.prepare(data_dir, config)
+    pki.ensure_pki(data_dir, config)
     with contextlib.suppress(kubeconfig.EndpointUnknownError):  # it is rewritten once the port is known
         kubeconfig.write(data_dir, config, here)
 

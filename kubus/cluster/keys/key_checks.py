@@ -16,50 +16,55 @@ def evaluate(data_dir: Path, now: datetime.datetime) -> list[Check]:
     """Return the checks for the cluster in `data_dir`, or an empty list if there is no cluster."""
     if not (data_dir / "pki" / "ca.crt").exists():
         return []
-    return [_certificates(data_dir, now), *_tokens(data_dir, now), *_secrets(data_dir), *_user(data_dir)]
+    return [
+        _check_certificates(data_dir, now),
+        *_check_token_key(data_dir, now),
+        *_check_encryption_at_rest(data_dir),
+        *_check_control_plane_user(data_dir),
+    ]
 
 
-def _certificates(data_dir: Path, now: datetime.datetime) -> Check:
+def _check_certificates(data_dir: Path, now: datetime.datetime) -> Check:
     name = "certificates"
     if warnings := expiry.warnings(data_dir, now):
         return Check(name, Verdict.DEGRADED, "; ".join(warnings), "see `kubus certs`")
-    first = min(each.end for each in expiry.expiries(data_dir))
-    return Check(name, Verdict.OK, f"good until {first:%Y-%m-%d}, and renewed before")
+    first = min(each.end for each in expiry.read_expiries(data_dir))
+    return Check(name, Verdict.OK, f"valid until {first:%Y-%m-%d}; renewed automatically before then")
 
 
-def _tokens(data_dir: Path, now: datetime.datetime) -> list[Check]:
+def _check_token_key(data_dir: Path, now: datetime.datetime) -> list[Check]:
     """Return a check only if the token signing key is overdue for rotation."""
-    warning = token_keys.warning(data_dir / "pki", now)
-    cure = "`kubus certs rotate-token-key` says what keeps the cluster from renewing it"
+    warning = token_keys.overdue_rotation_warning(data_dir / "pki", now)
+    cure = "run `kubus certs rotate-token-key` to rotate the key or to see why rotation fails"
     return [Check("token key", Verdict.DEGRADED, warning, cure)] if warning else []
 
 
-def _secrets(data_dir: Path) -> list[Check]:
+def _check_encryption_at_rest(data_dir: Path) -> list[Check]:
     """Check encryption at rest from local files. A worker machine stores no Secrets and is skipped."""
     name, config = "Secrets at rest", recorded_config(data_dir)
     if config is None or not (data_dir / "pki" / "ca.key").exists():
         return []
     if named := config.apiserver.encryption_provider_config:
-        return [Check(name, Verdict.OK, f"as {named} says")]
+        return [Check(name, Verdict.OK, f"configured by {named}")]
     try:
         is_on = shared_keys.is_on(encryption.read(data_dir / "pki"))
     except shared_keys.KeyFileError:
-        return [Check(name, Verdict.OK, f"as {data_dir / 'pki' / encryption.FILE} says")]
+        return [Check(name, Verdict.OK, f"configured by {data_dir / 'pki' / encryption.FILE}")]
     if is_on:
         return [Check(name, Verdict.OK, "encrypted with the cluster's own key")]
     return [Check(name, Verdict.DEGRADED, "stored as plain text", "kubus encryption enable")]
 
 
-def _user(data_dir: Path) -> list[Check]:
+def _check_control_plane_user(data_dir: Path) -> list[Check]:
     """Check which user the control plane runs as. This applies only to root, because other users cannot switch."""
     name, config = "control plane", recorded_config(data_dir)
     if config is None or os.geteuid() != 0:
         return []
-    restraint = control_plane_user.restraint_of(config, data_dir, find(data_dir))
+    restraint = control_plane_user.privilege_drop_for(config, data_dir, find(data_dir))
     if restraint is None:
-        cure = "take control_plane_user out of the config"
-        return [Check(name, Verdict.DEGRADED, "runs as root, as the config says", cure)]
-    if fault := control_plane_user.fault(restraint, config, data_dir):
-        cure = f"let user {restraint.user} read it, and start the cluster again"
-        return [Check(name, Verdict.DEGRADED, f"runs as root, for it can't run as {fault}", cure)]
+        cure = "remove control_plane_user from the config"
+        return [Check(name, Verdict.DEGRADED, "runs as root because the config sets control_plane_user", cure)]
+    if fault := control_plane_user.find_access_problem(restraint, config, data_dir):
+        cure = f"give user {restraint.user} access to that path, then restart the cluster"
+        return [Check(name, Verdict.DEGRADED, f"runs as root, because it cannot run as {fault}", cure)]
     return [Check(name, Verdict.OK, f"runs as user {restraint.user}, without privileges")]

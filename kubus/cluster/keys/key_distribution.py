@@ -16,12 +16,16 @@ from kubus.bus import BusError, Client
 from kubus.bus.address import named, role_of
 from kubus.runtime.key_messages import TrustKeysRequest
 
-CONNECT_S = 2.0  # timeout for connecting to a machine
+CONNECT_TIMEOUT_S = 2.0  # timeout for connecting to a machine
 REPLY_TIMEOUT_S = 5.0  # timeout for a machine to store the keys
-MAY_WRITE = ("apiserver", "state", "kubelet")  # roles that can update their machine's keys, in order of preference
+KEY_WRITING_ROLES = (
+    "apiserver",
+    "state",
+    "kubelet",
+)  # roles that can update their machine's keys, in order of preference
 
 
-async def with_joined(api: ApiClient, config: ClusterConfig) -> dict[str, dict[str, str]]:
+async def endpoints_with_joined_nodes(api: ApiClient, config: ClusterConfig) -> dict[str, dict[str, str]]:
     """Return the network endpoints of all actors, including those of nodes that joined at run time.
 
     Without quorum, the joined nodes cannot be listed and are omitted.
@@ -42,7 +46,7 @@ async def with_joined(api: ApiClient, config: ClusterConfig) -> dict[str, dict[s
 def one_actor_per_node(endpoints: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
     """Return one actor per node that can store keys, with its endpoint."""
     found: dict[str, str] = {}
-    for role in MAY_WRITE:
+    for role in KEY_WRITING_ROLES:
         for name in (name for name in endpoints if role_of(name) == role):
             found.setdefault(name.partition("@")[2], name)
     return {name: named(endpoints[name]["work"], name) for name in found.values()}
@@ -51,8 +55,8 @@ def one_actor_per_node(endpoints: Mapping[str, Mapping[str, str]]) -> dict[str, 
 async def send_keys(client: Client, actors: Mapping[str, str], request: TrustKeysRequest) -> dict[str, str]:
     """Send `request` to the actors (endpoints by name). Return the error for each one that did not receive it."""
 
-    async def tell_one(endpoint: str) -> str:
-        if trouble := await client.trouble_with(endpoint, CONNECT_S):
+    async def send_to_actor(endpoint: str) -> str:
+        if trouble := await client.trouble_with(endpoint, CONNECT_TIMEOUT_S):
             return trouble
         try:
             await client.request(endpoint, request, timeout_s=REPLY_TIMEOUT_S)
@@ -60,5 +64,5 @@ async def send_keys(client: Client, actors: Mapping[str, str], request: TrustKey
             return error.message
         return ""
 
-    answers = await asyncio.gather(*map(tell_one, actors.values()))
+    answers = await asyncio.gather(*map(send_to_actor, actors.values()))
     return {name: fault for name, fault in zip(actors, answers, strict=True) if fault}

@@ -24,10 +24,10 @@ from kubus.api.addresses import (
 )
 from kubus.api.config import ClusterConfig
 from kubus.cluster.keys import kubeconfig_merge
-from kubus.cluster.keys.pki_files import Pki
+from kubus.cluster.keys.pki_files import PkiPaths
 from kubus.runtime.system.files import make_directory, write_if_changed
 
-FOLDER = "admin"  # in the data dir
+ADMIN_DIRECTORY = "admin"  # in the data dir
 FILE_MODE = 0o600  # it holds the administrator's private key
 
 
@@ -45,27 +45,27 @@ def server_url(data_dir: Path, config: ClusterConfig, here: Collection[str] = ()
 
     `here` lists this machine's nodes. Empty means all nodes.
     """
-    return _url(_first_known(data_dir, _listen_addresses(config, here or config.nodes)))
+    return _url(_first_known_address(data_dir, _listen_addresses(config, here or config.nodes)))
 
 
-def servers(data_dir: Path, config: ClusterConfig) -> dict[str, str]:
+def api_server_urls(data_dir: Path, config: ClusterConfig) -> dict[str, str]:
     """Return the known URLs of the API servers, by node."""
     found = {}
     for node in nodes_of_role(config, "apiserver"):
-        address = _known(data_dir, f"apiserver@{node}", apiserver_address(config, node))
+        address = _known_address(data_dir, f"apiserver@{node}", apiserver_address(config, node))
         if address is not None:
             found[node] = _url(address)
     return found
 
 
-def text(pki: Pki, server: str, cluster: str, user: str = "admin", others: Mapping[str, str] | None = None) -> str:
+def text(pki: PkiPaths, server: str, cluster: str, user: str = "admin", others: Mapping[str, str] | None = None) -> str:
     """Return a kubeconfig as YAML, with the PKI's certificate and key for `user` embedded.
 
     `others` holds the URLs, by node, of servers that get a separate context.
     """
     login = f"{cluster}-{user}"
     urls = {cluster: server, **{f"{cluster}-{node}": url for node, url in (others or {}).items()}}
-    authority = _encoded(pki.ca_crt)
+    authority = _read_base64(pki.ca_crt)
     document = {
         "apiVersion": "v1",
         "kind": "Config",
@@ -77,8 +77,8 @@ def text(pki: Pki, server: str, cluster: str, user: str = "admin", others: Mappi
             {
                 "name": login,
                 "user": {
-                    "client-certificate-data": _encoded(pki.crt(user)),
-                    "client-key-data": _encoded(pki.key(user)),
+                    "client-certificate-data": _read_base64(pki.crt(user)),
+                    "client-key-data": _read_base64(pki.key(user)),
                 },
             }
         ],
@@ -88,7 +88,7 @@ def text(pki: Pki, server: str, cluster: str, user: str = "admin", others: Mappi
     return yaml.safe_dump(document, sort_keys=False)
 
 
-def of_user(administrators: str, user: str, certificate: bytes, key: bytes) -> str:
+def with_user_credentials(administrators: str, user: str, certificate: bytes, key: bytes) -> str:
     """Return the administrator's kubeconfig with another user's credentials."""
     document = yaml.safe_load(administrators)
     login = f"{document['current-context']}-{user}"
@@ -102,8 +102,8 @@ def of_user(administrators: str, user: str, certificate: bytes, key: bytes) -> s
 
 def render(data_dir: Path, config: ClusterConfig, here: Collection[str] = ()) -> str:
     """Return the administrator's kubeconfig for this machine. Raises EndpointUnknownError, OSError."""
-    others = servers(data_dir, config) if len(nodes_of_role(config, "apiserver")) > 1 else {}
-    return text(Pki(Path(data_dir) / "pki"), server_url(data_dir, config, here), config.name, others=others)
+    others = api_server_urls(data_dir, config) if len(nodes_of_role(config, "apiserver")) > 1 else {}
+    return text(PkiPaths(Path(data_dir) / "pki"), server_url(data_dir, config, here), config.name, others=others)
 
 
 def write(data_dir: Path, config: ClusterConfig, here: Collection[str] = ()) -> Path:
@@ -113,31 +113,34 @@ def write(data_dir: Path, config: ClusterConfig, here: Collection[str] = ()) -> 
     but a file that gets replaced cannot.
     """
     target = path(data_dir)
-    folder = target.with_name(FOLDER)
+    folder = target.with_name(ADMIN_DIRECTORY)
     make_directory(folder, 0o700)
-    content = _with_additions(target, render(data_dir, config, here))
+    content = _merge_user_additions(target, render(data_dir, config, here))
     write_if_changed(folder / target.name, content, FILE_MODE)
     if not target.is_symlink():
         beside = folder / "link"
         beside.unlink(missing_ok=True)
-        beside.symlink_to(f"{FOLDER}/{target.name}")
+        beside.symlink_to(f"{ADMIN_DIRECTORY}/{target.name}")
         beside.replace(target)
     return target
 
 
-def _with_additions(target: Path, content: str) -> str:
-    """Return `content` with what the user added to `target`, as kubectl does when $KUBECONFIG names that file.
+def _merge_user_additions(target: Path, content: str) -> str:
+    """Return `content` plus the entries that the user added to the existing kubeconfig `target`.
 
-    A file that cannot be merged is saved in the directory `admin` instead.
+    kubectl adds entries when $KUBECONFIG names that file. A file that cannot be merged is saved in the directory
+    `admin` instead.
     """
     existing = target.read_bytes() if target.exists() else b""
     if not existing or existing == content.encode():
         return content
     try:
         before = existing.decode()
-        return content if kubeconfig_merge.is_own(before) else kubeconfig_merge.merge(before, content)
+        return content if kubeconfig_merge.is_generated_by_kubus(before) else kubeconfig_merge.merge(before, content)
     except (kubeconfig_merge.MergeError, UnicodeError):
-        write_if_changed(target.with_name(FOLDER) / f"kubeconfig.saved-{zlib.crc32(existing):08x}", existing, FILE_MODE)
+        write_if_changed(
+            target.with_name(ADMIN_DIRECTORY) / f"kubeconfig.saved-{zlib.crc32(existing):08x}", existing, FILE_MODE
+        )
         return content
 
 
@@ -150,14 +153,14 @@ def _listen_addresses(config: ClusterConfig, here: Collection[str]) -> dict[str,
     return {f"apiserver@{node}": apiserver_address(config, node) for node in nodes}
 
 
-def _first_known(data_dir: Path, listen_addresses: Mapping[str, Address]) -> Address:
+def _first_known_address(data_dir: Path, listen_addresses: Mapping[str, Address]) -> Address:
     for name, address in listen_addresses.items():
-        if (known := _known(data_dir, name, address)) is not None:
+        if (known := _known_address(data_dir, name, address)) is not None:
             return known
     raise EndpointUnknownError(f"none of {', '.join(listen_addresses)} listens yet")
 
 
-def _known(data_dir: Path, name: str, address: Address) -> Address | None:
+def _known_address(data_dir: Path, name: str, address: Address) -> Address | None:
     """Return an actor's address. For port 0, return the address that it recorded, or None if it has not yet."""
     if address.port:
         return address
@@ -169,5 +172,5 @@ def _url(address: Address) -> str:
     return f"https://{address}"
 
 
-def _encoded(file: Path) -> str:
+def _read_base64(file: Path) -> str:
     return base64.b64encode(file.read_bytes()).decode()

@@ -13,7 +13,7 @@ import yaml
 # The common name kubus-ca in DER. The supervisor uses this module, and must not load the cryptography library.
 ISSUER = b"\x06\x03\x55\x04\x03\x0c\x08kubus-ca"
 SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}  # and the field of their entries
-OWN_FIELDS = {
+MANAGED_FIELDS = {
     "cluster": {"certificate-authority-data", "server"},
     "user": {"client-certificate-data", "client-key-data"},
     "context": {"cluster", "user"},
@@ -26,20 +26,20 @@ class MergeError(Exception):
     """The kubeconfig cannot be merged. The message is for the user."""
 
 
-def is_own(text: str) -> bool:
-    """Return whether a kubeconfig has nothing but what one `kubus kubeconfig` writes."""
+def is_generated_by_kubus(text: str) -> bool:
+    """Return whether a kubeconfig contains only the entries that one run of `kubus kubeconfig` writes."""
     try:
         document = _parse(text)
     except MergeError:
         return False
     extras = {key for key, value in document.items() if value} - {"apiVersion", "kind", "current-context", *SECTIONS}
-    if extras or len(document.get("users") or ()) != 1 or any(_comments(text)):
+    if extras or len(document.get("users") or ()) != 1 or any(_yaml_comments(text)):
         return False
     clusters = {entry["name"] for entry in document.get("clusters") or ()}
     return all(
         entry.keys() == {"name", field}
-        and entry[field].keys() == OWN_FIELDS[field]
-        and (_has_own_certificate(field, entry) if field != "context" else entry["name"] in clusters)
+        and entry[field].keys() == MANAGED_FIELDS[field]
+        and (_has_kubus_certificate(field, entry) if field != "context" else entry["name"] in clusters)
         for section, field in SECTIONS.items()
         for entry in document.get(section) or ()
     )
@@ -65,31 +65,31 @@ def merge(existing: str, own: str) -> str:
     only if there is none. Comments move to the top of the file.
     """
     before = _parse(existing)
-    comments = "".join(f"{comment}\n" for comment in _comments(existing))
+    comments = "".join(f"{comment}\n" for comment in _yaml_comments(existing))
     if not before:
         return comments + own
-    _check_names(before, _parse(own))
+    _check_name_conflicts(before, _parse(own))
     root: Any = yaml.compose(existing, yaml.SafeLoader)
     own_root = yaml.compose(own, yaml.SafeLoader)
     for section, field in SECTIONS.items():
         if not before.get(section):
-            _set(root, section, _get(own_root, section))
+            _set_yaml_value(root, section, _get_yaml_value(own_root, section))
             continue
-        entries = _get(root, section).value
-        by_name = {_get(entry, "name").value: entry for entry in entries}
-        for entry in _get(own_root, section).value:
-            if (old := by_name.get(_get(entry, "name").value)) is None:
+        entries = _get_yaml_value(root, section).value
+        by_name = {_get_yaml_value(entry, "name").value: entry for entry in entries}
+        for entry in _get_yaml_value(own_root, section).value:
+            if (old := by_name.get(_get_yaml_value(entry, "name").value)) is None:
                 entries.append(entry)
                 continue
-            for key, value in _get(entry, field).value:
-                _set(_get(old, field), key.value, value)
+            for key, value in _get_yaml_value(entry, field).value:
+                _set_yaml_value(_get_yaml_value(old, field), key.value, value)
     for name in ("apiVersion", "kind", "current-context"):
         if not before.get(name):
-            _set(root, name, _get(own_root, name))
+            _set_yaml_value(root, name, _get_yaml_value(own_root, name))
     return comments + str(yaml.serialize(root, Dumper=yaml.SafeDumper, width=LINE_WIDTH, allow_unicode=True))
 
 
-def _check_names(before: dict[str, Any], own: dict[str, Any]) -> None:
+def _check_name_conflicts(before: dict[str, Any], own: dict[str, Any]) -> None:
     """Raise MergeError if one of Kubus' names belongs to an entry that Kubus did not write."""
     for section, field in SECTIONS.items():
         wanted = {entry["name"]: entry[field] for entry in own[section]}
@@ -99,7 +99,7 @@ def _check_names(before: dict[str, Any], own: dict[str, Any]) -> None:
             if field == "context":
                 is_replaceable = all(entry[field].get(key) == value for key, value in new.items())
             else:
-                is_replaceable = _has_own_certificate(field, entry)
+                is_replaceable = _has_kubus_certificate(field, entry)
             if not is_replaceable:
                 raise MergeError(
                     f"it has a different {field} named {entry['name']!r}; rename or delete that {field}, or choose "
@@ -119,14 +119,14 @@ def _parse(text: str) -> dict[str, Any]:
         raise MergeError("it is not a kubeconfig")
     for section, field in SECTIONS.items():
         entries = document.get(section) or []
-        if not isinstance(entries, list) or not all(_is_entry(entry, field) for entry in entries):
+        if not isinstance(entries, list) or not all(_is_valid_entry(entry, field) for entry in entries):
             raise MergeError(f"its `{section}` is not a list of entries with `name` and `{field}`")
         for entry in entries:
             entry[field] = entry.get(field) or {}
     return document
 
 
-def _is_entry(entry: Any, field: str) -> bool:
+def _is_valid_entry(entry: Any, field: str) -> bool:
     return (
         isinstance(entry, dict)
         and isinstance(entry.get("name"), str | int | float)
@@ -134,7 +134,7 @@ def _is_entry(entry: Any, field: str) -> bool:
     )
 
 
-def _has_own_certificate(field: str, entry: dict[str, Any]) -> bool:
+def _has_kubus_certificate(field: str, entry: dict[str, Any]) -> bool:
     try:
         pem = base64.b64decode(entry[field][CERTIFICATE_FIELDS[field]])
         return ISSUER in base64.b64decode(pem.split(b"-----")[2])
@@ -142,8 +142,8 @@ def _has_own_certificate(field: str, entry: dict[str, Any]) -> bool:
         return False
 
 
-def _comments(text: str) -> Iterator[str]:
-    """Yield the comments of valid YAML: they are what lies between its tokens."""
+def _yaml_comments(text: str) -> Iterator[str]:
+    """Yield the comments of a valid YAML document, found as the text between its tokens."""
     position = 0
     for token in yaml.scan(text, yaml.SafeLoader):
         for line in text[position : token.start_mark.index].splitlines():
@@ -152,14 +152,14 @@ def _comments(text: str) -> Iterator[str]:
         position = max(position, token.end_mark.index)
 
 
-def _get(mapping: Any, name: str) -> Any:
+def _get_yaml_value(mapping: Any, name: str) -> Any:
     found = [value for key, value in mapping.value if key.value == name]
     if not found:
         raise MergeError(f"`{name}` comes from a YAML merge key (<<), which --merge does not support")
     return found[-1]
 
 
-def _set(mapping: Any, name: str, node: Any) -> None:
+def _set_yaml_value(mapping: Any, name: str, node: Any) -> None:
     if any(key.value == name for key, _ in mapping.value):
         mapping.value = [(key, node if key.value == name else value) for key, value in mapping.value]
     else:

@@ -21,7 +21,7 @@ from kubus.api.client import ApiClient
 from kubus.api.config import ClusterConfig
 from kubus.bus import Directory
 from kubus.bus.address import node_of
-from kubus.cluster.client.identity import client_of
+from kubus.cluster.client.identity import create_bus_client
 from kubus.cluster.keys.pki import KEY_MODE, RENEW_BEFORE_DAYS, alternative_names
 from kubus.runtime.system.files import atomic_write
 
@@ -31,7 +31,7 @@ SIGNING_TIMEOUT_S = 60.0  # time allowed for the control plane to approve and si
 POLL_S = 0.2  # interval for polling the request
 
 
-def is_due(pki: Path, now: datetime.datetime) -> bool:
+def needs_renewal(pki: Path, now: datetime.datetime) -> bool:
     """Return whether at most a third of the certificate's lifetime remains. Raises OSError or ValueError."""
     end = x509.load_pem_x509_certificate((pki / FILE).read_bytes()).not_valid_after_utc
     return end - now <= datetime.timedelta(days=RENEW_BEFORE_DAYS)
@@ -39,11 +39,11 @@ def is_due(pki: Path, now: datetime.datetime) -> bool:
 
 async def renew(data_dir: Path, config: ClusterConfig, here: Collection[str], directory: Directory) -> None:
     """Request and store a new certificate for this machine. Raises ApiError, BusError, TimeoutError or OSError."""
-    client = client_of(data_dir, config, here, "kubelet@here")
+    client = create_bus_client(data_dir, config, here, "kubelet@here")
     try:
         api = ApiClient(client, directory.work_of_role("apiserver"))
         key = ec.generate_private_key(ec.SECP256R1())
-        request = request_for(node_of(client.sender), kubelet_names(config, here), key)
+        request = build_csr(node_of(client.sender), kubelet_names(config, here), key)
         async with asyncio.timeout(SIGNING_TIMEOUT_S):
             certificate = await _submit_and_wait(api, request)
     finally:
@@ -54,7 +54,7 @@ async def renew(data_dir: Path, config: ClusterConfig, here: Collection[str], di
     atomic_write(data_dir / "pki" / FILE, certificate + private, KEY_MODE)
 
 
-def request_for(node: str, names: Collection[str], key: ec.EllipticCurvePrivateKey) -> dict[str, Any]:
+def build_csr(node: str, names: Collection[str], key: ec.EllipticCurvePrivateKey) -> dict[str, Any]:
     """Return the CertificateSigningRequest of a node's kubelet."""
     subject = x509.Name(
         [

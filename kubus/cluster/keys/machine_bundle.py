@@ -20,16 +20,16 @@ from kubus.api.shared_keys import (
     merge_token_keys,
 )
 from kubus.cluster.keys import bus_keys, encryption
-from kubus.cluster.keys.pki import CERTIFICATE_MODE, KEY_MODE, Pki, issue_kubelet
+from kubus.cluster.keys.pki import CERTIFICATE_MODE, KEY_MODE, PkiPaths, issue_kubelet
 from kubus.runtime.system.files import atomic_write
 from kubus.runtime.system.output_files import parses_as
 
 FORMAT = 1
-AUTHORITY = "ca.crt"  # every machine needs it to verify API servers
-FILES_OF_MASTERS = ("ca.crt", "ca.key", "sa.key", "sa.pub", "front-proxy-ca.crt", "front-proxy-ca.key")
-FILES_IF_THERE = (encryption.FILE,)  # also for control-plane machines, if Secrets are encrypted
-KUBELET = "kubelet.pem"  # a worker's kubelet certificate and key; control-plane machines issue their own
-FILES_OF_ETCD = ("etcd/ca.crt", "etcd/ca.key")  # for control-plane machines, if the etcd API is enabled
+CA_CERT_FILE = "ca.crt"  # every machine needs it to verify API servers
+CONTROL_PLANE_FILES = ("ca.crt", "ca.key", "sa.key", "sa.pub", "front-proxy-ca.crt", "front-proxy-ca.key")
+OPTIONAL_FILES = (encryption.FILE,)  # also for control-plane machines, if Secrets are encrypted
+KUBELET_CERT_FILE = "kubelet.pem"  # a worker's kubelet certificate and key; control-plane machines issue their own
+ETCD_FILES = ("etcd/ca.crt", "etcd/ca.key")  # for control-plane machines, if the etcd API is enabled
 
 
 class BundleError(Exception):
@@ -45,38 +45,38 @@ class MachineBundle(msgspec.Struct, forbid_unknown_fields=True):
     config: ClusterConfig | None = None  # lets `kubus up` run without --config; absent in bundles from release 0.1.0
 
 
-def make(data_dir: Path, config: ClusterConfig, nodes: Sequence[str], *, replace: bool = False) -> bytes:
+def create_bundle(data_dir: Path, config: ClusterConfig, nodes: Sequence[str], *, replace: bool = False) -> bytes:
     """Return the bundle for a machine that runs `nodes`. Raises BundleError, BadKeys or OSError.
 
     If another machine holds trusted keys for these nodes, new keys would lock it out. They are then generated only with
     `replace`.
     """
     check(data_dir, config, nodes, replace=replace)
-    pki = _authority(data_dir)
-    directory = bus_keys.directory_of(data_dir)
+    pki = _pki_with_ca_key(data_dir)
+    directory = bus_keys.key_directory(data_dir)
     for node in nodes if replace else ():
-        bus_keys.withdraw(directory, node)
-    bus_keys.prepare(directory, _actors(config, nodes))
+        bus_keys.revoke_node_keys(directory, node)
+    bus_keys.generate_missing_keys(directory, _actor_names(config, nodes))
     keys = msgspec.json.decode(bus_keys.bundle(directory, *nodes), type=bus_keys.Bundle)
-    is_master = any(is_master_node(config, node) for node in nodes)
+    is_master = any(is_control_plane_node(config, node) for node in nodes)
     if not is_master:
         keys.secret = {name: key for name, key in keys.secret.items() if not name.startswith("cli@")}
-    names = (*FILES_OF_MASTERS, *(FILES_OF_ETCD if config.state.etcd else ())) if is_master else (AUTHORITY,)
+    names = (*CONTROL_PLANE_FILES, *(ETCD_FILES if config.state.etcd else ())) if is_master else (CA_CERT_FILE,)
     if is_master:
-        names += tuple(name for name in FILES_IF_THERE if (pki.directory / name).exists())
+        names += tuple(name for name in OPTIONAL_FILES if (pki.directory / name).exists())
     files = {name: (pki.directory / name).read_text() for name in names}
     if not is_master:
-        files[KUBELET] = b"".join(issue_kubelet(pki, kubelet_names(config, nodes))).decode()
-    return _encoded(MachineBundle(FORMAT, config.name, list(nodes), keys, files, config))
+        files[KUBELET_CERT_FILE] = b"".join(issue_kubelet(pki, kubelet_names(config, nodes))).decode()
+    return _encode_bundle(MachineBundle(FORMAT, config.name, list(nodes), keys, files, config))
 
 
 def check(data_dir: Path, config: ClusterConfig, nodes: Sequence[str], *, replace: bool = False) -> None:
-    """Raise BundleError if `make` would refuse these nodes."""
+    """Raise BundleError if `create_bundle` would refuse these nodes."""
     for node in nodes:
         if node not in config.nodes:
-            raise BundleError(f"no node {node} in this cluster's config; there are {', '.join(config.nodes)}")
-    _authority(data_dir)
-    if not replace and (elsewhere := bus_keys.kept_elsewhere(bus_keys.directory_of(data_dir), nodes)):
+            raise BundleError(f"no node {node} in this cluster's config; known nodes: {', '.join(config.nodes)}")
+    _pki_with_ca_key(data_dir)
+    if not replace and (elsewhere := bus_keys.actors_with_remote_secret_key(bus_keys.key_directory(data_dir), nodes)):
         raise BundleError(
             f"the keys of {', '.join(elsewhere)} are on another machine; new keys would lock it out. Create the bundle "
             "where these keys were made, or use --replace if that machine is lost"
@@ -84,12 +84,12 @@ def check(data_dir: Path, config: ClusterConfig, nodes: Sequence[str], *, replac
 
 
 def needs_keys(data_dir: Path, config: ClusterConfig, nodes: Sequence[str]) -> bool:
-    """Return whether `make` would create keys for these nodes."""
-    names = [*_actors(config, nodes), *(f"{bus_keys.COMMAND_LINE}@{node}" for node in nodes)]
-    return bool(bus_keys.lacking(bus_keys.directory_of(data_dir), names))
+    """Return whether `create_bundle` would create keys for these nodes."""
+    names = [*_actor_names(config, nodes), *(f"{bus_keys.CLI_ROLE}@{node}" for node in nodes)]
+    return bool(bus_keys.actors_without_secret_key(bus_keys.key_directory(data_dir), names))
 
 
-def _actors(config: ClusterConfig, nodes: Sequence[str]) -> list[str]:
+def _actor_names(config: ClusterConfig, nodes: Sequence[str]) -> list[str]:
     return [f"{role}@{node}" for node in nodes for role in roles_of(config.nodes[node])]
 
 
@@ -98,23 +98,23 @@ def create_for_new_worker(data_dir: Path, config: ClusterConfig, node: str) -> t
 
     The secret keys exist only in the bundle. Raises BundleError, BadKeys or OSError.
     """
-    pki = _authority(data_dir)
-    names = _actors(config, [node])
-    keys = bus_keys.newcomer(bus_keys.directory_of(data_dir), names)
+    pki = _pki_with_ca_key(data_dir)
+    names = _actor_names(config, [node])
+    keys = bus_keys.bundle_for_new_node(bus_keys.key_directory(data_dir), names)
     kubelet = b"".join(issue_kubelet(pki, kubelet_names(config, [node]))).decode()
-    files = {AUTHORITY: pki.ca_crt.read_text(), KUBELET: kubelet}
+    files = {CA_CERT_FILE: pki.ca_crt.read_text(), KUBELET_CERT_FILE: kubelet}
     bundle = MachineBundle(FORMAT, config.name, [node], keys, files, config)
-    return _encoded(bundle), {name: keys.public[name] for name in names}
+    return _encode_bundle(bundle), {name: keys.public[name] for name in names}
 
 
-def _authority(data_dir: Path) -> Pki:
-    pki = Pki(data_dir / "pki")
+def _pki_with_ca_key(data_dir: Path) -> PkiPaths:
+    pki = PkiPaths(data_dir / "pki")
     if not pki.ca_key.exists():
-        raise BundleError(f"{pki.ca_key} is not here: create bundles on a control-plane machine")
+        raise BundleError(f"{pki.ca_key} does not exist on this machine: create bundles on a control-plane machine")
     return pki
 
 
-def _encoded(bundle: MachineBundle) -> bytes:
+def _encode_bundle(bundle: MachineBundle) -> bytes:
     return msgspec.json.format(msgspec.json.encode(bundle), indent=2) + b"\n"
 
 
@@ -123,9 +123,9 @@ def read(text: bytes) -> MachineBundle:
     try:
         bundle = msgspec.json.decode(text, type=MachineBundle)
     except (msgspec.DecodeError, UnicodeError) as error:
-        raise BundleError(f"this is no bundle: {error}") from error
+        raise BundleError(f"the file is not a valid bundle: {error}") from error
     if bundle.format != FORMAT:
-        raise BundleError(f"the bundle has format {bundle.format}; this program knows {FORMAT}")
+        raise BundleError(f"the bundle has format {bundle.format}; this release of Kubus supports format {FORMAT}")
     return bundle
 
 
@@ -146,20 +146,20 @@ def unpack(data_dir: Path, config: ClusterConfig, here: Sequence[str], text: byt
     """Store a bundle's keys and files. Raises BundleError if it is for other nodes, BadKeys or OSError."""
     bundle = read(text)
     if bundle.cluster != config.name:
-        raise BundleError(f"the bundle is of the cluster {bundle.cluster!r}, the config of {config.name!r}")
+        raise BundleError(f"the bundle is for the cluster {bundle.cluster!r}, but the config is for {config.name!r}")
     if missing := [node for node in here if node not in bundle.nodes]:
         raise BundleError(f"the bundle is for {', '.join(bundle.nodes)}, and not for {', '.join(missing)}")
-    if strange := bundle.files.keys() - {*FILES_OF_MASTERS, KUBELET, *FILES_OF_ETCD, *FILES_IF_THERE}:
-        raise BundleError(f"the bundle holds {min(strange)!r}, which is not a valid bundle file")
-    pki = Pki(data_dir / "pki")
-    if pki.ca_crt.exists() and pki.ca_crt.read_text() != bundle.files.get(AUTHORITY):
-        raise BundleError(f"{pki.ca_crt} is of another cluster than the bundle; another data directory is needed")
+    if strange := bundle.files.keys() - {*CONTROL_PLANE_FILES, KUBELET_CERT_FILE, *ETCD_FILES, *OPTIONAL_FILES}:
+        raise BundleError(f"the bundle contains {min(strange)!r}, which is not a valid bundle file")
+    pki = PkiPaths(data_dir / "pki")
+    if pki.ca_crt.exists() and pki.ca_crt.read_text() != bundle.files.get(CA_CERT_FILE):
+        raise BundleError(f"{pki.ca_crt} belongs to a different cluster than the bundle; use another --data-dir")
     pki.directory.mkdir(mode=0o755, parents=True, exist_ok=True)
     for name, content in _with_newer_keys(pki.directory, bundle.files).items():
         mode = KEY_MODE if name.endswith((".key", ".pem", ".yaml")) else CERTIFICATE_MODE
         (pki.directory / name).parent.mkdir(mode=0o755, exist_ok=True)
         atomic_write(pki.directory / name, content.encode(), mode)
-    bus_keys.unpack(bus_keys.directory_of(data_dir), msgspec.json.encode(bundle.keys))
+    bus_keys.unpack(bus_keys.key_directory(data_dir), msgspec.json.encode(bundle.keys))
 
 
 def _with_newer_keys(pki: Path, files: dict[str, str]) -> dict[str, str]:
@@ -177,5 +177,5 @@ def _with_newer_keys(pki: Path, files: dict[str, str]) -> dict[str, str]:
     return files
 
 
-def is_master_node(config: ClusterConfig, node: str) -> bool:
+def is_control_plane_node(config: ClusterConfig, node: str) -> bool:
     return not MASTER_ROLES.isdisjoint(config.nodes[node].roles)

@@ -26,19 +26,23 @@ from kubus.api.shared_keys import ENCRYPTION_FILE, digest_of, merge_encryption, 
 from kubus.bus import BusError, Client, Directory, Request, Unavailable
 from kubus.runtime.system.files import write_if_changed
 
-CONNECT_S = 10.0
-ANSWER_S = 30.0  # for an API server to finish its pending writes, which time out after 20 s, and load the keys
-PAGE_S = 60.0  # for a page of objects to be rewritten
-DEFRAGMENT_S = 600.0  # for a member to write a snapshot of the largest state
-PROCESSES_S = 5.0  # until the further processes of an API server on another machine have reloaded their files
+CONNECT_TIMEOUT_S = 10.0
+RESPONSE_TIMEOUT_S = (
+    30.0  # for an API server to finish its pending writes, which time out after 20 s, and load the keys
+)
+REWRITE_PAGE_TIMEOUT_S = 60.0  # for a page of objects to be rewritten
+DEFRAGMENT_TIMEOUT_S = 600.0  # for a member to write a snapshot of the largest state
+KEY_RELOAD_TIMEOUT_S = 5.0  # until the further processes of an API server on another machine have reloaded their files
 
 
 class KeyChangeError(Exception):
-    """An API server or a member did not do its part. The message is for the user."""
+    """An API server or datastore member did not complete a key change. The message is for the user."""
 
 
-class Masters:
-    """All API servers of a cluster. `holder` is the identity under which the command holds the lock's Lease."""
+class KeyChangeClient:
+    """A client that changes keys on all API servers. `holder` is this command's identity in the administrative
+    Lease.
+    """
 
     def __init__(
         self, client: Client, directory: Directory, pki: Path, *, has_processes: bool = False, holder: str = ""
@@ -57,7 +61,7 @@ class Masters:
 
     async def read_encryption(self) -> str:
         """Return the encryption file with the keys of all API servers. Raises KeyChangeError, KeyFileError, OSError."""
-        return self._merged(await self.status())
+        return self._merge_encryption_configs(await self.status())
 
     async def fetch_encryption(self) -> None:
         """Add the API servers' keys to the file of a machine that runs none of them. Raises as `read_encryption`."""
@@ -65,13 +69,13 @@ class Masters:
             write_if_changed(self._pki / ENCRYPTION_FILE, text, mode_of(ENCRYPTION_FILE))
 
     async def turn(self, change: Callable[[str], str]) -> None:
-        """Change the encryption file everywhere. Raises KeyChangeError, KeyFileError, OSError."""
+        """Apply `change` to the encryption config on all API servers. Raises KeyChangeError, KeyFileError, OSError."""
         replies = await self.status()
-        files = {ENCRYPTION_FILE: change(self._merged(replies)).encode()}
+        files = {ENCRYPTION_FILE: change(self._merge_encryption_configs(replies)).encode()}
         await self._write(replies, lambda current: files)
 
     async def share(self, change: Callable[[Mapping[str, bytes]], dict[str, bytes]]) -> None:
-        """Write everywhere the files that `change` derives from each machine's own. Raises KeyChangeError, OSError."""
+        """Apply `change` to the shared key files of each API server's machine. Raises KeyChangeError, OSError."""
         await self._write(await self.status(), change)
 
     async def settle(self) -> int:
@@ -83,10 +87,12 @@ class Masters:
         return min([(await self._keyring(name, request)).revision for name in self._names])
 
     async def rewrite(self, report: Callable[[int], None] = lambda done: None) -> tuple[int, int]:
-        """Rewrite what is not stored with the current key. Return the numbers of rewritten and unreadable objects."""
+        """Re-encrypt objects that do not use the current key. Return the numbers of rewritten and unreadable
+        objects.
+        """
         start, done, unreadable = b"", 0, 0
         while True:
-            page = await self._request(self._names[0], RewriteRequest(start), PAGE_S)
+            page = await self._request(self._names[0], RewriteRequest(start), REWRITE_PAGE_TIMEOUT_S)
             start, done, unreadable = page.following, done + page.rewritten, unreadable + page.unreadable
             if not start:
                 return done, unreadable
@@ -96,7 +102,7 @@ class Masters:
         """Return the prefixes of the keys that current objects of any resource need. Raises KeyChangeError."""
         start, prefixes = b"", set[str]()
         while True:
-            page = await self._request(self._names[0], KeyUsageRequest(start), PAGE_S)
+            page = await self._request(self._names[0], KeyUsageRequest(start), REWRITE_PAGE_TIMEOUT_S)
             start, prefixes = page.following, prefixes.union(page.prefixes)
             if not start:
                 return prefixes
@@ -104,7 +110,7 @@ class Masters:
     async def compact(self) -> bool:
         """Discard the history that all API servers have seen. Return False if one is too old. Raises KeyChangeError."""
         if revision := await self.settle():
-            await self._request(self._names[0], CompactHistoryRequest(revision), ANSWER_S)
+            await self._request(self._names[0], CompactHistoryRequest(revision), RESPONSE_TIMEOUT_S)
         return bool(revision)
 
     async def defragment(self) -> dict[str, str]:
@@ -112,7 +118,7 @@ class Masters:
         failures = {}
         for name in self._directory.of_role("state"):
             try:
-                await self._send(name, DefragmentRequest(), DEFRAGMENT_S)
+                await self._send(name, DefragmentRequest(), DEFRAGMENT_TIMEOUT_S)
             except BusError as error:
                 failures[name] = error.message
         return failures
@@ -122,17 +128,19 @@ class Masters:
         """Whether state actors store the objects, and not an external etcd."""
         return bool(self._directory.of_role("state"))
 
-    def _merged(self, replies: Mapping[str, KeyringReply]) -> str:
+    def _merge_encryption_configs(self, replies: Mapping[str, KeyringReply]) -> str:
         """Merge all copies. The settings come from this machine's copy if an API server here keeps it current."""
         names = sorted(replies, key=lambda name: name not in self._local)
-        return reduce(merge_encryption, (self._files_of(replies[name])[ENCRYPTION_FILE].decode() for name in names))
+        return reduce(
+            merge_encryption, (self._shared_files_in_reply(replies[name])[ENCRYPTION_FILE].decode() for name in names)
+        )
 
     async def _write(
         self, replies: Mapping[str, KeyringReply], change: Callable[[Mapping[str, bytes]], dict[str, bytes]]
     ) -> None:
         files: dict[str, bytes] = {}
         for name, reply in replies.items():
-            current = self._files_of(reply)
+            current = self._shared_files_in_reply(reply)
             files = change(current)
             expected = {file: digest_of(content) for file, content in current.items() if file in files}
             await self._keyring(name, KeyringRequest(files, self._holder, expected))
@@ -140,9 +148,9 @@ class Masters:
             for file, content in files.items():
                 write_if_changed(self._pki / file, content, mode_of(file))
         if self._has_processes:
-            await asyncio.sleep(PROCESSES_S)
+            await asyncio.sleep(KEY_RELOAD_TIMEOUT_S)
 
-    def _files_of(self, reply: KeyringReply) -> Mapping[str, bytes]:
+    def _shared_files_in_reply(self, reply: KeyringReply) -> Mapping[str, bytes]:
         """Return an API server's files. Release 0.1.0 does not report them, so this machine's copies stand in."""
         return reply.files or {name: self._read(name) for name in REPORTED_KEYS}
 
@@ -151,7 +159,7 @@ class Masters:
         return path.read_bytes() if path.exists() else b""
 
     async def _keyring(self, name: str, request: KeyringRequest) -> KeyringReply:
-        reply: KeyringReply = await self._request(name, request, ANSWER_S)
+        reply: KeyringReply = await self._request(name, request, RESPONSE_TIMEOUT_S)
         if reply.fault:
             raise KeyChangeError(f"{name}: {reply.fault}")
         return reply
@@ -161,11 +169,12 @@ class Masters:
             return await self._send(name, request, timeout_s)
         except BusError as error:
             raise KeyChangeError(
-                f"{name} did not take part: {error.message}. All API servers must; run the command again later"
+                f"{name} did not complete the request: {error.message}. Key changes need all API servers; run the "
+                "command again later"
             ) from error
 
     async def _send(self, name: str, request: Request, timeout_s: float) -> Any:
         endpoint = self._directory.work(name)
-        if not await self._client.reaches(endpoint, CONNECT_S):
+        if not await self._client.reaches(endpoint, CONNECT_TIMEOUT_S):
             raise Unavailable("it cannot be reached")
         return await self._client.request(endpoint, request, timeout_s=timeout_s)

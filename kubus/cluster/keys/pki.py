@@ -3,7 +3,7 @@
 A separate front-proxy CA serves aggregated API servers, which accept a forwarded identity only from its client
 certificate.
 
-`prepare` creates missing files under DATA/pki and keeps valid ones, so it can run at every start and periodically. A
+`ensure_pki` creates missing files under DATA/pki and keeps valid ones, so it can run at every start and periodically. A
 certificate is reissued for the same key if a third of its lifetime remains, its CA changed or its names changed.
 Servers reload it automatically. The CA is never replaced, because every kubeconfig depends on it.
 
@@ -28,7 +28,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine.own_address import own_address
 from kubus.api.token_keys import blocks_of, public_of
 from kubus.cluster.keys import encryption
-from kubus.cluster.keys.pki_files import Pki
+from kubus.cluster.keys.pki_files import PkiPaths
 from kubus.runtime.system.files import atomic_write
 
 CA_LIFETIME_DAYS = 3650  # the same as in kubeadm
@@ -44,7 +44,7 @@ ADMIN_GROUP = "system:masters"
 
 
 class PkiError(Exception):
-    """A file of the PKI is damaged or does not fit the others."""
+    """A key or certificate file is damaged or does not match the other files."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,32 +55,41 @@ class RenewalOptions:
     wanted: frozenset[Path] = frozenset()
 
 
-def prepare(data_dir: Path, config: ClusterConfig, occasion: RenewalOptions | None = None) -> Pki:
+def ensure_pki(data_dir: Path, config: ClusterConfig, occasion: RenewalOptions | None = None) -> PkiPaths:
     """Create the missing files under DATA/pki and renew due certificates. Raises PkiError or OSError."""
-    pki = Pki(Path(data_dir) / "pki")
+    pki = PkiPaths(Path(data_dir) / "pki")
     pki.directory.mkdir(mode=0o755, parents=True, exist_ok=True)
     when = occasion or RenewalOptions(datetime.datetime.now(datetime.UTC))
     # Enable encryption only for a new cluster, and only if the user has not supplied encryption keys.
     if not pki.ca_key.exists() and not encryption.read(pki.directory):
-        encryption.write(pki.directory, encryption.first_file(when.now))
+        encryption.write(pki.directory, encryption.initial_config(when.now))
     ca_key = _load_or_create_key(pki.ca_key)
     ca = _ensure_ca(pki.ca_crt, "kubus-ca", ca_key, when.now)
-    serving = _name("kube-apiserver")
+    serving = _subject_name("kube-apiserver")
     _ensure_leaf(pki, "apiserver", serving, ExtendedKeyUsageOID.SERVER_AUTH, ca, ca_key, when, serving_names(config))
     kubelets = kubelet_names(config, config.nodes) + [own_address()]
     _ensure_leaf(
-        pki, "kubelet", _name("kubelet"), ExtendedKeyUsageOID.SERVER_AUTH, ca, ca_key, when, dict.fromkeys(kubelets)
+        pki,
+        "kubelet",
+        _subject_name("kubelet"),
+        ExtendedKeyUsageOID.SERVER_AUTH,
+        ca,
+        ca_key,
+        when,
+        dict.fromkeys(kubelets),
     )
-    admin = _name(ADMIN_USER, [ADMIN_GROUP])
+    admin = _subject_name(ADMIN_USER, [ADMIN_GROUP])
     _ensure_leaf(pki, "admin", admin, ExtendedKeyUsageOID.CLIENT_AUTH, ca, ca_key, when)
-    _front_proxy(pki, when)
-    _token_key(pki)
+    _ensure_front_proxy_certificates(pki, when)
+    _ensure_token_signing_key(pki)
     if config.state.etcd is not None:
-        _etcd(Pki(pki.directory / "etcd"), config, when)
+        _ensure_etcd_certificates(PkiPaths(pki.directory / "etcd"), config, when)
     return pki
 
 
-def issue_client(pki: Pki, user: str, groups: Iterable[str], days: int = LEAF_LIFETIME_DAYS) -> tuple[bytes, bytes]:
+def issue_client(
+    pki: PkiPaths, user: str, groups: Iterable[str], days: int = LEAF_LIFETIME_DAYS
+) -> tuple[bytes, bytes]:
     """Issue a client certificate for a user and groups, and return (certificate, key) as PEM.
 
     Raises ValueError for a name that a certificate cannot contain.
@@ -89,15 +98,15 @@ def issue_client(pki: Pki, user: str, groups: Iterable[str], days: int = LEAF_LI
     ca = _load_certificate(pki.ca_crt)
     key = ec.generate_private_key(ec.SECP256R1())
     now = datetime.datetime.now(datetime.UTC)
-    certificate = _sign(_name(user, groups), key, ExtendedKeyUsageOID.CLIENT_AUTH, ca, ca_key, now, [], days)
+    certificate = _sign(_subject_name(user, groups), key, ExtendedKeyUsageOID.CLIENT_AUTH, ca, ca_key, now, [], days)
     return certificate.public_bytes(serialization.Encoding.PEM), _private_pem(key)
 
 
-def issue_kubelet(pki: Pki, names: Iterable[str]) -> tuple[bytes, bytes]:
+def issue_kubelet(pki: PkiPaths, names: Iterable[str]) -> tuple[bytes, bytes]:
     """Return (certificate, key) in PEM for the kubelets of another machine."""
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.datetime.now(datetime.UTC)
     ca, ca_key, wanted = _load_certificate(pki.ca_crt), _load_or_create_key(pki.ca_key), alternative_names(names)
-    certificate = _sign(_name("kubelet"), key, ExtendedKeyUsageOID.SERVER_AUTH, ca, ca_key, now, wanted)
+    certificate = _sign(_subject_name("kubelet"), key, ExtendedKeyUsageOID.SERVER_AUTH, ca, ca_key, now, wanted)
     return certificate.public_bytes(serialization.Encoding.PEM), _private_pem(key)
 
 
@@ -113,21 +122,21 @@ def serving_names(config: ClusterConfig) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def _name(user: str, groups: Iterable[str] = ()) -> x509.Name:
+def _subject_name(user: str, groups: Iterable[str] = ()) -> x509.Name:
     """Return the certificate subject for a user (CN) and its groups (one O each)."""
     attributes = [x509.NameAttribute(NameOID.COMMON_NAME, user)]
     attributes += [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group) for group in groups]
     return x509.Name(attributes)
 
 
-def _front_proxy(pki: Pki, when: RenewalOptions) -> None:
+def _ensure_front_proxy_certificates(pki: PkiPaths, when: RenewalOptions) -> None:
     key = _load_or_create_key(pki.key("front-proxy-ca"))
     ca = _ensure_ca(pki.crt("front-proxy-ca"), "front-proxy-ca", key, when.now)
-    subject = _name(FRONT_PROXY_USER)
+    subject = _subject_name(FRONT_PROXY_USER)
     _ensure_leaf(pki, "front-proxy-client", subject, ExtendedKeyUsageOID.CLIENT_AUTH, ca, key, when)
 
 
-def _etcd(pki: Pki, config: ClusterConfig, when: RenewalOptions) -> None:
+def _ensure_etcd_certificates(pki: PkiPaths, config: ClusterConfig, when: RenewalOptions) -> None:
     """Create the certificates for the etcd API and its clients.
 
     They have a dedicated CA, because any etcd client has full access, while the cluster CA also signs for unprivileged
@@ -141,28 +150,28 @@ def _etcd(pki: Pki, config: ClusterConfig, when: RenewalOptions) -> None:
     names += [node.address for node in config.nodes.values() if "state" in node.roles]
     names += config.apiserver.extra_names
     known = list(dict.fromkeys(name for name in names if name and not is_unspecified(name)))
-    _ensure_leaf(pki, "server", _name("etcd-server"), ExtendedKeyUsageOID.SERVER_AUTH, ca, ca_key, when, known)
-    _ensure_leaf(pki, "client", _name("etcd-client"), ExtendedKeyUsageOID.CLIENT_AUTH, ca, ca_key, when)
+    _ensure_leaf(pki, "server", _subject_name("etcd-server"), ExtendedKeyUsageOID.SERVER_AUTH, ca, ca_key, when, known)
+    _ensure_leaf(pki, "client", _subject_name("etcd-client"), ExtendedKeyUsageOID.CLIENT_AUTH, ca, ca_key, when)
 
 
 def _ensure_ca(path: Path, name: str, key: ec.EllipticCurvePrivateKey, now: datetime.datetime) -> x509.Certificate:
     if path.exists():
         ca = _load_certificate(path)
         if ca.public_key() != key.public_key():
-            raise PkiError(f"{path} is not the certificate of {path.with_suffix('.key')}")
+            raise PkiError(f"{path} does not match the private key {path.with_suffix('.key')}")
         if now < ca.not_valid_before_utc:
             raise PkiError(
-                f"this machine's clock says {now:%Y-%m-%d %H:%M} UTC, and {path} is good from "
-                f"{ca.not_valid_before_utc:%Y-%m-%d %H:%M} on: clients could not connect. Set the clock (timedatectl)"
+                f"this machine's clock shows {now:%Y-%m-%d %H:%M} UTC, but {path} is not valid before "
+                f"{ca.not_valid_before_utc:%Y-%m-%d %H:%M}, so clients cannot connect. Set the clock (timedatectl)"
             )
         return ca
-    subject = _name(name)
+    subject = _subject_name(name)
     usage = x509.KeyUsage(
         digital_signature=True, key_cert_sign=True, crl_sign=True, content_commitment=False, key_encipherment=False,
         data_encipherment=False, key_agreement=False, encipher_only=False, decipher_only=False,
     )  # fmt: skip
     ca = (
-        _begin(subject, subject, key, now, now + datetime.timedelta(days=CA_LIFETIME_DAYS))
+        _certificate_builder(subject, subject, key, now, now + datetime.timedelta(days=CA_LIFETIME_DAYS))
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -173,7 +182,7 @@ def _ensure_ca(path: Path, name: str, key: ec.EllipticCurvePrivateKey, now: date
 
 
 def _ensure_leaf(
-    pki: Pki,
+    pki: PkiPaths,
     name: str,
     subject: x509.Name,
     purpose: x509.ObjectIdentifier,
@@ -187,13 +196,13 @@ def _ensure_leaf(
     wanted = alternative_names(names)
     if pki.crt(name) not in when.wanted and pki.crt(name).exists():
         old = _load_certificate(pki.crt(name))
-        if _matches(old, key, ca, wanted, subject) and not _is_due(old, ca, when.now):
+        if _certificate_matches(old, key, ca, wanted, subject) and not _needs_renewal(old, ca, when.now):
             return
     certificate = _sign(subject, key, purpose, ca, ca_key, when.now, wanted)
     atomic_write(pki.crt(name), certificate.public_bytes(serialization.Encoding.PEM), CERTIFICATE_MODE)
 
 
-def _matches(
+def _certificate_matches(
     certificate: x509.Certificate,
     key: ec.EllipticCurvePrivateKey,
     ca: x509.Certificate,
@@ -214,7 +223,7 @@ def _matches(
     return present == set(names)
 
 
-def _is_due(certificate: x509.Certificate, ca: x509.Certificate, now: datetime.datetime) -> bool:
+def _needs_renewal(certificate: x509.Certificate, ca: x509.Certificate, now: datetime.datetime) -> bool:
     """Return whether a certificate expires soon, or is not yet valid because the clock was set back.
 
     A certificate that already expires with its CA is not due, because a new one would last no longer.
@@ -238,7 +247,7 @@ def _sign(
     authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key())
     end = min(now + datetime.timedelta(days=days), ca.not_valid_after_utc)
     builder = (
-        _begin(subject, ca.subject, key, now, end)
+        _certificate_builder(subject, ca.subject, key, now, end)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage([purpose]), critical=False)
         .add_extension(authority, critical=False)
@@ -248,7 +257,7 @@ def _sign(
     return builder.sign(ca_key, hashes.SHA256())
 
 
-def _begin(
+def _certificate_builder(
     subject: x509.Name,
     issuer: x509.Name,
     key: ec.EllipticCurvePrivateKey,
@@ -276,7 +285,7 @@ def alternative_names(names: Iterable[str]) -> list[x509.GeneralName]:
     return result
 
 
-def _token_key(pki: Pki) -> None:
+def _ensure_token_signing_key(pki: PkiPaths) -> None:
     """Create the key that signs ServiceAccount tokens. It uses ES256, whose signatures take microseconds.
 
     The public key file also retains earlier keys, so that their tokens stay valid until they expire.
@@ -293,9 +302,9 @@ def _load_or_create_key(path: Path) -> ec.EllipticCurvePrivateKey:
         try:
             key = serialization.load_pem_private_key(path.read_bytes(), password=None)
         except (ValueError, TypeError) as error:
-            raise PkiError(f"{path} is not a private key in PEM: {error}") from error
+            raise PkiError(f"{path} is not a PEM-encoded private key: {error}") from error
         if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise PkiError(f"{path} holds a key of another kind than EC")
+            raise PkiError(f"{path} is not an elliptic-curve (EC) private key")
         if path.stat().st_mode & 0o077:
             path.chmod(KEY_MODE)
         return key
@@ -314,4 +323,4 @@ def _load_certificate(path: Path) -> x509.Certificate:
     try:
         return x509.load_pem_x509_certificate(path.read_bytes())
     except ValueError as error:
-        raise PkiError(f"{path} is not a certificate in PEM: {error}") from error
+        raise PkiError(f"{path} is not a PEM-encoded certificate: {error}") from error

@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 @dataclass(frozen=True, slots=True)
-class Pki:
+class PkiPaths:
     """The paths of the files in a PKI directory."""
 
     directory: Path

@@ -15,9 +15,9 @@ from pathlib import Path
 from kubus.runtime.clock import Clock
 from kubus.runtime.system.command import environment_of_python
 
-EVERY_S = 24 * 3600.0  # gives about 120 attempts within the last third of a certificate's lifetime
+RENEWAL_INTERVAL_S = 24 * 3600.0  # gives about 120 attempts within the last third of a certificate's lifetime
 POLL_S = 600.0  # interval for checking the wall clock, which keeps running while the machine is suspended
-PROCESS_S = 600.0  # for the process to get the administrative lock, twice, and to finish
+RENEWAL_PROCESS_TIMEOUT_S = 600.0  # for the process to get the administrative lock, twice, and to finish
 
 
 class RenewalError(Exception):
@@ -27,32 +27,34 @@ class RenewalError(Exception):
 def renew(data_dir: Path, names: Iterable[str] = (), now: datetime.datetime | None = None) -> None:
     """Renew the due certificates, and those in `names` unconditionally. Raises RenewalError, PkiError or OSError."""
     from kubus.cluster.keys import kubeconfig
-    from kubus.cluster.keys.pki import Pki, RenewalOptions, prepare
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.keys.pki import PkiPaths, RenewalOptions, ensure_pki
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
-    pki = Pki(data_dir / "pki")
+    pki = PkiPaths(data_dir / "pki")
     config = recorded_config(data_dir)
     if config is None:
-        raise RenewalError(f"{data_dir} holds no cluster")
+        raise RenewalError(f"{data_dir} does not contain a cluster")
     if not pki.ca_key.exists():
         raise RenewalError("this machine has no CA key; its certificate is renewed while the cluster runs")
     wanted = frozenset(pki.crt(name) for name in names)
-    prepare(data_dir, config, RenewalOptions(now or datetime.datetime.now(datetime.UTC), wanted))
+    ensure_pki(data_dir, config, RenewalOptions(now or datetime.datetime.now(datetime.UTC), wanted))
     if kubeconfig.path(data_dir).exists():
-        kubeconfig.write(data_dir, config, recorded_here(data_dir))
+        kubeconfig.write(data_dir, config, recorded_local_nodes(data_dir))
 
 
-async def keep_renewed(work: Callable[[], Awaitable[None]], clock: Clock) -> None:
+async def renew_periodically(work: Callable[[], Awaitable[None]], clock: Clock) -> None:
     """Call `work` every EVERY_S of wall-clock time, which includes time spent suspended."""
-    done_at = clock.wall() - EVERY_S  # run soon after startup, because a worker can renew only while the cluster runs
+    done_at = (
+        clock.wall() - RENEWAL_INTERVAL_S
+    )  # run soon after startup, because a worker can renew only while the cluster runs
     while True:
         await asyncio.sleep(POLL_S)
-        if clock.wall() - done_at >= EVERY_S:
+        if clock.wall() - done_at >= RENEWAL_INTERVAL_S:
             await work()
             done_at = clock.wall()
 
 
-async def renew_in_process(data_dir: Path, note: Callable[[str], None]) -> None:
+async def renew_in_subprocess(data_dir: Path, note: Callable[[str], None]) -> None:
     """Renew the due certificates in a child process, and pass its output lines to `note`."""
     command = [
         sys.executable,
@@ -67,7 +69,9 @@ async def renew_in_process(data_dir: Path, note: Callable[[str], None]) -> None:
     ]
     run = partial(subprocess.run, env=environment_of_python())
     try:
-        done = await asyncio.to_thread(run, command, capture_output=True, text=True, timeout=PROCESS_S, check=False)
+        done = await asyncio.to_thread(
+            run, command, capture_output=True, text=True, timeout=RENEWAL_PROCESS_TIMEOUT_S, check=False
+        )
     except (OSError, subprocess.TimeoutExpired) as error:
         note(f"not renewed: {error}")
         return

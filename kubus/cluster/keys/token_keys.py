@@ -13,39 +13,41 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from kubus.api.token_keys import public_of
-from kubus.cluster.keys.masters import Masters
+from kubus.cluster.keys.masters import KeyChangeClient
 
 PRIVATE, PUBLIC = "sa.key", "sa.pub"
-RENEW_AFTER = datetime.timedelta(days=365)
-WARN_AFTER = datetime.timedelta(days=395)  # allows a month, because rotation needs all API servers
+ROTATION_AGE = datetime.timedelta(days=365)
+WARNING_AGE = datetime.timedelta(days=395)  # allows a month, because rotation needs all API servers
 
 
-async def rotate(masters: Masters) -> None:
+async def rotate(masters: KeyChangeClient) -> None:
     """Switch all API servers to a new signing key. Raises KeyChangeError or OSError."""
     key = ec.generate_private_key(ec.SECP256R1())
     private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     public = public_of(key)
 
-    def with_public(files: Mapping[str, bytes]) -> dict[str, bytes]:
+    def add_public_key(files: Mapping[str, bytes]) -> dict[str, bytes]:
         return {PUBLIC: files[PUBLIC] if public in files[PUBLIC] else public + files[PUBLIC]}
 
-    await masters.share(with_public)
-    await masters.share(lambda files: with_public(files) | {PRIVATE: private})
+    await masters.share(add_public_key)
+    await masters.share(lambda files: add_public_key(files) | {PRIVATE: private})
 
 
-def is_due(pki: Path, now: datetime.datetime) -> bool:
+def needs_rotation(pki: Path, now: datetime.datetime) -> bool:
     """Return whether the signing key is due for rotation, judging by its file's modification time."""
-    return _age(pki, now) >= RENEW_AFTER
+    return _signing_key_age(pki, now) >= ROTATION_AGE
 
 
-def warning(pki: Path, now: datetime.datetime) -> str:
+def overdue_rotation_warning(pki: Path, now: datetime.datetime) -> str:
     """Return a warning if the signing key's rotation is overdue, and otherwise an empty string."""
-    if _age(pki, now) < WARN_AFTER:
+    if _signing_key_age(pki, now) < WARNING_AGE:
         return ""
-    return f"the key that signs tokens of service accounts is from {now - _age(pki, now):%Y-%m-%d}"
+    return (
+        f"the ServiceAccount token signing key has not been rotated since {now - _signing_key_age(pki, now):%Y-%m-%d}"
+    )
 
 
-def _age(pki: Path, now: datetime.datetime) -> datetime.timedelta:
+def _signing_key_age(pki: Path, now: datetime.datetime) -> datetime.timedelta:
     """Return the age of the signing key, or zero if this machine has none."""
     try:
         return now - datetime.datetime.fromtimestamp((pki / PRIVATE).stat().st_mtime, datetime.UTC)

@@ -24,10 +24,10 @@ from kubus.api.meta import Object, rfc3339_micro
 from kubus.bus import BusError, Client
 from kubus.cluster.locking.machine_lock import LockError, busy_error, timeout_s
 
-DURATION_S = 10  # how long a killed holder blocks commands on other machines
-RENEW_S = 2.0
+LEASE_DURATION_S = 10  # how long a killed holder blocks commands on other machines
+RENEW_INTERVAL_S = 2.0
 POLL_S = 0.25
-REQUEST_S = 4.0  # for one attempt to acquire, renew or release; two renewals fit into the duration
+REQUEST_TIMEOUT_S = 4.0  # for one attempt to acquire, renew or release; two renewals fit into the duration
 COMMAND_ANNOTATION = "kubus.io/command"
 REQUEST_ERRORS = (ApiError, BusError, TimeoutError)
 
@@ -53,7 +53,7 @@ class AdminLease:
         reported = ""
         while True:
             try:
-                async with asyncio.timeout(REQUEST_S):
+                async with asyncio.timeout(REQUEST_TIMEOUT_S):
                     if await self.try_acquire(time.monotonic()):
                         return
             except REQUEST_ERRORS as error:
@@ -83,7 +83,7 @@ class AdminLease:
         return await self._write(lease, self.identity) or await self.try_acquire(now)
 
     async def renew(self) -> bool:
-        """Return False if another command has taken the Lease since. Raises ApiError, BusError."""
+        """Renew the Lease. Return False if another command has taken it over. Raises ApiError, BusError."""
         while True:
             lease = await self._read()
             if lease is None or _holder_of(lease) != self.identity:
@@ -92,7 +92,7 @@ class AdminLease:
                 return True
 
     async def release(self) -> None:
-        """Raises ApiError, BusError."""
+        """Release the Lease so that another command can take it. Raises ApiError, BusError."""
         while (lease := await self._read()) is not None and _holder_of(lease) == self.identity:
             if await self._write(lease, ""):
                 return
@@ -114,7 +114,7 @@ class AdminLease:
             "metadata": metadata | {"annotations": {COMMAND_ANNOTATION: self._command}},
             "spec": {
                 "holderIdentity": holder,
-                "leaseDurationSeconds": DURATION_S,
+                "leaseDurationSeconds": LEASE_DURATION_S,
                 "renewTime": rfc3339_micro(time.time()),
             },
         }
@@ -148,19 +148,19 @@ def cluster_lock(
     finished: Future[None] = Future()
     wait_s = timeout_s()
 
-    async def hold() -> None:
+    async def acquire_and_renew() -> None:
         client, api = connect()
         try:
             lease = AdminLease(api, client.sender.partition("@")[2], command)
             await lease.acquire(wait_s, unavailable_s, report)
             acquired.set_result(lease.identity)
-            await _keep(lease, asyncio.wrap_future(finished), report, on_lost)
+            await _renew_until_finished(lease, asyncio.wrap_future(finished), report, on_lost)
         finally:
             client.close()
 
     def run() -> None:
         try:
-            asyncio.run(hold())
+            asyncio.run(acquire_and_renew())
         except Exception as error:
             if acquired.done():
                 raise
@@ -176,16 +176,16 @@ def cluster_lock(
         thread.join()
 
 
-async def _keep(
+async def _renew_until_finished(
     lease: AdminLease, finished: "asyncio.Future[None]", report: Callable[[str], None], on_lost: Callable[[], None]
 ) -> None:
     """Renew the Lease until the command has finished, and then release it."""
     while True:
-        await asyncio.wait((finished,), timeout=RENEW_S)
+        await asyncio.wait((finished,), timeout=RENEW_INTERVAL_S)
         if finished.done():
             break
         try:
-            async with asyncio.timeout(REQUEST_S):
+            async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 is_held = await lease.renew()
         except REQUEST_ERRORS:
             continue  # the next renewal that gets a response shows whether the Lease was taken meanwhile
@@ -193,7 +193,7 @@ async def _keep(
             on_lost()
             return
     try:
-        async with asyncio.timeout(REQUEST_S):
+        async with asyncio.timeout(REQUEST_TIMEOUT_S):
             await lease.release()
     except REQUEST_ERRORS:
-        report(f"The administrative lock was not released. It expires in {DURATION_S} s.")
+        report(f"The administrative lock was not released. It expires in {LEASE_DURATION_S} s.")

@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-TIMEOUT_VARIABLE = "KUBUS_LOCK_TIMEOUT"
+TIMEOUT_ENV_VAR = "KUBUS_LOCK_TIMEOUT"
 DEFAULT_TIMEOUT_S = 120.0  # longer than a key rotation or a snapshot usually takes; then the waiting command fails
 POLL_S = 0.05
 
-_held: set[tuple[int, int]] = set()  # device and inode of the directories that this process has locked
+_locked_directories: set[tuple[int, int]] = set()  # device and inode of the directories that this process has locked
 
 
 class LockError(Exception):
@@ -25,21 +25,21 @@ class LockError(Exception):
 
 def timeout_s() -> float:
     """Return how long a command waits for the lock. Raises LockError if the environment has an invalid value."""
-    text = os.environ.get(TIMEOUT_VARIABLE) or str(DEFAULT_TIMEOUT_S)
+    text = os.environ.get(TIMEOUT_ENV_VAR) or str(DEFAULT_TIMEOUT_S)
     try:
         seconds = float(text)
     except ValueError:
         seconds = math.nan
     if not seconds >= 0:
-        raise LockError(f"{TIMEOUT_VARIABLE} must be a number of seconds, not {text!r}")
+        raise LockError(f"{TIMEOUT_ENV_VAR} must be a number of seconds, not {text!r}")
     return seconds
 
 
 def busy_error(holder: str) -> LockError:
-    """Return the error of a command that has waited in vain for `holder`."""
+    """Return the error for a command that timed out waiting for the lock, which `holder` still holds."""
     return LockError(
         f"another administrative command is in progress: {holder}. Run this command again when it has finished, "
-        f"or set {TIMEOUT_VARIABLE} to the number of seconds to wait"
+        f"or set {TIMEOUT_ENV_VAR} to the number of seconds to wait"
     )
 
 
@@ -53,12 +53,12 @@ def machine_lock(data_dir: Path, report: Callable[[str], None]) -> Iterator[None
     if descriptor is None:
         yield
         return
-    identity = _identity(os.fstat(descriptor))
-    _held.add(identity)
+    identity = _file_identity(os.fstat(descriptor))
+    _locked_directories.add(identity)
     try:
         yield
     finally:
-        _held.discard(identity)
+        _locked_directories.discard(identity)
         fcntl.flock(descriptor, fcntl.LOCK_UN)  # closing is not enough if a forked child shares the descriptor
         os.close(descriptor)
 
@@ -75,8 +75,8 @@ def _acquire(data_dir: Path, report: Callable[[str], None]) -> int | None:
             return None
         except OSError as error:
             raise LockError(f"cannot lock the data directory {data_dir}: {error.strerror}") from error
-        identity = _identity(os.fstat(descriptor))
-        if identity in _held:
+        identity = _file_identity(os.fstat(descriptor))
+        if identity in _locked_directories:
             os.close(descriptor)
             return None
         try:
@@ -88,18 +88,18 @@ def _acquire(data_dir: Path, report: Callable[[str], None]) -> int | None:
         else:
             return descriptor
         if time.monotonic() >= deadline:
-            raise busy_error(_holder(identity[1]))
+            raise busy_error(_describe_lock_holder(identity[1]))
         if not has_reported:
-            report(f"Waiting for another administrative command: {_holder(identity[1])}")
+            report(f"Waiting for another administrative command: {_describe_lock_holder(identity[1])}")
             has_reported = True
         time.sleep(POLL_S)
 
 
-def _identity(status: os.stat_result) -> tuple[int, int]:
+def _file_identity(status: os.stat_result) -> tuple[int, int]:
     return status.st_dev, status.st_ino
 
 
-def _holder(inode: int) -> str:
+def _describe_lock_holder(inode: int) -> str:
     """Describe the process that has locked an inode, as far as /proc shows it."""
     unknown = "a process on this machine"
     try:

@@ -16,16 +16,16 @@ from kubus.api.machine import ipv6
 from kubus.api.machine.network import nodes_bridge, route_protocol
 from kubus.runtime.system.command import find_program
 
-ROUTES = Path("/proc/net/route")  # the main table, IPv4; its numbers are in the machine's byte order
+PROC_ROUTE_FILE = Path("/proc/net/route")  # the main table, IPv4; its numbers are in the machine's byte order
 
 
-def routed_elsewhere(instance: str) -> list[ipaddress.IPv4Network]:
+def networks_in_use(instance: str) -> list[ipaddress.IPv4Network]:
     """Return the networks that this machine has routes to, except the cluster's own node network."""
-    routes = _routed(ROUTES.read_text()) if ROUTES.exists() else []
+    routes = _parse_routes(PROC_ROUTE_FILE.read_text()) if PROC_ROUTE_FILE.exists() else []
     return [network for device, network in routes if device != nodes_bridge(instance)]
 
 
-def left_routes(instance: str) -> frozenset[ipaddress.IPv4Network]:
+def leftover_pod_routes(instance: str) -> frozenset[ipaddress.IPv4Network]:
     """Return the routes to remote Pod subnets that the cluster's proxy added. They persist after the cluster stops."""
     program = find_program("ip")
     if program is None:
@@ -50,13 +50,15 @@ def network_collisions(
     keys = ["pod_cidr", "service_cidr"] if makes_pod_network else ["service_cidr"]
     found = []
     if len(config.network.pod_cidrs) > 1 and ipv6.ROUTES.exists():
-        found = overlaps_of_ipv6(config, bridges, ipv6.ROUTES.read_text(), keys)
+        found = ipv6_overlaps(config, bridges, ipv6.ROUTES.read_text(), keys)
     if config.network.node_cidr:
         keys.append("node_cidr")
-    return (overlaps(config, bridges, ROUTES.read_text(), keys, left) if ROUTES.exists() else []) + found
+    return (
+        ipv4_overlaps(config, bridges, PROC_ROUTE_FILE.read_text(), keys, left) if PROC_ROUTE_FILE.exists() else []
+    ) + found
 
 
-def overlaps(
+def ipv4_overlaps(
     config: ClusterConfig,
     bridges: str | tuple[str, ...],
     routes: str,
@@ -66,14 +68,16 @@ def overlaps(
     """Return a message for each IPv4 route that overlaps a cluster CIDR. `routes` is the text of /proc/net/route."""
     found = []
     for key in keys:
-        own = ipaddress.IPv4Network(_networks(config, key)[0])
-        for device, taken in _routed(routes):
+        own = ipaddress.IPv4Network(_configured_cidrs(config, key)[0])
+        for device, taken in _parse_routes(routes):
             if not device.startswith(bridges) and taken not in left and taken.overlaps(own):
-                found.append(f"network.{key} {own} overlaps {taken} of {device}; choose another in the config")
+                found.append(
+                    f"network.{key} {own} overlaps {taken} on interface {device}; choose another CIDR in the config"
+                )
     return found
 
 
-def overlaps_of_ipv6(
+def ipv6_overlaps(
     config: ClusterConfig,
     bridges: str | tuple[str, ...],
     routes: str,
@@ -82,28 +86,37 @@ def overlaps_of_ipv6(
     """Return a message for each IPv6 route that overlaps a cluster CIDR, ignoring the cluster's own devices."""
     found = []
     for key in keys:
-        for own in map(ipaddress.IPv6Network, _networks(config, key)[1:]):
+        for own in map(ipaddress.IPv6Network, _configured_cidrs(config, key)[1:]):
             for destination, length, *_, device in map(str.split, routes.splitlines()):
                 taken = ipaddress.IPv6Network((int(destination, 16), int(length, 16)))
                 if 0 < taken.prefixlen < taken.max_prefixlen and not device.startswith(bridges) and taken.overlaps(own):
-                    found.append(f"network.{key} {own} overlaps {taken} of {device}; choose another in the config")
+                    found.append(
+                        f"network.{key} {own} overlaps {taken} on interface {device}; choose another CIDR in the config"
+                    )
     return found
 
 
-def _networks(config: ClusterConfig, key: str) -> Sequence[str]:
+def _configured_cidrs(config: ClusterConfig, key: str) -> Sequence[str]:
     network = config.network
     return {"pod_cidr": network.pod_cidrs, "service_cidr": network.service_cidrs}.get(key) or [network.node_cidr]
 
 
-def _routed(routes: str) -> list[tuple[str, ipaddress.IPv4Network]]:
+def _parse_routes(routes: str) -> list[tuple[str, ipaddress.IPv4Network]]:
     """Return (device, network) of each route but the default ones."""
     found = []
     for line in routes.splitlines()[1:]:
         device, destination, _, _, _, _, _, mask = line.split()[:8]
         if int(mask, 16):
-            found.append((device, ipaddress.IPv4Network(f"{_address(destination)}/{_address(mask)}", strict=False)))
+            found.append(
+                (
+                    device,
+                    ipaddress.IPv4Network(
+                        f"{_parse_hex_address(destination)}/{_parse_hex_address(mask)}", strict=False
+                    ),
+                )
+            )
     return found
 
 
-def _address(word: str) -> str:
+def _parse_hex_address(word: str) -> str:
     return str(ipaddress.IPv4Address(struct.pack("=I", int(word, 16))))

@@ -12,9 +12,9 @@ from pathlib import Path
 
 from kubus.runtime.supervisor.datadir import OF_DISKS
 
-_NODE = r"nodes(/[^/]+(/(pods|logs|containerd|containerd/root))?)?"
-_FOR_A_DISK = re.compile(rf"actors(/[^/]+)?|pki|logs|cache|volumes|{_NODE}")  # in a data directory
-_OF_CONTAINERS = re.compile(r"nodes/[^/]+/(containerd/state|pods|plugins)/.+")
+_NODE_DIR_PATTERN = r"nodes(/[^/]+(/(pods|logs|containerd|containerd/root))?)?"
+_USER_DISK_PATTERN = re.compile(rf"actors(/[^/]+)?|pki|logs|cache|volumes|{_NODE_DIR_PATTERN}")  # in a data directory
+_CONTAINER_MOUNT_PATTERN = re.compile(r"nodes/[^/]+/(containerd/state|pods|plugins)/.+")
 
 
 def mount_points() -> list[str]:
@@ -29,17 +29,17 @@ def parse_mountinfo(text: str) -> list[str]:
     return [path.encode().decode("unicode_escape").encode("latin-1").decode(errors="replace") for path in paths]
 
 
-def disks_of(data_dir: str, mounted: Iterable[str]) -> set[str]:
+def user_disk_mounts(data_dir: str, mounted: Iterable[str]) -> set[str]:
     """Return the mount points that are user-provided disks for a data directory."""
     inside = data_dir.rstrip("/") + "/"
     return {
         point
         for point in mounted
-        if point == data_dir or (point.startswith(inside) and _FOR_A_DISK.fullmatch(point.removeprefix(inside)))
+        if point == data_dir or (point.startswith(inside) and _USER_DISK_PATTERN.fullmatch(point.removeprefix(inside)))
     }
 
 
-def left_in(path: Path, disks: Collection[str], closed: Collection[str] = ()) -> list[Path]:
+def remaining_entries(path: Path, disks: Collection[str], closed: Collection[str] = ()) -> list[Path]:
     """Return the topmost entries under `path`, excluding the given mount points and their parent directories.
 
     The contents of `disks` are included, except for the entries that every file system has. The contents of `closed`
@@ -52,11 +52,11 @@ def left_in(path: Path, disks: Collection[str], closed: Collection[str] = ()) ->
     if not any(Path(point).is_relative_to(path) for point in (*disks, *closed)):
         return [path]
     items = (item for item in path.iterdir() if not (str(path) in disks and item.name in OF_DISKS))
-    return [left for item in sorted(items) for left in left_in(item, disks, closed)]
+    return [left for item in sorted(items) for left in remaining_entries(item, disks, closed)]
 
 
-def is_remainder(path: Path, mounted: Collection[str]) -> bool:
+def has_only_container_mounts(path: Path, mounted: Collection[str]) -> bool:
     """Return whether `path` is a deleted data directory of which only container mounts remain."""
     inside = [point for point in mounted if Path(point).is_relative_to(path)]
-    of_containers = [point for point in inside if _OF_CONTAINERS.fullmatch(os.path.relpath(point, path))]
-    return bool(inside) and inside == of_containers and not left_in(path, (), inside)
+    of_containers = [point for point in inside if _CONTAINER_MOUNT_PATTERN.fullmatch(os.path.relpath(point, path))]
+    return bool(inside) and inside == of_containers and not remaining_entries(path, (), inside)

@@ -19,7 +19,7 @@ from kubus.runtime.system.command import find_program
 
 APT_LOCK_WAIT_S = 120  # unattended upgrades hold dpkg's lock for a minute or two
 APT_TIMEOUT_S = 900.0  # for one apt-get run on a slow connection
-LOOK_UP_TIMEOUT_S = 30.0  # for a query of the local package lists
+PACKAGE_LOOKUP_TIMEOUT_S = 30.0  # for a query of the local package lists
 APT_LISTS = Path("/var/lib/apt/lists")
 
 
@@ -28,7 +28,7 @@ class InstallError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Need:
+class Prerequisite:
     """A prerequisite of real nodes."""
 
     name: str
@@ -38,44 +38,52 @@ class Need:
     optional: bool = False  # real nodes work without it, with reduced speed or function
 
 
-def _program(name: str) -> Callable[[], bool]:
+def _program_exists_check(name: str) -> Callable[[], bool]:
     return lambda: find_program(name) is not None
 
 
-NEEDS = (
-    Need("containerd", "runs the containers", "containerd", _program("containerd")),
-    Need("ctr", "loads image archives", "containerd", _program("ctr")),
-    Need("runc", "starts a container's process", "runc", _program("runc")),
-    Need("crun", "starts a container's process in a third of runc's time", "crun", _program("crun"), optional=True),
-    Need("nft", "makes Services and the pod network's rules", "nftables", _program("nft")),
-    Need("conntrack", "ends UDP flows to pods that are gone", "conntrack", _program("conntrack"), optional=True),
-    Need("ip", "makes the pod network's bridge", "iproute2", _program("ip")),
-    Need(
+PREREQUISITES = (
+    Prerequisite("containerd", "run containers", "containerd", _program_exists_check("containerd")),
+    Prerequisite("ctr", "load image archives", "containerd", _program_exists_check("ctr")),
+    Prerequisite("runc", "start container processes", "runc", _program_exists_check("runc")),
+    Prerequisite(
+        "crun", "start containers three times faster than runc", "crun", _program_exists_check("crun"), optional=True
+    ),
+    Prerequisite("nft", "set up the rules for Services and the Pod network", "nftables", _program_exists_check("nft")),
+    Prerequisite(
+        "conntrack",
+        "clear UDP connection tracking entries of deleted Pods",
+        "conntrack",
+        _program_exists_check("conntrack"),
+        optional=True,
+    ),
+    Prerequisite("ip", "create the bridge of the Pod network", "iproute2", _program_exists_check("ip")),
+    Prerequisite(
         f"CNI plugins ({', '.join(CNI_PLUGINS)})",
-        "connect pods to the network",
+        "connect Pods to the network",
         "containernetworking-plugins",
         lambda: find_cni_dir() is not None,
     ),
-    Need(
+    Prerequisite(
         "a static busybox",
-        "is the content of kubus.local/toolbox",
+        "build the kubus.local/toolbox image",
         "busybox-static",
         lambda: find_busybox() is not None,
     ),
 )
 
 
-def missing(*, optional: bool = False) -> list[Need]:
+def missing(*, optional: bool = False) -> list[Prerequisite]:
     """Return the missing required prerequisites, or the missing optional ones if `optional` is set."""
-    return [need for need in NEEDS if need.optional is optional and not need.present()]
+    return [need for need in PREREQUISITES if need.optional is optional and not need.present()]
 
 
-def packages_of(needs: Sequence[Need]) -> list[str]:
+def packages_of(needs: Sequence[Prerequisite]) -> list[str]:
     """Return the packages that provide `needs`, without duplicates."""
     return list(dict.fromkeys(need.package for need in needs))
 
 
-def sentence(needs: Sequence[Need], root: bool, apt: bool) -> str:
+def format_missing_prerequisites(needs: Sequence[Prerequisite], root: bool, apt: bool) -> str:
     """Return a one-line message with the missing prerequisites and how to install them, or an empty string."""
     if not needs:
         return "" if root else "real nodes need root: run `sudo kubus up`"
@@ -86,94 +94,98 @@ def sentence(needs: Sequence[Need], root: bool, apt: bool) -> str:
     elif apt:
         how = f"`sudo kubus up --install-missing`, or `sudo apt-get install {packages}`"
     else:
-        how = f"install what Debian calls {packages}"
+        how = f"install the equivalent of the Debian packages {packages}"
     return f"real nodes need {names}: {how}"
 
 
 def explain_missing() -> str:
     """Return a one-line message with the prerequisites that this machine and user lack, or an empty string."""
-    return sentence(missing(), root=os.geteuid() == 0, apt=find_program("apt-get") is not None)
+    return format_missing_prerequisites(missing(), root=os.geteuid() == 0, apt=find_program("apt-get") is not None)
 
 
 def install_missing(report: Callable[[str], None] = lambda line: None) -> list[str]:
     """Install the missing packages and return their names. `report` gets a line per step. Raises InstallError."""
-    packages = _install_needed(report)
+    packages = _install_required_packages(report)
     if os.geteuid() != 0 or find_program("apt-get") is None:
         return packages
-    better = [package for package in packages_of(missing(optional=True)) if _is_offered(package)]
+    better = [package for package in packages_of(missing(optional=True)) if _is_package_available(package)]
     if not better:
         return packages
     try:
-        _install_reporting(better, report)
+        _install_with_progress(better, report)
     except InstallError as error:
-        report(f"going on without {' '.join(better)}: {error}")
+        report(f"continuing without {' '.join(better)}: {error}")
         return packages
     return [*packages, *better]
 
 
-def install_first_offered(packages: Sequence[str], report: Callable[[str], None]) -> None:
+def install_first_available(packages: Sequence[str], report: Callable[[str], None]) -> None:
     """Install the first of these alternatives that the distribution has. Raises InstallError."""
     if find_program("apt-get") is None:
         raise InstallError("this machine has no apt-get")
     if os.geteuid() != 0:
         raise InstallError("only root can install packages")
-    if not _lists_known():
+    if not _has_package_lists():
         report("apt-get update")
-        _apt("update")
-    package = next(filter(_is_offered, packages), None)
+        _run_apt_get("update")
+    package = next(filter(_is_package_available, packages), None)
     if package is None:
         raise InstallError(f"the distribution has no package named {' or '.join(packages)}")
-    _install_reporting([package], report)
+    _install_with_progress([package], report)
 
 
-def _is_offered(package: str) -> bool:
+def _is_package_available(package: str) -> bool:
     """Return whether the local package lists contain a package."""
     try:
-        answer = subprocess.run(["apt-cache", "-q", "show", package], capture_output=True, timeout=LOOK_UP_TIMEOUT_S)
+        answer = subprocess.run(
+            ["apt-cache", "-q", "show", package], capture_output=True, timeout=PACKAGE_LOOKUP_TIMEOUT_S
+        )
     except (OSError, subprocess.TimeoutExpired):
         return False
     return b"Package:" in answer.stdout  # the exit status is 0 for a virtual package too
 
 
-def _install_needed(report: Callable[[str], None]) -> list[str]:
+def _install_required_packages(report: Callable[[str], None]) -> list[str]:
     packages = packages_of(missing())
     if not packages:
         return []
     if os.geteuid() != 0:
         raise InstallError(f"only root can install {' '.join(packages)}")
     if find_program("apt-get") is None:
-        raise InstallError(f"this machine has no apt-get; install what Debian calls {' '.join(packages)} by hand")
-    _install_reporting(packages, report)
+        raise InstallError(
+            f"this machine has no apt-get; manually install the equivalent of the Debian packages {' '.join(packages)}"
+        )
+    _install_with_progress(packages, report)
     still = missing()
     if still:
         raise InstallError(f"{still[0].name} is still missing after the installation of {still[0].package}")
     return packages
 
 
-def _install_reporting(packages: Sequence[str], report: Callable[[str], None]) -> None:
-    if not _lists_known():
+def _install_with_progress(packages: Sequence[str], report: Callable[[str], None]) -> None:
+    if not _has_package_lists():
         report("apt-get update")
-        _apt("update")
+        _run_apt_get("update")
     report(f"apt-get install {' '.join(packages)}")
     try:
         _install(packages)
     except InstallError:
         report("apt-get update")  # the lists may be older than the archive
-        _apt("update")
+        _run_apt_get("update")
         _install(packages)
 
 
 def _install(packages: Sequence[str]) -> None:
-    _apt("install", "--yes", "--no-install-recommends", "-o", "Dpkg::Options::=--force-confold", *packages)
+    _run_apt_get("install", "--yes", "--no-install-recommends", "-o", "Dpkg::Options::=--force-confold", *packages)
 
 
-def _lists_known() -> bool:
+def _has_package_lists() -> bool:
     return APT_LISTS.is_dir() and any(
         path.name.endswith(("_Packages", "_Packages.lz4")) for path in APT_LISTS.iterdir()
     )
 
 
-def _apt(*arguments: str) -> None:
+def _run_apt_get(*arguments: str) -> None:
     """Run apt-get non-interactively. Raises InstallError with its error message."""
     command = ["apt-get", "-q", "-o", f"DPkg::Lock::Timeout={APT_LOCK_WAIT_S}", *arguments]
     environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C", "NEEDRESTART_MODE": "l"}
@@ -184,10 +196,10 @@ def _apt(*arguments: str) -> None:
     except subprocess.TimeoutExpired as error:
         raise InstallError(f"apt-get {arguments[0]} did not finish in {APT_TIMEOUT_S:.0f} s") from error
     if answer.returncode:
-        raise InstallError(f"apt-get {arguments[0]} failed: {complaint(answer.stdout, answer.stderr)}")
+        raise InstallError(f"apt-get {arguments[0]} failed: {apt_error_message(answer.stdout, answer.stderr)}")
 
 
-def complaint(stdout: str, stderr: str) -> str:
+def apt_error_message(stdout: str, stderr: str) -> str:
     """Return apt's error message: the first line that starts with "E:", or else the last line."""
     lines = [line.strip() for line in (stderr + "\n" + stdout).splitlines() if line.strip()]
     return next((line for line in lines if line.startswith("E:")), lines[-1] if lines else "no reason given")

@@ -21,7 +21,7 @@ from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.api.machine.ipv6 import has_ipv6
 from kubus.api.machine.resolver import node_dns, resolver_file
 from kubus.cluster.machine import kubectl
-from kubus.cluster.machine.install import NEEDS
+from kubus.cluster.machine.install import PREREQUISITES
 from kubus.runtime.system.command import find_program
 
 PROGRAM_TIMEOUT_S = 5.0  # for one `--version`
@@ -29,7 +29,7 @@ KERNEL_FEATURES = ("overlay", "veth", "bridge", "nf_tables", "br_netfilter")
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class MachineFacts:
     """The properties of a machine that matter for running a node."""
 
     system: str = "Linux"
@@ -40,7 +40,7 @@ class Facts:
     network_namespaces: bool = True
     cgroup_version: int = 2  # 0: none mounted
     cgroup_controllers: frozenset[str] = frozenset()
-    programs: Mapping[str, bool] = field(default_factory=dict)  # by the name in `install.NEEDS`
+    programs: Mapping[str, bool] = field(default_factory=dict)  # by the name in `install.PREREQUISITES`
     versions: Mapping[str, str] = field(default_factory=dict)
     crun: handlers.CrunTrialResult = handlers.CrunTrialResult(fault="crun is not installed")
     resolver: str = ""  # the resolv.conf for Pods; empty if they use no nameservers
@@ -65,18 +65,18 @@ def gather(
     resolver: str | None = None,
     *,
     dual_stack: bool = False,
-) -> Facts:
+) -> MachineFacts:
     """Gather the facts about this machine.
 
     `ports` lists the (address, port) pairs that the cluster will bind, where 0 means any free port. `resolver` is a
     node's `resolvConf`.
     """
-    base = _existing(data_dir)
+    base = _nearest_existing_path(data_dir)
     common: dict[str, Any] = {
         "system": platform.system(),
         "root": os.name == "posix" and os.geteuid() == 0,
         "free_bytes": shutil.disk_usage(base).free,
-        "ports_taken": [port for address, port in ports if port and not _is_free(address, port)],
+        "ports_taken": [port for address, port in ports if port and not _is_port_free(address, port)],
         "data_dir": str(data_dir),
         "expressions": _cel_problem(),
         "apt": find_program("apt-get") is not None,
@@ -85,22 +85,22 @@ def gather(
         "kubectl_minor": kubectl.installed_minor_version(),
     }
     if sys.platform != "linux":
-        return Facts(**common)
+        return MachineFacts(**common)
     import resource
 
     status = Path("/proc/self/status").read_text()
     version, controllers = cgroup_state()
-    return Facts(
+    return MachineFacts(
         **common,
         kernel=parse_version(platform.release() + ".0"),
         capabilities=frozenset(number for number in range(41) if holds_capability(number, status)),
-        kernel_features={name: _has_feature(name) for name in KERNEL_FEATURES},
+        kernel_features={name: _has_kernel_feature(name) for name in KERNEL_FEATURES},
         network_namespaces=Path("/proc/self/ns/net").exists(),
         cgroup_version=version,
         cgroup_controllers=controllers,
-        programs={need.name: need.present() for need in NEEDS},
+        programs={need.name: need.present() for need in PREREQUISITES},
         versions={name: _version_of(*command) for name, command in _VERSION_COMMANDS.items()},
-        crun=_tried_crun(),
+        crun=_test_crun(),
         resolver=str(resolver_file(resolver) or ""),
         name_servers=node_dns(resolver).servers,
         memory_bytes=os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"),
@@ -125,7 +125,7 @@ _VERSION_COMMANDS = {
 }
 
 
-def _tried_crun() -> handlers.CrunTrialResult:
+def _test_crun() -> handlers.CrunTrialResult:
     """Run a container with crun, as a node does at its start; it takes 0.03 s."""
     if os.geteuid() != 0:
         return handlers.CrunTrialResult(fault="crun can't be tried without root")
@@ -133,7 +133,7 @@ def _tried_crun() -> handlers.CrunTrialResult:
         return crun.probe(containerd_paths(Path(place), "trial"))
 
 
-def _existing(path: Path) -> Path:
+def _nearest_existing_path(path: Path) -> Path:
     """Return the path, or its nearest parent that exists."""
     return next(candidate for candidate in (path.absolute(), *path.absolute().parents) if candidate.exists())
 
@@ -156,7 +156,7 @@ def _version_of(*command: str) -> str:
     return lines[0].strip() if lines else ""
 
 
-def _has_feature(module: str) -> bool:
+def _has_kernel_feature(module: str) -> bool:
     """Return whether the kernel has a feature: built in, loaded, or as a module that can be loaded."""
     if (Path("/sys/module") / module).exists():
         return True
@@ -169,10 +169,10 @@ def _has_feature(module: str) -> bool:
         path = modules / index
         if path.exists() and f"/{module}.ko" in path.read_text():
             return True
-    return _configured(module)
+    return _is_enabled_in_kernel_config(module)
 
 
-def _configured(module: str) -> bool:
+def _is_enabled_in_kernel_config(module: str) -> bool:
     """Return whether /proc/config.gz enables a feature. Without that file, assume that it is enabled."""
     config = Path("/proc/config.gz")
     if config.exists():
@@ -207,7 +207,7 @@ def cgroup_state(root: Path = CGROUP_ROOT) -> tuple[int, frozenset[str]]:
     return (1, names) if "memory" in names or "cpu" in names else (0, frozenset())
 
 
-def _is_free(address: str, port: int) -> bool:
+def _is_port_free(address: str, port: int) -> bool:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable
 
 from kubus.api.config import ClusterConfig
-from kubus.cluster.machine.simulate import has_real_nodes, simulated
+from kubus.cluster.machine.simulate import has_real_nodes, with_simulated_nodes
 
 
 def with_supported_runtime(
@@ -14,14 +14,14 @@ def with_supported_runtime(
     """Return the config, with simulated nodes if this machine lacks the prerequisites for real ones."""
     if not has_real_nodes(config):
         return config
-    obstacle = _obstacle(install_missing, say)
+    obstacle = _why_real_nodes_cannot_run(install_missing, say)
     if not obstacle:
         return config
-    say(f"{obstacle}. Coming up with simulated nodes: pods are not executed.")
-    return simulated(config)
+    say(f"{obstacle}. Starting with simulated nodes: Pods will not run containers.")
+    return with_simulated_nodes(config)
 
 
-def _obstacle(install_missing: bool, say: Callable[[str], None]) -> str:
+def _why_real_nodes_cannot_run(install_missing: bool, say: Callable[[str], None]) -> str:
     """Return why real nodes cannot run and how to fix it, or an empty string if they can."""
     if sys.platform != "linux":
         return "Real nodes need Linux"

@@ -21,12 +21,12 @@ from kubus.runtime.supervisor.datadir import holder
 from kubus.runtime.system.command import find_program
 from kubus.runtime.system.output_files import starts_with, write_output
 
-UNITS = Path("/etc/systemd/system")
-BOOTED = Path("/run/systemd/system")  # exists only if systemd is the init system; see sd_booted(3)
-USUAL_DATA_DIR = Path("/var/lib/kubus")
-STOP_S = 90  # time to stop all actors in order; the Pods' shutdown grace period is added
+SYSTEMD_UNIT_DIR = Path("/etc/systemd/system")
+SYSTEMD_RUNTIME_DIR = Path("/run/systemd/system")  # exists only if systemd is the init system; see sd_booted(3)
+DEFAULT_DATA_DIR = Path("/var/lib/kubus")
+STOP_TIMEOUT_S = 90  # time to stop all actors in order; the Pods' shutdown grace period is added
 
-UNIT = """# Written by `kubus service install`; `kubus service uninstall` removes it.
+UNIT_TEMPLATE = """# Written by `kubus service install`; `kubus service uninstall` removes it.
 [Unit]
 Description=Kubus, a Kubernetes cluster in {data_dir}
 Wants=network-online.target
@@ -66,45 +66,45 @@ _is_own_unit = starts_with(b"# Written by `kubus service install`")
 
 def unit_path(data_dir: Path) -> Path:
     """Return the path of the unit for a data directory. Each data directory has a separate unit."""
-    name = "kubus" if data_dir == USUAL_DATA_DIR else f"kubus-{instance_id(data_dir)}"
-    return UNITS / f"{name}.service"
+    name = "kubus" if data_dir == DEFAULT_DATA_DIR else f"kubus-{instance_id(data_dir)}"
+    return SYSTEMD_UNIT_DIR / f"{name}.service"
 
 
 def unit(data_dir: Path, config: ClusterConfig, options: Sequence[str]) -> str:
     """Return the text of the unit. `options` are additional arguments for `kubus up`."""
     place = Path(kubus.__file__).parents[1]  # where Python finds this program, installed or not
-    words = [*_program(), "up", "--data-dir", str(data_dir), *options]
+    words = [*_kubus_command(), "up", "--data-dir", str(data_dir), *options]
     grace_s = max((node.kubelet.shutdown_s for node in config.nodes.values()), default=0.0)
-    return UNIT.format(
-        data_dir=_escaped(str(data_dir)),
-        mounts=json.dumps(_escaped(str(data_dir)), ensure_ascii=False),
-        command=" ".join(map(quoted, words)),
-        place=_escaped(str(place)),
+    return UNIT_TEMPLATE.format(
+        data_dir=_escape_percent_signs(str(data_dir)),
+        mounts=json.dumps(_escape_percent_signs(str(data_dir)), ensure_ascii=False),
+        command=" ".join(map(quote_systemd_argument, words)),
+        place=_escape_percent_signs(str(place)),
         final=" ".join(map(str, (exits.USAGE, exits.IN_USE, exits.BAD_CONFIG))),
-        stop_s=STOP_S + round(grace_s),
+        stop_s=STOP_TIMEOUT_S + round(grace_s),
     )
 
 
-def _program() -> list[str]:
+def _kubus_command() -> list[str]:
     script = Path(sys.executable).with_name("kubus")
     return [str(script)] if script.exists() else [sys.executable, "-m", "kubus.cli.main"]
 
 
-def quoted(word: str) -> str:
+def quote_systemd_argument(word: str) -> str:
     """Quote a command-line argument for systemd, as specified in systemd.service(5)."""
     plain = word and all(letter.isalnum() or letter in "/-_.,:=@+" for letter in word)
-    return word if plain else json.dumps(_escaped(word).replace("$", "$$"), ensure_ascii=False)
+    return word if plain else json.dumps(_escape_percent_signs(word).replace("$", "$$"), ensure_ascii=False)
 
 
-def _escaped(text: str) -> str:
+def _escape_percent_signs(text: str) -> str:
     return text.replace("%", "%%")
 
 
 def install(data_dir: Path, text: str, *, start: bool) -> Path:
     """Write and enable the unit, and start it if `start` is set. Raises ServiceError."""
-    _need_systemd()
+    _require_systemd()
     path = unit_path(data_dir)
-    with _locked(data_dir):  # not during the start, because `kubus up` takes the lock itself
+    with _hold_machine_lock(data_dir):  # not during the start, because `kubus up` takes the lock itself
         try:
             write_output(path, text, _is_own_unit, 0o644)
         except OSError as error:
@@ -113,13 +113,15 @@ def install(data_dir: Path, text: str, *, start: bool) -> Path:
         _systemctl("enable", path.name)
     if start:
         if holder(data_dir) and not _is_active(path.name):
-            raise ServiceError(f"a Kubus runs on {data_dir} already: `kubus down`, then `systemctl start {path.stem}`")
+            raise ServiceError(
+                f"a cluster is already running in {data_dir}; run `kubus down`, then `systemctl start {path.stem}`"
+            )
         _systemctl("start", path.name)
     return path
 
 
 @contextmanager
-def _locked(data_dir: Path) -> Iterator[None]:
+def _hold_machine_lock(data_dir: Path) -> Iterator[None]:
     try:
         with machine_lock(data_dir, lambda message: print(message, file=sys.stderr)):
             yield
@@ -140,12 +142,12 @@ def uninstall(data_dir: Path) -> Path | None:
     path = unit_path(data_dir)
     if not path.exists():
         return None
-    _need_systemd()
+    _require_systemd()
     try:
         if not _is_own_unit(path):
             raise ForeignUnitError(f"{path} was not written by Kubus and is kept; disable and remove it yourself")
         _systemctl("disable", "--now", path.name)  # before the lock, which a scheduled snapshot may be holding
-        with _locked(data_dir):
+        with _hold_machine_lock(data_dir):
             path.unlink(missing_ok=True)
             _systemctl("daemon-reload")
     except OSError as error:
@@ -153,9 +155,9 @@ def uninstall(data_dir: Path) -> Path | None:
     return path
 
 
-def _need_systemd() -> None:
-    if not BOOTED.is_dir():
-        raise ServiceError("systemd does not run this machine; let its own service manager run `kubus up`")
+def _require_systemd() -> None:
+    if not SYSTEMD_RUNTIME_DIR.is_dir():
+        raise ServiceError("this machine does not use systemd; configure its service manager to run `kubus up`")
 
 
 def _systemctl(*words: str) -> None:

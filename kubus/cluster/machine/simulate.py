@@ -19,7 +19,7 @@ def runs_containers(node: NodeConfig) -> bool:
     return "kubelet" in node.roles and node.runtime != "simulated"
 
 
-def simulated(config: ClusterConfig) -> ClusterConfig:
+def with_simulated_nodes(config: ClusterConfig) -> ClusterConfig:
     """Return the same cluster with simulated nodes."""
     nodes = {name: _simulated_node(node) for name, node in config.nodes.items()}
     pools = {

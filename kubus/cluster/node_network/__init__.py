@@ -2,8 +2,6 @@
 
 addressing      chooses the node network and each node's address
 joining         applies that choice at startup and when nodes are added
-placing         assigns each supervised process to a namespace
 desired_state   the bridge, namespaces, veth pairs and rules that should exist
 kernel          creates them
-repair_loop     restores them if another program deletes them
 """

@@ -13,15 +13,17 @@ import msgspec
 from kubus.api.addresses import DNS, MASTER_ROLES, has_node_networks, nodes_of_role
 from kubus.api.config import ClusterConfig, NodeConfig
 
-FREE = IPv4Network("10.212.0.0/14")  # the default node network is a /24 of this range, which common tools do not use
-RULES = ("proxy", DNS)  # roles that each network namespace needs exactly once
+DEFAULT_NODE_NETWORK_RANGE = IPv4Network(
+    "10.212.0.0/14"
+)  # the default node network is a /24 of this range, which common tools do not use
+PER_NAMESPACE_ROLES = ("proxy", DNS)  # roles that each network namespace needs exactly once
 
 
 class AddressesExhaustedError(Exception):
     """No addresses are available for the nodes. The message is for the user."""
 
 
-def with_own_networks(
+def assign_node_addresses(
     before: ClusterConfig | None,
     config: ClusterConfig,
     there: Collection[str],
@@ -38,9 +40,9 @@ def with_own_networks(
     own = [name for name, node in config.nodes.items() if node.own_network]
     if not has_node_networks(config):
         return config
-    network = _network_of(before, config, taken, first)
+    network = _choose_node_network(before, config, taken, first)
     nodes = dict(config.nodes)
-    addresses = _addresses(before, config, own, network)
+    addresses = _allocate_addresses(before, config, own, network)
     for name, address in addresses.items():
         nodes[name] = msgspec.structs.replace(nodes[name], address=address)
     section = msgspec.structs.replace(config.network, node_cidr=str(network))
@@ -53,16 +55,21 @@ def _keep_existing_placement(
     nodes = dict(config.nodes)
     for name in there:
         old, new = before.nodes.get(name) if before is not None else None, config.nodes.get(name)
-        if old is None or new is None or old.own_network == new.own_network or not _has_pods(old):
+        if old is None or new is None or old.own_network == new.own_network or not _runs_containers(old):
             continue
-        roles = [role for role in new.roles if role not in RULES] + [role for role in old.roles if role in RULES]
+        roles = [role for role in new.roles if role not in PER_NAMESPACE_ROLES] + [
+            role for role in old.roles if role in PER_NAMESPACE_ROLES
+        ]
         nodes[name] = msgspec.structs.replace(new, own_network=old.own_network, address=old.address, roles=roles)
-        whose = "a network of its own" if old.own_network else "the machine's network"
-        say(f"{name} stays in {whose}, where its pods are: `kubus down --purge --only {name}` resets the node")
+        whose = "its own network namespace" if old.own_network else "the host network"
+        say(
+            f"{name} stays in {whose}, because its Pods are there; to change this, reset the node with `kubus down "
+            f"--purge --only {name}`"
+        )
     return msgspec.structs.replace(config, nodes=nodes)
 
 
-def _network_of(
+def _choose_node_network(
     before: ClusterConfig | None, config: ClusterConfig, taken: Collection[IPv4Network], first: int
 ) -> IPv4Network:
     if config.network.node_cidr:
@@ -70,34 +77,35 @@ def _network_of(
     used = [*taken, IPv4Network(config.network.pod_cidrs[0]), IPv4Network(config.network.service_cidrs[0])]
     if before is not None and before.network.node_cidr:
         return IPv4Network(before.network.node_cidr)
-    every = list(FREE.subnets(new_prefix=24))
+    every = list(DEFAULT_NODE_NETWORK_RANGE.subnets(new_prefix=24))
     first %= len(every)
     for network in every[first:] + every[:first]:
         if not any(network.overlaps(other) for other in used):
             return network
     raise AddressesExhaustedError(
-        f"no /24 of {FREE} is free for the nodes' addresses: name a network in network.node_cidr"
+        f"no /24 subnet of {DEFAULT_NODE_NETWORK_RANGE} is free for node addresses; "
+        "set network.node_cidr to an unused network"
     )
 
 
-def _addresses(
+def _allocate_addresses(
     before: ClusterConfig | None, config: ClusterConfig, names: Collection[str], network: IPv4Network
 ) -> dict[str, str]:
-    known = {name: config.nodes[name].address or _address_in(before, name) for name in names}
+    known = {name: config.nodes[name].address or _configured_address(before, name) for name in names}
     kept = {name: address for name, address in known.items() if address and ipaddress.ip_address(address) in network}
-    free = _free(network, kept.values())
+    free = _free_addresses(network, kept.values())
     try:
         return {name: kept.get(name) or next(free) for name in names}
     except StopIteration:
         raise AddressesExhaustedError(f"network.node_cidr {network} has fewer addresses than there are nodes") from None
 
 
-def _address_in(config: ClusterConfig | None, name: str) -> str:
+def _configured_address(config: ClusterConfig | None, name: str) -> str:
     node = config.nodes.get(name) if config is not None else None
     return node.address if node is not None and node.own_network else ""
 
 
-def _free(network: IPv4Network, taken: Collection[str]) -> Iterator[str]:
+def _free_addresses(network: IPv4Network, taken: Collection[str]) -> Iterator[str]:
     """Yield unused node addresses. The network's first address belongs to the machine."""
     hosts = map(str, network.hosts())
     next(hosts)
@@ -105,18 +113,20 @@ def _free(network: IPv4Network, taken: Collection[str]) -> Iterator[str]:
 
 
 def _with_host_proxy(config: ClusterConfig) -> ClusterConfig:
-    """Ensure that a proxy runs in the host namespace, so that users and the control plane reach Services and Pods."""
+    """Ensure that a proxy runs in the host namespace, so that users and the control plane can reach Services and
+    Pods.
+    """
     if any(not config.nodes[name].own_network for name in nodes_of_role(config, "proxy")):
         return config
-    name = next(name for name, node in config.nodes.items() if _is_master(node))
+    name = next(name for name, node in config.nodes.items() if _is_control_plane_node(node))
     master = config.nodes[name]
     proxied = msgspec.structs.replace(master, roles=[*master.roles, "proxy"])
     return msgspec.structs.replace(config, nodes={**config.nodes, name: proxied})
 
 
-def _has_pods(node: NodeConfig) -> bool:
+def _runs_containers(node: NodeConfig) -> bool:
     return "kubelet" in node.roles and node.runtime != "simulated"
 
 
-def _is_master(node: NodeConfig) -> bool:
+def _is_control_plane_node(node: NodeConfig) -> bool:
     return not MASTER_ROLES.isdisjoint(node.roles)

@@ -14,12 +14,12 @@ from kubus.api.addresses import ipv6_of, nodes_gateway
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.network import cable_name, instance_id, namespace_name, nodes_bridge
 
-NAMESPACES = Path("/run/netns")  # the directory that `ip netns` uses
+NETNS_DIRECTORY = Path("/run/netns")  # the directory that `ip netns` uses
 INTERFACE = "eth0"
 
 
 @dataclass(frozen=True, slots=True)
-class OwnNetwork:
+class NodeNetwork:
     """The network namespace and addresses of one node."""
 
     node: str
@@ -38,7 +38,7 @@ class NodeNetworks:
     bridge: str
     gateway: str  # the machine's own address in the network, with its prefix length
     inside: tuple[str, ...]  # destination CIDRs that are not masqueraded
-    nodes: tuple[OwnNetwork, ...]
+    nodes: tuple[NodeNetwork, ...]
     inside_ipv6: tuple[str, ...] = ()  # the IPv6 equivalent of `inside`; empty without dual-stack
 
     @property
@@ -47,7 +47,7 @@ class NodeNetworks:
 
     @property
     def gateway_ipv6(self) -> str:
-        return second(self.gateway) if self.inside_ipv6 else ""
+        return ipv6_address_for(self.gateway) if self.inside_ipv6 else ""
 
 
 def node_networks(config: ClusterConfig, data_dir: Path, names: Collection[str] = ()) -> NodeNetworks | None:
@@ -60,32 +60,32 @@ def node_networks(config: ClusterConfig, data_dir: Path, names: Collection[str] 
     pods_ipv6 = config.network.pod_cidrs[1:]
     places = {name: f"{node.address}/{network.prefixlen}" for name, node in own.items()}
     nodes = [
-        OwnNetwork(
+        NodeNetwork(
             name,
             namespace_path(data_dir, name),
             cable_name(instance, int(ipaddress.IPv4Address(node.address)) - int(network.network_address)),
             places[name],
-            second(places[name]) if pods_ipv6 else "",
+            ipv6_address_for(places[name]) if pods_ipv6 else "",
         )
         for name, node in own.items()
     ]
     inside = (config.network.pod_cidrs[0], str(network))
     place = f"{gateway}/{network.prefixlen}"
-    inside_ipv6 = (*pods_ipv6, second(str(network))) if pods_ipv6 else ()
+    inside_ipv6 = (*pods_ipv6, ipv6_address_for(str(network))) if pods_ipv6 else ()
     return NodeNetworks(instance, data_dir, nodes_bridge(instance), place, inside, tuple(nodes), inside_ipv6)
 
 
-def second(address: str) -> str:
+def ipv6_address_for(address: str) -> str:
     """Return the IPv6 address and prefix length that correspond to an IPv4 address in the node network."""
     own = ipaddress.IPv4Interface(address)
     return f"{ipv6_of(str(own.ip))}/{96 + own.network.prefixlen}"
 
 
 def namespace_path(data_dir: Path, node: str) -> Path:
-    return NAMESPACES / namespace_name(instance_id(data_dir), node)
+    return NETNS_DIRECTORY / namespace_name(instance_id(data_dir), node)
 
 
-def hardware_address(address: str) -> str:
+def mac_address_for(address: str) -> str:
     """Derive a MAC address from an IP address.
 
     A recreated link must keep its MAC address, because peers cache the old one for half a minute.
@@ -96,17 +96,17 @@ def hardware_address(address: str) -> str:
 def masquerade_rules(networks: NodeNetworks) -> str:
     """Return the nftables transaction that masquerades traffic from the nodes to outside the cluster."""
     both = (("ip", networks.inside), ("ip6", networks.inside_ipv6))
-    return "".join(_outgoing(family, networks.table, inside) for family, inside in both if inside)
+    return "".join(_masquerade_table(family, networks.table, inside) for family, inside in both if inside)
 
 
-def _outgoing(family: str, name: str, inside: tuple[str, ...]) -> str:
+def _masquerade_table(family: str, name: str, inside: tuple[str, ...]) -> str:
     table = f"table {family} {name}"
     rule = f"{family} saddr {inside[-1]} {family} daddr != {{ {', '.join(inside)} }} masquerade"
     chain = f"chain postrouting {{\ntype nat hook postrouting priority srcnat; policy accept;\n{rule}\n}}"
     return f"add {table}\ndelete {table}\n{table} {{\n{chain}\n}}\n"
 
 
-def between(networks: NodeNetworks, links: Iterable[str]) -> str:
+def node_forwarding_rules(networks: NodeNetworks, links: Iterable[str]) -> str:
     """Return the nftables transaction that forwards node-to-node traffic directly between veth pairs.
 
     On the bridge, that traffic would pass through the host's rules and connection tracking. All of the cluster's veth
@@ -117,7 +117,7 @@ def between(networks: NodeNetworks, links: Iterable[str]) -> str:
     cables = {int(link.removeprefix(start), 16): link for link in links if link.startswith(start)}
     if not cables:
         return f"add {table}\ndelete {table}\n"
-    ways = ", ".join(f'{hardware_address(str(first + number))} : "{cable}"' for number, cable in cables.items())
+    ways = ", ".join(f'{mac_address_for(str(first + number))} : "{cable}"' for number, cable in cables.items())
     hook = f"type filter hook ingress devices = {{ {', '.join(cables.values())} }} priority 0;"
     rule = f"fwd to ether daddr map {{ {ways} }}"
     return f"add {table}\ndelete {table}\n{table} {{\nchain arriving {{\n{hook}\n{rule}\n}}\n}}\n"

@@ -12,12 +12,12 @@ import msgspec
 from kubus.api.addresses import DNS, has_node_networks, nodes_gateway, nodes_of_role
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.machine.network import instance_id
-from kubus.cluster.machine.collisions import routed_elsewhere
+from kubus.cluster.machine.collisions import networks_in_use
 from kubus.cluster.machine.simulate import runs_containers
-from kubus.cluster.node_network.addressing import with_own_networks
+from kubus.cluster.node_network.addressing import assign_node_addresses
 
 
-def as_worker(config: ClusterConfig, name: str, node: NodeConfig) -> NodeConfig:
+def config_for_added_node(config: ClusterConfig, name: str, node: NodeConfig) -> NodeConfig:
     """Return the config of a node that is added at run time, with `own_network` set if it is supported.
 
     An address that was copied from another node's config is cleared.
@@ -38,17 +38,17 @@ def with_node_addresses(
     if not any(has_node_networks(found) for found in (before, config) if found):
         return config
     there, instance = [folder.name for folder in data_dir.glob("nodes/*/")], instance_id(data_dir)
-    return with_own_networks(before, config, there, routed_elsewhere(instance), say, first=int(instance, 16))
+    return assign_node_addresses(before, config, there, networks_in_use(instance), say, first=int(instance, 16))
 
 
-def machine_proxies(config: ClusterConfig) -> list[str]:
+def host_network_proxies(config: ClusterConfig) -> list[str]:
     """Return the proxies in the machine's own network, if the cluster has nodes with networks of their own."""
     if not nodes_gateway(config):
         return []
     return [f"proxy@{name}" for name in nodes_of_role(config, "proxy") if not config.nodes[name].own_network]
 
 
-def running(config: ClusterConfig, names: Collection[str]) -> ClusterConfig:
+def with_running_nodes_only(config: ClusterConfig, names: Collection[str]) -> ClusterConfig:
     """Return the config without the `own_network` nodes missing from `names`, which are being created or removed."""
     return msgspec.structs.replace(
         config, nodes={name: node for name, node in config.nodes.items() if not node.own_network or name in names}

@@ -20,17 +20,17 @@ from kubus.actors.kubelet.containerd.paths import SHIM, containerd_paths
 from kubus.api.machine import ipv6, nftables
 from kubus.cluster.node_network.desired_state import (
     INTERFACE,
+    NodeNetwork,
     NodeNetworks,
-    OwnNetwork,
-    between,
     firewall_rules,
-    hardware_address,
+    mac_address_for,
     masquerade_rules,
+    node_forwarding_rules,
 )
 from kubus.runtime.system.command import find_program
 
 PROGRAM_TIMEOUT_S = 20.0  # per command; other processes may hold the kernel's RTNL lock for seconds
-OWN = Path("/proc/self/ns/net")
+CURRENT_NETNS_PATH = Path("/proc/self/ns/net")
 IP_FORWARD = Path("/proc/sys/net/ipv4/ip_forward")
 ETHERNET_MTU = 1500
 MS_BIND = 4096  # linux/mount.h
@@ -40,18 +40,18 @@ class NodeNetworkError(Exception):
     """A node's network could not be set up or removed."""
 
 
-def make(wanted: NodeNetworks) -> None:
+def ensure_node_networks(wanted: NodeNetworks) -> None:
     """Bring the node networks to the desired state. Idempotent. Raises NodeNetworkError."""
-    links = _links()
+    links = _link_names()
     is_new = wanted.bridge not in links
     if is_new:
-        _ip(f"link add name {wanted.bridge} address {hardware_address(wanted.gateway)} type bridge")
+        _run_ip_batch(f"link add name {wanted.bridge} address {mac_address_for(wanted.gateway)} type bridge")
     try:
-        _ip(f"address replace {wanted.gateway} dev {wanted.bridge}", f"link set {wanted.bridge} up")
+        _run_ip_batch(f"address replace {wanted.gateway} dev {wanted.bridge}", f"link set {wanted.bridge} up")
         if wanted.gateway_ipv6:
-            _ip(f"address replace {wanted.gateway_ipv6} dev {wanted.bridge} nodad")
+            _run_ip_batch(f"address replace {wanted.gateway_ipv6} dev {wanted.bridge} nodad")
         for node in wanted.nodes:
-            _join(wanted, node, is_there=node.cable in links, is_new=is_new)
+            _connect_node_to_bridge(wanted, node, is_there=node.cable in links, is_new=is_new)
     except NodeNetworkError:
         if is_new:  # otherwise the next check would consider the network complete
             _run_unchecked("ip", ["link", "delete", wanted.bridge])
@@ -61,24 +61,24 @@ def make(wanted: NodeNetworks) -> None:
         ipv6.forward()
     _run("nft", "-f", "-", text=masquerade_rules(wanted))
     # an optimization; without kernel support, traffic uses the bridge
-    _run_unchecked("nft", ["-f", "-"], text=between(wanted, _links()))
+    _run_unchecked("nft", ["-f", "-"], text=node_forwarding_rules(wanted, _link_names()))
     for program in ("iptables", "ip6tables") if wanted.gateway_ipv6 else ("iptables",):
         if find_program(program) is not None:
             _open_firewall(program, wanted)
 
 
-def unplug(node: OwnNetwork) -> None:
+def delete_veth_pair(node: NodeNetwork) -> None:
     """Delete a node's veth pair. Raises NodeNetworkError.
 
     The kernel would delete it some time after the namespace, when the next node may already need its name.
     """
-    if _fails("ip", "link", "delete", node.cable) and node.cable in _links():
+    if _command_fails("ip", "link", "delete", node.cable) and node.cable in _link_names():
         raise NodeNetworkError(f"could not delete the link {node.cable} of node {node.node}")
 
 
 def is_complete(wanted: NodeNetworks) -> bool:
     """Return whether all parts of the node networks exist. The check starts no process."""
-    links = _links()
+    links = _link_names()
     return (
         {wanted.bridge, *(node.cable for node in wanted.nodes)} <= links
         and all(is_namespace(node.namespace) for node in wanted.nodes)
@@ -90,40 +90,40 @@ def is_complete(wanted: NodeNetworks) -> bool:
 def is_namespace(path: Path) -> bool:
     """Return whether a namespace is mounted at `path`, as opposed to an empty file or nothing."""
     try:
-        return path.stat().st_dev == OWN.stat().st_dev
+        return path.stat().st_dev == CURRENT_NETNS_PATH.stat().st_dev
     except FileNotFoundError:
         return False
 
 
-def _links() -> set[str]:
+def _link_names() -> set[str]:
     return {name for _, name in socket.if_nameindex()}
 
 
-def _join(wanted: NodeNetworks, node: OwnNetwork, *, is_there: bool, is_new: bool) -> None:
+def _connect_node_to_bridge(wanted: NodeNetworks, node: NodeNetwork, *, is_there: bool, is_new: bool) -> None:
     """Create a node's namespace and connect it to the bridge with a veth pair."""
     if not is_namespace(node.namespace):
-        _name_namespace(wanted, node)
+        _create_or_attach_namespace(wanted, node)
     if is_there and not _has_default_route(node):
-        _ip(f"link delete {node.cable}")
+        _run_ip_batch(f"link delete {node.cable}")
         is_there = False
     if not is_there:
         _create_veth_pair(wanted, node)
     elif is_new:
-        _ip(f"link set {node.cable} master {wanted.bridge}")
+        _run_ip_batch(f"link set {node.cable} master {wanted.bridge}")
     if node.ipv6:  # also for a veth pair that was created before the cluster became dual-stack
         way = f"route replace default via {wanted.gateway_ipv6.partition('/')[0]}"
-        _ip(f"address replace {node.ipv6} dev {INTERFACE} nodad", way, inside=node.namespace.name)
+        _run_ip_batch(f"address replace {node.ipv6} dev {INTERFACE} nodad", way, inside=node.namespace.name)
 
 
-def _has_default_route(node: OwnNetwork) -> bool:
+def _has_default_route(node: NodeNetwork) -> bool:
     """Return whether a node has a default route. That is the last setup step, so the veth pair is then complete."""
     return "default" in _run_unchecked("ip", ["-netns", node.namespace.name, "route", "show", "default"]).stdout
 
 
-def _name_namespace(wanted: NodeNetworks, node: OwnNetwork) -> None:
+def _create_or_attach_namespace(wanted: NodeNetworks, node: NodeNetwork) -> None:
     node.namespace.unlink(missing_ok=True)
     if (process := _process_in_namespace(wanted.data_dir, node.node)) is None:
-        _ip(f"netns add {node.namespace.name}")
+        _run_ip_batch(f"netns add {node.namespace.name}")
         return
     node.namespace.parent.mkdir(exist_ok=True)
     node.namespace.touch()
@@ -144,14 +144,14 @@ def _process_in_namespace(data_dir: Path, node: str) -> Path | None:
     return None
 
 
-def _create_veth_pair(wanted: NodeNetworks, node: OwnNetwork) -> None:
+def _create_veth_pair(wanted: NodeNetworks, node: NodeNetwork) -> None:
     name, gateway = node.namespace.name, wanted.gateway.partition("/")[0]
-    mtu, own = f"mtu {_uplink_mtu()}", f"address {hardware_address(node.address)}"
-    _ip(
+    mtu, own = f"mtu {_uplink_mtu()}", f"address {mac_address_for(node.address)}"
+    _run_ip_batch(
         f"link add {node.cable} {mtu} type veth peer name {INTERFACE} {own} {mtu} netns {name}",
         f"link set {node.cable} master {wanted.bridge} up",
     )
-    _ip(
+    _run_ip_batch(
         "link set lo up",
         f"address replace {node.address} dev {INTERFACE}",
         f"link set {INTERFACE} up",
@@ -173,11 +173,11 @@ def _open_firewall(program: str, wanted: NodeNetworks) -> None:
         there = _run(program, "-w", "-S", chain)
         if "DROP" not in there and "REJECT" not in there:
             continue
-        if _fails(program, "-w", "-C", chain, *rule):
+        if _command_fails(program, "-w", "-C", chain, *rule):
             _run(program, "-w", "-I", chain, *rule)
 
 
-def _ip(*commands: str, inside: str = "") -> None:
+def _run_ip_batch(*commands: str, inside: str = "") -> None:
     _run("ip", *(["-netns", inside] if inside else []), "-batch", "-", text="\n".join(commands) + "\n")
 
 
@@ -188,7 +188,7 @@ def _run(program: str, *words: str, text: str = "") -> str:
     return done.stdout
 
 
-def _fails(program: str, *words: str) -> bool:
+def _command_fails(program: str, *words: str) -> bool:
     return _run_unchecked(program, words).returncode != 0
 
 
@@ -199,4 +199,4 @@ def _run_unchecked(program: str, words: Sequence[str], text: str = "") -> "subpr
     try:
         return subprocess.run([path, *words], input=text, capture_output=True, text=True, timeout=PROGRAM_TIMEOUT_S)
     except subprocess.TimeoutExpired as error:
-        raise NodeNetworkError(f"{program} {' '.join(words)}: no end after {PROGRAM_TIMEOUT_S:.0f} s") from error
+        raise NodeNetworkError(f"{program} {' '.join(words)}: timed out after {PROGRAM_TIMEOUT_S:.0f} s") from error

@@ -1,7 +1,6 @@
 """Adding and removing nodes while the cluster runs.
 
 running         creates and removes local nodes, in the supervisor
-allowed_nodes   restricts which nodes may be created
 node_tasks      the slow steps of creation and removal, run in a child process
 draining        evicts a node's Pods, for `kubus node`
 removal         the steps of `kubus node remove` in the Kubernetes API

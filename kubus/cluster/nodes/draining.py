@@ -26,18 +26,18 @@ async def cordon(api: ApiClient, node: str, unschedulable: bool) -> None:
     await api.patch("nodes", node, {"spec": {"unschedulable": unschedulable or None}})
 
 
-async def check_losses(api: ApiClient, node: str) -> None:
+async def check_drain_is_safe(api: ApiClient, node: str) -> None:
     """Raise DrainError if a Pod of a node has no controller or has data there. Also raises ApiError."""
-    if lost := losses(await _pods(api, node)):
+    if lost := losses(await _list_pods_to_evict(api, node)):
         raise DrainError(f"{'; '.join(lost)}. Use --force to drain anyway")
 
 
 async def drain(api: ApiClient, node: str, *, force: bool, within_s: float, say: Callable[[str], None]) -> None:
     """Cordon a node, evict its Pods and wait until they are deleted. Raises ApiError or DrainError."""
     if not force:
-        await check_losses(api, node)
+        await check_drain_is_safe(api, node)
     await cordon(api, node, unschedulable=True)
-    pods = await _pods(api, node)  # after the cordon, so that a Pod that was just scheduled is included
+    pods = await _list_pods_to_evict(api, node)  # after the cordon, so that a Pod that was just scheduled is included
     deadline, told = time.monotonic() + within_s, set()
     refused: dict[str, str] = {}
     while pods:
@@ -51,12 +51,12 @@ async def drain(api: ApiClient, node: str, *, force: bool, within_s: float, say:
                 say(f"evicting {key_of(pod)}")
         if time.monotonic() > deadline:
             left = "; ".join(f"{key_of(pod)}: {refused.get(key_of(pod), 'has not ended yet')}" for pod in pods)
-            raise DrainError(f"still there after {within_s:g} s: {left}")
+            raise DrainError(f"Pods are still on the node after {within_s:g} s: {left}")
         await asyncio.sleep(POLL_S)
-        pods = await _pods(api, node)
+        pods = await _list_pods_to_evict(api, node)
 
 
-async def _pods(api: ApiClient, node: str) -> list[dict[str, Any]]:
+async def _list_pods_to_evict(api: ApiClient, node: str) -> list[dict[str, Any]]:
     found = await api.list("pods", field_selector=f"spec.nodeName={node}")
     return to_evict(found["items"])
 

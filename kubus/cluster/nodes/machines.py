@@ -22,31 +22,31 @@ from kubus.api.objects.node_pools import made_by, pool_of
 from kubus.cluster.up.checks import check
 from kubus.runtime.config import ConfigError, Loaded
 
-ROLES = ("kubelet", "proxy", "dns", "balancer")  # the default roles if there is no worker to copy
+DEFAULT_WORKER_ROLES = ("kubelet", "proxy", "dns", "balancer")  # the default roles if there is no worker to copy
 POLL_S = 1.0  # interval for checking that a node is still Ready
-TRIES = 5  # attempts to update a record after a conflict
+MAX_UPDATE_ATTEMPTS = 5  # attempts to update a record after a conflict
 MAX_REVOKED_KEYS = 100  # revoked keys remembered per node, enough for about thirty rejoins
 
-Change = Callable[[JoinedNode], JoinedNode]
+JoinRecordUpdate = Callable[[JoinedNode], JoinedNode]
 
 
 class JoinError(Exception):
     """A machine cannot join the cluster. The message is for the user."""
 
 
-def with_machine(config: ClusterConfig, name: str, address: str, model: NodeConfig | None) -> ClusterConfig:
+def with_remote_worker(config: ClusterConfig, name: str, address: str, model: NodeConfig | None) -> ClusterConfig:
     """Return the config with a remote worker, which is copied from `model` if it is new. Raises JoinError."""
     lacking = [other for other, node in config.nodes.items() if not node.address]
     if lacking:
         raise JoinError(
-            f"no other machine would find {', '.join(lacking)}: give the nodes their `address` in the config first"
+            f"other machines cannot reach {', '.join(lacking)}: set `address` for these nodes in the config first"
         )
     known = config.nodes.get(name)
     if known is not None and address not in ("", known.address):
-        raise JoinError(f"{name} is at {known.address} in the cluster's config")
-    node = known or _worker(config, address, model)
+        raise JoinError(f"{name} already has the address {known.address} in the cluster's config")
+    node = known or _worker_config(config, address, model)
     if not MASTER_ROLES.isdisjoint(node.roles):
-        raise JoinError(f"{name} is a master, for which `kubus bundle create {name}` makes a bundle")
+        raise JoinError(f"{name} is a control-plane node; create its bundle with `kubus bundle create {name}`")
     wanted = msgspec.structs.replace(config, nodes={**config.nodes, name: node})
     try:
         check(Loaded(wanted, "the new node"))
@@ -55,35 +55,35 @@ def with_machine(config: ClusterConfig, name: str, address: str, model: NodeConf
     return wanted
 
 
-def _worker(config: ClusterConfig, address: str, model: NodeConfig | None) -> NodeConfig:
+def _worker_config(config: ClusterConfig, address: str, model: NodeConfig | None) -> NodeConfig:
     if model is None:
-        model = NodeConfig(roles=[role for role in ROLES if role != DNS or config.dns.enabled])
+        model = NodeConfig(roles=[role for role in DEFAULT_WORKER_ROLES if role != DNS or config.dns.enabled])
     return msgspec.structs.replace(model, address=address, own_network=False, bus_port=NodeConfig().bus_port)
 
 
-async def admit(api: ApiClient, name: str, node: NodeConfig, keys: Mapping[str, str]) -> None:
+async def register_worker(api: ApiClient, name: str, node: NodeConfig, keys: Mapping[str, str]) -> None:
     """Make all API servers trust these keys for a node, and revoke its earlier keys. Raises JoinError or ApiError."""
     there = await find_node(api, name)
-    if there is not None and not awaits_machine(there):
-        raise JoinError(f"there is a node {name} already; `kubus node remove {name}` takes it out of the cluster")
+    if there is not None and not is_waiting_for_machine(there):
+        raise JoinError(f"node {name} already exists; remove it first with `kubus node remove {name}`")
     await _update_record(
         api, name, lambda known: msgspec.structs.replace(_with_keys_revoked(known), config=node, keys=dict(keys))
     )
 
 
-async def follow(api: ApiClient, name: str, keys: Mapping[str, str]) -> None:
+async def update_worker_keys(api: ApiClient, name: str, keys: Mapping[str, str]) -> None:
     """Store a node's new keys in its record, if it has one, so that the API servers trust them. Raises ApiError."""
 
-    def with_keys(known: JoinedNode) -> JoinedNode:
+    def replace_keys(known: JoinedNode) -> JoinedNode:
         replaced = {actor: key for actor, key in known.keys.items() if keys.get(actor) != key}  # empty on a retry
         voided = _with_keys_revoked(msgspec.structs.replace(known, keys=replaced))
         return msgspec.structs.replace(voided, config=known.config, keys=dict(keys))
 
     if await _get_or_none(api, "secrets", joined_nodes.secret_name(name), joined_nodes.NAMESPACE) is not None:
-        await _update_record(api, name, with_keys)
+        await _update_record(api, name, replace_keys)
 
 
-async def dismiss(api: ApiClient, name: str, keys: Collection[str], now_s: float) -> None:
+async def unregister_worker(api: ApiClient, name: str, keys: Collection[str], now_s: float) -> None:
     """Revoke a machine's keys and certificates, and delete its Node and Pods, which invalidates their tokens.
 
     `keys` are the node's public keys that this machine knows. The call is idempotent. Raises ApiError.
@@ -106,12 +106,12 @@ async def find_node(api: ApiClient, name: str) -> dict[str, Any] | None:
     return await _get_or_none(api, "nodes", name)
 
 
-def awaits_machine(node: dict[str, Any]) -> bool:
+def is_waiting_for_machine(node: dict[str, Any]) -> bool:
     """Return whether a pool has created a Node whose hook has not succeeded yet."""
     return pool_of(node) is not None and not made_by(node) and "deletionTimestamp" not in node["metadata"]
 
 
-async def readiness(api: ApiClient, name: str) -> bool | None:
+async def get_node_readiness(api: ApiClient, name: str) -> bool | None:
     """Return whether a Node is Ready, or None if it does not exist. Raises ApiError."""
     node = await _get_or_none(api, "nodes", name)
     if node is None:
@@ -125,7 +125,7 @@ async def run_while_ready(api: ApiClient, name: str, work: Coroutine[Any, Any, N
     task = asyncio.create_task(work)
     try:
         while not (await asyncio.wait((task,), timeout=POLL_S))[0]:
-            if not await readiness(api, name):
+            if not await get_node_readiness(api, name):
                 return
         await task
     finally:
@@ -137,9 +137,9 @@ def _with_keys_revoked(known: JoinedNode, keys: Collection[str] = ()) -> JoinedN
     return JoinedNode(void_keys=list(void)[-MAX_REVOKED_KEYS:], void_before=known.void_before)
 
 
-async def _update_record(api: ApiClient, name: str, change: Change) -> None:
+async def _update_record(api: ApiClient, name: str, change: JoinRecordUpdate) -> None:
     """Update a node's record, retrying on conflicts. Raises ApiError."""
-    for left in reversed(range(TRIES)):
+    for left in reversed(range(MAX_UPDATE_ATTEMPTS)):
         secret = await _get_or_none(api, "secrets", joined_nodes.secret_name(name), joined_nodes.NAMESPACE)
         known = (joined_nodes.of_secret(secret) if secret is not None else None) or JoinedNode()
         wanted = joined_nodes.secret_of(name, change(known))

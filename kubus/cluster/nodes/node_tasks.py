@@ -32,15 +32,15 @@ async def run(task: str, data_dir: Path, node: str, within_s: float) -> None:
         raise NodeTaskError((done.stderr or done.stdout).strip() or f"exit status {done.returncode}")
 
 
-def _prepare(data_dir: Path, node: str) -> None:
-    from kubus.cluster.compose import preparations_of
+def _prepare_node(data_dir: Path, node: str) -> None:
+    from kubus.cluster.compose import setup_steps
     from kubus.cluster.keys.generation import prepare_keys
-    from kubus.cluster.up.records import recorded_config, recorded_here
+    from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
     config = recorded_config(data_dir)
     assert config is not None, "a running cluster has a recorded config"
-    prepare_keys(data_dir, config, recorded_here(data_dir))
-    for work in preparations_of(config, data_dir, [node]):
+    prepare_keys(data_dir, config, recorded_local_nodes(data_dir))
+    for work in setup_steps(config, data_dir, [node]):
         work()
 
 
@@ -51,7 +51,7 @@ def _save_images(data_dir: Path, node: str) -> None:
     asyncio.run(export_unique_images(containerd_paths(data_dir, node)))
 
 
-def _clean(data_dir: Path, node: str) -> None:
+def _clean_up_node(data_dir: Path, node: str) -> None:
     from kubus.cluster.node_network import desired_state, kernel
     from kubus.cluster.purge.purge import purge_node
     from kubus.cluster.up.records import recorded_config
@@ -60,7 +60,7 @@ def _clean(data_dir: Path, node: str) -> None:
     assert config is not None, "a running cluster has a recorded config"
     if (networks := desired_state.node_networks(config, data_dir, [node])) is not None:
         for own in networks.nodes:
-            kernel.unplug(own)
+            kernel.delete_veth_pair(own)
     if failures := purge_node(data_dir, node, others_run=True):
         raise NodeTaskError("; ".join(failures))
 
@@ -68,6 +68,6 @@ def _clean(data_dir: Path, node: str) -> None:
 if __name__ == "__main__":
     _task, _data_dir, _node = sys.argv[1:]
     try:
-        {PREPARE: _prepare, SAVE_IMAGES: _save_images, CLEAN: _clean}[_task](Path(_data_dir), _node)
+        {PREPARE: _prepare_node, SAVE_IMAGES: _save_images, CLEAN: _clean_up_node}[_task](Path(_data_dir), _node)
     except Exception as error:  # noqa: BLE001 - the last frame of this process; its parent raises the message
         sys.exit(f"{type(error).__name__}: {error}")

@@ -18,7 +18,7 @@ from kubus.cluster.nodes import draining, machines
 
 Object = dict[str, Any]
 
-REMOVING = "kubus.io/removing"  # an annotation of a Node that the supervisor is about to stop
+REMOVING_ANNOTATION = "kubus.io/removing"  # an annotation of a Node that the supervisor is about to stop
 POLL_S = 0.2
 
 
@@ -27,7 +27,7 @@ class RemovalError(Exception):
 
 
 @dataclass(frozen=True)
-class Target:
+class NodeToRemove:
     """A node that is to be removed. `node` is None if the API has no such Node."""
 
     name: str
@@ -60,57 +60,58 @@ class Target:
 
 def is_marked(node: Object | None) -> bool:
     """Return whether the removal of a Node has begun."""
-    return node is not None and REMOVING in (node["metadata"].get("annotations") or {})
+    return node is not None and REMOVING_ANNOTATION in (node["metadata"].get("annotations") or {})
 
 
-async def inspect(api: ApiClient, name: str) -> Target:
+async def inspect_node(api: ApiClient, name: str) -> NodeToRemove:
     """Return a node with the volumes that depend on it. Raises ApiError."""
     nodes = (await api.list("nodes"))["items"]
     node = next((each for each in nodes if each["metadata"]["name"] == name), None)
     if node is None:
-        return Target(name, None, [])
+        return NodeToRemove(name, None, [])
     staying = [each for each in nodes if "deletionTimestamp" not in each["metadata"]]
-    return Target(name, node, volumes_only_on(node, staying, (await api.list("persistentvolumes"))["items"]))
+    return NodeToRemove(name, node, volumes_only_on(node, staying, (await api.list("persistentvolumes"))["items"]))
 
 
-async def empty(
+async def drain_for_removal(
     api: ApiClient, name: str, *, is_fenced: bool, force: bool, within_s: float, say: Callable[[str], None]
 ) -> None:
-    """Drain a node as far as its kubelet can take part. Raises ApiError, DrainError, RemovalError.
+    """Drain a node, to the extent that its kubelet is responsive. Raises ApiError, DrainError, RemovalError.
 
     `is_fenced` means that the removal itself stops the node's containers, so its kubelet need not confirm that.
     """
-    ready = await machines.readiness(api, name)
+    ready = await machines.get_node_readiness(api, name)
     if ready:
         work = draining.drain(api, name, force=force, within_s=within_s, say=say)
         await (machines.run_while_ready(api, name, work) if force or is_fenced else work)
     elif ready is False and not force:
         if not is_fenced:
             raise RemovalError(
-                f"{name} is silent, and its pods may still run; if its machine is off for good, --force removes it"
+                f"{name} is unresponsive, and its Pods may still be running; if its machine is permanently off, use "
+                "--force to remove it"
             )
-        await draining.check_losses(api, name)
+        await draining.check_drain_is_safe(api, name)
 
 
-async def mark(api: ApiClient, target: Target) -> None:
+async def mark_for_removal(api: ApiClient, target: NodeToRemove) -> None:
     """Record that a node is about to be stopped. Raises ApiError."""
     if target.node is not None:
-        await api.patch("nodes", target.name, {"metadata": {"annotations": {REMOVING: "true"}}})
+        await api.patch("nodes", target.name, {"metadata": {"annotations": {REMOVING_ANNOTATION: "true"}}})
 
 
-async def hand_to_pool(api: ApiClient, target: Target) -> None:
-    """Delete a pool's Node, with the user's consent to lose its volumes. Raises ApiError."""
+async def delete_pool_node(api: ApiClient, target: NodeToRemove) -> None:
+    """Delete a pool's Node, and mark its volumes as safe to discard. Raises ApiError."""
     if target.volumes:
         await api.patch("nodes", target.name, {"metadata": {"annotations": {DISCARD_VOLUMES: "true"}}})
     if not target.is_terminating:
         await api.delete("nodes", target.name)
 
 
-async def until_gone(api: ApiClient, name: str, within_s: float) -> None:
+async def wait_until_removed(api: ApiClient, name: str, within_s: float) -> None:
     """Wait until the pool controller has removed a node. Raises ApiError, RemovalError."""
     deadline = time.monotonic() + within_s
-    while await machines.readiness(api, name) is not None:
+    while await machines.get_node_readiness(api, name) is not None:
         if time.monotonic() > deadline:
-            advice = f"It keeps trying; see `kubectl describe node {name}`"
+            advice = f"The pool controller keeps retrying; see `kubectl describe node {name}`"
             raise RemovalError(f"the pool has not removed {name} after {within_s:g} s. {advice}")
         await asyncio.sleep(POLL_S)

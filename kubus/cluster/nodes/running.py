@@ -23,7 +23,7 @@ from kubus.api.machine import added_nodes
 from kubus.api.objects.node_pools import POOL
 from kubus.bus import BadAddress, BusError, Context, Empty, RemoteError
 from kubus.bus.address import ipc_endpoint
-from kubus.cluster.compose import CONTAINERD, compose, nodes_here
+from kubus.cluster.compose import CONTAINERD, compose, local_nodes
 from kubus.cluster.keys import bus_keys
 from kubus.cluster.machine.simulate import runs_containers
 from kubus.cluster.node_network import joining
@@ -31,21 +31,27 @@ from kubus.cluster.node_network.addressing import AddressesExhaustedError
 from kubus.cluster.node_network.desired_state import NodeNetworks, node_networks
 from kubus.cluster.nodes import node_tasks
 from kubus.cluster.up import control_plane_user
-from kubus.cluster.up.changes import number_nodes
+from kubus.cluster.up.changes import store_node_numbers
 from kubus.cluster.up.checks import check
-from kubus.cluster.up.pool_nodes import without_pooled
+from kubus.cluster.up.pool_nodes import without_pool_nodes
 from kubus.cluster.up.records import record_nodes
 from kubus.runtime.config import ConfigError, Loaded
 from kubus.runtime.forkserver.messages import Restraint
 from kubus.runtime.supervisor.shell import Supervisor
 
 
-def is_allowed(config: ClusterConfig, node: NodeConfig) -> bool:
+def is_node_config_allowed(config: ClusterConfig, node: NodeConfig) -> bool:
+    """Return whether a node that is requested at run time is a copy of a node or pool in the config.
+
+    The supervisor runs as root, but the requester may not. Actors, images and sockets named in a request would be used
+    with root privileges. A request may therefore only select a config that the administrator wrote, and supply a name
+    and labels.
+    """
     models = [*config.nodes.values(), *(pool.node for pool in config.pools.values() if not pool.hook)]
-    return any(_is_like(node, model) for model in models)
+    return any(_matches_model_node(node, model) for model in models)
 
 
-def _is_like(node: NodeConfig, model: NodeConfig) -> bool:
+def _matches_model_node(node: NodeConfig, model: NodeConfig) -> bool:
     """Return whether a node equals `model`, apart from its labels and having fewer roles or a count of 1."""
     if not set(node.roles) <= set(model.roles) or node.count not in (1, model.count):
         return False
@@ -55,7 +61,7 @@ def _is_like(node: NodeConfig, model: NodeConfig) -> bool:
 IMPORTED_IMAGES = "image_manager/loaded"  # the kubelet's records of imported images, relative to the node's directory
 
 
-class RunningNodes:
+class LocalNodeManager:
     """The nodes of this machine. Changes are serialized per node, so a slow removal does not block other nodes."""
 
     def __init__(
@@ -67,7 +73,7 @@ class RunningNodes:
         self._config = config
         self._here = tuple(here)
         # Running actors look for these nodes at their present addresses, even after they are removed and added again.
-        self._initial = {name: node for name, node in without_pooled(config).nodes.items() if node.own_network}
+        self._initial = {name: node for name, node in without_pool_nodes(config).nodes.items() if node.own_network}
         self._changing: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by node, while it changes
         # serializes additions, because each one rewrites files that all local nodes share
         self._adding = asyncio.Lock()
@@ -88,11 +94,11 @@ class RunningNodes:
     async def _change(self, name: str, work: Callable[[], Awaitable[None]]) -> Empty:
         """Complete a change even if its client is killed or times out. A retry waits for it."""
 
-        async def exclusively() -> None:
+        async def run_with_node_lock() -> None:
             async with self._changing.setdefault(name, asyncio.Lock()):
                 await work()
 
-        task = asyncio.create_task(exclusively(), name=f"change of node {name}")
+        task = asyncio.create_task(run_with_node_lock(), name=f"change of node {name}")
         self._tasks.add(task)
         task.add_done_callback(partial(self._changed, name))
         await asyncio.shield(task)
@@ -115,10 +121,10 @@ class RunningNodes:
         known, pool = self._config.nodes.get(name), node.labels.get(POOL)
         if known is not None and pool is not None and known.labels.get(POOL) == pool:
             wanted = self._config
-        elif is_allowed(self._config, node):
-            worker = joining.as_worker(self._config, name, node)
+        elif is_node_config_allowed(self._config, node):
+            worker = joining.config_for_added_node(self._config, name, node)
             nodes = {**self._config.nodes, name: worker}
-            wanted = self._with_place(msgspec.structs.replace(self._config, nodes=nodes))
+            wanted = self._with_node_addresses(msgspec.structs.replace(self._config, nodes=nodes))
             if known == wanted.nodes[name] and self._actors_of(name):
                 return known
             self._check(wanted, name)
@@ -126,7 +132,7 @@ class RunningNodes:
             fault = f"{name} cannot be created, because it matches no node or pool in the cluster's config"
             raise RemoteError(fault, kind=supervisor_messages.BAD_NODE)
         data_dir = self._supervisor.cluster.data_dir
-        number_nodes(data_dir, self._config, wanted, self._here)
+        store_node_numbers(data_dir, self._config, wanted, self._here)
         added_nodes.write(data_dir, {**added_nodes.read(data_dir), name: wanted.nodes[name]})
         self._store_config(wanted, tuple(dict.fromkeys((*self._here, name))) if self._here else ())
         return wanted.nodes[name]
@@ -139,10 +145,10 @@ class RunningNodes:
         composition = compose(self._config, cluster.data_dir, cluster.run_dir, self._here, self._restraint)
         if self._restraint is not None:
             control_plane_user.chown_keys(cluster.data_dir, self._restraint.user)
-        proxies = joining.machine_proxies(self._config)
+        proxies = joining.host_network_proxies(self._config)
         if composition.keys_dir is not None and cluster.keys_dir is None:
             await self._supervisor.remove(proxies)  # they were started without routes to other nodes
-            await self._open_to_networks(composition.listen, composition.keys_dir)
+            await self._enable_tcp_listeners(composition.listen, composition.keys_dir)
         specs = [
             spec
             for spec in composition.specs
@@ -155,7 +161,7 @@ class RunningNodes:
             )
         self._supervisor.add(specs, composition.listen)
 
-    async def _open_to_networks(self, listen: dict[str, dict[str, str]], keys_dir: Path) -> None:
+    async def _enable_tcp_listeners(self, listen: dict[str, dict[str, str]], keys_dir: Path) -> None:
         """Make the running actors, which so far use only Unix sockets, also listen on TCP for the new node."""
         try:
             await self._supervisor.open_to_networks(listen, keys_dir)
@@ -169,13 +175,16 @@ class RunningNodes:
         if node is None:
             return
         if not MASTER_ROLES.isdisjoint(node.roles):
-            fault = f"{name} has masters, which `kubus member remove` and another config take out of the cluster"
+            fault = (
+                f"{name} is a control-plane node; to remove it, run `kubus member remove` and delete it from the config"
+            )
             raise RemoteError(fault, kind=supervisor_messages.BAD_NODE)
-        if name not in (here := nodes_here(self._config, self._here)):
+        if name not in (here := local_nodes(self._config, self._here)):
             raise RemoteError(f"{name} is on another machine", kind=supervisor_messages.BAD_NODE)
         if len(here) == 1:
             raise RemoteError(
-                f"{name} is the only node on this machine: `kubus down --purge`", kind=supervisor_messages.BAD_NODE
+                f"{name} is the only node on this machine; remove it with `kubus down --purge`",
+                kind=supervisor_messages.BAD_NODE,
             )
         await self._stop(name)
         if runs_containers(node):
@@ -204,7 +213,7 @@ class RunningNodes:
         """Give a control-plane node the proxy role if the removed node's proxy served the machine's network."""
         async with self._adding:
             before = self._config
-            self._store_config(self._with_place(before), self._here)
+            self._store_config(self._with_node_addresses(before), self._here)
             for name, node in self._config.nodes.items():
                 if node.roles != before.nodes[name].roles:
                     await self._start(name, prepare=True)
@@ -214,7 +223,7 @@ class RunningNodes:
         children = [self._supervisor.core.children[actor] for actor in self._actors_of(name)]
         return bool(children) and all(child.has_served for child in children)
 
-    def _with_place(self, wanted: ClusterConfig) -> ClusterConfig:
+    def _with_node_addresses(self, wanted: ClusterConfig) -> ClusterConfig:
         """Return the config with addresses. Removed nodes that the control plane knows keep theirs reserved."""
         data_dir, note = self._supervisor.cluster.data_dir, self._supervisor.note
         before, reserving = (
@@ -229,7 +238,7 @@ class RunningNodes:
     def networks(self) -> NodeNetworks | None:
         """Return the desired network state for the running nodes."""
         running = {child.spec.node for child in self._supervisor.core.children.values()}
-        return node_networks(joining.running(self._config, running), self._supervisor.cluster.data_dir)
+        return node_networks(joining.with_running_nodes_only(self._config, running), self._supervisor.cluster.data_dir)
 
     def _actors_of(self, name: str) -> list[str]:
         return [child.name for child in self._supervisor.core.children.values() if child.spec.node == name]
@@ -243,7 +252,7 @@ class RunningNodes:
             msgspec.structs.replace(self._config, nodes=kept), [node for node in self._here if node != name]
         )
         added_nodes.write(data_dir, added)
-        bus_keys.withdraw(bus_keys.directory_of(data_dir), name)
+        bus_keys.revoke_node_keys(bus_keys.key_directory(data_dir), name)
         for actor in (f"{role}@{name}" for role in (*roles_of(node), CONTAINERD)):
             shutil.rmtree(data_dir / "actors" / actor, ignore_errors=True)
             for log in (data_dir / "logs").glob(f"{actor}.log*"):
@@ -256,12 +265,12 @@ class RunningNodes:
     def _check(self, wanted: ClusterConfig, name: str) -> None:
         """Reject a node that `kubus up` would reject, and a control-plane node, which must join the datastore."""
         if self._config.nodes.get(name, wanted.nodes[name]) != wanted.nodes[name]:
-            raise RemoteError(
-                f"there is a node {name} already, with a different config", kind=supervisor_messages.BAD_NODE
-            )
+            raise RemoteError(f"node {name} already exists with a different config", kind=supervisor_messages.BAD_NODE)
         node = wanted.nodes[name]
         if not MASTER_ROLES.isdisjoint(node.roles):
-            raise RemoteError("masters are added with `kubus up --join`", kind=supervisor_messages.BAD_NODE)
+            raise RemoteError(
+                "control-plane nodes cannot be added this way; use `kubus up --join`", kind=supervisor_messages.BAD_NODE
+            )
         try:
             check(Loaded(wanted, "the new node"))
             for role in roles_of(node):

@@ -11,7 +11,7 @@ from kubus.cluster.up.readiness import NotReadyError
 NODE_POLL_INTERVAL_S = 0.05
 
 
-async def until_ready(api: ApiClient, name: str, within_s: float) -> None:
+async def wait_until_node_ready(api: ApiClient, name: str, within_s: float) -> None:
     """Wait until a Node is Ready. Raises NotReadyError after `within_s`."""
     deadline, said = time.monotonic() + within_s, "it has not registered"
     while time.monotonic() < deadline:

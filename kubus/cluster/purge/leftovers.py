@@ -1,7 +1,7 @@
 """Lists the processes, mounts, links and rules on this machine that a cluster may have left behind.
 
-`survey` includes those of other owners, and `purge.plan` selects the cluster's. A missing program or an unreadable
-directory yields an empty result, because the cluster could not have used it either.
+`find_machine_resources` includes those of other owners, and `purge.plan` selects the cluster's. A missing program or an
+unreadable directory yields an empty result, because the cluster could not have used it either.
 """
 
 import json
@@ -15,10 +15,10 @@ from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, shim_socket, slice_path
 from kubus.actors.kubelet.logs.system import find_system_logs
 from kubus.cluster.machine.disks import mount_points
-from kubus.cluster.node_network.desired_state import NAMESPACES
+from kubus.cluster.node_network.desired_state import NETNS_DIRECTORY
 from kubus.runtime.system.command import find_program
 
-CNI_RESULTS = Path("/var/lib/cni/results")  # libcni's cache, shared by all containerd instances on a machine
+CNI_RESULTS_DIR = Path("/var/lib/cni/results")  # libcni's cache, shared by all containerd instances on a machine
 PROGRAM_TIMEOUT_S = 20.0  # for one call of ip, nft or iptables
 
 
@@ -35,7 +35,7 @@ class Link:
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class MachineResources:
     """The resources found on the machine, whoever owns them."""
 
     processes: Sequence[Process] = ()
@@ -56,41 +56,43 @@ class Survey:
     pod_logs: Sequence[str] = ()  # this instance's Pod log directories outside the data directory
 
 
-def survey(instance: str, nodes: Sequence[ContainerdPaths], node: str = "") -> Survey:
+def find_machine_resources(instance: str, nodes: Sequence[ContainerdPaths], node: str = "") -> MachineResources:
     """Survey the machine. Cgroups, sockets and sandbox IDs are limited to `instance`, and cgroups also to `node`."""
-    own_slice = _slice(instance, node)
-    cgroups = [*_cgroups(f"kubus-{instance}/{node}"), *(in_slices := _cgroups(own_slice))]
+    own_slice = _systemd_slice_path(instance, node)
+    cgroups = [*_list_cgroups(f"kubus-{instance}/{node}"), *(in_slices := _list_cgroups(own_slice))]
     log_links, pod_logs = find_system_logs(places.data_dir / "nodes" / places.node / "logs/pods" for places in nodes)
-    return Survey(
-        processes=_processes(),
-        pids_in_cgroups=_pids(cgroups),
+    return MachineResources(
+        processes=_list_processes(),
+        pids_in_cgroups=_pids_in_cgroups(cgroups),
         mounts=mount_points(),
-        links=_links(),
-        namespaces=[path.name for path in _entries(NAMESPACES)],
-        addresses=_addresses(),
-        routes=_routes(),
-        tables=_tables(),
+        links=_list_links(),
+        namespaces=[path.name for path in _list_directory(NETNS_DIRECTORY)],
+        addresses=_list_addresses(),
+        routes=_list_routes(),
+        tables=_list_nftables_tables(),
         iptables_rules=_iptables_rules(),
         cgroups=cgroups,
         slices=[Path(own_slice).name] if in_slices else [],
         shim_sockets=_shim_sockets(nodes),
-        cni_results=[path.name for path in _entries(CNI_RESULTS)],
+        cni_results=[path.name for path in _list_directory(CNI_RESULTS_DIR)],
         sandbox_ids=_sandbox_ids(nodes),
         log_links=[str(path) for path in log_links],
         pod_logs=[str(path) for path in pod_logs],
     )
 
 
-def running_of(instance: str, node: str) -> list[int]:
+def node_pod_pids(instance: str, node: str) -> list[int]:
     """Return the processes in the pods of a node."""
-    return _pids([*_cgroups(f"kubus-{instance}/{node}"), *_cgroups(_slice(instance, node))])
+    return _pids_in_cgroups(
+        [*_list_cgroups(f"kubus-{instance}/{node}"), *_list_cgroups(_systemd_slice_path(instance, node))]
+    )
 
 
-def _slice(instance: str, node: str) -> str:
+def _systemd_slice_path(instance: str, node: str) -> str:
     return slice_path([f"kubus-{instance}", *([node] if node else [])]).strip("/")
 
 
-def _entries(folder: Path) -> list[Path]:
+def _list_directory(folder: Path) -> list[Path]:
     """Return a directory's entries, or an empty list if it is missing or unreadable."""
     try:
         return sorted(folder.iterdir())
@@ -98,9 +100,9 @@ def _entries(folder: Path) -> list[Path]:
         return []
 
 
-def _processes() -> list[Process]:
+def _list_processes() -> list[Process]:
     found = []
-    for entry in _entries(Path("/proc")):
+    for entry in _list_directory(Path("/proc")):
         if entry.name.isdigit():
             try:
                 argv = (entry / "cmdline").read_bytes().split(b"\0")
@@ -110,16 +112,16 @@ def _processes() -> list[Process]:
     return found
 
 
-def _cgroups(name: str) -> list[str]:
+def _list_cgroups(name: str) -> list[str]:
     """Return a cgroup and its descendants in every hierarchy, deepest first."""
-    tops = [CGROUP_ROOT, *(path for path in _entries(CGROUP_ROOT) if path.is_dir() and not path.is_symlink())]
+    tops = [CGROUP_ROOT, *(path for path in _list_directory(CGROUP_ROOT) if path.is_dir() and not path.is_symlink())]
     found: list[str] = []
     for top in tops:
         found += [folder for folder, _, _ in os.walk(top / name, topdown=False)]
     return found
 
 
-def _pids(cgroups: Iterable[str]) -> list[int]:
+def _pids_in_cgroups(cgroups: Iterable[str]) -> list[int]:
     pids: set[int] = set()
     for cgroup in cgroups:
         try:
@@ -129,13 +131,13 @@ def _pids(cgroups: Iterable[str]) -> list[int]:
     return sorted(pids - {0, 1, os.getpid()})
 
 
-def _links() -> list[Link]:
-    printed = _output("ip", "-j", "link", "show")
+def _list_links() -> list[Link]:
+    printed = _command_output("ip", "-j", "link", "show")
     return [Link(item["ifname"], item.get("master", "")) for item in json.loads(printed)] if printed else []
 
 
-def _addresses() -> list[tuple[str, str]]:
-    printed = _output("ip", "-j", "address", "show")
+def _list_addresses() -> list[tuple[str, str]]:
+    printed = _command_output("ip", "-j", "address", "show")
     return [
         (f"{found['local']}/{found['prefixlen']} dev {link['ifname']}", found.get("label") or str(found.get("metric")))
         for link in json.loads(printed or "[]")
@@ -144,22 +146,24 @@ def _addresses() -> list[tuple[str, str]]:
     ]
 
 
-def _routes() -> list[tuple[str, str]]:
-    printed = _output("ip", "-j", "route", "show")
+def _list_routes() -> list[tuple[str, str]]:
+    printed = _command_output("ip", "-j", "route", "show")
     return [(item["dst"], str(item.get("protocol", ""))) for item in json.loads(printed or "[]")]
 
 
-def _tables() -> list[tuple[str, str]]:
-    printed = _output("nft", "-j", "list", "tables")
+def _list_nftables_tables() -> list[tuple[str, str]]:
+    printed = _command_output("nft", "-j", "list", "tables")
     entries = json.loads(printed)["nftables"] if printed else []
     return [(entry["table"]["family"], entry["table"]["name"]) for entry in entries if "table" in entry]
 
 
 def _iptables_rules() -> list[str]:
     rules = [
-        f"{table} {line}" for table in ("filter", "nat") for line in _output("iptables-save", "-t", table).splitlines()
+        f"{table} {line}"
+        for table in ("filter", "nat")
+        for line in _command_output("iptables-save", "-t", table).splitlines()
     ]
-    rules += [f"ip6tables filter {line}" for line in _output("ip6tables-save", "-t", "filter").splitlines()]
+    rules += [f"ip6tables filter {line}" for line in _command_output("ip6tables-save", "-t", "filter").splitlines()]
     return [rule for rule in rules if " -A " in rule]
 
 
@@ -187,7 +191,7 @@ def _sandbox_ids(nodes: Iterable[ContainerdPaths]) -> list[str]:
     return sorted(set(found))
 
 
-def _output(*command: str) -> str:
+def _command_output(*command: str) -> str:
     """Return a command's output, or an empty string if the program is missing or fails."""
     program = find_program(command[0])
     if program is None:

@@ -33,13 +33,13 @@ from kubus.api.machine.network import (
     vxlan_name,
 )
 from kubus.cluster.backup.freezer import thaw_all
-from kubus.cluster.machine.disks import disks_of, is_remainder, left_in, mount_points
-from kubus.cluster.purge.leftovers import CNI_RESULTS, Link, Survey, survey
-from kubus.cluster.purge.removal import Action, Verb, execute
-from kubus.cluster.up.records import readable_config
+from kubus.cluster.machine.disks import has_only_container_mounts, mount_points, remaining_entries, user_disk_mounts
+from kubus.cluster.purge.leftovers import CNI_RESULTS_DIR, Link, MachineResources, find_machine_resources
+from kubus.cluster.purge.removal import Action, ActionKind, execute
+from kubus.cluster.up.records import recorded_config_if_readable
 from kubus.runtime.supervisor import datadir, rundir
 
-PASSES = 3  # one pass normally suffices; the others catch resources that were created concurrently
+MAX_PURGE_PASSES = 3  # one pass normally suffices; the others catch resources that were created concurrently
 
 
 class PurgeError(Exception):
@@ -47,7 +47,7 @@ class PurgeError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Scope:
+class PurgeScope:
     """The identifiers and paths that mark resources as belonging to a cluster."""
 
     data_dir: Path
@@ -65,84 +65,98 @@ class Scope:
         return self.data_dir / "nodes" / self.node, short_run(self.instance) / self.node
 
 
-def plan(scope: Scope, found: Survey) -> list[Action]:
+def plan(scope: PurgeScope, found: MachineResources) -> list[Action]:
     """Return the removal actions in order, or an empty list if the machine is clean."""
     if scope.moved_to is not None:
-        return [*_runtime_actions(scope, found), *(Action(Verb.REMOVE_TREE, str(path)) for path in scope.run_dirs)]
+        return [
+            *_runtime_actions(scope, found),
+            *(Action(ActionKind.REMOVE_TREE, str(path)) for path in scope.run_dirs),
+        ]
     return [
         *_runtime_actions(scope, found),
-        *(Action(Verb.REMOVE_FILE, path) for path in found.log_links),
+        *(Action(ActionKind.REMOVE_FILE, path) for path in found.log_links),
         # these are found through the data directory, so remove them first
-        *(Action(Verb.REMOVE_TREE, path) for path in found.pod_logs),
-        *(Action(Verb.REMOVE_TREE, str(path)) for path in (scope.homes if scope.node else _everything(scope))),
+        *(Action(ActionKind.REMOVE_TREE, path) for path in found.pod_logs),
+        *(
+            Action(ActionKind.REMOVE_TREE, str(path))
+            for path in (scope.homes if scope.node else _cluster_directories(scope))
+        ),
     ]
 
 
-def _everything(scope: Scope) -> list[Path]:
+def _cluster_directories(scope: PurgeScope) -> list[Path]:
     return [*scope.run_dirs, scope.data_dir]
 
 
-def _runtime_actions(scope: Scope, found: Survey) -> list[Action]:
+def _runtime_actions(scope: PurgeScope, found: MachineResources) -> list[Action]:
     """Return the actions that remove runtime resources: processes, mounts, networking and cgroups."""
     return [
-        *(Action(Verb.KILL, str(pid)) for pid in _pids_to_kill(scope, found)),
-        *(Action(Verb.UNMOUNT, path) for path in _our_mounts(scope, found.mounts)),
-        *(Action(Verb.DELETE_NAMESPACE, name) for name in _our_namespaces(scope, found.namespaces)),
-        *(Action(Verb.DELETE_LINK, name) for name in _our_links(scope, found.links)),
-        *(Action(Verb.DELETE_ADDRESS, address) for address in _our_addresses(scope, found)),
-        *(Action(Verb.DELETE_ROUTE, network) for network in _our_routes(scope, found)),
-        *(Action(Verb.DELETE_TABLE, f"{family} {name}") for family, name in found.tables if _our_table(scope, name)),
-        *(Action(Verb.DELETE_RULE, rule) for rule in found.iptables_rules if _our_rule(scope, rule)),
-        *(Action(Verb.STOP_SLICE, name) for name in found.slices),
-        *(Action(Verb.REMOVE_CGROUP, path) for path in found.cgroups),
-        *(Action(Verb.REMOVE_FILE, path) for path in _shim_sockets(scope, found)),
-        *(Action(Verb.REMOVE_FILE, str(CNI_RESULTS / name)) for name in _our_results(scope, found)),
+        *(Action(ActionKind.KILL, str(pid)) for pid in _pids_to_kill(scope, found)),
+        *(Action(ActionKind.UNMOUNT, path) for path in _cluster_mounts(scope, found.mounts)),
+        *(Action(ActionKind.DELETE_NAMESPACE, name) for name in _cluster_namespaces(scope, found.namespaces)),
+        *(Action(ActionKind.DELETE_LINK, name) for name in _cluster_links(scope, found.links)),
+        *(Action(ActionKind.DELETE_ADDRESS, address) for address in _cluster_addresses(scope, found)),
+        *(Action(ActionKind.DELETE_ROUTE, network) for network in _cluster_routes(scope, found)),
+        *(
+            Action(ActionKind.DELETE_TABLE, f"{family} {name}")
+            for family, name in found.tables
+            if _is_cluster_table(scope, name)
+        ),
+        *(Action(ActionKind.DELETE_RULE, rule) for rule in found.iptables_rules if _is_cluster_rule(scope, rule)),
+        *(Action(ActionKind.STOP_SLICE, name) for name in found.slices),
+        *(Action(ActionKind.REMOVE_CGROUP, path) for path in found.cgroups),
+        *(Action(ActionKind.REMOVE_FILE, path) for path in _shim_sockets(scope, found)),
+        *(Action(ActionKind.REMOVE_FILE, str(CNI_RESULTS_DIR / name)) for name in _cluster_cni_results(scope, found)),
     ]
 
 
-def _pids_to_kill(scope: Scope, found: Survey) -> list[int]:
+def _pids_to_kill(scope: PurgeScope, found: MachineResources) -> list[int]:
     """Return the PIDs to kill. containerd and its shims come first, so that they restart nothing."""
-    keepers = [process.pid for process in found.processes if is_ours(scope, process.argv)]
+    keepers = [process.pid for process in found.processes if is_cluster_process(scope, process.argv)]
     return list(dict.fromkeys([*keepers, *found.pids_in_cgroups]))
 
 
-def is_ours(scope: Scope, argv: Sequence[str]) -> bool:
+def is_cluster_process(scope: PurgeScope, argv: Sequence[str]) -> bool:
     """Return whether a command line belongs to this cluster's containerd or one of its shims.
 
     It matches paths instead of node names, which are unknown if the data directory was deleted.
     """
     program = os.path.basename(argv[0]) if argv else ""
-    value = Path(_option(argv, {"containerd": "--config", SHIM: "-address"}.get(program, "")))
+    value = Path(_option_value(argv, {"containerd": "--config", SHIM: "-address"}.get(program, "")))
     return any(value.is_relative_to(home) for home in scope.homes)
 
 
-def _option(argv: Sequence[str], name: str) -> str:
+def _option_value(argv: Sequence[str], name: str) -> str:
     return argv[argv.index(name) + 1] if name and name in argv[:-1] else ""
 
 
-def _shim_sockets(scope: Scope, found: Survey) -> list[str]:
+def _shim_sockets(scope: PurgeScope, found: MachineResources) -> list[str]:
     """Return the sockets of our shims: those that bundles name, and those of shims whose bundle is gone."""
-    ours = (process.argv for process in found.processes if is_ours(scope, process.argv))
-    named = [shim_socket(address, _option(argv, "-id")) for argv in ours if (address := _option(argv, "-address"))]
+    ours = (process.argv for process in found.processes if is_cluster_process(scope, process.argv))
+    named = [
+        shim_socket(address, _option_value(argv, "-id"))
+        for argv in ours
+        if (address := _option_value(argv, "-address"))
+    ]
     return list(dict.fromkeys([*found.shim_sockets, *map(str, named)]))
 
 
-def _our_mounts(scope: Scope, mounts: Sequence[str]) -> list[str]:
+def _cluster_mounts(scope: PurgeScope, mounts: Sequence[str]) -> list[str]:
     """Return the mounts under the cluster's directories, deepest and newest first, except the user's disks."""
-    folders = scope.homes if scope.node else (scope.moved_to or scope.data_dir, *_everything(scope))
+    folders = scope.homes if scope.node else (scope.moved_to or scope.data_dir, *_cluster_directories(scope))
     roots = [str(path) for path in folders]
     inside = [path for path in mounts if any(path == root or path.startswith(root + "/") for root in roots)]
-    disks = {disk for root in roots for disk in disks_of(root, mounts)}
+    disks = {disk for root in roots for disk in user_disk_mounts(root, mounts)}
     return sorted((path for path in reversed(inside) if path not in disks), key=lambda path: -path.count("/"))
 
 
-def _our_namespaces(scope: Scope, namespaces: Iterable[str]) -> list[str]:
+def _cluster_namespaces(scope: PurgeScope, namespaces: Iterable[str]) -> list[str]:
     """Return the nodes' network namespaces. Deleting one also deletes its veth pair."""
     own = namespace_name(scope.instance, scope.node)
     return [name for name in namespaces if name == own or (not scope.node and name.startswith(own))]
 
 
-def _our_links(scope: Scope, links: Iterable[Link]) -> list[str]:
+def _cluster_links(scope: PurgeScope, links: Iterable[Link]) -> list[str]:
     bridges = [link.name for link in links if _is_bridge(scope, link.name)]
     shared = (vxlan_name(scope.instance), nodes_bridge(scope.instance))
     beyond = [link.name for link in links if link.name in shared and not scope.node]
@@ -150,74 +164,76 @@ def _our_links(scope: Scope, links: Iterable[Link]) -> list[str]:
     return [link.name for link in links if link.master in bridges] + bridges + beyond
 
 
-def _our_addresses(scope: Scope, found: Survey) -> list[str]:
+def _cluster_addresses(scope: PurgeScope, found: MachineResources) -> list[str]:
     """Return the cluster's loopback and load balancer addresses."""
     labels = (loopback_label(scope.instance), load_balancer_label(scope.instance))
     marks = (*labels, *(str(metric_of(label)) for label in labels))
     return [address for address, mark in found.addresses if mark in marks and not scope.node]
 
 
-def _our_routes(scope: Scope, found: Survey) -> list[str]:
+def _cluster_routes(scope: PurgeScope, found: MachineResources) -> list[str]:
     """Return the routes to Pod subnets on other machines."""
     own = route_protocol(scope.instance)
     return [network for network, protocol in found.routes if protocol == own and not scope.node]
 
 
-def _is_bridge(scope: Scope, name: str) -> bool:
+def _is_bridge(scope: PurgeScope, name: str) -> bool:
     """Return whether a link is a node's Pod bridge. Additional nodes on a machine have a numeric suffix."""
     number = name.removeprefix(scope.bridge)
     return name == scope.bridge or (not scope.node and name.startswith(scope.bridge) and number.isdigit())
 
 
-def _our_table(scope: Scope, name: str) -> bool:
+def _is_cluster_table(scope: PurgeScope, name: str) -> bool:
     own = f"kubus-{scope.instance}"
     if scope.node:
         return name == "-".join(filter(None, (own, scope.number, "cni")))
     return name == own or name.startswith(own + "-")
 
 
-def _our_rule(scope: Scope, rule: str) -> bool:
+def _is_cluster_rule(scope: PurgeScope, rule: str) -> bool:
     words = rule.replace('"', " ").split()
     return f"kubus-{scope.instance}" in words and (not scope.node or scope.bridge in words)
 
 
-def _our_results(scope: Scope, found: Survey) -> list[str]:
+def _cluster_cni_results(scope: PurgeScope, found: MachineResources) -> list[str]:
     networks = ("cni-loopback-", f"kubus-{scope.instance}-{scope.node}-")
     ids = tuple(f"{network}{sandbox}-" for sandbox in found.sandbox_ids for network in networks)
     every = () if scope.node else (f"kubus-{scope.instance}-",)
     return [name for name in found.cni_results if name.startswith((*every, *ids))]
 
 
-def scope_of(data_dir: Path, bridge: str, instance: str) -> Scope:
+def build_purge_scope(data_dir: Path, bridge: str, instance: str) -> PurgeScope:
     """Return the scope of the cluster in `data_dir`. Raises PurgeError if that is not a data directory or is in use.
 
     For a copy of a data directory, only the copy's files are in scope. The containers belong to the original.
     """
     path = Path(os.path.realpath(data_dir))
-    _check(path)
+    _check_can_purge(path)
     old = data_dir_location.former(path)
     if old is not None and data_dir_location.is_original(old, path):
-        return Scope(path, instance, bridge)
-    nodes = nodes_of(path)
+        return PurgeScope(path, instance, bridge)
+    nodes = node_containerd_paths(path)
     outside = {places.short_run for places in nodes if places.short_run.exists()}
     run_dir = rundir.find(path)
     if run_dir.exists() and not run_dir.is_relative_to(path) and run_dir.name.startswith("kubus-"):
         outside.add(run_dir)
-    return Scope(path, instance, bridge, nodes, sorted(outside))
+    return PurgeScope(path, instance, bridge, nodes, sorted(outside))
 
 
-def _check(path: Path) -> None:
+def _check_can_purge(path: Path) -> None:
     """Raise PurgeError if `path` is not a data directory or is in use."""
     if not path.exists():
         return
-    if not ((path / datadir.LOCK).exists() or datadir.is_empty(path) or is_remainder(path, mount_points())):
-        raise PurgeError(f"{path} is not a data directory of Kubus: it has no file named {datadir.LOCK}")
+    if not (
+        (path / datadir.LOCK).exists() or datadir.is_empty(path) or has_only_container_mounts(path, mount_points())
+    ):
+        raise PurgeError(f"{path} is not a Kubus data directory: it has no file named {datadir.LOCK}")
     pid = datadir.holder(path)
     if pid:
-        raise PurgeError(f"{path} is in use by a Kubus (pid {pid}): `kubus down` comes first")
+        raise PurgeError(f"{path} is in use by a running cluster (pid {pid}); stop it first with `kubus down`")
 
 
-def nodes_of(data_dir: Path) -> tuple[ContainerdPaths, ...]:
+def node_containerd_paths(data_dir: Path) -> tuple[ContainerdPaths, ...]:
     folder = data_dir / "nodes"
     names = sorted(item.name for item in folder.iterdir() if item.is_dir()) if folder.is_dir() else []
     return tuple(containerd_paths(data_dir, name) for name in names)
@@ -226,18 +242,22 @@ def nodes_of(data_dir: Path) -> tuple[ContainerdPaths, ...]:
 def purge_data_dir(data_dir: Path) -> list[str]:
     """Remove all resources of a cluster, and return the failures. Raises PurgeError if the purge is not allowed."""
     path = Path(os.path.realpath(data_dir))
-    config = _config(path)
-    scope = scope_of(path, bridge_name(path, config), instance_id(path))
+    config = _recorded_or_default_config(path)
+    scope = build_purge_scope(path, bridge_name(path, config), instance_id(path))
     old = data_dir_location.former(path)
-    left = leave(old, path, config) if old is not None and not old.exists() else []  # moved, and not started since
+    left = (
+        purge_old_path(old, path, config) if old is not None and not old.exists() else []
+    )  # moved, and not started since
     return left + purge(scope)
 
 
-def leave(old: Path, data_dir: Path, config: ClusterConfig) -> list[str]:
+def purge_old_path(old: Path, data_dir: Path, config: ClusterConfig) -> list[str]:
     """Remove the processes and resources that belong to a moved data directory's old path. Return the failures."""
     instance = instance_id(old)
     outside = [path for path in (short_run(instance),) if path.exists()]
-    return purge(Scope(old, instance, bridge_name(old, config), nodes_of(data_dir), outside, moved_to=data_dir))
+    return purge(
+        PurgeScope(old, instance, bridge_name(old, config), node_containerd_paths(data_dir), outside, moved_to=data_dir)
+    )
 
 
 def purge_node(data_dir: Path, node: str, *, others_run: bool = False) -> list[str]:
@@ -247,28 +267,28 @@ def purge_node(data_dir: Path, node: str, *, others_run: bool = False) -> list[s
     """
     path = Path(os.path.realpath(data_dir))
     if not others_run:
-        _check(path)
-    config, places = _config(path), containerd_paths(path, node)
+        _check_can_purge(path)
+    config, places = _recorded_or_default_config(path), containerd_paths(path, node)
     bridge, number = bridge_name(path, config, node), node_suffix(path, config, node)
-    return purge(Scope(path, places.instance, bridge, (places,), node=node, number=number))
+    return purge(PurgeScope(path, places.instance, bridge, (places,), node=node, number=number))
 
 
 def is_clean(data_dir: Path) -> bool:
     """Return whether nothing remains of a cluster whose data directory was deleted."""
     path = Path(os.path.realpath(data_dir))
-    scope = scope_of(path, bridge_name(path, ClusterConfig(nodes={})), instance_id(path))
+    scope = build_purge_scope(path, bridge_name(path, ClusterConfig(nodes={})), instance_id(path))
     return not _pending_actions(scope)
 
 
-def _config(data_dir: Path) -> ClusterConfig:
+def _recorded_or_default_config(data_dir: Path) -> ClusterConfig:
     """Return the recorded config, or a default config if it is unreadable."""
     try:
-        return readable_config(data_dir) or ClusterConfig(nodes={})
+        return recorded_config_if_readable(data_dir) or ClusterConfig(nodes={})
     except OSError:
         return ClusterConfig(nodes={})
 
 
-def purge(scope: Scope) -> list[str]:
+def purge(scope: PurgeScope) -> list[str]:
     """Survey and remove in several passes until nothing remains. Return the failures of the last pass.
 
     One pass may not suffice, because a CNI plugin can still create a device after its containerd was killed.
@@ -278,7 +298,7 @@ def purge(scope: Scope) -> list[str]:
         thaw_all(scope.instance)  # under cgroup v1 a frozen process survives SIGKILL
     except OSError as error:
         return [f"thaw the Pods that a snapshot left frozen: {error}"]
-    for _ in range(PASSES):
+    for _ in range(MAX_PURGE_PASSES):
         actions = _pending_actions(scope)
         if not actions:
             remove_if_empty()
@@ -287,13 +307,19 @@ def purge(scope: Scope) -> list[str]:
     return failures
 
 
-def _pending_actions(scope: Scope) -> list[Action]:
-    return [action for action in plan(scope, survey(scope.instance, scope.nodes, scope.node)) if not _is_gone(action)]
+def _pending_actions(scope: PurgeScope) -> list[Action]:
+    return [
+        action
+        for action in plan(scope, find_machine_resources(scope.instance, scope.nodes, scope.node))
+        if not _is_gone(action)
+    ]
 
 
 def _is_gone(action: Action) -> bool:
     """Return whether an action's target is already gone, apart from mounted disks."""
     path = Path(action.target)
-    if action.verb is Verb.REMOVE_FILE:
+    if action.verb is ActionKind.REMOVE_FILE:
         return not os.path.lexists(path)
-    return action.verb is Verb.REMOVE_TREE and not left_in(path, disks_of(action.target, mount_points()))
+    return action.verb is ActionKind.REMOVE_TREE and not remaining_entries(
+        path, user_disk_mounts(action.target, mount_points())
+    )

@@ -15,12 +15,12 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
-from kubus.cluster.machine.disks import disks_of, left_in, mount_points
+from kubus.cluster.machine.disks import mount_points, remaining_entries, user_disk_mounts
 from kubus.cluster.purge.leftovers import PROGRAM_TIMEOUT_S
 from kubus.runtime.system.command import find_program
 
-DEATH_DEADLINE_S = 10.0  # from SIGKILL until a process is gone; only one stuck in the kernel takes longer
-DEATH_POLL_S = 0.01
+EXIT_TIMEOUT_S = 10.0  # from SIGKILL until a process is gone; only one stuck in the kernel takes longer
+EXIT_POLL_INTERVAL_S = 0.01
 MNT_DETACH = 2  # lazy unmount: detach now, and release the mount when it is no longer in use
 UMOUNT_NOFOLLOW = 8
 
@@ -29,7 +29,7 @@ class RemovalError(Exception):
     """A resource could not be removed."""
 
 
-class Verb(Enum):
+class ActionKind(Enum):
     KILL = "kill"
     UNMOUNT = "unmount"
     DELETE_NAMESPACE = "delete network namespace"
@@ -46,7 +46,7 @@ class Verb(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    verb: Verb
+    verb: ActionKind
     target: str
 
     def __str__(self) -> str:
@@ -55,11 +55,11 @@ class Action:
 
 def execute(actions: Sequence[Action]) -> list[str]:
     """Execute all actions, continuing after failures, and return a message for each failure."""
-    failures = _kill([int(action.target) for action in actions if action.verb is Verb.KILL])
+    failures = _kill([int(action.target) for action in actions if action.verb is ActionKind.KILL])
     for action in actions:
-        if action.verb is not Verb.KILL:
+        if action.verb is not ActionKind.KILL:
             try:
-                _DO[action.verb](action.target)
+                _HANDLER_BY_KIND[action.verb](action.target)
             except (OSError, RemovalError, subprocess.SubprocessError) as error:
                 failures.append(f"{action}: {error}")
     return failures
@@ -72,16 +72,16 @@ def _kill(pids: Sequence[int]) -> list[str]:
             os.kill(pid, signal.SIGKILL)
         except ProcessLookupError:
             continue
-    deadline = time.monotonic() + DEATH_DEADLINE_S
+    deadline = time.monotonic() + EXIT_TIMEOUT_S
     left = list(pids)
     while left and time.monotonic() < deadline:
-        left = [pid for pid in left if _alive(pid)]
+        left = [pid for pid in left if _is_running(pid)]
         if left:
-            time.sleep(DEATH_POLL_S)
-    return [f"process {pid} does not end" for pid in left]
+            time.sleep(EXIT_POLL_INTERVAL_S)
+    return [f"process {pid} did not exit after SIGKILL" for pid in left]
 
 
-def _alive(pid: int) -> bool:
+def _is_running(pid: int) -> bool:
     """Return whether a process is running. A zombie does not count."""
     try:
         return ") Z " not in Path(f"/proc/{pid}/stat").read_text()
@@ -126,7 +126,7 @@ def _delete_rule(rule: str) -> None:
 
 
 def _remove_cgroup(path: str) -> None:
-    deadline = time.monotonic() + DEATH_DEADLINE_S
+    deadline = time.monotonic() + EXIT_TIMEOUT_S
     while True:
         try:
             os.rmdir(path)
@@ -135,7 +135,7 @@ def _remove_cgroup(path: str) -> None:
         except OSError as error:
             if error.errno != errno.EBUSY or time.monotonic() > deadline:
                 raise
-            time.sleep(DEATH_POLL_S)  # the kernel takes a killed process out of its cgroup a moment later
+            time.sleep(EXIT_POLL_INTERVAL_S)  # the kernel takes a killed process out of its cgroup a moment later
         else:
             return
 
@@ -146,29 +146,29 @@ def remove_tree(path: str) -> None:
     Disks that were mounted for the data directory are emptied and stay mounted.
     """
     root, mounted = Path(path), mount_points()
-    disks = disks_of(path, mounted)
+    disks = user_disk_mounts(path, mounted)
     strange = [point for point in mounted if Path(point).is_relative_to(root) and point not in disks]
     if strange:
         raise RemovalError(f"{strange[0]} is still mounted")
     if root.is_symlink() or len(root.parts) < 3:
-        raise RemovalError("refused: a link, or a folder at the top of the file system")
-    for item in left_in(root, disks):
+        raise RemovalError("refusing to delete a symbolic link or a top-level directory")
+    for item in remaining_entries(root, disks):
         if item.is_dir() and not item.is_symlink():
             shutil.rmtree(item)
         else:
             item.unlink()
 
 
-_DO = {
-    Verb.UNMOUNT: _unmount,
-    Verb.DELETE_NAMESPACE: lambda name: _run("ip", "netns", "delete", name),
-    Verb.DELETE_LINK: lambda name: _run("ip", "link", "delete", name),
-    Verb.DELETE_ADDRESS: lambda address: _run("ip", "address", "delete", *address.split()),
-    Verb.DELETE_ROUTE: lambda network: _run("ip", "route", "delete", network),
-    Verb.DELETE_TABLE: lambda table: _run("nft", "delete", "table", *table.split()),
-    Verb.DELETE_RULE: _delete_rule,
-    Verb.STOP_SLICE: lambda name: _run("systemctl", "stop", name),
-    Verb.REMOVE_CGROUP: _remove_cgroup,
-    Verb.REMOVE_FILE: lambda path: Path(path).unlink(missing_ok=True),
-    Verb.REMOVE_TREE: remove_tree,
+_HANDLER_BY_KIND = {
+    ActionKind.UNMOUNT: _unmount,
+    ActionKind.DELETE_NAMESPACE: lambda name: _run("ip", "netns", "delete", name),
+    ActionKind.DELETE_LINK: lambda name: _run("ip", "link", "delete", name),
+    ActionKind.DELETE_ADDRESS: lambda address: _run("ip", "address", "delete", *address.split()),
+    ActionKind.DELETE_ROUTE: lambda network: _run("ip", "route", "delete", network),
+    ActionKind.DELETE_TABLE: lambda table: _run("nft", "delete", "table", *table.split()),
+    ActionKind.DELETE_RULE: _delete_rule,
+    ActionKind.STOP_SLICE: lambda name: _run("systemctl", "stop", name),
+    ActionKind.REMOVE_CGROUP: _remove_cgroup,
+    ActionKind.REMOVE_FILE: lambda path: Path(path).unlink(missing_ok=True),
+    ActionKind.REMOVE_TREE: remove_tree,
 }

@@ -1,15 +1,13 @@
 """`kubus up`: from command-line options to a ready cluster.
 
 options, plan                                      the requested options and config
-planned_nodes                                      the names and Pod subnets of the configured Nodes
-checks, node_checks, pool_checks,
-load_balancer_checks, network_checks               semantic validation of the config
+checks, node_checks, pool_checks, network_checks   semantic validation of the config
 dns_placement                                      which nodes run the DNS server
-pool_nodes                                         the roles, network and settings of pool nodes
+pool_nodes                                         the roles and networks of pool nodes; Node names and Pod subnets
 changes                                            rejects config changes that would lose existing data
 bringup                                            the startup sequence
 records                                            the config that is recorded in the data directory
-control_plane_user, named_files                    the control plane's user, and the files that it must read
+control_plane_user                                 the control plane's user, and the files that it must read
 custom_users                                       which user each custom actor runs as
 supervise, detach                                  run the supervisor in the foreground or in the background
 readiness, pool_readiness                          wait until the cluster is usable

@@ -9,7 +9,7 @@ import msgspec
 from kubus.actors.state.group import group
 from kubus.bus import BusError, Client, keys
 from kubus.bus.address import node_of, role_of
-from kubus.cluster.compose import nodes_here
+from kubus.cluster.compose import local_nodes
 from kubus.cluster.control_plane import founders, reset_record, state_copies
 from kubus.cluster.control_plane.reset_record import ResetRecord
 from kubus.cluster.keys import bus_keys
@@ -38,7 +38,7 @@ def prepare_start(data_dir: Path, up_options: UpOptions, report: Callable[[str],
     if not outdated:
         return
     name, reported_by = next(iter(outdated.items()))
-    local = nodes_here(up_options.config, up_options.here)
+    local = local_nodes(up_options.config, up_options.here)
     is_elsewhere = node_of(reported_by) not in local
     if is_elsewhere and not (up_options.join and up_options.bundle):
         raise ConfigChangeError(group.superseded_message(name, reported_by))
@@ -46,7 +46,7 @@ def prepare_start(data_dir: Path, up_options: UpOptions, report: Callable[[str],
         raise ConfigChangeError(f"the cluster was reset without {name}, so its data is outdated. Run `kubus up --join`")
     copy = state_copies.create(data_dir, outdated)
     if is_elsewhere:
-        _forget_secret_keys(bus_keys.directory_of(data_dir), keep=local)
+        _delete_secret_keys(bus_keys.key_directory(data_dir), keep=local)
     for each in outdated:
         state_copies.empty_state_directory(data_dir, each)
     report(f"The outdated data of {', '.join(outdated)} was moved to {copy}.")
@@ -61,14 +61,14 @@ def _outdated_members(data_dir: Path) -> dict[str, str]:
     return {name: reporter for name, reporter in reporters.items() if reporter}
 
 
-def _forget_secret_keys(directory: Path, keep: Collection[str]) -> None:
-    """The first machine holds the secret keys of all nodes, and would trust the outdated ones again because of that."""
+def _delete_secret_keys(directory: Path, keep: Collection[str]) -> None:
+    """Delete outdated secret keys. The first machine has those of all nodes and would otherwise trust them again."""
     for name in keys.allowed(directory):
         if node_of(name) not in keep and keys.has_secret(directory, name):
             keys.withdraw(directory, name)
 
 
-async def fence_other_machines(
+async def distribute_replaced_keys(
     up_options: UpOptions, cluster: Cluster, client: Client, log: Callable[[str, str], None]
 ) -> None:
     """Send the replaced keys to every other machine until each has stored them, then remove the record."""
@@ -80,12 +80,12 @@ async def fence_other_machines(
         if missed:
             await asyncio.sleep(RETRY_S)
         else:
-            (cluster.data_dir / reset_record.NAME).unlink()
-            log("reset", "no other machine trusts the lost members any more")
+            (cluster.data_dir / reset_record.FILE_NAME).unlink()
+            log("reset", "all other machines have revoked the keys of the lost members")
 
 
 async def _send_keys(up_options: UpOptions, cluster: Cluster, client: Client, record: ResetRecord) -> str:
-    """Make one attempt, and return what is still missing."""
+    """Try once to send the replaced keys to the other machines, and describe what has not been delivered."""
     from kubus.api.client import ApiClient  # most starts do not follow a reset
     from kubus.api.errors import ApiError
     from kubus.cluster.keys import key_distribution
@@ -98,10 +98,14 @@ async def _send_keys(up_options: UpOptions, cluster: Cluster, client: Client, re
         await api.get("namespaces", "default")  # while the API is unavailable, `with_joined` omits joined workers
     except ApiError as error:
         return error.message
-    actors = key_distribution.one_actor_per_node(await key_distribution.with_joined(api, up_options.config))
-    skipped = {*record.fenced_nodes, *record.notified, *nodes_here(up_options.config, up_options.here)}
+    actors = key_distribution.one_actor_per_node(
+        await key_distribution.endpoints_with_joined_nodes(api, up_options.config)
+    )
+    skipped = {*record.fenced_nodes, *record.notified, *local_nodes(up_options.config, up_options.here)}
     pending = {name: endpoint for name, endpoint in actors.items() if node_of(name) not in skipped}
-    current, previous = (_keys_of(top, record) for top in (cluster.data_dir, cluster.data_dir / record.copy))
+    current, previous = (
+        _replaced_public_keys(top, record) for top in (cluster.data_dir, cluster.data_dir / record.copy)
+    )
     request = TrustKeysRequest(current, sorted(previous.keys() - current.keys()))
     missed = await key_distribution.send_keys(client, pending, request)
     if reached := [node_of(name) for name in pending if name not in missed]:
@@ -109,9 +113,9 @@ async def _send_keys(up_options: UpOptions, cluster: Cluster, client: Client, re
     return ", ".join(missed)
 
 
-def _keys_of(data_dir: Path, record: ResetRecord) -> dict[str, str]:
+def _replaced_public_keys(data_dir: Path, record: ResetRecord) -> dict[str, str]:
     return {
         name: key.decode()
-        for name, key in keys.allowed(bus_keys.directory_of(data_dir)).items()
+        for name, key in keys.allowed(bus_keys.key_directory(data_dir)).items()
         if node_of(name) in record.fenced_nodes and role_of(name) != group.RETIRED_ROLE
     }

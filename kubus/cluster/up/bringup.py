@@ -33,10 +33,10 @@ from kubus.cluster.compose import (
     Composition,
     actor_names,
     compose,
+    local_nodes,
+    modules_to_preload,
     needs_containerd,
-    nodes_here,
-    preload_of,
-    preparations_of,
+    setup_steps,
 )
 from kubus.cluster.control_plane.founders import (
     BootstrapError,
@@ -47,16 +47,22 @@ from kubus.cluster.control_plane.founders import (
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
 from kubus.cluster.keys.generation import bootstrap_node, is_bootstrap_machine, prepare_keys
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
-from kubus.cluster.machine.moving import CopiedDataDirError, settle
+from kubus.cluster.machine.moving import CopiedDataDirError, handle_moved_data_dir
 from kubus.cluster.machine.simulate import runs_containers
 from kubus.cluster.up import after_reset, changes, control_plane_user, custom_users
 from kubus.cluster.up.changes import ConfigChangeError
-from kubus.cluster.up.dns_placement import lacking_keys, without_dns_role
+from kubus.cluster.up.dns_placement import nodes_without_dns_key, without_dns_role
 from kubus.cluster.up.options import UpOptions
-from kubus.cluster.up.pool_checks import longest_name
+from kubus.cluster.up.pool_checks import placeholder_node_name
 from kubus.cluster.up.pool_nodes import with_current_pools
-from kubus.cluster.up.records import CONFIG_RECORD, HERE_RECORD, UNFINISHED, readable_config, write_records
-from kubus.cluster.up.report import Report
+from kubus.cluster.up.records import (
+    CONFIG_RECORD,
+    LOCAL_NODES_RECORD,
+    RESTORE_IN_PROGRESS_DIR,
+    recorded_config_if_readable,
+    write_records,
+)
+from kubus.cluster.up.report import ProgressReport
 from kubus.runtime import release
 from kubus.runtime.config import ConfigError
 from kubus.runtime.forkserver.link import ForkServerLink
@@ -74,15 +80,15 @@ class StartupError(Exception):
         self.status = status
 
 
-def serve(up_options: UpOptions, report: Report) -> int:
+def serve(up_options: UpOptions, report: ProgressReport) -> int:
     """Start the cluster, supervise it until a stop is requested, and stop it gracefully. Return the exit status."""
     try:
-        data_dir = _open(up_options.data_dir)
+        data_dir = _lock_data_dir(up_options.data_dir)
     except StartupError as error:
         report.failed(str(error), error.status)
         return error.status
     try:
-        return _serve_in(data_dir, up_options, report)
+        return _serve_locked_data_dir(data_dir, up_options, report)
     except StartupError as error:
         report.failed(str(error), error.status)
         return error.status
@@ -93,16 +99,16 @@ def serve(up_options: UpOptions, report: Report) -> int:
         data_dir.close()
 
 
-def _open(path: Path) -> DataDir:
+def _lock_data_dir(path: Path) -> DataDir:
     try:
         return DataDir(path)
     except DataDirInUse as error:
-        raise StartupError(f"{error}; `kubus status` shows it", exits.IN_USE) from error
+        raise StartupError(f"{error}; check it with `kubus status`", exits.IN_USE) from error
     except DataDirError as error:
         raise StartupError(str(error)) from error
 
 
-def _serve_in(data_dir: DataDir, up_options: UpOptions, report: Report) -> int:
+def _serve_locked_data_dir(data_dir: DataDir, up_options: UpOptions, report: ProgressReport) -> int:
     setproctitle("kubus: supervisor")
     if os.geteuid() == 0:
         os.umask(0o022)  # unprivileged actors must be able to read files that are not secret
@@ -110,32 +116,34 @@ def _serve_in(data_dir: DataDir, up_options: UpOptions, report: Report) -> int:
         if up_options.detached:
             _redirect_output(data_dir.path / "logs" / "supervisor.log")
         link = ForkServerLink(
-            data_dir.path / "logs" / "warm-parent.log", preload_of(up_options.config, up_options.here)
+            data_dir.path / "logs" / "warm-parent.log", modules_to_preload(up_options.config, up_options.here)
         )
     try:
-        up_options, composition, run_dir = _prepare(data_dir.path, up_options, report)
+        up_options, composition, run_dir = _prepare_startup(data_dir.path, up_options, report)
     except StartupError:
         link.end()
         raise
     import asyncio
 
-    from kubus.cluster.up.supervise import live
+    from kubus.cluster.up.supervise import run_supervisor
 
-    return asyncio.run(live(up_options, composition, data_dir.path, run_dir, link, report))
+    return asyncio.run(run_supervisor(up_options, composition, data_dir.path, run_dir, link, report))
 
 
-def _prepare(data_dir: Path, up_options: UpOptions, report: Report) -> tuple[UpOptions, Composition, Path]:
+def _prepare_startup(
+    data_dir: Path, up_options: UpOptions, report: ProgressReport
+) -> tuple[UpOptions, Composition, Path]:
     """Create everything that the first actor needs. Raises StartupError."""
-    if (data_dir / UNFINISHED).exists():
-        fault = f"`kubus snapshot restore` into {data_dir} was broken off"
-        raise StartupError(f"{fault}: repeat it, or remove what is there with `kubus down --purge`")
+    if (data_dir / RESTORE_IN_PROGRESS_DIR).exists():
+        fault = f"`kubus snapshot restore` into {data_dir} was interrupted"
+        raise StartupError(f"{fault}: run it again, or delete the partial data with `kubus down --purge`")
     try:
         with machine_lock(data_dir, report.note):
             with naming_full_disk(data_dir, REMEDY):
-                settle(data_dir, up_options.config, report.note)
-                up_options, run_dir = _prepare_data_dir(data_dir, _with_added(up_options), report.note)
-            restraint = _restraint(up_options, data_dir, run_dir, report.note)
-            users = custom_users.prepare(up_options.config, data_dir, run_dir, report.note)
+                handle_moved_data_dir(data_dir, up_options.config, report.note)
+                up_options, run_dir = _prepare_data_dir(data_dir, _with_added_nodes(up_options), report.note)
+            restraint = _prepare_control_plane_user(up_options, data_dir, run_dir, report.note)
+            users = custom_users.prepare_custom_users(up_options.config, data_dir, run_dir, report.note)
     except (BootstrapError, ConfigChangeError, CopiedDataDirError, ConfigError) as error:
         raise StartupError(str(error), exits.BAD_CONFIG) from error
     except (ForkedTaskError, DataDirError, LeftoverProcessError, LockError, OSError) as error:
@@ -144,21 +152,23 @@ def _prepare(data_dir: Path, up_options: UpOptions, report: Report) -> tuple[UpO
     return up_options, replace(composition, custom_users=users), run_dir
 
 
-def _restraint(up_options: UpOptions, data_dir: Path, run_dir: Path, say: Callable[[str], None]) -> Restraint | None:
-    """Prepare the data directory for the control-plane user, and return the privilege drop, or None for none."""
+def _prepare_control_plane_user(
+    up_options: UpOptions, data_dir: Path, run_dir: Path, say: Callable[[str], None]
+) -> Restraint | None:
+    """Prepare the data directory for the control-plane user. Return that user's settings, or None to keep root."""
     config = up_options.config
-    restraint = control_plane_user.restraint_of(config, data_dir, run_dir)
+    restraint = control_plane_user.privilege_drop_for(config, data_dir, run_dir)
     if restraint is None or not (
-        fault := control_plane_user.hand_over(restraint, config, data_dir, run_dir, up_options.here)
+        fault := control_plane_user.grant_and_verify_access(restraint, config, data_dir, run_dir, up_options.here)
     ):
         return restraint
     if config.control_plane_user is not None:
-        raise StartupError(f"control_plane_user: it can't be {fault}", exits.BAD_CONFIG)
-    say(f"the control plane runs as root, for it can't run as {fault}")
+        raise StartupError(f"control_plane_user: the control plane cannot run as {fault}", exits.BAD_CONFIG)
+    say(f"the control plane runs as root because it cannot run as {fault}")
     return None
 
 
-def _with_added(up_options: UpOptions) -> UpOptions:
+def _with_added_nodes(up_options: UpOptions) -> UpOptions:
     """Return the options extended by the nodes that were added at run time, all of which run on this machine."""
     config = with_current_pools(with_added(up_options.config, up_options.data_dir))
     added = [name for name in config.nodes if name not in up_options.config.nodes and name not in up_options.here]
@@ -167,7 +177,7 @@ def _with_added(up_options: UpOptions) -> UpOptions:
 
 def _prepare_data_dir(data_dir: Path, up_options: UpOptions, say: Callable[[str], None]) -> tuple[UpOptions, Path]:
     config, here = up_options.config, up_options.here
-    before = readable_config(data_dir)
+    before = recorded_config_if_readable(data_dir)
     after_reset.prepare_start(data_dir, up_options, say)
     changes.check(before, config, changes.existing_data(data_dir, config), here, join=up_options.join)
     Recorder(data_dir).end_left_over()
@@ -176,14 +186,14 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, say: Callable[[str]
         discard_rejected_bootstraps(config, data_dir, here)
     joining = tuple(new_members(config, data_dir, here)) if up_options.join else ()
     config = with_initial_members(config, data_dir, here, join=up_options.join)
-    config = _with_own_networks(data_dir, before, config, say)
+    config = _with_node_addresses(data_dir, before, config, say)
     _check_ports(config, here)
     check_networks(config, data_dir, here)
-    take_bundle(data_dir, up_options)
-    changes.number_nodes(data_dir, before, config, here)
-    config = _with_keys(config, data_dir, here, say)
+    install_bundle(data_dir, up_options)
+    changes.store_node_numbers(data_dir, before, config, here)
+    config = _without_keyless_dns_roles(config, data_dir, here, say)
     make_pki = functools.partial(prepare_keys, data_dir, config, here)
-    makers: list[Callable[[], object]] = [make_pki, *preparations_of(config, data_dir, here)]
+    makers: list[Callable[[], object]] = [make_pki, *setup_steps(config, data_dir, here)]
     if not (data_dir / CONFIG_RECORD).exists():
         custom_users.record_new_directory(data_dir)
     making = ChildProcess([naming_full_disk(data_dir, REMEDY)(make) for make in makers])
@@ -194,8 +204,10 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, say: Callable[[str]
     from kubus.runtime.supervisor import rundir
 
     importlib.import_module("kubus.cluster.up.supervise")
-    pooled = [f"{role}@{longest_name(name)}" for name, pool in config.pools.items() for role in roles_of(pool.node)]
-    prefix = gateway.LONGEST_PREFIX if custom_users.roles_of(config) else ""
+    pooled = [
+        f"{role}@{placeholder_node_name(name)}" for name, pool in config.pools.items() for role in roles_of(pool.node)
+    ]
+    prefix = gateway.LONGEST_PREFIX if custom_users.custom_roles(config) else ""
     run_dir = rundir.prepare(data_dir, [prefix + name for name in (*actor_names(config, here), *pooled, "supervisor")])
     making.wait()
     return replace(up_options, config=config, joining=joining), run_dir
@@ -210,7 +222,7 @@ def _thaw_pods(data_dir: Path) -> None:
         thaw_all(instance_id(data_dir))
 
 
-def _with_own_networks(
+def _with_node_addresses(
     data_dir: Path, before: ClusterConfig | None, config: ClusterConfig, say: Callable[[str], None]
 ) -> ClusterConfig:
     """Return the config with addresses for the nodes that set `own_network`. Raises StartupError."""
@@ -232,7 +244,7 @@ def _redirect_output(log_path: Path) -> None:
 
 def _check_ports(config: ClusterConfig, here: Collection[str]) -> None:
     """Raise StartupError, naming the config key, if a required port cannot be bound."""
-    for node, its in nodes_here(config, here).items():
+    for node, its in local_nodes(config, here).items():
         if "apiserver" in its.roles:
             _check_port(apiserver_bind(config, node), "apiserver.port")
         if "balancer" in its.roles:
@@ -251,38 +263,42 @@ def _check_port(wanted: Address, key: str) -> None:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind(address)
     except OSError as error:
-        reason = "is taken" if error.errno == errno.EADDRINUSE else f"can't be bound: {error.strerror}"
+        reason = ("is already in use") if error.errno == errno.EADDRINUSE else (f"cannot be bound: {error.strerror}")
         other = ", or --port" if key != "state.etcd.port" else ""
-        raise StartupError(f"port {port} on {bind} {reason}; another one: {key} in the config{other}") from error
+        raise StartupError(
+            f"port {port} on {bind} {reason}; choose another port with {key} in the config{other}"
+        ) from error
 
 
 def check_networks(config: ClusterConfig, data_dir: Path, here: Collection[str]) -> None:
     """Raise StartupError if the Pod or Service CIDR collides with another cluster or network on this machine."""
-    nodes = [*nodes_here(config, here).values(), *(pool.node for pool in config.pools.values() if not pool.hook)]
+    nodes = [*local_nodes(config, here).values(), *(pool.node for pool in config.pools.values() if not pool.hook)]
     if not any(map(runs_containers, nodes)):
         return
     from kubus.api.machine.network import bridge_name, instance_id, nodes_bridge, vxlan_name
-    from kubus.cluster.machine.collisions import left_routes, network_collisions
+    from kubus.cluster.machine.collisions import leftover_pod_routes, network_collisions
 
     if len(config.network.pod_cidrs) > 1:
         _check_ipv6()
     instance = instance_id(data_dir)
     devices = bridge_name(data_dir, config), nodes_bridge(instance), vxlan_name(instance)
     makes_pod_network = any(map(needs_containerd, nodes))
-    found = network_collisions(config, devices, makes_pod_network=makes_pod_network, left=left_routes(instance))
+    found = network_collisions(config, devices, makes_pod_network=makes_pod_network, left=leftover_pod_routes(instance))
     if found:
         raise StartupError(found[0], exits.BAD_CONFIG)
 
 
 def _check_ipv6() -> None:
     from kubus.api.machine.ipv6 import has_ipv6
-    from kubus.cluster.machine.doctor import NO_IPV6
+    from kubus.cluster.machine.doctor import IPV6_DISABLED_MESSAGE
 
     if not has_ipv6():
-        raise StartupError(f"{NO_IPV6}: `kubus doctor --config FILE` shows how to fix it", exits.BAD_CONFIG)
+        raise StartupError(
+            f"{IPV6_DISABLED_MESSAGE}: `kubus doctor --config FILE` shows how to fix it", exits.BAD_CONFIG
+        )
 
 
-def take_bundle(data_dir: Path, up_options: UpOptions) -> None:
+def install_bundle(data_dir: Path, up_options: UpOptions) -> None:
     """Unpack the bundle. Raise StartupError if a joining machine lacks credentials, because it would create its own
     CA.
     """
@@ -303,25 +319,31 @@ def take_bundle(data_dir: Path, up_options: UpOptions) -> None:
     names = bus_endpoints(config).keys() & set(actor_names(config, here))
     if not (data_dir / "pki" / "ca.crt").exists():
         fault = f"this machine has no credentials for the cluster that {founder} bootstraps"
-    elif lacking := bus_keys.lacking(bus_keys.directory_of(data_dir), names):
+    elif lacking := bus_keys.actors_without_secret_key(bus_keys.key_directory(data_dir), names):
         fault = f"this machine has no keys for {', '.join(lacking)}, which are generated on the machine of {founder}"
     if fault:
         there = f"`kubus bundle create {' '.join(here)} > FILE`"
-        raise StartupError(f"{fault}. There: {there}; here: `kubus up ... --bundle FILE`", exits.BAD_CONFIG)
+        raise StartupError(
+            f"{fault}. Run {there} on that machine, then on this machine run `kubus up ... --bundle FILE`",
+            exits.BAD_CONFIG,
+        )
 
 
-def _with_keys(
+def _without_keyless_dns_roles(
     config: ClusterConfig, data_dir: Path, here: Collection[str], say: Callable[[str], None]
 ) -> ClusterConfig:
     """Return the config without the `dns` role on nodes that have no key for it, as with an older bundle."""
-    lacking = () if is_bootstrap_machine(config, here) else lacking_keys(config, data_dir, here)
+    lacking = () if is_bootstrap_machine(config, here) else nodes_without_dns_key(config, data_dir, here)
     for node in lacking:
-        say(f"{node} has no key for the role dns, so its Pods use other nameservers: `kubus bundle create` makes one")
+        say(
+            f"{node} has no key for the role dns, so its Pods use other nameservers; create a new bundle with `kubus "
+            "bundle create`"
+        )
     return without_dns_role(config, lacking)
 
 
 def _record_release(data_dir: Path, say: Callable[[str], None]) -> None:
     before = release.record(data_dir)
     version = before.version if before is not None else release.UNRECORDED
-    if version != release.VERSION and (data_dir / HERE_RECORD).exists():
+    if version != release.VERSION and (data_dir / LOCAL_NODES_RECORD).exists():
         say(f"{data_dir} last ran with Kubus {version} and now runs with Kubus {release.VERSION}.")

@@ -15,13 +15,13 @@ import msgspec
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.network import NUMBERS, instance_id, numbers, numbers_in
-from kubus.cluster.compose import nodes_here
+from kubus.cluster.compose import local_nodes
 from kubus.cluster.control_plane.founders import members_with_data
 from kubus.runtime.system.files import make_directory, write_if_changed
 
-NEW_CLUSTER_ADVICE = "`kubus down --purge` and `kubus up --config NEW` begin a new cluster"
-KEEP_VOLUMES = "A purge deletes volumes/: move it out of the data directory first, and back in after the restore"
-NO_MIGRATION = (
+NEW_CLUSTER_ADVICE = "to start a new cluster instead, run `kubus down --purge` and `kubus up --config NEW`"
+KEEP_VOLUMES_ADVICE = "A purge deletes volumes/: move it out of the data directory first, and back in after the restore"
+NO_MIGRATION_MESSAGE = (
     "Kubus cannot move objects between etcd and state actors. Keep state.backend as it was, or create a new cluster "
     "in another --data-dir and apply the objects there"
 )
@@ -46,10 +46,10 @@ def existing_data(data_dir: Path, config: ClusterConfig) -> ExistingData:
     has_pods = any(any(folder.glob("pods/*")) for folder in folders)
     if not left:
         return ExistingData(members_with_data(data_dir), has_pods=has_pods)
-    from kubus.cluster.purge.leftovers import running_of  # rarely needed
+    from kubus.cluster.purge.leftovers import node_pod_pids  # rarely needed
 
     return ExistingData(
-        members_with_data(data_dir), [node for node in left if running_of(instance_id(data_dir), node)], has_pods
+        members_with_data(data_dir), [node for node in left if node_pod_pids(instance_id(data_dir), node)], has_pods
     )
 
 
@@ -57,7 +57,7 @@ def _orphan_reason(config: ClusterConfig, name: str) -> str:
     """Return why no kubelet would manage a node's containers, or an empty string if one would."""
     node = config.nodes.get(name)
     if node is None:
-        return "is no node of this config"
+        return "is not in this config"
     if "kubelet" not in node.roles:
         return "has no kubelet in this config"
     return "would be simulated" if node.runtime == "simulated" else ""
@@ -72,9 +72,9 @@ def check(
     join: bool = False,
 ) -> None:
     """Raise ConfigChangeError if starting these nodes with this config would lose existing data."""
-    is_master = any("apiserver" in node.roles for node in nodes_here(config, here).values())
+    is_master = any("apiserver" in node.roles for node in local_nodes(config, here).values())
     if held.states and not join:
-        _check_masters(config, held)
+        _check_state_actors_kept(config, held)
     elif before is not None and is_master and not held.states:
         _check_missing_data(before, config, held, here)
     _check_nodes(config, held)
@@ -82,19 +82,20 @@ def check(
         check_networks(before, config)
 
 
-def _check_masters(config: ClusterConfig, held: ExistingData) -> None:
+def _check_state_actors_kept(config: ClusterConfig, held: ExistingData) -> None:
     if {f"state@{node}" for node in nodes_of_role(config, "state")} & set(held.states):
         return
     who = ", ".join(held.states)
     if config.state.backend == "etcd":
         raise ConfigChangeError(
-            f"the cluster's objects are those of {who}, and etcd would come up empty. {NO_MIGRATION}"
+            f"the cluster's objects are stored by {who}, so the cluster would start empty on etcd. "
+            f"{NO_MIGRATION_MESSAGE}"
         )
     raise ConfigChangeError(
-        f"the cluster's objects are those of {who}, which this config does not name: it would come up empty, and end "
-        f"all that runs. Give the node its name and role back, or move the cluster with a snapshot: `kubus snapshot "
-        f"save FILE --volumes --images`, `kubus down --purge`, `kubus snapshot restore FILE --config NEW`. To replace "
-        f"one of several control-plane nodes, use `kubus member remove {who}` and `kubus up --join`"
+        f"the cluster's objects are stored by {who}, which is not in this config. The cluster would start empty and "
+        "stop all running Pods. Restore the node's name and role, or move the cluster with a snapshot: `kubus "
+        "snapshot save FILE --volumes --images`, `kubus down --purge`, `kubus snapshot restore FILE --config NEW`. "
+        f"To replace one of several control-plane nodes, use `kubus member remove {who}` and `kubus up --join`"
     )
 
 
@@ -105,15 +106,15 @@ def _check_missing_data(
     masters = nodes_of_role(config, "state")
     if before.state.backend == "etcd" != config.state.backend:
         raise ConfigChangeError(
-            f"the cluster's objects are in etcd at {', '.join(before.state.endpoints)}, and this config would begin "
-            f"without them. {NO_MIGRATION}"
+            f"the cluster's objects are in etcd at {', '.join(before.state.endpoints)}, and this config would start "
+            f"without them. {NO_MIGRATION_MESSAGE}"
         )
     had_them = before.state.backend == "actor" and held.has_pods
-    if had_them and masters and set(masters) <= nodes_here(config, here).keys():
+    if had_them and masters and set(masters) <= local_nodes(config, here).keys():
         raise ConfigChangeError(
-            f"the data of state@{masters[0]} is gone, and nodes still hold pods, which an empty cluster would end. If "
-            f"it is on a disk of its own, mount that; else `kubus down --purge`, and `kubus snapshot restore` if you "
-            f"can. {KEEP_VOLUMES}"
+            f"the data of state@{masters[0]} is gone, but nodes still have Pods, which an empty cluster would stop. "
+            "If the data is on a separate disk, mount it; otherwise run `kubus down --purge`, and `kubus snapshot "
+            f"restore` if you have a snapshot. {KEEP_VOLUMES_ADVICE}"
         )
 
 
@@ -121,8 +122,8 @@ def _check_nodes(config: ClusterConfig, held: ExistingData) -> None:
     for name in held.running:
         if why := _orphan_reason(config, name):
             raise ConfigChangeError(
-                f"{name} {why}, but its containers run here, and no kubelet would manage them. `kubus down --purge "
-                f"--only {name}` ends them, and removes what the node has on this machine"
+                f"{name} {why}, but its containers run here, and no kubelet would manage them. Run `kubus down "
+                f"--purge --only {name}` to stop them and delete the node's data on this machine"
             )
 
 
@@ -131,40 +132,41 @@ def check_networks(before: ClusterConfig, config: ClusterConfig) -> None:
     old, new = before.network, config.network
     if new.service_cidrs[: len(old.service_cidrs)] != old.service_cidrs:
         raise ConfigChangeError(
-            f"network.service_cidr is {old.service_cidr} in this cluster, and its Services have addresses there; it "
-            f"can't become {new.service_cidr}. A ServiceCIDR object adds more room; {NEW_CLUSTER_ADVICE}"
+            f"network.service_cidr is {old.service_cidr} in this cluster, and its Services have addresses in that "
+            f"range, so it cannot be changed to {new.service_cidr}. Create a ServiceCIDR object to add addresses; "
+            f"{NEW_CLUSTER_ADVICE}"
         )
-    if not _contain(new.pod_cidrs, old.pod_cidrs):
+    if not _new_cidrs_contain_old(new.pod_cidrs, old.pod_cidrs):
         raise ConfigChangeError(
-            f"network.pod_cidr is {old.pod_cidr} in this cluster, and its nodes have subnets of it, which "
-            f"{new.pod_cidr} does not hold; {NEW_CLUSTER_ADVICE}"
+            f"network.pod_cidr is {old.pod_cidr} in this cluster, and {new.pod_cidr} does not contain the subnets "
+            f"that its nodes already use; {NEW_CLUSTER_ADVICE}"
         )
     if new.domain != old.domain:
         raise ConfigChangeError(
-            f"network.domain is {old.domain} in this cluster, and its ServiceAccount tokens are valid for that "
-            f"alone; {NEW_CLUSTER_ADVICE}"
+            f"network.domain is {old.domain} in this cluster, and its ServiceAccount tokens are valid only for that "
+            f"domain; {NEW_CLUSTER_ADVICE}"
         )
 
 
-def _contain(new: Sequence[str], old: Sequence[str]) -> bool:
+def _new_cidrs_contain_old(new: Sequence[str], old: Sequence[str]) -> bool:
     """Return whether each new CIDR contains the old one. An IPv6 CIDR may have been added."""
     pairs = zip(map(ipaddress.ip_network, new), map(ipaddress.ip_network, old), strict=False)
     return len(new) >= len(old) and all(wider.supernet_of(network) for wider, network in pairs)  # type: ignore[arg-type]
 
 
-def number_nodes(
+def store_node_numbers(
     data_dir: Path, before: ClusterConfig | None, config: ClusterConfig, here: Collection[str] = ()
 ) -> None:
     """Assign a permanent number to each node with a Pod network. The node's bridge is named after the number."""
     known = numbers(data_dir) or (numbers_in(before) if before is not None else {})
     wanted = {name: number for name, number in numbers_in(config).items() if not here or name in here}
-    kept = numbered(known, [name for name in known if (data_dir / "nodes" / name).is_dir()], wanted)
+    kept = assign_node_numbers(known, [name for name in known if (data_dir / "nodes" / name).is_dir()], wanted)
     if kept:
         make_directory((data_dir / NUMBERS).parent)
         write_if_changed(data_dir / NUMBERS, msgspec.json.encode(kept))
 
 
-def numbered(known: Mapping[str, int], there: Collection[str], wanted: Mapping[str, int]) -> dict[str, int]:
+def assign_node_numbers(known: Mapping[str, int], there: Collection[str], wanted: Mapping[str, int]) -> dict[str, int]:
     """Return each node's number. Existing nodes keep theirs. A new node gets its position or the next free number."""
     kept = {name: number for name, number in known.items() if name in there}
     for name, number in wanted.items():

@@ -18,22 +18,24 @@ from kubus.api.addresses import (
 )
 from kubus.api.config import ClusterConfig, ControllerConfig, NodeConfig
 from kubus.cluster.up.dns_placement import check_dns
-from kubus.cluster.up.network_checks import check_load_balancer, check_second_networks
-from kubus.cluster.up.node_checks import WITH_OWN_NETWORK, check_node, is_address, may_have_own_network
+from kubus.cluster.up.network_checks import check_ipv6_networks, check_load_balancer
+from kubus.cluster.up.node_checks import OWN_NETWORK_REQUIREMENT, check_node, is_ip_address, may_have_own_network
 from kubus.cluster.up.pool_checks import check_pools
-from kubus.cluster.up.pool_nodes import node_names, subnets, too_few_subnets, without_pooled
+from kubus.cluster.up.pool_nodes import node_names, pod_subnet_count, too_few_subnets_message, without_pool_nodes
 from kubus.runtime.config import Loaded, suggestion
 
 ROLES = ("state", "apiserver", "scheduler", "controller-manager", "kubelet", "proxy", "balancer", "dns")
 MAX_STATE_MEMBERS = 5  # more members only slow down writes
 MAX_PROCESSES = 16  # per API server; each process handles every change, so more add little throughput
-LARGEST_NODE_CIDR = 20  # so that an address's index fits into an interface name
-MAX_USER = (1 << 31) - 1  # some programs and file systems mishandle higher user IDs
-MAX_NODE_NAME = 52  # so that the socket path with `controller-manager@NAME.control` stays within its length limit
+MIN_NODE_CIDR_PREFIX = 20  # so that an address's index fits into an interface name
+MAX_USER_ID = (1 << 31) - 1  # some programs and file systems mishandle higher user IDs
+MAX_NODE_NAME_LENGTH = (
+    52  # so that the socket path with `controller-manager@NAME.control` stays within its length limit
+)
 
-_ENDPOINT = re.compile(r"https?://[^/:\s]+:\d+$|https?://\[[0-9a-fA-F:.]+\]:\d+$")
-_BRIDGE = re.compile(r"[A-Za-z0-9][-A-Za-z0-9_.]{0,14}")  # the kernel's limit
-_PORT_RANGE = re.compile(r"(\d+)-(\d+)$")
+_ETCD_ENDPOINT_PATTERN = re.compile(r"https?://[^/:\s]+:\d+$|https?://\[[0-9a-fA-F:.]+\]:\d+$")
+_BRIDGE_NAME_PATTERN = re.compile(r"[A-Za-z0-9][-A-Za-z0-9_.]{0,14}")  # the kernel's limit
+_PORT_RANGE_PATTERN = re.compile(r"(\d+)-(\d+)$")
 
 
 def check(loaded: Loaded[ClusterConfig]) -> None:
@@ -48,7 +50,7 @@ def check(loaded: Loaded[ClusterConfig]) -> None:
     _check_proxy(loaded)
     check_dns(loaded)
     check_load_balancer(loaded)
-    _check_times(loaded)
+    _check_durations(loaded)
     _check_user(loaded)
     _check_snapshots(loaded)
     for name, node in loaded.value.nodes.items():
@@ -59,8 +61,8 @@ def check(loaded: Loaded[ClusterConfig]) -> None:
 def _check_user(loaded: Loaded[ClusterConfig]) -> None:
     for key in ("control_plane_user", "custom_actor_user"):
         user = getattr(loaded.value, key)
-        if isinstance(user, int) and not 0 <= user <= MAX_USER:
-            raise loaded.error([key], f"expected the number of a user, at most {MAX_USER}, got {user}")
+        if isinstance(user, int) and not 0 <= user <= MAX_USER_ID:
+            raise loaded.error([key], f"expected a numeric user ID of at most {MAX_USER_ID}, got {user}")
 
 
 def _check_snapshots(loaded: Loaded[ClusterConfig]) -> None:
@@ -78,9 +80,10 @@ def _check_names(loaded: Loaded[ClusterConfig]) -> None:
         complaint = f"expected lower-case letters, digits and '-', got {loaded.value.name!r}"
         raise loaded.error(["name"], f"{complaint}; at most {names.DNS_LABEL_MAX}")
     for name in loaded.value.nodes:
-        if names.dns_subdomain(name) or len(name) > MAX_NODE_NAME:
+        if names.dns_subdomain(name) or len(name) > MAX_NODE_NAME_LENGTH:
             raise loaded.error(
-                ["nodes", name], f"a node's name is at most {MAX_NODE_NAME} lower-case letters, digits, '-' and '.'"
+                ["nodes", name],
+                f"a node name must consist of at most {MAX_NODE_NAME_LENGTH} lower-case letters, digits, '-' and '.'",
             )
 
 
@@ -92,7 +95,7 @@ def _check_roles(loaded: Loaded[ClusterConfig]) -> None:
                 complaint = f"{role!r} is not a valid role; {suggestion(role, ROLES)}"
                 raise loaded.error(["nodes", name, "roles", index], complaint)
             if role in node.roles[:index]:
-                raise loaded.error(["nodes", name, "roles", index], f"{role} is there twice")
+                raise loaded.error(["nodes", name, "roles", index], f"{role} is listed twice")
     if not nodes_of_role(loaded.value, "apiserver"):
         raise loaded.error(["nodes"], "no node has the role apiserver")
     _check_backend(loaded)
@@ -105,23 +108,23 @@ def _check_backend(loaded: Loaded[ClusterConfig]) -> None:
     if state.backend == "etcd":
         if not state.endpoints:
             raise loaded.error(
-                ["state"], "key endpoints is missing: where the etcd cluster is, as https://10.0.0.1:2379"
+                ["state"], "key endpoints is missing: list the URLs of the etcd cluster, such as https://10.0.0.1:2379"
             )
         for index, endpoint in enumerate(state.endpoints):
-            if not _ENDPOINT.match(endpoint):
+            if not _ETCD_ENDPOINT_PATTERN.match(endpoint):
                 raise loaded.error(["state", "endpoints", index], "expected http://HOST:PORT or https://HOST:PORT")
         if holders:
-            complaint = "state.backend is etcd, so no node has the role state"
+            complaint = "state.backend is etcd, so no node may have the role state"
             raise loaded.error(["nodes", holders[0], "roles"], complaint)
         return
     for key in ("endpoints", "tls"):
         if getattr(state, key):
-            raise loaded.error(["state", key], "only where state.backend is etcd")
+            raise loaded.error(["state", key], "allowed only if state.backend is etcd")
     if not holders:
         raise loaded.error(["nodes"], "no node has the role state")
     if len(holders) > MAX_STATE_MEMBERS:
         place = ["nodes", holders[MAX_STATE_MEMBERS], "roles"]
-        raise loaded.error(place, f"at most {MAX_STATE_MEMBERS} nodes have the role state")
+        raise loaded.error(place, f"at most {MAX_STATE_MEMBERS} nodes may have the role state")
 
 
 def _check_members(loaded: Loaded[ClusterConfig]) -> None:
@@ -135,9 +138,9 @@ def _check_members(loaded: Loaded[ClusterConfig]) -> None:
 
 def _check_ports(loaded: Loaded[ClusterConfig]) -> None:
     config = loaded.value
-    found = _PORT_RANGE.match(config.network.node_ports)
+    found = _PORT_RANGE_PATTERN.match(config.network.node_ports)
     if found is None or not 1 <= int(found[1]) <= int(found[2]) <= 65535:
-        raise loaded.error(["network", "node_ports"], "expected a range of ports, as 30000-32767")
+        raise loaded.error(["network", "node_ports"], "expected a range of ports, such as 30000-32767")
     for key in ("apiserver", "balancer"):
         port = getattr(config, key).port
         if not 0 <= port <= 65535:
@@ -178,11 +181,11 @@ def _check_binds(loaded: Loaded[ClusterConfig]) -> None:
     if config.state.etcd is not None:
         binds.append((["state", "etcd", "bind"], config.state.etcd.bind))
     for place, text in binds:
-        if not _is_host(text):
-            raise loaded.error(place, f"expected an IP address or a name, as 127.0.0.1 or 0.0.0.0, got {text!r}")
+        if not _is_ip_or_hostname(text):
+            raise loaded.error(place, f"expected an IP address or a name, such as 127.0.0.1 or 0.0.0.0, got {text!r}")
 
 
-def _is_host(text: str) -> bool:
+def _is_ip_or_hostname(text: str) -> bool:
     try:
         ipaddress.ip_address(text)
     except ValueError:
@@ -200,11 +203,16 @@ def _check_addresses(loaded: Loaded[ClusterConfig]) -> None:
     ports: dict[tuple[str, int], str] = {}
     for name, node in nodes.items():
         if not node.address:
-            raise loaded.error(["nodes", name], "key address is missing: where one node has one, all need one")
+            raise loaded.error(
+                ["nodes", name], "key address is missing: if one node has an address, all nodes need one"
+            )
         _check_address(loaded, name, node)
         for other, (address, first) in ((other, place) for place, other in ports.items()):
             if address == node.address and abs(first - node.bus_port) < PORTS_PER_NODE:
-                complaint = f"{other} has ports at {address}, too: {PORTS_PER_NODE} from bus_port on; give another one"
+                complaint = (
+                    f"{other} uses overlapping ports at {address}: each node needs {PORTS_PER_NODE} ports starting "
+                    "at bus_port; choose another bus_port"
+                )
                 raise loaded.error(["nodes", name, "bus_port"], complaint)
         ports[node.address, node.bus_port] = name
 
@@ -216,11 +224,13 @@ def _check_own_networks(loaded: Loaded[ClusterConfig]) -> None:
         if not node.own_network:
             continue
         if not may_have_own_network(node):
-            raise loaded.error(["nodes", name, "own_network"], f"only for {WITH_OWN_NETWORK}")
+            raise loaded.error(["nodes", name, "own_network"], f"allowed only for {OWN_NETWORK_REQUIREMENT}")
         if node.address and not (
-            network and is_address(node.address) and ipaddress.ip_address(node.address) in ipaddress.ip_network(network)
+            network
+            and is_ip_address(node.address)
+            and ipaddress.ip_address(node.address) in ipaddress.ip_network(network)
         ):
-            raise loaded.error(["nodes", name, "address"], "expected an address of network.node_cidr, or none")
+            raise loaded.error(["nodes", name, "address"], "expected an address in network.node_cidr, or no address")
         if node.address and taken.setdefault(node.address, name) != name:
             raise loaded.error(["nodes", name, "address"], f"{taken[node.address]} has the same address")
 
@@ -239,31 +249,33 @@ def _check_address(loaded: Loaded[ClusterConfig], name: str, node: NodeConfig) -
 def _check_networks(loaded: Loaded[ClusterConfig]) -> None:
     network = loaded.value.network
     if names.dns_subdomain(network.domain):
-        raise loaded.error(["network", "domain"], f"expected a DNS domain, as cluster.local, got {network.domain!r}")
-    if network.bridge and not _BRIDGE.fullmatch(network.bridge):
+        raise loaded.error(
+            ["network", "domain"], f"expected a DNS domain, such as cluster.local, got {network.domain!r}"
+        )
+    if network.bridge and not _BRIDGE_NAME_PATTERN.fullmatch(network.bridge):
         complaint = f"expected the name of a network interface, up to 15 letters and digits, got {network.bridge!r}"
         raise loaded.error(["network", "bridge"], complaint)
-    pods = _network(loaded, "pod_cidr", network.pod_cidrs[0])
-    services = _network(loaded, "service_cidr", network.service_cidrs[0])
+    pods = _parse_ipv4_network(loaded, "pod_cidr", network.pod_cidrs[0])
+    services = _parse_ipv4_network(loaded, "service_cidr", network.service_cidrs[0])
     if pods.overlaps(services):
         raise loaded.error(["network", "service_cidr"], f"{services} overlaps pod_cidr {pods}")
     if network.node_cidr:
         _check_node_cidr(loaded, (pods, services))
     for text in network.node_port_addresses:
-        _network(loaded, "node_port_addresses", text)
+        _parse_ipv4_network(loaded, "node_port_addresses", text)
     if not pods.prefixlen <= network.node_cidr_mask <= pods.max_prefixlen - 2:
         expected = f"expected {pods.prefixlen} to {pods.max_prefixlen - 2}"
         raise loaded.error(["network", "node_cidr_mask"], f"{expected}, got {network.node_cidr_mask}")
-    check_second_networks(loaded)
+    check_ipv6_networks(loaded)
     pooled = sum(pool.bounds[1] for pool in loaded.value.pools.values())
-    if len(node_names(without_pooled(loaded.value))) + pooled > subnets(loaded.value):
-        raise loaded.error(["network", "pod_cidr"], too_few_subnets(loaded.value))
+    if len(node_names(without_pool_nodes(loaded.value))) + pooled > pod_subnet_count(loaded.value):
+        raise loaded.error(["network", "pod_cidr"], too_few_subnets_message(loaded.value))
 
 
 def _check_node_cidr(loaded: Loaded[ClusterConfig], others: Collection[ipaddress.IPv4Network]) -> None:
-    nodes = _network(loaded, "node_cidr", loaded.value.network.node_cidr)
-    if not LARGEST_NODE_CIDR <= nodes.prefixlen <= nodes.max_prefixlen - 2:
-        expected = f"expected a network of /{LARGEST_NODE_CIDR} to /{nodes.max_prefixlen - 2}"
+    nodes = _parse_ipv4_network(loaded, "node_cidr", loaded.value.network.node_cidr)
+    if not MIN_NODE_CIDR_PREFIX <= nodes.prefixlen <= nodes.max_prefixlen - 2:
+        expected = f"expected a network of /{MIN_NODE_CIDR_PREFIX} to /{nodes.max_prefixlen - 2}"
         raise loaded.error(["network", "node_cidr"], f"{expected}, got {nodes}")
     for other in others:
         if nodes.overlaps(other):
@@ -278,18 +290,18 @@ def _check_proxy(loaded: Loaded[ClusterConfig]) -> None:
     except ValueError:
         fine = False
     if not fine:
-        complaint = f"expected an IP address and a port, as 0.0.0.0:10256, got {text!r}"
+        complaint = f"expected an IP address and a port, such as 0.0.0.0:10256, got {text!r}"
         raise loaded.error(["proxy", "healthz_bind_address"], complaint)
 
 
-def _network(loaded: Loaded[ClusterConfig], key: str, text: str) -> ipaddress.IPv4Network:
+def _parse_ipv4_network(loaded: Loaded[ClusterConfig], key: str, text: str) -> ipaddress.IPv4Network:
     try:
         return ipaddress.IPv4Network(text)
     except ValueError as error:
-        raise loaded.error(["network", key], f"expected an IPv4 network, as 10.96.0.0/16: {error}") from error
+        raise loaded.error(["network", key], f"expected an IPv4 network, such as 10.96.0.0/16: {error}") from error
 
 
-def _check_times(loaded: Loaded[ClusterConfig]) -> None:
+def _check_durations(loaded: Loaded[ClusterConfig]) -> None:
     controllers = loaded.value.controllers
     for name in ControllerConfig.__struct_fields__:
         if getattr(controllers, name) <= 0:

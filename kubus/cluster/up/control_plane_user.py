@@ -20,7 +20,7 @@ import msgspec
 
 from kubus.api.config import ClusterConfig
 from kubus.bus.address import role_of
-from kubus.cluster.compose import UNPRIVILEGED, actor_names
+from kubus.cluster.compose import UNPRIVILEGED_ROLES, actor_names
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.link import ROOT
@@ -28,41 +28,44 @@ from kubus.runtime.forkserver.messages import Restraint
 from kubus.runtime.supervisor.datadir import LOCK
 
 MAX_CONFIG_BYTES = 1 << 18  # larger files are not searched for further paths
-NO_CONFIG = (".pem", ".crt", ".key", ".csv")
+NON_CONFIG_SUFFIXES = (".pem", ".crt", ".key", ".csv")
 
 
-def named_files(config: ClusterConfig, data_dir: Path) -> set[Path]:
-    """Return the referenced files and sockets that exist. Relative paths are resolved against `data_dir`."""
+def files_referenced_by_config(config: ClusterConfig, data_dir: Path) -> set[Path]:
+    """Return the existing files and sockets that the config references, directly or through other files.
+
+    Relative paths are resolved against `data_dir`.
+    """
     found: set[Path] = set()
     audit = config.apiserver.audit
     policy = [audit.policy, audit.policy_file] if audit is not None else []
     others = msgspec.structs.replace(config.apiserver, audit=None)
-    _collect(msgspec.to_builtins([others, config.state.tls, policy]), data_dir, found)
+    _collect_referenced_files(msgspec.to_builtins([others, config.state.tls, policy]), data_dir, found)
     resolvers = (Path(node.kubelet.resolv_conf or "") for node in config.nodes.values() if "dns" in node.roles)
     return found | {path for path in resolvers if path.is_file()}
 
 
-def _collect(value: Any, data_dir: Path, found: set[Path]) -> None:
-    for text in _texts_in(value):
+def _collect_referenced_files(value: Any, data_dir: Path, found: set[Path]) -> None:
+    for text in _strings_in(value):
         path = Path(os.path.normpath(data_dir / text.removeprefix("unix://")))
         if path not in found and os.path.exists(path) and not os.path.isdir(path):
             found.add(path)
-            _collect(_config_in(path), data_dir, found)
+            _collect_referenced_files(_load_config_file(path), data_dir, found)
 
 
-def _texts_in(value: Any) -> Iterator[str]:
+def _strings_in(value: Any) -> Iterator[str]:
     if isinstance(value, dict | list):
         for each in value.values() if isinstance(value, dict) else value:
-            yield from _texts_in(each)
+            yield from _strings_in(each)
     elif isinstance(value, str) and value:
         yield value
 
 
-def _config_in(path: Path) -> Any:
+def _load_config_file(path: Path) -> Any:
     """Return a file's parsed YAML, or None if it is not a configuration file."""
     import yaml  # most configs name no files
 
-    if path.suffix in NO_CONFIG or not path.is_file() or path.stat().st_size > MAX_CONFIG_BYTES:
+    if path.suffix in NON_CONFIG_SUFFIXES or not path.is_file() or path.stat().st_size > MAX_CONFIG_BYTES:
         return None
     try:
         return yaml.load(path.read_bytes(), Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))
@@ -70,8 +73,8 @@ def _config_in(path: Path) -> Any:
         return None  # the component that loads the file reports the error
 
 
-USER = 60643  # neither distributions nor systemd allocate this ID; it needs no entry in /etc/passwd
-SHARED = ("logs", "cache")  # subdirectories that other users also write to, like the run directory
+DEFAULT_USER_ID = 60643  # neither distributions nor systemd allocate this ID; it needs no entry in /etc/passwd
+SHARED_SUBDIRECTORIES = ("logs", "cache")  # subdirectories that other users also write to, like the run directory
 POLL_S = 2.0  # interval for checking the ownership of the keys
 ENTER, SHARE = 0o710, 0o1770  # modes that let the group traverse a directory, or create files and delete its own
 
@@ -80,23 +83,27 @@ class UserAccessError(Exception):
     """The control-plane user cannot access a required file. The message is shown to the administrator."""
 
 
-def restraint_of(config: ClusterConfig, data_dir: Path, run_dir: Path) -> Restraint | None:
+def privilege_drop_for(config: ClusterConfig, data_dir: Path, run_dir: Path) -> Restraint | None:
     """Return the privilege drop for the control plane, or None if it runs as the invoking user."""
     if os.geteuid() != 0 or sys.platform != "linux" or config.control_plane_user == 0:
         return None
     places = [sys.prefix, sys.base_prefix, ROOT, *sys.path, str(data_dir), str(run_dir)]
-    places += [str(path.parent) for path in sorted(named_files(config, data_dir))]
-    places.append(str(_audit_folder(config, data_dir) or ""))
-    return Restraint(config.control_plane_user or USER, tuple(dict.fromkeys(place for place in places if place)))
+    places += [str(path.parent) for path in sorted(files_referenced_by_config(config, data_dir))]
+    places.append(str(_audit_log_directory(config, data_dir) or ""))
+    return Restraint(
+        config.control_plane_user or DEFAULT_USER_ID, tuple(dict.fromkeys(place for place in places if place))
+    )
 
 
-def hand_over(restraint: Restraint, config: ClusterConfig, data_dir: Path, run_dir: Path, here: Collection[str]) -> str:
+def grant_and_verify_access(
+    restraint: Restraint, config: ClusterConfig, data_dir: Path, run_dir: Path, here: Collection[str]
+) -> str:
     """Grant the control-plane user access to its files. Return why it still cannot run, or an empty string."""
     give = partial(_grant_access, config, data_dir, run_dir, actor_names(config, here), restraint.user)
     return _run_checks(restraint, [give, partial(_check_as_user, restraint, config, data_dir)])
 
 
-def fault(restraint: Restraint, config: ClusterConfig, data_dir: Path) -> str:
+def find_access_problem(restraint: Restraint, config: ClusterConfig, data_dir: Path) -> str:
     """Return why the control plane cannot run as its user, or an empty string. Changes nothing."""
     return _run_checks(restraint, [partial(_check_as_user, restraint, config, data_dir)])
 
@@ -112,7 +119,11 @@ def _run_checks(restraint: Restraint, work: list[Callable[[], None]]) -> str:
 async def maintain_key_ownership(restraint: Restraint, config: ClusterConfig, data_dir: Path) -> None:
     """Periodically make the control-plane user the owner of key files that root has created or replaced."""
     pki = data_dir / "pki"
-    named = (path for path in named_files(config, data_dir) if data_dir in path.parents and pki not in path.parents)
+    named = (
+        path
+        for path in files_referenced_by_config(config, data_dir)
+        if data_dir in path.parents and pki not in path.parents
+    )
     given = [pki, *named]
     while True:
         await asyncio.sleep(POLL_S)
@@ -122,20 +133,20 @@ async def maintain_key_ownership(restraint: Restraint, config: ClusterConfig, da
 
 
 def _grant_access(config: ClusterConfig, data_dir: Path, run_dir: Path, actors: Collection[str], user: int) -> None:
-    audit, logs = _audit_folder(config, data_dir), data_dir / "logs"
+    audit, logs = _audit_log_directory(config, data_dir), data_dir / "logs"
     chown_actor_directories(data_dir, actors, user)
     own = [data_dir / "pki"]
     if audit is not None and data_dir in audit.parents and audit != logs:
         audit.mkdir(mode=0o700, parents=True, exist_ok=True)
         own.append(audit)
-    for path in (*own, *logs.glob("audit*.log"), *named_files(config, data_dir)):
+    for path in (*own, *logs.glob("audit*.log"), *files_referenced_by_config(config, data_dir)):
         if data_dir in path.parents:
             _chown_tree(path, user)
     for folder in (data_dir, data_dir / "actors", data_dir / "nodes"):
         folder.mkdir(exist_ok=True)
         _share_with_group(folder, user, ENTER)
     _allow_node_commands(data_dir, user, is_allowed=any(pool.hook for pool in config.pools.values()))
-    for folder in (run_dir, *(data_dir / name for name in SHARED)):
+    for folder in (run_dir, *(data_dir / name for name in SHARED_SUBDIRECTORIES)):
         folder.mkdir(exist_ok=True)
         _share_with_group(folder, user, SHARE)
 
@@ -156,7 +167,7 @@ def chown_keys(data_dir: Path, user: int) -> None:
 def chown_actor_directories(data_dir: Path, actors: Collection[str], user: int) -> None:
     """Make the control-plane user the owner of the directories of unprivileged actors."""
     for name in actors:
-        if role_of(name) in UNPRIVILEGED:
+        if role_of(name) in UNPRIVILEGED_ROLES:
             folder = data_dir / "actors" / name
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             _chown_tree(folder, user)
@@ -192,12 +203,12 @@ def _check_as_user(restraint: Restraint, config: ClusterConfig, data_dir: Path) 
     Raises UserAccessError or OSError.
     """
     modules = [Path(module.__file__) for module in (os, msgspec, sys.modules[__name__]) if module.__file__]
-    needed = [*modules, *sorted(named_files(config, data_dir))]
+    needed = [*modules, *sorted(files_referenced_by_config(config, data_dir))]
     drop_privileges(restraint)
-    _check_access(needed, _audit_folder(config, data_dir))
+    _check_access(needed, _audit_log_directory(config, data_dir))
 
 
-def _audit_folder(config: ClusterConfig, data_dir: Path) -> Path | None:
+def _audit_log_directory(config: ClusterConfig, data_dir: Path) -> Path | None:
     audit = config.apiserver.audit
     return (data_dir / (audit.log_file or "logs/audit.log")).parent if audit is not None else None
 
@@ -207,8 +218,8 @@ def _check_access(to_read: Collection[Path], to_write: Path | None) -> None:
     for path in to_read:
         # connecting to a socket requires write access
         if not os.access(path, os.R_OK if os.path.isfile(path) else os.W_OK):
-            raise UserAccessError(f"{path} can't be read")
+            raise UserAccessError(f"{path} is not readable")
     while to_write is not None and not to_write.exists():
         to_write = to_write.parent
     if to_write is not None and not os.access(to_write, os.W_OK | os.X_OK):
-        raise UserAccessError(f"nothing can be written in {to_write}, where the audit log is to be")
+        raise UserAccessError(f"the audit log directory {to_write} is not writable")

@@ -20,12 +20,12 @@ from kubus.cluster.up import control_plane_user
 from kubus.runtime.config import ConfigError
 from kubus.runtime.system.files import write_if_changed
 
-RECORD = Path("pki", "custom-actors.json")
-FIRST_USER = 60706  # neither distributions nor systemd allocate the IDs from here to 61183
-KEY = "custom_actor_user"
+ROLE_LIST_FILE = Path("pki", "custom-actors.json")
+DEFAULT_FIRST_USER_ID = 60706  # neither distributions nor systemd allocate the IDs from here to 61183
+CONFIG_KEY = "custom_actor_user"
 
 
-def roles_of(config: ClusterConfig) -> list[str]:
+def custom_roles(config: ClusterConfig) -> list[str]:
     """Return the custom roles of a cluster, including the roles of pool nodes that do not exist yet."""
     nodes: list[NodeConfig] = [*config.nodes.values(), *(pool.node for pool in config.pools.values())]
     return sorted({role for node in nodes for role in node.actors})
@@ -33,51 +33,58 @@ def roles_of(config: ClusterConfig) -> list[str]:
 
 def record_new_directory(data_dir: Path) -> None:
     """Record that custom actors are confined by default in this data directory."""
-    if not (data_dir / RECORD).exists():
-        (data_dir / RECORD).parent.mkdir(mode=0o700, exist_ok=True)
-        _write(data_dir, [])
+    if not (data_dir / ROLE_LIST_FILE).exists():
+        (data_dir / ROLE_LIST_FILE).parent.mkdir(mode=0o700, exist_ok=True)
+        _write_role_list(data_dir, [])
 
 
-def prepare(config: ClusterConfig, data_dir: Path, run_dir: Path, say: Callable[[str], None]) -> dict[str, int]:
+def prepare_custom_users(
+    config: ClusterConfig, data_dir: Path, run_dir: Path, say: Callable[[str], None]
+) -> dict[str, int]:
     """Return the user ID of each confined role, and create their gateways. Raises ConfigError and OSError."""
     from kubus.runtime.sandbox import gateway
 
-    users = _users(config, data_dir, say)
+    users = _user_ids_by_role(config, data_dir, say)
     gateway.create(run_dir, users.values())
     return users
 
 
-def _users(config: ClusterConfig, data_dir: Path, say: Callable[[str], None]) -> dict[str, int]:
-    roles, first = roles_of(config), config.custom_actor_user
+def _user_ids_by_role(config: ClusterConfig, data_dir: Path, say: Callable[[str], None]) -> dict[str, int]:
+    roles, first = custom_roles(config), config.custom_actor_user
     if not roles or first == 0:
         return {}
     if os.geteuid() != 0 or sys.platform != "linux":
         if first is not msgspec.UNSET:
-            say(f"{KEY} has no effect: only root on Linux can run custom actors as another user.")
+            say(f"{CONFIG_KEY} has no effect: only root on Linux can run custom actors as another user.")
         return {}
-    if first is msgspec.UNSET and not (data_dir / RECORD).exists():
-        say(f"Custom actors run as root, as they did before. To confine them, set `{KEY}: {FIRST_USER}` in the config.")
+    if first is msgspec.UNSET and not (data_dir / ROLE_LIST_FILE).exists():
+        say(
+            f"Custom actors run as root, as they did before. "
+            f"To confine them, set `{CONFIG_KEY}: {DEFAULT_FIRST_USER_ID}` in the config."
+        )
         return {}
-    users = {role: (first or FIRST_USER) + offset for role, offset in _offsets(data_dir, roles).items()}
+    users = {
+        role: (first or DEFAULT_FIRST_USER_ID) + offset for role, offset in _user_id_offsets(data_dir, roles).items()
+    }
     for role, user in users.items():
-        if user == (config.control_plane_user or control_plane_user.USER):
+        if user == (config.control_plane_user or control_plane_user.DEFAULT_USER_ID):
             raise ConfigError(
-                f"{KEY}: {role} would run as user {user}, which the control plane uses; choose another ID"
+                f"{CONFIG_KEY}: {role} would run as user {user}, which the control plane uses; choose another ID"
             )
     try:
-        ChildProcess([partial(_try, users[roles[0]], data_dir)]).wait()
+        ChildProcess([partial(_test_confinement, users[roles[0]], data_dir)]).wait()
     except ForkedTaskError as error:
         problem = f"cannot run as user {users[roles[0]]}: {error}"
         if first is not msgspec.UNSET:
-            raise ConfigError(f"{KEY}: custom actors {problem}. Set it to 0 to run them as root.") from error
+            raise ConfigError(f"{CONFIG_KEY}: custom actors {problem}. Set it to 0 to run them as root.") from error
         say(f"Custom actors run as root and are not confined, because they {problem}")
         return {}
     return users
 
 
-def _offsets(data_dir: Path, roles: list[str]) -> dict[str, int]:
+def _user_id_offsets(data_dir: Path, roles: list[str]) -> dict[str, int]:
     """Return the offset of each role. The offset of a removed role is not reused, because its files may remain."""
-    path = data_dir / RECORD
+    path = data_dir / ROLE_LIST_FILE
     try:
         recorded = msgspec.json.decode(path.read_bytes(), type=list[str]) if path.exists() else []
     except msgspec.DecodeError as error:
@@ -85,16 +92,18 @@ def _offsets(data_dir: Path, roles: list[str]) -> dict[str, int]:
             f"{path} is damaged ({error}). Replace its content with [] to assign new user IDs."
         ) from error
     recorded += [role for role in roles if role not in recorded]
-    _write(data_dir, recorded)
+    _write_role_list(data_dir, recorded)
     return {role: recorded.index(role) for role in roles}
 
 
-def _write(data_dir: Path, roles: list[str]) -> None:
-    write_if_changed(data_dir / RECORD, msgspec.json.encode(roles), 0o600)
+def _write_role_list(data_dir: Path, roles: list[str]) -> None:
+    write_if_changed(data_dir / ROLE_LIST_FILE, msgspec.json.encode(roles), 0o600)
 
 
-def _try(user: int, data_dir: Path) -> None:
-    """Check, in a process of its own, that the user can be confined and can read Python. Raises OSError."""
+def _test_confinement(user: int, data_dir: Path) -> None:
+    """Check in a separate process that the user can be sandboxed and can read the Python installation. Raises
+    OSError.
+    """
     from kubus.runtime.sandbox.entering import become
 
     become(user, [data_dir / "logs"])

@@ -15,7 +15,7 @@ from kubus.api.addresses import DNS, dns_address, name_server, nodes_of_role
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.bus.keys import BadKeys, Keyring
 from kubus.cluster.keys import bus_keys
-from kubus.cluster.up.node_checks import is_address
+from kubus.cluster.up.node_checks import is_ip_address
 from kubus.runtime.config import Loaded
 
 
@@ -27,7 +27,7 @@ def with_dns_role(config: ClusterConfig) -> ClusterConfig:
         return config
     nodes, served = dict(config.nodes), set()
     for name, node in config.nodes.items():
-        if _has_pods(node) and (node.own_network or node.address not in served):
+        if _can_run_dns(node) and (node.own_network or node.address not in served):
             served.add(node.address)
             nodes[name] = msgspec.structs.replace(node, roles=[*node.roles, DNS])
     return msgspec.structs.replace(config, nodes=nodes)
@@ -42,19 +42,21 @@ def _is_in_service_cidr(config: ClusterConfig) -> bool:
     return ipaddress.ip_address(dns_address(config)) in ipaddress.ip_network(config.network.service_cidrs[0])
 
 
-def _has_pods(node: NodeConfig) -> bool:
+def _can_run_dns(node: NodeConfig) -> bool:
     return {"kubelet", "proxy"} <= set(node.roles) and node.runtime == "containerd"
 
 
 def check_dns(loaded: Loaded[ClusterConfig]) -> None:
     """Raise ConfigError for the first invalid setting under `dns`."""
     dns, network = loaded.value.dns, loaded.value.network.service_cidrs[0]
-    if dns.address and not (is_address(dns.address) and _is_in_service_cidr(loaded.value)):
-        raise loaded.error(["dns", "address"], f"expected an address of the service network {network}")
+    if dns.address and not (is_ip_address(dns.address) and _is_in_service_cidr(loaded.value)):
+        raise loaded.error(["dns", "address"], f"expected an address in the Service CIDR {network}")
     _check_servers(loaded, ["dns", "upstreamNameservers"], dns.upstream_nameservers)
     for domain, servers in dns.stub_domains.items():
         if names.dns_subdomain(domain):
-            raise loaded.error(["dns", "stubDomains", domain], "is no domain; expected one as corp.example")
+            raise loaded.error(
+                ["dns", "stubDomains", domain], "is not a valid domain; expected a name such as corp.example"
+            )
         _check_servers(loaded, ["dns", "stubDomains", domain], servers)
 
 
@@ -62,19 +64,21 @@ def _check_servers(loaded: Loaded[ClusterConfig], place: list[str], servers: lis
     for index, server in enumerate(servers):
         try:
             host, port = name_server(server)
-            fine = is_address(host) and 0 < port < 65536
+            fine = is_ip_address(host) and 0 < port < 65536
         except ValueError:
             fine = False
         if not fine:
-            complaint = f"expected an IP address, with a port or without, as 10.0.0.2 or 10.0.0.2:5353, got {server!r}"
+            complaint = (
+                f"expected an IP address, with an optional port, such as 10.0.0.2 or 10.0.0.2:5353, got {server!r}"
+            )
             raise loaded.error([*place, index], complaint)
 
 
-def lacking_keys(config: ClusterConfig, data_dir: Path, here: Collection[str]) -> list[str]:
+def nodes_without_dns_key(config: ClusterConfig, data_dir: Path, here: Collection[str]) -> list[str]:
     """Return the local nodes that have the `dns` role but no bus key for it, as with an older bundle."""
     if not any(node.address for node in config.nodes.values()):
         return []
-    directory = bus_keys.directory_of(data_dir)
+    directory = bus_keys.key_directory(data_dir)
     return [name for name in nodes_of_role(config, DNS) if name in here and not _has_key(directory, name)]
 
 

@@ -1,4 +1,7 @@
-"""Validation of the IPv6 CIDRs of a dual-stack config. Pods and Services must both have one, or neither."""
+"""Semantic validation of the config's `load_balancer` section and of the IPv6 CIDRs of a dual-stack cluster.
+
+Pods and Services must either both have an IPv6 CIDR, or neither.
+"""
 
 import ipaddress
 from collections import Counter
@@ -8,7 +11,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.load_balancer import MAX_ADDRESSES, address_range, ip_family
 from kubus.runtime.config import Loaded
 
-EXPECTED = "expected IP addresses, as 10.0.0.200-10.0.0.220 or 10.0.1.0/28"
+EXPECTED_ADDRESSES_MESSAGE = "expected IP addresses, such as 10.0.0.200-10.0.0.220 or 10.0.1.0/28"
 
 
 def check_load_balancer(loaded: Loaded[ClusterConfig]) -> None:
@@ -19,13 +22,13 @@ def check_load_balancer(loaded: Loaded[ClusterConfig]) -> None:
         try:
             found = address_range(text)
         except ValueError as error:
-            raise loaded.error(place, f"{EXPECTED}: {error}") from error
+            raise loaded.error(place, f"{EXPECTED_ADDRESSES_MESSAGE}: {error}") from error
         family = ip_family(text)
         if family not in map(ip_family, loaded.value.network.service_cidrs):
             raise loaded.error(
-                place, f"{text} is {family}, and Services have no such addresses: see network.service_cidr"
+                place, f"{text} is {family}, but Services do not use that IP family; see network.service_cidr"
             )
-        if whose := _overlap(loaded.value, family, found):
+        if whose := _describe_overlap(loaded.value, family, found):
             raise loaded.error(place, f"{text} overlaps {whose}")
         counts[family] += found.stop - found.start
         if counts[family] > MAX_ADDRESSES:
@@ -35,7 +38,7 @@ def check_load_balancer(loaded: Loaded[ClusterConfig]) -> None:
         raise loaded.error(["load_balancer", "class"], wrong[0])
 
 
-def _overlap(config: ClusterConfig, family: str, found: range) -> str:
+def _describe_overlap(config: ClusterConfig, family: str, found: range) -> str:
     """Describe the CIDR or node address that overlaps the range, or return an empty string."""
     for key, cidrs in (("pod_cidr", config.network.pod_cidrs), ("service_cidr", config.network.service_cidrs)):
         for network in (ipaddress.ip_network(cidr) for cidr in cidrs if ip_family(cidr) == family):
@@ -48,12 +51,12 @@ def _overlap(config: ClusterConfig, family: str, found: range) -> str:
     return f"the address of node {name}" if (name := next(taken, "")) else ""
 
 
-MOST_SUBNET_BITS = 16  # between the pod network and a node's subnet, as in Kubernetes
-LONGEST_POD_SUBNET = 120  # gives a node as many addresses as the default IPv4 subnet
-SERVICE_PREFIXES = range(64, 127)  # Kubernetes' bound, and room for more than one Service
+MAX_SUBNET_BITS = 16  # between the pod network and a node's subnet, as in Kubernetes
+MAX_POD_SUBNET_PREFIX = 120  # gives a node as many addresses as the default IPv4 subnet
+SERVICE_PREFIX_LENGTHS = range(64, 127)  # Kubernetes' bound, and room for more than one Service
 
 
-def check_second_networks(loaded: Loaded[ClusterConfig]) -> None:
+def check_ipv6_networks(loaded: Loaded[ClusterConfig]) -> None:
     """Raise ConfigError if the IPv6 CIDRs are invalid."""
     network = loaded.value.network
     given = {"pod_cidr": network.pod_cidrs[1:], "service_cidr": network.service_cidrs[1:]}
@@ -62,23 +65,23 @@ def check_second_networks(loaded: Loaded[ClusterConfig]) -> None:
     for key, texts in given.items():
         if len(texts) != 1:
             other = next(name for name in given if name != key)
-            expected = f"expected an IPv4 network, a comma and an IPv6 one, as {other} has it"
+            expected = f"expected an IPv4 and an IPv6 network separated by a comma, because {other} has both"
             raise loaded.error(["network", key], f"{expected}, got {getattr(network, key)!r}")
-    pods, services = (_network(loaded, key, *texts) for key, texts in given.items())
+    pods, services = (_parse_ipv6_network(loaded, key, *texts) for key, texts in given.items())
     if pods.overlaps(services):
         raise loaded.error(["network", "service_cidr"], f"{services} overlaps pod_cidr {pods}")
-    if services.prefixlen not in SERVICE_PREFIXES:
-        expected = f"expected a network of /{SERVICE_PREFIXES[0]} to /{SERVICE_PREFIXES[-1]}"
+    if services.prefixlen not in SERVICE_PREFIX_LENGTHS:
+        expected = f"expected a network of /{SERVICE_PREFIX_LENGTHS[0]} to /{SERVICE_PREFIX_LENGTHS[-1]}"
         raise loaded.error(["network", "service_cidr"], f"{expected}, got {services}")
-    longest = min(pods.prefixlen + MOST_SUBNET_BITS, LONGEST_POD_SUBNET)
+    longest = min(pods.prefixlen + MAX_SUBNET_BITS, MAX_POD_SUBNET_PREFIX)
     length = network.node_cidr_mask_ipv6
     if not pods.prefixlen <= length <= longest:
         raise loaded.error(["network", "node_cidr_mask_ipv6"], f"expected {pods.prefixlen} to {longest}, got {length}")
 
 
-def _network(loaded: Loaded[ClusterConfig], key: str, text: str) -> ipaddress.IPv6Network:
+def _parse_ipv6_network(loaded: Loaded[ClusterConfig], key: str, text: str) -> ipaddress.IPv6Network:
     try:
         return ipaddress.IPv6Network(text)
     except ValueError as error:
-        expected = "expected an IPv6 network after the comma, as fd00:10::/56"
+        expected = "expected an IPv6 network after the comma, such as fd00:10::/56"
         raise loaded.error(["network", key], f"{expected}: {error}") from error

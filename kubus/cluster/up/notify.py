@@ -11,16 +11,16 @@ import socket
 from kubus.cluster import exits
 from kubus.cluster.up.report import ConsoleReport
 
-VARIABLE = "NOTIFY_SOCKET"
+NOTIFY_SOCKET_ENV_VAR = "NOTIFY_SOCKET"
 
 
-def report_for_user() -> ConsoleReport:
+def create_console_report() -> ConsoleReport:
     """Return the report for `kubus up`, which also notifies systemd if systemd started the command."""
-    address = os.environ.pop(VARIABLE, "")
-    return ServiceReport(address) if address else ConsoleReport()
+    address = os.environ.pop(NOTIFY_SOCKET_ENV_VAR, "")
+    return SystemdNotifyReport(address) if address else ConsoleReport()
 
 
-class ServiceReport(ConsoleReport):
+class SystemdNotifyReport(ConsoleReport):
     def __init__(self, address: str):
         super().__init__()
         self._address = "\0" + address[1:] if address.startswith("@") else address

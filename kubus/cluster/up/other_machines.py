@@ -14,8 +14,8 @@ from kubus.cluster.control_plane import members
 from kubus.cluster.up.readiness import NotReadyError
 from kubus.runtime.supervisor.shell import Cluster
 
-QUIET_S = 3.0  # unreachable peers are reported only if startup takes longer than this
-CONNECT_S = 1.0  # timeout for connecting to another machine
+UNREACHABLE_REPORT_DELAY_S = 3.0  # unreachable peers are reported only if startup takes longer than this
+CONNECT_TIMEOUT_S = 1.0  # timeout for connecting to another machine
 REPLY_TIMEOUT_S = 2.0
 POLL_S = 0.1  # interval for polling the local state actor
 LOST_DATA = "LOSTDATA: "  # prefix of the alarm message
@@ -26,42 +26,42 @@ async def report_unreachable(client: Client, cluster: Cluster, say: Callable[[st
     here = [name for name in cluster.directory.of_role("state") if name not in cluster.remote]
     names = [name for name in cluster.directory.of_role("state" if here else "apiserver") if name in cluster.remote]
     said = ""
-    await asyncio.sleep(QUIET_S)
+    await asyncio.sleep(UNREACHABLE_REPORT_DELAY_S)
     while names:
-        asked = (client.trouble_with(cluster.directory.work(name), CONNECT_S) for name in names)
+        asked = (client.trouble_with(cluster.directory.work(name), CONNECT_TIMEOUT_S) for name in names)
         missing = "; ".join(filter(None, await asyncio.gather(*asked)))
         if missing and missing != said:
-            say(f"Still waiting. Not reached yet: {missing}")
+            say(f"Still waiting. These actors are not reachable yet: {missing}")
         said = missing
-        await asyncio.sleep(CONNECT_S)
+        await asyncio.sleep(CONNECT_TIMEOUT_S)
 
 
-async def check_is_new(client: Client, endpoints: dict[str, str], name: str) -> None:
+async def check_not_already_voter(client: Client, endpoints: dict[str, str], name: str) -> None:
     """Raise NotReadyError if a state actor that joins without data is already a voter. It would never be admitted."""
     others = {each: endpoint for each, endpoint in endpoints.items() if each != name}
     try:
-        group = await members.call_leader(client, others, MemberListRequest(), within_s=members.CATCH_UP_S)
+        group = await members.call_leader(client, others, MemberListRequest(), within_s=members.CATCH_UP_TIMEOUT_S)
     except DeadlineExceeded:
         return  # the leader is slow; adding the member is retried for longer
     if any(member.name == name and member.votes for member in group.members):
         raise NotReadyError(
-            f"{name} has lost its data, and the group still lists it. Run `kubus member remove {name}`, then "
+            f"{name} has lost its data, but it is still a datastore member. Run `kubus member remove {name}`, then "
             f"`kubus member add {name}`"
         )
 
 
-async def until_votes(client: Client, cluster: Cluster, deadline: float) -> None:
+async def wait_until_voting_members(client: Client, cluster: Cluster, deadline: float) -> None:
     """Wait until this machine's state actors are voting members. Raises NotReadyError at the deadline."""
     names = cluster.directory.of_role("state")
     endpoints = {name: cluster.directory.work(name) for name in names}
     for name in names if cluster.remote else ():
-        while name not in cluster.remote and not await _votes(client, endpoints, name):
+        while name not in cluster.remote and not await _is_voting_member(client, endpoints, name):
             if time.monotonic() > deadline:
-                raise NotReadyError(f"{name} does not vote; `kubus member list` shows who does")
+                raise NotReadyError(f"{name} is not a voting member of the datastore; see `kubus member list`")
             await asyncio.sleep(POLL_S)
 
 
-async def _votes(client: Client, endpoints: dict[str, str], name: str) -> bool:
+async def _is_voting_member(client: Client, endpoints: dict[str, str], name: str) -> bool:
     """Return whether a state actor is a voter. Raises NotReadyError if it cannot become one without intervention."""
     try:
         status: StatusReply = await client.request(endpoints[name], StatusRequest(), timeout_s=REPLY_TIMEOUT_S)
@@ -73,7 +73,5 @@ async def _votes(client: Client, endpoints: dict[str, str], name: str) -> bool:
     except (BusError, members.NoLeaderError):
         return False
     if all(member.name != name for member in group.members):
-        raise NotReadyError(
-            f"{name} is no member of the group that keeps the state: `kubus member add {name}` makes it one"
-        )
+        raise NotReadyError(f"{name} is not a member of the datastore; add it with `kubus member add {name}`")
     return False

@@ -13,11 +13,17 @@ from kubus.api.addresses import Address, apiserver_bind, balancer_bind, nodes_of
 from kubus.api.config import ClusterConfig
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.dns_placement import with_dns_role
-from kubus.cluster.up.node_checks import WITH_OWN_NETWORK, may_have_own_network
-from kubus.cluster.up.pool_nodes import node_names, subnets, too_few_subnets, with_pool_networks, without_pooled
+from kubus.cluster.up.node_checks import OWN_NETWORK_REQUIREMENT, may_have_own_network
+from kubus.cluster.up.pool_nodes import (
+    node_names,
+    pod_subnet_count,
+    too_few_subnets_message,
+    with_pool_networks,
+    without_pool_nodes,
+)
 from kubus.runtime.config import ConfigError, Loaded, load, parse, suggestion
 
-DEFAULT = "single.yaml"
+DEFAULT_CONFIG = "single.yaml"
 
 
 def load_cluster(path: Path | None) -> Loaded[ClusterConfig]:
@@ -25,18 +31,18 @@ def load_cluster(path: Path | None) -> Loaded[ClusterConfig]:
 
     For example, `ha` selects the built-in `configs/ha.yaml` unless a file `ha` or `ha.yaml` exists.
     """
-    path = file_of(path) if path is not None else None
-    packaged = _packaged(path)
+    path = resolve_config_path(path) if path is not None else None
+    packaged = _find_builtin_config(path)
     if packaged is not None:
         loaded = parse(packaged.read_bytes(), f"configs/{packaged.name}", ClusterConfig)
     else:
-        assert path is not None, "without a path it is the packaged default"
+        assert path is not None, "only the built-in default config has no path"
         loaded = load(path, ClusterConfig)
     check(loaded)
-    return replace(loaded, value=with_dns_role(with_pool_networks(_on_machines(loaded.value))))
+    return replace(loaded, value=with_dns_role(with_pool_networks(_disable_own_network_if_multi_machine(loaded.value))))
 
 
-def file_of(path: Path) -> Path:
+def resolve_config_path(path: Path) -> Path:
     """Return `path`, or `path` with the suffix .yaml if only that file exists."""
     if path.exists():
         return path
@@ -44,7 +50,7 @@ def file_of(path: Path) -> Path:
     return spelt_out if spelt_out.exists() else path
 
 
-def _on_machines(config: ClusterConfig) -> ClusterConfig:
+def _disable_own_network_if_multi_machine(config: ClusterConfig) -> ClusterConfig:
     """Return the config with `own_network` disabled if the nodes have machine addresses."""
     if not any(node.address and not node.own_network for node in config.nodes.values()):
         return config
@@ -52,9 +58,9 @@ def _on_machines(config: ClusterConfig) -> ClusterConfig:
     return msgspec.structs.replace(config, nodes=nodes)
 
 
-def _packaged(path: Path | None) -> Traversable | None:
+def _find_builtin_config(path: Path | None) -> Traversable | None:
     """Return the built-in config that `path` names, or None."""
-    name = DEFAULT if path is None else f"{path}.yaml"
+    name = DEFAULT_CONFIG if path is None else f"{path}.yaml"
     if path is not None and (path.exists() or len(path.parts) != 1):
         return None
     found = importlib.resources.files("kubus.configs") / name
@@ -73,7 +79,7 @@ def with_overrides(config: ClusterConfig, *, nodes: int | None = None, port: int
         if port == 0:
             config = msgspec.structs.replace(config, apiserver=msgspec.structs.replace(config.apiserver, port=0))
     if nodes is not None:
-        config = _with_nodes(without_pooled(config), nodes)
+        config = _with_node_count(without_pool_nodes(config), nodes)
     return config
 
 
@@ -83,7 +89,10 @@ def with_absolute_paths(config: ClusterConfig) -> ClusterConfig:
     A detached supervisor or a later `kubus up` has a different working directory. All other paths are absolute or
     relative to the data directory.
     """
-    pools = {name: msgspec.structs.replace(pool, hook=_absolute(pool.hook)) for name, pool in config.pools.items()}
+    pools = {
+        name: msgspec.structs.replace(pool, hook=_with_absolute_program(pool.hook))
+        for name, pool in config.pools.items()
+    }
     config = msgspec.structs.replace(config, pools=pools)
     if any(node.actors for node in (*config.nodes.values(), *(pool.node for pool in pools.values()))):
         folders = [str(Path(folder).absolute()) for folder in config.python_path]
@@ -95,12 +104,12 @@ def with_absolute_paths(config: ClusterConfig) -> ClusterConfig:
     return msgspec.structs.replace(config, apiserver=msgspec.structs.replace(config.apiserver, oidc=placed))
 
 
-def _absolute(command: list[str]) -> list[str]:
+def _with_absolute_program(command: list[str]) -> list[str]:
     """Return a command with the absolute path of its program, unless that is looked up in PATH."""
     return [str(Path(command[0]).absolute()), *command[1:]] if command and "/" in command[0] else command
 
 
-def _with_nodes(config: ClusterConfig, count: int) -> ClusterConfig:
+def _with_node_count(config: ClusterConfig, count: int) -> ClusterConfig:
     """Return the config with `count` workers, which are simulated if the config has simulated nodes."""
     players = [name for name, node in config.nodes.items() if "kubelet" in node.roles and node.runtime == "simulated"]
     if players:
@@ -109,8 +118,8 @@ def _with_nodes(config: ClusterConfig, count: int) -> ClusterConfig:
         made = msgspec.structs.replace(config, nodes={**others, players[0]: first})
     else:
         made = _with_workers(config, count)
-    if len(node_names(made)) > subnets(made):
-        raise ConfigError(f"--nodes {count}: {too_few_subnets(made)}")
+    if len(node_names(made)) > pod_subnet_count(made):
+        raise ConfigError(f"--nodes {count}: {too_few_subnets_message(made)}")
     return made
 
 
@@ -122,7 +131,8 @@ def _with_workers(config: ClusterConfig, count: int) -> ClusterConfig:
     pattern, kept = config.nodes[workers[0]], workers[:count]
     if count > 1 and not may_have_own_network(pattern):
         raise ConfigError(
-            f"--nodes {count}: each would need a network of its own, which is only for {WITH_OWN_NETWORK}"
+            f"--nodes {count}: each node would need its own network namespace, which is supported only for "
+            f"{OWN_NETWORK_REQUIREMENT}"
         )
     stem = workers[0].rstrip("0123456789")
     free = (name for number in itertools.count(1) if (name := f"{stem}{number}") not in config.nodes)
@@ -134,13 +144,15 @@ def _with_workers(config: ClusterConfig, count: int) -> ClusterConfig:
     return msgspec.structs.replace(config, nodes=nodes)
 
 
-def check_here(config: ClusterConfig, here: Collection[str]) -> None:
+def check_local_nodes(config: ClusterConfig, here: Collection[str]) -> None:
     """Raise ConfigError if the nodes in `here` cannot run separately from the rest of the config."""
     for name in here:
         if name not in config.nodes:
             raise ConfigError(f"--only {name}: no such node; {suggestion(name, config.nodes)}")
     if here and set(here) != config.nodes.keys() and not all(node.address for node in config.nodes.values()):
-        raise ConfigError("--only: nodes on several machines find each other by nodes.NAME.address, which all need")
+        raise ConfigError(
+            "--only: every node needs nodes.NAME.address, so that nodes on different machines can reach each other"
+        )
 
 
 def listen_addresses(config: ClusterConfig) -> list[Address]:

@@ -6,17 +6,17 @@ from kubus.api import names
 from kubus.api.addresses import MASTER_ROLES, nodes_of_role
 from kubus.api.config import ClusterConfig, PoolConfig
 from kubus.cluster.up.node_checks import check_node
-from kubus.cluster.up.pool_nodes import with_pool_networks, without_pooled
+from kubus.cluster.up.pool_nodes import with_pool_networks, without_pool_nodes
 from kubus.runtime.config import Loaded, suggestion
 
-MAX_NAME = 40  # leaves space for the node name's suffix within a socket path
+MAX_POOL_NAME_LENGTH = 40  # leaves space for the node name's suffix within a socket path
 MAX_COUNT = 1000  # per pool; each local node needs at least one process
-ROLES = ("kubelet", "proxy", "dns", "balancer")
-DEFAULT_SIZE = 256  # of the node network when the config names none
+ALLOWED_POOL_ROLES = ("kubelet", "proxy", "dns", "balancer")
+DEFAULT_NODE_NETWORK_SIZE = 256  # of the node network when the config names none
 RESERVED_ADDRESSES = 3  # the network, the machine and the broadcast address
 
 
-def longest_name(pool: str) -> str:
+def placeholder_node_name(pool: str) -> str:
     """Return a placeholder with the length of a pool's node names."""
     return f"{pool}-xxxxx"
 
@@ -25,8 +25,10 @@ def check_pools(loaded: Loaded[ClusterConfig]) -> None:
     """Raise ConfigError for the first invalid pool setting."""
     for name, pool in loaded.value.pools.items():
         place = ["pools", name]
-        if names.dns_label(name) or len(name) > MAX_NAME:
-            raise loaded.error(place, f"a pool's name is at most {MAX_NAME} lower-case letters, digits and '-'")
+        if names.dns_label(name) or len(name) > MAX_POOL_NAME_LENGTH:
+            raise loaded.error(
+                place, f"a pool name must consist of at most {MAX_POOL_NAME_LENGTH} lower-case letters, digits and '-'"
+            )
         _check_count(loaded, place, pool)
         _check_roles(loaded, place, pool)
         check_node(loaded, pool.node, [*place, "node"])
@@ -35,20 +37,24 @@ def check_pools(loaded: Loaded[ClusterConfig]) -> None:
                 raise loaded.error([*place, key], f"expected more than 0, got {getattr(pool, key):g}")
         _check_replace_after(loaded, place, pool)
         if not pool.hook:
-            _check_local(loaded, place, pool)
+            _check_local_pool(loaded, place, pool)
         if not nodes_of_role(loaded.value, "controller-manager"):
             raise loaded.error(place, "no node has the role controller-manager, which creates the nodes of a pool")
     _check_node_cidr(loaded)
 
 
-def _check_local(loaded: Loaded[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
+def _check_local_pool(loaded: Loaded[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
     """Check a pool whose nodes the supervisor creates on its own machine."""
     nodes, node = loaded.value.nodes.values(), pool.node
     if any(other.address and not other.own_network for other in nodes):
-        complaint = "key hook is missing: where nodes are on several machines, a command creates the nodes of a pool"
+        complaint = (
+            "key hook is missing: in a multi-machine cluster, a pool needs a hook command that creates its nodes"
+        )
         raise loaded.error(place, complaint)
     if node.own_network and (node.runtime != "containerd" or node.containerd_socket):
-        raise loaded.error([*place, "node", "own_network"], "only for nodes whose containerd Kubus starts itself")
+        raise loaded.error(
+            [*place, "node", "own_network"], "allowed only for nodes whose containerd is started by Kubus"
+        )
     if pool.bounds[1] > 1 and node.containerd_socket:
         complaint = "several nodes cannot share one containerd; remove this key, and each node gets its own"
         raise loaded.error([*place, "node", "containerd_socket"], complaint)
@@ -59,10 +65,14 @@ def _check_local(loaded: Loaded[ClusterConfig], place: list[str], pool: PoolConf
 
 def _check_node_cidr(loaded: Loaded[ClusterConfig]) -> None:
     """Check that the node network has an address for each node of the pools at their maximum size."""
-    config = without_pooled(with_pool_networks(loaded.value))
+    config = without_pool_nodes(with_pool_networks(loaded.value))
     pooled = sum(pool.bounds[1] for pool in config.pools.values() if pool.node.own_network)
     wanted = pooled + sum(node.own_network for node in config.nodes.values())
-    size = ipaddress.IPv4Network(config.network.node_cidr).num_addresses if config.network.node_cidr else DEFAULT_SIZE
+    size = (
+        ipaddress.IPv4Network(config.network.node_cidr).num_addresses
+        if config.network.node_cidr
+        else DEFAULT_NODE_NETWORK_SIZE
+    )
     if pooled and wanted > size - RESERVED_ADDRESSES:
         complaint = f"has {size - RESERVED_ADDRESSES} addresses for up to {wanted} nodes; specify a larger network"
         raise loaded.error(["network", "node_cidr"], complaint)
@@ -79,7 +89,7 @@ def _check_replace_after(loaded: Loaded[ClusterConfig], place: list[str], pool: 
 
 def _check_count(loaded: Loaded[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
     if pool.count is not None and (pool.min or pool.max):
-        raise loaded.error([*place, "count"], "either count, or min and max")
+        raise loaded.error([*place, "count"], "set either count, or min and max, but not both")
     least, most = pool.bounds
     if not 0 <= least <= most <= MAX_COUNT:
         raise loaded.error(place, f"expected a count, or 0 <= min <= max, up to {MAX_COUNT}, got {least} and {most}")
@@ -87,11 +97,18 @@ def _check_count(loaded: Loaded[ClusterConfig], place: list[str], pool: PoolConf
 
 def _check_roles(loaded: Loaded[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
     for index, role in enumerate(pool.node.roles):
-        if role not in ROLES:
-            complaint = "a pool cannot have control-plane roles" if role in MASTER_ROLES else suggestion(role, ROLES)
+        if role not in ALLOWED_POOL_ROLES:
+            complaint = (
+                "a pool cannot have control-plane roles"
+                if role in MASTER_ROLES
+                else suggestion(role, ALLOWED_POOL_ROLES)
+            )
             raise loaded.error([*place, "node", "roles", index], f"{role!r}: {complaint}")
     if "kubelet" not in pool.node.roles:
-        raise loaded.error([*place, "node", "roles"], "a node of a pool has a kubelet")
+        raise loaded.error([*place, "node", "roles"], "the nodes of a pool need the kubelet role")
     if pool.node.count != 1 or pool.node.address:
         key = "address" if pool.node.address else "count"
-        raise loaded.error([*place, "node", key], "each node of a pool has its own; leave it out")
+        raise loaded.error(
+            [*place, "node", key],
+            "cannot be set for a pool, because each of its nodes gets its own value; remove this key",
+        )

@@ -1,7 +1,7 @@
-"""What the nodes of a pool need besides what the config specifies: a proxy, DNS and, on this machine, a network.
+"""Completes the config of pool nodes, and computes the Node names and Pod subnet capacity of a config.
 
-The result is part of the config that the cluster runs with. The control plane is therefore prepared for these nodes
-from its start, even if the pool is empty.
+Pool nodes need a proxy, DNS and, on this machine, a network namespace. These settings are added to the config that the
+cluster runs with, so the control plane is prepared for the nodes from its start, even if the pool is empty.
 """
 
 import ipaddress
@@ -25,18 +25,18 @@ def node_names(config: ClusterConfig, here: Collection[str] = ()) -> list[str]:
     return names
 
 
-def subnets(config: ClusterConfig) -> int:
+def pod_subnet_count(config: ClusterConfig) -> int:
     """Return the number of nodes that can get a Pod subnet. In a dual-stack cluster, the smaller count applies."""
-    return min(_capacities(config))[0]
+    return min(_pod_cidr_capacities(config))[0]
 
 
-def too_few_subnets(config: ClusterConfig) -> str:
+def too_few_subnets_message(config: ClusterConfig) -> str:
     """Return the error message for a config with more nodes than Pod subnets."""
-    room, cidr, length = min(_capacities(config))
+    room, cidr, length = min(_pod_cidr_capacities(config))
     return f"{cidr} has {room} subnets of /{length}, fewer than there are nodes"
 
 
-def _capacities(config: ClusterConfig) -> list[tuple[int, str, int]]:
+def _pod_cidr_capacities(config: ClusterConfig) -> list[tuple[int, str, int]]:
     """Return (number of subnets, CIDR, subnet prefix length) for each Pod CIDR."""
     network = config.network
     lengths = (network.node_cidr_mask, network.node_cidr_mask_ipv6)
@@ -61,14 +61,17 @@ def _with_network(config: ClusterConfig, pool: PoolConfig) -> PoolConfig:
     return msgspec.structs.replace(pool, node=node)
 
 
-def is_pooled(config: ClusterConfig, node: NodeConfig) -> bool:
+def is_pool_node(config: ClusterConfig, node: NodeConfig) -> bool:
     """Return whether a node was created by one of the config's pools, which may also remove it at any time."""
     return node.labels.get(POOL) in config.pools
 
 
 def with_current_pools(config: ClusterConfig) -> ClusterConfig:
     """Return the config in which the existing nodes of each pool have the pool's present settings."""
-    nodes = {name: _updated(config, node) if is_pooled(config, node) else node for name, node in config.nodes.items()}
+    nodes = {
+        name: _with_current_pool_settings(config, node) if is_pool_node(config, node) else node
+        for name, node in config.nodes.items()
+    }
     return msgspec.structs.replace(config, nodes=nodes)
 
 
@@ -79,13 +82,16 @@ def with_saved_pool_nodes(config: ClusterConfig, saved: ClusterConfig) -> Cluste
     """
     nodes = dict(config.nodes)
     for name, node in saved.nodes.items():
-        if name not in nodes and is_pooled(config, node) and not (pool := config.pools[node.labels[POOL]]).hook:
+        if name not in nodes and is_pool_node(config, node) and not (pool := config.pools[node.labels[POOL]]).hook:
             nodes[name] = msgspec.structs.replace(pool.node, labels={**pool.node.labels, POOL: node.labels[POOL]})
     return msgspec.structs.replace(config, nodes=nodes)
 
 
-def _updated(config: ClusterConfig, node: NodeConfig) -> NodeConfig:
-    """A node keeps its address. It keeps everything if the pool has another runtime now: its containers still run."""
+def _with_current_pool_settings(config: ClusterConfig, node: NodeConfig) -> NodeConfig:
+    """Return a pool node's config with the pool's current settings and the node's existing address.
+
+    If the pool's runtime has changed, the node keeps its whole config, because its containers still run.
+    """
     name = node.labels[POOL]
     model = config.pools[name].node
     if any(getattr(model, key) != getattr(node, key) for key in ("runtime", "containerd_socket", "own_network")):
@@ -93,7 +99,7 @@ def _updated(config: ClusterConfig, node: NodeConfig) -> NodeConfig:
     return msgspec.structs.replace(model, address=node.address, labels={**model.labels, POOL: name})
 
 
-def without_pooled(config: ClusterConfig) -> ClusterConfig:
+def without_pool_nodes(config: ClusterConfig) -> ClusterConfig:
     """Return the config without the nodes that its pools created."""
-    nodes = {name: node for name, node in config.nodes.items() if not is_pooled(config, node)}
+    nodes = {name: node for name, node in config.nodes.items() if not is_pool_node(config, node)}
     return msgspec.structs.replace(config, nodes=nodes)

@@ -23,7 +23,7 @@ POLL_S = 0.1
 HOOK_DEADLINE_S = 900.0  # clouds take minutes; the pool controller gives a new node as long
 
 
-async def until_filled(
+async def wait_for_minimum_pool_sizes(
     api: ApiClient, pools: Mapping[str, PoolConfig], serves: Callable[[str], bool], deadline: float, since_s: float
 ) -> int:
     """Return the number of pool nodes once each pool has its minimum.
@@ -37,9 +37,10 @@ async def until_filled(
     while time.monotonic() < deadline:
         try:
             nodes = (await api.list("nodes", label_selector=POOL))["items"]
-            members = {name: _members(name, nodes) for name in pools}
+            members = {name: _nodes_of_pool(name, nodes) for name in pools}
             usable = {
-                name: [node for node in members[name] if _counts(node, pool, serves)] for name, pool in pools.items()
+                name: [node for node in members[name] if _counts_toward_minimum(node, pool, serves)]
+                for name, pool in pools.items()
             }
             short = [name for name, pool in pools.items() if len(usable[name]) < pool.bounds[0]]
             if not short:
@@ -52,13 +53,13 @@ async def until_filled(
         except (ApiError, BusError) as error:
             problem = f"the nodes of the pools could not be listed: {error.message}"
         else:
-            if failure := _failure(events["items"], missing, since_s):
+            if failure := _node_creation_failure(events["items"], missing, since_s):
                 raise NotReadyError(f"{problem}: {failure}")
         await asyncio.sleep(POLL_S)
     raise NotReadyError(f"{problem}; see `kubectl describe nodes`")
 
 
-def _members(pool: str, nodes: Sequence[Object]) -> list[Object]:
+def _nodes_of_pool(pool: str, nodes: Sequence[Object]) -> list[Object]:
     return [
         node
         for node in nodes
@@ -66,7 +67,7 @@ def _members(pool: str, nodes: Sequence[Object]) -> list[Object]:
     ]
 
 
-def _counts(node: Object, pool: PoolConfig, serves: Callable[[str], bool]) -> bool:
+def _counts_toward_minimum(node: Object, pool: PoolConfig, serves: Callable[[str], bool]) -> bool:
     ready = get_condition((node.get("status") or {}).get("conditions"), "Ready")
     if ready is None:
         return False
@@ -75,7 +76,7 @@ def _counts(node: Object, pool: PoolConfig, serves: Callable[[str], bool]) -> bo
     return ready["status"] == "True" and serves(node["metadata"]["name"])
 
 
-def _failure(events: Sequence[Object], nodes: set[str], since_s: float) -> str:
+def _node_creation_failure(events: Sequence[Object], nodes: set[str], since_s: float) -> str:
     for event in events:
         node = event["involvedObject"].get("name")
         if node in nodes and parse_time(event.get("lastTimestamp") or event["eventTime"]) >= int(since_s):

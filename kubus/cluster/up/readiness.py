@@ -47,7 +47,7 @@ class NotReadyError(Exception):
 
 
 @dataclass
-class Readiness:
+class ReadinessWaiter:
     """The readiness checks of one cluster start. `endpoints` are the bus endpoints of the API servers."""
 
     client: Client
@@ -56,7 +56,7 @@ class Readiness:
 
     async def api(self) -> None:
         """Wait until /readyz succeeds. Raises NotReadyError at the deadline."""
-        missing = "the API server does not answer"
+        missing = "the API server does not respond"
         while time.monotonic() < self.deadline:
             try:
                 reply = await self._get("/readyz")

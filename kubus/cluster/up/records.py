@@ -10,14 +10,14 @@ from kubus.runtime.config import ConfigError
 from kubus.runtime.system.files import write_if_changed
 
 CONFIG_RECORD = "cluster.json"  # the config that the cluster last ran with
-UNFINISHED = "restoring"  # a directory that exists while a snapshot is being restored
-ASKED_RECORD = "asked.json"  # the requested config, if this machine could not run it unchanged
-HERE_RECORD = "here.json"  # the nodes that ran on this machine; empty means all
+RESTORE_IN_PROGRESS_DIR = "restoring"  # a directory that exists while a snapshot is being restored
+REQUESTED_CONFIG_RECORD = "asked.json"  # the requested config, if this machine could not run it unchanged
+LOCAL_NODES_RECORD = "here.json"  # the nodes that ran on this machine; empty means all
 
 
 def write_records(data_dir: Path, config: ClusterConfig, here: Collection[str], asked: ClusterConfig | None) -> None:
     """Record the running config, the local nodes, and the requested config if it differs."""
-    for name, content in ((CONFIG_RECORD, config), (ASKED_RECORD, asked), (HERE_RECORD, list(here))):
+    for name, content in ((CONFIG_RECORD, config), (REQUESTED_CONFIG_RECORD, asked), (LOCAL_NODES_RECORD, list(here))):
         if content is None:
             (data_dir / name).unlink(missing_ok=True)
             continue
@@ -26,29 +26,31 @@ def write_records(data_dir: Path, config: ClusterConfig, here: Collection[str], 
 
 def record_nodes(data_dir: Path, config: ClusterConfig, here: Collection[str]) -> None:
     """Record the cluster's current nodes, and which of them run on this machine."""
-    asked, before = None, readable_config(data_dir)
-    if before is not None and (data_dir / ASKED_RECORD).exists():
-        asked = msgspec.json.decode((data_dir / ASKED_RECORD).read_bytes(), type=ClusterConfig)
+    asked, before = None, recorded_config_if_readable(data_dir)
+    if before is not None and (data_dir / REQUESTED_CONFIG_RECORD).exists():
+        asked = msgspec.json.decode((data_dir / REQUESTED_CONFIG_RECORD).read_bytes(), type=ClusterConfig)
         gone = before.nodes.keys() - config.nodes.keys()  # one simulated node may replace several requested nodes
         kept = {name: node for name, node in asked.nodes.items() if name not in gone}
         asked = msgspec.structs.replace(asked, nodes=kept)
     write_records(data_dir, config, here, asked)
 
 
-def last_config(data_dir: Path) -> Path | None:
+def last_config_path(data_dir: Path) -> Path | None:
     """Return the path of the config that was last requested for `data_dir`, or None if no cluster has run there."""
-    records = (data_dir / ASKED_RECORD, data_dir / CONFIG_RECORD)
+    records = (data_dir / REQUESTED_CONFIG_RECORD, data_dir / CONFIG_RECORD)
     return next((path for path in records if path.exists()), None)
 
 
-def recorded_here(data_dir: Path) -> tuple[str, ...]:
+def recorded_local_nodes(data_dir: Path) -> tuple[str, ...]:
     """Return the nodes that last ran on this machine. An empty tuple means all nodes. Raises ConfigError."""
     try:
-        return tuple(msgspec.json.decode((data_dir / HERE_RECORD).read_bytes(), type=list[str]))
+        return tuple(msgspec.json.decode((data_dir / LOCAL_NODES_RECORD).read_bytes(), type=list[str]))
     except FileNotFoundError:
         return ()
     except msgspec.DecodeError as error:
-        raise ConfigError(f"{data_dir / HERE_RECORD} is damaged; select this machine's nodes with --only") from error
+        raise ConfigError(
+            f"{data_dir / LOCAL_NODES_RECORD} is damaged; select this machine's nodes with --only"
+        ) from error
 
 
 def recorded_config(data_dir: Path) -> ClusterConfig | None:
@@ -59,7 +61,7 @@ def recorded_config(data_dir: Path) -> ClusterConfig | None:
         return None
 
 
-def readable_config(data_dir: Path) -> ClusterConfig | None:
+def recorded_config_if_readable(data_dir: Path) -> ClusterConfig | None:
     """Return the recorded config, or None if it is missing, damaged or from an incompatible version."""
     try:
         return recorded_config(data_dir)

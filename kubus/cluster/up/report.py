@@ -13,18 +13,18 @@ from typing import IO, Any, Protocol
 
 from kubus.runtime.system.full_disk import is_full
 
-QUIET = frozenset({"starting", "stopping", "stopped"})  # states that are not printed
-MARKS = {
+UNPRINTED_STATES = frozenset({"starting", "stopping", "stopped"})  # states that are not printed
+STATE_SYMBOLS = {
     "serving": ("✓", "32"),
     "failed": ("✗", "31"),
     "killed": ("!", "33"),
     "unhealthy": ("!", "33"),
     "exited": ("!", "33"),
 }
-PLAIN_MARKS = {"✓": "+", "✗": "x", "!": "!"}  # for terminals without Unicode
+ASCII_SYMBOLS = {"✓": "+", "✗": "x", "!": "!"}  # for terminals without Unicode
 
 
-class Report(Protocol):
+class ProgressReport(Protocol):
     """A destination for progress reports. `facts` holds the named values of the final summary."""
 
     def note(self, text: str) -> None: ...
@@ -47,11 +47,11 @@ class ConsoleReport:
         self._print(text)
 
     def actor(self, name: str, what: str, detail: str) -> None:
-        if what in QUIET:
+        if what in UNPRINTED_STATES:
             return
-        mark, colour = MARKS.get(what, ("·", "0"))
+        mark, colour = STATE_SYMBOLS.get(what, ("·", "0"))
         if not self._unicode:
-            mark = PLAIN_MARKS.get(mark, "-")
+            mark = ASCII_SYMBOLS.get(mark, "-")
         if self._coloured:
             mark = f"\x1b[{colour}m{mark}\x1b[0m"
         self._print(f"  {mark} {name:<24} {what:<10} {detail}".rstrip())
@@ -113,7 +113,7 @@ class PipeReport:
             self.close()
 
 
-def relay(lines: IO[str], report: ConsoleReport) -> bool:
+def relay_reports(lines: IO[str], report: ConsoleReport) -> bool:
     """Print another process's reports until it is ready, fails or exits. Return whether it is ready."""
     for line in lines:
         kind, *arguments = json.loads(line)

@@ -11,33 +11,39 @@ from kubus.api.config import ClusterConfig
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError
 from kubus.cluster import exits
-from kubus.cluster.client.identity import client_of
-from kubus.cluster.compose import Composition, nodes_here
+from kubus.cluster.client.identity import create_bus_client
+from kubus.cluster.compose import Composition, local_nodes
 from kubus.cluster.control_plane import members
 from kubus.cluster.keys import kubeconfig
-from kubus.cluster.keys.renewing import keep_renewed, renew_in_process
+from kubus.cluster.keys.renewing import renew_in_subprocess, renew_periodically
 from kubus.cluster.node_network.desired_state import NodeNetworks
-from kubus.cluster.nodes.running import RunningNodes
+from kubus.cluster.nodes.running import LocalNodeManager
 from kubus.cluster.up import after_reset, other_machines
 from kubus.cluster.up.control_plane_user import maintain_key_ownership
-from kubus.cluster.up.notify import ServiceReport
+from kubus.cluster.up.notify import SystemdNotifyReport
 from kubus.cluster.up.options import UpOptions
-from kubus.cluster.up.pool_nodes import is_pooled, node_names, without_pooled
-from kubus.cluster.up.readiness import NotReadyError, Readiness
-from kubus.cluster.up.report import Report
+from kubus.cluster.up.pool_nodes import is_pool_node, node_names, without_pool_nodes
+from kubus.cluster.up.readiness import NotReadyError, ReadinessWaiter
+from kubus.cluster.up.report import ProgressReport
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.forkserver.link import ForkServerLink
 from kubus.runtime.supervisor.events import Announce
 from kubus.runtime.supervisor.shell import Cluster, Supervisor, handle_signals
 
-POLL_S = 2.0
+NETWORK_REPAIR_INTERVAL_S = 2.0
 
 
-async def keep(wanted: Callable[[], NodeNetworks | None], note: Callable[[str, str], None]) -> None:
-    """Periodically compare the kernel's state with `wanted()` and repair it. Runs until it is canceled."""
+async def repair_node_networks_periodically(
+    wanted: Callable[[], NodeNetworks | None], note: Callable[[str, str], None]
+) -> None:
+    """Restore the node networks after `ip netns delete`, `ip link delete` or `nft flush ruleset`, until canceled.
+
+    The loop compares the kernel's state with `wanted()`. It runs in the supervisor, which is in the bridge's namespace
+    and lives as long as the nodes.
+    """
     said = ""
     while True:
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(NETWORK_REPAIR_INTERVAL_S)
         networks = wanted()
         if networks is None:
             continue
@@ -46,7 +52,7 @@ async def keep(wanted: Callable[[], NodeNetworks | None], note: Callable[[str, s
         try:
             if kernel.is_complete(networks):
                 continue
-            await asyncio.to_thread(kernel.make, networks)
+            await asyncio.to_thread(kernel.ensure_node_networks, networks)
             said = ""
             note("node networks", "restored a missing namespace, link or rule")
         except (kernel.NodeNetworkError, OSError) as error:
@@ -56,12 +62,19 @@ async def keep(wanted: Callable[[], NodeNetworks | None], note: Callable[[str, s
 
 
 READY_DEADLINE_S = 120.0  # until the API is ready and every node registered; a long log may have to be replayed
-READY_PER_NODE_S = 0.1  # more for each simulated node
-SENDER = "cli@supervisor"  # the bus identity for readiness checks and member changes, which act on the user's behalf
+READY_DEADLINE_PER_NODE_S = 0.1  # more for each simulated node
+BUS_SENDER_NAME = (
+    "cli@supervisor"  # the bus identity for readiness checks and member changes, which act on the user's behalf
+)
 
 
-async def live(
-    up_options: UpOptions, composition: Composition, data_dir: Path, run_dir: Path, link: ForkServerLink, report: Report
+async def run_supervisor(
+    up_options: UpOptions,
+    composition: Composition,
+    data_dir: Path,
+    run_dir: Path,
+    link: ForkServerLink,
+    report: ProgressReport,
 ) -> int:
     """Supervise the cluster until a stop is requested, and return the exit status."""
     config = up_options.config
@@ -76,27 +89,31 @@ async def live(
         keys_dir=composition.keys_dir,
         custom_users=composition.custom_users,
     )
-    fixed = [spec for spec in composition.specs if not is_pooled(config, config.nodes[spec.node])]
-    observer = _Observer(report, up_options.begun, {spec.name for spec in fixed})
+    fixed = [spec for spec in composition.specs if not is_pool_node(config, config.nodes[spec.node])]
+    observer = _StartupObserver(report, up_options.begun, {spec.name for spec in fixed})
     supervisor = Supervisor(cluster, composition.specs, observer=observer.see)
-    nodes = RunningNodes(supervisor, config, up_options.here, composition.restraint)
-    client = client_of(data_dir, config, up_options.here, SENDER)
+    nodes = LocalNodeManager(supervisor, config, up_options.here, composition.restraint)
+    client = create_bus_client(data_dir, config, up_options.here, BUS_SENDER_NAME)
     if len(nodes_of_role(config, "scheduler")) > 1 or len(nodes_of_role(config, "controller-manager")) > 1:
         _enable_lease_release(config, client, supervisor, observer, report)
     observer.on_failure = partial(_stop_if_superseded, supervisor, observer, report)
     handle_signals(supervisor)
-    watching = asyncio.create_task(_until_ready(up_options, cluster, observer, report, nodes), name="readiness")
-    renew = partial(renew_in_process, data_dir, partial(supervisor.note, "certificates"))
-    upkeep = [asyncio.create_task(keep_renewed(renew, SystemClock()), name="renewing")]
-    upkeep.append(asyncio.create_task(keep(nodes.networks, supervisor.note), name="networks of nodes"))
-    fencing = after_reset.fence_other_machines(up_options, cluster, client, supervisor.note)
+    watching = asyncio.create_task(_wait_until_ready(up_options, cluster, observer, report, nodes), name="readiness")
+    renew = partial(renew_in_subprocess, data_dir, partial(supervisor.note, "certificates"))
+    upkeep = [asyncio.create_task(renew_periodically(renew, SystemClock()), name="renewing")]
+    upkeep.append(
+        asyncio.create_task(
+            repair_node_networks_periodically(nodes.networks, supervisor.note), name="networks of nodes"
+        )
+    )
+    fencing = after_reset.distribute_replaced_keys(up_options, cluster, client, supervisor.note)
     upkeep.append(asyncio.create_task(fencing, name="keys after a reset"))
     if composition.restraint is not None:
         upkeep.append(
             asyncio.create_task(maintain_key_ownership(composition.restraint, config, data_dir), name="keys' owner")
         )
     # Units of all releases are of Type=notify, which selects this report.
-    if config.takes_snapshots(is_service=isinstance(report, ServiceReport)):
+    if config.takes_snapshots(is_service=isinstance(report, SystemdNotifyReport)):
         upkeep.append(asyncio.create_task(_take_snapshots(config, watching, supervisor, report), name="snapshots"))
     watching.add_done_callback(lambda task: _on_readiness_done(task, supervisor, report, observer))
     try:
@@ -110,7 +127,7 @@ async def live(
 
 
 async def _take_snapshots(
-    config: ClusterConfig, readiness: "asyncio.Task[None]", supervisor: Supervisor, report: Report
+    config: ClusterConfig, readiness: "asyncio.Task[None]", supervisor: Supervisor, report: ProgressReport
 ) -> None:
     from kubus.cluster.backup import schedule, scheduler
 
@@ -119,13 +136,13 @@ async def _take_snapshots(
         report.note(message)
 
     await asyncio.wait([readiness])
-    await scheduler.follow_schedule(
-        supervisor.cluster.data_dir, schedule.settings_of(config).interval_s, report_failure
+    await scheduler.run_snapshot_schedule(
+        supervisor.cluster.data_dir, schedule.snapshot_settings(config).interval_s, report_failure
     )
 
 
 def _enable_lease_release(
-    config: ClusterConfig, client: Client, supervisor: Supervisor, observer: "_Observer", report: Report
+    config: ClusterConfig, client: Client, supervisor: Supervisor, observer: "_StartupObserver", report: ProgressReport
 ) -> None:
     # Imported lazily, because a cluster with one control-plane node needs no API client here.
     from kubus.api.client import ApiClient
@@ -135,8 +152,12 @@ def _enable_lease_release(
     observer.on_death = LeaseReleaser(config, api, lambda name: supervisor.core.children[name].pid, report.note).died
 
 
-def _stop_if_superseded(supervisor: Supervisor, observer: "_Observer", report: Report, name: str) -> None:
-    """Stop the whole machine when a reset has replaced its state actor: an API server would serve outdated objects."""
+def _stop_if_superseded(
+    supervisor: Supervisor, observer: "_StartupObserver", report: ProgressReport, name: str
+) -> None:
+    """Stop all local actors if a reset has replaced this state actor, because an API server would serve stale
+    objects.
+    """
     message = after_reset.superseded_message(supervisor.cluster.data_dir, [name])
     if message and not supervisor.core.stopping:
         observer.status = exits.BAD_CONFIG
@@ -144,10 +165,10 @@ def _stop_if_superseded(supervisor: Supervisor, observer: "_Observer", report: R
         asyncio.get_running_loop().call_soon(supervisor.stop)
 
 
-class _Observer:
+class _StartupObserver:
     """Forwards the supervisor's announcements to a report, and tracks which children have started serving."""
 
-    def __init__(self, report: Report, begun: float, names: set[str]):
+    def __init__(self, report: ProgressReport, begun: float, names: set[str]):
         self._report = report
         self._begun = begun
         self.status = exits.OK
@@ -172,11 +193,11 @@ class _Observer:
             self.on_failure(announcement.name)
 
 
-async def _until_ready(
-    up_options: UpOptions, cluster: Cluster, observer: _Observer, report: Report, nodes: RunningNodes
+async def _wait_until_ready(
+    up_options: UpOptions, cluster: Cluster, observer: _StartupObserver, report: ProgressReport, nodes: LocalNodeManager
 ) -> None:
     """Report when the cluster is usable. Raises NotReadyError at the deadline or if a child crashes too often."""
-    coming = asyncio.ensure_future(_come_up(up_options, cluster, observer, report, nodes))
+    coming = asyncio.ensure_future(_run_readiness_checks(up_options, cluster, observer, report, nodes))
     try:
         await asyncio.wait((coming, observer.given_up), return_when=asyncio.FIRST_COMPLETED)
         if not coming.done():
@@ -186,32 +207,34 @@ async def _until_ready(
         coming.cancel()
 
 
-async def _come_up(
-    up_options: UpOptions, cluster: Cluster, observer: _Observer, report: Report, nodes: RunningNodes
+async def _run_readiness_checks(
+    up_options: UpOptions, cluster: Cluster, observer: _StartupObserver, report: ProgressReport, nodes: LocalNodeManager
 ) -> None:
     config = up_options.config
-    client = client_of(cluster.data_dir, config, up_options.here, SENDER)
+    client = create_bus_client(cluster.data_dir, config, up_options.here, BUS_SENDER_NAME)
     try:
         deadline = time.monotonic() + _ready_deadline_s(config)
-        readiness = Readiness(client, cluster.directory.work_of_role("apiserver"), deadline)
+        readiness = ReadinessWaiter(client, cluster.directory.work_of_role("apiserver"), deadline)
         telling = asyncio.create_task(
             other_machines.report_unreachable(client, cluster, report.note), name="who is missing"
         )
         try:
-            await _join(up_options, cluster, client, report)
+            await _join_datastore(up_options, cluster, client, report)
             await readiness.api()
         finally:
             telling.cancel()
-        await other_machines.until_votes(client, cluster, deadline)
+        await other_machines.wait_until_voting_members(client, cluster, deadline)
         api_after_s = time.monotonic() - up_options.begun
-        await _until_served(observer, deadline, [name for name in observer.waiting if name.startswith("balancer@")])
+        await _wait_until_serving(
+            observer, deadline, [name for name in observer.waiting if name.startswith("balancer@")]
+        )
         path = _write_kubeconfig(up_options, cluster)
         server = kubeconfig.server_url(cluster.data_dir, config, up_options.here)
         report.note(f"API ready after {api_after_s:.2f} s at {server}")
-        names = node_names(without_pooled(config), up_options.here)
+        names = node_names(without_pool_nodes(config), up_options.here)
         await readiness.nodes(names)
-        await _until_served(observer, deadline)
-        count = len(names) + await _until_pools_filled(up_options, readiness, nodes, report)
+        await _wait_until_serving(observer, deadline)
+        count = len(names) + await _wait_for_pools(up_options, readiness, nodes, report)
         _write_kubeconfig(up_options, cluster)  # every API server's port is known by now
         facts = {
             "seconds": f"{time.monotonic() - up_options.begun:.2f}",
@@ -225,17 +248,19 @@ async def _come_up(
         client.close()
 
 
-async def _until_pools_filled(up_options: UpOptions, readiness: Readiness, nodes: RunningNodes, report: Report) -> int:
+async def _wait_for_pools(
+    up_options: UpOptions, readiness: ReadinessWaiter, nodes: LocalNodeManager, report: ProgressReport
+) -> int:
     """Return the number of pool nodes once each pool has its minimum. Only control-plane machines wait for them."""
     config = up_options.config
-    if not config.pools or not any("apiserver" in node.roles for node in nodes_here(config, up_options.here).values()):
+    if not config.pools or not any("apiserver" in node.roles for node in local_nodes(config, up_options.here).values()):
         return 0
     from kubus.api.client import ApiClient
-    from kubus.cluster.up.pool_readiness import until_filled
+    from kubus.cluster.up.pool_readiness import wait_for_minimum_pool_sizes
 
     report.note(f"Waiting for the nodes of the pools: {', '.join(config.pools)}")
     api, since_s = ApiClient(readiness.client, readiness.endpoints), time.time() - (time.monotonic() - up_options.begun)
-    return await until_filled(api, config.pools, nodes.serves, readiness.deadline, since_s)
+    return await wait_for_minimum_pool_sizes(api, config.pools, nodes.serves, readiness.deadline, since_s)
 
 
 def _write_kubeconfig(up_options: UpOptions, cluster: Cluster) -> str:
@@ -245,19 +270,23 @@ def _write_kubeconfig(up_options: UpOptions, cluster: Cluster) -> str:
     return str(kubeconfig.write(cluster.data_dir, up_options.config, up_options.here))
 
 
-async def _join(up_options: UpOptions, cluster: Cluster, client: Client, report: Report) -> None:
+async def _join_datastore(up_options: UpOptions, cluster: Cluster, client: Client, report: ProgressReport) -> None:
     """Add the joining state actors to the datastore. Raises NotReadyError on failure."""
     endpoints = {name: cluster.directory.work(name) for name in cluster.directory.of_role("state")}
     for name in up_options.joining:
         try:
-            await other_machines.check_is_new(client, endpoints, name)
-            await members.add(client, endpoints, name, within_s=members.CATCH_UP_S)
+            await other_machines.check_not_already_voter(client, endpoints, name)
+            await members.add(client, endpoints, name, within_s=members.CATCH_UP_TIMEOUT_S)
         except (BusError, members.NoLeaderError) as error:
-            raise NotReadyError(f"{name} was not added: {error}; `kubus member add {name}` tries again") from error
-        report.note(f"{name} has joined, and votes")
+            raise NotReadyError(
+                f"{name} was not added to the datastore: {error}; retry with `kubus member add {name}`"
+            ) from error
+        report.note(f"{name} has joined the datastore as a voting member")
 
 
-async def _until_served(observer: _Observer, deadline: float, names: Collection[str] | None = None) -> None:
+async def _wait_until_serving(
+    observer: _StartupObserver, deadline: float, names: Collection[str] | None = None
+) -> None:
     """Wait until the named children, or all children, have started serving. Raises NotReadyError at the deadline."""
     try:
         async with asyncio.timeout(deadline - time.monotonic()):
@@ -268,7 +297,9 @@ async def _until_served(observer: _Observer, deadline: float, names: Collection[
         raise NotReadyError(f"{', '.join(sorted(left))} did not start") from None
 
 
-def _on_readiness_done(task: "asyncio.Task[None]", supervisor: Supervisor, report: Report, observer: _Observer) -> None:
+def _on_readiness_done(
+    task: "asyncio.Task[None]", supervisor: Supervisor, report: ProgressReport, observer: _StartupObserver
+) -> None:
     """Report a failed readiness check. After NotReadyError the cluster keeps running for debugging. Other errors stop
     it.
     """
@@ -278,7 +309,8 @@ def _on_readiness_done(task: "asyncio.Task[None]", supervisor: Supervisor, repor
     if isinstance(error, NotReadyError):
         observer.status = exits.NOT_READY
         report.failed(
-            f"not ready: {error}\nThe logs are in {logs}. It keeps trying; `kubus down` ends it.", observer.status
+            f"not ready: {error}\nThe logs are in {logs}. Startup continues; stop the cluster with `kubus down`.",
+            observer.status,
         )
     else:
         observer.status = exits.FAILURE
@@ -287,4 +319,4 @@ def _on_readiness_done(task: "asyncio.Task[None]", supervisor: Supervisor, repor
 
 
 def _ready_deadline_s(config: ClusterConfig) -> float:
-    return READY_DEADLINE_S + READY_PER_NODE_S * len(node_names(config))
+    return READY_DEADLINE_S + READY_DEADLINE_PER_NODE_S * len(node_names(config))

@@ -32,7 +32,7 @@ from kubus.actors.controller_manager.workloads.replicaset.controller import Repl
 from kubus.actors.controller_manager.workloads.ttl_after_finished import TtlAfterFinishedController
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.meta import rfc3339
-from kubus.cluster.keys.pki import RenewalOptions, prepare
+from kubus.cluster.keys.pki import RenewalOptions, ensure_pki
 from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver.certificates_of import request_pem, signing_request
 from tests.actors.controller_manager.simulation import Simulation
@@ -228,7 +228,7 @@ CASES = {
 def data_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     found = tmp_path_factory.mktemp("data")
     began = datetime.datetime.fromtimestamp(ManualClock().wall(), datetime.UTC)
-    prepare(found, ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])}), RenewalOptions(began))
+    ensure_pki(found, ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])}), RenewalOptions(began))
     return found
 
 

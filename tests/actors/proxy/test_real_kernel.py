@@ -7,7 +7,7 @@ import pytest
 
 from kubus.actors.proxy import kernel
 from kubus.cluster.purge import purge
-from kubus.cluster.purge.purge import Scope
+from kubus.cluster.purge.purge import PurgeScope
 from kubus.runtime.system.command import find_program
 from tests.actors.kubelet.containerd.node import own_network
 from tests.real_tier import need_real
@@ -38,5 +38,5 @@ def test_dns_address_is_allowed_in_iptables_and_purged(program, address, tmp_pat
         asyncio.run(have())
         assert printed(firewall, "-S", "INPUT").count(f"-d {address}/") == 1
         assert kernel.has_address(address)
-        assert purge.purge(Scope(tmp_path / "data", INSTANCE, "kbr-none")) == []
+        assert purge.purge(PurgeScope(tmp_path / "data", INSTANCE, "kbr-none")) == []
         assert address not in printed(firewall, "-S", "INPUT") + printed("ip", "address")

@@ -15,13 +15,13 @@ import msgspec
 from kubus.actors.state import actor
 from kubus.api.config import ClusterConfig, NodeConfig, StateConfig
 from kubus.bus import BlockingClient, DeadlineExceeded, Directory, Unavailable
-from kubus.cluster.compose import TARGETS
+from kubus.cluster.compose import ACTOR_CLASS_BY_ROLE
 from kubus.runtime.actor import Setup, run
 from kubus.runtime.messages import FailpointRequest, HealthRequest, InspectRequest, StopRequest
 from kubus.runtime.process import python_gc
 
 NAME = "state@m1"
-TARGET = TARGETS["state"]
+TARGET = ACTOR_CLASS_BY_ROLE["state"]
 START_S = 20.0
 ASK_S = 20.0  # for what takes milliseconds where the disk and the processors have nothing else to do
 PATIENCE = 4  # times as long as others do, patient members bear a silent leader

@@ -25,8 +25,8 @@ from kubus.api.errors import ApiError
 from kubus.api.shared_keys import digest_of
 from kubus.bus import RemoteError
 from kubus.cluster.keys import encryption, pki
-from kubus.cluster.locking.cluster_lock import DURATION_S, AdminLease, LockUnavailableError
-from kubus.cluster.locking.machine_lock import TIMEOUT_VARIABLE, LockError, machine_lock
+from kubus.cluster.locking.cluster_lock import LEASE_DURATION_S, AdminLease, LockUnavailableError
+from kubus.cluster.locking.machine_lock import TIMEOUT_ENV_VAR, LockError, machine_lock
 from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver import states
 from tests.actors.apiserver.api_harness import Api, serving
@@ -45,10 +45,10 @@ def test_the_machine_lock_names_its_holder_and_is_free_once_that_is_killed(tmp_p
     command = [sys.executable, "-c", HOLDER, str(tmp_path)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         assert holder.stdout.readline() == b"locked\n"
-        monkeypatch.setenv(TIMEOUT_VARIABLE, "0")
+        monkeypatch.setenv(TIMEOUT_ENV_VAR, "0")
         with pytest.raises(LockError, match=f"pid {holder.pid}"), machine_lock(tmp_path, print):
             pytest.fail("two holders")
-        monkeypatch.delenv(TIMEOUT_VARIABLE)
+        monkeypatch.delenv(TIMEOUT_ENV_VAR)
         with machine_lock(tmp_path, lambda waiting: holder.kill()), machine_lock(tmp_path, pytest.fail):
             assert holder.wait() == -9
     assert os.listdir(tmp_path) == []
@@ -56,7 +56,7 @@ def test_the_machine_lock_names_its_holder_and_is_free_once_that_is_killed(tmp_p
 
 @pytest.mark.parametrize("value", ["soon", "-1", "nan"])
 def test_an_invalid_timeout_is_refused(tmp_path, monkeypatch, value):
-    monkeypatch.setenv(TIMEOUT_VARIABLE, value)
+    monkeypatch.setenv(TIMEOUT_ENV_VAR, value)
     with pytest.raises(LockError, match="must be a number of seconds"), machine_lock(tmp_path, print):
         pytest.fail("locked")
 
@@ -90,7 +90,7 @@ class Server:
 
 @asynccontextmanager
 async def server_in(data_dir: Path) -> AsyncIterator[Server]:
-    directory = pki.prepare(data_dir, ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])})).directory
+    directory = pki.ensure_pki(data_dir, ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])})).directory
     keyring = Keyring(directory, None, REGISTRY, ManualClock(), structlog.get_logger())
     async with states.opened() as beneath, serving(state := EncryptedState(beneath, keyring)) as api:
         yield Server(
@@ -116,8 +116,8 @@ async def test_a_lease_is_taken_over_only_when_it_is_released_or_not_renewed(ser
     assert not await second.try_acquire(0)
     assert second.holder == f"`kubus encryption rotate` (pid {os.getpid()} on m1)"
     assert await first.renew()
-    assert not await second.try_acquire(DURATION_S + 1)
-    assert await second.try_acquire(2 * DURATION_S + 2)
+    assert not await second.try_acquire(LEASE_DURATION_S + 1)
+    assert await second.try_acquire(2 * LEASE_DURATION_S + 2)
     assert not await first.renew()
     await first.release()
     assert not await third.try_acquire(0)
@@ -149,7 +149,7 @@ async def test_a_paused_command_that_lost_the_lease_cannot_change_keys(server: S
     paused, successor = server.lease("m1"), server.lease("m2")
     assert await paused.try_acquire(0)
     late, before = server.rotation(paused.identity), encryption.read(server.directory)
-    assert [await successor.try_acquire(now) for now in (0, DURATION_S + 1)] == [False, True]
+    assert [await successor.try_acquire(now) for now in (0, LEASE_DURATION_S + 1)] == [False, True]
     with pytest.raises(RemoteError, match="no longer holds the administrative lock"):
         await server.keys.keyring(late, None)
     assert encryption.read(server.directory) == before

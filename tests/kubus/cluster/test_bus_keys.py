@@ -15,15 +15,15 @@ ACTORS = ["state@m1", "apiserver@m1", "state@m2", "kubelet@w1"]
 
 @pytest.fixture
 def founder(tmp_path):
-    directory = bus_keys.directory_of(tmp_path / "m1")
-    bus_keys.prepare(directory, ACTORS)
+    directory = bus_keys.key_directory(tmp_path / "m1")
+    bus_keys.generate_missing_keys(directory, ACTORS)
     return directory
 
 
 def test_every_actor_and_command_line_gets_a_stable_key(founder):
     before = keys.allowed(founder)
     assert set(before) == {*ACTORS, "cli@m1", "cli@m2", "cli@w1"}
-    bus_keys.prepare(founder, ACTORS)
+    bus_keys.generate_missing_keys(founder, ACTORS)
     assert keys.allowed(founder) == before
 
 
@@ -40,14 +40,14 @@ def test_a_bundle_holds_the_secrets_of_its_node_alone(founder, tmp_path):
 def test_new_node_is_trusted_after_introduction_until_revoked(founder, tmp_path):
     other = tmp_path / "w1"
     bus_keys.unpack(other, bus_keys.bundle(founder, "w1"))
-    bus_keys.prepare(founder, ["state@m3"])
+    bus_keys.generate_missing_keys(founder, ["state@m3"])
     keyring = Keyring(other, "kubelet@w1")
     assert not keyring.believes("state@m3")
-    introduction = bus_keys.introduction(founder, ["state@m3"])
+    introduction = bus_keys.export_public_keys(founder, ["state@m3"])
     assert b'"secret": {}' in introduction
     bus_keys.unpack(other, introduction)
     assert keyring.believes("state@m3")
-    assert bus_keys.withdraw(other, "m3") == ["state@m3"]
+    assert bus_keys.revoke_node_keys(other, "m3") == ["state@m3"]
     assert not keyring.believes("state@m3")
 
 
@@ -71,7 +71,7 @@ def test_a_node_without_keys_gets_no_bundle(founder):
     with pytest.raises(BadKeys, match="m9"):
         bus_keys.bundle(founder, "m9")
     with pytest.raises(BadKeys, match="state@m9"):
-        bus_keys.introduction(founder, ["state@m9"])
+        bus_keys.export_public_keys(founder, ["state@m9"])
 
 
 def test_worker_keys_grant_access_only_to_the_api():

@@ -5,7 +5,14 @@ import pytest
 
 from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig, StateConfig
 from kubus.api.machine.network import bridge_name
-from kubus.cluster.up.changes import ConfigChangeError, ExistingData, check, existing_data, number_nodes, numbered
+from kubus.cluster.up.changes import (
+    ConfigChangeError,
+    ExistingData,
+    assign_node_numbers,
+    check,
+    existing_data,
+    store_node_numbers,
+)
 
 MASTER, WORKER = NodeConfig(["state", "apiserver"]), NodeConfig(["kubelet"])
 ONE = ClusterConfig({"m1": MASTER, "w1": WORKER})
@@ -15,7 +22,7 @@ IN_ETCD = ClusterConfig({"m1": NodeConfig(["apiserver"])}, state=StateConfig(bac
 
 def test_renamed_control_plane_node_is_rejected():
     renamed = ClusterConfig({"m0": MASTER, "w1": WORKER})
-    with pytest.raises(ConfigChangeError, match="state@m1, which this config does not name: it would come up empty"):
+    with pytest.raises(ConfigChangeError, match="state@m1, which is not in this config. The cluster would start empty"):
         check(ONE, renamed, ExistingData(["state@m1"]))
     check(ONE, renamed, ExistingData())  # it never came up
     check(ONE, renamed, ExistingData(["state@m1"]), join=True)  # others have the objects
@@ -23,10 +30,10 @@ def test_renamed_control_plane_node_is_rejected():
 
 
 def test_changing_the_storage_backend_is_rejected():
-    with pytest.raises(ConfigChangeError, match="come up empty. Kubus cannot move objects"):
+    with pytest.raises(ConfigChangeError, match="start empty on etcd. Kubus cannot move objects"):
         check(ONE, IN_ETCD, ExistingData(["state@m1"]))
     with pytest.raises(
-        ConfigChangeError, match="are in etcd at http://e:1, and this config would begin without them. Kubus"
+        ConfigChangeError, match="are in etcd at http://e:1, and this config would start without them. Kubus"
     ):
         check(IN_ETCD, ONE, ExistingData())
     check(IN_ETCD, IN_ETCD, ExistingData())
@@ -35,7 +42,7 @@ def test_changing_the_storage_backend_is_rejected():
 def test_missing_datastore_is_rejected_while_pods_exist(tmp_path):
     """This happens when the disk for `actors` is not mounted."""
     (tmp_path / "nodes" / "w1" / "pods" / "uid").mkdir(parents=True)
-    with pytest.raises(ConfigChangeError, match="the data of state@m1 is gone, and nodes still hold pods"):
+    with pytest.raises(ConfigChangeError, match="the data of state@m1 is gone, but nodes still have Pods"):
         check(ONE, ONE, existing_data(tmp_path, ONE))
     two = ClusterConfig({"m1": MASTER, "m2": MASTER})
     check(ONE, two, existing_data(tmp_path, ONE), ["m1"])  # another machine may have it
@@ -48,7 +55,7 @@ def test_missing_datastore_is_rejected_while_pods_exist(tmp_path):
 @pytest.mark.parametrize(
     ("nodes", "why"),
     [
-        ({"m1": MASTER}, "w1 is no node of this config"),
+        ({"m1": MASTER}, "w1 is not in this config"),
         ({"m1": MASTER, "w1": NodeConfig(["proxy"])}, "w1 has no kubelet in this config"),
         ({"m1": MASTER, "w1": NodeConfig(["kubelet"], runtime="simulated")}, "w1 would be simulated"),
     ],
@@ -106,14 +113,14 @@ def test_a_node_keeps_its_bridge_when_another_one_leaves(tmp_path):
     for name in two.nodes:
         (tmp_path / "nodes" / name).mkdir(parents=True)
     before = bridge_name(tmp_path, two, "w2")
-    number_nodes(tmp_path, two, two)
+    store_node_numbers(tmp_path, two, two)
     (tmp_path / "nodes" / "w1").rmdir()
     left = ClusterConfig({"w3": WORKER, "w2": WORKER})
-    number_nodes(tmp_path, two, left)
+    store_node_numbers(tmp_path, two, left)
     assert bridge_name(tmp_path, left, "w2") == before != bridge_name(tmp_path, left, "w3")
 
 
 def test_node_numbers_are_stable():
-    assert numbered({}, [], {"w1": 0, "w2": 1}) == {"w1": 0, "w2": 1}
-    assert numbered({"w1": 0, "w2": 1}, ["w2"], {"w2": 0, "w3": 1}) == {"w2": 1, "w3": 2}
-    assert numbered({"w1": 0, "w2": 1}, ["w1", "w2"], {"w3": 0}) == {"w1": 0, "w2": 1, "w3": 2}
+    assert assign_node_numbers({}, [], {"w1": 0, "w2": 1}) == {"w1": 0, "w2": 1}
+    assert assign_node_numbers({"w1": 0, "w2": 1}, ["w2"], {"w2": 0, "w3": 1}) == {"w2": 1, "w3": 2}
+    assert assign_node_numbers({"w1": 0, "w2": 1}, ["w1", "w2"], {"w3": 0}) == {"w1": 0, "w2": 1, "w3": 2}

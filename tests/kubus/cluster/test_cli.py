@@ -18,7 +18,7 @@ from cryptography import x509
 
 from kubus.cli import main
 from kubus.cluster import exits
-from kubus.cluster.up.control_plane_user import USER
+from kubus.cluster.up.control_plane_user import DEFAULT_USER_ID
 from tests.kubus.cluster.command_runner import HERE, Kubus
 
 ROOT = HERE.parents[2]
@@ -66,7 +66,7 @@ def test_relative_paths_work_in_a_detached_process(kubus, tmp_path):
     (tmp_path / "w1.bundle").write_text("something else")
     words = ("up", "--config", "spread.yaml", "--only", "w1", "--bundle", "w1.bundle", "--detach")
     refused = kubus.run(*words, cwd=tmp_path, check=exits.BAD_CONFIG)
-    assert f"{tmp_path}/w1.bundle: this is no bundle" in refused.stderr
+    assert f"{tmp_path}/w1.bundle: the file is not a valid bundle" in refused.stderr
 
 
 def test_up_detached_status_kill_and_down(kubus):
@@ -82,7 +82,7 @@ def test_up_detached_status_kill_and_down(kubus):
         assert title == f"kubus: {name}"
         assert (row["health"], row["restarts"], row["pss_mb"] > 0) == ("serving", 0, True)
     assert (rows["scheduler@m1"]["leader"], rows["state@m1"]["leader"]) == (True, None)
-    own = USER if os.geteuid() == 0 else os.geteuid()
+    own = DEFAULT_USER_ID if os.geteuid() == 0 else os.geteuid()
     assert [rows[name]["user"] for name in ACTORS] == [own, own, own, own, os.geteuid()]
     assert Path(f"/proc/{status['supervisor']['pid']}/cmdline").read_bytes().startswith(b"kubus: supervisor")
     assert "kubus: warm-parent" in Path(f"/proc/{status['supervisor']['warm_parent_pid']}/cmdline").read_text()
@@ -235,7 +235,7 @@ def test_a_taken_port_is_named_before_anything_starts(kubus):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         refused = kubus.run("up", "--config", str(kubus.config), "--port", str(port), check=1)
-    assert f"port {port} on 127.0.0.1 is taken" in refused.stderr
+    assert f"port {port} on 127.0.0.1 is already in use" in refused.stderr
 
 
 def test_an_actor_that_can_not_start_is_reported_while_the_rest_runs(kubus):

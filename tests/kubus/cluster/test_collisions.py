@@ -10,7 +10,7 @@ import pytest
 from kubus.api.config import ClusterConfig, NetworkConfig, NodeConfig
 from kubus.api.machine import ipv6
 from kubus.cluster.machine import collisions
-from kubus.cluster.machine.collisions import overlaps, overlaps_of_ipv6
+from kubus.cluster.machine.collisions import ipv4_overlaps, ipv6_overlaps
 from kubus.cluster.up.bringup import StartupError, check_networks
 
 HEAD = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n"
@@ -35,11 +35,12 @@ def test_route_table_is_parsed_in_host_byte_order():
 
 def test_another_clusters_bridge_and_a_wider_network_collide():
     routes = HEAD + route("kbr-other", "10.244.0.0", "255.255.255.0") + route("tun0", "10.0.0.0", "255.0.0.0")
-    found = overlaps(config(), "kbr-own", routes)
+    found = ipv4_overlaps(config(), "kbr-own", routes)
     assert found == [
-        "network.pod_cidr 10.244.0.0/16 overlaps 10.244.0.0/24 of kbr-other; choose another in the config",
-        "network.pod_cidr 10.244.0.0/16 overlaps 10.0.0.0/8 of tun0; choose another in the config",
-        "network.service_cidr 10.96.0.0/16 overlaps 10.0.0.0/8 of tun0; choose another in the config",
+        "network.pod_cidr 10.244.0.0/16 overlaps 10.244.0.0/24 on interface kbr-other; "
+        + "choose another CIDR in the config",
+        "network.pod_cidr 10.244.0.0/16 overlaps 10.0.0.0/8 on interface tun0; choose another CIDR in the config",
+        "network.service_cidr 10.96.0.0/16 overlaps 10.0.0.0/8 on interface tun0; choose another CIDR in the config",
     ]
 
 
@@ -51,8 +52,11 @@ def test_own_default_and_unrelated_routes_do_not_collide():
         + route("kbr-own", "10.244.0.0", "255.255.255.0")
         + route("kbr-own", "10.96.0.0", "255.255.0.0")
     )
-    assert overlaps(config(), "kbr-own", routes) == []
-    assert overlaps(config(pod_cidr="10.245.0.0/16"), "kbr-own", routes + route("b", "10.244.0.0", "255.255.0.0")) == []
+    assert ipv4_overlaps(config(), "kbr-own", routes) == []
+    assert (
+        ipv4_overlaps(config(pod_cidr="10.245.0.0/16"), "kbr-own", routes + route("b", "10.244.0.0", "255.255.0.0"))
+        == []
+    )
 
 
 def test_networks_for_ipv6_collide_too():
@@ -66,30 +70,32 @@ def test_networks_for_ipv6_collide_too():
     dual = config(pod_cidr="10.244.0.0/16,fd01::/56", service_cidr="10.96.0.0/16,fd02::/112")
     harmless = (("::/0", "eth0"), ("fd01::/64", "kbr-own"), ("fd03::/64", "eth0"), ("fd01::1/128", "lo"))
     routes = "".join(route_of_ipv6(*each) for each in harmless)
-    assert overlaps_of_ipv6(dual, "kbr-own", routes, keys) == []
+    assert ipv6_overlaps(dual, "kbr-own", routes, keys) == []
     taken = routes + route_of_ipv6("fd01:0:0:7::/64", "tun0")
-    said = "network.pod_cidr fd01::/56 overlaps fd01:0:0:7::/64 of tun0; choose another in the config"
-    assert overlaps_of_ipv6(dual, "kbr-own", taken, keys) == [said]
-    assert overlaps_of_ipv6(config(), "kbr-own", taken, keys) == []
+    said = "network.pod_cidr fd01::/56 overlaps fd01:0:0:7::/64 on interface tun0; choose another CIDR in the config"
+    assert ipv6_overlaps(dual, "kbr-own", taken, keys) == [said]
+    assert ipv6_overlaps(config(), "kbr-own", taken, keys) == []
 
 
 def test_dual_stack_is_rejected_without_ipv6(tmp_path, monkeypatch):
     dual = config(pod_cidr="10.244.0.0/16,fd01::/56", service_cidr="10.96.0.0/16,fd02::/112")
     monkeypatch.setattr(ipv6, "ADDRESSES", tmp_path / "if_inet6")
-    with pytest.raises(StartupError, match="IPv6, which is switched off on this machine"):
+    with pytest.raises(StartupError, match="IPv6 is disabled on this machine"):
         check_networks(dual, tmp_path, [])
 
 
 def test_routes_that_the_cluster_s_own_proxy_left_do_not_collide():
     routes = HEAD + route("eth0", "10.244.1.0", "255.255.255.0") + route("eth0", "10.244.2.0", "255.255.255.0")
-    found = overlaps(config(), "kbr-own", routes, left=[ipaddress.IPv4Network("10.244.1.0/24")])
-    assert found == ["network.pod_cidr 10.244.0.0/16 overlaps 10.244.2.0/24 of eth0; choose another in the config"]
+    found = ipv4_overlaps(config(), "kbr-own", routes, left=[ipaddress.IPv4Network("10.244.1.0/24")])
+    assert found == [
+        "network.pod_cidr 10.244.0.0/16 overlaps 10.244.2.0/24 on interface eth0; choose another CIDR in the config"
+    ]
 
 
 @pytest.mark.parametrize(("socket", "refused"), [("", True), ("/run/containerd/containerd.sock", False)])
 def test_pod_network_of_an_external_containerd_does_not_collide(tmp_path, monkeypatch, socket, refused):
     (tmp_path / "route").write_text(HEAD + route("cni0", "10.244.0.0", "255.255.255.0"))
-    monkeypatch.setattr(collisions, "ROUTES", tmp_path / "route")
+    monkeypatch.setattr(collisions, "PROC_ROUTE_FILE", tmp_path / "route")
     cluster = ClusterConfig(nodes={"w1": NodeConfig(["kubelet"], containerd_socket=socket)})
     with pytest.raises(StartupError, match="of cni0") if refused else contextlib.nullcontext():
         check_networks(cluster, tmp_path, ())

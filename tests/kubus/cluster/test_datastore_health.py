@@ -31,7 +31,7 @@ def test_a_group_in_step_is_ok():
         (None, False, "unreachable", ""),
         (status("state@m3", applied_index=40), True, "behind", "it has applied 40 of 100 log entries"),
         (status("state@m3", alarms=["NOSPACE: full"]), True, "alarm", "NOSPACE: full"),
-        (status("state@m3", leader=""), False, "no-leader", "the leader does not reach it"),
+        (status("state@m3", leader=""), False, "no-leader", "the leader cannot reach this member"),
     ],
 )
 def test_one_unhealthy_member_degrades_the_group(third, is_active, health, reason):

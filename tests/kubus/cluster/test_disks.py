@@ -4,10 +4,10 @@ import subprocess
 
 import pytest
 
-from kubus.cluster.machine.disks import disks_of, is_remainder, left_in
-from kubus.cluster.purge.leftovers import Survey
-from kubus.cluster.purge.purge import Scope, plan
-from kubus.cluster.purge.removal import RemovalError, Verb, remove_tree
+from kubus.cluster.machine.disks import has_only_container_mounts, remaining_entries, user_disk_mounts
+from kubus.cluster.purge.leftovers import MachineResources
+from kubus.cluster.purge.purge import PurgeScope, plan
+from kubus.cluster.purge.removal import ActionKind, RemovalError, remove_tree
 from tests.kubus.cluster.command_runner import Kubus, unmount
 
 DATA = "/var/lib/kubus"
@@ -16,30 +16,33 @@ OURS = [f"{DATA}/nodes/w1/pods/uid/volumes/kubernetes.io~secret/x", f"{DATA}/nod
 
 
 def test_user_disks_are_distinguished_from_cluster_mounts(tmp_path):
-    assert disks_of(DATA, ["/", "/var/lib", *DISKS, *OURS, "/var/lib/kubus2"]) == set(DISKS)
+    assert user_disk_mounts(DATA, ["/", "/var/lib", *DISKS, *OURS, "/var/lib/kubus2"]) == set(DISKS)
     actions = plan(
-        Scope(tmp_path, "0a1b", "kbr"), Survey(mounts=[f"{tmp_path}/actors", f"{tmp_path}/nodes/w1/pods/u/v"])
+        PurgeScope(tmp_path, "0a1b", "kbr"),
+        MachineResources(mounts=[f"{tmp_path}/actors", f"{tmp_path}/nodes/w1/pods/u/v"]),
     )
-    assert [action.target for action in actions if action.verb is Verb.UNMOUNT] == [f"{tmp_path}/nodes/w1/pods/u/v"]
+    assert [action.target for action in actions if action.verb is ActionKind.UNMOUNT] == [
+        f"{tmp_path}/nodes/w1/pods/u/v"
+    ]
 
 
 def test_left_in_returns_topmost_entries_except_disks(tmp_path):
     (tmp_path / "actors" / "lost+found").mkdir(parents=True)
     (tmp_path / "actors" / "state@m1").mkdir()
     (tmp_path / "pki" / "deep").mkdir(parents=True)
-    assert left_in(tmp_path, [f"{tmp_path}/actors"]) == [tmp_path / "actors" / "state@m1", tmp_path / "pki"]
-    assert left_in(tmp_path, [], [f"{tmp_path}/actors", f"{tmp_path}/pki/deep"]) == []
+    assert remaining_entries(tmp_path, [f"{tmp_path}/actors"]) == [tmp_path / "actors" / "state@m1", tmp_path / "pki"]
+    assert remaining_entries(tmp_path, [], [f"{tmp_path}/actors", f"{tmp_path}/pki/deep"]) == []
 
 
 def test_deleted_data_dir_is_recognized_by_container_mounts_only(tmp_path):
     (tmp_path / "photos").mkdir()
-    assert not is_remainder(tmp_path, [f"{tmp_path}/photos"])
+    assert not has_only_container_mounts(tmp_path, [f"{tmp_path}/photos"])
     (tmp_path / "photos").rmdir()
     volume = tmp_path / "nodes" / "w1" / "pods" / "uid" / "volumes" / "x"
     volume.mkdir(parents=True)
-    assert not is_remainder(tmp_path, [])
-    assert is_remainder(tmp_path, [str(volume)])
-    assert not is_remainder(tmp_path, [str(volume), f"{tmp_path}/nodes"])
+    assert not has_only_container_mounts(tmp_path, [])
+    assert has_only_container_mounts(tmp_path, [str(volume)])
+    assert not has_only_container_mounts(tmp_path, [str(volume), f"{tmp_path}/nodes"])
 
 
 @pytest.fixture

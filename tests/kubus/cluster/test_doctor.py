@@ -8,16 +8,16 @@ from click.testing import CliRunner
 
 from kubus.actors.kubelet.containerd.oci.handlers import CrunTrialResult
 from kubus.cli import main
-from kubus.cluster.machine.doctor import CAP_SYS_RESOURCE, Verdict, can_run_containers, evaluate, table
-from kubus.cluster.machine.install import NEEDS, complaint, packages_of, sentence
-from kubus.cluster.machine.machine_facts import KERNEL_FEATURES, Facts, cgroup_state, gather
+from kubus.cluster.machine.doctor import CAP_SYS_RESOURCE, Verdict, can_run_containers, evaluate, table_rows
+from kubus.cluster.machine.install import PREREQUISITES, apt_error_message, format_missing_prerequisites, packages_of
+from kubus.cluster.machine.machine_facts import KERNEL_FEATURES, MachineFacts, cgroup_state, gather
 
-HEALTHY = Facts(
+HEALTHY = MachineFacts(
     kernel=(6, 1),
     capabilities=frozenset(range(41)),
     kernel_features=dict.fromkeys(KERNEL_FEATURES, True),
     cgroup_controllers=frozenset({"cpu", "memory", "pids", "io"}),
-    programs={need.name: True for need in NEEDS},
+    programs={need.name: True for need in PREREQUISITES},
     versions={"containerd": "containerd containerd.io 1.7.27 05044ec"},
     crun=CrunTrialResult("/usr/bin/crun", "crun"),
     resolver="/etc/resolv.conf",
@@ -119,21 +119,21 @@ def test_missing_ipv6_is_reported_only_for_dual_stack():
 
 
 def test_every_failed_check_suggests_a_fix():
-    bad = Facts(root=False, cgroup_version=0, ports_taken=[1], forward_policy_drop=True, process_limit=1)
+    bad = MachineFacts(root=False, cgroup_version=0, ports_taken=[1], forward_policy_drop=True, process_limit=1)
     for check in evaluate(bad):
         assert check.why
         assert check.cure or check.verdict is Verdict.OK, check.name
 
 
 def test_non_linux_system_gets_a_single_check():
-    checks = evaluate(Facts(system="Darwin"))
+    checks = evaluate(MachineFacts(system="Darwin"))
     assert [check.verdict for check in checks] == [Verdict.MISSING]
     assert "simulated" in checks[0].cure
 
 
 def test_checks_can_be_printed_and_serialized():
     checks = evaluate(HEALTHY)
-    assert all(len(row) == 4 for row in table(checks))
+    assert all(len(row) == 4 for row in table_rows(checks))
     assert json.loads(json.dumps([check.to_json() for check in checks]))[0]["verdict"] == "ok"
 
 
@@ -145,19 +145,22 @@ def test_facts_of_this_machine_can_be_gathered(tmp_path):
 
 
 def test_message_lists_missing_prerequisites():
-    needs = [need for need in NEEDS if need.package in ("containerd", "runc")]
+    needs = [need for need in PREREQUISITES if need.package in ("containerd", "runc")]
     assert packages_of(needs) == ["containerd", "runc"]
-    line = sentence(needs, root=True, apt=True)
+    line = format_missing_prerequisites(needs, root=True, apt=True)
     assert "\n" not in line
     assert "kubus up --install-missing" in line
     assert "apt-get install containerd runc" in line
-    assert sentence(needs, root=False, apt=True).count("sudo") == 2
-    assert "--install-missing" not in sentence(needs, root=True, apt=False)
-    assert "root" in sentence([], root=False, apt=True)
-    assert sentence([], root=True, apt=True) == ""
+    assert format_missing_prerequisites(needs, root=False, apt=True).count("sudo") == 2
+    assert "--install-missing" not in format_missing_prerequisites(needs, root=True, apt=False)
+    assert "root" in format_missing_prerequisites([], root=False, apt=True)
+    assert format_missing_prerequisites([], root=True, apt=True) == ""
 
 
 def test_apt_error_message_is_passed_on():
-    assert complaint("Reading...\n", "W: x\nE: Unable to locate package foo\n") == "E: Unable to locate package foo"
-    assert complaint("last line\n", "") == "last line"
-    assert complaint("", "") == "no reason given"
+    assert (
+        apt_error_message("Reading...\n", "W: x\nE: Unable to locate package foo\n")
+        == "E: Unable to locate package foo"
+    )
+    assert apt_error_message("last line\n", "") == "last line"
+    assert apt_error_message("", "") == "no reason given"

@@ -8,7 +8,7 @@ import yaml
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.shared_keys import KeyFileError, merge_encryption, merge_token_keys
 from kubus.cluster.keys import encryption
-from kubus.cluster.keys.pki import prepare
+from kubus.cluster.keys.pki import ensure_pki
 
 NOON = datetime.datetime(2026, 3, 1, 12, tzinfo=datetime.UTC)
 HOUR = datetime.timedelta(hours=1)
@@ -19,7 +19,7 @@ def names(text: str) -> list[str]:
 
 
 def test_new_key_is_distributed_before_use_and_the_previous_one_is_kept():
-    text = encryption.first_file(NOON)
+    text = encryption.initial_config(NOON)
     assert encryption.is_on(text)
     known = encryption.with_next_key(text, NOON + HOUR)
     assert names(known) == ["20260301-120000", "20260301-130000"]
@@ -36,7 +36,7 @@ def test_encryption_can_be_enabled_and_disabled_in_an_older_cluster():
     assert not encryption.is_on(known)
     on = encryption.with_newest_first(known)
     assert encryption.is_on(on)
-    off = encryption.turned_off(on)
+    off = encryption.with_encryption_disabled(on)
     assert not encryption.is_on(off)
     assert encryption.keys_of(off) == encryption.keys_of(on)
     again = encryption.with_newest_first(encryption.with_next_key(off, NOON + HOUR))
@@ -44,44 +44,44 @@ def test_encryption_can_be_enabled_and_disabled_in_an_older_cluster():
 
 
 def test_manually_extended_file_is_not_changed():
-    document = yaml.safe_load(encryption.first_file(NOON))
+    document = yaml.safe_load(encryption.initial_config(NOON))
     document["resources"][0]["providers"].insert(0, {"kms": {"name": "ours"}})
     with pytest.raises(KeyFileError, match="more than the cluster's own keys"):
         encryption.with_next_key(yaml.safe_dump(document), NOON)
 
 
 def test_manually_added_resources_are_kept():
-    document = yaml.safe_load(encryption.first_file(NOON))
+    document = yaml.safe_load(encryption.initial_config(NOON))
     document["resources"][0]["resources"].append("configmaps")
     changed = encryption.with_next_key(yaml.safe_dump(document), NOON + HOUR)
     assert yaml.safe_load(changed)["resources"][0]["resources"] == ["secrets", "configmaps"]
 
 
 def test_keys_created_within_one_second_stay_ordered():
-    text = encryption.first_file(NOON)
+    text = encryption.initial_config(NOON)
     for _ in range(3):
-        before = encryption.newest(encryption.keys_of(text))
+        before = encryption.newest_key_name(encryption.keys_of(text))
         text = encryption.with_newest_first(encryption.with_next_key(text, NOON))
         assert encryption.keys_of(text)[0]["name"] > before
 
 
 def test_no_key_is_created_if_the_clock_went_back():
     with pytest.raises(KeyFileError, match="the clock is behind"):
-        encryption.with_next_key(encryption.first_file(NOON), NOON - HOUR)
+        encryption.with_next_key(encryption.initial_config(NOON), NOON - HOUR)
 
 
 def test_only_a_new_cluster_without_supplied_keys_gets_a_key(tmp_path):
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])})
-    made = prepare(tmp_path / "new", config).directory
+    made = ensure_pki(tmp_path / "new", config).directory
     assert encryption.is_on(encryption.read(made))
     (made / encryption.FILE).unlink()
-    prepare(tmp_path / "new", config)
+    ensure_pki(tmp_path / "new", config)
     assert not encryption.read(made)
     brought = tmp_path / "brought" / "pki"
     brought.mkdir(parents=True)
-    text = encryption.first_file(NOON)
+    text = encryption.initial_config(NOON)
     encryption.write(brought, text)
-    prepare(tmp_path / "brought", config)
+    ensure_pki(tmp_path / "brought", config)
     assert encryption.read(brought) == text
 
 
@@ -90,14 +90,14 @@ def rotated(text: str, now: datetime.datetime) -> str:
 
 
 def test_an_old_key_is_kept_while_an_object_needs_it():
-    first = encryption.first_file(NOON)
+    first = encryption.initial_config(NOON)
     text = rotated(rotated(rotated(first, NOON + HOUR), NOON + 2 * HOUR), NOON + 3 * HOUR)
     in_use = {f"k8s:enc:aesgcm:v1:{encryption.keys_of(first)[0]['name']}"}
     assert names(encryption.without_old_keys(text, in_use)) == ["20260301-150000", "20260301-140000", "20260301-120000"]
 
 
 def test_a_copy_that_missed_a_rotation_follows_the_other_and_no_key_is_dropped():
-    stale = encryption.first_file(NOON)
+    stale = encryption.initial_config(NOON)
     current = encryption.without_old_keys(rotated(rotated(stale, NOON + HOUR), NOON + 2 * HOUR), in_use=())
     for merged in (merge_encryption(stale, current), merge_encryption(current, stale)):
         assert names(merged) == ["20260301-140000", "20260301-130000", "20260301-120000"]
@@ -107,7 +107,7 @@ def test_a_copy_that_missed_a_rotation_follows_the_other_and_no_key_is_dropped()
 
 
 def test_a_merge_does_not_start_to_use_a_key_that_is_only_being_distributed():
-    first = encryption.first_file(NOON)
+    first = encryption.initial_config(NOON)
     assert names(merge_encryption(first, encryption.with_next_key(first, NOON + HOUR)))[0] == "20260301-120000"
     assert not encryption.is_on(merge_encryption("", encryption.with_next_key("", NOON)))
 
@@ -125,6 +125,6 @@ def test_a_damaged_file_is_refused(text):
 
 
 def test_manually_named_key_is_not_changed():
-    text = encryption.first_file(NOON)
+    text = encryption.initial_config(NOON)
     with pytest.raises(KeyFileError, match="did not create the key 'key1'"):
         encryption.with_next_key(text.replace(encryption.keys_of(text)[0]["name"], "key1"), NOON)

@@ -34,7 +34,7 @@ def test_new_members_bootstrap_together(tmp_path):
 def test_later_members_are_rejected_without_join(tmp_path):
     begin(tmp_path, "m1", Group.founded("kubus", ["state@m1"]))
     grown = cluster("m1", "m2", "m3")
-    with pytest.raises(BootstrapError, match="state@m2, state@m3 came into the config after state@m1"):
+    with pytest.raises(BootstrapError, match="state@m2, state@m3 cannot start: state@m1 bootstrapped"):
         with_initial_members(grown, tmp_path, (), join=False)
     assert initial(grown, tmp_path, (), join=True) == ["state@m1"]
     assert new_members(grown, tmp_path, ()) == ["state@m2", "state@m3"]

@@ -10,13 +10,13 @@ from click.testing import CliRunner
 from kubus.actors.apiserver.resources.discovery.discovery import MINOR
 from kubus.cli import main
 from kubus.cluster.machine import install, kubectl
-from kubus.cluster.machine.install import Need
+from kubus.cluster.machine.install import Prerequisite
 from kubus.cluster.up import bringup
 
 
 def test_available_optional_package_is_installed_if_another_is_unavailable(tmp_path, monkeypatch):
-    def absent(name: str, *, optional: bool = False) -> Need:
-        return Need(name, "serves a test", name, (tmp_path / name).exists, optional)
+    def absent(name: str, *, optional: bool = False) -> Prerequisite:
+        return Prerequisite(name, "serves a test", name, (tmp_path / name).exists, optional)
 
     asked = tmp_path / "asked"
     programs = {
@@ -28,15 +28,15 @@ def test_available_optional_package_is_installed_if_another_is_unavailable(tmp_p
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(install, "_lists_known", lambda: True)
+    monkeypatch.setattr(install, "_has_package_lists", lambda: True)
     needs = (absent("needed"), absent("unknown", optional=True), absent("better", optional=True))
-    monkeypatch.setattr(install, "NEEDS", needs)
+    monkeypatch.setattr(install, "PREREQUISITES", needs)
     assert install.install_missing() == ["needed", "better"]
     assert asked.read_text().split() == ["needed", "better"]
 
 
 def test_conntrack_is_installed():
-    assert "conntrack" in install.packages_of(install.NEEDS)
+    assert "conntrack" in install.packages_of(install.PREREQUISITES)
 
 
 class Distribution:
@@ -71,7 +71,7 @@ def distribution(tmp_path, monkeypatch) -> Distribution:
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(install, "_lists_known", lambda: True)
+    monkeypatch.setattr(install, "_has_package_lists", lambda: True)
     monkeypatch.setattr(bringup, "serve", lambda options, report: 0)
     return Distribution(tmp_path)
 
@@ -98,7 +98,7 @@ def test_an_old_kubectl_is_installed_with_a_warning(distribution: Distribution):
 
 def test_the_cluster_starts_if_the_distribution_has_no_kubectl(distribution: Distribution):
     output = distribution.up("--install-missing")
-    assert "no package named kubectl or kubernetes-client" in output and kubectl.DOWNLOAD in output
+    assert "no package named kubectl or kubernetes-client" in output and kubectl.DOWNLOAD_URL in output
 
 
 def test_kubectl_is_not_installed_without_the_option(distribution: Distribution):
@@ -108,4 +108,4 @@ def test_kubectl_is_not_installed_without_the_option(distribution: Distribution)
 
 
 def test_the_skew_is_measured_from_the_version_that_the_api_server_reports():
-    assert int(MINOR) == kubectl.SERVER_MINOR
+    assert int(MINOR) == kubectl.SERVER_MINOR_VERSION

@@ -35,7 +35,7 @@ current-context: production
 
 def new_cluster(data_dir: Path, name: str = "kubus") -> Path:
     config = ClusterConfig(name=name, nodes={"m1": NodeConfig(roles=["state", "apiserver"])})
-    pki.prepare(data_dir, config)
+    pki.ensure_pki(data_dir, config)
     records.record_nodes(data_dir, config, ())
     kubeconfig.write(data_dir, config)
     return data_dir

@@ -30,9 +30,9 @@ CONFIG = ClusterConfig(
 
 @pytest.fixture
 def founder(tmp_path):
-    pki.prepare(tmp_path / "founder", CONFIG)
+    pki.ensure_pki(tmp_path / "founder", CONFIG)
     actors = [f"{role}@{name}" for name, node in CONFIG.nodes.items() for role in node.roles]
-    bus_keys.prepare(bus_keys.directory_of(tmp_path / "founder"), actors)
+    bus_keys.generate_missing_keys(bus_keys.key_directory(tmp_path / "founder"), actors)
     return tmp_path / "founder"
 
 
@@ -41,14 +41,14 @@ def files(data_dir):
 
 
 def test_worker_bundle_has_no_ca_key_and_no_other_nodes_secret_keys(founder, tmp_path):
-    bundle = machine_bundle.make(founder, CONFIG, ["w1"])
+    bundle = machine_bundle.create_bundle(founder, CONFIG, ["w1"])
     machine_bundle.unpack(tmp_path / "w1", CONFIG, ["w1"], bundle)
     secret = [name for name in files(tmp_path / "w1") if name.endswith(".key")]
     assert secret == ["pki/bus/kubelet@w1.key"]
 
 
 def test_workers_get_a_certificate_for_their_kubelets(founder, tmp_path):
-    machine_bundle.unpack(tmp_path / "w1", CONFIG, ["w1"], machine_bundle.make(founder, CONFIG, ["w1"]))
+    machine_bundle.unpack(tmp_path / "w1", CONFIG, ["w1"], machine_bundle.create_bundle(founder, CONFIG, ["w1"]))
     bundled = tmp_path / "w1/pki/kubelet.pem"
     assert bundled.stat().st_mode & 0o777 == 0o600
     ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(bundled)
@@ -59,15 +59,15 @@ def test_workers_get_a_certificate_for_their_kubelets(founder, tmp_path):
 
 
 def test_new_worker_bundle_has_the_config_and_the_only_copy_of_its_keys(founder, tmp_path):
-    grown = machines.with_machine(CONFIG, "w2", "10.0.0.4", CONFIG.nodes["w1"])
-    before = keys.allowed(bus_keys.directory_of(founder))
+    grown = machines.with_remote_worker(CONFIG, "w2", "10.0.0.4", CONFIG.nodes["w1"])
+    before = keys.allowed(bus_keys.key_directory(founder))
     text, public = machine_bundle.create_for_new_worker(founder, grown, "w2")
-    assert set(public) == {"kubelet@w2"} and keys.allowed(bus_keys.directory_of(founder)) == before
+    assert set(public) == {"kubelet@w2"} and keys.allowed(bus_keys.key_directory(founder)) == before
     brought = machine_bundle.read(text)
     assert (brought.nodes, brought.config) == (["w2"], grown)
     machine_bundle.unpack(tmp_path / "w2", grown, ["w2"], text)
     assert [name for name in files(tmp_path / "w2") if name.endswith(".key")] == ["pki/bus/kubelet@w2.key"]
-    assert keys.allowed(bus_keys.directory_of(tmp_path / "w2")) == before | {
+    assert keys.allowed(bus_keys.key_directory(tmp_path / "w2")) == before | {
         "kubelet@w2": public["kubelet@w2"].encode()
     }
 
@@ -77,44 +77,46 @@ def test_new_worker_bundle_has_the_config_and_the_only_copy_of_its_keys(founder,
     [
         ("w2", "", "key address is missing"),
         ("w2", "nowhere", "expected an IP address"),
-        ("w2", "10.0.0.3", "w1 has ports at 10.0.0.3, too"),
+        ("w2", "10.0.0.3", "w1 uses overlapping ports at 10.0.0.3"),
         ("w1", "10.0.0.9", "w1 is at 10.0.0.3 in the cluster's config"),
         ("m2", "", "`kubus bundle create m2`"),
-        ("W_2", "10.0.0.4", "a node's name is"),
+        ("W_2", "10.0.0.4", "a node name must"),
     ],
 )
 def test_invalid_join_is_rejected(name, address, words):
     with pytest.raises(machines.JoinError, match=words):
-        machines.with_machine(CONFIG, name, address, None)
+        machines.with_remote_worker(CONFIG, name, address, None)
 
 
 def test_single_machine_cluster_reports_what_a_second_machine_needs():
-    with pytest.raises(machines.JoinError, match="no other machine would find m1"):
-        machines.with_machine(ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])}), "w1", "10.0.0.3", None)
+    with pytest.raises(machines.JoinError, match="other machines cannot reach m1"):
+        machines.with_remote_worker(
+            ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])}), "w1", "10.0.0.3", None
+        )
 
 
 def test_the_first_master_is_replaced_and_the_others_keep_their_keys(founder, tmp_path):
     other, again = tmp_path / "m2", tmp_path / "m1"
-    machine_bundle.unpack(other, CONFIG, ["m2"], machine_bundle.make(founder, CONFIG, ["m2"]))
-    machine_bundle.unpack(again, CONFIG, ["m1"], machine_bundle.make(other, CONFIG, ["m1"], replace=True))
-    believed = keys.allowed(bus_keys.directory_of(other))
+    machine_bundle.unpack(other, CONFIG, ["m2"], machine_bundle.create_bundle(founder, CONFIG, ["m2"]))
+    machine_bundle.unpack(again, CONFIG, ["m1"], machine_bundle.create_bundle(other, CONFIG, ["m1"], replace=True))
+    believed = keys.allowed(bus_keys.key_directory(other))
     prepare_keys(again, CONFIG, ["m1"])
-    assert keys.allowed(bus_keys.directory_of(again)) == believed
-    assert bus_keys.lacking(bus_keys.directory_of(again), ["state@m1", "state@m2"]) == ["state@m2"]
+    assert keys.allowed(bus_keys.key_directory(again)) == believed
+    assert bus_keys.actors_without_secret_key(bus_keys.key_directory(again), ["state@m1", "state@m2"]) == ["state@m2"]
 
 
 def test_missing_keys_error_names_the_machine_that_generates_them(founder, tmp_path):
     """This happens after a restore with other node names. The actors would otherwise crash one by one."""
     renamed = ClusterConfig(nodes={"n1": CONFIG.nodes["m1"], "n2": CONFIG.nodes["m2"]})
     with pytest.raises(bringup.StartupError, match="no keys for apiserver@n2, state@n2.*`kubus bundle create n2"):
-        bringup.take_bundle(founder, UpOptions(renamed, founder, 0.0, here=("n2",)))
+        bringup.install_bundle(founder, UpOptions(renamed, founder, 0.0, here=("n2",)))
     prepare_keys(founder, renamed, ["n1"])
-    machine_bundle.unpack(tmp_path / "n2", renamed, ["n2"], machine_bundle.make(founder, renamed, ["n2"]))
-    bringup.take_bundle(tmp_path / "n2", UpOptions(renamed, tmp_path / "n2", 0.0, here=("n2",)))
+    machine_bundle.unpack(tmp_path / "n2", renamed, ["n2"], machine_bundle.create_bundle(founder, renamed, ["n2"]))
+    bringup.install_bundle(tmp_path / "n2", UpOptions(renamed, tmp_path / "n2", 0.0, here=("n2",)))
 
 
 def test_control_plane_bundle_has_the_ca_keys(founder, tmp_path):
-    machine_bundle.unpack(tmp_path / "m2", CONFIG, ["m2"], machine_bundle.make(founder, CONFIG, ["m2"]))
+    machine_bundle.unpack(tmp_path / "m2", CONFIG, ["m2"], machine_bundle.create_bundle(founder, CONFIG, ["m2"]))
     assert {"pki/ca.key", "pki/sa.key", "pki/bus/state@m2.key"} <= set(files(tmp_path / "m2"))
     assert (tmp_path / "m2/pki/ca.key").stat().st_mode & 0o777 == 0o600
 
@@ -123,14 +125,14 @@ def test_control_plane_bundle_has_the_ca_keys(founder, tmp_path):
     ("change", "words"),
     [
         ({"files": {"ca.crt": "x", "../../x": "y"}}, "which is not a valid bundle file"),
-        ({"cluster": "other"}, "is of the cluster"),
+        ({"cluster": "other"}, "is for the cluster"),
         ({"nodes": ["m3"]}, "and not for m2"),
         ({"format": 2}, "has format 2"),
-        ({"more": 1}, "this is no bundle"),
+        ({"more": 1}, "the file is not a valid bundle"),
     ],
 )
 def test_bundle_for_another_machine_is_rejected_and_stores_nothing(founder, tmp_path, change, words):
-    document = json.loads(machine_bundle.make(founder, CONFIG, ["m2"]))
+    document = json.loads(machine_bundle.create_bundle(founder, CONFIG, ["m2"]))
     with pytest.raises(BundleError, match=words):
         machine_bundle.unpack(tmp_path / "m2", CONFIG, ["m2"], json.dumps(document | change).encode())
     assert not (tmp_path / "m2").exists()
@@ -145,36 +147,36 @@ def test_introduce_requires_existing_keys(founder):
 
 def test_keys_that_another_machine_has_are_replaced_on_demand_only(founder, tmp_path):
     other = tmp_path / "m2"
-    machine_bundle.unpack(other, CONFIG, ["m2"], machine_bundle.make(founder, CONFIG, ["m2"]))
-    directory = bus_keys.directory_of(other)
+    machine_bundle.unpack(other, CONFIG, ["m2"], machine_bundle.create_bundle(founder, CONFIG, ["m2"]))
+    directory = bus_keys.key_directory(other)
     believed = keys.allowed(directory)
     with pytest.raises(BundleError, match="state@m1 are on another machine"):
-        machine_bundle.make(other, CONFIG, ["m1"])
+        machine_bundle.create_bundle(other, CONFIG, ["m1"])
     assert keys.allowed(directory) == believed
-    machine_bundle.make(other, CONFIG, ["m1"], replace=True)
+    machine_bundle.create_bundle(other, CONFIG, ["m1"], replace=True)
     assert keys.allowed(directory)["state@m1"] != believed["state@m1"]
     assert keys.allowed(directory)["state@m2"] == believed["state@m2"]
-    machine_bundle.make(other, CONFIG, ["m2"])
+    machine_bundle.create_bundle(other, CONFIG, ["m2"])
     assert keys.allowed(directory)["state@m2"] == believed["state@m2"]
 
 
 def test_an_old_bundle_does_not_undo_rotations(founder, tmp_path):
-    bundle = machine_bundle.make(founder, CONFIG, ["m2"])
+    bundle = machine_bundle.create_bundle(founder, CONFIG, ["m2"])
     machine_bundle.unpack(tmp_path / "m2", CONFIG, ["m2"], bundle)
     directory, now = tmp_path / "m2" / "pki", datetime.datetime.now(datetime.UTC)
     encryption.write(directory, encryption.with_newest_first(encryption.with_next_key(encryption.read(directory), now)))
     (directory / "sa.key").unlink()
-    pki.prepare(tmp_path / "m2", CONFIG)
+    pki.ensure_pki(tmp_path / "m2", CONFIG)
     rotated = {name: (directory / name).read_text() for name in ("encryption.yaml", "sa.key", "sa.pub")}
     machine_bundle.unpack(tmp_path / "m2", CONFIG, ["m2"], bundle)
     assert {name: (directory / name).read_text() for name in rotated} == rotated
 
 
 def test_an_introduction_of_replaced_keys_discards_the_old_secret_keys(founder, tmp_path):
-    bus_keys.prepare(tmp_path / "other", ["state@m2"])
-    directory = bus_keys.directory_of(founder)
-    bus_keys.unpack(directory, bus_keys.introduction(tmp_path / "other", ["state@m2"]))
-    bus_keys.prepare(directory, ["state@m1", "state@m2"], here=["m1"])
+    bus_keys.generate_missing_keys(tmp_path / "other", ["state@m2"])
+    directory = bus_keys.key_directory(founder)
+    bus_keys.unpack(directory, bus_keys.export_public_keys(tmp_path / "other", ["state@m2"]))
+    bus_keys.generate_missing_keys(directory, ["state@m1", "state@m2"], here=["m1"])
     assert keys.allowed(directory)["state@m2"] == keys.allowed(tmp_path / "other")["state@m2"]
 
 
@@ -184,13 +186,13 @@ def create_bundle(founder, *words):
 
 
 def test_a_bundle_replaces_only_a_bundle_and_a_refusal_changes_no_key(founder, tmp_path):
-    output, before = tmp_path / "m2.bundle", keys.allowed(bus_keys.directory_of(founder))
+    output, before = tmp_path / "m2.bundle", keys.allowed(bus_keys.key_directory(founder))
     assert [create_bundle(founder, "-o", output).exit_code for _ in range(2)] == [0, 0]
     output.write_text('{"notes": "mine"}')
     refused = create_bundle(founder, "--replace", "-o", output)
     assert refused.exit_code == 1 and "did not write" in refused.output
     assert output.read_text() == '{"notes": "mine"}'
-    assert keys.allowed(bus_keys.directory_of(founder)) == before
+    assert keys.allowed(bus_keys.key_directory(founder)) == before
 
 
 def test_keys_that_an_interrupted_command_created_are_announced_by_the_next_run(founder, monkeypatch):

@@ -5,7 +5,7 @@ import pytest
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import data_dir_location
 from kubus.api.machine.network import instance_id
-from kubus.cluster.machine.moving import CopiedDataDirError, settle
+from kubus.cluster.machine.moving import CopiedDataDirError, handle_moved_data_dir
 from kubus.cluster.purge import purge
 
 CONFIG = ClusterConfig(nodes={})
@@ -21,7 +21,7 @@ def home(tmp_path):
 
 def started(data_dir):
     said = []
-    settle(data_dir, CONFIG, said.append)
+    handle_moved_data_dir(data_dir, CONFIG, said.append)
     return said
 
 
@@ -64,7 +64,7 @@ def test_another_cluster_at_the_old_path_is_left_alone(home, tmp_path, monkeypat
     moved = home.rename(tmp_path / "moved")
     (home / "pki").mkdir(parents=True)
     (home / "pki" / "ca.crt").write_text("another")
-    monkeypatch.setattr(purge, "leave", lambda *words: pytest.fail("it would end what is another's"))
+    monkeypatch.setattr(purge, "purge_old_path", lambda *words: pytest.fail("it would end what is another's"))
     started(moved)
 
 

@@ -6,7 +6,7 @@ from kubus.api.addresses import bus_endpoints, dns_address, dns_addresses, has_d
 from kubus.api.config import ClusterConfig
 from kubus.cluster.keys import bus_keys
 from kubus.cluster.up.checks import check
-from kubus.cluster.up.dns_placement import lacking_keys, with_dns_role, without_dns_role
+from kubus.cluster.up.dns_placement import nodes_without_dns_key, with_dns_role, without_dns_role
 from kubus.runtime.config import ConfigError, parse
 
 REAL = "roles: [kubelet, proxy]"
@@ -62,11 +62,11 @@ def test_dual_stack_dns_has_an_ipv6_address():
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ("dns: {address: 10.0.0.10}", "dns.address: expected an address of the service network 10.96.0.0/16"),
+        ("dns: {address: 10.0.0.10}", "dns.address: expected an address in the Service CIDR 10.96.0.0/16"),
         ("dns: {address: here}", "dns.address: expected an address"),
         ("dns: {upstreamNameservers: [10.0.0.2, ns.example]}", "dns.upstreamNameservers[1]: expected an IP address"),
-        ("dns: {upstreamNameservers: ['10.0.0.2:0']}", "expected an IP address, with a port or without"),
-        ("dns: {stubDomains: {_: [10.0.0.2]}}", "dns.stubDomains._: is no domain"),
+        ("dns: {upstreamNameservers: ['10.0.0.2:0']}", "expected an IP address, with an optional port"),
+        ("dns: {stubDomains: {_: [10.0.0.2]}}", "dns.stubDomains._: is not a valid domain"),
         ("dns: {stubDomains: {corp.example: [x]}}", "dns.stubDomains.corp.example[0]: expected an IP address"),
     ],
 )
@@ -78,8 +78,8 @@ def test_invalid_dns_settings_are_rejected(text, complaint):
 def test_machine_with_an_older_bundle_runs_without_dns(tmp_path):
     workers = ", ".join(f"w{n}: {{{REAL}, address: 10.0.0.{n}}}" for n in (2, 3))
     cluster = config(f"m1: {{roles: [state, apiserver], address: 10.0.0.1}}, {workers}}}")
-    directory = bus_keys.directory_of(tmp_path)
-    bus_keys.prepare(directory, ["kubelet@w2", "proxy@w2", "kubelet@w3", "proxy@w3", "dns@w3"])
-    assert lacking_keys(cluster, tmp_path, ["w2", "w3"]) == ["w2"]
-    assert lacking_keys(cluster, tmp_path, ["m1"]) == []
+    directory = bus_keys.key_directory(tmp_path)
+    bus_keys.generate_missing_keys(directory, ["kubelet@w2", "proxy@w2", "kubelet@w3", "proxy@w3", "dns@w3"])
+    assert nodes_without_dns_key(cluster, tmp_path, ["w2", "w3"]) == ["w2"]
+    assert nodes_without_dns_key(cluster, tmp_path, ["m1"]) == []
     assert nodes_of_role(without_dns_role(cluster, ["w2"]), "dns") == ["w3"]

@@ -8,15 +8,19 @@ import pytest
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.cluster.compose import compose
-from kubus.cluster.node_network.addressing import FREE, AddressesExhaustedError, with_own_networks
+from kubus.cluster.node_network.addressing import (
+    DEFAULT_NODE_NETWORK_RANGE,
+    AddressesExhaustedError,
+    assign_node_addresses,
+)
 from kubus.cluster.node_network.desired_state import (
-    between,
     firewall_rules,
-    hardware_address,
+    mac_address_for,
     masquerade_rules,
+    node_forwarding_rules,
     node_networks,
 )
-from kubus.cluster.node_network.joining import as_worker, machine_proxies
+from kubus.cluster.node_network.joining import config_for_added_node, host_network_proxies
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.plan import load_cluster, with_overrides
 from kubus.runtime.config import ConfigError, parse
@@ -33,7 +37,7 @@ def config(nodes: str, network: str = "{}") -> ClusterConfig:
 
 
 def settled(new: ClusterConfig, before: ClusterConfig | None = None, there=(), taken=(), said=None) -> ClusterConfig:
-    return with_own_networks(before, new, there, taken, [].append if said is None else said.append)
+    return assign_node_addresses(before, new, there, taken, [].append if said is None else said.append)
 
 
 def test_addresses_stay_and_a_new_node_gets_a_free_one():
@@ -47,8 +51,8 @@ def test_addresses_stay_and_a_new_node_gets_a_free_one():
 def test_node_network_avoids_routed_networks():
     new = config(f"w1: {{{OWN}}}", "{pod_cidr: 10.212.0.0/16, service_cidr: 10.213.0.0/24}")
     assert settled(new, taken=[IPv4Network("10.213.1.0/24")]).network.node_cidr == "10.213.2.0/24"
-    with pytest.raises(AddressesExhaustedError, match=r"name a network in network.node_cidr"):
-        settled(new, taken=[FREE])
+    with pytest.raises(AddressesExhaustedError, match=r"set network.node_cidr to an unused network"):
+        settled(new, taken=[DEFAULT_NODE_NETWORK_RANGE])
     few = config(f"w1: {{{OWN}}}, w2: {{{OWN}}}", "{node_cidr: 10.9.0.0/30}")
     with pytest.raises(AddressesExhaustedError, match=r"10.9.0.0/30 has fewer addresses than there are nodes"):
         settled(few)
@@ -59,7 +63,7 @@ def test_a_node_keeps_the_network_that_its_pods_are_in():
     mixed = settled(config(f"w1: {{{OWN}}}, w2: {{{OWN}}}"), shared, ["w1"], said=said)
     assert [mixed.nodes[name].own_network for name in ("w1", "w2")] == [False, True]
     assert nodes_of_role(mixed, "proxy") == ["w1", "w2"], "the machine has one already"
-    assert "w1 stays in the machine's network" in said[0] and "--only w1" in said[0]
+    assert "w1 stays in the host network" in said[0] and "--only w1" in said[0]
     assert settled(shared, mixed, ["w1", "w2"], said=said) == shared
     own = settled(config(f"w1: {{{OWN}}}"))
     assert settled(shared, own, ["w1"], said=said).nodes["w1"].address == own.nodes["w1"].address
@@ -98,7 +102,7 @@ def test_node_to_node_traffic_is_forwarded_between_veth_pairs():
     networks = node_networks(settled(config(f"w1: {{{OWN}}}, w2: {{{OWN}}}")), Path("/data"), ["w2"])
     assert networks is not None and len(networks.nodes) == 1
     first = networks.nodes[0].cable[:-1]
-    rules = between(networks, ["lo", networks.bridge, f"{first}2", f"{first}3", f"{first}1a"])
+    rules = node_forwarding_rules(networks, ["lo", networks.bridge, f"{first}2", f"{first}3", f"{first}1a"])
     assert f"devices = {{ {first}2, {first}3, {first}1a }}" in rules, "also those of nodes that were there before"
     ways = f'0a:58:0a:d4:00:02 : "{first}2", 0a:58:0a:d4:00:03 : "{first}3", 0a:58:0a:d4:00:1a : "{first}1a"'
     assert f"fwd to ether daddr map {{ {ways} }}" in rules
@@ -121,34 +125,38 @@ def test_multiple_real_workers_get_own_networks():
     assert [name for name, node in three.nodes.items() if node.own_network] == ["w1", "w2", "w3"]
     assert three.nodes["w3"].roles == single.nodes["w1"].roles
     assert with_overrides(single, nodes=1) == single
-    with pytest.raises(ConfigError, match="--nodes 2: each would need a network of its own"):
+    with pytest.raises(ConfigError, match="--nodes 2: each node would need its own network namespace"):
         with_overrides(config("w1: {roles: [kubelet]}"), nodes=2)
 
 
 def test_node_added_at_run_time_gets_its_own_network():
     now = settled(config(f"w1: {{{OWN}}}"))
-    new = as_worker(now, "w2", now.nodes["w1"])
+    new = config_for_added_node(now, "w2", now.nodes["w1"])
     assert (new.own_network, new.address) == (True, "")
     wanted = settled(ClusterConfig({**now.nodes, "w2": new}, network=now.network), now, ["w1"])
     assert wanted.nodes["w2"].address == "10.212.0.3"
-    assert as_worker(wanted, "w2", wanted.nodes["w2"]) == wanted.nodes["w2"], "it may be asked for again"
-    assert machine_proxies(wanted) == ["proxy@m1"]
+    assert config_for_added_node(wanted, "w2", wanted.nodes["w2"]) == wanted.nodes["w2"], "it may be asked for again"
+    assert host_network_proxies(wanted) == ["proxy@m1"]
 
     shared = config("w1: {roles: [kubelet, proxy, dns]}")
-    new = as_worker(shared, "w2", shared.nodes["w1"])
+    new = config_for_added_node(shared, "w2", shared.nodes["w1"])
     assert new.own_network and new.roles == ["kubelet", "proxy", "dns"]
-    assert machine_proxies(shared) == []
-    assert machine_proxies(settled(ClusterConfig({**shared.nodes, "w2": new}), shared, ["w1"])) == ["proxy@w1"]
+    assert host_network_proxies(shared) == []
+    assert host_network_proxies(settled(ClusterConfig({**shared.nodes, "w2": new}), shared, ["w1"])) == ["proxy@w1"]
     played = config("w1: {roles: [kubelet], runtime: simulated}")
-    assert as_worker(played, "w2", played.nodes["w1"]) == played.nodes["w1"]
+    assert config_for_added_node(played, "w2", played.nodes["w1"]) == played.nodes["w1"]
 
 
 @pytest.mark.parametrize(
     ("nodes", "network", "complaint"),
     [
-        ("w1: {roles: [kubelet], own_network: true}", "{}", "nodes.w1.own_network: only for a node with the roles"),
-        (f"w1: {{{OWN}, runtime: simulated}}", "{}", "nodes.w1.own_network: only for a node with"),
-        (f"w1: {{{OWN}, address: 10.9.0.2}}", "{}", "nodes.w1.address: expected an address of network.node_cidr"),
+        (
+            "w1: {roles: [kubelet], own_network: true}",
+            "{}",
+            "nodes.w1.own_network: allowed only for a node with the roles",
+        ),
+        (f"w1: {{{OWN}, runtime: simulated}}", "{}", "nodes.w1.own_network: allowed only for a node with"),
+        (f"w1: {{{OWN}, address: 10.9.0.2}}", "{}", "nodes.w1.address: expected an address in network.node_cidr"),
         (
             f"w1: {{{OWN}, address: 10.9.0.2}}, w2: {{{OWN}, address: 10.9.0.2}}",
             "{node_cidr: 10.9.0.0/24}",
@@ -164,4 +172,4 @@ def test_invalid_settings_are_rejected_with_their_line(nodes: str, network: str,
 
 
 def test_recreated_link_keeps_its_mac_address():
-    assert hardware_address("10.212.7.3/24") == "0a:58:0a:d4:07:03"
+    assert mac_address_for("10.212.7.3/24") == "0a:58:0a:d4:07:03"

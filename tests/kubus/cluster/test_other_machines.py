@@ -35,7 +35,7 @@ class Client:
 
 
 def until_votes(client: Client, within_s: float = 20.0) -> None:
-    asyncio.run(other_machines.until_votes(client, CLUSTER, time.monotonic() + within_s))
+    asyncio.run(other_machines.wait_until_voting_members(client, CLUSTER, time.monotonic() + within_s))
 
 
 def test_voting_member_is_ready():
@@ -48,7 +48,7 @@ def test_member_reinstalled_under_its_old_name_is_not_ready():
 
 
 def test_state_actor_that_is_not_a_member_is_not_ready():
-    with pytest.raises(NotReadyError, match="`kubus member add state@m2` makes it one"):
+    with pytest.raises(NotReadyError, match="add it with `kubus member add state@m2`"):
         until_votes(Client(members=[WHOLE[0], WHOLE[2]]))
 
 
@@ -58,8 +58,8 @@ def test_member_that_never_catches_up_is_not_ready():
 
 
 def test_slow_start_reports_unreachable_peers(monkeypatch):
-    monkeypatch.setattr(other_machines, "QUIET_S", 0.0)
-    monkeypatch.setattr(other_machines, "CONNECT_S", 0.0)
+    monkeypatch.setattr(other_machines, "UNREACHABLE_REPORT_DELAY_S", 0.0)
+    monkeypatch.setattr(other_machines, "CONNECT_TIMEOUT_S", 0.0)
 
     async def first_words() -> str:
         said = asyncio.get_running_loop().create_future()

@@ -15,7 +15,7 @@ from kubus.runtime.virtual_time import run
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="root alone has more users")
 
-USER = control_plane_user.USER
+USER = control_plane_user.DEFAULT_USER_ID
 
 
 def config(**apiserver):
@@ -39,8 +39,8 @@ def data_dir(tmp_path):
 
 
 def given(data_dir, cluster):
-    restraint = control_plane_user.restraint_of(cluster, data_dir, data_dir / "run")
-    return control_plane_user.hand_over(restraint, cluster, data_dir, data_dir / "run", ())
+    restraint = control_plane_user.privilege_drop_for(cluster, data_dir, data_dir / "run")
+    return control_plane_user.grant_and_verify_access(restraint, cluster, data_dir, data_dir / "run", ())
 
 
 def test_root_owned_data_dir_is_handed_to_the_user(data_dir):
@@ -81,17 +81,15 @@ def test_files_that_the_config_names_must_be_readable(data_dir, tmp_path):
     policy.write_text(f"user: {{client-key: {key}}}\n")
     cluster = config(authorization=AccessConfig(config_file=str(policy)))
     tmp_path.chmod(0o755)  # those above it are for root only
-    restraint = control_plane_user.restraint_of(cluster, data_dir, data_dir / "run")
+    restraint = control_plane_user.privilege_drop_for(cluster, data_dir, data_dir / "run")
     key.chmod(0o600)
-    assert f"{key} can't be read" in control_plane_user.fault(restraint, cluster, data_dir)
+    assert f"{key} is not readable" in control_plane_user.find_access_problem(restraint, cluster, data_dir)
     key.chmod(0o644)
-    assert control_plane_user.fault(restraint, cluster, data_dir) == ""
+    assert control_plane_user.find_access_problem(restraint, cluster, data_dir) == ""
 
 
 def test_external_audit_log_needs_a_writable_directory(data_dir):
-    assert "nothing can be written in /var/log" in given(
-        data_dir, config(audit=AuditConfig(log_file="/var/log/k/a.log"))
-    )
+    assert "audit log directory /var/log" in given(data_dir, config(audit=AuditConfig(log_file="/var/log/k/a.log")))
 
 
 def test_unprivileged_roles_drop_privileges(tmp_path):
@@ -108,8 +106,10 @@ def test_unprivileged_roles_drop_privileges(tmp_path):
 
 def test_control_plane_runs_as_root_if_configured(tmp_path):
     cluster = msgspec.structs.replace(config(), control_plane_user=0)
-    assert control_plane_user.restraint_of(cluster, tmp_path, tmp_path) is None
+    assert control_plane_user.privilege_drop_for(cluster, tmp_path, tmp_path) is None
     assert (
-        control_plane_user.restraint_of(msgspec.structs.replace(cluster, control_plane_user=9), tmp_path, tmp_path).user
+        control_plane_user.privilege_drop_for(
+            msgspec.structs.replace(cluster, control_plane_user=9), tmp_path, tmp_path
+        ).user
         == 9
     )

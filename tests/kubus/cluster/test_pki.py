@@ -24,7 +24,7 @@ def names_of(path) -> set[str]:
 
 
 def test_prepares_all_files_with_private_keys(tmp_path):
-    made = pki.prepare(tmp_path, config())
+    made = pki.ensure_pki(tmp_path, config())
     for name in ("ca.crt", "ca.key", "apiserver.crt", "apiserver.key", "admin.crt", "admin.key", "sa.key", "sa.pub"):
         assert (made.directory / name).exists()
     for key in made.directory.glob("*.key"):
@@ -32,25 +32,25 @@ def test_prepares_all_files_with_private_keys(tmp_path):
 
 
 def test_serving_certificate_covers_the_names_clients_use(tmp_path):
-    made = pki.prepare(tmp_path, config(extra_names=["api.example.org", "192.0.2.7"]))
+    made = pki.ensure_pki(tmp_path, config(extra_names=["api.example.org", "192.0.2.7"]))
     names = names_of(made.crt("apiserver"))
     assert {"127.0.0.1", "localhost", "kubernetes.default.svc", "10.96.0.1", "api.example.org", "192.0.2.7"} <= names
 
 
 def test_admin_is_of_system_masters(tmp_path):
-    made = pki.prepare(tmp_path, config())
+    made = pki.ensure_pki(tmp_path, config())
     subject = x509.load_pem_x509_certificate(made.crt("admin").read_bytes()).subject
     assert [a.value for a in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)] == ["system:masters"]
 
 
 def test_second_run_changes_nothing(tmp_path):
-    first = {p.name: p.read_bytes() for p in pki.prepare(tmp_path, config()).directory.iterdir()}
-    assert first == {p.name: p.read_bytes() for p in pki.prepare(tmp_path, config()).directory.iterdir()}
+    first = {p.name: p.read_bytes() for p in pki.ensure_pki(tmp_path, config()).directory.iterdir()}
+    assert first == {p.name: p.read_bytes() for p in pki.ensure_pki(tmp_path, config()).directory.iterdir()}
 
 
 def test_new_names_renew_only_the_serving_certificate(tmp_path):
-    first = {p.name: p.read_bytes() for p in pki.prepare(tmp_path, config()).directory.iterdir()}
-    made = pki.prepare(tmp_path, config(extra_names=["other.example.org"]))
+    first = {p.name: p.read_bytes() for p in pki.ensure_pki(tmp_path, config()).directory.iterdir()}
+    made = pki.ensure_pki(tmp_path, config(extra_names=["other.example.org"]))
     second = {p.name: p.read_bytes() for p in made.directory.iterdir()}
     assert {name for name in first if first[name] != second[name]} == {"apiserver.crt"}
     assert "other.example.org" in names_of(made.crt("apiserver"))
@@ -58,9 +58,9 @@ def test_new_names_renew_only_the_serving_certificate(tmp_path):
 
 def test_certificate_near_expiry_is_renewed(tmp_path, monkeypatch):
     monkeypatch.setattr(pki, "LEAF_LIFETIME_DAYS", 10)
-    pki.prepare(tmp_path, config())
+    pki.ensure_pki(tmp_path, config())
     monkeypatch.setattr(pki, "LEAF_LIFETIME_DAYS", 365)
-    made = pki.prepare(tmp_path, config())
+    made = pki.ensure_pki(tmp_path, config())
     end = x509.load_pem_x509_certificate(made.crt("admin").read_bytes()).not_valid_after_utc
     assert end > datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=300)
 
@@ -68,39 +68,39 @@ def test_certificate_near_expiry_is_renewed(tmp_path, monkeypatch):
 def test_clock_set_back_reissues_leaves_or_reports_the_ca(tmp_path):
     """Clients reject a certificate that is not yet valid. Leaf certificates can be reissued, but the CA cannot."""
     now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
-    made = pki.prepare(tmp_path, config(), pki.RenewalOptions(now - 2 * day))
-    pki.prepare(tmp_path, config(), pki.RenewalOptions(now, frozenset([made.crt("admin")])))
-    pki.prepare(tmp_path, config(), pki.RenewalOptions(now - day))
+    made = pki.ensure_pki(tmp_path, config(), pki.RenewalOptions(now - 2 * day))
+    pki.ensure_pki(tmp_path, config(), pki.RenewalOptions(now, frozenset([made.crt("admin")])))
+    pki.ensure_pki(tmp_path, config(), pki.RenewalOptions(now - day))
     assert x509.load_pem_x509_certificate(made.crt("admin").read_bytes()).not_valid_before_utc < now - day
-    with pytest.raises(pki.PkiError, match="clock says .* clients could not connect"):
-        pki.prepare(tmp_path, config(), pki.RenewalOptions(now - 3 * day))
+    with pytest.raises(pki.PkiError, match="clock shows .* clients cannot connect"):
+        pki.ensure_pki(tmp_path, config(), pki.RenewalOptions(now - 3 * day))
 
 
 def test_damaged_key_is_named_and_not_replaced(tmp_path):
-    made = pki.prepare(tmp_path, config())
+    made = pki.ensure_pki(tmp_path, config())
     made.ca_key.write_text("nonsense")
     with pytest.raises(pki.PkiError, match="ca.key"):
-        pki.prepare(tmp_path, config())
+        pki.ensure_pki(tmp_path, config())
     assert made.ca_key.read_text() == "nonsense"
 
 
 def test_foreign_ca_certificate_is_refused(tmp_path):
-    made = pki.prepare(tmp_path / "a", config())
-    other = pki.prepare(tmp_path / "b", config())
+    made = pki.ensure_pki(tmp_path / "a", config())
+    other = pki.ensure_pki(tmp_path / "b", config())
     made.ca_crt.write_bytes(other.ca_crt.read_bytes())
     with pytest.raises(pki.PkiError, match="ca.crt"):
-        pki.prepare(tmp_path / "a", config())
+        pki.ensure_pki(tmp_path / "a", config())
 
 
 def test_loose_key_mode_is_tightened(tmp_path):
-    made = pki.prepare(tmp_path, config())
+    made = pki.ensure_pki(tmp_path, config())
     made.ca_key.chmod(0o644)
-    pki.prepare(tmp_path, config())
+    pki.ensure_pki(tmp_path, config())
     assert stat.S_IMODE(made.ca_key.stat().st_mode) == 0o600
 
 
 def test_issued_client_certificate_carries_user_and_groups(tmp_path):
-    made = pki.prepare(tmp_path, config())
+    made = pki.ensure_pki(tmp_path, config())
     certificate, _ = pki.issue_client(made, "jane", ["dev", "ops"])
     subject = x509.load_pem_x509_certificate(certificate).subject
     assert subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value == "jane"
@@ -108,7 +108,7 @@ def test_issued_client_certificate_carries_user_and_groups(tmp_path):
 
 
 def test_kubeconfig_embeds_certificates(tmp_path):
-    made = pki.prepare(tmp_path, config())
+    made = pki.ensure_pki(tmp_path, config())
     file = kubeconfig.write(tmp_path, config(port=7443))
     document = yaml.safe_load(file.read_text())
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
@@ -117,7 +117,7 @@ def test_kubeconfig_embeds_certificates(tmp_path):
 
 
 def test_kubeconfig_of_port_zero_needs_the_endpoint(tmp_path):
-    pki.prepare(tmp_path, config())
+    pki.ensure_pki(tmp_path, config())
     with pytest.raises(kubeconfig.EndpointUnknownError):
         kubeconfig.write(tmp_path, config(port=0))
     endpoint = tmp_path / "actors" / "apiserver@m1" / "endpoint"

@@ -10,10 +10,16 @@ from kubus.api.addresses import apiserver_bind, bus_endpoints
 from kubus.api.config import ClusterConfig, of_settings
 from kubus.api.machine.network import bridge_name
 from kubus.bus.address import Directory, ipc_endpoint
-from kubus.cluster.compose import OWN, TARGETS, compose, preload_of, preparations_of
-from kubus.cluster.machine.simulate import has_real_nodes, simulated
+from kubus.cluster.compose import (
+    ACTOR_CLASS_BY_ROLE,
+    CUSTOM_ACTOR_ENTRY_POINT,
+    compose,
+    modules_to_preload,
+    setup_steps,
+)
+from kubus.cluster.machine.simulate import has_real_nodes, with_simulated_nodes
 from kubus.cluster.up.checks import check
-from kubus.cluster.up.plan import check_here, load_cluster, with_absolute_paths, with_overrides
+from kubus.cluster.up.plan import check_local_nodes, load_cluster, with_absolute_paths, with_overrides
 from kubus.cluster.up.pool_nodes import node_names
 from kubus.runtime.config import ConfigError, parse
 from kubus.runtime.supervisor.spec import ActorLaunch, CommandLaunch, check_specs
@@ -36,37 +42,37 @@ def config(text: str) -> ClusterConfig:
         ("nodes: {MASTER, w: {roles: [kubelet], kubelet: {resolvConf: run/x}}}", "resolvConf: expected the absolute"),
         ("nodes: {MASTER, w: {roles: [kubelet], kubelet: {podPidsLimit: 0}}}", "podPidsLimit: expected 1 or more"),
         ("nodes: {MASTER}\napiserver: {enable_admission_plugins: [Others]}", "apiserver.enable_admission_plugins"),
-        ("nodes:\n  MASTER\n  W_1: {roles: [kubelet]}", "c.yaml:3: nodes.W_1: a node's name"),
-        ("nodes: {m1: {roles: [state, state, apiserver]}}", "state is there twice"),
-        (f"nodes: {{MASTER, {', '.join(f's{n}: {{roles: [state]}}' for n in range(5))}}}", "at most 5 nodes have the"),
+        ("nodes:\n  MASTER\n  W_1: {roles: [kubelet]}", "c.yaml:3: nodes.W_1: a node name"),
+        ("nodes: {m1: {roles: [state, state, apiserver]}}", "state is listed twice"),
+        (f"nodes: {{MASTER, {', '.join(f's{n}: {{roles: [state]}}' for n in range(5))}}}", "at most 5 nodes may"),
         ("nodes: {MASTER}\nstate: {initial_members: [state@m2]}", "initial_members[0]: state@m2 is not a state actor"),
         ("nodes: {MASTER, b: {roles: [balancer]}}", "balancer@b and apiserver@m1 would both listen on 127.0.0.1 port"),
         ("nodes: {MASTER, m2: {roles: [state], address: 127.0.1.1}}", "nodes.m1: key address is missing"),
         ("nodes: {m1: {roles: [state, apiserver], address: here}}", "nodes.m1.address: expected an IP address"),
         (
             "nodes: {m1: {roles: [state, apiserver], address: 127.0.1.1}, m2: {roles: [state], address: 127.0.1.1}}",
-            "nodes.m2.bus_port: m1 has ports at 127.0.1.1, too",
+            "nodes.m2.bus_port: m1 uses overlapping ports at 127.0.1.1",
         ),
-        ("nodes: {MASTER}\npools: {Web: {count: 1, node: {roles: [kubelet]}}}", "pools.Web: a pool's name is at most"),
+        ("nodes: {MASTER}\npools: {Web: {count: 1, node: {roles: [kubelet]}}}", "pools.Web: a pool name must consist"),
         ("nodes: {MASTER}\npools: {web: {count: 1, max: 2, node: {roles: [kubelet]}}}", "either count, or min and max"),
         ("nodes: {MASTER}\npools: {web: {min: 3, max: 2, node: {roles: [kubelet]}}}", "pools.web: expected a count"),
         ("nodes: {MASTER}\npools: {web: {count: 1, node: {roles: [state]}}}", "a pool cannot have control-plane roles"),
-        ("nodes: {MASTER}\npools: {web: {count: 1, node: {roles: [proxy]}}}", "a node of a pool has a kubelet"),
-        ("nodes: {MASTER}\npools: {web: {count: 1, node: {roles: [kubelet], count: 2}}}", "node.count: each node of"),
+        ("nodes: {MASTER}\npools: {web: {count: 1, node: {roles: [proxy]}}}", "need the kubelet role"),
+        ("nodes: {MASTER}\npools: {web: {count: 1, node: {roles: [kubelet], count: 2}}}", "node.count: cannot be set"),
         ("nodes: {MASTER}\npools: {web: {count: 1, node: {roles: [kubelet]}, replace_after_s: 19}}", "20 or more"),
         ("nodes: {MASTER}\npools: {web: {max: 300, node: {roles: [kubelet]}}}", "has 256 subnets of /24, fewer"),
         (
             "nodes: {m1: {roles: [state, apiserver], address: 127.0.1.1}}\npools: {web: {node: {roles: [kubelet]}}}",
             "pools.web: key hook is missing",
         ),
-        ("nodes: {MASTER}\nnetwork: {node_ports: 3-2}", "expected a range of ports, as 30000-32767"),
+        ("nodes: {MASTER}\nnetwork: {node_ports: 3-2}", "expected a range of ports, such as 30000-32767"),
         ("nodes: {MASTER}\napiserver: {port: 30001}", "30001 is within network.node_ports"),
         ("nodes: {MASTER}\napiserver: {processes: 0}", "apiserver.processes: expected 1 to 16, got 0"),
         ("nodes: {MASTER}\nnetwork: {service_cidr: 10.96.0.1/12}", "expected an IPv4 network"),
         ("nodes: {MASTER}\nnetwork: {node_cidr_mask: 8}", "network.node_cidr_mask: expected 16 to 30, got 8"),
         *((f"nodes: {{MASTER, w: {{roles: [kubelet]}}}}\nnetwork: {{{text}}}", complaint) for text, complaint in (
-            ("pod_cidr: '10.244.0.0/16,fd01::/56'", "service_cidr: expected an IPv4 network, a comma and an IPv6 one"),
-            ("service_cidr: '10.96.0.0/16,fd02::/112'", "pod_cidr: expected an IPv4 network, a comma and an IPv6 one"),
+            ("pod_cidr: '10.244.0.0/16,fd01::/56'", "service_cidr: expected an IPv4 and an IPv6 network"),
+            ("service_cidr: '10.96.0.0/16,fd02::/112'", "pod_cidr: expected an IPv4 and an IPv6 network"),
             ("pod_cidr: 'fd01::/56,10.244.0.0/16'", "pod_cidr: expected an IPv4 network"),
             (f"pod_cidr: '10.244.0.0/16,10.245.0.0/16', {SERVICES}", "pod_cidr: expected an IPv6 network after the"),
             (f"pod_cidr: '10.244.0.0/16,fd02::/56', {SERVICES}", "service_cidr: fd02::/112 overlaps pod_cidr"),
@@ -83,46 +89,46 @@ def config(text: str) -> ClusterConfig:
         ("nodes: {MASTER}\nstate: {segment_bytes: 0}", "state.segment_bytes: expected more than 0"),
         ("nodes: {MASTER}\nstate: {etcd: {bind: 0.0.0.0, tls: false}}", "state.etcd.tls: without TLS, etcd clients"),
         ("nodes: {MASTER}\nstate: {etcd: {port: 6443}}", "state@m1 and apiserver@m1 would both listen on 127.0.0.1"),
-        ("nodes: {MASTER}\nstate: {backend: etcd, endpoints: ['http://h:1']}", "so no node has the role state"),
+        ("nodes: {MASTER}\nstate: {backend: etcd, endpoints: ['http://h:1']}", "so no node may have the role state"),
         ("nodes: {m1: {roles: [apiserver]}}\nstate: {backend: etcd}", "state: key endpoints is missing"),
         ("nodes: {m1: {roles: [apiserver]}}\nstate: {backend: etcd, endpoints: [h]}", "expected http://HOST:PORT"),
-        ("nodes: {MASTER}\nstate: {endpoints: ['http://h:1']}", "state.endpoints: only where state.backend is etcd"),
-        ("nodes: {MASTER, w1: {roles: [kubelet], count: 2}}", "only simulated nodes can be more than one"),
-        ("nodes: {MASTER, w1: {roles: [kubelet, proxy], runtime: simulated}}", "has no network for a proxy"),
+        ("nodes: {MASTER}\nstate: {endpoints: ['http://h:1']}", "state.endpoints: allowed only if state.backend"),
+        ("nodes: {MASTER, w1: {roles: [kubelet], count: 2}}", "a count above 1 is allowed only for simulated nodes"),
+        ("nodes: {MASTER, w1: {roles: [kubelet, proxy], runtime: simulated}}", "cannot have the proxy role"),
         ("nodes: {MASTER, w1: {roles: [kubelet], kubelet: {lease_renew_s: 50}}}", "less than lease_duration_s"),
         ("nodes: []", "c.yaml:1: nodes: expected a map such as {NAME: {roles: [TEXT]}}, got a list"),
         ("nodes: {MASTER, w1: {roles: []}}", "nodes.w1.roles: the list is empty"),
         *((f"nodes: {{MASTER, w1: {{actors: {{{words}}}}}}}", f"nodes.w1.actors.{complaint}") for words, complaint in (
             ("state: 'a:B'", "state: is a reserved name"),
             ("Shop: 'a:B'", "Shop: expected a name of at most 18 lower-case letters"),
-            ("shop: a.b", "shop: expected module:Class, as shop.orders:Orders, got 'a.b'"),
+            ("shop: a.b", "shop: expected module:Class, such as shop.orders:Orders, got 'a.b'"),
         )),
         ("nodes: {MASTER}\napiserver: {bind: '0.0.0.0:80'}", "apiserver.bind: expected an IP address or a name"),
         ("nodes: {MASTER}\napiserver: {bind: 10.0.0.256}", "apiserver.bind: expected an IP address or a name"),
-        ("nodes: {MASTER}\nnetwork: {domain: a b}", "expected a DNS domain, as cluster.local, got 'a b'"),
+        ("nodes: {MASTER}\nnetwork: {domain: a b}", "expected a DNS domain, such as cluster.local, got 'a b'"),
         ("nodes: {MASTER}\nnetwork: {bridge: a-bridge-that-is-long}", "up to 15 letters and digits, got 'a-bridge"),
         ("nodes: {MASTER}\napiserver: {oidc: {issuer_url: x}}", "apiserver.oidc: key client_id is missing"),
         *((f"nodes: {{MASTER, w1: {{roles: [kubelet], {words}}}}}", complaint) for words, complaint in (
-            ("capacity: {cpu: lots}", "nodes.w1.capacity.cpu: expected an amount, as 500m, 2 or 64Gi, got 'lots'"),
+            ("capacity: {cpu: lots}", "nodes.w1.capacity.cpu: expected a quantity, such as 500m, 2 or 64Gi"),
             ("capacity: {cpu: 32}", 'nodes.w1.capacity.cpu: expected a string, got 32; write it in quotes: "32"'),
-            ("capacity: {mem: 1Gi}", "nodes.w1.capacity.mem: no resource of a node; did you mean memory?"),
-            ("taints: [{effect: NoSchedule}]", "taints[0]: key is missing; expected a taint, as {key: dedicated"),
+            ("capacity: {mem: 1Gi}", "nodes.w1.capacity.mem: unknown node resource; did you mean memory?"),
+            ("taints: [{effect: NoSchedule}]", "taints[0]: key is missing; expected a taint, such as {key: dedicated"),
             ("taints: [{key: a, effect: NoSchedul}]", "is not a valid taint effect; did you mean NoSchedule?"),
             ("taints: [{key: a, efect: NoSchedule}]", "taints[0].efect: unknown key; did you mean effect?"),
             ("labels: {a key: x}", "labels.a key: is not a valid label key"),
             ("labels: {a: x y}", "labels.a: 'x y' is not a valid label value"),
-            ("runtime: simulated, runtime_handler: crun", "runtime_handler: only for a containerd that Kubus starts"),
-            ("containerd_socket: /c.sock, runtime_handler: runc", "runtime_handler: only for a containerd that Kubus"),
+            ("runtime: simulated, runtime_handler: crun", "runtime_handler: allowed only if Kubus starts"),
+            ("containerd_socket: /c.sock, runtime_handler: runc", "runtime_handler: allowed only if Kubus"),
             ("runtime_handler: kata", "runtime_handler: expected"),
             ("containerd_socket: run/c.sock", "containerd_socket: expected an absolute path"),
             ("kubelet: {eviction_hard: {memory: 1Gi}}", "hard.memory: unknown eviction signal; did you mean me"),
-            ("kubelet: {eviction_hard: {memory.available: x}}", 'expected an amount or a share, as 100Mi or "10%", g'),
+            ("kubelet: {eviction_hard: {memory.available: x}}", 'expected a quantity or a percentage, such as 100Mi'),
             ("kubelet: {eviction_soft: {memory.available: 5%}}", "needs a grace period: eviction_soft_grace_period_s"),
             ("kubelet: {image_gc_high_threshold_percent: 50}", "got 80 and 50"),
             ("kubelet: {shutdown_grace_period_s: -1}", "shutdown_grace_period_s: expected 0 or more, got -1"),
             ("kubelet: {shutdown_grace_period_s: 1, shutdown_grace_period_by_pod_priority: "
-             "[{priority: 0, shutdown_grace_period_s: 1}]}", "in another way"),
-            ("kubelet: {shutdown_grace_period_critical_pods_s: 1}", "is a part of shutdown_grace_period_s"),
+             "[{priority: 0, shutdown_grace_period_s: 1}]}", "cannot be combined with"),
+            ("kubelet: {shutdown_grace_period_critical_pods_s: 1}", "must not exceed shutdown_grace_period_s"),
             ("kubelet: {pod_manifests: pods}", "pod_manifests: expected the absolute path of a directory"),
             ("kubelet: {system_reserved: {cpu: -1}}", "system_reserved.cpu: expected a string, got -1"),
             ("kubelet: {lease_renew_s: .nan}", "kubelet.lease_renew_s: expected a number, got nan"),
@@ -138,7 +144,7 @@ def test_invalid_config_is_rejected_with_its_key(text, complaint):
 @pytest.mark.parametrize("path", sorted(CONFIGS.glob("*.yaml")), ids=lambda path: path.name)
 def test_built_in_configs_are_valid(path, tmp_path):
     cluster = load_cluster(path).value
-    composition = compose(simulated(cluster), tmp_path, tmp_path / "run")
+    composition = compose(with_simulated_nodes(cluster), tmp_path, tmp_path / "run")
     check_specs(composition.specs)
 
 
@@ -175,12 +181,12 @@ def test_the_default_is_one_master_and_one_real_worker(tmp_path):
     containerd = specs["containerd@w1"].launch
     assert isinstance(containerd, CommandLaunch)
     assert containerd.socket.endswith("containerd.sock")
-    assert len(preparations_of(cluster, tmp_path)) == 2
+    assert len(setup_steps(cluster, tmp_path)) == 2
 
 
 def test_additional_api_server_processes_start_after_the_first(tmp_path):
     text = "nodes: {MASTER, m2: {roles: [apiserver]}, w1: {roles: [kubelet]}}\napiserver: {processes: 3, port: 7000}"
-    cluster = simulated(config(text))
+    cluster = with_simulated_nodes(config(text))
     composition = compose(cluster, tmp_path, tmp_path / "run", ("m1", "w1"))
     check_specs(composition.specs)
     after = {spec.name: spec.after for spec in composition.specs if spec.role != "state"}
@@ -205,12 +211,12 @@ def test_settings_carry_the_config_as_plain_data(tmp_path):
 
 
 def test_a_simulated_cluster_runs_no_proxy_and_no_containerd(tmp_path):
-    cluster = simulated(load_cluster(None).value)
+    cluster = with_simulated_nodes(load_cluster(None).value)
     assert not has_real_nodes(cluster)
     assert cluster.nodes["w1"].roles == ["kubelet"]
     assert not [spec for spec in compose(cluster, tmp_path, tmp_path).specs if spec.role in ("containerd", "proxy")]
-    assert preparations_of(cluster, tmp_path) == []
-    assert "kubus.actors.proxy.actor" not in preload_of(cluster)
+    assert setup_steps(cluster, tmp_path) == []
+    assert "kubus.actors.proxy.actor" not in modules_to_preload(cluster)
 
 
 def test_the_command_line_changes_count_and_port():
@@ -221,7 +227,7 @@ def test_the_command_line_changes_count_and_port():
     assert node_names(with_overrides(cluster, nodes=1)) == ["w1"]
     assert len(node_names(with_overrides(cluster, nodes=10_000))) == 10_000
     with pytest.raises(ConfigError, match="--nodes 300: 10.244.0.0/16 has 256 subnets"):
-        with_overrides(simulated(load_cluster(None).value), nodes=300)
+        with_overrides(with_simulated_nodes(load_cluster(None).value), nodes=300)
     with pytest.raises(ConfigError, match="at least one worker"):
         with_overrides(config("nodes: {MASTER}"), nodes=5)
 
@@ -259,7 +265,9 @@ def test_custom_actors_are_composed_like_built_in_ones(tmp_path):
     cluster = config(f"nodes: {{{masters}, w1: {{actors: {{a: 'x:A', b: 'x:B'}}, address: 10.0.0.2}}}}")
     made = compose(cluster, tmp_path, tmp_path / "run", ["w1"])
     check_specs(made.specs)
-    assert [(spec.name, spec.launch.target) for spec in made.specs] == [(f"{name}@w1", OWN) for name in "ab"]
+    assert [(spec.name, spec.launch.target) for spec in made.specs] == [
+        (f"{name}@w1", CUSTOM_ACTOR_ENTRY_POINT) for name in "ab"
+    ]
     assert made.listen == {"a@w1": {"work": "tcp://10.0.0.2:7441"}, "b@w1": {"work": "tcp://10.0.0.2:7443"}}
     assert "a@w1" in compose(cluster, tmp_path, tmp_path / "run", ["m1"]).remote
 
@@ -273,12 +281,12 @@ def test_a_machine_runs_its_own_nodes_and_knows_where_the_others_are(tmp_path):
     assert "state@m1" in made.actors and sorted(made.remote) == ["apiserver@m1", "scheduler@m1", "state@m1"]
     assert sorted(made.listen) == ["apiserver@m2", "scheduler@m2", "state@m2"]
     with pytest.raises(ConfigError, match="no such node"):
-        check_here(cluster, ["m9"])
-    with pytest.raises(ConfigError, match="which all need"):
-        check_here(config("nodes: {MASTER, w1: {roles: [kubelet]}}"), ["m1"])
+        check_local_nodes(cluster, ["m9"])
+    with pytest.raises(ConfigError, match="every node needs nodes.NAME.address"):
+        check_local_nodes(config("nodes: {MASTER, w1: {roles: [kubelet]}}"), ["m1"])
 
 
-@pytest.mark.parametrize("role", TARGETS)
+@pytest.mark.parametrize("role", ACTOR_CLASS_BY_ROLE)
 def test_api_server_request_events_are_not_published_to_other_machines(tmp_path, role):
     """Any node's key can access a socket that listens on the network."""
     masters = ", ".join(f"m{n}: {{roles: [state, apiserver], address: 10.0.0.{n}}}" for n in (1, 2, 3))
@@ -291,10 +299,10 @@ def test_api_server_request_events_are_not_published_to_other_machines(tmp_path,
 
 
 def test_only_a_node_on_containerd_preloads_its_driver_and_before_its_kubelet():
-    real = preload_of(config("nodes: {MASTER, w1: {roles: [kubelet], runtime: containerd}}"))
+    real = modules_to_preload(config("nodes: {MASTER, w1: {roles: [kubelet], runtime: containerd}}"))
     assert real.index("kubus.actors.kubelet.containerd.driver") < real.index("kubus.actors.kubelet.actor")
-    assert not [name for name in preload_of(config("nodes: {MASTER}")) if "kubelet" in name]
-    played = preload_of(config("nodes: {MASTER, w1: {roles: [kubelet], runtime: simulated}}"))
+    assert not [name for name in modules_to_preload(config("nodes: {MASTER}")) if "kubelet" in name]
+    played = modules_to_preload(config("nodes: {MASTER, w1: {roles: [kubelet], runtime: simulated}}"))
     assert "kubus.actors.kubelet.containerd.driver" not in played
 
 

@@ -13,11 +13,11 @@ from kubus.api.addresses import address_for_pods, bus_places, nodes_gateway
 from kubus.api.config import ClusterConfig, NodeConfig, PoolConfig
 from kubus.api.objects.node_pools import POOL
 from kubus.cluster import exits
-from kubus.cluster.node_network.addressing import with_own_networks
+from kubus.cluster.node_network.addressing import assign_node_addresses
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.plan import load_cluster, with_absolute_paths
 from kubus.cluster.up.pool_nodes import with_current_pools, with_saved_pool_nodes
-from kubus.cluster.up.pool_readiness import until_filled
+from kubus.cluster.up.pool_readiness import wait_for_minimum_pool_sizes
 from kubus.cluster.up.readiness import NotReadyError
 from kubus.runtime.config import ConfigError, Loaded
 from tests.cluster import Cluster
@@ -29,7 +29,7 @@ REAL = "pools: {web: {count: 2, node: {roles: [kubelet]}}}\n"
 def load(folder: Path, text: str) -> ClusterConfig:
     """Return a config as a new cluster runs with it."""
     (folder / "cluster.yaml").write_text(text)
-    return with_own_networks(None, load_cluster(folder / "cluster.yaml").value, [], [], print)
+    return assign_node_addresses(None, load_cluster(folder / "cluster.yaml").value, [], [], print)
 
 
 def with_members(config: ClusterConfig, *addresses: str) -> ClusterConfig:
@@ -47,7 +47,10 @@ def with_members(config: ClusterConfig, *addresses: str) -> ClusterConfig:
         ("nodes: {m1: {roles: [state, apiserver]}}\n" + REAL, "no node has the role controller-manager"),
         (M1 + REAL.replace("]}", "], containerd_socket: /c.sock}"), "several nodes cannot share one containerd"),
         (M1 + REAL.replace("]}", ", balancer]}"), "would need the same port"),
-        (M1 + REAL.replace("]}", "], runtime: simulated, own_network: true}"), "own_network: only for nodes whose"),
+        (
+            M1 + REAL.replace("]}", "], runtime: simulated, own_network: true}"),
+            "own_network: allowed only for nodes whose",
+        ),
         (M1 + REAL + "network: {node_cidr: 10.9.0.0/30}", "node_cidr: has 1 addresses for up to 2 nodes"),
     ],
 )
@@ -114,7 +117,7 @@ class OneNode:
 def wait(status: str, *, serves: bool, hook: tuple[str, ...] = ()) -> int:
     api: Any = OneNode(status)
     pools = {"web": PoolConfig(NodeConfig(), count=1, hook=list(hook))}
-    return asyncio.run(until_filled(api, pools, lambda _: serves, time.monotonic() + 0.2, time.time()))
+    return asyncio.run(wait_for_minimum_pool_sizes(api, pools, lambda _: serves, time.monotonic() + 0.2, time.time()))
 
 
 def test_up_waits_for_local_nodes_but_not_for_another_machine_that_is_down():

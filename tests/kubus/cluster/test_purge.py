@@ -10,28 +10,28 @@ from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.api.machine.network import metric_of, route_protocol, vxlan_name
 from kubus.cluster.machine.disks import parse_mountinfo
 from kubus.cluster.purge import leftovers
-from kubus.cluster.purge.leftovers import Link, Process, Survey
-from kubus.cluster.purge.purge import PurgeError, Scope, is_ours, plan, purge, scope_of
-from kubus.cluster.purge.removal import Action, RemovalError, Verb, execute, remove_tree
+from kubus.cluster.purge.leftovers import Link, MachineResources, Process
+from kubus.cluster.purge.purge import PurgeError, PurgeScope, build_purge_scope, is_cluster_process, plan, purge
+from kubus.cluster.purge.removal import Action, ActionKind, RemovalError, execute, remove_tree
 
 NOBODY = 65534
 DATA = Path("/var/lib/kubus")
 ID = "0a1b2c3d"
 OURS = "kbr-" + ID
-SCOPE = Scope(DATA, ID, OURS, (ContainerdPaths(DATA, "m1", ID),), (Path("/run/kubus-" + ID),))
+SCOPE = PurgeScope(DATA, ID, OURS, (ContainerdPaths(DATA, "m1", ID),), (Path("/run/kubus-" + ID),))
 SOCKET = "/var/lib/kubus/nodes/m1/containerd/containerd.sock"
 CONFIG = "/var/lib/kubus/nodes/m1/containerd/config.toml"
 SHIM = ("/usr/bin/containerd-shim-runc-v2", "-namespace", "k8s.io", "-id", "c1", "-address")
 
 
-def targets(found: Survey, verb: Verb) -> list[str]:
+def targets(found: MachineResources, verb: ActionKind) -> list[str]:
     return [action.target for action in plan(SCOPE, found) if action.verb is verb]
 
 
 def test_a_clean_machine_has_only_folders_to_remove():
-    assert plan(SCOPE, Survey()) == [
-        Action(Verb.REMOVE_TREE, "/run/kubus-" + ID),
-        Action(Verb.REMOVE_TREE, "/var/lib/kubus"),
+    assert plan(SCOPE, MachineResources()) == [
+        Action(ActionKind.REMOVE_TREE, "/run/kubus-" + ID),
+        Action(ActionKind.REMOVE_TREE, "/var/lib/kubus"),
     ]
 
 
@@ -50,11 +50,11 @@ def test_a_clean_machine_has_only_folders_to_remove():
     ],
 )
 def test_processes_are_known_by_our_own_paths_in_their_command_line(argv, ours):
-    assert is_ours(SCOPE, argv) is ours
+    assert is_cluster_process(SCOPE, argv) is ours
 
 
 def test_containerd_is_killed_first_and_no_process_twice():
-    found = Survey(
+    found = MachineResources(
         processes=[
             Process(10, (*SHIM, SOCKET)),
             Process(5, ("bash",)),
@@ -62,7 +62,7 @@ def test_containerd_is_killed_first_and_no_process_twice():
         ],
         pids_in_cgroups=[12, 10],
     )
-    assert targets(found, Verb.KILL) == ["10", "11", "12"]
+    assert targets(found, ActionKind.KILL) == ["10", "11", "12"]
 
 
 def test_inner_and_later_mounts_go_first_and_a_similar_name_is_not_ours():
@@ -74,7 +74,7 @@ def test_inner_and_later_mounts_go_first_and_a_similar_name_is_not_ours():
         "/var/lib/kubus2/a",
         "/run/kubus-" + ID + "/x",
     ]
-    assert targets(Survey(mounts=mounts), Verb.UNMOUNT) == [
+    assert targets(MachineResources(mounts=mounts), ActionKind.UNMOUNT) == [
         "/var/lib/kubus/a/b/c",
         "/var/lib/kubus/d",
         "/var/lib/kubus/a",
@@ -83,7 +83,7 @@ def test_inner_and_later_mounts_go_first_and_a_similar_name_is_not_ours():
 
 
 def test_links_tables_and_rules_are_known_by_the_instance():
-    found = Survey(
+    found = MachineResources(
         links=[Link("lo"), Link("veth1", OURS), Link("veth2", "docker0"), Link(OURS), Link("kbr-ffffffff")],
         tables=[("ip", f"kubus-{ID}"), ("ip", f"kubus-{ID}-cni"), ("ip", f"kubus-{ID}5"), ("ip", "nat")],
         iptables_rules=[
@@ -93,24 +93,24 @@ def test_links_tables_and_rules_are_known_by_the_instance():
             'filter -A FORWARD -m comment --comment "kubus-ffffffff" -j ACCEPT',
         ],
     )  # fmt: skip
-    assert targets(found, Verb.DELETE_LINK) == ["veth1", "kbr-" + ID]
-    assert targets(found, Verb.DELETE_TABLE) == [f"ip kubus-{ID}", f"ip kubus-{ID}-cni"]
-    assert len(targets(found, Verb.DELETE_RULE)) == 2
+    assert targets(found, ActionKind.DELETE_LINK) == ["veth1", "kbr-" + ID]
+    assert targets(found, ActionKind.DELETE_TABLE) == [f"ip kubus-{ID}", f"ip kubus-{ID}-cni"]
+    assert len(targets(found, ActionKind.DELETE_RULE)) == 2
 
 
 def test_cached_results_of_cni_are_known_by_network_or_sandbox():
-    found = Survey(
+    found = MachineResources(
         cni_results=[f"kubus-{ID}-m1-abc-eth0", "cni-loopback-abc-lo", "cni-loopback-xyz-lo", "bridge-xyz-eth0"],
         sandbox_ids=["abc"],
     )
-    assert [Path(path).name for path in targets(found, Verb.REMOVE_FILE)] == [
+    assert [Path(path).name for path in targets(found, ActionKind.REMOVE_FILE)] == [
         f"kubus-{ID}-m1-abc-eth0",
         "cni-loopback-abc-lo",
     ]
 
 
 def test_the_order_is_processes_mounts_devices_cgroups_files():
-    found = Survey(
+    found = MachineResources(
         pids_in_cgroups=[9],
         mounts=["/var/lib/kubus/x"],
         links=[Link("kbr-" + ID)],
@@ -119,7 +119,7 @@ def test_the_order_is_processes_mounts_devices_cgroups_files():
         shim_sockets=["/run/containerd/s/1"],
     )
     verbs = [action.verb for action in plan(SCOPE, found)]
-    assert verbs == sorted(verbs, key=list(Verb).index)
+    assert verbs == sorted(verbs, key=list(ActionKind).index)
 
 
 def test_escaped_mount_points():
@@ -129,8 +129,8 @@ def test_escaped_mount_points():
 
 def test_a_folder_that_is_not_a_data_dir_is_left_alone(tmp_path):
     (tmp_path / "thesis.txt").write_text("precious")
-    with pytest.raises(PurgeError, match="not a data directory"):
-        scope_of(tmp_path, "kbr-x", "x")
+    with pytest.raises(PurgeError, match="not a Kubus data directory"):
+        build_purge_scope(tmp_path, "kbr-x", "x")
 
 
 def test_trees_at_the_top_and_links_are_refused(tmp_path):
@@ -143,7 +143,9 @@ def test_trees_at_the_top_and_links_are_refused(tmp_path):
 
 def test_failure_is_reported_and_other_actions_continue(tmp_path):
     (tmp_path / "file").touch()
-    failures = execute([Action(Verb.REMOVE_FILE, str(tmp_path)), Action(Verb.REMOVE_FILE, str(tmp_path / "file"))])
+    failures = execute(
+        [Action(ActionKind.REMOVE_FILE, str(tmp_path)), Action(ActionKind.REMOVE_FILE, str(tmp_path / "file"))]
+    )
     assert len(failures) == 1
     assert str(tmp_path) in failures[0]
     assert not (tmp_path / "file").exists()
@@ -151,11 +153,11 @@ def test_failure_is_reported_and_other_actions_continue(tmp_path):
 
 def test_cgroups_that_systemd_made_are_found_too(tmp_path, monkeypatch):
     monkeypatch.setattr(leftovers, "CGROUP_ROOT", tmp_path)
-    assert leftovers.survey("0a1b", ()).slices == []
+    assert leftovers.find_machine_resources("0a1b", ()).slices == []
     pod = tmp_path / "kubus_0a1b.slice/kubus_0a1b-w1.slice/kubus_0a1b-w1-podx.slice"
     pod.mkdir(parents=True)
     (pod / "cgroup.procs").write_text("4000001\n")
-    found = leftovers.survey("0a1b", ())
+    found = leftovers.find_machine_resources("0a1b", ())
     assert (found.slices, found.cgroups[0], found.pids_in_cgroups) == (["kubus_0a1b.slice"], str(pod), [4000001])
 
 
@@ -174,10 +176,10 @@ def test_unreadable_directory_is_skipped_for_an_ordinary_user(tmp_path, monkeypa
     results = tmp_path / "cni" / "results"
     results.mkdir(parents=True)
     results.parent.chmod(0)
-    monkeypatch.setattr(leftovers, "CNI_RESULTS", results)
+    monkeypatch.setattr(leftovers, "CNI_RESULTS_DIR", results)
     try:
         with ordinary_user():
-            assert leftovers.survey("ffffffff", ()).cni_results == []
+            assert leftovers.find_machine_resources("ffffffff", ()).cni_results == []
     finally:
         results.parent.chmod(0o700)
 
@@ -186,7 +188,7 @@ def test_a_purge_of_a_cluster_that_never_came_up(tmp_path):
     data = tmp_path / "data"
     (data / "nodes" / "m1" / "containerd").mkdir(parents=True)
     (data / "lock").touch()
-    scope = scope_of(data, "kbr-none", "ffffffff")
+    scope = build_purge_scope(data, "kbr-none", "ffffffff")
     assert purge(scope) == []
     assert not data.exists()
     assert purge(scope) == []
@@ -194,7 +196,7 @@ def test_a_purge_of_a_cluster_that_never_came_up(tmp_path):
 
 def test_only_this_clusters_addresses_and_routes_are_removed():
     own = route_protocol(SCOPE.instance)
-    found = Survey(
+    found = MachineResources(
         links=[Link(vxlan_name(SCOPE.instance)), Link(vxlan_name("00000000"))],
         addresses=[
             ("127.0.0.1/8 dev lo", "lo"),
@@ -206,7 +208,7 @@ def test_only_this_clusters_addresses_and_routes_are_removed():
         ],
         routes=[("default", "dhcp"), ("10.244.1.0/24", own), ("10.244.2.0/24", str(int(own) - 1))],
     )
-    assert targets(found, Verb.DELETE_LINK) == [vxlan_name(SCOPE.instance)]
+    assert targets(found, ActionKind.DELETE_LINK) == [vxlan_name(SCOPE.instance)]
     ours = ["10.96.0.10/32 dev lo", "10.0.0.200/32 dev lo", "fd00::c8/128 dev eth0"]
-    assert targets(found, Verb.DELETE_ADDRESS) == ours
-    assert targets(found, Verb.DELETE_ROUTE) == ["10.244.1.0/24"]
+    assert targets(found, ActionKind.DELETE_ADDRESS) == ours
+    assert targets(found, ActionKind.DELETE_ROUTE) == ["10.244.1.0/24"]

@@ -4,8 +4,8 @@ import pytest
 
 from kubus.actors.state.messages import Compare, Event, KeyValue, Put, Range, RangeRequest, Txn, TxnRequest, WatchBatch
 from kubus.bus.record import decode, encode
-from kubus.cluster.client.calling import of_control, of_role, of_supervisor
-from kubus.cluster.client.record_json import InvalidArgumentError, of_record, to_record
+from kubus.cluster.client.calling import control_methods, role_methods, supervisor_methods
+from kubus.cluster.client.record_json import InvalidArgumentError, to_json_value, to_record
 
 
 def test_nested_record_round_trips_through_json():
@@ -19,14 +19,14 @@ def test_nested_record_round_trips_through_json():
     request = to_record(value, TxnRequest)
     assert request == TxnRequest(Txn([Compare(b"/a", "mod", "=", 3)], [Put(b"/a", b"\xff")], [Range(b"/a")]))
     assert decode(encode(request), TxnRequest) == request
-    back = of_record(request)["txn"]
+    back = to_json_value(request)["txn"]
     assert back["success"][0]["value"] == {"base64": "/w=="}
     assert to_record({"txn": back}, TxnRequest) == request
 
 
 def test_replies_become_plain_data():
     batch = WatchBatch(5, [Event(KeyValue(b"/a", b"\xfe", 1, 5, 2))])
-    assert of_record(batch) == {
+    assert to_json_value(batch) == {
         "revision": 5,
         "events": [
             {
@@ -44,10 +44,10 @@ def test_replies_become_plain_data():
 @pytest.mark.parametrize(
     ("value", "complaint"),
     [
-        ([], "argument: expected an object of range"),
+        ([], "argument: expected an object with the fields range"),
         ({}, "range is missing"),
         ({"range": {"key": "/a"}, "x": 1}, "x: unknown; expected range"),
-        ({"range": {"key": 5}}, "range.key: expected a text, or"),
+        ({"range": {"key": 5}}, "range.key: expected a string, or"),
         ({"range": {"key": "/a", "limit": "all"}}, "range.limit: Expected `int`, got `str`"),
         ({"range": {"key": {"base64": "%"}}}, "range.key: not base64"),
     ],
@@ -64,8 +64,8 @@ def test_union_member_is_selected_by_its_type_tag():
 
 
 def test_methods_are_found_by_the_roles_that_declare_them():
-    assert of_role("state")["state.range"] is RangeRequest
-    assert "api.request" in of_role("apiserver")
-    assert of_role("controller-manager") == {}
-    assert "control.health" in of_control()
-    assert "supervisor.status" in of_supervisor()
+    assert role_methods("state")["state.range"] is RangeRequest
+    assert "api.request" in role_methods("apiserver")
+    assert role_methods("controller-manager") == {}
+    assert "control.health" in control_methods()
+    assert "supervisor.status" in supervisor_methods()

@@ -9,7 +9,7 @@ from cryptography import x509
 
 from kubus.api.config import ClusterConfig, EtcdConfig, NodeConfig, StateConfig
 from kubus.cluster.keys import expiry, key_checks, kubeconfig, pki
-from kubus.cluster.keys.renewing import EVERY_S, RenewalError, keep_renewed, renew
+from kubus.cluster.keys.renewing import RENEWAL_INTERVAL_S, RenewalError, renew, renew_periodically
 from kubus.runtime.virtual_time import VirtualClock, run
 
 DAY = datetime.timedelta(days=1)
@@ -24,7 +24,7 @@ def today() -> datetime.datetime:
 def data_dir(tmp_path):
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["state", "apiserver"])}, state=StateConfig(etcd=EtcdConfig()))
     (tmp_path / "cluster.json").write_bytes(msgspec.json.encode(config))
-    pki.prepare(tmp_path, config)
+    pki.ensure_pki(tmp_path, config)
     kubeconfig.write(tmp_path, config)
     return tmp_path
 
@@ -34,7 +34,7 @@ def end_of(path) -> datetime.datetime:
 
 
 def ends(data_dir) -> dict[str, datetime.datetime]:
-    return {each.name: each.end for each in expiry.expiries(data_dir)}
+    return {each.name: each.end for each in expiry.read_expiries(data_dir)}
 
 
 def test_certificates_of_a_running_cluster_never_expire(data_dir):
@@ -49,15 +49,15 @@ def test_certificates_of_a_running_cluster_never_expire(data_dir):
 
         async def work() -> None:
             now = first + datetime.timedelta(seconds=clock.wall() - begun)
-            pki.prepare(data_dir, config, pki.RenewalOptions(now))
+            pki.ensure_pki(data_dir, config, pki.RenewalOptions(now))
             least_left.append(min(end_of(path) for path in leaves) - now)
 
         async with asyncio.timeout(TIME_S):
-            await keep_renewed(work, clock)
+            await renew_periodically(work, clock)
 
     with pytest.raises(TimeoutError):
         run(live())
-    assert len(least_left) == pytest.approx(TIME_S / EVERY_S, rel=0.05)
+    assert len(least_left) == pytest.approx(TIME_S / RENEWAL_INTERVAL_S, rel=0.05)
     assert min(least_left) > 120 * DAY
 
 

@@ -3,7 +3,7 @@
 import io
 import os
 
-from kubus.cluster.up.report import ConsoleReport, PipeReport, relay
+from kubus.cluster.up.report import ConsoleReport, PipeReport, relay_reports
 
 
 class Terminal(io.StringIO):
@@ -47,7 +47,7 @@ def test_reports_cross_a_pipe_until_ready(capsys):
     there.ready(FACTS)
     out = io.StringIO()
     with os.fdopen(reader) as lines:
-        assert relay(lines, ConsoleReport(out))
+        assert relay_reports(lines, ConsoleReport(out))
     assert "hello" in out.getvalue()
     assert "kubectl get nodes" in out.getvalue()
     there.note("nobody reads any more")
@@ -61,7 +61,7 @@ def test_failure_and_exit_are_relayed_through_the_pipe(capsys):
     there.close()
     console = ConsoleReport(io.StringIO())
     with os.fdopen(reader) as lines:
-        assert not relay(lines, console)
-        assert not relay(lines, console)
+        assert not relay_reports(lines, console)
+        assert not relay_reports(lines, console)
     assert console.status == 1
     assert "kubus: the port is taken" in capsys.readouterr().err

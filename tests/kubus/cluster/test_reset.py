@@ -13,7 +13,7 @@ from kubus.actors.state.snapshots.offline import read_stopped
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.bus import RemoteError, keys
 from kubus.cluster.control_plane import reset, reset_record
-from kubus.cluster.control_plane.reset import Plan, ResetError
+from kubus.cluster.control_plane.reset import ResetError, ResetPlan
 from kubus.cluster.keys import bus_keys
 from kubus.cluster.up import after_reset
 from kubus.cluster.up.changes import ConfigChangeError
@@ -21,7 +21,7 @@ from kubus.cluster.up.options import UpOptions
 from tests.actors.state.stopped_member import NAMES, write_follower
 
 CONFIG = ClusterConfig({node: NodeConfig(["state", "apiserver"]) for node in ("m1", "m2", "m3")})
-PLAN = Plan("state@m2", 6, ["state@m1", "state@m3"], ["m1", "m3"])
+PLAN = ResetPlan("state@m2", 6, ["state@m1", "state@m3"], ["m1", "m3"])
 
 
 class Killed(BaseException):
@@ -40,7 +40,7 @@ def status_of(survivor, name, **fields):
 @pytest.fixture
 def data_dir(tmp_path):
     write_follower(tmp_path / "data" / "actors" / "state@m2")
-    bus_keys.prepare(bus_keys.directory_of(tmp_path / "data"), [*NAMES, "apiserver@m1", "kubelet@w1"])
+    bus_keys.generate_missing_keys(bus_keys.key_directory(tmp_path / "data"), [*NAMES, "apiserver@m1", "kubelet@w1"])
     return tmp_path / "data"
 
 
@@ -53,7 +53,7 @@ def check_is_reset(data_dir, before, old_keys):
     with pytest.raises(RemoteError, match="has been compacted"):
         after.machine.store.check_readable(before.machine.store.revision + 1000)
 
-    directory = bus_keys.directory_of(data_dir)
+    directory = bus_keys.key_directory(data_dir)
     changed = {name for name, key in old_keys.items() if keys.allowed(directory)[name] != key}
     assert changed == {"state@m1", "apiserver@m1", "cli@m1", "state@m3", "cli@m3"}
     assert not any(keys.has_secret(directory, name) for name in changed)
@@ -61,19 +61,19 @@ def check_is_reset(data_dir, before, old_keys):
 
     copy = data_dir / reset_record.read(data_dir).copy
     assert list(read_stopped(copy / "actors" / "state@m2").chunks()) == list(before.chunks())
-    assert keys.allowed(bus_keys.directory_of(copy)) == old_keys
+    assert keys.allowed(bus_keys.key_directory(copy)) == old_keys
 
 
 def test_a_reset_that_is_killed_at_any_file_operation_can_be_run_again(data_dir, tmp_path, monkeypatch):
     before = read_stopped(data_dir / "actors" / "state@m2")
-    old_keys = keys.allowed(bus_keys.directory_of(data_dir))
+    old_keys = keys.allowed(bus_keys.key_directory(data_dir))
     monkeypatch.setattr(os, "fdatasync", lambda descriptor: None)
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
 
     def run(directory):
-        record = reset_record.read(directory) or reset.begin(directory, PLAN)
+        record = reset_record.read(directory) or reset.begin_reset(directory, PLAN)
         if not record.is_finished:
-            reset.finish(directory, record)
+            reset.finish_reset(directory, record)
 
     def killing(real, countdown):
         def call(*arguments, **options):
@@ -143,7 +143,7 @@ def test_a_machine_without_a_readable_member_is_refused(data_dir):
 
 
 def test_directories_of_the_old_group_that_reappear_are_refused_until_they_join(data_dir):
-    reset.finish(data_dir, reset.begin(data_dir, reset.plan(data_dir, CONFIG, ())))
+    reset.finish_reset(data_dir, reset.begin_reset(data_dir, reset.plan(data_dir, CONFIG, ())))
     assert reset.plan(data_dir, CONFIG, ()).lost == []
     for name in ("state@m1", "state@m3"):
         write_follower(data_dir / "actors" / name)

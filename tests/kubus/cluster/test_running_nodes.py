@@ -10,7 +10,7 @@ import pytest
 from kubus.api import supervisor_messages
 from kubus.api.config import ClusterConfig, NodeConfig, PoolConfig
 from kubus.bus import RemoteError
-from kubus.cluster.nodes.running import RunningNodes, is_allowed
+from kubus.cluster.nodes.running import LocalNodeManager, is_node_config_allowed
 
 WORKER = NodeConfig(roles=["kubelet", "proxy"], actors={"greeter": "greeter:Greeter"}, labels={"disk": "fast"})
 POOLED = NodeConfig(roles=["kubelet"], runtime="simulated", capacity={"cpu": "4"})
@@ -26,7 +26,7 @@ def like(node: NodeConfig, **other: Any) -> NodeConfig:
 
 @pytest.mark.parametrize("node", [WORKER, like(WORKER, roles=["kubelet"], labels={}), like(POOLED, labels={"a": "b"})])
 def test_nodes_that_match_the_config_or_a_pool_are_allowed(node: NodeConfig):
-    assert is_allowed(CONFIG, node)
+    assert is_node_config_allowed(CONFIG, node)
 
 
 @pytest.mark.parametrize(
@@ -42,7 +42,7 @@ def test_nodes_that_match_the_config_or_a_pool_are_allowed(node: NodeConfig):
 )
 def test_other_nodes_are_rejected_before_any_change(node: NodeConfig):
     supervisor = SimpleNamespace(register=lambda request, handler: None)  # which has nothing else that could be done
-    nodes = RunningNodes(supervisor, CONFIG, ())  # type: ignore[arg-type]
+    nodes = LocalNodeManager(supervisor, CONFIG, ())  # type: ignore[arg-type]
     with pytest.raises(RemoteError, match="matches no node or pool") as refused:
         asyncio.run(nodes.add("w2", node))
     assert refused.value.kind == supervisor_messages.BAD_NODE

@@ -12,7 +12,7 @@ from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig
 from kubus.cli import main
 from kubus.cluster import exits
 from kubus.cluster.machine import service
-from kubus.cluster.up.notify import report_for_user
+from kubus.cluster.up.notify import create_console_report
 from kubus.runtime.supervisor.datadir import DataDir
 
 DATA = Path("/var/lib/kubus")
@@ -26,8 +26,8 @@ def machine(tmp_path, monkeypatch):
     (tmp_path / "systemctl").write_text(f'#!/bin/sh\necho "$@" >> {tmp_path}/asked\n[ "$2" != bad.service ]\n')
     (tmp_path / "systemctl").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
-    monkeypatch.setattr(service, "UNITS", tmp_path)
-    monkeypatch.setattr(service, "BOOTED", tmp_path)
+    monkeypatch.setattr(service, "SYSTEMD_UNIT_DIR", tmp_path)
+    monkeypatch.setattr(service, "SYSTEMD_RUNTIME_DIR", tmp_path)
     return tmp_path
 
 
@@ -65,7 +65,7 @@ def test_stop_timeout_includes_the_pods_grace_period():
     ],
 )
 def test_arguments_are_quoted_for_systemd(word, written):
-    assert service.quoted(word) == written
+    assert service.quote_systemd_argument(word) == written
 
 
 def test_service_is_installed_and_removed(machine):
@@ -87,7 +87,7 @@ def test_a_cluster_that_was_started_by_hand_is_not_started_twice(machine, tmp_pa
     held = DataDir(tmp_path / "data")
     try:
         (machine / "systemctl").write_text('#!/bin/sh\n[ "$1" != is-active ]\n')
-        with pytest.raises(service.ServiceError, match="already: `kubus down`, then `systemctl start kubus-"):
+        with pytest.raises(service.ServiceError, match="run `kubus down`, then `systemctl start kubus-"):
             service.install(held.path, TEXT, start=True)
         (machine / "systemctl").write_text("#!/bin/sh\n")
         assert service.install(held.path, TEXT, start=True).exists()
@@ -119,10 +119,10 @@ def test_a_unit_that_kubus_did_not_write_is_neither_replaced_nor_removed(machine
 
 
 def test_install_fails_without_systemd(machine, monkeypatch):
-    monkeypatch.setattr(service, "BOOTED", machine / "none")
+    monkeypatch.setattr(service, "SYSTEMD_RUNTIME_DIR", machine / "none")
     done = CliRunner().invoke(main.kubus, ["service", "install", "--data-dir", str(machine / "data")])
     assert done.exit_code == exits.FAILURE
-    assert "systemd does not run this machine" in done.output
+    assert "this machine does not use systemd" in done.output
 
 
 def test_systemd_is_notified_when_the_cluster_is_ready(tmp_path, monkeypatch):
@@ -130,7 +130,7 @@ def test_systemd_is_notified_when_the_cluster_is_ready(tmp_path, monkeypatch):
         systemd.bind(str(tmp_path / "notify"))
         systemd.settimeout(5)
         monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
-        report = report_for_user()
+        report = create_console_report()
         assert "NOTIFY_SOCKET" not in os.environ  # no child speaks for the cluster
         report.ready({"seconds": "1", "server": "https://x", "nodes": "1 node", "kubeconfig": ""})
         assert systemd.recv(1000) == b"READY=1\nSTATUS=Ready: https://x, 1 node"

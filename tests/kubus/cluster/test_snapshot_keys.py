@@ -10,12 +10,12 @@ import pytest
 from kubus.actors.apiserver.messages import KeyringReply
 from kubus.api.shared_keys import keys_of
 from kubus.bus import Directory
-from kubus.cluster.backup.saving import matching_keys
+from kubus.cluster.backup.saving import ensure_keys_unchanged
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.masters import KeyChangeError
 
 NOW = datetime.datetime.now(datetime.UTC)
-OLD = encryption.first_file(NOW)
+OLD = encryption.initial_config(NOW)
 NEW = encryption.with_newest_first(encryption.with_next_key(OLD, NOW))
 REMOTE = {"apiserver@m1": {"work": "tcp://10.0.0.1:7442"}}
 
@@ -35,7 +35,7 @@ class ApiServer:
 
 def save(pki: Path, server: ApiServer, remote: dict, meanwhile: Callable[[], None] = lambda: None) -> list[str]:
     async def run() -> None:
-        async with matching_keys(server, Directory(pki, ["apiserver@m1"], remote), pki, warnings.append):
+        async with ensure_keys_unchanged(server, Directory(pki, ["apiserver@m1"], remote), pki, warnings.append):
             meanwhile()
 
     warnings: list[str] = []
@@ -45,7 +45,7 @@ def save(pki: Path, server: ApiServer, remote: dict, meanwhile: Callable[[], Non
 
 
 def test_a_rotation_during_the_save_fails_it(tmp_path):
-    with pytest.raises(KeyChangeError, match="keys changed while the state was read"):
+    with pytest.raises(KeyChangeError, match="keys changed while the datastore was being read"):
         save(tmp_path, ApiServer(), {}, lambda: encryption.write(tmp_path, NEW))
 
 

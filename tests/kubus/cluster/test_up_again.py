@@ -20,7 +20,7 @@ class Machine:
 
     def __init__(self, data_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.lacks, self._data_dir = "Real nodes need root", data_dir
-        monkeypatch.setattr(runtime_choice, "_obstacle", lambda install, say: self.lacks)
+        monkeypatch.setattr(runtime_choice, "_why_real_nodes_cannot_run", lambda install, say: self.lacks)
         monkeypatch.setattr(bringup, "serve", self._serve)
 
     def _serve(self, up_options: bringup.UpOptions, report: object) -> int:

@@ -8,7 +8,7 @@ from kubus.cluster import compose
 from kubus.runtime.supervisor import core
 from kubus.runtime.supervisor.spec import RestartPolicy
 
-compose.TARGETS.update(
+compose.ACTOR_CLASS_BY_ROLE.update(
     {
         "state": "tiny_actors:TinyState",
         "apiserver": "tiny_actors:TinyApi",
@@ -20,7 +20,7 @@ compose.TARGETS.update(
 )
 
 if os.environ.get("TINY_BROKEN"):
-    compose.TARGETS[os.environ["TINY_BROKEN"]] = "tiny_actors:TinyBroken"
+    compose.ACTOR_CLASS_BY_ROLE[os.environ["TINY_BROKEN"]] = "tiny_actors:TinyBroken"
     core.RestartPolicy = functools.partial(RestartPolicy, intensity=3)
 
 if __name__ == "__main__":

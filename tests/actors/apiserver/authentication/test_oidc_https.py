@@ -14,7 +14,7 @@ from kubus.actors.apiserver.authentication.oidc import OidcTokens, ProviderError
 from kubus.actors.apiserver.authorization.authorization_config import Endpoint
 from kubus.actors.apiserver.authorization.webhook_authorizer import Decision, WebhookError, https_post, parse_decision
 from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig, OidcConfig
-from kubus.cluster.keys.pki import prepare
+from kubus.cluster.keys.pki import ensure_pki
 from kubus.runtime.clock import SystemClock
 from tests.actors.apiserver.authentication.provider_keys import provider_key
 
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.real
 @pytest.fixture(scope="module")
 def pki(tmp_path_factory):
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])}, apiserver=ApiServerConfig(port=0))
-    return prepare(tmp_path_factory.mktemp("pki"), config)
+    return ensure_pki(tmp_path_factory.mktemp("pki"), config)
 
 
 @asynccontextmanager

@@ -13,7 +13,7 @@ from kubus.actors.apiserver.http import tls_transport
 from kubus.actors.apiserver.http.server import listen, server_tls
 from kubus.actors.apiserver.http.tls_transport import TlsTransport
 from kubus.api.config import ClusterConfig
-from kubus.cluster.keys.pki import prepare
+from kubus.cluster.keys.pki import ensure_pki
 
 LARGE = 3_000_000
 
@@ -83,7 +83,7 @@ class Door:
 
 @pytest.fixture(scope="module")
 def pki(tmp_path_factory) -> Path:
-    return prepare(tmp_path_factory.mktemp("tls"), ClusterConfig(nodes={})).directory
+    return ensure_pki(tmp_path_factory.mktemp("tls"), ClusterConfig(nodes={})).directory
 
 
 @contextlib.contextmanager

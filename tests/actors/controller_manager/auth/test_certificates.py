@@ -25,8 +25,8 @@ from kubus.actors.controller_manager.auth.certificates.signers import (
 from kubus.actors.controller_manager.control_loop.actions import Delete, RequeueAfter
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.meta import rfc3339
-from kubus.cluster.keys.kubelet_certificate import request_for
-from kubus.cluster.keys.pki import prepare
+from kubus.cluster.keys.kubelet_certificate import build_csr
+from kubus.cluster.keys.pki import ensure_pki
 from tests.actors.apiserver.certificates_of import new_key, request_pem, signing_request
 
 NOW = 1_800_000_000.0
@@ -39,7 +39,7 @@ APPROVED = {"type": "Approved", "status": "True", "lastUpdateTime": rfc3339(NOW)
 @pytest.fixture(scope="module")
 def authority(tmp_path_factory) -> CertificateAuthority:
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])})
-    return CertificateAuthority.from_directory(prepare(tmp_path_factory.mktemp("pki"), config).directory)
+    return CertificateAuthority.from_directory(ensure_pki(tmp_path_factory.mktemp("pki"), config).directory)
 
 
 def request(signer: str, pem: bytes, usages: tuple[str, ...] = CLIENT, *conditions: dict, **spec) -> dict:
@@ -177,7 +177,7 @@ def test_kubelet_serving_request_is_approved_for_own_names(authority, user, name
     """As a machine without masters asks when its certificate ends."""
     nodes = {"m1": "10.0.0.9", "w1": "10.0.0.1", "w2": "10.0.0.1"}
     config = ClusterConfig(nodes={name: NodeConfig(roles=["kubelet"], address=at) for name, at in nodes.items()})
-    asked = request_for("w1", names, new_key())
+    asked = build_csr("w1", names, new_key())
     csr = {**asked, "metadata": {"name": "x"}, "spec": {**asked["spec"], "username": user}, "status": {}}
     assert is_own_serving_request(csr, config) is known
     if known:

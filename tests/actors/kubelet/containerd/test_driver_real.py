@@ -45,7 +45,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     Seccomp,
 )
 from kubus.actors.kubelet.volumes.mounting import mount_layers, unmount
-from kubus.cluster.purge.leftovers import survey
+from kubus.cluster.purge.leftovers import find_machine_resources
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, Node, container, running_node, sandbox, until_up
 from tests.actors.kubelet.containerd.registry import PASSWORD, USER, registry
 
@@ -667,12 +667,12 @@ def test_purge_leaves_nothing_of_a_node_that_was_killed(node):
     places = asyncio.run(busy())
     bystander = subprocess.Popen(["sleep", "1000"])
     try:
-        before = survey(places.instance, [places])
+        before = find_machine_resources(places.instance, [places])
         assert before.cgroups
         assert before.shim_sockets
         os.kill(node.process.pid, signal.SIGKILL)
         assert node.purge() == []
-        after = survey(places.instance, [places])
+        after = find_machine_resources(places.instance, [places])
         assert bystander.poll() is None
     finally:
         bystander.kill()

@@ -20,7 +20,7 @@ from kubus.actors.kubelet.containerd.oci.slices import UNBOUND, properties
 from kubus.actors.kubelet.runtime.runtime import PortMapping, Resources
 from kubus.api.config import KubeletConfig, NodeConfig
 from kubus.cluster.purge import purge
-from kubus.cluster.purge.purge import Scope
+from kubus.cluster.purge.purge import PurgeScope
 from kubus.runtime.system.command import find_program
 from tests.actors.kubelet.containerd.node import own_network
 from tests.real_tier import need_real
@@ -299,7 +299,7 @@ def test_forward_drop_policy_gets_bridge_rules_that_purge_removes(program, node,
         for _ in range(2):
             asyncio.run(network.ensure("0a1b2c3d", node, (), tmp_path, tables="0a1b2c3d"))
             assert [line.split()[3] for line in rules()] == ["kbr-x", "kbr-x", "docker0"]
-        scope = Scope(tmp_path / "data", "0a1b2c3d", "kbr-x")
+        scope = PurgeScope(tmp_path / "data", "0a1b2c3d", "kbr-x")
         assert purge.purge(scope) == []
         assert [line.split()[3] for line in rules()] == ["docker0"]
         links = json.loads(subprocess.run(["ip", "-j", "link"], capture_output=True, text=True, timeout=20).stdout)

@@ -20,7 +20,7 @@ from kubus.actors.kubelet.server.port import KubeletPort, listen, preferred_port
 from kubus.actors.kubelet.server.server import HttpsServer
 from kubus.actors.kubelet.streaming.node_router import NodeRouter
 from kubus.api.config import ClusterConfig
-from kubus.cluster.keys.pki import prepare
+from kubus.cluster.keys.pki import ensure_pki
 from kubus.runtime.clock import SystemClock
 from tests.actors.kubelet.server.fake_reviews import Api
 from tests.idle_connections import idle_connections, is_open, until_open
@@ -61,7 +61,7 @@ class Streams:
 
 @pytest.fixture(scope="module")
 def pki(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return prepare(tmp_path_factory.mktemp("door"), ClusterConfig(nodes={})).directory
+    return ensure_pki(tmp_path_factory.mktemp("door"), ClusterConfig(nodes={})).directory
 
 
 class World:

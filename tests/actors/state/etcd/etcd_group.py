@@ -31,7 +31,7 @@ class EtcdGroup:
         self.config = ClusterConfig(nodes=nodes, name="faces", state=StateConfig(etcd=etcd, **state))
         self.tls = tls
         self.processes: dict[str, subprocess.Popen] = {}
-        pki.prepare(path, self.config)
+        pki.ensure_pki(path, self.config)
         self.directory = Directory(path, self.names)
 
     def start(self, *names: str) -> None:

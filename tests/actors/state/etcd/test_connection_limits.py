@@ -17,7 +17,7 @@ from tests.idle_connections import idle_connections, until_open
 def test_idle_connections_are_limited_in_number_and_time(tmp_path, monkeypatch, limit, value, left):
     monkeypatch.setattr(grpc_server, limit, value)
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["state"])}, state=StateConfig(etcd=EtcdConfig()))
-    keys = pki.prepare(tmp_path, config).directory / "etcd"
+    keys = pki.ensure_pki(tmp_path, config).directory / "etcd"
 
     async def main() -> None:
         front = grpc_server.GrpcServer(dict.fromkeys(SERVICES, Mock()), lambda: True, pytest.fail)

@@ -34,14 +34,14 @@ async def served(port: int, keys) -> bytes:
 
 def test_the_next_handshake_shows_the_new_certificate(tmp_path):
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["state"])}, state=StateConfig(etcd=EtcdConfig()))
-    keys = pki.prepare(tmp_path, config).directory / "etcd"
+    keys = pki.ensure_pki(tmp_path, config).directory / "etcd"
 
     async def main() -> None:
         front = GrpcServer(dict.fromkeys(SERVICES, Nothing()), lambda: True, pytest.fail)
         port = await front.start(Address("127.0.0.1", 0), keys)
         first = await served(port, keys)
         assert first == await served(port, keys)
-        pki.prepare(
+        pki.ensure_pki(
             tmp_path, config, pki.RenewalOptions(datetime.datetime.now(datetime.UTC), frozenset({keys / "server.crt"}))
         )
         assert await served(port, keys) == ssl.PEM_cert_to_DER_cert((keys / "server.crt").read_text()) != first
@@ -54,10 +54,10 @@ def test_an_api_server_takes_up_new_keys_for_its_etcd(tmp_path):
     """Its certificate has ended; somebody puts another one in its place."""
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["state"])}, state=StateConfig(etcd=EtcdConfig()))
     now = datetime.datetime.now(datetime.UTC)
-    keys = pki.prepare(tmp_path, config, pki.RenewalOptions(now - datetime.timedelta(days=400))).directory / "etcd"
+    keys = pki.ensure_pki(tmp_path, config, pki.RenewalOptions(now - datetime.timedelta(days=400))).directory / "etcd"
     own = tmp_path / "own.crt"
     own.write_bytes((keys / "client.crt").read_bytes())
-    pki.prepare(tmp_path, config, pki.RenewalOptions(now))
+    pki.ensure_pki(tmp_path, config, pki.RenewalOptions(now))
 
     async def main() -> None:
         front = GrpcServer(dict.fromkeys(SERVICES, Nothing()), lambda: True, pytest.fail)

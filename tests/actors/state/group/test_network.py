@@ -21,7 +21,7 @@ class Machines:
 
     def __init__(self, path):
         founder = path / "founder"
-        bus_keys.prepare(founder, [*NAMES, ASKER])
+        bus_keys.generate_missing_keys(founder, [*NAMES, ASKER])
         self.addresses = {
             name: {"work": f"tcp://127.0.0.1:{port}"} for name, port in zip(NAMES, own_ports(), strict=False)
         }
@@ -75,8 +75,8 @@ def test_a_group_of_machines_elects_writes_and_outlives_its_leader(machines, tmp
     assert asyncio.run(put(b"b")) == 3
     second = eventually(leader)
     assert len(machines.ask(second, m.RangeRequest(m.Range(b"\0", b"\0"))).result.kvs) == 2
-    bus_keys.prepare(tmp_path / "stranger", [ASKER])
-    bus_keys.unpack(tmp_path / "stranger", bus_keys.introduction(tmp_path / "founder", NAMES))
+    bus_keys.generate_missing_keys(tmp_path / "stranger", [ASKER])
+    bus_keys.unpack(tmp_path / "stranger", bus_keys.export_public_keys(tmp_path / "founder", NAMES))
     with pytest.raises(Unavailable):
         machines.ask(second, m.StatusRequest(), keyring=Keyring(tmp_path / "stranger", ASKER), timeout_s=1.0)
     with pytest.raises(BusError, match="may not send requests as"):

@@ -118,22 +118,22 @@ def test_what_is_whole_and_yet_no_snapshot_is_refused(tmp_path):
 def test_a_snapshot_writes_nowhere_else(tmp_path, path):
     file = save(tmp_path / "s", a_core(), [StoredFile(path, 0o600, b"")])
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["state", "apiserver"])})
-    with pytest.raises(snapshots.RestoreError, match="which is no file of a cluster"):
-        snapshots.plan(file, tmp_path / "data", snapshots.Options(config))
+    with pytest.raises(snapshots.RestoreError, match="it contains the unexpected path"):
+        snapshots.plan(file, tmp_path / "data", snapshots.RestoreOptions(config))
     assert not (tmp_path / "data").exists()
 
 
 def test_a_plan_needs_somebody_to_restore_into(tmp_path):
     file = save(tmp_path / "s", a_core())
-    with pytest.raises(snapshots.RestoreError, match="give --config"):
-        snapshots.plan(file, tmp_path / "data", snapshots.Options())
+    with pytest.raises(snapshots.RestoreError, match="specify one with --config"):
+        snapshots.plan(file, tmp_path / "data", snapshots.RestoreOptions())
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])})
     with pytest.raises(snapshots.RestoreError, match="no state actors"):
-        snapshots.plan(file, tmp_path / "data", snapshots.Options(config))
+        snapshots.plan(file, tmp_path / "data", snapshots.RestoreOptions(config))
     config = ClusterConfig(nodes={name: NodeConfig(roles=["state"]) for name in ("m1", "m2")})
     with pytest.raises(snapshots.RestoreError, match="no node m3"):
-        snapshots.plan(file, tmp_path / "data", snapshots.Options(config, ("m3",)))
-    assert snapshots.plan(file, tmp_path / "data", snapshots.Options(config, ("m2",))).here == ["state@m2"]
+        snapshots.plan(file, tmp_path / "data", snapshots.RestoreOptions(config, ("m3",)))
+    assert snapshots.plan(file, tmp_path / "data", snapshots.RestoreOptions(config, ("m2",))).here == ["state@m2"]
 
 
 TWO = ClusterConfig(nodes={name: NodeConfig(roles=["state", "apiserver"]) for name in ("m1", "m2")})
@@ -141,7 +141,7 @@ TWO = ClusterConfig(nodes={name: NodeConfig(roles=["state", "apiserver"]) for na
 
 def restore(tmp_path):
     file = save(tmp_path / "s", a_core(), [StoredFile("pki/ca.key", 0o600, b"key")])
-    snapshots.carry_out(snapshots.plan(file, tmp_path / "data", snapshots.Options(TWO)))
+    snapshots.execute_restore(snapshots.plan(file, tmp_path / "data", snapshots.RestoreOptions(TWO)))
 
 
 def what_is_in(data_dir):
@@ -189,9 +189,9 @@ def test_a_restoration_that_is_killed_starts_nothing_and_begins_anew(tmp_path, m
         with pytest.raises(SystemExit):
             restore(tmp_path)
     assert "restoring" in what_is_in(tmp_path / "data")
-    with pytest.raises(bringup.StartupError, match="was broken off"):
-        bringup._prepare(tmp_path / "data", UpOptions(TWO, tmp_path / "data", 0.0), ConsoleReport())
+    with pytest.raises(bringup.StartupError, match="was interrupted"):
+        bringup._prepare_startup(tmp_path / "data", UpOptions(TWO, tmp_path / "data", 0.0), ConsoleReport())
     restore(tmp_path)
     assert what_is_in(tmp_path / "data") == ["actors", "cluster.json", "pki"]
-    with pytest.raises(snapshots.RestoreError, match="holds a cluster already"):
+    with pytest.raises(snapshots.RestoreError, match="already contains a cluster"):
         restore(tmp_path)

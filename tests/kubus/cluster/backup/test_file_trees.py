@@ -108,7 +108,7 @@ def test_only_the_link_that_is_the_volume_itself_is_followed(volume, tmp_path):
 
 
 def test_a_file_that_exists_but_cannot_be_read_is_an_error_not_a_gap(volume, monkeypatch):
-    monkeypatch.setattr(file_trees, "_by_descriptor", lambda parent, name: b"/proc/is/not/mounted")
+    monkeypatch.setattr(file_trees, "_proc_fd_path", lambda parent, name: b"/proc/is/not/mounted")
     with pytest.raises(FileNotFoundError, match="volume"):
         list(file_trees.read_tree(volume.parent, "volume"))
 

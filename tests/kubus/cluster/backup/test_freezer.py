@@ -23,7 +23,7 @@ HOLD = """
 import pathlib, sys
 from kubus.cluster.backup import freezer
 freezer.CGROUP_ROOT = pathlib.Path(sys.argv[2])
-with freezer.frozen([pathlib.Path(sys.argv[1])]):
+with freezer.freeze_pods([pathlib.Path(sys.argv[1])]):
     print(flush=True)
     sys.stdin.read()
 """
@@ -48,7 +48,7 @@ def test_a_pod_is_paused_if_it_can_write_to_the_volume(mount, expected):
 def test_volumes_that_share_a_pod_are_copied_together():
     one, two, three = map(Path, "123")
     writers = {"a": {one}, "b": {two}, "c": {three}, "both": {one, two}, "unused": set()}
-    groups = freezer.grouped({name: frozenset(pods) for name, pods in writers.items()})
+    groups = freezer.group_volumes_by_shared_pods({name: frozenset(pods) for name, pods in writers.items()})
     assert {(group.volumes, group.pods) for group in groups} == {
         (frozenset({"a", "b", "both"}), frozenset({one, two})),
         (frozenset({"c"}), frozenset({three})),
@@ -57,7 +57,7 @@ def test_volumes_that_share_a_pod_are_copied_together():
 
 
 def is_frozen(pod: Path) -> bool:
-    interface = freezer.freezer_of_machine()
+    interface = freezer.detect_freezer()
     return interface.status_frozen in (pod / interface.status_file).read_text().splitlines()
 
 
@@ -67,7 +67,7 @@ def pod(tmp_path: Path, request, monkeypatch) -> Iterator[Path]:
     need_real()
     if getattr(request, "param", 1) == 2 and (freezer.CGROUP_ROOT / "unified").is_dir():  # both versions are mounted
         monkeypatch.setattr(freezer, "CGROUP_ROOT", freezer.CGROUP_ROOT / "unified")
-    cgroup = freezer.freezer_of_machine().root / f"kubus-{instance_id(tmp_path)}" / "w1" / "pod1234"
+    cgroup = freezer.detect_freezer().root / f"kubus-{instance_id(tmp_path)}" / "w1" / "pod1234"
     cgroup.mkdir(parents=True)
     with subprocess.Popen(["sleep", "infinity"]) as process:
         (cgroup / "cgroup.procs").write_text(str(process.pid))

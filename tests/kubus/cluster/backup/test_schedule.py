@@ -10,7 +10,7 @@ import pytest
 
 from kubus.api.config import ClusterConfig
 from kubus.cluster.backup import schedule
-from kubus.cluster.backup.schedule import Record
+from kubus.cluster.backup.schedule import ScheduleStatus
 from kubus.cluster.up.checks import check
 from kubus.runtime.config import ConfigError, parse
 from kubus.runtime.system.output_files import output_file
@@ -56,21 +56,21 @@ def test_invalid_settings_are_rejected(setting):
 @pytest.mark.parametrize(
     ("record", "expected_s"),
     [
-        (Record(), 0),
-        (Record(saved_at=99_000), 2600),
-        (Record(saved_at=90_000, failed_at=99_900), 500),
-        (Record(saved_at=99_900, failed_at=99_900), 3500),  # a failed hook must not use up the retention
-        (Record(saved_at=500_000), 0),
+        (ScheduleStatus(), 0),
+        (ScheduleStatus(saved_at=99_000), 2600),
+        (ScheduleStatus(saved_at=90_000, failed_at=99_900), 500),
+        (ScheduleStatus(saved_at=99_900, failed_at=99_900), 3500),  # a failed hook must not use up the retention
+        (ScheduleStatus(saved_at=500_000), 0),
     ],
 )
 def test_when_the_next_snapshot_is_due(record, expected_s):
-    assert schedule.delay_s(record, 3600, 100_000) == expected_s
+    assert schedule.seconds_until_next_snapshot(record, 3600, 100_000) == expected_s
 
 
 def test_a_snapshot_is_overdue_only_while_its_scheduler_runs():
-    record = Record(scheduler_pid=7, overdue_at=1000)
-    assert "overdue: none has been saved" in schedule.warning(record, 7, 1001)
-    assert [schedule.warning(record, *case) for case in ((7, 999), (8, 1001), (0, 1001))] == ["", "", ""]
+    record = ScheduleStatus(scheduler_pid=7, overdue_at=1000)
+    assert "overdue: no snapshot has been saved" in schedule.schedule_warning(record, 7, 1001)
+    assert [schedule.schedule_warning(record, *case) for case in ((7, 999), (8, 1001), (0, 1001))] == ["", "", ""]
 
 
 def test_retention_removes_only_the_oldest_of_this_cluster_and_a_purge_keeps_all(stopped, kubus, monkeypatch):

@@ -85,10 +85,10 @@ def test_a_damaged_volume_in_the_file_is_detected_before_anything_is_written(sto
 def test_a_file_that_changes_after_its_verification_leaves_nothing(stopped, kubus, tmp_path):
     stopped()
     kubus("snapshot save file --volumes")
-    plan = restoring.plan(Path("file"), tmp_path / "new", restoring.Options())
+    plan = restoring.plan(Path("file"), tmp_path / "new", restoring.RestoreOptions())
     os.truncate("file", Path("file").read_bytes().index(b"xxxx") + frames.FRAME_BYTES)
     with pytest.raises(restoring.RestoreError, match="ends before its end"):
-        restoring.carry_out(plan)
+        restoring.execute_restore(plan)
     assert not Path("new").exists()
 
 
@@ -154,7 +154,7 @@ def test_a_restore_that_was_killed_while_writing_volumes_can_be_repeated(stopped
     kubus("snapshot save file --volumes")
     Path("new").mkdir()
     with monkeypatch.context() as killed:
-        killed.setattr(restoring, "_move", lambda data_dir: None)
+        killed.setattr(restoring, "_move_staged_files", lambda data_dir: None)
         kubus("snapshot restore file --data-dir new")
     Path("new/volumes/pv-m1/rows").write_text("half")
     kubus("snapshot restore file --data-dir new")
@@ -182,7 +182,7 @@ def test_each_machine_keeps_its_own_keys_and_volumes_and_all_share_the_state(sto
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ("m1.snapshot", "give it as --state-from on every control-plane machine"),
+        ("m1.snapshot", "pass it with --state-from on every control-plane machine"),
         ("m1.snapshot --state-from w1.snapshot", "w1.snapshot contains no API objects"),
         ("m1.snapshot --only m2", "contains the volumes of the machine of m1, not of m2"),
         ("m1.snapshot --state-from other.snapshot", "snapshots of different clusters"),
@@ -212,7 +212,7 @@ def test_images_that_wait_for_the_next_node_of_a_pool_are_included(stopped, kubu
     assert "Included images:\n  nodes/image-1234.tar  6 B" in kubus("snapshot save file --images")
     assert "Not restored: these images:" in kubus("snapshot restore file --no-images --data-dir without")
     kubus("snapshot restore file --data-dir new")
-    assert [path.read_text() for path in Path("new").glob(image_stores.WAITING)] == ["layers"]
+    assert [path.read_text() for path in Path("new").glob(image_stores.PENDING_IMAGE_ARCHIVES_GLOB)] == ["layers"]
     assert not Path("without/nodes").exists()
 
 
