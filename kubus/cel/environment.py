@@ -5,7 +5,7 @@ can neither track cost nor enforce these limits. Values are JSON types, bytes, a
 """
 
 from collections.abc import Mapping
-from functools import cache, lru_cache
+from functools import lru_cache
 from typing import Any
 
 from cel_expr_python import cel
@@ -14,62 +14,16 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from kubus.api import errors
 from kubus.cel import self_check
-from kubus.cel.checker import Checker
-from kubus.cel.cost.limits import PER_CALL, Budget
-from kubus.cel.errors import CompileError, CostExceeded, EvaluationError
-from kubus.cel.evaluation import methods
-from kubus.cel.evaluation.interpreter import Frame, Interpreter, Run
-from kubus.cel.values import exposed
+from kubus.cel.errors import CompileError
+from kubus.cel.evaluation import call_rewriter
+from kubus.cel.evaluation.interpreter import Interpreter
+from kubus.cel.program import Checker, Program
 
 MAX_EXPRESSION_CHARS = 100_000  # the parser's limit in Kubernetes, in code points
 CACHED_PROGRAMS = 1024  # per environment; a program takes about 15 KB
 
 DYN = cel.Type.DYN
 TIMESTAMP, DURATION = Timestamp, Duration
-
-
-class Program:
-    """A compiled expression."""
-
-    __slots__ = ("_compiled", "_interpreter", "_run", "source")
-
-    def __init__(self, source: str, compiled: Any, interpreter: Interpreter) -> None:
-        self.source = source
-        self._compiled = compiled
-        self._interpreter = interpreter
-        self._run: Run | None = None
-
-    def evaluate(self, variables: Mapping[str, Any], budget: Budget | None = None) -> Any:
-        """Evaluate the expression. Raises EvaluationError if it fails, or Stopped if it exceeds a cost limit."""
-        return exposed(self.raw(variables, budget or Budget()))
-
-    def raw(self, variables: Mapping[str, Any], budget: Budget) -> Any:
-        """Evaluate like `evaluate`, but return the internal CEL value for use in other expressions."""
-        if self._run is None:
-            self._run = self._interpreter.compile(self.serialized())
-        frame = Frame(dict(variables), budget)
-        failed: EvaluationError | None = None
-        value = None
-        try:
-            value = self._run(frame)
-        except EvaluationError as error:
-            failed = error
-        except RecursionError:
-            failed = EvaluationError("max recursion depth exceeded")
-        budget.spend(frame.cost)
-        if frame.cost > PER_CALL:
-            raise CostExceeded() from failed
-        if failed is not None:
-            raise failed
-        return value
-
-    def result_type(self) -> str:
-        """Return the name of the result type, such as BOOL, STRING or DYN."""
-        return self._compiled.return_type().name()
-
-    def serialized(self) -> bytes:
-        """Return the checked AST as serialized Protobuf."""
-        return self._compiled.serialize()
 
 
 class Environment:
@@ -90,18 +44,7 @@ class Environment:
         """Compile an expression. Raises CompileError if it is invalid or too long."""
         if len(expression) > MAX_EXPRESSION_CHARS:
             raise CompileError(f"expression is longer than {MAX_EXPRESSION_CHARS} characters")
-        return Program(expression, self._checker.compile(methods.rewritten(expression)), self._interpreter)
-
-
-def sampled(expression: str) -> Any:
-    """Evaluate one of `self_check`'s samples."""
-    compiled = _sampler().compile(methods.rewritten(expression))
-    return Program(expression, compiled, Interpreter(frozenset("o"), False)).evaluate({"o": self_check.GIVEN})
-
-
-@cache
-def _sampler() -> Checker:
-    return Checker({"o": DYN})
+        return Program(expression, self._checker.compile(call_rewriter.rewritten(expression)), self._interpreter)
 
 
 @lru_cache(maxsize=64)
@@ -114,3 +57,6 @@ def dynamic(*names: str) -> Environment:
 def typed(*names: str) -> Environment:
     """Return an environment like `dynamic` for expressions that were already type-checked, such as CRD rules."""
     return Environment({name: DYN for name in names}, is_typed=True)
+
+
+sampled = self_check.evaluate_sample  # former name, kept for compatibility

@@ -36,6 +36,29 @@ SAMPLES: Mapping[str, Any] = {  # expected results, with `o` set to GIVEN
 }
 
 
+def evaluate_sample(expression: str) -> Any:
+    """Evaluate a sample expression, with the variable `o` set to GIVEN."""
+    return _sample_evaluator()(expression)
+
+
+@cache
+def _sample_evaluator() -> Callable[[str], Any]:
+    """Return a function that evaluates samples. The imports load cel-expr-python, so they can raise ImportError."""
+    from cel_expr_python import cel
+
+    from kubus.cel.evaluation.call_rewriter import rewritten
+    from kubus.cel.evaluation.interpreter import Interpreter
+    from kubus.cel.program import Checker, Program
+
+    create_checker = cache(lambda: Checker({"o": cel.Type.DYN}))  # on first use, so that a failure names the sample
+
+    def evaluate(expression: str) -> Any:
+        compiled = create_checker().compile(rewritten(expression))
+        return Program(expression, compiled, Interpreter(frozenset("o"), False)).evaluate({"o": GIVEN})
+
+    return evaluate
+
+
 def first_fault(evaluate: Callable[[str], Any], samples: Mapping[str, Any] = SAMPLES) -> str:
     """Describe the first sample that fails or has a wrong result. Return "" if all samples pass."""
     for expression, value in samples.items():
@@ -70,9 +93,7 @@ def _requirement() -> str:
 def problem() -> str:
     """Return why expressions cannot be evaluated, or "" if they can. The check runs once and logs any failure."""
     try:
-        from kubus.cel.environment import sampled  # loads the library
-
-        fault = first_fault(sampled)
+        fault = first_fault(_sample_evaluator())
     except ImportError as error:
         fault = str(error)
     if not fault:

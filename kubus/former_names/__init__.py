@@ -24,11 +24,18 @@ MOVED = {
     "kubus.api.codegen": "kubus.api.protobuf.codegen",
     "kubus.api.election": "kubus.api.client.election",
     "kubus.api.events": "kubus.api.client.events",
+    "kubus.api.hurry": "kubus.api.loop_budget",
     "kubus.api.network": "kubus.api.machine.network",
     "kubus.api.node_selector": "kubus.api.objects.node_selector",
     "kubus.api.protobuf_wire": "kubus.api.protobuf.wire",
     "kubus.api.qos": "kubus.api.objects.qos",
     "kubus.api.quota": "kubus.api.objects.quota",
+    "kubus.cel.checker": "kubus.cel.program",
+    "kubus.cel.constants": "kubus.cel.literal_checks",
+    "kubus.cel.evaluation.methods": "kubus.cel.evaluation.call_rewriter",
+    "kubus.cel.evaluation.reading": "kubus.cel.evaluation.field_access",
+    "kubus.cel.library.authorizing": "kubus.cel.library.authorization",
+    "kubus.cel.library.declaring": "kubus.cel.library.declarations",
 }
 WAS_A_MODULE = {"actors.api.client": "kubus.api.client.api_client"}  # the current name is a package
 

@@ -18,7 +18,7 @@ from kubus.actors.apiserver.resources.resource_builders import define_resource
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
-from kubus.api.hurry import TakesLong, is_hurried
+from kubus.api.loop_budget import TakesLong, is_hurried
 from kubus.api.meta import get_condition
 
 GROUP = "apiextensions.k8s.io"

@@ -19,7 +19,7 @@ from traceback import clear_frames
 from typing import Any, TypeVar
 
 from kubus.api import errors
-from kubus.api.hurry import TakesLong, hurried
+from kubus.api.loop_budget import TakesLong, hurried
 from kubus.runtime.process.cpu_limit import Interruptible, TookTooLong
 
 ResultT = TypeVar("ResultT")

@@ -10,7 +10,7 @@ iterations. Expressions whose cost reflects their work never reach it, even on a
 
 import time
 
-from kubus.api.hurry import QUICK_S, TakesLong, is_hurried
+from kubus.api.loop_budget import QUICK_S, TakesLong, is_hurried
 from kubus.cel.errors import OutOfBudget, OutOfTime
 
 OUT_OF_BUDGET = "validation failed due to running out of cost budget, no further validation rules will be run"

@@ -9,8 +9,8 @@ from typing import Any
 
 from kubus.cel.cost import charges
 from kubus.cel.errors import EvaluationError, no_such_overload
+from kubus.cel.evaluation.field_access import qualified
 from kubus.cel.evaluation.frames import Attribute, Frame, Qualifier, Run, Step, constant
-from kubus.cel.evaluation.reading import qualified
 from kubus.cel.values import MISSING, Optional, Uint, same
 
 

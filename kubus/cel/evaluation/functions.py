@@ -14,7 +14,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from kubus.cel.errors import CompileError, EvaluationError, no_such_overload
 from kubus.cel.evaluation.conversions import CONVERSIONS
 from kubus.cel.evaluation.operators import NATIVE
-from kubus.cel.library.declaring import IMPLEMENTED, Implementation
+from kubus.cel.library.declarations import IMPLEMENTED, Implementation
 from kubus.cel.library.numbers import NUMBERS
 from kubus.cel.library.sequences import SEQUENCES
 from kubus.cel.library.times import GETTERS

@@ -18,10 +18,10 @@ from kubus.cel.cost.limits import Budget
 from kubus.cel.errors import EvaluationError
 from kubus.cel.evaluation import macros, operators
 from kubus.cel.evaluation.calls import SPECIAL, caller, set_membership
+from kubus.cel.evaluation.field_access import of_attribute, presence, qualified, reader
 from kubus.cel.evaluation.frames import Attribute, Frame, Qualifier, Run, Step, constant
 from kubus.cel.evaluation.functions import function_of
 from kubus.cel.evaluation.loops import Loop, Turns, binding, listing, mapping, quantifier, single
-from kubus.cel.evaluation.reading import of_attribute, presence, qualified, reader
 from kubus.cel.values import MISSING, Optional, TypeOf, Uint
 
 _CONVERSIONS = frozenset({"bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "type", "uint"})

@@ -9,8 +9,8 @@ from typing import Any
 
 from kubus.cel.cost.charges import LIST
 from kubus.cel.errors import EvaluationError, no_such_overload
+from kubus.cel.evaluation.field_access import Later
 from kubus.cel.evaluation.frames import Frame, Run, Step
-from kubus.cel.evaluation.reading import Later
 
 
 def binding(name: str, start: Run, result: Run) -> Run:

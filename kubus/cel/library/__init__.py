@@ -14,7 +14,7 @@ from typing import Any
 
 from kubus.cel.library import (
     addresses,
-    authorizing,
+    authorization,
     formats,
     json_patches,
     lists,
@@ -40,7 +40,7 @@ def functions() -> tuple[Any, ...]:
         *ordering.functions(),
         *lists.functions(),
         *formats.functions(),
-        *authorizing.functions(),
+        *authorization.functions(),
         *json_patches.functions(),
         *standard.functions(),
         *strings.functions(),

@@ -4,7 +4,7 @@ import ipaddress
 from typing import Any
 
 from kubus.cel import opaque
-from kubus.cel.library.declaring import (
+from kubus.cel.library.declarations import (
     BOOL,
     CIDR,
     INT,

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from kubus.api import names
 from kubus.cel import opaque
-from kubus.cel.library.declaring import DYN, FORMAT, STRING, Type, declare, function
+from kubus.cel.library.declarations import DYN, FORMAT, STRING, Type, declare, function
 
 _UUID = re.compile(r"[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}", re.IGNORECASE).fullmatch
 _DATE_TIME = re.compile(r"\d{4}-\d\d-\d\d[Tt]\d\d:\d\d:\d\d(?:\.\d+)?(?:[Zz]|[+-]\d\d:?\d\d)").fullmatch

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kubus.cel.library.declaring import STRING, declare, function
+from kubus.cel.library.declarations import STRING, declare, function
 
 
 def _escaped(key: str) -> str:

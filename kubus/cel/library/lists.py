@@ -10,7 +10,7 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from kubus.cel.evaluation.operators import add
-from kubus.cel.library.declaring import BOOL, DYN, INT, STRING, Type, declare, method
+from kubus.cel.library.declarations import BOOL, DYN, INT, STRING, Type, declare, method
 from kubus.cel.library.strings import found_at, last_found_at
 from kubus.cel.library.times import nanos_of
 from kubus.cel.values import Uint, same

@@ -3,7 +3,7 @@
 from typing import Any
 
 from kubus.cel.library import quantities, semantic_versions
-from kubus.cel.library.declaring import BOOL, INT, QUANTITY, SEMVER, declare, method
+from kubus.cel.library.declarations import BOOL, INT, QUANTITY, SEMVER, declare, method
 
 _COMPARE = {"Quantity": quantities.compare, "Semver": semantic_versions.compare}
 

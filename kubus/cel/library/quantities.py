@@ -5,7 +5,7 @@ from typing import Any
 
 from kubus.api.quantity import parse_quantity
 from kubus.cel import opaque
-from kubus.cel.library.declaring import (
+from kubus.cel.library.declarations import (
     BOOL,
     DOUBLE,
     INT,

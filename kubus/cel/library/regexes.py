@@ -3,7 +3,7 @@
 from typing import Any
 
 from kubus.api.patterns import BadPattern, compile_pattern
-from kubus.cel.library.declaring import INT, STRING, Type, declare, method
+from kubus.cel.library.declarations import INT, STRING, Type, declare, method
 
 
 def _compiled(pattern: str) -> Any:

@@ -4,7 +4,7 @@ import re
 from typing import Any
 
 from kubus.cel import opaque
-from kubus.cel.library.declaring import BOOL, INT, SEMVER, STRING, declare, function, method, succeeds
+from kubus.cel.library.declarations import BOOL, INT, SEMVER, STRING, declare, function, method, succeeds
 
 LONGEST = 256  # characters; a longer version is invalid
 _PARTS = r"(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)"

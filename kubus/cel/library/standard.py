@@ -6,7 +6,7 @@ the standard library, and this module declares all of their overloads. `operator
 
 from typing import Any
 
-from kubus.cel.library.declaring import (  # fmt: skip
+from kubus.cel.library.declarations import (  # fmt: skip
     BOOL,
     BYTES,
     CIDR,

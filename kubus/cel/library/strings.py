@@ -3,7 +3,7 @@
 from typing import Any
 
 from kubus.cel.errors import EvaluationError
-from kubus.cel.library.declaring import INT, STRING, Type, declare, function, method
+from kubus.cel.library.declarations import INT, STRING, Type, declare, function, method
 from kubus.cel.library.formatting import formatted
 
 _WHITE = "\t\n\v\f\r \x85\xa0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u2028\u2029"

@@ -5,7 +5,7 @@ from typing import Any
 from urllib.parse import parse_qs, quote, urlsplit
 
 from kubus.cel import opaque
-from kubus.cel.library.declaring import BOOL, STRING, URL, Type, declare, function, method, succeeds
+from kubus.cel.library.declarations import BOOL, STRING, URL, Type, declare, function, method, succeeds
 
 _SAFE_IN_PATH = "/%:@!$&'()*+,;=~-._"
 _BAD_ESCAPE = re.compile("%(?![0-9A-Fa-f]{2})").search

@@ -6,7 +6,7 @@ from kubus.cel.cost.cost import estimate
 from kubus.cel.declared import Declared
 from kubus.cel.environment import dynamic
 from kubus.cel.errors import CelError
-from kubus.cel.evaluation.methods import rewritten
+from kubus.cel.evaluation.call_rewriter import rewritten
 from kubus.cel.typecheck import checked
 
 ENVIRONMENT = dynamic("o")

@@ -5,7 +5,7 @@ import pytest
 from kubus.cel.cost.limits import PER_CALL, Budget
 from kubus.cel.environment import Program, dynamic, typed
 from kubus.cel.errors import CostExceeded, EvaluationError, OutOfBudget, OutOfTime
-from kubus.cel.library.authorizing import authorizer, deciding
+from kubus.cel.library.authorization import authorizer, deciding
 
 RULES = typed("self", "oldSelf")
 

@@ -4,12 +4,12 @@ import pytest
 import structlog
 
 from kubus.api.errors import ApiError
-from kubus.cel import checker, environment, self_check
+from kubus.cel import environment, program, self_check
 
 
 def test_all_kinds_of_functions_work():
     assert self_check.problem() == ""
-    assert self_check.first_fault(environment.sampled) == ""
+    assert self_check.first_fault(self_check.evaluate_sample) == ""
 
 
 def test_a_wrong_value_is_a_fault():
@@ -20,9 +20,9 @@ def test_a_library_that_refuses_is_named_to_whoever_needs_it(monkeypatch):
     def refuse(*args, **options):
         raise RuntimeError("ALREADY_EXISTS: function already registered")
 
-    monkeypatch.setattr(checker.cel, "NewEnv", refuse)
+    monkeypatch.setattr(program.cel, "NewEnv", refuse)
     self_check.problem.cache_clear()
-    environment._sampler.cache_clear()
+    self_check._sample_evaluator.cache_clear()
     try:
         with structlog.testing.capture_logs() as logs, pytest.raises(ApiError) as raised:
             environment.Environment({"x": environment.DYN})
@@ -32,4 +32,4 @@ def test_a_library_that_refuses_is_named_to_whoever_needs_it(monkeypatch):
         assert [log["event"] for log in logs] == ["expressions cannot be evaluated"]
     finally:
         self_check.problem.cache_clear()
-        environment._sampler.cache_clear()
+        self_check._sample_evaluator.cache_clear()

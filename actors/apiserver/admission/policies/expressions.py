@@ -14,7 +14,7 @@ from kubus.actors.apiserver.admission.webhooks.conditions import check_authoriza
 from kubus.cel.cost.limits import RUNTIME, Budget
 from kubus.cel.environment import Environment, Program, dynamic
 from kubus.cel.errors import CostExceeded, EvaluationError
-from kubus.cel.library.authorizing import Question, deciding
+from kubus.cel.library.authorization import Question, deciding
 from kubus.cel.values import MISSING, Lookup
 
 Object = dict[str, Any]

@@ -16,7 +16,7 @@ from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.cel.cost.limits import MATCH_CONDITIONS, Budget
 from kubus.cel.environment import dynamic
 from kubus.cel.errors import CelError, OutOfBudget
-from kubus.cel.library.authorizing import Question, authorizer, deciding
+from kubus.cel.library.authorization import Question, authorizer, deciding
 
 Object = dict[str, Any]
 

@@ -22,7 +22,7 @@ from kubus.actors.apiserver.customresources.schema.rules import (
 from kubus.actors.apiserver.customresources.schema.structural_schema import UNSET, StructuralSchema
 from kubus.actors.apiserver.resources.validation import field as causes_
 from kubus.api.errors import Cause
-from kubus.cel import constants, declared, tree, typecheck
+from kubus.cel import declared, literal_checks, tree, typecheck
 from kubus.cel.cost import cost
 from kubus.cel.cost.ranges import MAX
 from kubus.cel.declared import MAX_REQUEST_BYTES, Declared
@@ -183,7 +183,7 @@ def _check_rule(
             detail = f"cel expression must evaluate to a {word}"
             found.causes.append(causes_.invalid(f"{where}.{name}", text, detail))
             continue
-        if wrong := constants.unreadable(serialized):
+        if wrong := literal_checks.unreadable(serialized):
             found.causes.append(causes_.invalid(f"{where}.{name}", text, f"compilation failed: {wrong}"))
             continue
         uses_old = OLD_SELF in tree.identifiers(serialized, is_bound=bool(rule.get("optionalOldSelf")))

@@ -16,7 +16,7 @@ from typing import Any
 import orjson
 
 from kubus.cel import opaque
-from kubus.cel.library.declaring import AUTHORIZER, BOOL, STRING, declare, method
+from kubus.cel.library.declarations import AUTHORIZER, BOOL, STRING, declare, method
 
 Question = dict[str, str]
 Decide = Callable[[Question], tuple[bool, str]]  # -> (allowed, reason)
