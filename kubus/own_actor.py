@@ -20,7 +20,7 @@ import msgspec
 
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector, NotLeader
-from kubus.api.config import of_settings
+from kubus.api.config import cluster_config_from_settings
 from kubus.api.errors import DATA_ERRORS, ApiError
 from kubus.bus import BusError, Context, RemoteError
 from kubus.cluster.client.calling import TIMEOUT_S, MethodCaller
@@ -70,7 +70,7 @@ class Actor(RuntimeActor):
         self.api = ApiClient.of_node(self.client, setup.directory, setup.node)
         self._caller = MethodCaller(self.client, setup.directory)
         self._elector: LeaderElector | None = None
-        nodes = of_settings(setup.settings).nodes.values()
+        nodes = cluster_config_from_settings(setup.settings).nodes.values()
         self._callers = OPERATORS | {role for node in nodes for role in node.actors}
         self._methods = [_register(self, name, marked) for name, marked in _exposed_methods(type(self))]
         self.server.register(methods_request(self._callers), lambda request, context: OwnMethods(self._methods))
@@ -131,7 +131,7 @@ class Actor(RuntimeActor):
 
         `reconcile` stops processing keys when leadership is lost. `lease` defaults to the role's name.
         """
-        times = of_settings(self.setup.settings).controllers
+        times = cluster_config_from_settings(self.setup.settings).controllers
         elector = self._elector = LeaderElector(
             self.api,
             lease or self.setup.role,
@@ -270,7 +270,7 @@ def _put_on_path(folders: Iterable[str]) -> None:
 def play(setup: Setup) -> RuntimeActor:
     """Create the custom actor that the config names for this role and node. Only this process imports its module."""
     target = setup.settings["node"]["actors"][setup.role]
-    _put_on_path(of_settings(setup.settings).python_path)
+    _put_on_path(cluster_config_from_settings(setup.settings).python_path)
     module, _, name = target.partition(":")
     try:
         found = getattr(importlib.import_module(module), name)

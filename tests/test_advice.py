@@ -88,7 +88,7 @@ FOLLOWED = {
         "cluster/control_plane/founders.py:with_initial_members"
     ],
     "e2e/test_storage_page.py::test_a_pod_without_its_data_waits_until_the_user_accepts_the_loss": [
-        "api/objects/local_volumes.py:remedy"
+        "api/objects/local_volumes.py:recovery_instructions"
     ],
     "e2e/test_backup_page.py::test_one_machine": [
         "cli/lifecycle/snapshot.py:_print_contents",
@@ -101,7 +101,7 @@ FOLLOWED = {
 
 # These mention a command without proposing it as a remedy, or propose one that only displays something.
 NO_REMEDY = [
-    "api/shared_keys.py:HEAD",
+    "api/shared_keys.py:FILE_HEADER",
     "cluster/backup/schedule.py:next_snapshot_path",
     "chaos/run.py:_exclusive_run",
     "cli/admin_lock.py:_take_lease",
@@ -133,7 +133,7 @@ NOT_FOLLOWED = [
     "cluster/machine/service.py:_require_systemd",
     "cluster/machine/service.py:install",
     # They need an external etcd, or a key file that the user wrote.
-    "api/shared_keys.py:_document",
+    "api/shared_keys.py:_parse_encryption_file",
     "cluster/backup/saving.py:write_state",
     "cli/keys/encryption.py:_change",
     "cli/keys/encryption.py:_defragment",

@@ -71,7 +71,7 @@ from kubus.actors.apiserver.storage.object_leases import ObjectLeases
 from kubus.actors.apiserver.storage.state_health import StateHealth
 from kubus.actors.apiserver.verbs.watch import BOOKMARK_PERIOD_S
 from kubus.api.addresses import Address, address_for_pods, apiserver_bind, processes_of
-from kubus.api.config import ApiServerConfig, AuditConfig, of_settings
+from kubus.api.config import ApiServerConfig, AuditConfig, cluster_config_from_settings
 from kubus.api.machine.added_nodes import AddedNodes
 from kubus.api.machine.free_port import free_port
 from kubus.bus import BusError
@@ -86,7 +86,7 @@ class ApiServerActor(Actor):
     _endpoints: EndpointReconciler | None = None  # None where Pods cannot reach this API server
 
     async def start(self) -> None:
-        config = of_settings(self.setup.settings)
+        config = cluster_config_from_settings(self.setup.settings)
         self._config = config.apiserver
         pki = Path(self.setup.data_dir) / "pki"
         schema.set_cache_dir(Path(self.setup.data_dir) / "cache")

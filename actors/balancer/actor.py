@@ -17,7 +17,7 @@ from kubus.actors.apiserver.messages import STATE_ANSWERS, ApiRequest
 from kubus.actors.balancer.backends import Backend, Backends, Health
 from kubus.actors.balancer.relay import RelayConnection
 from kubus.api.addresses import Address, apiserver_address, balancer_bind, nodes_of_role, parse_address
-from kubus.api.config import of_settings
+from kubus.api.config import cluster_config_from_settings
 from kubus.api.machine.free_port import free_port
 from kubus.bus import BusError, DeadlineExceeded
 from kubus.runtime.actor import Actor, CannotServe, Setup
@@ -37,7 +37,7 @@ CONNECT_TIMEOUT_S = 0.25  # connect timeout before the next API server is tried
 class BalancerActor(Actor):
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
-        self._config = of_settings(setup.settings)
+        self._config = cluster_config_from_settings(setup.settings)
         self._nodes = {f"apiserver@{node}": node for node in nodes_of_role(self._config, "apiserver")}
         self.backends = Backends(self._nodes, self.clock.monotonic())
         self._relays: dict[RelayConnection, str] = {}  # API server name by client connection

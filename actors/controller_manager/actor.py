@@ -22,7 +22,7 @@ from kubus.actors.controller_manager.volumes.local_volumes.kubelets import Kubel
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector
 from kubus.api.client.events import EventBroadcaster, EventRecorder
-from kubus.api.config import of_settings
+from kubus.api.config import cluster_config_from_settings
 from kubus.runtime.actor import Actor, Setup
 
 LEADER_LEASE_NAME = "kube-controller-manager"
@@ -31,7 +31,7 @@ LEADER_LEASE_NAME = "kube-controller-manager"
 class ControllerManagerActor(Actor):
     def __init__(self, setup: Setup):
         super().__init__(setup)
-        self._config = of_settings(setup.settings)
+        self._config = cluster_config_from_settings(setup.settings)
         self._api = ApiClient.of_node(self.client, setup.directory, setup.node)
         self._measures = ControllerMetrics(self.metrics)
         self._broadcaster = EventBroadcaster(self._api, self.clock)

@@ -51,7 +51,7 @@ from kubus.actors.controller_manager.workloads.replicaset.controller import (
 from kubus.actors.controller_manager.workloads.statefulset.controller import StatefulSetController
 from kubus.actors.controller_manager.workloads.ttl_after_finished import TtlAfterFinishedController
 from kubus.api.load_balancer import has_load_balancer
-from kubus.api.objects.node_pools import MACHINE
+from kubus.api.objects.node_pools import MACHINE_FINALIZER
 
 # Controllers that always run. A new cluster needs ServiceAccounts and Pod CIDRs first, then workloads. The garbage
 # collector is last because it reuses the caches of all others.
@@ -123,7 +123,7 @@ ON_DEMAND_CONTROLLERS = (
     ),
     OnDemandController(
         "kubus.actors.controller_manager.nodes.node_pools.controller:NodePoolController",
-        (Trigger("nodes", lambda node: MACHINE in (node["metadata"].get("finalizers") or ())),),
+        (Trigger("nodes", lambda node: MACHINE_FINALIZER in (node["metadata"].get("finalizers") or ())),),
         is_configured=lambda config: bool(config.pools),
     ),
 )

@@ -26,7 +26,7 @@ from kubus.actors.dns.records import ClusterRecords
 from kubus.actors.dns.sockets import TcpServer, UdpServer, bind_socket
 from kubus.api.addresses import NAME_SERVER_PORT, Address, dns_addresses, name_server
 from kubus.api.client import ApiClient
-from kubus.api.config import DnsConfig, node_of_settings, of_settings
+from kubus.api.config import DnsConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.resolver import NO_LOOKUPS, Dns, node_dns
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.http_server import PROMETHEUS_TEXT, Response, start_http_server
@@ -88,7 +88,7 @@ METRIC_HELP = {
 class DnsActor(Actor):
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
-        config, own = of_settings(setup.settings), node_of_settings(setup.settings)
+        config, own = cluster_config_from_settings(setup.settings), node_config_from_settings(setup.settings)
         self._addresses = dns_addresses(config)
         networks = (*config.network.service_cidrs, *config.network.pod_cidrs)
         self._records = ClusterRecords(config.network.domain, self._addresses, networks)

@@ -36,7 +36,7 @@ from kubus.actors.kubelet.volumes.removal import VolumeRemoval
 from kubus.actors.kubelet.volumes.store_requests import StoreRequests
 from kubus.api.client import ApiClient
 from kubus.api.client.events import EventBroadcaster
-from kubus.api.config import ClusterConfig, NodeConfig, node_of_settings, of_settings
+from kubus.api.config import ClusterConfig, NodeConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.data_dir_location import owner_of
 from kubus.api.machine.own_address import own_address
 from kubus.runtime.actor import Actor
@@ -57,8 +57,8 @@ FAILPOINTS = (
 
 class KubeletActor(Actor):
     async def start(self) -> None:
-        self._cluster: ClusterConfig = of_settings(self.setup.settings)
-        self._config: NodeConfig = node_of_settings(self.setup.settings)
+        self._cluster: ClusterConfig = cluster_config_from_settings(self.setup.settings)
+        self._config: NodeConfig = node_config_from_settings(self.setup.settings)
         self._simulated = self._config.runtime == "simulated"
         directory = self.setup.directory
         api = ApiClient.of_node(self.client, directory, self.setup.node)
@@ -117,7 +117,7 @@ class KubeletActor(Actor):
             await kubelet.stop()
 
     def failpoints(self) -> Collection[str]:
-        if node_of_settings(self.setup.settings).runtime == "simulated":
+        if node_config_from_settings(self.setup.settings).runtime == "simulated":
             return FAILPOINTS
         # imported here because simulated nodes do not need it
         from kubus.actors.kubelet.containerd.cri.rpc import method_names

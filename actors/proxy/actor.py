@@ -35,7 +35,7 @@ from kubus.actors.proxy.policies.informers import NetworkPolicies
 from kubus.api import addresses, cluster_dns
 from kubus.api.addresses import address_for_pods, dns_addresses, has_dns, nodes_gateway, nodes_of_role
 from kubus.api.client import ApiClient
-from kubus.api.config import NetworkConfig, node_of_settings, of_settings
+from kubus.api.config import NetworkConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine import nftables
 from kubus.api.machine.network import bridge_name, instance_id, nodes_bridge, proxy_table, vxlan_name
 from kubus.bus import Context, Refused
@@ -124,10 +124,10 @@ Object = dict[str, Any]
 class ProxyActor(Actor):
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
-        config = of_settings(setup.settings)
+        config = cluster_config_from_settings(setup.settings)
         self.api = ApiClient.of_node(self.client, setup.directory, setup.node)
         self.network = config.network
-        own = node_of_settings(setup.settings)
+        own = node_config_from_settings(setup.settings)
         self.simulated, self._has_kubelet = own.runtime == "simulated", "kubelet" in own.roles
         self.table = proxy_table(setup.data_dir)
         self.bridge = bridge_name(setup.data_dir, config, setup.node)
@@ -170,7 +170,7 @@ class ProxyActor(Actor):
         self._dirty: set[str] = set()
         self._wake = asyncio.Event()
         self._policies = NetworkPolicies(
-            self.api, addresses.beside(config, setup.node), self._families, self.log, self._wake.set
+            self.api, addresses.nodes_on_same_machine(config, setup.node), self._families, self.log, self._wake.set
         )
         self._needs_full_sync = True  # whether the next transaction rewrites the whole table
         self._is_syncing = False
@@ -196,7 +196,9 @@ class ProxyActor(Actor):
                 self.log.warning("degraded", problem=problem)
             self.spawn(self._maintain_service_routes(), "route")
             self.spawn(self._maintain_addresses(), "addresses")
-            if not node_of_settings(self.setup.settings).own_network:  # otherwise the host's proxy announces them
+            if not node_config_from_settings(
+                self.setup.settings
+            ).own_network:  # otherwise the host's proxy announces them
                 self.spawn(self._announced.keep(), "load balancers")
             if self._others is not None:
                 self.spawn(self._others.run(), "informer remote nodes")
@@ -263,7 +265,7 @@ class ProxyActor(Actor):
 
     def _mark_dirty(self, service: str) -> None:
         self._dirty.add(service)
-        if service == cluster_dns.KEY:
+        if service == cluster_dns.DNS_SERVICE_KEY:
             self._dirty.add(NODE_ITEMS_OWNER)
         self._checks.changed()
         self._wake.set()
@@ -374,8 +376,8 @@ class ProxyActor(Actor):
 
     def _pod_facing_addresses(self) -> list[str]:
         """Return the addresses at which local API servers and the DNS server (at its Service IP) serve Pods."""
-        service = self._services.get(cluster_dns.KEY)
-        if service is None or not cluster_dns.is_own_dns(service):
+        service = self._services.get(cluster_dns.DNS_SERVICE_KEY)
+        if service is None or not cluster_dns.is_builtin_dns(service):
             return self._apiservers
         return [*self._apiservers, *(each for each in cluster_dns.addresses_of(service) if each in self._dns)]
 

@@ -52,7 +52,7 @@ async def enable_forwarding(families: Iterable[IpFamily] = (IPV4,)) -> list[str]
         problems.append(f"{error}; pods may not reach pods of their own node through a service")
     try:
         if IPV6 in families:
-            ipv6.forward()
+            ipv6.enable_forwarding()
     except OSError as error:
         problems.append(f"IPv6 packets can't be forwarded: {error}")
     return problems

@@ -21,7 +21,7 @@ from kubus.actors.proxy.pod_routes import (
     vxlan_address,
     vxlan_mac_address,
 )
-from kubus.api.addresses import ipv6_of
+from kubus.api.addresses import derive_ipv6_address
 from kubus.api.machine import ipv6
 from kubus.api.machine.network import route_protocol, vxlan_name
 from kubus.runtime.system.command import run
@@ -66,7 +66,7 @@ class RemotePodRoutes:
     def _gateway(self, subnet: str, hop: NextHop) -> str:
         if hop.is_wrapped:
             return vxlan_address(subnet)
-        return ipv6_of(hop.node) if hop.node and self.family is IPV6 else hop.node
+        return derive_ipv6_address(hop.node) if hop.node and self.family is IPV6 else hop.node
 
     async def _add_route(self, subnet: str, node: str, own: str, own_subnet: str) -> NextHop:
         if await self._is_on_link(node):

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from kubus.actors.kubelet.messages import SIMULATED
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily
-from kubus.api.addresses import ipv6_of
+from kubus.api.addresses import derive_ipv6_address
 
 VXLAN_PORT = 4789  # the IANA port for VXLAN
 
@@ -61,7 +61,7 @@ def remote_api_servers(api_servers: Object | None, own: Collection[str], near: S
 
 def derived_vxlan_address(address: str) -> str:
     """Return the IPv6 VXLAN address, as a /128 network, that is derived from a machine's IPv4 address."""
-    return f"{ipv6_of(address)}/128"
+    return f"{derive_ipv6_address(address)}/128"
 
 
 def is_simulated(node: Object) -> bool:

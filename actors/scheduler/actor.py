@@ -27,7 +27,7 @@ from kubus.actors.scheduler.preemption.victim_deletion import VictimDeleter
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector, NotLeader
 from kubus.api.client.events import EventBroadcaster, EventRecorder
-from kubus.api.config import of_settings
+from kubus.api.config import cluster_config_from_settings
 from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
 from kubus.api.objects.attachments import ATTACHMENTS
@@ -51,7 +51,7 @@ class SchedulerActor(Actor):
         self.core = SchedulerCore(seed=setup.settings.get("seed", random.SystemRandom().getrandbits(63)))
         self.broadcaster = EventBroadcaster(self.api, self.clock)
         self.recorder = EventRecorder(self.broadcaster, SCHEDULER_NAME, setup.node, self.clock)
-        controllers = of_settings(setup.settings).controllers
+        controllers = cluster_config_from_settings(setup.settings).controllers
         self.elector = LeaderElector(
             self.api,
             LEADER_LEASE_NAME,

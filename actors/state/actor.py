@@ -32,7 +32,7 @@ from kubus.actors.state.wal.damage import NoSpaceError, RepairableError, Unusabl
 from kubus.actors.state.wal.data_dir import Recovered, Storage
 from kubus.actors.state.wal.disk import DataDirInUseError, DirectoryDisk
 from kubus.actors.state.wal.disk_full_fault import DiskFullFault
-from kubus.api.config import ClusterConfig, of_settings
+from kubus.api.config import ClusterConfig, cluster_config_from_settings
 from kubus.runtime.actor import Actor, CannotServe, Setup
 
 # In ticks of 20 ms. A hung or partitioned leader is detected after 320 to 640 ms, a killed one as soon as its
@@ -52,7 +52,7 @@ class StateActor(Actor):
         self._etcd: Any = None  # the gRPC server, if configured
 
     async def start(self) -> None:
-        cluster = of_settings(self.setup.settings)
+        cluster = cluster_config_from_settings(self.setup.settings)
         config = cluster.state
         storage, recovered = await asyncio.to_thread(self._open)
         if storage.group.superseded_by:
@@ -159,7 +159,7 @@ class StateActor(Actor):
     def _open(self) -> tuple[Storage, Recovered]:
         """Open and read the data directory. Runs in a thread, so that the control socket stays responsive."""
         begin_s = self.clock.monotonic()
-        config = of_settings(self.setup.settings)
+        config = cluster_config_from_settings(self.setup.settings)
         try:
             storage, recovered = self._read(DirectoryDisk(self.dir), config)
         except (UnusableDataError, DataDirInUseError, NoSpaceError) as error:

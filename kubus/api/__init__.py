@@ -5,7 +5,7 @@ errors                             API errors and their `Status` objects
 meta, names, selectors, quantity   object metadata, name validation, label and field selectors, quantities
 objects/                           rules for specific kinds: QoS, quota, cron schedules, node selectors
 config, addresses, cluster_dns     the cluster config and the listen addresses of its servers
-patterns, hurry                    user-supplied regular expressions, and the time limit on the event loop
+patterns, loop_budget              user-supplied regular expressions, and the time limit on the event loop
 supervisor_messages                the supervisor's bus methods for adding and removing nodes
 machine/                           the host's kernel, DNS configuration and data directory
 token_keys, shared_keys            token signing keys, and the key files that control-plane nodes share

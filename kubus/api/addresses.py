@@ -45,11 +45,11 @@ def nodes_of_role(config: ClusterConfig, role: str) -> list[str]:
 
 
 def roles_of(node: NodeConfig) -> list[str]:
-    """Return a node's Kubernetes roles and custom actors."""
+    """Return the roles of a node from the cluster config: its Kubernetes components and its custom actors."""
     return [*node.roles, *node.actors]
 
 
-def beside(config: ClusterConfig, node: str) -> list[str]:
+def nodes_on_same_machine(config: ClusterConfig, node: str) -> list[str]:
     """Return all nodes on the same machine as `node`, including `node`."""
     address = config.nodes[node].address
     return [name for name, other in config.nodes.items() if other.address == address]
@@ -74,7 +74,7 @@ def processes_of(config: ClusterConfig, role: str, node: str) -> list[str]:
 
 def apiserver_bind(config: ClusterConfig, node: str) -> Address:
     """Return where the API server of a node listens."""
-    return _bind(config, node, "apiserver", Address(config.apiserver.bind, config.apiserver.port))
+    return _listen_address(config, node, "apiserver", Address(config.apiserver.bind, config.apiserver.port))
 
 
 def address_for_pods(config: ClusterConfig, node: str) -> Address | None:
@@ -86,14 +86,14 @@ def address_for_pods(config: ClusterConfig, node: str) -> Address | None:
     own = config.nodes[node].address
     if own or not (is_loopback(config.apiserver.bind) or is_unspecified(config.apiserver.bind)):
         return None
-    if not any(_has_pods(other) for other in config.nodes.values() if other.address == own):
+    if not any(_runs_real_pods(other) for other in config.nodes.values() if other.address == own):
         return None
     servers = [name for name in nodes_of_role(config, "apiserver") if config.nodes[name].address == own]
     last = ipaddress.IPv4Network(config.network.pod_cidrs[0]).broadcast_address
     return Address(str(last - 1 - servers.index(node)), PORT_FOR_PODS)
 
 
-def is_for_masters(config: ClusterConfig, address: str) -> bool:
+def serves_remote_kubelets(config: ClusterConfig, address: str) -> bool:
     """Return whether the machine at `address` has control-plane nodes and some kubelet runs on a machine that has
     none.
     """
@@ -102,7 +102,7 @@ def is_for_masters(config: ClusterConfig, address: str) -> bool:
     return address in masters and not players <= masters
 
 
-def _has_pods(node: NodeConfig) -> bool:
+def _runs_real_pods(node: NodeConfig) -> bool:
     return "proxy" in node.roles and node.runtime == "containerd"
 
 
@@ -131,11 +131,11 @@ def has_dns(config: ClusterConfig, node: str) -> bool:
 
 def etcd_bind(config: ClusterConfig, node: str) -> Address:
     """Return where the state actor of a node serves etcd's API."""
-    assert config.state.etcd is not None, "the config asks for no such thing"
-    return _bind(config, node, "state", Address(config.state.etcd.bind, config.state.etcd.port))
+    assert config.state.etcd is not None, "the etcd API is not enabled in the config"
+    return _listen_address(config, node, "state", Address(config.state.etcd.bind, config.state.etcd.port))
 
 
-def _bind(config: ClusterConfig, node: str, role: str, first: Address) -> Address:
+def _listen_address(config: ClusterConfig, node: str, role: str, first: Address) -> Address:
     """Return an actor's listen address, given that the first actor of its role on the machine listens at `first`."""
     own = config.nodes[node].address
     before = nodes_of_role(config, role)
@@ -149,7 +149,7 @@ def balancer_bind(config: ClusterConfig, node: str) -> Address:
     return Address(config.balancer.bind, config.balancer.port)
 
 
-def reachable(address: Address) -> Address:
+def connectable_address(address: Address) -> Address:
     """Return the address that local clients use for a bound address. A wildcard address becomes the loopback
     address.
     """
@@ -172,7 +172,7 @@ def client_address(config: ClusterConfig, node: str, bound: Address) -> Address:
     own = config.nodes[node].address
     if own and is_unspecified(bound.host):
         return bound._replace(host=own)
-    return reachable(bound)
+    return connectable_address(bound)
 
 
 def bus_endpoints(config: ClusterConfig) -> dict[str, dict[str, str]]:
@@ -182,17 +182,17 @@ def bus_endpoints(config: ClusterConfig) -> dict[str, dict[str, str]]:
     could read them.
     """
     found = {}
-    for name, (address, first) in bus_places(config).items():
+    for name, (address, first) in node_bus_addresses(config).items():
         for role in (role for role in config.nodes[name].roles if role in ROLES):
             if role == BALANCER and config.nodes[name].own_network:
                 continue
-            found[f"{role}@{name}"] = _endpoints_of(address, first + 2 * ROLES.index(role))
+            found[f"{role}@{name}"] = _tcp_endpoints(address, first + 2 * ROLES.index(role))
         for index, role in enumerate(config.nodes[name].actors):
-            found[f"{role}@{name}"] = _endpoints_of(address, first + 2 * index + 1)
+            found[f"{role}@{name}"] = _tcp_endpoints(address, first + 2 * index + 1)
     return found
 
 
-def bus_places(config: ClusterConfig) -> dict[str, Address]:
+def node_bus_addresses(config: ClusterConfig) -> dict[str, Address]:
     """Return the address and first port on which each node accepts bus connections from other networks.
 
     If some local nodes have their own network namespace, nodes without an address share the gateway address and get
@@ -207,7 +207,7 @@ def bus_places(config: ClusterConfig) -> dict[str, Address]:
 
 
 def _is_only_simulated(node: NodeConfig) -> bool:
-    """Return whether a node is only a simulated kubelet.
+    """Return whether a node runs nothing but a simulated kubelet.
 
     Such nodes are added and removed at run time, which must not shift other nodes' ports. Only API servers call them.
     """
@@ -229,7 +229,7 @@ def nodes_gateway(config: ClusterConfig) -> str:
     return str(ipaddress.IPv4Network(config.network.node_cidr).network_address + 1)
 
 
-def ipv6_of(address: str) -> str:
+def derive_ipv6_address(address: str) -> str:
     """Derive the IPv6 address of a node in its own network namespace, or of its gateway, from the IPv4 address.
 
     Clusters on the same machine use different IPv4 addresses, so the results do not collide.
@@ -237,7 +237,7 @@ def ipv6_of(address: str) -> str:
     return str(OWN_IPV6 + int(ipaddress.IPv4Address(address)))
 
 
-def _endpoints_of(address: str, port: int) -> dict[str, str]:
+def _tcp_endpoints(address: str, port: int) -> dict[str, str]:
     return {"work": f"tcp://{Address(address, port)}"}
 
 
@@ -253,3 +253,11 @@ def is_unspecified(host: str) -> bool:
         return ipaddress.ip_address(host).is_unspecified
     except ValueError:
         return False
+
+
+# Former names, kept for compatibility.
+beside = nodes_on_same_machine
+is_for_masters = serves_remote_kubelets
+bus_places = node_bus_addresses
+reachable = connectable_address
+ipv6_of = derive_ipv6_address

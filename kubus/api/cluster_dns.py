@@ -6,11 +6,11 @@ a selector, it belongs to a custom DNS server such as CoreDNS, and traffic goes 
 
 from typing import Any
 
-KEY = "kube-system/kube-dns"
+DNS_SERVICE_KEY = "kube-system/kube-dns"
 OWNER_LABEL, OWNER = "app.kubernetes.io/managed-by", "kubus"
 
 
-def is_own_dns(service: dict[str, Any]) -> bool:
+def is_builtin_dns(service: dict[str, Any]) -> bool:
     """Return whether the built-in `dns` actors serve this Service."""
     labels = service["metadata"].get("labels") or {}
     return labels.get(OWNER_LABEL) == OWNER and not service["spec"].get("selector")
@@ -26,3 +26,8 @@ def address_of(service: dict[str, Any] | None) -> str:
     """Return a Service's cluster IP, or "" if the Service is missing or headless."""
     address = service["spec"].get("clusterIP") if service is not None else ""
     return address if address and address != "None" else ""
+
+
+# Former names, kept for compatibility.
+KEY = DNS_SERVICE_KEY
+is_own_dns = is_builtin_dns

@@ -30,14 +30,14 @@ class NetworkConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     @property
     def pod_cidrs(self) -> tuple[str, ...]:
         """Return the IPv4 Pod CIDR and, in a dual-stack cluster, the IPv6 one."""
-        return _networks(self.pod_cidr)
+        return _split_cidrs(self.pod_cidr)
 
     @property
     def service_cidrs(self) -> tuple[str, ...]:
-        return _networks(self.service_cidr)
+        return _split_cidrs(self.service_cidr)
 
 
-def _networks(text: str) -> tuple[str, ...]:
+def _split_cidrs(text: str) -> tuple[str, ...]:
     return tuple(each.strip() for each in text.split(","))
 
 
@@ -380,11 +380,16 @@ class ClusterConfig(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
         return is_service and self.state.backend != "etcd"
 
 
-def of_settings(settings: dict[str, Any]) -> ClusterConfig:
+def cluster_config_from_settings(settings: dict[str, Any]) -> ClusterConfig:
     """Return the cluster config from an actor's settings."""
     return msgspec.convert(settings["cluster"], ClusterConfig)
 
 
-def node_of_settings(settings: dict[str, Any]) -> NodeConfig:
+def node_config_from_settings(settings: dict[str, Any]) -> NodeConfig:
     """Return the config of an actor's node from its settings."""
     return msgspec.convert(settings["node"], NodeConfig)
+
+
+# Former names, kept for compatibility.
+of_settings = cluster_config_from_settings
+node_of_settings = node_config_from_settings

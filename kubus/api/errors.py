@@ -67,12 +67,12 @@ class ApiError(Exception):
         return cls(
             int(status.get("code") or code),
             str(status.get("reason") or "Unknown"),
-            str(status.get("message") or "the server gave no message"),
+            str(status.get("message") or "the API server returned an error without a message"),
             status.get("details"),
         )
 
 
-def _details(resource: str, name: str = "", **more: Any) -> dict[str, Any]:
+def _resource_details(resource: str, name: str = "", **more: Any) -> dict[str, Any]:
     plural, _, group = resource.partition(".")
     details: dict[str, Any] = {}
     if name:
@@ -95,11 +95,11 @@ def unauthorized(message: str = "Unauthorized") -> ApiError:
 def forbidden(resource: str, name: str, why: str) -> ApiError:
     """Return a 403 error. As everywhere in this module, `resource` has the form plural[.group]."""
     what = f'{resource} "{name}"' if name else resource
-    return ApiError(403, "Forbidden", f"{what} is forbidden: {why}", _details(resource, name))
+    return ApiError(403, "Forbidden", f"{what} is forbidden: {why}", _resource_details(resource, name))
 
 
 def not_found(resource: str, name: str) -> ApiError:
-    return ApiError(404, "NotFound", f'{resource} "{name}" not found', _details(resource, name))
+    return ApiError(404, "NotFound", f'{resource} "{name}" not found', _resource_details(resource, name))
 
 
 def path_not_found() -> ApiError:
@@ -123,13 +123,13 @@ def not_acceptable(message: str) -> ApiError:
 
 
 def already_exists(resource: str, name: str) -> ApiError:
-    return ApiError(409, "AlreadyExists", f'{resource} "{name}" already exists', _details(resource, name))
+    return ApiError(409, "AlreadyExists", f'{resource} "{name}" already exists', _resource_details(resource, name))
 
 
 def conflict(resource: str, name: str, why: str = "") -> ApiError:
     why = why or "the object has been modified; please apply your changes to the latest version and try again"
     message = f'Operation cannot be fulfilled on {resource} "{name}": {why}'
-    return ApiError(409, "Conflict", message, _details(resource, name))
+    return ApiError(409, "Conflict", message, _resource_details(resource, name))
 
 
 def gone(message: str) -> ApiError:
@@ -151,13 +151,13 @@ def invalid(kind: str, name: str, causes: Sequence[Cause], group: str = "") -> A
     said = [f"{cause.field}: {cause.message}" if cause.field else cause.message for cause in causes]
     what = said[0] if len(said) == 1 else "[" + ", ".join(said) + "]"
     qualified = f"{kind}.{group}" if group else kind
-    details = _details(qualified, name, causes=[cause.to_dict() for cause in causes])
+    details = _resource_details(qualified, name, causes=[cause.to_dict() for cause in causes])
     return ApiError(422, "Invalid", f'{qualified} "{name}" is invalid: {what}', details)
 
 
 def too_many_requests(message: str, retry_after_s: int = 1, causes: Sequence[Cause] = ()) -> ApiError:
     details: dict[str, Any] = {"causes": [cause.to_dict() for cause in causes]} if causes else {}
-    return ApiError(429, "TooManyRequests", message, details | _retry(retry_after_s))
+    return ApiError(429, "TooManyRequests", message, details | _retry_details(retry_after_s))
 
 
 def internal(message: str) -> ApiError:
@@ -171,7 +171,7 @@ def unavailable(message: str, retry_after_s: int = 0) -> ApiError:
     Set `retry_after_s` only if the error is transient and the request had no effect, because clients then retry any
     request.
     """
-    return ApiError(503, "ServiceUnavailable", message, _retry(retry_after_s) or None)
+    return ApiError(503, "ServiceUnavailable", message, _retry_details(retry_after_s) or None)
 
 
 def timeout(message: str, retry_after_s: int = 0) -> ApiError:
@@ -179,8 +179,8 @@ def timeout(message: str, retry_after_s: int = 0) -> ApiError:
 
     Set `retry_after_s` only for idempotent requests, because clients then retry and the outcome of a write is unknown.
     """
-    return ApiError(504, "Timeout", f"Timeout: {message}", _retry(retry_after_s))
+    return ApiError(504, "Timeout", f"Timeout: {message}", _retry_details(retry_after_s))
 
 
-def _retry(after_s: int) -> dict[str, Any]:
+def _retry_details(after_s: int) -> dict[str, Any]:
     return {"retryAfterSeconds": after_s} if after_s else {}

@@ -17,10 +17,10 @@ MAX_ADDRESSES = 65_536  # pool size limit per IP family, which bounds the search
 
 def has_load_balancer(service: dict[str, Any]) -> bool:
     """Return whether a Service requests a load balancer or still has one that Kubus assigned."""
-    return service["spec"].get("type") == LOAD_BALANCER or is_ours(service)
+    return service["spec"].get("type") == LOAD_BALANCER or is_managed_by_kubus(service)
 
 
-def is_ours(service: dict[str, Any]) -> bool:
+def is_managed_by_kubus(service: dict[str, Any]) -> bool:
     """Return whether Kubus assigned the Service's load balancer addresses."""
     return ANNOUNCED_BY in (service["metadata"].get("annotations") or {})
 
@@ -31,7 +31,7 @@ def announcer(service: dict[str, Any]) -> str:
     return "" if named in (BY_NODES, BY_NOBODY) else named
 
 
-def has_own_addresses(service: dict[str, Any]) -> bool:
+def has_pool_addresses(service: dict[str, Any]) -> bool:
     """Return whether a Service has dedicated addresses from a pool instead of the nodes' addresses."""
     return (service["metadata"].get("annotations") or {}).get(ANNOUNCED_BY, BY_NODES) != BY_NODES
 
@@ -47,7 +47,7 @@ def address_range(text: str) -> range:
         return range(int(network.network_address), int(network.broadcast_address) + 1)
     begin, end = ipaddress.ip_address(first), ipaddress.ip_address(last)
     if begin.version != end.version:
-        raise ValueError(f"{first} and {last} are of two families")
+        raise ValueError(f"{first} and {last} belong to different IP families")
     if int(begin) > int(end):
         raise ValueError(f"{first} comes after {last}")
     return range(int(begin), int(end) + 1)
@@ -56,3 +56,8 @@ def address_range(text: str) -> range:
 def ip_family(address: str) -> str:
     """Return the IP family of an address or range, as named in a Service's `ipFamilies`."""
     return "IPv6" if ":" in address else "IPv4"
+
+
+# Former names, kept for compatibility.
+is_ours = is_managed_by_kubus
+has_own_addresses = has_pool_addresses

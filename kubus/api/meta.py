@@ -10,7 +10,7 @@ import orjson
 Object = dict[str, Any]
 
 
-def copied(part: Any) -> Any:
+def deep_copy(part: Any) -> Any:
     """Return a deep copy of JSON-compatible data. This is about ten times faster than `copy.deepcopy`."""
     return orjson.loads(orjson.dumps(part))
 
@@ -30,11 +30,11 @@ def split_key(key: str) -> tuple[str, str]:
 
 def rfc3339(wall_s: float) -> str:
     """Format a Unix time as a `metav1.Time` (UTC, second precision)."""
-    return _rfc3339(int(wall_s))
+    return _format_rfc3339(int(wall_s))
 
 
 @functools.lru_cache(maxsize=64)
-def _rfc3339(wall_s: int) -> str:
+def _format_rfc3339(wall_s: int) -> str:
     return datetime.fromtimestamp(wall_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
@@ -121,3 +121,7 @@ def set_condition(
     if before is None:
         return [*rest, condition]
     return [condition if old is before else old for old in rest]
+
+
+# Former names, kept for compatibility.
+copied = deep_copy

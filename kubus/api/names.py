@@ -19,11 +19,11 @@ PATH_SEGMENT_NEVER = ("/", "%")
 LONGEST_CACHED = 512  # characters; longer values are not cached, so clients cannot bloat the caches
 LONGEST_JUDGED = 1024  # characters; a longer name is only reported as too long
 
-_LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+_LABEL_PATTERN = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _LABEL_HELP = (
     "must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character"
 )
-_SUBDOMAIN = rf"{_LABEL}(\.{_LABEL})*"
+_SUBDOMAIN_PATTERN = rf"{_LABEL_PATTERN}(\.{_LABEL_PATTERN})*"
 _SUBDOMAIN_HELP = (
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and "
     "end with an alphanumeric character"
@@ -33,17 +33,17 @@ _LABEL_1035_HELP = (
     "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, "
     "and end with an alphanumeric character"
 )
-_QUALIFIED = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
+_QUALIFIED_PATTERN = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
 _QUALIFIED_HELP = (
     "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character"
 )
-_VALUE = f"({_QUALIFIED})?"
+_VALUE_PATTERN = f"({_QUALIFIED_PATTERN})?"
 _VALUE_HELP = (
     "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and "
     "end with an alphanumeric character"
 )
 _SEARCH_LABEL = "_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
-_SEARCH = rf"{_SEARCH_LABEL}(\.{_SEARCH_LABEL})*"
+_SEARCH_PATTERN = rf"{_SEARCH_LABEL}(\.{_SEARCH_LABEL})*"
 _SEARCH_HELP = (
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-', '_' or '.', and must "
     "start and end with an alphanumeric character"
@@ -55,24 +55,24 @@ _HEADER_NAME = "[-A-Za-z0-9]+"
 _IDENTIFIER = "[A-Za-z_][A-Za-z0-9_]*"
 
 
-def _matcher(pattern: str) -> Callable[[str], object]:
+def _compile_matcher(pattern: str) -> Callable[[str], object]:
     """Compile a pattern with non-capturing groups, which halves the matching time."""
     return re.compile(pattern.replace("(", "(?:")).fullmatch
 
 
-_is_label = _matcher(_LABEL)
-_is_subdomain = _matcher(_SUBDOMAIN)
-_is_label_1035 = _matcher(_LABEL_1035)
-_is_qualified = _matcher(_QUALIFIED)
-_is_value = _matcher(_VALUE)
-_is_search_domain = _matcher(_SEARCH)
+_is_label = _compile_matcher(_LABEL_PATTERN)
+_is_subdomain = _compile_matcher(_SUBDOMAIN_PATTERN)
+_is_label_1035 = _compile_matcher(_LABEL_1035)
+_is_qualified_name = _compile_matcher(_QUALIFIED_PATTERN)
+_is_label_value = _compile_matcher(_VALUE_PATTERN)
+_is_search_domain = _compile_matcher(_SEARCH_PATTERN)
 _is_http_path = re.compile(_HTTP_PATH).fullmatch
 _is_config_key = re.compile(_CONFIG_KEY).fullmatch
 _is_header_name = re.compile(_HEADER_NAME).fullmatch
 _is_identifier = re.compile(_IDENTIFIER).fullmatch
 _has_letter = re.compile("[a-z]").search
-_is_length = re.compile("[0-9]{1,9}").fullmatch
-_without_zeros = re.compile(r"(?<![0-9A-Fa-f])0+(?=[0-9]+(?:\.|$))").sub
+_is_prefix_length = re.compile("[0-9]{1,9}").fullmatch
+_strip_leading_zeros = re.compile(r"(?<![0-9A-Fa-f])0+(?=[0-9]+(?:\.|$))").sub
 _is_port_name = re.compile("[-a-z0-9]+").fullmatch
 
 
@@ -81,15 +81,15 @@ def _regex_error(help_text: str, pattern: str, *examples: str) -> str:
     return f"{help_text} (e.g. {shown}regex used for validation is '{pattern}')"
 
 
-def _too_long(limit: int) -> str:
+def _too_long_message(limit: int) -> str:
     return f"must be no more than {limit} bytes"
 
 
-def _size(value: str) -> int:
+def _utf8_length(value: str) -> int:
     return len(value) if value.isascii() else len(value.encode())
 
 
-def _as_prefix(name: str, prefix: bool) -> str:
+def _mask_trailing_dash(name: str, prefix: bool) -> str:
     """Replace the trailing dash of a generateName prefix, so that the prefix can be validated as a name."""
     return name[:-1] + "a" if prefix and len(name) > 1 and name.endswith("-") else name
 
@@ -97,28 +97,28 @@ def _as_prefix(name: str, prefix: bool) -> str:
 def dns_label(name: str, prefix: bool = False) -> list[str]:
     if len(name) <= DNS_LABEL_MAX and _is_label(name):
         return []
-    name = _as_prefix(name, prefix)
-    wrong = [_too_long(DNS_LABEL_MAX)] if _size(name) > DNS_LABEL_MAX else []
+    name = _mask_trailing_dash(name, prefix)
+    wrong = [_too_long_message(DNS_LABEL_MAX)] if _utf8_length(name) > DNS_LABEL_MAX else []
     if len(name) <= LONGEST_JUDGED and not _is_label(name):
-        wrong.append(_regex_error("a lowercase RFC 1123 label " + _LABEL_HELP, _LABEL, "my-name", "123-abc"))
+        wrong.append(_regex_error("a lowercase RFC 1123 label " + _LABEL_HELP, _LABEL_PATTERN, "my-name", "123-abc"))
     return wrong
 
 
 def dns_subdomain(name: str, prefix: bool = False) -> list[str]:
     if len(name) <= DNS_SUBDOMAIN_MAX and _is_subdomain(name):
         return []
-    name = _as_prefix(name, prefix)
-    wrong = [_too_long(DNS_SUBDOMAIN_MAX)] if _size(name) > DNS_SUBDOMAIN_MAX else []
+    name = _mask_trailing_dash(name, prefix)
+    wrong = [_too_long_message(DNS_SUBDOMAIN_MAX)] if _utf8_length(name) > DNS_SUBDOMAIN_MAX else []
     if len(name) <= LONGEST_JUDGED and not _is_subdomain(name):
-        wrong.append(_regex_error(_SUBDOMAIN_HELP, _SUBDOMAIN, "example.com"))
+        wrong.append(_regex_error(_SUBDOMAIN_HELP, _SUBDOMAIN_PATTERN, "example.com"))
     return wrong
 
 
 def dns_label_1035(name: str, prefix: bool = False) -> list[str]:
     if len(name) <= DNS_LABEL_MAX and _is_label_1035(name):
         return []
-    name = _as_prefix(name, prefix)
-    wrong = [_too_long(DNS_LABEL_MAX)] if _size(name) > DNS_LABEL_MAX else []
+    name = _mask_trailing_dash(name, prefix)
+    wrong = [_too_long_message(DNS_LABEL_MAX)] if _utf8_length(name) > DNS_LABEL_MAX else []
     if len(name) <= LONGEST_JUDGED and not _is_label_1035(name):
         wrong.append(_regex_error(_LABEL_1035_HELP, _LABEL_1035, "my-name", "abc-123"))
     return wrong
@@ -133,19 +133,19 @@ def path_segment(name: str, prefix: bool = False) -> list[str]:
 
 def qualified_name(name: str) -> tuple[str, ...]:
     """Validate a label or annotation key: a name with an optional DNS subdomain prefix and slash."""
-    return _qualified_name_cached(name) if len(name) <= LONGEST_CACHED else _qualified_name(name)
+    return _qualified_name_cached(name) if len(name) <= LONGEST_CACHED else _validate_qualified_name(name)
 
 
 def label_value(value: str) -> tuple[str, ...]:
-    return _label_value_cached(value) if len(value) <= LONGEST_CACHED else _label_value(value)
+    return _label_value_cached(value) if len(value) <= LONGEST_CACHED else _validate_label_value(value)
 
 
-def _qualified_name(name: str) -> tuple[str, ...]:
+def _validate_qualified_name(name: str) -> tuple[str, ...]:
     prefix, slash, tail = name.rpartition("/")
     wrong = []
     if "/" in prefix:
         return (
-            "a qualified name " + _regex_error(_QUALIFIED_HELP, _QUALIFIED, "MyName", "my.name", "123-abc")
+            "a qualified name " + _regex_error(_QUALIFIED_HELP, _QUALIFIED_PATTERN, "MyName", "my.name", "123-abc")
             + " with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')",
         )  # fmt: skip
     if slash and not prefix:
@@ -154,29 +154,29 @@ def _qualified_name(name: str) -> tuple[str, ...]:
         wrong += ["prefix part " + message for message in dns_subdomain(prefix)]
     if not tail:
         wrong.append("name part must be non-empty")
-    elif _size(tail) > QUALIFIED_NAME_MAX:
-        wrong.append("name part " + _too_long(QUALIFIED_NAME_MAX))
-    if not _is_qualified(tail):
-        wrong.append("name part " + _regex_error(_QUALIFIED_HELP, _QUALIFIED, "MyName", "my.name", "123-abc"))
+    elif _utf8_length(tail) > QUALIFIED_NAME_MAX:
+        wrong.append("name part " + _too_long_message(QUALIFIED_NAME_MAX))
+    if not _is_qualified_name(tail):
+        wrong.append("name part " + _regex_error(_QUALIFIED_HELP, _QUALIFIED_PATTERN, "MyName", "my.name", "123-abc"))
     return tuple(wrong)
 
 
-def _label_value(value: str) -> tuple[str, ...]:
-    wrong = [_too_long(LABEL_VALUE_MAX)] if _size(value) > LABEL_VALUE_MAX else []
-    if not _is_value(value):
-        wrong.append(_regex_error(_VALUE_HELP, _VALUE, "MyValue", "my_value", "12345"))
+def _validate_label_value(value: str) -> tuple[str, ...]:
+    wrong = [_too_long_message(LABEL_VALUE_MAX)] if _utf8_length(value) > LABEL_VALUE_MAX else []
+    if not _is_label_value(value):
+        wrong.append(_regex_error(_VALUE_HELP, _VALUE_PATTERN, "MyValue", "my_value", "12345"))
     return tuple(wrong)
 
 
-_qualified_name_cached = lru_cache(maxsize=4096)(_qualified_name)
-_label_value_cached = lru_cache(maxsize=4096)(_label_value)
+_qualified_name_cached = lru_cache(maxsize=4096)(_validate_qualified_name)
+_label_value_cached = lru_cache(maxsize=4096)(_validate_label_value)
 
 
 def config_key(key: str) -> list[str]:
     """Validate a ConfigMap or Secret key, which must be usable as a file name."""
     if len(key) <= DNS_SUBDOMAIN_MAX and key[:1] != "." and _is_config_key(key):
         return []
-    wrong = [_too_long(DNS_SUBDOMAIN_MAX)] if _size(key) > DNS_SUBDOMAIN_MAX else []
+    wrong = [_too_long_message(DNS_SUBDOMAIN_MAX)] if _utf8_length(key) > DNS_SUBDOMAIN_MAX else []
     if not _is_config_key(key):
         wrong.append(
             _regex_error(
@@ -244,8 +244,8 @@ def search_domain(text: str) -> list[str]:
         return []
     name = text.removesuffix(".")
     if len(name) > DNS_SUBDOMAIN_MAX:
-        return [_too_long(DNS_SUBDOMAIN_MAX)]
-    return [] if _is_search_domain(name) else [_regex_error(_SEARCH_HELP, _SEARCH, "example.com")]
+        return [_too_long_message(DNS_SUBDOMAIN_MAX)]
+    return [] if _is_search_domain(name) else [_regex_error(_SEARCH_HELP, _SEARCH_PATTERN, "example.com")]
 
 
 def domain_prefixed_path(text: str) -> list[str]:
@@ -276,7 +276,7 @@ def parsed_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address |
     """Parse an IP address, ignoring leading zeros in decimal parts as legacy parsers do. Return None if invalid."""
     try:
         is_decimal = "." in text and len(text) <= LONGEST_JUDGED
-        address = ipaddress.ip_address(_without_zeros("", text) if is_decimal else text)
+        address = ipaddress.ip_address(_strip_leading_zeros("", text) if is_decimal else text)
     except ValueError:
         return None
     return None if "%" in text else address
@@ -286,7 +286,7 @@ def cidr(text: str) -> list[str]:
     """Validate a CIDR. The address must pass `ip_address` and have no host bits set."""
     start, _, length = text.partition("/")
     address = parsed_address(start)
-    if address is None or not _is_length(length) or int(length) > address.max_prefixlen:
+    if address is None or not _is_prefix_length(length) or int(length) > address.max_prefixlen:
         return ["must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"]
     if length != str(int(length)) or ip_address(start) == ["must not have leading 0s"]:
         return ["must not have leading 0s in IP or prefix length"]

@@ -14,22 +14,24 @@ MAX_EXPONENT = 40  # limit for the exponent form, well beyond the int64 range
 NANO = Decimal("1e-9")
 EXACT = Context(prec=120)  # exact for every value within the limits above
 
-_FORM = re.compile(r"([+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+))([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,4})?")
-_BINARY = {suffix: Decimal(1024) ** power for power, suffix in enumerate(("Ki", "Mi", "Gi", "Ti", "Pi", "Ei"), 1)}
-_DECIMAL = {"n": Decimal("1e-9"), "u": Decimal("1e-6"), "m": Decimal("1e-3"), "": Decimal(1)} | {
+_QUANTITY_REGEX = re.compile(r"([+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+))([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,4})?")
+_BINARY_SUFFIXES = {
+    suffix: Decimal(1024) ** power for power, suffix in enumerate(("Ki", "Mi", "Gi", "Ti", "Pi", "Ei"), 1)
+}
+_DECIMAL_SUFFIXES = {"n": Decimal("1e-9"), "u": Decimal("1e-6"), "m": Decimal("1e-3"), "": Decimal(1)} | {
     suffix: Decimal(1000) ** power for power, suffix in enumerate(("k", "M", "G", "T", "P", "E"), 1)
 }
-_OF_SUFFIX = _BINARY | _DECIMAL
+_MULTIPLIERS = _BINARY_SUFFIXES | _DECIMAL_SUFFIXES
 
 
 class BadQuantity(ValueError):
     """The text is not a valid quantity."""
 
 
-def exact(text: str) -> tuple[Decimal, str]:
+def parse_uncapped(text: str) -> tuple[Decimal, str]:
     """Return a quantity's uncapped value and its suffix. Raises BadQuantity if the text is invalid."""
-    number, suffix = _read(text)
-    if suffix[:1] in ("e", "E") and suffix not in _OF_SUFFIX and abs(int(suffix[1:])) > MAX_EXPONENT:
+    number, suffix = _parse_number_and_suffix(text)
+    if suffix[:1] in ("e", "E") and suffix not in _MULTIPLIERS and abs(int(suffix[1:])) > MAX_EXPONENT:
         raise BadQuantity("unable to parse quantity's suffix")
     with localcontext(EXACT):
         return (number * _multiplier(suffix)).quantize(NANO, rounding=ROUND_UP), suffix
@@ -40,7 +42,7 @@ def parse_quantity(value: str | int | float) -> Decimal:
     """Return a quantity's exact value, capped at LARGEST. Raises ValueError if the text is invalid."""
     text = str(value) if not isinstance(value, float) else repr(value)
     try:
-        number, suffix = _read(text)
+        number, suffix = _parse_number_and_suffix(text)
     except BadQuantity as error:
         complaint = f"{text[:LONGEST]!r} is not a quantity: expected a number and a suffix such as m, k, Mi or Gi"
         raise BadQuantity(complaint) from error
@@ -48,15 +50,15 @@ def parse_quantity(value: str | int | float) -> Decimal:
         return max(-LARGEST, min(LARGEST, number * _multiplier(suffix))).quantize(NANO, rounding=ROUND_UP)
 
 
-def _read(text: str) -> tuple[Decimal, str]:
-    found = _FORM.fullmatch(text) if len(text) <= LONGEST else None
+def _parse_number_and_suffix(text: str) -> tuple[Decimal, str]:
+    found = _QUANTITY_REGEX.fullmatch(text) if len(text) <= LONGEST else None
     if found is None:
         raise BadQuantity(f"quantities must match the regular expression '{PATTERN}'")
     return Decimal(found[1]), found[2] or ""
 
 
 def _multiplier(suffix: str) -> Decimal:
-    return _OF_SUFFIX[suffix] if suffix in _OF_SUFFIX else Decimal(10) ** int(suffix[1:])
+    return _MULTIPLIERS[suffix] if suffix in _MULTIPLIERS else Decimal(10) ** int(suffix[1:])
 
 
 @functools.lru_cache(maxsize=4096)
@@ -66,12 +68,12 @@ def cpu_millis(value: str | int | float) -> int:
 
 
 @functools.lru_cache(maxsize=4096)
-def whole(value: str | int | float) -> int:
+def to_integer(value: str | int | float) -> int:
     """Return a quantity as an integer (such as bytes or Pods), rounded up."""
     return int(parse_quantity(value).to_integral_value(rounding=ROUND_CEILING))
 
 
-bytes_of = whole
+bytes_of = to_integer
 
 
 def format_quantity(amount: Decimal | int, *, binary: bool = False) -> str:
@@ -80,11 +82,16 @@ def format_quantity(amount: Decimal | int, *, binary: bool = False) -> str:
     if amount == 0:
         return "0"
     if binary and abs(amount) >= 1024:
-        for suffix, factor in reversed(_BINARY.items()):
+        for suffix, factor in reversed(_BINARY_SUFFIXES.items()):
             if amount % factor == 0:
                 return f"{int(amount / factor)}{suffix}"
     for suffix in ("E", "P", "T", "G", "M", "k", "", "m", "u", "n"):
-        scaled = amount / _DECIMAL[suffix]
+        scaled = amount / _DECIMAL_SUFFIXES[suffix]
         if scaled == scaled.to_integral_value():
             return f"{int(scaled)}{suffix}"
     return f"{int((amount / NANO).to_integral_value(rounding=ROUND_UP))}n"
+
+
+# Former names, kept for compatibility.
+exact = parse_uncapped
+whole = to_integer

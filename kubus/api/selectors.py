@@ -15,7 +15,7 @@ from kubus.api import names
 
 LONGEST = 65_536  # maximum length of a selector in a query, in characters
 
-_TOKENS = re.compile(r"\s*(!=|==|=|>|<|!|\(|\)|,|[^\s,()=!<>]+)")
+_TOKEN_PATTERN = re.compile(r"\s*(!=|==|=|>|<|!|\(|\)|,|[^\s,()=!<>]+)")
 
 
 class SelectorError(ValueError):
@@ -43,7 +43,7 @@ class Requirement(msgspec.Struct, frozen=True, gc=False):
                 return value is not None
             case "!exists":
                 return value is None
-        return _compare(value, self.operator, next(iter(self.values)))
+        return _compare_integers(value, self.operator, next(iter(self.values)))
 
 
 class Selector(msgspec.Struct, frozen=True, gc=False):
@@ -105,31 +105,31 @@ def parse_label_selector(text: str) -> Selector:
     """Parse a `labelSelector` query parameter. Raises SelectorError if it is invalid."""
     if not text.strip():
         return EVERYTHING
-    return Selector(tuple(_LabelParser(text).requirements()))
+    return Selector(tuple(_LabelSelectorParser(text).requirements()))
 
 
-class _LabelParser:
+class _LabelSelectorParser:
     """A recursive descent parser for one label selector."""
 
     def __init__(self, text: str):
         if len(text) > LONGEST:
             raise SelectorError(f"selector has more than {LONGEST} characters")
         self._text = text
-        self._tokens = _TOKENS.findall(text)
+        self._tokens = _TOKEN_PATTERN.findall(text)
         if "".join(self._tokens) != re.sub(r"\s+", "", text):
             raise self._error("unexpected characters")
         self._at = 0
 
     def requirements(self) -> list[Requirement]:
-        found = [self._requirement()]
+        found = [self._parse_requirement()]
         while self._peek() == ",":
             self._next()
-            found.append(self._requirement())
+            found.append(self._parse_requirement())
         if self._peek():
             raise SelectorError(f"found '{self._peek()}', expected: ',' or 'end of string'")
         return found
 
-    def _requirement(self) -> Requirement:
+    def _parse_requirement(self) -> Requirement:
         if self._peek() == "!":
             self._next()
             return Requirement(self._key(), "!exists")
@@ -163,7 +163,7 @@ class _LabelParser:
     def _number(self) -> str:
         value = self._next()
         if not re.fullmatch(r"-?\d{1,19}", value):
-            raise self._error(f"{value!r} is not a whole number")
+            raise self._error(f"{value!r} is not an integer")
         return value
 
     def _values(self) -> frozenset[str]:
@@ -220,7 +220,7 @@ def fields_match(requirements: tuple[FieldRequirement, ...], read: Callable[[str
     return all((read(requirement.field) == requirement.value) == requirement.equal for requirement in requirements)
 
 
-def _compare(value: str | None, operator: str, bound: str) -> bool:
+def _compare_integers(value: str | None, operator: str, bound: str) -> bool:
     try:
         number, limit = int(value or ""), int(bound)
     except ValueError:

@@ -12,9 +12,9 @@ import yaml
 ENCRYPTION_FILE, TOKEN_KEY_FILE, TOKEN_PUBLIC_FILE = "encryption.yaml", "sa.key", "sa.pub"  # in DATA/pki
 RESOURCES = ["secrets"]
 PROVIDER = "aesgcm"  # binds a value to its storage key, and needs no further dependency
-HEAD = """\
-# What the cluster's Secrets are stored with: as secret as they are. `kubus encryption` changes it.
-# Without these keys nobody reads them again.
+FILE_HEADER = """\
+# The keys that encrypt the cluster's Secrets at rest. Keep this file private. Change it with `kubus encryption`.
+# If these keys are lost, the Secrets cannot be decrypted.
 """
 
 Keys = list[dict[str, str]]
@@ -24,7 +24,7 @@ class KeyFileError(Exception):
     """The encryption file cannot be changed automatically. The message says what to do."""
 
 
-def mode_of(name: str) -> int:
+def file_mode(name: str) -> int:
     return 0o644 if name == TOKEN_PUBLIC_FILE else 0o600
 
 
@@ -33,20 +33,22 @@ def digest_of(content: bytes) -> str:
     return hashlib.sha256(content).hexdigest()
 
 
-def keys_of(text: str) -> Keys:
+def encryption_keys(text: str) -> Keys:
     """Return the keys of an encryption file in order. Raises KeyFileError."""
-    return [key for each in _providers(_document(text)) if PROVIDER in each for key in each[PROVIDER]["keys"]]
+    return [
+        key for each in _providers(_parse_encryption_file(text)) if PROVIDER in each for key in each[PROVIDER]["keys"]
+    ]
 
 
-def is_on(text: str) -> bool:
+def is_encryption_enabled(text: str) -> bool:
     """Return whether an encryption file makes API servers encrypt what they write. Raises KeyFileError."""
-    providers = _providers(_document(text))
+    providers = _providers(_parse_encryption_file(text))
     return bool(providers) and PROVIDER in providers[0]
 
 
-def with_keys(text: str, keys: Keys, *, writes: bool) -> str:
-    """Return an encryption file for the same resources with these keys. If `writes`, the first key encrypts."""
-    old = _document(text)
+def render_encryption_file(text: str, keys: Keys, *, writes: bool) -> str:
+    """Return the encryption file `text` with its keys replaced. If `writes` is set, the first key encrypts new data."""
+    old = _parse_encryption_file(text)
     providers: list[dict[str, Any]] = [{"identity": {}}]
     if keys:
         providers.insert(0 if writes else 1, {PROVIDER: {"keys": keys}})
@@ -56,7 +58,7 @@ def with_keys(text: str, keys: Keys, *, writes: bool) -> str:
         "kind": "EncryptionConfiguration",
         "resources": [{"resources": resources, "providers": providers}],
     }
-    return HEAD + yaml.safe_dump(document, sort_keys=False)
+    return FILE_HEADER + yaml.safe_dump(document, sort_keys=False)
 
 
 def merge_encryption(own: str, other: str) -> str:
@@ -67,32 +69,32 @@ def merge_encryption(own: str, other: str) -> str:
     """
     if own == other:
         return own
-    own_keys, other_keys = keys_of(own), keys_of(other)
-    if not (added := _without(other_keys, own_keys)):
+    own_keys, other_keys = encryption_keys(own), encryption_keys(other)
+    if not (added := _exclude_keys(other_keys, own_keys)):
         return own
-    if is_on(other) and all(key["name"] < other_keys[0]["name"] for key in own_keys):
-        return with_keys(other, [*other_keys, *_without(own_keys, other_keys)], writes=True)
-    return with_keys(own or other, [*own_keys, *added], writes=is_on(own))
+    if is_encryption_enabled(other) and all(key["name"] < other_keys[0]["name"] for key in own_keys):
+        return render_encryption_file(other, [*other_keys, *_exclude_keys(own_keys, other_keys)], writes=True)
+    return render_encryption_file(own or other, [*own_keys, *added], writes=is_encryption_enabled(own))
 
 
 def merge_token_keys(own: bytes, other: bytes) -> bytes:
-    """Return the public keys `own` with the newer ones of `other`.
+    """Return the public key file `own` extended by the newer keys in `other`. Both files list the newest key first.
 
-    Files list the newest key first. Older keys are not copied, because an administrator removes them to revoke them.
+    Older keys are not copied, because an administrator revokes keys by removing them.
     """
-    from kubus.api.token_keys import blocks_of  # slow to import, and most commands do not need it
+    from kubus.api.token_keys import split_pem_blocks  # slow to import, and most commands do not need it
 
-    known, others = blocks_of(own), blocks_of(other)
+    known, others = split_pem_blocks(own), split_pem_blocks(other)
     first_known = next((position for position, block in enumerate(others) if block in known), 0)
     return b"".join(others[:first_known]) + own
 
 
-def _without(keys: Keys, others: Keys) -> Keys:
+def _exclude_keys(keys: Keys, others: Keys) -> Keys:
     names = {key["name"] for key in others}
     return [key for key in keys if key["name"] not in names]
 
 
-def _document(text: str) -> dict[str, Any]:
+def _parse_encryption_file(text: str) -> dict[str, Any]:
     """Parse an encryption file. Raises KeyFileError unless it holds only the cluster's own keys."""
     try:
         document: dict[str, Any] = yaml.safe_load(text) or {}
@@ -113,3 +115,11 @@ def _document(text: str) -> dict[str, Any]:
 
 def _providers(document: dict[str, Any]) -> list[dict[str, Any]]:
     return document["resources"][0]["providers"] if document else []
+
+
+# Former names, kept for compatibility.
+HEAD = FILE_HEADER
+mode_of = file_mode
+keys_of = encryption_keys
+is_on = is_encryption_enabled
+with_keys = render_encryption_file

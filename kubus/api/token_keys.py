@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 ALGORITHM = "ES256"
-_BLOCK = re.compile(rb"-----BEGIN PUBLIC KEY-----[^-]+-----END PUBLIC KEY-----\n?")
+_PEM_BLOCK_PATTERN = re.compile(rb"-----BEGIN PUBLIC KEY-----[^-]+-----END PUBLIC KEY-----\n?")
 
 
 class TokenKeys:
@@ -28,10 +28,10 @@ class TokenKeys:
         if not isinstance(signing, EllipticCurvePrivateKey):
             raise ValueError("the keys of service account tokens must be EC keys on P-256")
         self.signing = signing
-        self.verifying = {key_id_of(block): _load_public_key(block) for block in blocks_of(public)}
-        self.key_id = key_id_of(public_of(signing))
+        self.verifying = {key_id_of(block): _load_public_key(block) for block in split_pem_blocks(public)}
+        self.key_id = key_id_of(public_key_pem(signing))
         if self.key_id not in self.verifying:
-            raise ValueError("the key that signs tokens is not among those whose signatures hold")
+            raise ValueError("the token signing key is missing from the file of public verification keys")
 
     def sign(self, claims: dict[str, Any]) -> str:
         return jwt.encode(claims, self.signing, ALGORITHM, headers={"kid": self.key_id})
@@ -40,20 +40,20 @@ class TokenKeys:
         """Verify a token and return its JWT claims. Raises jwt.PyJWTError if the token is invalid."""
         key = self.verifying.get(jwt.get_unverified_header(token).get("kid", ""))
         if key is None:
-            raise jwt.InvalidSignatureError("no key of ours has signed it")
+            raise jwt.InvalidSignatureError("the token was not signed by any of the cluster's keys")
         return jwt.decode(token, key, algorithms=[ALGORITHM], **options)
 
 
-def blocks_of(public: bytes) -> list[bytes]:
+def split_pem_blocks(public: bytes) -> list[bytes]:
     """Return the public keys of a file, each in PEM."""
-    return _BLOCK.findall(public)
+    return _PEM_BLOCK_PATTERN.findall(public)
 
 
 def key_id_of(block: bytes) -> str:
     return hashlib.sha256(block).hexdigest()[:32]
 
 
-def public_of(key: EllipticCurvePrivateKey) -> bytes:
+def public_key_pem(key: EllipticCurvePrivateKey) -> bytes:
     return key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
 
 
@@ -62,3 +62,8 @@ def _load_public_key(block: bytes) -> EllipticCurvePublicKey:
     if not isinstance(key, EllipticCurvePublicKey):
         raise ValueError("the keys of service account tokens must be EC keys on P-256")
     return key
+
+
+# Former names, kept for compatibility.
+blocks_of = split_pem_blocks
+public_of = public_key_pem

@@ -18,13 +18,13 @@ OPAQUE, OPTIONAL = "opaque", "optional"  # used only by the checker: types from 
 
 SCALARS = frozenset({STRING, BYTES, INT, DOUBLE, BOOL, TIMESTAMP, DURATION})
 
-_KEYWORDS = frozenset(
+_CEL_KEYWORDS = frozenset(
     {
         "true", "false", "null", "in", "as", "break", "const", "continue", "else", "for", "function", "if", "import",
         "let", "loop", "package", "namespace", "return", "var", "void", "while",
     }
 )  # fmt: skip
-_ESCAPES = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
+_NAME_ESCAPES = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,9 +62,9 @@ def map_of(element: Declared, max_properties: int | None = None) -> Declared:
 
 def escape(name: str) -> str:
     """Return the CEL identifier for a property name, or "" if expressions cannot access the property."""
-    if name in _KEYWORDS:
+    if name in _CEL_KEYWORDS:
         return f"__{name}__"
     if not name or name[0].isdigit() or not all(c.isascii() and (c.isalnum() or c in "_.-/") for c in name):
         return ""
-    parts = [_ESCAPES.get(part, part) for part in re.split(r"(__|[./-])", name)]
+    parts = [_NAME_ESCAPES.get(part, part) for part in re.split(r"(__|[./-])", name)]
     return "".join(parts)

@@ -34,7 +34,7 @@ class Environment:
     """
 
     def __init__(self, variables: Mapping[str, Any], pool: Any = None, is_typed: bool = False) -> None:
-        if wrong := self_check.problem():
+        if wrong := self_check.run_self_check():
             raise errors.internal(f"expressions cannot be evaluated: {wrong}")
         self._interpreter = Interpreter(frozenset(variables), is_typed)
         self._checker = Checker(variables, pool)
@@ -44,19 +44,22 @@ class Environment:
         """Compile an expression. Raises CompileError if it is invalid or too long."""
         if len(expression) > MAX_EXPRESSION_CHARS:
             raise CompileError(f"expression is longer than {MAX_EXPRESSION_CHARS} characters")
-        return Program(expression, self._checker.compile(call_rewriter.rewritten(expression)), self._interpreter)
+        return Program(expression, self._checker.compile(call_rewriter.rewrite_calls(expression)), self._interpreter)
 
 
 @lru_cache(maxsize=64)
-def dynamic(*names: str) -> Environment:
+def dynamic_environment(*names: str) -> Environment:
     """Return an environment whose variables have these names and are dynamically typed."""
     return Environment({name: DYN for name in names})
 
 
 @lru_cache(maxsize=16)
-def typed(*names: str) -> Environment:
-    """Return an environment like `dynamic` for expressions that were already type-checked, such as CRD rules."""
+def prechecked_environment(*names: str) -> Environment:
+    """Return a dynamically typed environment for expressions that were already type-checked, such as CRD rules."""
     return Environment({name: DYN for name in names}, is_typed=True)
 
 
-sampled = self_check.evaluate_sample  # former name, kept for compatibility
+# Former names, kept for compatibility.
+dynamic = dynamic_environment
+typed = prechecked_environment
+sampled = self_check.evaluate_sample

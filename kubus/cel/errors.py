@@ -4,10 +4,10 @@ import re
 
 from kubus.cel.values import type_of
 
-_STATUS = re.compile(r"^[A-Z_]+: ")
-_STATUS_AT_THE_END = re.compile(r" \[[A-Z_]+\]$")
-_NOT_IN_STRUCT = re.compile(r" not found in struct '[^']*'")
-_UNDECLARED = re.compile(r"undeclared reference to '(\w+)\.[\w.]+'")  # also matches the selected fields
+_STATUS_PREFIX_PATTERN = re.compile(r"^[A-Z_]+: ")
+_STATUS_SUFFIX_PATTERN = re.compile(r" \[[A-Z_]+\]$")
+_NOT_IN_STRUCT_PATTERN = re.compile(r" not found in struct '[^']*'")
+_UNDECLARED_PATTERN = re.compile(r"undeclared reference to '(\w+)\.[\w.]+'")  # also matches the selected fields
 _DECLARED = re.compile(r"declared\.Object\d+")
 
 
@@ -23,30 +23,30 @@ class EvaluationError(CelError):
     """Evaluation failed for this input, for example because of a missing key or a division by zero."""
 
 
-class Stopped(CelError):
+class EvaluationAbortedError(CelError):
     """Evaluation was aborted. No further expression with the same budget is evaluated."""
 
 
-class CostExceeded(Stopped):
+class CostExceeded(EvaluationAbortedError):
     """The expression exceeded the per-expression cost limit."""
 
     def __init__(self) -> None:
         super().__init__("operation cancelled: actual cost limit exceeded")
 
 
-class OutOfBudget(Stopped):
+class OutOfBudget(EvaluationAbortedError):
     """The expressions of one object, policy or webhook exceeded their shared cost budget."""
 
 
-class OutOfTime(OutOfBudget):
+class CpuTimeExceededError(OutOfBudget):
     """Evaluation exceeded the CPU time limit of its budget."""
 
 
 def compile_error(error: Exception) -> CompileError:
     """Convert an exception from the compiler to a CompileError with a simplified message."""
-    text = _STATUS_AT_THE_END.sub("", _STATUS.sub("", str(error), count=1)).strip()
-    text = _without_follow_on_errors(_UNDECLARED.sub(r"undeclared reference to '\1'", text))
-    return CompileError(_DECLARED.sub("object", _NOT_IN_STRUCT.sub("", text)))
+    text = _STATUS_SUFFIX_PATTERN.sub("", _STATUS_PREFIX_PATTERN.sub("", str(error), count=1)).strip()
+    text = _without_follow_on_errors(_UNDECLARED_PATTERN.sub(r"undeclared reference to '\1'", text))
+    return CompileError(_DECLARED.sub("object", _NOT_IN_STRUCT_PATTERN.sub("", text)))
 
 
 def _without_follow_on_errors(text: str) -> str:
@@ -60,3 +60,8 @@ def no_such_overload(function: str, *arguments: object) -> EvaluationError:
     if not function[0].isalpha():
         return EvaluationError("no such overload")
     return EvaluationError(f"no such overload: {function}({', '.join(type_of(one).name for one in arguments)})")
+
+
+# Former names, kept for compatibility.
+Stopped = EvaluationAbortedError
+OutOfTime = CpuTimeExceededError

@@ -11,13 +11,13 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 PACKAGE = "kubernetes"
 FILE = "kubernetes/cel.proto"
 _STRING, _OPTIONAL = descriptor_pb2.FieldDescriptorProto.TYPE_STRING, descriptor_pb2.FieldDescriptorProto.LABEL_OPTIONAL
-_NAMES = ("Quantity", "IP", "CIDR", "URL", "Semver", "Authorizer", "Format")
+_TYPE_NAMES = ("Quantity", "IP", "CIDR", "URL", "Semver", "Authorizer", "Format")
 
 
 def file_descriptor() -> descriptor_pb2.FileDescriptorProto:
     """Return the descriptor of all opaque types. Each is a message with one field for the canonical text."""
     file = descriptor_pb2.FileDescriptorProto(name=FILE, package=PACKAGE, syntax="proto3")
-    for name in _NAMES:
+    for name in _TYPE_NAMES:
         message = file.message_type.add(name=name)
         message.field.add(name="canonical__", number=1, type=_STRING, label=_OPTIONAL)
     return file
@@ -26,15 +26,17 @@ def file_descriptor() -> descriptor_pb2.FileDescriptorProto:
 def _message_classes() -> dict[str, Any]:
     pool = descriptor_pool.Default()
     pool.AddSerializedFile(file_descriptor().SerializeToString())
-    return {name: message_factory.GetMessageClass(pool.FindMessageTypeByName(f"{PACKAGE}.{name}")) for name in _NAMES}
+    return {
+        name: message_factory.GetMessageClass(pool.FindMessageTypeByName(f"{PACKAGE}.{name}")) for name in _TYPE_NAMES
+    }
 
 
-_CLASSES = _message_classes()
+_MESSAGE_CLASSES = _message_classes()
 
 
 def make(name: str, canonical: str) -> Any:
     """Return an opaque value."""
-    return _CLASSES[name](canonical__=canonical)
+    return _MESSAGE_CLASSES[name](canonical__=canonical)
 
 
 def text_of(value: Any) -> str:

@@ -11,9 +11,9 @@ from kubus.cel.errors import CostExceeded, EvaluationError, compile_error
 from kubus.cel.evaluation.frames import Frame, Run
 from kubus.cel.evaluation.interpreter import Interpreter
 from kubus.cel.library import standard
-from kubus.cel.values import exposed
+from kubus.cel.values import to_python
 
-_CONFIG = """
+_ENVIRONMENT_CONFIG_YAML = """
 name: kubernetes
 extensions:
 - name: lists
@@ -36,7 +36,7 @@ class Checker:
         options = {"descriptor_pool": pool} if pool is not None else {}
         try:
             self._env = cel.NewEnv(
-                config=cel.NewEnvConfigFromYaml(_CONFIG),
+                config=cel.NewEnvConfigFromYaml(_ENVIRONMENT_CONFIG_YAML),
                 variables=dict(variables),
                 functions=list(library.functions()),
                 **options,
@@ -64,8 +64,8 @@ class Program:
         self._run: Run | None = None
 
     def evaluate(self, variables: Mapping[str, Any], budget: Budget | None = None) -> Any:
-        """Evaluate the expression. Raises EvaluationError if it fails, or Stopped if it exceeds a cost limit."""
-        return exposed(self.raw(variables, budget or Budget()))
+        """Evaluate the expression. Raises EvaluationError if it fails, or EvaluationAbortedError if it exceeds a cost limit."""
+        return to_python(self.raw(variables, budget or Budget()))
 
     def raw(self, variables: Mapping[str, Any], budget: Budget) -> Any:
         """Evaluate like `evaluate`, but return the internal CEL value for use in other expressions."""

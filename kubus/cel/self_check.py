@@ -15,7 +15,7 @@ import structlog
 LIBRARY = "cel-expr-python"
 LOG = structlog.get_logger("apiserver.cel")
 
-GIVEN = {"i": 7, "s": "a,b", "l": [3, 1, 2], "m": {"a": 1}}
+SAMPLE_INPUT = {"i": 7, "s": "a,b", "l": [3, 1, 2], "m": {"a": 1}}
 SAMPLES: Mapping[str, Any] = {  # expected results, with `o` set to GIVEN
     "o.i * 2 - 4 > 9.5 && o.s != 'x' || o.m.a == 2": True,
     "has(o.m.a) ? size(o.l) : int('7')": 3,
@@ -46,20 +46,20 @@ def _sample_evaluator() -> Callable[[str], Any]:
     """Return a function that evaluates samples. The imports load cel-expr-python, so they can raise ImportError."""
     from cel_expr_python import cel
 
-    from kubus.cel.evaluation.call_rewriter import rewritten
+    from kubus.cel.evaluation.call_rewriter import rewrite_calls
     from kubus.cel.evaluation.interpreter import Interpreter
     from kubus.cel.program import Checker, Program
 
     create_checker = cache(lambda: Checker({"o": cel.Type.DYN}))  # on first use, so that a failure names the sample
 
     def evaluate(expression: str) -> Any:
-        compiled = create_checker().compile(rewritten(expression))
-        return Program(expression, compiled, Interpreter(frozenset("o"), False)).evaluate({"o": GIVEN})
+        compiled = create_checker().compile(rewrite_calls(expression))
+        return Program(expression, compiled, Interpreter(frozenset("o"), False)).evaluate({"o": SAMPLE_INPUT})
 
     return evaluate
 
 
-def first_fault(evaluate: Callable[[str], Any], samples: Mapping[str, Any] = SAMPLES) -> str:
+def find_first_failure(evaluate: Callable[[str], Any], samples: Mapping[str, Any] = SAMPLES) -> str:
     """Describe the first sample that fails or has a wrong result. Return "" if all samples pass."""
     for expression, value in samples.items():
         try:
@@ -71,16 +71,16 @@ def first_fault(evaluate: Callable[[str], Any], samples: Mapping[str, Any] = SAM
     return ""
 
 
-def explained(fault: str) -> str:
+def format_failure(fault: str) -> str:
     """Return an error message that names the installed library version and the command that fixes it."""
     try:
         installed = version(LIBRARY)
     except PackageNotFoundError:
         installed = "(not installed)"
-    return f"{LIBRARY} {installed} does not work here ({fault}): pip install '{_requirement()}'"
+    return f"{LIBRARY} {installed} does not work here ({fault}): pip install '{_version_requirement()}'"
 
 
-def _requirement() -> str:
+def _version_requirement() -> str:
     """Return the version requirement that Kubus declares for cel-expr-python."""
     try:
         asked = requires("kubus") or []
@@ -90,14 +90,21 @@ def _requirement() -> str:
 
 
 @cache
-def problem() -> str:
+def run_self_check() -> str:
     """Return why expressions cannot be evaluated, or "" if they can. The check runs once and logs any failure."""
     try:
-        fault = first_fault(_sample_evaluator())
+        fault = find_first_failure(_sample_evaluator())
     except ImportError as error:
         fault = str(error)
     if not fault:
         return ""
-    told = explained(fault)
+    told = format_failure(fault)
     LOG.error("expressions cannot be evaluated", why=told)
     return told
+
+
+# Former names, kept for compatibility.
+GIVEN = SAMPLE_INPUT
+first_fault = find_first_failure
+explained = format_failure
+problem = run_self_check

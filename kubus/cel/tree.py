@@ -11,7 +11,7 @@ from google.protobuf import any_pb2, descriptor_pb2, descriptor_pool, message_fa
 
 _Field = descriptor_pb2.FieldDescriptorProto
 _PACKAGE = "kubus.cel.tree"
-_SCALARS = {
+_SCALAR_FIELD_TYPES = {
     "string": _Field.TYPE_STRING,
     "int64": _Field.TYPE_INT64,
     "int32": _Field.TYPE_INT32,
@@ -20,7 +20,7 @@ _SCALARS = {
     "bytes": _Field.TYPE_BYTES,
     "bool": _Field.TYPE_BOOL,
 }
-_MESSAGES: dict[str, tuple[tuple[str, int, str], ...]] = {  # (field, number, type); a type with * is repeated
+_MESSAGE_FIELDS: dict[str, tuple[tuple[str, int, str], ...]] = {  # (field, number, type); a type with * is repeated
     "Checked": (("references", 2, "ReferenceEntry*"), ("types", 3, "TypeEntry*"), ("expr", 4, "Expr")),
     "ReferenceEntry": (("key", 1, "int64"), ("value", 2, "Reference")),
     "Reference": (("name", 1, "string"), ("overload_id", 3, "string*")),
@@ -55,23 +55,23 @@ _MESSAGES: dict[str, tuple[tuple[str, int, str], ...]] = {  # (field, number, ty
         ("loop_condition", 5, "Expr"), ("loop_step", 6, "Expr"), ("result", 7, "Expr"), ("iter_var2", 8, "string"),
     ),
 }  # fmt: skip
-_ONEOF = frozenset({"Constant"})  # messages whose fields form a oneof
+_ONEOF_FIELDS = frozenset({"Constant"})  # messages whose fields form a oneof
 
 
-def _message_class() -> Any:
+def _build_checked_expr_class() -> Any:
     file = descriptor_pb2.FileDescriptorProto(name="kubus/cel/tree.proto", package=_PACKAGE, syntax="proto3")
-    for name, fields in _MESSAGES.items():
+    for name, fields in _MESSAGE_FIELDS.items():
         message = file.message_type.add(name=name)
-        if name in _ONEOF:
+        if name in _ONEOF_FIELDS:
             message.oneof_decl.add(name="kind")
         for field, number, kind in fields:
             label = _Field.LABEL_REPEATED if kind.endswith("*") else _Field.LABEL_OPTIONAL
             made = message.field.add(name=field, number=number, label=label)
-            if name in _ONEOF:
+            if name in _ONEOF_FIELDS:
                 made.oneof_index = 0
             kind = kind.rstrip("*")
-            if kind in _SCALARS:
-                made.type = _SCALARS[kind]
+            if kind in _SCALAR_FIELD_TYPES:
+                made.type = _SCALAR_FIELD_TYPES[kind]
             else:
                 made.type, made.type_name = _Field.TYPE_MESSAGE, f".{_PACKAGE}.{kind}"
     pool = descriptor_pool.DescriptorPool()
@@ -79,8 +79,8 @@ def _message_class() -> Any:
     return message_factory.GetMessageClass(pool.FindMessageTypeByName(f"{_PACKAGE}.Checked"))
 
 
-_Checked = _message_class()
-_KINDS = ("const_expr", "ident_expr", "select_expr", "call_expr", "list_expr", "struct_expr", "comprehension_expr")
+_CheckedExpr = _build_checked_expr_class()
+_NODE_KINDS = ("const_expr", "ident_expr", "select_expr", "call_expr", "list_expr", "struct_expr", "comprehension_expr")
 
 
 class Tree:
@@ -89,7 +89,7 @@ class Tree:
     __slots__ = ("overloads", "root", "types")
 
     def __init__(self, serialized: bytes) -> None:
-        checked = _Checked.FromString(any_pb2.Any.FromString(serialized).value)
+        checked = _CheckedExpr.FromString(any_pb2.Any.FromString(serialized).value)
         self.root = checked.expr
         self.overloads = {entry.key: tuple(entry.value.overload_id) for entry in checked.references}
         self.types = {entry.key: entry.value for entry in checked.types}
@@ -103,7 +103,7 @@ def parse(serialized: bytes) -> Tree:
 
 def kind_of(node: Any) -> str:
     """Return the name of the field that determines a node's kind. An empty node counts as const_expr."""
-    return next((kind for kind in _KINDS if node.HasField(kind)), "const_expr")
+    return next((kind for kind in _NODE_KINDS if node.HasField(kind)), "const_expr")
 
 
 def constant_kind(node: Any) -> str:

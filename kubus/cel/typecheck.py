@@ -18,7 +18,7 @@ from kubus.cel.environment import Environment
 
 _PACKAGE = "declared"
 _Field = descriptor_pb2.FieldDescriptorProto
-_SCALARS = {
+_SCALAR_FIELD_TYPES = {
     declared.STRING: _Field.TYPE_STRING,
     declared.BYTES: _Field.TYPE_BYTES,
     declared.INT: _Field.TYPE_INT64,
@@ -35,20 +35,22 @@ _CEL_TYPES = {
     declared.DURATION: cel.Type.DURATION,
     declared.DYN: cel.Type.DYN,
 }
-_MESSAGES = {
+_WELL_KNOWN_MESSAGES = {
     declared.TIMESTAMP: ".google.protobuf.Timestamp",
     declared.DURATION: ".google.protobuf.Duration",
     declared.DYN: ".google.protobuf.Value",
 }
-_KNOWN_FILES = (struct_pb2, timestamp_pb2, duration_pb2, wrappers_pb2)
+_WELL_KNOWN_PROTO_FILES = (struct_pb2, timestamp_pb2, duration_pb2, wrappers_pb2)
 
 
-def checked(variables: Mapping[str, Declared], made: dict[bytes, Environment] | None = None) -> Environment:
+def checking_environment(
+    variables: Mapping[str, Declared], made: dict[bytes, Environment] | None = None
+) -> Environment:
     """Return an environment that type-checks against these variables. Its programs cannot be evaluated.
 
     `made` is an optional cache of environments, each of which takes about a millisecond to create.
     """
-    builder = _Builder()
+    builder = _MessageTypeBuilder()
     types = {name: builder.type_of(value) for name, value in variables.items()}
     made = {} if made is None else made
     known = builder.description() + "".join(f"{name}:{kind.name()};" for name, kind in types.items()).encode()
@@ -57,12 +59,12 @@ def checked(variables: Mapping[str, Declared], made: dict[bytes, Environment] | 
     return made[known]
 
 
-class _Builder:
+class _MessageTypeBuilder:
     """A builder of Protobuf message types for declared objects."""
 
     def __init__(self) -> None:
         self._file = descriptor_pb2.FileDescriptorProto(name="declared.proto", package=_PACKAGE, syntax="proto2")
-        self._file.dependency.extend(file.DESCRIPTOR.name for file in _KNOWN_FILES)
+        self._file.dependency.extend(file.DESCRIPTOR.name for file in _WELL_KNOWN_PROTO_FILES)
         self._file.dependency.append(opaque.FILE)
         self._names: dict[int, str] = {}
         self._kept: list[Declared] = []  # keeps the objects alive, so that id() values are not reused
@@ -72,7 +74,7 @@ class _Builder:
 
     def pool(self) -> Any:
         pool = descriptor_pool.DescriptorPool()
-        for file in _KNOWN_FILES:
+        for file in _WELL_KNOWN_PROTO_FILES:
             pool.AddSerializedFile(file.DESCRIPTOR.serialized_pb)
         pool.AddSerializedFile(opaque.file_descriptor().SerializeToString())
         pool.AddSerializedFile(self._file.SerializeToString())
@@ -103,10 +105,10 @@ class _Builder:
         return name
 
     def _add(self, message: Any, name: str, number: int, value: Declared) -> None:
-        if value.kind == declared.LIST and value.element is not None and not _is_nested(value.element):
+        if value.kind == declared.LIST and value.element is not None and not _is_container(value.element):
             self._set(message.field.add(name=name, number=number, label=_Field.LABEL_REPEATED), value.element)
         elif value.kind == declared.MAP and value.element is not None and _can_be_map(message, name, value.element):
-            entry = message.nested_type.add(name=_entry_name(name))
+            entry = message.nested_type.add(name=_map_entry_name(name))
             entry.options.map_entry = True
             entry.field.add(name="key", number=1, type=_Field.TYPE_STRING, label=_Field.LABEL_OPTIONAL)
             self._set(entry.field.add(name="value", number=2, label=_Field.LABEL_OPTIONAL), value.element)
@@ -119,8 +121,8 @@ class _Builder:
 
     def _set(self, field: Any, value: Declared) -> None:
         """Set the type of a field descriptor."""
-        if value.kind in _SCALARS:
-            field.type = _SCALARS[value.kind]
+        if value.kind in _SCALAR_FIELD_TYPES:
+            field.type = _SCALAR_FIELD_TYPES[value.kind]
             return
         field.type = _Field.TYPE_MESSAGE
         if value.kind == declared.OBJECT:
@@ -128,10 +130,10 @@ class _Builder:
         elif value.kind == declared.OPAQUE:
             field.type_name = f".{value.name}"
         else:
-            field.type_name = _MESSAGES.get(value.kind, _MESSAGES[declared.DYN])
+            field.type_name = _WELL_KNOWN_MESSAGES.get(value.kind, _WELL_KNOWN_MESSAGES[declared.DYN])
 
 
-def _entry_name(field: str) -> str:
+def _map_entry_name(field: str) -> str:
     """Return the name that Protobuf requires for a map entry type: the CamelCase field name followed by Entry."""
     return "".join(part[:1].upper() + part[1:] for part in field.split("_")) + "Entry"
 
@@ -139,8 +141,12 @@ def _entry_name(field: str) -> str:
 def _can_be_map(message: Any, field: str, element: Declared) -> bool:
     """Return whether a field can be a Protobuf map. Nested containers and name collisions (a_b, aB) prevent that."""
     taken = {nested.name for nested in message.nested_type}
-    return not _is_nested(element) and _entry_name(field) not in taken
+    return not _is_container(element) and _map_entry_name(field) not in taken
 
 
-def _is_nested(value: Declared) -> bool:
+def _is_container(value: Declared) -> bool:
     return value.kind in (declared.LIST, declared.MAP)
+
+
+# Former names, kept for compatibility.
+checked = checking_environment

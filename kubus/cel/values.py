@@ -84,7 +84,7 @@ _TYPE_NAMES: dict[type, str] = {
     TypeOf: "type",
 }  # fmt: skip
 
-_NUMBERS = frozenset({int, float, Uint})
+_NUMERIC_TYPES = frozenset({int, float, Uint})
 
 
 def type_of(value: Any) -> TypeOf:
@@ -94,7 +94,7 @@ def type_of(value: Any) -> TypeOf:
     return TypeOf(name)
 
 
-def same(one: Any, other: Any) -> bool:
+def are_equal(one: Any, other: Any) -> bool:
     """Return whether two values are equal under CEL's rules."""
     if one is other:
         return bool(one == other)  # NaN does not equal itself
@@ -102,17 +102,17 @@ def same(one: Any, other: Any) -> bool:
     if kind is str or kind is bytes or kind is bool:
         return kind is type(other) and one == other
     if kind is int or kind is float or kind is Uint:
-        return type(other) in _NUMBERS and (one == other or _equal_as_floats(one, other))
+        return type(other) in _NUMERIC_TYPES and (one == other or _equal_as_floats(one, other))
     if isinstance(one, list):
-        return isinstance(other, list) and _same_lists(one, other)
+        return isinstance(other, list) and _are_lists_equal(one, other)
     if kind is dict:
         return (
             type(other) is dict
             and len(one) == len(other)
-            and all(key in other and same(part, other[key]) for key, part in one.items())
+            and all(key in other and are_equal(part, other[key]) for key, part in one.items())
         )
     if kind is Optional:
-        return type(other) is Optional and same(one.value, other.value)
+        return type(other) is Optional and are_equal(one.value, other.value)
     if kind is TypeOf:
         return type(other) is TypeOf and one.name == other.name
     return kind is type(other) and one == other
@@ -123,25 +123,25 @@ def _equal_as_floats(one: Any, other: Any) -> bool:
     return type(one) is not type(other) and float in (type(one), type(other)) and float(one) == float(other)
 
 
-def _same_lists(one: list[Any], other: list[Any]) -> bool:
+def _are_lists_equal(one: list[Any], other: list[Any]) -> bool:
     if len(one) != len(other):
         return False
     keyed = one if isinstance(one, MapList) else other
     if isinstance(keyed, MapList):
         others = {keyed.key_of(item): item for item in other}
-        return all((key := keyed.key_of(item)) in others and same(item, others[key]) for item in one)
+        return all((key := keyed.key_of(item)) in others and are_equal(item, others[key]) for item in one)
     if isinstance(one, SetList) or isinstance(other, SetList):
         return all(contains(other, item) for item in one)
-    return all(same(a, b) for a, b in zip(one, other, strict=True))
+    return all(are_equal(a, b) for a, b in zip(one, other, strict=True))
 
 
 def contains(items: list[Any], wanted: Any) -> bool:
     if type(wanted) is str:
         return wanted in items
-    return any(same(item, wanted) for item in items)
+    return any(are_equal(item, wanted) for item in items)
 
 
-def joined(one: list[Any], other: list[Any]) -> list[Any]:
+def concatenate_lists(one: list[Any], other: list[Any]) -> list[Any]:
     """Concatenate two lists, merging them if the first is a set or map list."""
     if isinstance(one, MapList):
         later = {one.key_of(item): item for item in other}
@@ -159,16 +159,22 @@ def size_of(value: Any) -> int:
     return 1
 
 
-def exposed(value: Any) -> Any:
+def to_python(value: Any) -> Any:
     """Convert a CEL value to plain Python: times become datetime or timedelta, and optionals are unwrapped."""
     if isinstance(value, list):
-        return [exposed(item) for item in value]
+        return [to_python(item) for item in value]
     if type(value) is dict:
-        return {key: exposed(part) for key, part in value.items()}
+        return {key: to_python(part) for key, part in value.items()}
     if type(value) is Optional:
-        return None if value.value is MISSING else exposed(value.value)
+        return None if value.value is MISSING else to_python(value.value)
     if isinstance(value, Timestamp):
         return value.ToDatetime(tzinfo=UTC)
     if isinstance(value, Duration):
         return value.ToTimedelta()
     return value
+
+
+# Former names, kept for compatibility.
+same = are_equal
+joined = concatenate_lists
+exposed = to_python

@@ -18,7 +18,7 @@ from typing import NamedTuple
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from kubus.actors.state.snapshots import archive
-from kubus.api.shared_keys import keys_of
+from kubus.api.shared_keys import encryption_keys
 from kubus.cluster.locking.cluster_lock import LEASE_DURATION_S
 from tests import installed
 from tests.cluster import eventually
@@ -286,7 +286,7 @@ def _value_of(secret: dict) -> str:
 def _secrets_in(file: Path) -> dict[str, str]:
     saved = archive.read(file)
     (text,) = (each.content.decode() for each in saved.files if each.path == "pki/encryption.yaml")
-    keys = {key["name"].encode(): base64.b64decode(key["secret"]) for key in keys_of(text)}
+    keys = {key["name"].encode(): base64.b64decode(key["secret"]) for key in encryption_keys(text)}
     found = {}
     for kv in saved.restored.machine.store.live():
         if not kv.key.startswith(SECRETS_PREFIX):

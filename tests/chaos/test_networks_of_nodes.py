@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 import kubus
-from kubus.api.machine.network import cable_name, instance_id
+from kubus.api.machine.network import instance_id, veth_name
 from kubus.chaos.faults import ContainerdDown, Cut, DiskFull, Fault, Kill, NodeDown, Slow
 from kubus.chaos.observations import Outcome
 from kubus.chaos.plan import Step
@@ -115,7 +115,7 @@ def flows_again(marks: Path, after: object) -> None:
 
 
 def pull(cluster: Cluster, node: str) -> None:
-    cable = cable_name(instance_id(cluster.data_dir), {"w1": 2, "w2": 3}[node])
+    cable = veth_name(instance_id(cluster.data_dir), {"w1": 2, "w2": 3}[node])
     cluster.run("ip", "link", "set", cable, "down")
     time.sleep(UNPLUGGED_S)  # this is the fault, not a wait for something
     cluster.run("ip", "link", "set", cable, "up")

@@ -9,7 +9,7 @@ from kubernetes.client.exceptions import ApiException
 from kubernetes.dynamic.exceptions import ConflictError, NotFoundError, UnprocessibleEntityError
 from kubernetes.informer import ADDED, DELETED, MODIFIED, SharedInformer
 
-from kubus.api.machine.free_port import NEVER_GIVEN
+from kubus.api.machine.free_port import NON_EPHEMERAL_PORTS
 from tests.cluster import Cluster, eventually
 
 pytestmark = pytest.mark.timeout(120)
@@ -111,7 +111,7 @@ def test_an_informer_goes_on_where_it_was_when_the_api_server_was_killed(api, cl
     informer.start()
     try:
         eventually(lambda: seen == [("ADDED", "before")], "the first list is in")
-        assert urlsplit(api.configuration.host).port in NEVER_GIVEN, "nobody else gets its port meanwhile"
+        assert urlsplit(api.configuration.host).port in NON_EPHEMERAL_PORTS, "nobody else gets its port meanwhile"
         before = cluster.actor("apiserver@m1")["pid"]
         cluster.kubus("kill", "apiserver@m1", "--signal", "KILL")
         eventually(lambda: cluster.actor("apiserver@m1")["pid"] != before, "a new API server")

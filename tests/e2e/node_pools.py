@@ -7,9 +7,9 @@ from typing import Any
 
 import yaml
 
-from kubus.api.machine.network import cable_name, instance_id
+from kubus.api.machine.network import instance_id, veth_name
 from kubus.api.meta import get_condition
-from kubus.api.objects.node_pools import POOL
+from kubus.api.objects.node_pools import POOL_LABEL
 from tests.cluster import Cluster, eventually
 from tests.pages import examples
 
@@ -94,7 +94,7 @@ def is_ready(obj: Object) -> bool:
 
 def members(cluster: Cluster) -> dict[str, bool]:
     """Return the Nodes of all pools, and whether each is Ready."""
-    nodes = [node for node in cluster.get("nodes")["items"] if POOL in node["metadata"].get("labels", {})]
+    nodes = [node for node in cluster.get("nodes")["items"] if POOL_LABEL in node["metadata"].get("labels", {})]
     return {node["metadata"]["name"]: is_ready(node) for node in nodes}
 
 
@@ -132,7 +132,7 @@ def fetch(cluster: Cluster, pod: str, url: str) -> str:
 def link_of(cluster: Cluster, node: str) -> str:
     """Return the machine's end of a node's veth pair."""
     address = ipaddress.IPv4Address(cluster.get("node", node)["status"]["addresses"][0]["address"])
-    return cable_name(instance_id(cluster.data_dir), address.packed[-1])
+    return veth_name(instance_id(cluster.data_dir), address.packed[-1])
 
 
 def disconnect(cluster: Cluster, node: str) -> None:

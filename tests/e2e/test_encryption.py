@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.api.shared_keys import keys_of
+from kubus.api.shared_keys import encryption_keys
 from tests.cluster import Cluster, eventually
 
 CONFIG = """
@@ -94,7 +94,7 @@ def test_keys_are_rotated_concurrently_while_clients_write(cluster: Cluster):
     assert b"k8s:enc:aesgcm:v1:" in content
     assert WORD.encode() not in content
     assert b"Y29ycmVjdGhvcnNlYmF0dGVyeXN0YXBsZQ" not in content, "the same in base64"
-    assert len(keys_of((cluster.data_dir / "pki" / "encryption.yaml").read_text())) == 2
+    assert len(encryption_keys((cluster.data_dir / "pki" / "encryption.yaml").read_text())) == 2
     said = cluster.kubus("encryption", "status").stdout
     assert said.count("written as k8s:enc:aesgcm:v1:") == 3
     assert "can't be read" not in said

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from kubus.api.meta import get_condition, parse_time
-from kubus.api.objects.node_pools import POOL
+from kubus.api.objects.node_pools import POOL_LABEL
 from tests.cluster import Cluster, eventually
 from tests.conformance.pods import condition_of
 from tests.pages import examples, words_of
@@ -46,7 +46,7 @@ def cluster() -> Iterator[Cluster]:
 def nodes(cluster: Cluster) -> dict[str, str]:
     """Return those that are Ready, and the pools that they belong to."""
     found = [node for node in cluster.get("nodes")["items"] if condition_of(node, "Ready") == "True"]
-    return {node["metadata"]["name"]: node["metadata"]["labels"].get(POOL, "") for node in found}
+    return {node["metadata"]["name"]: node["metadata"]["labels"].get(POOL_LABEL, "") for node in found}
 
 
 def listed(cluster: Cluster) -> dict[str, str]:
@@ -99,7 +99,7 @@ def test_a_node_is_added_used_and_removed_while_the_masters_run_on(cluster: Clus
     assert "w2  " in cluster.kubus(*show).stdout
     cluster.kubectl("run", "lone", "--image=x", '--overrides={"spec": {"nodeName": "w2"}}')
     refused = cluster.kubus(*remove, status=1).stderr
-    assert "default/lone has no controller that would make another one" in refused
+    assert "default/lone has no controller and would not be recreated" in refused
     cluster.kubus(*remove, "--force")
     assert ready(cluster, 3) == there
     eventually(lambda: places(cluster) <= set(there), "they moved")

@@ -23,7 +23,7 @@ from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
 from kubus.api.errors import ApiError
 from kubus.api.meta import now_rfc3339, set_condition
-from kubus.api.objects.resource_lists import Row, rows_in
+from kubus.api.objects.resource_lists import Row, decode_resource_list
 from kubus.bus import BusError
 
 ROUND_S = 1.0  # interval between checks for changed APIServices, local versions and endpoints
@@ -183,7 +183,7 @@ class AvailabilityController:
         """Parse a discovery response, or return None if it is invalid. The server is still considered available."""
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):
-                return rows_in(await read_body(response))
+                return decode_resource_list(await read_body(response))
         except (ApiError, TimeoutError, ValueError) as error:
             self._server.log.warning("invalid discovery response", of=known.name, why=str(error) or "timed out")
             return None

@@ -16,7 +16,7 @@ from kubus.actors.apiserver.storage.cache.event import DELETED, CacheEvent
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.addresses import MASTER_ROLES, bus_endpoints
 from kubus.api.config import ClusterConfig
-from kubus.api.machine.joined_nodes import NAMESPACE, PREFIX, JoinedNode, of_secret
+from kubus.api.machine.joined_nodes import NAMESPACE, PREFIX, JoinedNode, node_from_secret
 from kubus.bus import keys
 from kubus.bus.address import named
 
@@ -97,7 +97,7 @@ class JoinedNodes:
         if not entry.key.startswith(_RECORDS):
             return
         node = entry.key.removeprefix(_RECORDS).decode()
-        known = of_secret(entry.content())
+        known = node_from_secret(entry.content())
         if known is None or node in self._masters:
             return
         if is_gone:  # the record was deleted manually, so revoke its keys

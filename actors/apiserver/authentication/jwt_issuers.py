@@ -330,13 +330,13 @@ def _extra(sources: Any, at: str) -> tuple[tuple[tuple[str, Evaluate], ...], lis
 
 def _program(expression: str, at: str, variable: str, is_condition: bool) -> Evaluate:
     """Compile a CEL expression over one variable to a function. Raises InvalidConfigurationError if it is invalid."""
-    from kubus.cel.environment import dynamic  # imported lazily, because it loads CEL
+    from kubus.cel.environment import dynamic_environment  # imported lazily, because it loads CEL
     from kubus.cel.errors import CelError, CompileError
 
     if not expression.strip():
         raise InvalidConfigurationError(f"{at}: an expression is required")
     try:
-        program = dynamic(variable).compile(expression)
+        program = dynamic_environment(variable).compile(expression)
     except CompileError as error:
         raise InvalidConfigurationError(f"{at}: compilation failed: {error}") from error
     if is_condition and program.result_type() not in ("BOOL", "DYN"):

@@ -148,12 +148,12 @@ def _seconds(value: Any, default: float, at: str) -> float:
 
 
 def _condition(source: Any, at: str) -> Condition:
-    from kubus.cel.environment import dynamic  # imported lazily, because it loads CEL
+    from kubus.cel.environment import dynamic_environment  # imported lazily, because it loads CEL
     from kubus.cel.errors import CelError, CompileError
 
     expression = fields_of(source, at, ("expression",)).get("expression") or ""
     try:
-        program = dynamic("request").compile(expression)
+        program = dynamic_environment("request").compile(expression)
     except CompileError as error:
         raise InvalidConfigurationError(f"{at}.expression: compilation failed: {error}") from error
     if program.result_type() not in ("BOOL", "DYN"):

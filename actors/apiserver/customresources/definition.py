@@ -18,7 +18,7 @@ from kubus.actors.apiserver.resources.resource_builders import define_resource
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
-from kubus.api.loop_budget import TakesLong, is_hurried
+from kubus.api.loop_budget import LoopBudgetExceededError, has_loop_budget
 from kubus.api.meta import get_condition
 
 GROUP = "apiextensions.k8s.io"
@@ -110,8 +110,8 @@ def _validate_versions(spec: dict[str, Any]) -> list[Cause]:
     digest = hashlib.sha256(body).digest()
     if digest in _VALID_SPECS:
         return []
-    if is_hurried() and _takes_long(body):
-        raise TakesLong()
+    if has_loop_budget() and _takes_long(body):
+        raise LoopBudgetExceededError()
     causes = version_checks.validate_versions(spec)
     if not causes:
         if len(_VALID_SPECS) >= MAX_VALID_SPECS:

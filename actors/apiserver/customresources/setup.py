@@ -63,7 +63,7 @@ class ApiExtensions:
         if self._policies.entries or any(RULES in entry.body for entry in definitions):
             from kubus.cel import self_check
 
-            await asyncio.to_thread(self_check.problem)
+            await asyncio.to_thread(self_check.run_self_check)
 
     async def close(self) -> None:
         await self._webhooks.close()

@@ -43,9 +43,9 @@ from kubus.api.shared_keys import (
     TOKEN_PUBLIC_FILE,
     KeyFileError,
     digest_of,
+    file_mode,
     merge_encryption,
     merge_token_keys,
-    mode_of,
 )
 from kubus.bus import BusError, Client, Context, RemoteError
 from kubus.bus.record import Empty
@@ -177,7 +177,7 @@ class KeyRotationHandler:
 
     def _write(self, files: Mapping[str, bytes]) -> None:
         for name, content in files.items():
-            write_if_changed(self._pki / name, content, mode_of(name))
+            write_if_changed(self._pki / name, content, file_mode(name))
 
     def _reload(self) -> str:
         """Reload the changed key files, and return an error message or ""."""

@@ -19,7 +19,7 @@ from traceback import clear_frames
 from typing import Any, TypeVar
 
 from kubus.api import errors
-from kubus.api.loop_budget import TakesLong, hurried
+from kubus.api.loop_budget import LoopBudgetExceededError, run_with_loop_budget
 from kubus.runtime.process.cpu_limit import Interruptible, TookTooLong
 
 ResultT = TypeVar("ResultT")
@@ -65,8 +65,8 @@ async def offload_if_large_or_slow(size_bytes: int, do: Callable[..., T], *args:
     if size_bytes > LARGE_OBJECT_BYTES:
         return await run_in_thread(do, *args)
     try:
-        return hurried(do, *args)
-    except TakesLong:
+        return run_with_loop_budget(do, *args)
+    except LoopBudgetExceededError:
         pass
     return await run_in_thread(do, *args)
 

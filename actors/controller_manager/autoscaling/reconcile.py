@@ -20,7 +20,7 @@ from kubus.actors.controller_manager.autoscaling.proposals import ReplicaProposa
 from kubus.actors.controller_manager.control_loop.actions import ERROR_PLACEHOLDER, Action, EmitEvent, Failure, Update
 from kubus.actors.controller_manager.objects.conditions import set_condition
 from kubus.actors.controller_manager.objects.pods import Pod
-from kubus.api.meta import copied, rfc3339
+from kubus.api.meta import deep_copy, rfc3339
 
 Object = dict[str, Any]
 
@@ -225,7 +225,7 @@ def _build_scale_update(autoscaler: Object, target: ScaleTarget, desired: _Desir
 
 
 def _copy_status(autoscaler: Object) -> Object:
-    return copied(autoscaler.get("status") or {})
+    return deep_copy(autoscaler.get("status") or {})
 
 
 def _status_actions(autoscaler: Object, status: Object, events: list[Action]) -> list[Action]:

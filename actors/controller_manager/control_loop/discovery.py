@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from kubus.api.errors import ApiError
-from kubus.api.objects.resource_lists import rows_of
+from kubus.api.objects import resource_lists
 from kubus.bus import BusError
 
 AGGREGATED_DISCOVERY_ACCEPT = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
@@ -108,7 +108,7 @@ async def _fetch_group_version(api: DiscoveryClient, group_version: str) -> list
 
 def parse_resource_list(group_version: str, resource_list: Any) -> list[ResourceType]:
     """Return the resources, without subresources, of an APIResourceList. Raises ValueError if it is malformed."""
-    rows = (row for row in rows_of(resource_list) if "/" not in row.name)
+    rows = (row for row in resource_lists.parse_resource_list(resource_list) if "/" not in row.name)
     return [_build_resource_type(group_version, row.name, row.kind, row.namespaced, row.verbs or ()) for row in rows]
 
 

@@ -12,8 +12,8 @@ from kubus.actors.controller_manager.disruption.scale import ExpectedScale
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_ready, is_terminal, is_terminating
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.strategy import resolve_int_or_percent
-from kubus.api.meta import copied, rfc3339
-from kubus.api.objects.disruption import DISRUPTION_TARGET, SYNC_FAILED, tell, tell_allowed
+from kubus.api.meta import deep_copy, rfc3339
+from kubus.api.objects.disruption import DISRUPTION_TARGET, SYNC_FAILED, set_disruption_allowed, sync_disruption_allowed
 
 Object = dict[str, Any]
 
@@ -43,10 +43,10 @@ def reconcile(budget: Object, pods: Sequence[Pod], scale: ExpectedScale, now: fl
         "disruptionsAllowed": max(0, healthy - desired) if expected > 0 else 0,
         "expectedPods": expected,
         "observedGeneration": budget["metadata"].get("generation", 0),
-        "conditions": copied((budget.get("status") or {}).get("conditions") or []),
+        "conditions": deep_copy((budget.get("status") or {}).get("conditions") or []),
         **({"disruptedPods": disrupted} if disrupted else {}),
     }
-    tell_allowed(status, now)
+    sync_disruption_allowed(status, now)
     waits = [to_epoch_seconds(at) + DELETION_TIMEOUT_S - now for at in disrupted.values()]
     waits += [SCALE_POLL_S] if scale.needs_polling else []
     again = [RequeueAfter(max(0.0, min(waits)))] if waits else []
@@ -55,8 +55,8 @@ def reconcile(budget: Object, pods: Sequence[Pod], scale: ExpectedScale, now: fl
 
 def disallow_disruptions(budget: Object, why: str, now: float) -> list[Action]:
     """Return actions that disallow all disruptions because the expected Pod count cannot be determined."""
-    status = copied(budget.get("status") or {}) | {"disruptionsAllowed": 0}
-    tell(status, "False", SYNC_FAILED, why, now)
+    status = deep_copy(budget.get("status") or {}) | {"disruptionsAllowed": 0}
+    set_disruption_allowed(status, "False", SYNC_FAILED, why, now)
     said = f"Failed to calculate the number of expected pods: {why}"
     event = EmitEvent(budget, "Warning", "CalculateExpectedPodCountFailed", said)
     return [*_status_actions(budget, status, [event]), RequeueAfter(SCALE_POLL_S)]

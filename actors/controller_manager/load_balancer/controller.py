@@ -53,7 +53,7 @@ from kubus.api.load_balancer import (
     LOAD_BALANCER,
     announcer,
     has_load_balancer,
-    is_ours,
+    is_managed_by_kubus,
 )
 from kubus.api.meta import key_of
 from kubus.api.selectors import from_labels
@@ -116,7 +116,7 @@ class ServiceController(Controller):
             or self._is_managed_externally(key, service)
         ):
             self._waiting.discard(key)
-            if service is not None and is_ours(service):
+            if service is not None and is_managed_by_kubus(service):
                 return (
                     yield_to_other_controller(service)
                     if self._is_managed_externally(key, service)
@@ -134,7 +134,7 @@ class ServiceController(Controller):
         except AddressUnavailableError as error:
             self._waiting.add(key)
             taken = (
-                self._publish_addresses(key, service, LoadBalancerAddresses((), BY_NOBODY)) if is_ours(service) else []
+                self._publish_addresses(key, service, LoadBalancerAddresses((), BY_NOBODY)) if is_managed_by_kubus(service) else []
             )
             return [*taken, *report_sync_failure(service, str(error))]
         self._waiting.discard(key)
@@ -153,7 +153,7 @@ class ServiceController(Controller):
         present = tuple(ingress_ips(service))
         if not ingress_of(service) or (present and all(map(self._is_managed_address, present))):
             return False
-        return not is_ours(service) or present not in self._given.get(key, (present,))
+        return not is_managed_by_kubus(service) or present not in self._given.get(key, (present,))
 
     def _is_managed_address(self, address: str) -> bool:
         if self._config.addresses:

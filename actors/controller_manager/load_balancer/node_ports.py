@@ -9,9 +9,9 @@ from kubus.api.addresses import (
     Address,
     apiserver_bind,
     balancer_bind,
-    bus_places,
     etcd_bind,
     is_loopback,
+    node_bus_addresses,
     nodes_of_role,
     parse_address,
 )
@@ -90,5 +90,5 @@ def _actor_ports(config: ClusterConfig) -> Iterable[tuple[int, str]]:
     if config.proxy.healthz_bind_address:
         places.append((parse_address(config.proxy.healthz_bind_address), "health checks"))
     yield from ((address.port, what) for address, what in places if not is_loopback(address.host))
-    for _, first in bus_places(config).values():
+    for _, first in node_bus_addresses(config).values():
         yield from ((port, "the cluster's actors") for port in range(first, first + PORTS_PER_NODE))

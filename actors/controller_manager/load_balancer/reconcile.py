@@ -7,7 +7,7 @@ addresses while it has the standard Kubernetes cleanup finalizer.
 from typing import Any, NamedTuple
 
 from kubus.actors.controller_manager.control_loop.actions import Action, EmitEvent, Patch
-from kubus.api.load_balancer import ANNOUNCED_BY, is_ours
+from kubus.api.load_balancer import ANNOUNCED_BY, is_managed_by_kubus
 
 Object = dict[str, Any]
 
@@ -47,7 +47,11 @@ def unpublish_addresses(service: Object) -> list[Action]:
 
 def yield_to_other_controller(service: Object) -> list[Action]:
     """Return the patch that hands the Service over to another controller that has assigned it an address."""
-    return [_patch(service, _other_finalizers(service), None, ingress_of(service), None)] if is_ours(service) else []
+    return (
+        [_patch(service, _other_finalizers(service), None, ingress_of(service), None)]
+        if is_managed_by_kubus(service)
+        else []
+    )
 
 
 def report_sync_failure(service: Object, why: str) -> list[Action]:

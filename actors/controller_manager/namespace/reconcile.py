@@ -20,7 +20,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
 from kubus.actors.controller_manager.control_loop.discovery import ResourceType
 from kubus.actors.controller_manager.objects.conditions import set_condition
 from kubus.actors.controller_manager.objects.pods import is_terminating
-from kubus.api.meta import copied
+from kubus.api.meta import deep_copy
 
 Object = dict[str, Any]
 
@@ -87,7 +87,7 @@ def observed_status(
     namespace: Object, left: ObjectsByResource, failures: Mapping[str, str], failure: Failure | None, now: float
 ) -> Object:
     """Return a Namespace status whose conditions explain what blocks the deletion."""
-    status = copied(namespace.get("status") or {})
+    status = deep_copy(namespace.get("status") or {})
     status["phase"] = "Terminating"
     conditions = (
         _discovery_failure_condition(failures),

@@ -7,7 +7,7 @@ until a request returns NotFound.
 from typing import Any, NamedTuple, Protocol
 
 from kubus.api.errors import ApiError
-from kubus.api.objects.resource_lists import rows_of
+from kubus.api.objects.resource_lists import parse_resource_list
 
 Object = dict[str, Any]
 
@@ -61,7 +61,9 @@ class RestMapper:
         group, _, version = api_version.rpartition("/")
         no_match = ScaleUnavailableError(f'no matches for kind "{kind}" in version "{api_version}"')
         try:
-            rows = rows_of(await self._api.call("GET", f"/apis/{api_version}" if group else f"/api/{api_version}"))
+            rows = parse_resource_list(
+                await self._api.call("GET", f"/apis/{api_version}" if group else f"/api/{api_version}")
+            )
         except ApiError as error:
             if error.code != 404:
                 raise

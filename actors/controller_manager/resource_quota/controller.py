@@ -13,7 +13,7 @@ from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.discovery import discover
 from kubus.actors.controller_manager.control_loop.relations import namespace_of
 from kubus.api.errors import ApiError
-from kubus.api.objects.quota.amounts import Amounts, amounts, written
+from kubus.api.objects.quota.amounts import Amounts, amounts, to_resource_list
 from kubus.api.objects.quota.usage import group_resource_of, total
 from kubus.runtime.informer import Informer
 
@@ -36,9 +36,9 @@ def reconcile(quota: Object, content: Mapping[str, Sequence[Object]], now: float
         used |= total(quota, resource, objs, now)
     hard = (quota.get("spec") or {}).get("hard") or {}
     status = quota.get("status") or {}
-    if _quantities_equal(status.get("hard"), hard) and _quantities_equal(status.get("used"), written(used)):
+    if _quantities_equal(status.get("hard"), hard) and _quantities_equal(status.get("used"), to_resource_list(used)):
         return []
-    wanted = {"hard": hard, "used": written(used)}
+    wanted = {"hard": hard, "used": to_resource_list(used)}
     return [Update("resourcequotas", {**quota, "status": wanted}, subresource="status")]
 
 

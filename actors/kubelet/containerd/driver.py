@@ -64,7 +64,7 @@ from kubus.actors.kubelet.runtime.runtime import (
 )
 from kubus.actors.kubelet.stats.histograms import Operations
 from kubus.actors.kubelet.volumes.mounting import is_readonly
-from kubus.api.config import ClusterConfig, NodeConfig, node_of_settings, of_settings
+from kubus.api.config import ClusterConfig, NodeConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.network import bridge_name, node_suffix
 from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import passing
@@ -112,8 +112,8 @@ class ContainerdDriver:
     """The containerd runtime driver of one node. Its methods may be called concurrently."""
 
     def __init__(self, setup: Setup, node: str):
-        cluster: ClusterConfig = of_settings(setup.settings)
-        config: NodeConfig = node_of_settings(setup.settings)
+        cluster: ClusterConfig = cluster_config_from_settings(setup.settings)
+        config: NodeConfig = node_config_from_settings(setup.settings)
         self.places: ContainerdPaths = containerd_paths(Path(setup.data_dir), node)
         pids = max(0, config.kubelet.pod_pids_limit)
         self.cgroups = Cgroups(self.places.cgroup, memory_bytes=pods_memory(config), pod_pids=pids)

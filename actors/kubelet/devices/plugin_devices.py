@@ -17,7 +17,7 @@ from kubus.actors.kubelet.devices.pod_claims import DevicePreparationError
 from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import Device, Mount
-from kubus.api.quantity import whole
+from kubus.api.quantity import to_integer
 from kubus.runtime.system.files import atomic_write, make_directory
 
 
@@ -70,8 +70,8 @@ class PluginDevices:
         """Yield (resource, count) for a container's device plugin resources. Other extended resources are skipped."""
         claimed = pods.claimed_resources(pod)
         for resource, amount in ((container.get("resources") or {}).get("limits") or {}).items():
-            if resource not in claimed and self._plugins.get(resource) is not None and whole(amount):
-                yield resource, whole(amount)
+            if resource not in claimed and self._plugins.get(resource) is not None and to_integer(amount):
+                yield resource, to_integer(amount)
 
     async def _prepare(self, pod: pods.Pod, container: str, resource: str, count: int) -> None:
         uid, shares = pods.uid(pod), self._shares.get(pods.uid(pod), [])

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from kubus.api.addresses import has_dns
-from kubus.api.cluster_dns import address_of, is_own_dns
+from kubus.api.cluster_dns import address_of, is_builtin_dns
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.machine.resolver import Dns, node_dns
 
@@ -25,7 +25,7 @@ class NameServers:
         if self.configured:
             return self.configured
         address = address_of(service)
-        if service is None or not address or (is_own_dns(service) and not self.has_dns):
+        if service is None or not address or (is_builtin_dns(service) and not self.has_dns):
             return ()
         return (address,)
 

@@ -30,7 +30,7 @@ from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeys
 from kubus.actors.kubelet.volumes.csi.expansion import is_pending
 from kubus.actors.kubelet.volumes.image_volumes import ImageVolumes
 from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
-from kubus.api.cluster_dns import KEY as DNS_SERVICE
+from kubus.api.cluster_dns import DNS_SERVICE_KEY as DNS_SERVICE
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
 from kubus.runtime.informer import Informer

@@ -12,7 +12,7 @@ import psutil
 
 from kubus.actors.kubelet.node.node import Machine, reserved
 from kubus.api.config import KubeletConfig
-from kubus.api.machine.own_address import ipv6_beside, own_address
+from kubus.api.machine.own_address import ipv6_on_same_interface, own_address
 from kubus.api.quantity import format_quantity
 
 ARCHITECTURES = {"x86_64": "amd64", "AMD64": "amd64", "aarch64": "arm64", "arm64": "arm64", "armv7l": "arm"}
@@ -35,7 +35,7 @@ def detect_machine(
     return Machine(
         capacity=capacity,
         reserved=reserved(capacity, config.system_reserved, config.eviction_hard),
-        addresses=[address, *filter(None, [ipv6_beside(address) if dual_stack else ""])],
+        addresses=[address, *filter(None, [ipv6_on_same_interface(address) if dual_stack else ""])],
         info=system_info(),
         swap_bytes=psutil.swap_memory().total,
         os=platform.system().lower(),

@@ -7,7 +7,7 @@ from typing import Any
 from kubus.actors.kubelet.eviction.thresholds import resolve_threshold
 from kubus.actors.kubelet.runtime.runtime import Image, RuntimeFeatures
 from kubus.actors.kubelet.server.port import KUBELET_PORT
-from kubus.api.addresses import is_for_masters
+from kubus.api.addresses import serves_remote_kubelets
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.meta import get_condition, rfc3339, rfc3339_micro
 from kubus.api.quantity import bytes_of, cpu_millis, format_quantity, parse_quantity
@@ -70,7 +70,9 @@ def initial_taints(cluster: ClusterConfig, node: NodeConfig) -> list[dict[str, s
     """Return the taints that the cluster config specifies for a new Node."""
     if node.taints is not None:
         return list(node.taints)
-    return [{"key": CONTROL_PLANE_TAINT, "effect": "NoSchedule"}] if is_for_masters(cluster, node.address) else []
+    return (
+        [{"key": CONTROL_PLANE_TAINT, "effect": "NoSchedule"}] if serves_remote_kubelets(cluster, node.address) else []
+    )
 
 
 def new_node(

@@ -10,7 +10,7 @@ from typing import Any
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import SandboxStatus
 from kubus.actors.proxy.messages import IsolateRequest
-from kubus.api.addresses import beside
+from kubus.api.addresses import nodes_on_same_machine
 from kubus.api.config import ClusterConfig
 from kubus.bus import BusError, Client
 from kubus.bus.address import Directory
@@ -36,4 +36,8 @@ class NetworkIsolation:
 
 def proxies_of(config: ClusterConfig, node: str, directory: Directory) -> list[str]:
     """Return the endpoints of the proxies on a node's machine."""
-    return [directory.work(f"proxy@{name}") for name in beside(config, node) if "proxy" in config.nodes[name].roles]
+    return [
+        directory.work(f"proxy@{name}")
+        for name in nodes_on_same_machine(config, node)
+        if "proxy" in config.nodes[name].roles
+    ]

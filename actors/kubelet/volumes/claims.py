@@ -115,8 +115,8 @@ def stored_location(store: VolumeStore, claim: Object, volume: Object, node: Obj
     """
     _check_binding(claim, volume)
     name, namespace = volume["metadata"]["name"], claim["metadata"]["namespace"]
-    remedy = local_volumes.remedy(namespace, claim["metadata"]["name"])
-    wanted = local_volumes.store_of(volume)
+    remedy = local_volumes.recovery_instructions(namespace, claim["metadata"]["name"])
+    wanted = local_volumes.volume_store_id(volume)
     if local_volumes.is_unused(volume):
         raise ClaimNotReadyError(
             f'volume "{name}" has not been created yet; see the events of its PersistentVolumeClaim'
@@ -128,7 +128,7 @@ def stored_location(store: VolumeStore, claim: Object, volume: Object, node: Obj
         )
     if volume["spec"].get("nodeAffinity") != local_volumes.affinity_to(wanted):
         _check_affinity(volume, node)
-    if local_volumes.is_confined(volume):
+    if local_volumes.is_pinned_to_nodes(volume):
         _check_copy(store, volume, node["metadata"]["name"], has_run)
     if store.path(name).is_dir():
         store.record_claim(name, f"{namespace}/{claim['metadata']['name']}")
@@ -139,10 +139,12 @@ def stored_location(store: VolumeStore, claim: Object, volume: Object, node: Obj
 def _check_copy(store: VolumeStore, volume: Object, node: str, has_run: bool) -> None:
     """Move a volume's only local copy into the store, or raise `ClaimNotReadyError` if it must not be used."""
     name, former = volume["metadata"]["name"], Path(volume["spec"]["hostPath"]["path"])
-    copies = store.find(name, Path() if local_volumes.store_of(volume) else former).copies
+    copies = store.find(name, Path() if local_volumes.volume_store_id(volume) else former).copies
     annotations = volume["metadata"].get("annotations") or {}
     is_decided = any(key.startswith(local_volumes.PREFIX) for key in annotations)  # older controllers set none
-    is_allowed = node in local_volumes.nodes_of(volume) if is_decided else any(not copy.is_empty for copy in copies)
+    is_allowed = (
+        node in local_volumes.last_seen_nodes(volume) if is_decided else any(not copy.is_empty for copy in copies)
+    )
     if len(copies) != 1 or not (has_run or is_allowed):
         raise ClaimNotReadyError(
             f'volume "{name}" is not assigned to one machine, and this node has {len(copies)} copies of its data; '

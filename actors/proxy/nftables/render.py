@@ -43,7 +43,7 @@ from kubus.actors.proxy.nftables.model import (
 )
 from kubus.actors.proxy.service import ServicePort, load_balancer_ips, service_ports
 from kubus.api.addresses import Address
-from kubus.api.load_balancer import has_own_addresses
+from kubus.api.load_balancer import has_pool_addresses
 
 Object = dict[str, Any]
 
@@ -55,7 +55,7 @@ def render_service(service: Object | None, slices: Iterable[Object], locality: L
     for port in service_ports(service, locality.family) if service else ():
         endpoints = endpoints_of(found, port.port_name, port.protocol, locality)
         items |= _PortRenderer(port, endpoints, locality).render()
-    if service and has_own_addresses(service):
+    if service and has_pool_addresses(service):
         items |= {Element(LOAD_BALANCER_IPS, ip): "" for ip in load_balancer_ips(service, locality.family)}
     return items
 

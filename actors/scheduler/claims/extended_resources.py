@@ -13,7 +13,7 @@ from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.devices.device_classes import DeviceClasses
 from kubus.actors.scheduler.pod_info.pod_requests import pod_requests
 from kubus.api.meta import is_controlled_by, owner_reference
-from kubus.api.quantity import whole
+from kubus.api.quantity import to_integer
 
 EXTENDED_CLAIM_ANNOTATION = "resource.kubernetes.io/extended-resource-claim"
 CLAIM_STATUS_FIELD = "extendedResourceClaimStatus"  # field in the Pod's status
@@ -35,7 +35,7 @@ def device_classes_by_resource(pod: Object, classes: DeviceClasses) -> dict[str,
     if not len(classes):
         return {}
     requests = (pair for one in _containers(pod) for pair in _container_requests(one).items())
-    asked = {name for name, amount in requests if "/" in name and whole(amount)}
+    asked = {name for name, amount in requests if "/" in name and to_integer(amount)}
     found = ((name, classes.class_for_resource(name)) for name in sorted(asked))
     return {name: of for name, of in found if of is not None}
 
@@ -136,14 +136,14 @@ class ExtendedResources:
         containers = [*_containers(self._pod)]
         initial = len(self._pod["spec"].get("initContainers") or ())
         for i, container in enumerate(containers):
-            if (count := whole(_container_requests(container).get(resource, 0))) and not _runs_to_completion(
+            if (count := to_integer(_container_requests(container).get(resource, 0))) and not _runs_to_completion(
                 container, i < initial
             ):
                 staying[i] = ContainerRequest(_device_request_name(i, container, resource), count)
                 mappings.append(_request_mapping(container, resource, staying[i]))
         for i, container in enumerate(containers):
             count = (
-                whole(_container_requests(container).get(resource, 0))
+                to_integer(_container_requests(container).get(resource, 0))
                 if _runs_to_completion(container, i < initial)
                 else 0
             )

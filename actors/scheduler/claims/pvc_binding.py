@@ -20,7 +20,7 @@ from kubus.actors.scheduler.claims.volumes import (
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import split_key
-from kubus.api.objects.local_volumes import is_confined, is_local, nodes_of
+from kubus.api.objects.local_volumes import is_local, is_pinned_to_nodes, last_seen_nodes
 from kubus.api.objects.node_selector import matches_selector
 
 BIND_TIMEOUT_S = 600.0  # for all PVCs of a Pod, as in kube-scheduler; the Pod is then rescheduled
@@ -112,7 +112,7 @@ class PvcBinder:
             return False  # the PersistentVolume watch may lag behind
         if found is None or not matches_selector((volume["spec"].get("nodeAffinity") or {}).get("required"), found):
             raise BindingError(f'binding volumes: pv "{name}" node affinity doesn\'t match node "{node}"')
-        if is_local(volume) and is_confined(volume) and node not in nodes_of(volume):
+        if is_local(volume) and is_pinned_to_nodes(volume) and node not in last_seen_nodes(volume):
             raise BindingError(f'binding volumes: pv "{name}" is not stored on node "{node}"')
         return True
 

@@ -147,9 +147,9 @@ class StorageCache:
             node = self._selected_node_for_claim(key, claim)
             storage_class = self._classes.get(claim["spec"].get("storageClassName") or "") or {}
             return [node_name_term([node])] if node else _allowed_topologies(storage_class), ""
-        if not local_volumes.is_local(volume) or not local_volumes.is_confined(volume):
+        if not local_volumes.is_local(volume) or not local_volumes.is_pinned_to_nodes(volume):
             return None, ""
-        if nodes := local_volumes.nodes_of(volume):
+        if nodes := local_volumes.last_seen_nodes(volume):
             return [node_name_term([node]) for node in nodes], ""
         if _node_affinity_terms(volume) is not None:
             return None, ""
@@ -165,9 +165,12 @@ class StorageCache:
             namespace = pod["metadata"]["namespace"]
             claim = self._claims.get(f"{namespace}/{name}") or {"spec": {}}
             volume = self._volumes.get(claim["spec"].get("volumeName") or "")
-            store = local_volumes.store_of(volume) if volume is not None else ""
+            store = local_volumes.volume_store_id(volume) if volume is not None else ""
             if volume is not None and store and not has_label(local_volumes.STORE_LABEL + store):
-                why, remedy = local_volumes.no_node_has(volume), local_volumes.remedy(namespace, name)
+                why, remedy = (
+                    local_volumes.missing_store_message(volume),
+                    local_volumes.recovery_instructions(namespace, name),
+                )
                 return f'The data of volume "{volume["metadata"]["name"]}" is missing: {why}. {remedy}'
         return ""
 

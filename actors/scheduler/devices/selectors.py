@@ -33,12 +33,12 @@ def _cached_result(selector: Selector, device: Device) -> bool:
 
 
 def _evaluate(selector: Selector, device: Device) -> bool:
-    from kubus.cel.environment import typed
+    from kubus.cel.environment import prechecked_environment
     from kubus.cel.errors import CelError, CompileError
 
     what = f"{selector.owner}: selector #{selector.number}"
     try:
-        answer = typed("device").compile(selector.expression).evaluate({"device": _cel_device(device)})
+        answer = prechecked_environment("device").compile(selector.expression).evaluate({"device": _cel_device(device)})
     except CompileError as error:
         raise AllocationError(f"{what}: CEL compile error: {error}") from error
     except CelError as error:

@@ -91,7 +91,7 @@ class ApiClient:
         decode: Decode = orjson.loads,
     ) -> Object:
         """Return the List object (one page of it when `limit` is given)."""
-        query = _query(
+        query = _encode_query(
             labelSelector=label_selector,
             fieldSelector=field_selector,
             limit=str(limit) if limit else "",
@@ -142,7 +142,7 @@ class ApiClient:
         """
         metadata = obj["metadata"]
         path = path_of(resource, metadata.get("namespace"), metadata["name"], subresource)
-        query = _query(fieldManager=field_manager or self._manager, force="true")
+        query = _encode_query(fieldManager=field_manager or self._manager, force="true")
         return await self.call("PATCH", path, query, body=obj, content_type=PATCH_TYPES["apply"])
 
     async def delete(
@@ -170,7 +170,7 @@ class ApiClient:
     async def delete_collection(
         self, resource: str, namespace: str | None, *, label_selector: str = "", field_selector: str = ""
     ) -> Object:
-        query = _query(labelSelector=label_selector, fieldSelector=field_selector)
+        query = _encode_query(labelSelector=label_selector, fieldSelector=field_selector)
         return await self.call("DELETE", path_of(resource, namespace), query, timeout_s=LIST_TIMEOUT_S)
 
     async def call(
@@ -224,7 +224,7 @@ class ApiClient:
         return ListWatch(self, resource, namespace, label_selector, field_selector, unhurried, shape)
 
 
-class _Page(TypedDict, Generic[Item], total=False):
+class _ListPage(TypedDict, Generic[Item], total=False):
     kind: str
     apiVersion: str
     metadata: Object
@@ -255,13 +255,13 @@ class ListWatch:
         self._selectors = {"labelSelector": label_selector, "fieldSelector": field_selector}
         self._unhurried = unhurried
         self._shape = shape
-        self._decode: Decode = orjson.loads if shape is None else msgspec.json.Decoder(_Page[shape]).decode
+        self._decode: Decode = orjson.loads if shape is None else msgspec.json.Decoder(_ListPage[shape]).decode
 
     async def list(self) -> tuple[dict[str, Object], str]:
         objects: dict[str, Object] = {}
         token = ""
         while True:
-            page = await self._page(token)
+            page = await self._list_page(token)
             kind, version = page.get("kind", "").removesuffix("List"), page.get("apiVersion", "")
             for item in page.get("items") or ():
                 item.setdefault("kind", kind)
@@ -272,7 +272,7 @@ class ListWatch:
             if not token:
                 return objects, page["metadata"]["resourceVersion"]
 
-    async def _page(self, token: str) -> Object:
+    async def _list_page(self, token: str) -> Object:
         try:
             return await self._api.list(
                 self._resource,
@@ -289,7 +289,7 @@ class ListWatch:
             raise SourceFailed(f"{self._resource}: {error.message}") from error
 
     async def watch(self, version: str) -> AsyncIterator[tuple[str, Object | None, str]]:
-        query = _query(watch="1", resourceVersion=version, allowWatchBookmarks="true", **self._selectors)
+        query = _encode_query(watch="1", resourceVersion=version, allowWatchBookmarks="true", **self._selectors)
         try:
             path = path_of(self._resource, self._namespace)
             async for chunk in self._api.stream(path, query, unhurried=self._unhurried):
@@ -316,5 +316,5 @@ class ListWatch:
 CollectionSource = ListWatch  # former name, kept for compatibility
 
 
-def _query(**fields: str) -> str:
+def _encode_query(**fields: str) -> str:
     return urlencode({name: value for name, value in fields.items() if value})

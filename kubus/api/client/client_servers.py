@@ -26,9 +26,9 @@ PAUSE_S = 0.01  # initial retry delay; doubles on each attempt
 MAX_PAUSE_S = 0.2
 ANSWER_TIMEOUT_S = 1.0  # interval of health checks while a request is pending or a stream is open
 PATIENCE_S = ANSWER_TIMEOUT_S  # former name, kept for compatibility
-SIGN_TIMEOUT_S = 1.5  # health check timeout; even a busy API server responds in milliseconds
+HEALTH_CHECK_TIMEOUT_S = 1.5  # health check timeout; even a busy API server responds in milliseconds
 
-SIGN_OF_LIFE = ApiRequest("GET", "/livez")
+HEALTH_CHECK_REQUEST = ApiRequest("GET", "/livez")
 
 
 def endpoints_for(directory: Directory, node: str, asker: str = "") -> list[str]:
@@ -132,7 +132,7 @@ class Servers:
                 sign = self._health_check(endpoint)
                 await asyncio.wait((task, sign), return_when=asyncio.FIRST_COMPLETED)
                 if not task.done() and not sign.result():
-                    raise Unavailable(f"{endpoint} hangs; what was asked of it may be done or not")
+                    raise Unavailable(f"API server {endpoint} is unresponsive; the request's outcome is unknown")
         finally:
             task.cancel()
 
@@ -146,7 +146,7 @@ class Servers:
 
     async def _is_healthy(self, endpoint: str) -> bool:
         try:
-            await self._client.request(endpoint, SIGN_OF_LIFE, timeout_s=SIGN_TIMEOUT_S)
+            await self._client.request(endpoint, HEALTH_CHECK_REQUEST, timeout_s=HEALTH_CHECK_TIMEOUT_S)
         except Overloaded:
             return True
         except BusError:
@@ -168,3 +168,8 @@ class Servers:
                 if not await self._health_check(endpoint):
                     for records in [each for each, where in self._streams.items() if where == endpoint]:
                         records.give_up(f"{endpoint} hangs")
+
+
+# Former names, kept for compatibility.
+SIGN_TIMEOUT_S = HEALTH_CHECK_TIMEOUT_S
+SIGN_OF_LIFE = HEALTH_CHECK_REQUEST

@@ -6,8 +6,8 @@ and `fence` checks this before every write. The deadline is shorter than the lea
 leaders.
 
 Candidates watch the Lease and acquire it as soon as it is released. Only two parties may release it: a leader that
-shuts down gracefully, and a supervisor that knows the leader is dead (`release_of`). An unreachable leader may still be
-active, so its Lease must expire.
+shuts down gracefully, and a supervisor that knows the leader is dead (`release_dead_holder`).
+An unreachable leader may still be active, so its Lease must expire.
 """
 
 import asyncio
@@ -116,7 +116,7 @@ class LeaderElector:
                     work.result()
                     return
             finally:
-                await _cancel(work)
+                await _cancel_and_wait(work)
             self._renewed_at = None
             self._log.warning("lost the lead", lease=self._name)
 
@@ -126,10 +126,10 @@ class LeaderElector:
         try:
             await asyncio.wait((watching,), timeout=self._retry_s)
             if watching.done() and not watching.cancelled() and watching.exception() is not None:
-                self._log.debug("the lease can't be watched", lease=self._name, error=str(watching.exception()))
+                self._log.debug("cannot watch the leader Lease", lease=self._name, error=str(watching.exception()))
                 await asyncio.sleep(self._retry_s)
         finally:
-            await _cancel(watching)
+            await _cancel_and_wait(watching)
 
     async def _wait_for_release(self) -> None:
         if self._lease is None:
@@ -149,7 +149,7 @@ class LeaderElector:
             async with asyncio.timeout(RELEASE_S):
                 await self._api.update(LEASES, _released_lease(self._lease))
         except (ApiError, BusError, TimeoutError) as error:
-            self._log.info("the lead was not given up", lease=self._name, error=str(error))
+            self._log.info("cannot release the leader Lease", lease=self._name, error=str(error))
 
     async def _renew_while_working(self, work: "asyncio.Future[None]") -> None:
         while self.is_leader and not work.done():
@@ -177,7 +177,7 @@ class LeaderElector:
         step = decide(lease, self._seen, self._identity, self._clock.monotonic())
         if step is Step.WAIT:
             return False
-        spec = self._next_spec(lease, step)
+        spec = self._next_lease_spec(lease, step)
         if lease is None:
             metadata = {"name": self._name, "namespace": self._namespace}
             made = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": spec}
@@ -200,7 +200,7 @@ class LeaderElector:
         self._lease = lease
         return lease
 
-    def _next_spec(self, lease: Object | None, step: Step) -> Object:
+    def _next_lease_spec(self, lease: Object | None, step: Step) -> Object:
         before = (lease or {}).get("spec") or {}
         now = rfc3339_micro(self._clock.wall())
         taken = step is not Step.RENEW
@@ -213,7 +213,7 @@ class LeaderElector:
         }
 
 
-async def release_of(
+async def release_dead_holder(
     api: ApiClient, name: str, identity: str, is_dead: Callable[[], bool], namespace: str = "kube-system"
 ) -> bool:
     """Release a Lease on behalf of a dead holder, and return whether it was released. Raises ApiError or BusError.
@@ -242,7 +242,11 @@ def _released_lease(lease: Object) -> Object:
     return lease | {"spec": lease["spec"] | {"holderIdentity": "", "leaseDurationSeconds": 1}}
 
 
-async def _cancel(work: "asyncio.Future[None]") -> None:
+async def _cancel_and_wait(work: "asyncio.Future[None]") -> None:
     if not work.done():
         work.cancel()
         await asyncio.wait((work,))
+
+
+# Former names, kept for compatibility.
+release_of = release_dead_holder

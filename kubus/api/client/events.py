@@ -20,17 +20,17 @@ from kubus.bus import BusError
 from kubus.runtime.background import spawn
 from kubus.runtime.clock import Clock
 
-QUEUE = 1000  # maximum queued events per process; further events are dropped
-SENT_PER_S = 50.0  # sustained send rate
-SENT_AT_ONCE = 100  # burst size of the send rate limit
-GIVE_WAY_S = 3.0  # maximum delay while the process is busy; enough for 30 Pods to become Ready
+MAX_QUEUED_EVENTS = 1000  # maximum queued events per process; further events are dropped
+EVENT_QPS = 50.0  # sustained send rate
+EVENT_BURST = 100  # burst size of the send rate limit
+MAX_DEFERRAL_S = 3.0  # maximum delay while the process is busy; enough for 30 Pods to become Ready
 FLUSH_S = 1.0  # timeout for sending queued events at shutdown
-REMEMBERED = 4096  # size of the cache that aggregates repeated events
+MAX_CACHED_EVENTS = 4096  # size of the cache that aggregates repeated events
 BURST = 25  # burst of events per object; after that, one per `REFILL_S`
 REFILL_S = 300.0
 MAX_MESSAGE_BYTES = 1024  # the API's limit for an Event's message
 
-_Key = tuple[str, ...]
+_AggregationKey = tuple[str, ...]
 
 
 class EventBroadcaster:
@@ -38,23 +38,23 @@ class EventBroadcaster:
 
     def __init__(self, api: ApiClient, clock: Clock):
         self._api, self._clock = api, clock
-        self._queue: deque[tuple[float, _Key, Object]] = deque()  # each entry starts with its enqueue time
-        self._known: OrderedDict[_Key, tuple[str, str, int]] = OrderedDict()  # name, namespace, count
+        self._queue: deque[tuple[float, _AggregationKey, Object]] = deque()  # each entry starts with its enqueue time
+        self._known: OrderedDict[_AggregationKey, tuple[str, str, int]] = OrderedDict()  # name, namespace, count
         self._sending: asyncio.Task[None] | None = None
-        self._tokens, self._filled_s = float(SENT_AT_ONCE), clock.monotonic()
+        self._tokens, self._filled_s = float(EVENT_BURST), clock.monotonic()
         self._flushing = asyncio.Event()
         self._calm: asyncio.Event | None = None
         self.dropped = 0
 
     def give_way(self, calm: asyncio.Event) -> None:
-        """Defer events while `calm` is not set, each for at most GIVE_WAY_S."""
+        """Defer sending Events while the process is busy (`calm` is not set), each for at most MAX_DEFERRAL_S."""
         self._calm = calm
 
     @property
     def is_full(self) -> bool:
-        return len(self._queue) >= QUEUE
+        return len(self._queue) >= MAX_QUEUED_EVENTS
 
-    def put(self, key: _Key, event: Object) -> None:
+    def put(self, key: _AggregationKey, event: Object) -> None:
         """Queue an event without blocking."""
         self._queue.append((self._clock.monotonic(), key, event))
         if self._sending is None or self._sending.done():
@@ -77,8 +77,8 @@ class EventBroadcaster:
                 self.dropped += 1
 
     async def _wait_until_idle(self, told_s: float) -> None:
-        """Wait until the process is idle or the event has been queued for GIVE_WAY_S."""
-        left_s = told_s + GIVE_WAY_S - self._clock.monotonic()
+        """Wait until the process is idle or the event has been queued for MAX_DEFERRAL_S."""
+        left_s = told_s + MAX_DEFERRAL_S - self._clock.monotonic()
         if self._calm is None or self._calm.is_set() or self._flushing.is_set() or left_s <= 0.0:
             return
         either = [asyncio.ensure_future(event.wait()) for event in (self._calm, self._flushing)]
@@ -91,16 +91,16 @@ class EventBroadcaster:
     async def _wait_for_rate_limit(self) -> None:
         """Wait until the rate limit allows the next event."""
         now_s = self._clock.monotonic()
-        self._tokens = min(float(SENT_AT_ONCE), self._tokens + (now_s - self._filled_s) * SENT_PER_S) - 1.0
+        self._tokens = min(float(EVENT_BURST), self._tokens + (now_s - self._filled_s) * EVENT_QPS) - 1.0
         self._filled_s = now_s
         if self._tokens < 0.0 and not self._flushing.is_set():
             try:
-                async with asyncio.timeout(-self._tokens / SENT_PER_S):
+                async with asyncio.timeout(-self._tokens / EVENT_QPS):
                     await self._flushing.wait()
             except TimeoutError:
                 return
 
-    async def _send(self, key: _Key, event: Object) -> Object:
+    async def _send(self, key: _AggregationKey, event: Object) -> Object:
         known = self._known.get(key)
         if known is not None:
             name, namespace, count = known
@@ -112,11 +112,11 @@ class EventBroadcaster:
                     raise
         return await self._api.create("events", event)
 
-    def _remember(self, key: _Key, event: Object) -> None:
+    def _remember(self, key: _AggregationKey, event: Object) -> None:
         metadata = event["metadata"]
         self._known[key] = metadata["name"], metadata["namespace"], event["count"]
         self._known.move_to_end(key)
-        if len(self._known) > REMEMBERED:
+        if len(self._known) > MAX_CACHED_EVENTS:
             self._known.popitem(last=False)
 
 
@@ -152,7 +152,7 @@ class EventRecorder:
         tokens = min(float(BURST), tokens + (now - at) / REFILL_S)
         allowed = tokens >= 1
         self._tokens[about] = (tokens - 1 if allowed else tokens, now)
-        if len(self._tokens) > REMEMBERED:
+        if len(self._tokens) > MAX_CACHED_EVENTS:
             self._tokens.popitem(last=False)
         return allowed
 
@@ -176,3 +176,11 @@ class EventRecorder:
             "reportingComponent": self._source["component"],
             "reportingInstance": self._source.get("host", ""),
         }
+
+
+# Former names, kept for compatibility.
+QUEUE = MAX_QUEUED_EVENTS
+SENT_PER_S = EVENT_QPS
+SENT_AT_ONCE = EVENT_BURST
+GIVE_WAY_S = MAX_DEFERRAL_S
+REMEMBERED = MAX_CACHED_EVENTS

@@ -43,7 +43,7 @@ def read(data_dir: Path) -> dict[str, NodeConfig]:
     except FileNotFoundError:
         return {}
     except msgspec.MsgspecError as error:
-        raise ConfigError(f"{data_dir / RECORD} is damaged, which names nodes that were added: {error}") from error
+        raise ConfigError(f"the list of added nodes in {data_dir / RECORD} is corrupt: {error}") from error
 
 
 def write(data_dir: Path, nodes: dict[str, NodeConfig]) -> None:

@@ -18,7 +18,7 @@ RECORD = "place.json"
 MACHINE_ID = Path("/etc/machine-id")  # see machine-id(5); may be missing in a container or a rescue system
 SHARED = (RECORD, "pki/ca.crt")  # files that are identical only in a copy and its original
 
-_ROOT = re.compile(r'^root = "(.+)/nodes/[^/"]+/containerd/root"$', re.MULTILINE)
+_CONTAINERD_ROOT_PATTERN = re.compile(r'^root = "(.+)/nodes/[^/"]+/containerd/root"$', re.MULTILINE)
 
 
 class DataDirLocation(msgspec.Struct, frozen=True):
@@ -27,14 +27,14 @@ class DataDirLocation(msgspec.Struct, frozen=True):
     machine: str = ""
 
 
-def here(data_dir: Path, before: DataDirLocation | None = None) -> DataDirLocation:
+def current_location(data_dir: Path, before: DataDirLocation | None = None) -> DataDirLocation:
     """Return the current location of a data directory."""
     path = str(data_dir.resolve())
     machine = MACHINE_ID.read_text().strip() if MACHINE_ID.is_file() else ""
     return DataDirLocation(path, before.owner if before is not None else instance_id(path), machine)
 
 
-def recorded(data_dir: Path) -> DataDirLocation | None:
+def recorded_location(data_dir: Path) -> DataDirLocation | None:
     """Return the location at which a data directory was last used, or None if it is new or has no record."""
     try:
         return msgspec.json.decode((data_dir / RECORD).read_bytes(), type=DataDirLocation)
@@ -44,20 +44,20 @@ def recorded(data_dir: Path) -> DataDirLocation | None:
 
 def _location_from_containerd_config(data_dir: Path) -> DataDirLocation | None:
     for config in sorted(data_dir.glob("nodes/*/containerd/config.toml")):
-        if found := _ROOT.search(config.read_text(errors="replace")):
+        if found := _CONTAINERD_ROOT_PATTERN.search(config.read_text(errors="replace")):
             return DataDirLocation(found[1], instance_id(found[1]))
     return None
 
 
 def owner_of(data_dir: Path) -> str:
-    """Return the ID that marks the containers of a data directory."""
-    place = recorded(data_dir)
+    """Return the ID that marks containers as belonging to the cluster in this data directory."""
+    place = recorded_location(data_dir)
     return place.owner if place is not None else instance_id(data_dir)
 
 
-def former(data_dir: Path) -> Path | None:
+def previous_path(data_dir: Path) -> Path | None:
     """Return the path at which a data directory was last used, or None if the path has not changed."""
-    place = recorded(data_dir)
+    place = recorded_location(data_dir)
     return Path(place.path) if place is not None and place.path != str(data_dir.resolve()) else None
 
 
@@ -65,11 +65,19 @@ def is_original(path: Path, data_dir: Path) -> bool:
     """Return whether `path` is the original that `data_dir` was copied from, or another path to the same directory."""
     if not path.is_dir():
         return False
-    return os.path.samefile(path, data_dir) or all(_content(path / it) == _content(data_dir / it) for it in SHARED)
+    return os.path.samefile(path, data_dir) or all(
+        _read_bytes_or_empty(path / it) == _read_bytes_or_empty(data_dir / it) for it in SHARED
+    )
 
 
-def _content(path: Path) -> bytes:
+def _read_bytes_or_empty(path: Path) -> bytes:
     try:
         return path.read_bytes()
     except FileNotFoundError:
         return b""
+
+
+# Former names, kept for compatibility.
+here = current_location
+recorded = recorded_location
+former = previous_path

@@ -8,14 +8,18 @@ import contextlib
 import random
 import socket
 
-NEVER_GIVEN = range(12_000, 20_000)  # above the kubelet ports and below Linux's ephemeral range (from 32768)
+NON_EPHEMERAL_PORTS = range(12_000, 20_000)  # above the kubelet ports and below Linux's ephemeral range (from 32768)
 TRIES = 100
 
 
 def free_port(address: str) -> int:
     """Return a port that is currently free on an address, or 0 (any port) if none was found."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    for port in random.SystemRandom().sample(NEVER_GIVEN, TRIES):
+    for port in random.SystemRandom().sample(NON_EPHEMERAL_PORTS, TRIES):
         with contextlib.suppress(OSError), socket.create_server((address, port), family=family):
             return port
     return 0
+
+
+# Former names, kept for compatibility.
+NEVER_GIVEN = NON_EPHEMERAL_PORTS

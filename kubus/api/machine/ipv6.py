@@ -12,7 +12,7 @@ from pathlib import Path
 CONF = Path("/proc/sys/net/ipv6/conf")
 ADDRESSES = Path("/proc/net/if_inet6")  # missing if the kernel was booted without IPv6
 ROUTES = Path("/proc/net/ipv6_route")
-LEARNED = 0x00010000  # RTF_DEFAULT in linux/ipv6_route.h: a default route from a router advertisement
+ROUTER_ADVERTISED_FLAGS = 0x00010000  # RTF_DEFAULT in linux/ipv6_route.h: a default route from a router advertisement
 # Address flags from linux/if_addr.h.
 TEMPORARY, DEPRECATED = 0x01, 0x20
 
@@ -23,15 +23,15 @@ def has_ipv6() -> bool:
     return ADDRESSES.exists() and switch.exists() and switch.read_text().strip() == "0"
 
 
-def forwards() -> bool:
+def is_forwarding_enabled() -> bool:
     return (CONF / "all/forwarding").read_text().strip() != "0"
 
 
-def forward() -> None:
+def enable_forwarding() -> None:
     """Enable IPv6 forwarding. Raises OSError if that is not permitted or IPv6 is unavailable."""
-    if forwards():
+    if is_forwarding_enabled():
         return
-    for device in listening(ROUTES.read_text()):
+    for device in interfaces_with_advertised_route(ROUTES.read_text()):
         accepts = CONF / device / "accept_ra"
         if accepts.read_text().strip() == "1":
             accepts.write_text("2")
@@ -58,7 +58,14 @@ def link_of(address: str, routes: str) -> str:
     return found
 
 
-def listening(routes: str) -> set[str]:
+def interfaces_with_advertised_route(routes: str) -> set[str]:
     """Return the interfaces with a default route from a router advertisement. `routes` is the text of ROUTES."""
     found = (line.split() for line in routes.splitlines())
-    return {device for *_, flags, device in found if int(flags, 16) & LEARNED}
+    return {device for *_, flags, device in found if int(flags, 16) & ROUTER_ADVERTISED_FLAGS}
+
+
+# Former names, kept for compatibility.
+LEARNED = ROUTER_ADVERTISED_FLAGS
+forwards = is_forwarding_enabled
+forward = enable_forwarding
+listening = interfaces_with_advertised_route

@@ -18,8 +18,8 @@ from kubus.bus.keys import NAME, is_key
 NAMESPACE = "kube-system"
 TYPE = "kubus.io/node"
 PREFIX = "kubus-node-"  # prefix of the Secret names
-_CONTENT = "node.json"  # key in the Secret's data
-MASTERS_OWN = MASTER_ROLES | {"cli", "supervisor"}  # roles whose keys are more privileged than a node's
+_SECRET_DATA_KEY = "node.json"  # key in the Secret's data
+CONTROL_PLANE_ONLY_ROLES = MASTER_ROLES | {"cli", "supervisor"}  # roles whose keys are more privileged than a node's
 
 Object = dict[str, Any]
 
@@ -44,11 +44,11 @@ def secret_of(node: str, known: JoinedNode) -> Object:
         "kind": "Secret",
         "metadata": {"name": secret_name(node), "namespace": NAMESPACE},
         "type": TYPE,
-        "data": {_CONTENT: base64.b64encode(msgspec.json.encode(known)).decode()},
+        "data": {_SECRET_DATA_KEY: base64.b64encode(msgspec.json.encode(known)).decode()},
     }
 
 
-def of_secret(secret: Object) -> JoinedNode | None:
+def node_from_secret(secret: Object) -> JoinedNode | None:
     """Decode a node's record from a Secret, or return None if the Secret is corrupt or has another type.
 
     Keys that a node is not allowed to have are omitted.
@@ -57,7 +57,7 @@ def of_secret(secret: Object) -> JoinedNode | None:
     if secret.get("type") != TYPE:
         return None
     try:
-        content = base64.b64decode((secret.get("data") or {}).get(_CONTENT) or "", validate=True)
+        content = base64.b64decode((secret.get("data") or {}).get(_SECRET_DATA_KEY) or "", validate=True)
         known = msgspec.json.decode(content, type=JoinedNode)
     except (binascii.Error, msgspec.MsgspecError):
         return None
@@ -67,4 +67,11 @@ def of_secret(secret: Object) -> JoinedNode | None:
 
 def _is_allowed_key(node: str, name: str, key: str) -> bool:
     role, _, place = name.partition("@")
-    return place == node and role not in MASTERS_OWN and bool(NAME.fullmatch(name)) and is_key(key.encode())
+    return (
+        place == node and role not in CONTROL_PLANE_ONLY_ROLES and bool(NAME.fullmatch(name)) and is_key(key.encode())
+    )
+
+
+# Former names, kept for compatibility.
+MASTERS_OWN = CONTROL_PLANE_ONLY_ROLES
+of_secret = node_from_secret

@@ -59,7 +59,7 @@ def nodes_bridge(instance: str) -> str:
     return NODES_PREFIX + instance
 
 
-def cable_name(instance: str, number: int | None = None) -> str:
+def veth_name(instance: str, number: int | None = None) -> str:
     """Return the name of the veth interface that attaches a node to the bridge.
 
     `number` is the number of the node's address. Without it, return the prefix that all such names share.
@@ -93,13 +93,13 @@ def node_suffix(data_dir: Path | str, config: ClusterConfig, node: str) -> str:
 
     Nodes on one machine share the host network, so each needs distinct names.
     """
-    number = numbers(data_dir).get(node)
+    number = read_node_numbers(data_dir).get(node)
     if number is None:
-        number = numbers_in(config).get(node, 0)
+        number = default_node_numbers(config).get(node, 0)
     return str(number) if number else ""
 
 
-def numbers(data_dir: Path | str) -> dict[str, int]:
+def read_node_numbers(data_dir: Path | str) -> dict[str, int]:
     """Return the node numbers stored in a data directory. A node keeps its number when another node is removed."""
     try:
         return msgspec.json.decode((Path(data_dir) / NUMBERS).read_bytes(), type=dict[str, int])
@@ -107,7 +107,7 @@ def numbers(data_dir: Path | str) -> dict[str, int]:
         return {}
 
 
-def numbers_in(config: ClusterConfig) -> dict[str, int]:
+def default_node_numbers(config: ClusterConfig) -> dict[str, int]:
     """Return the default node numbers, which follow the config order on each machine."""
     found: dict[str, int] = {}
     beside: Counter[str] = Counter()
@@ -120,3 +120,9 @@ def numbers_in(config: ClusterConfig) -> dict[str, int]:
 
 def _has_pod_network(node: NodeConfig) -> bool:
     return "kubelet" in node.roles and node.runtime == "containerd"
+
+
+# Former names, kept for compatibility.
+cable_name = veth_name
+numbers = read_node_numbers
+numbers_in = default_node_numbers

@@ -16,7 +16,7 @@ REQUEST = 1  # NLM_F_REQUEST
 ERROR = 2  # NLMSG_ERROR
 TABLE, NAME, POLICY, USE = 1, 3, 5, 6  # attributes of a chain
 DROP = 0  # NF_DROP, a chain policy
-ANSWER_S = 2.0  # socket timeout; the kernel normally replies synchronously
+REPLY_TIMEOUT_S = 2.0  # socket timeout; the kernel normally replies synchronously
 HEAD, FAMILY_HEAD, ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=BBH"), struct.Struct("=HH")
 
 
@@ -25,14 +25,14 @@ def has_rules(table: str, chain: str, family: int = socket.AF_INET) -> bool:
     return _chain_attribute(table, chain, USE, 0, family) > 0
 
 
-def drops(table: str, chain: str) -> bool:
+def has_drop_policy(table: str, chain: str) -> bool:
     """Return whether the policy of a chain in an IPv4 table is `drop`. Raises OSError if the query fails."""
     return _chain_attribute(table, chain, POLICY, DROP + 1, socket.AF_INET) == DROP
 
 
 def _chain_attribute(table: str, chain: str, attribute: int, without: int, family: int) -> int:
     """Return an integer attribute of a chain, or `without` if the attribute or the chain does not exist."""
-    found = _attributes(
+    found = _parse_attributes(
         _netlink_request(GET_CHAIN, _string_attribute(TABLE, table) + _string_attribute(NAME, chain), family)
     )
     return int.from_bytes(found[attribute], "big") if attribute in found else without
@@ -42,7 +42,7 @@ def _netlink_request(message: int, attributes: bytes, family: int) -> bytes:
     """Send a netlink request and return the reply's attributes, or b"" if the object does not exist."""
     body = FAMILY_HEAD.pack(family, 0, 0) + attributes
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as asking:
-        asking.settimeout(ANSWER_S)
+        asking.settimeout(REPLY_TIMEOUT_S)
         asking.send(HEAD.pack(HEAD.size + len(body), message, REQUEST, 0, 0) + body)
         answer = asking.recv(65536)
     if HEAD.unpack_from(answer)[1] != ERROR:
@@ -58,10 +58,15 @@ def _string_attribute(kind: int, text: str) -> bytes:
     return ATTRIBUTE.pack(ATTRIBUTE.size + len(value), kind) + value + bytes(-len(value) % 4)
 
 
-def _attributes(data: bytes) -> dict[int, bytes]:
+def _parse_attributes(data: bytes) -> dict[int, bytes]:
     found = {}
     while len(data) >= ATTRIBUTE.size:
         size, kind = ATTRIBUTE.unpack_from(data)
         found[kind & 0x3FFF] = data[ATTRIBUTE.size : size]
         data = data[size + -size % 4 :]
     return found
+
+
+# Former names, kept for compatibility.
+ANSWER_S = REPLY_TIMEOUT_S
+drops = has_drop_policy

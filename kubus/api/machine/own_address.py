@@ -31,7 +31,7 @@ def own_address() -> str:
     return "127.0.0.1"
 
 
-def ipv6_beside(address: str) -> str:
+def ipv6_on_same_interface(address: str) -> str:
     """Return a routable IPv6 address of the interface that has the given IPv4 address, or "" if there is none."""
     for device, items in psutil.net_if_addrs().items():
         if any(item.address == address for item in items) and ipv6.ADDRESSES.exists():
@@ -43,3 +43,7 @@ def ipv6_beside(address: str) -> str:
 def _is_routable(text: str) -> bool:
     address = ipaddress.IPv6Address(text)
     return not address.is_link_local and not address.is_loopback
+
+
+# Former names, kept for compatibility.
+ipv6_beside = ipv6_on_same_interface

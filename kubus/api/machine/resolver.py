@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 RESOLV_CONF = Path("/etc/resolv.conf")
-BEHIND_RESOLVED = Path("/run/systemd/resolve/resolv.conf")
+SYSTEMD_UPSTREAM_RESOLV_CONF = Path("/run/systemd/resolve/resolv.conf")
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,19 +23,21 @@ class Dns:
 NO_LOOKUPS = Dns(servers=("127.0.0.1",), searches=(".",))  # with no server, the container runtime would use the node's
 
 
-def node_dns(wanted: str | None, usual: Path = RESOLV_CONF, behind: Path = BEHIND_RESOLVED) -> Dns:
+def node_dns(wanted: str | None, usual: Path = RESOLV_CONF, behind: Path = SYSTEMD_UPSTREAM_RESOLV_CONF) -> Dns:
     """Return the node's DNS settings for Pods. `wanted` is the kubelet's `resolvConf`; an empty string disables
     lookups.
     """
     place = resolver_file(wanted, usual, behind)
-    return _read(place) if place is not None else NO_LOOKUPS
+    return _read_resolv_conf(place) if place is not None else NO_LOOKUPS
 
 
-def resolver_file(wanted: str | None, usual: Path = RESOLV_CONF, behind: Path = BEHIND_RESOLVED) -> Path | None:
+def resolver_file(
+    wanted: str | None, usual: Path = RESOLV_CONF, behind: Path = SYSTEMD_UPSTREAM_RESOLV_CONF
+) -> Path | None:
     """Return the resolv.conf to use for Pods, or None if the config disables lookups."""
     if wanted is not None:
         return Path(wanted) if wanted else None
-    return behind if is_unreachable(_read(usual).servers) and _read(behind).servers else usual
+    return behind if is_unreachable(_read_resolv_conf(usual).servers) and _read_resolv_conf(behind).servers else usual
 
 
 def is_unreachable(servers: Sequence[str]) -> bool:
@@ -66,5 +68,9 @@ def resolv_conf(text: str) -> Dns:
     return Dns(tuple(servers), tuple(searches), tuple(options))
 
 
-def _read(path: Path) -> Dns:
+def _read_resolv_conf(path: Path) -> Dns:
     return resolv_conf(path.read_text(errors="replace")) if path.is_file() else Dns()
+
+
+# Former names, kept for compatibility.
+BEHIND_RESOLVED = SYSTEMD_UPSTREAM_RESOLV_CONF

@@ -27,13 +27,16 @@ class StoredVolume:
 def list_volumes(data_dir: Path) -> list[StoredVolume]:
     """Return the volumes in a data directory, sorted by name. The cluster does not need to be running."""
     root = data_dir / VOLUMES
-    names = sorted(name for name in _entries(root) if is_volume_name(name) and (root / name).is_dir())
-    return [StoredVolume(name, _claim_of(root, name), (root / name).resolve(), size_of(root / name)) for name in names]
+    names = sorted(name for name in _list_directory(root) if is_volume_name(name) and (root / name).is_dir())
+    return [
+        StoredVolume(name, _read_claim_name(root, name), (root / name).resolve(), size_of(root / name))
+        for name in names
+    ]
 
 
 def store_ids(data_dir: Path) -> list[str]:
-    """Return the identities of a data directory's store; none if no kubelet has initialized it."""
-    return sorted(name for name in _entries(data_dir / VOLUMES / STORES) if name.isascii() and name.isalnum())
+    """Return the IDs of a data directory's volume store. The list is empty until a kubelet initializes the store."""
+    return sorted(name for name in _list_directory(data_dir / VOLUMES / STORES) if name.isascii() and name.isalnum())
 
 
 def is_volume_name(name: str) -> bool:
@@ -52,14 +55,14 @@ def size_of(directory: Path) -> int:
     return total
 
 
-def _entries(directory: Path) -> list[str]:
+def _list_directory(directory: Path) -> list[str]:
     try:
         return os.listdir(directory)
     except FileNotFoundError:
         return []
 
 
-def _claim_of(root: Path, name: str) -> str:
+def _read_claim_name(root: Path, name: str) -> str:
     try:
         return (root / CLAIMS / name).read_text().strip()
     except FileNotFoundError:

@@ -15,16 +15,16 @@ _MACROS = {
     "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", "@monthly": "0 0 1 * *", "@weekly": "0 0 * * 0",
     "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
 }  # fmt: skip
-_EVERY = re.compile(r"@every (([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h))+)")
-_AMOUNT = re.compile(r"([0-9.]+)(ns|us|µs|ms|s|m|h)")
-_UNITS_S = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-_HORIZON = timedelta(days=5 * 366)  # search limit for schedules that never run, such as February 30
+_EVERY_PATTERN = re.compile(r"@every (([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h))+)")
+_DURATION_PART_PATTERN = re.compile(r"([0-9.]+)(ns|us|µs|ms|s|m|h)")
+_SECONDS_PER_UNIT = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
+_SEARCH_HORIZON = timedelta(days=5 * 366)  # search limit for schedules that never run, such as February 30
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
-_DAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
-_FIELDS: tuple[tuple[int, int, Mapping[str, int]], ...] = (
+_WEEKDAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
+_FIELD_RANGES: tuple[tuple[int, int, Mapping[str, int]], ...] = (
     (0, 59, {}), (0, 23, {}), (1, 31, {}),
     (1, 12, {name: number for number, name in enumerate(_MONTHS, 1)}),
-    (0, 6, {name: number for number, name in enumerate(_DAYS)}),
+    (0, 6, {name: number for number, name in enumerate(_WEEKDAYS)}),
 )  # fmt: skip
 
 
@@ -33,34 +33,34 @@ def cron_error(schedule: str) -> str:
     if len(schedule) > MAX_SCHEDULE_CHARS:
         return f"must be no more than {MAX_SCHEDULE_CHARS} characters"
     if schedule.startswith("@"):
-        every = _EVERY.fullmatch(schedule)
-        if every and _seconds(every[1]) > MAX_INTERVAL_S:
+        every = _EVERY_PATTERN.fullmatch(schedule)
+        if every and _parse_duration_seconds(every[1]) > MAX_INTERVAL_S:
             return f'failed to parse duration {schedule}: time: invalid duration "{every[1]}"'
         return "" if every or schedule in _MACROS else f"unrecognized descriptor: {schedule}"
     if schedule.startswith(("TZ=", "CRON_TZ=")):
         return "cannot use TZ or CRON_TZ in schedule, use timeZone field instead"
     parts = schedule.split()
-    if len(parts) != len(_FIELDS):
-        return f"expected exactly {len(_FIELDS)} fields, found {len(parts)}: [{schedule}]"
-    terms = ((term, field) for part, field in zip(parts, _FIELDS, strict=True) for term in part.split(","))
+    if len(parts) != len(_FIELD_RANGES):
+        return f"expected exactly {len(_FIELD_RANGES)} fields, found {len(parts)}: [{schedule}]"
+    terms = ((term, field) for part, field in zip(parts, _FIELD_RANGES, strict=True) for term in part.split(","))
     return next((wrong for term, field in terms if (wrong := _term_error(term, *field))), "")
 
 
-def _seconds(duration: str) -> float:
-    return sum(float(amount) * _UNITS_S[unit] for amount, unit in _AMOUNT.findall(duration))
+def _parse_duration_seconds(duration: str) -> float:
+    return sum(float(amount) * _SECONDS_PER_UNIT[unit] for amount, unit in _DURATION_PART_PATTERN.findall(duration))
 
 
 def _term_error(term: str, low: int, high: int, words: Mapping[str, int]) -> str:
     """Return the validation error for a number, range or wildcard with an optional step, or "" if it is valid."""
     span, slash, step = term.partition("/")
-    if slash and _number(step, {}) is None:
+    if slash and _parse_number_or_name(step, {}) is None:
         return f"failed to parse int from {step}"
-    if slash and _number(step, {}) == 0:
+    if slash and _parse_number_or_name(step, {}) == 0:
         return f"step of range should be a positive number: {term}"
     if span in ("*", "?"):
         return ""
     first, dash, last = span.partition("-")
-    ends = [(text, _number(text, words)) for text in ((first, last) if dash else (first,))]
+    ends = [(text, _parse_number_or_name(text, words)) for text in ((first, last) if dash else (first,))]
     for text, number in ends:
         if number is None:
             return f"failed to parse int from {text}"
@@ -72,7 +72,7 @@ def _term_error(term: str, low: int, high: int, words: Mapping[str, int]) -> str
     return f"beginning of range ({start}) beyond end of range ({end}): {term}" if start > end else ""
 
 
-def _number(text: str, words: Mapping[str, int]) -> int | None:
+def _parse_number_or_name(text: str, words: Mapping[str, int]) -> int | None:
     if text.lower() in words:
         return words[text.lower()]
     return int(text) if text.isascii() and text.isdigit() else None
@@ -83,10 +83,10 @@ class Schedule:
 
     def __init__(self, text: str, zone: tzinfo = UTC) -> None:
         self._zone = zone
-        every = _EVERY.fullmatch(text)
-        self._every_s = max(1, int(min(_seconds(every[1]), MAX_INTERVAL_S))) if every else 0
+        every = _EVERY_PATTERN.fullmatch(text)
+        self._every_s = max(1, int(min(_parse_duration_seconds(every[1]), MAX_INTERVAL_S))) if every else 0
         parts = _MACROS.get(text, text if not every else "* * * * *").split()
-        spans = [_numbers(part, *field) for part, field in zip(parts, _FIELDS, strict=True)]
+        spans = [_expand_field(part, *field) for part, field in zip(parts, _FIELD_RANGES, strict=True)]
         self._minutes, self._hours, self._days, self._months, self._weekdays = spans
         self._any_day = _is_wildcard(parts[2]) or _is_wildcard(parts[4])  # otherwise, either day field may match
 
@@ -95,13 +95,13 @@ class Schedule:
         if self._every_s:
             return int(wall_s) + self._every_s
         at = datetime.fromtimestamp(int(wall_s) // 60 * 60 + 60, UTC)
-        end = at + _HORIZON
+        end = at + _SEARCH_HORIZON
         while at < end:
             local = at.astimezone(self._zone)
             if local.month not in self._months:
-                at = self._midnight(local.replace(day=1) + timedelta(days=32), first_of_month=True)
-            elif not self._is_day(local):
-                at = self._midnight(local + timedelta(days=1))
+                at = self._start_of_day(local.replace(day=1) + timedelta(days=32), first_of_month=True)
+            elif not self._matches_day(local):
+                at = self._start_of_day(local + timedelta(days=1))
             elif local.hour not in self._hours:
                 at += timedelta(minutes=60 - local.minute)
             elif local.minute not in self._minutes:
@@ -130,11 +130,11 @@ class Schedule:
                 high = middle
         return self.next_after(low)
 
-    def _is_day(self, local: datetime) -> bool:
+    def _matches_day(self, local: datetime) -> bool:
         in_month, in_week = local.day in self._days, (local.weekday() + 1) % 7 in self._weekdays
         return in_month and in_week if self._any_day else in_month or in_week
 
-    def _midnight(self, local: datetime, first_of_month: bool = False) -> datetime:
+    def _start_of_day(self, local: datetime, first_of_month: bool = False) -> datetime:
         day = 1 if first_of_month else local.day
         return datetime(local.year, local.month, day, tzinfo=self._zone).astimezone(UTC)
 
@@ -143,12 +143,16 @@ def _is_wildcard(part: str) -> bool:
     return part.split("/")[0] in ("*", "?")
 
 
-def _numbers(part: str, low: int, high: int, words: Mapping[str, int]) -> frozenset[int]:
+def _expand_field(part: str, low: int, high: int, words: Mapping[str, int]) -> frozenset[int]:
     found: set[int] = set()
     for term in part.split(","):
         span, slash, step = term.partition("/")
         first, dash, last = span.partition("-")
-        start = low if _is_wildcard(span) else _number(first, words) or 0
-        end = high if _is_wildcard(span) or (slash and not dash) else _number(last if dash else first, words) or 0
+        start = low if _is_wildcard(span) else _parse_number_or_name(first, words) or 0
+        end = (
+            high
+            if _is_wildcard(span) or (slash and not dash)
+            else _parse_number_or_name(last if dash else first, words) or 0
+        )
         found.update(range(start, end + 1, int(step or 1)))
     return frozenset(found)

@@ -11,19 +11,19 @@ DISRUPTION_ALLOWED = "DisruptionAllowed"
 SYNC_FAILED = "SyncFailed"
 
 
-def tell_allowed(status: Object, now: float) -> None:
+def sync_disruption_allowed(status: Object, now: float) -> None:
     """Set a PodDisruptionBudget's DisruptionAllowed condition to match its `disruptionsAllowed`."""
     if status.get("disruptionsAllowed", 0) > 0:
-        tell(status, "True", "SufficientPods", "", now)
+        set_disruption_allowed(status, "True", "SufficientPods", "", now)
     else:
-        tell(status, "False", "InsufficientPods", "", now)
+        set_disruption_allowed(status, "False", "InsufficientPods", "", now)
 
 
-def tell(status: Object, value: str, reason: str, message: str, now: float) -> None:
+def set_disruption_allowed(status: Object, value: str, reason: str, message: str, now: float) -> None:
     """Set the DisruptionAllowed condition in a PodDisruptionBudget's status, in place."""
     conditions = set_condition(status.get("conditions"), DISRUPTION_ALLOWED, value, reason, message, rfc3339(now))
     told = get_condition(conditions, DISRUPTION_ALLOWED)
-    assert told is not None, "it was set just now"
+    assert told is not None, "set_condition must have added the condition"
     told |= {"message": message, "observedGeneration": status.get("observedGeneration", 0)}
     status["conditions"] = conditions
 
@@ -35,3 +35,8 @@ def disruption_target(pod: Object, reason: str, message: str, now: float) -> Obj
     if current is not None and current.get("status") == "True" and current.get("reason") == reason:
         return None
     return {"conditions": set_condition(conditions, DISRUPTION_TARGET, "True", reason, message, rfc3339(now))}
+
+
+# Former names, kept for compatibility.
+tell_allowed = sync_disruption_allowed
+tell = set_disruption_allowed

@@ -16,26 +16,26 @@ ENDED = frozenset({"Succeeded", "Failed"})
 
 def to_evict(pods: Iterable[Object]) -> list[Object]:
     """Return the Pods that a drain must evict."""
-    return [pod for pod in pods if not stays(pod)]
+    return [pod for pod in pods if not is_skipped_by_drain(pod)]
 
 
-def stays(pod: Object) -> bool:
+def is_skipped_by_drain(pod: Object) -> bool:
     """Return whether a drain skips a Pod, which is true for DaemonSet Pods and mirror Pods."""
     owner = controller_of(pod)
     is_daemon = owner is not None and owner["kind"] == "DaemonSet"
     return is_daemon or MIRROR in (pod["metadata"].get("annotations") or {})
 
 
-def losses(pods: Iterable[Object]) -> list[str]:
+def data_loss_warnings(pods: Iterable[Object]) -> list[str]:
     """Return a message for each unfinished Pod that has no controller or that uses emptyDir volumes."""
     found = []
     for pod in pods:
         if (pod.get("status") or {}).get("phase") in ENDED:
             continue
         if controller_of(pod) is None:
-            found.append(f"{key_of(pod)} has no controller that would make another one")
+            found.append(f"{key_of(pod)} has no controller and would not be recreated")
         elif volumes := local_volumes(pod):
-            found.append(f"{key_of(pod)} has data on this node, in {', '.join(volumes)}")
+            found.append(f"{key_of(pod)} would lose the data in its emptyDir volumes: {', '.join(volumes)}")
     return found
 
 
@@ -53,3 +53,8 @@ def eviction_of(pod: Object) -> Object:
         "metadata": {"name": metadata["name"], "namespace": metadata["namespace"]},
         "deleteOptions": {"preconditions": {"uid": metadata["uid"]}},
     }
+
+
+# Former names, kept for compatibility.
+stays = is_skipped_by_drain
+losses = data_loss_warnings

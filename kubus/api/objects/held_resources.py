@@ -12,22 +12,22 @@ from kubus.api.quantity import parse_quantity
 Spec = dict[str, Any]
 Resources = Mapping[str, Any]
 
-_LISTS = (("containers", "containerStatuses"), ("initContainers", "initContainerStatuses"))
+_CONTAINER_STATUS_FIELDS = (("containers", "containerStatuses"), ("initContainers", "initContainerStatuses"))
 
 
 def held_spec(pod: Mapping[str, Any]) -> Spec:
-    """Return the Pod's spec with the resources that it holds. Without a pending resize, return the original object."""
+    """Return the Pod's spec with the resources that count during an in-place resize, or the original spec if none."""
     spec: Spec = pod["spec"]
     status = pod.get("status") or {}
     changed: Spec = {}
     infeasible = _is_infeasible(pod)
-    for containers, statuses in _LISTS:
+    for containers, statuses in _CONTAINER_STATUS_FIELDS:
         told = {item["name"]: item for item in status.get(statuses) or () if _reports_resources(item)}
-        if told and any(_differs(item, told.get(item["name"])) for item in spec.get(containers) or ()):
+        if told and any(_spec_differs_from_status(item, told.get(item["name"])) for item in spec.get(containers) or ()):
             changed[containers] = [
                 _with_held_resources(item, told.get(item["name"]), infeasible) for item in spec[containers]
             ]
-    if spec.get("resources") and _differs(spec, status if _reports_resources(status) else None):
+    if spec.get("resources") and _spec_differs_from_status(spec, status if _reports_resources(status) else None):
         changed["resources"] = _with_held_resources(spec, status, infeasible)["resources"]
     return {**spec, **changed} if changed else spec
 
@@ -45,7 +45,7 @@ def _reports_resources(status: Mapping[str, Any]) -> bool:
     return bool(status.get("resources") or status.get("allocatedResources"))
 
 
-def _differs(owner: Mapping[str, Any], told: Mapping[str, Any] | None) -> bool:
+def _spec_differs_from_status(owner: Mapping[str, Any], told: Mapping[str, Any] | None) -> bool:
     """Return whether the resources in the spec and the status differ as strings.
 
     Equal quantities in different notation count as different, which only causes a full comparison.

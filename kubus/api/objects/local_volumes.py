@@ -22,7 +22,7 @@ SIMULATED_STORE = "simulated"  # the identity on all simulated nodes, which stor
 PREFIX = "volumes.kubus.dev/"
 UNUSED = "volumes.kubus.dev/unused"
 STORE = "volumes.kubus.dev/store"
-NODES = "volumes.kubus.dev/nodes"  # where the data was last seen; see `is_confined`
+NODES = "volumes.kubus.dev/nodes"  # where the data was last seen; see `is_pinned_to_nodes`
 UNCHECKED = "volumes.kubus.dev/unchecked-nodes"  # nodes that have not been searched for an unmigrated volume
 MOUNTED = "volumes.kubus.dev/mounted"  # whether a Pod is known to have started on an unmigrated volume
 STRANDED = "volumes.kubus.dev/stranded-pods"  # UIDs of Pods that migration found on the wrong machine
@@ -39,30 +39,32 @@ def is_local(volume: Object) -> bool:
     """Return whether the built-in provisioner, of this or an earlier release, created a PersistentVolume."""
     path = PurePosixPath((volume["spec"].get("hostPath") or {}).get("path") or "")
     is_in_store = path.parts[-2:] == ("volumes", volume["metadata"]["name"])
-    return is_in_store and _annotation(volume, PROVISIONED_BY) == PROVISIONER
+    return is_in_store and _get_annotation(volume, PROVISIONED_BY) == PROVISIONER
 
 
-def store_of(volume: Object) -> str:
-    """Return the identity of the store that holds a volume; empty unless the volume is placed."""
-    return _annotation(volume, STORE)
+def volume_store_id(volume: Object) -> str:
+    """Return the ID of the volume store (a machine's volumes directory) that holds a PersistentVolume, or "" if
+    none.
+    """
+    return _get_annotation(volume, STORE)
 
 
 def is_unused(volume: Object) -> bool:
-    return bool(_annotation(volume, UNUSED)) and not store_of(volume)
+    return bool(_get_annotation(volume, UNUSED)) and not volume_store_id(volume)
 
 
-def nodes_of(volume: Object) -> list[str]:
+def last_seen_nodes(volume: Object) -> list[str]:
     """Return the nodes on which a volume's data was last seen."""
-    return [name for name in _annotation(volume, NODES).split(",") if name]
+    return [name for name in _get_annotation(volume, NODES).split(",") if name]
 
 
-def is_confined(volume: Object) -> bool:
-    """Return whether a volume's Pods may run only on `nodes_of`, because no store identifies its data."""
-    return bool(_annotation(volume, CONFLICT)) or not (store_of(volume) or is_unused(volume))
+def is_pinned_to_nodes(volume: Object) -> bool:
+    """Return whether a volume's Pods must run on the nodes where its data was last seen, because it has no store ID."""
+    return bool(_get_annotation(volume, CONFLICT)) or not (volume_store_id(volume) or is_unused(volume))
 
 
-def stores_of(node: Object) -> list[str]:
-    """Return the identities of a Node's store; none if its kubelet belongs to an earlier release."""
+def node_store_ids(node: Object) -> list[str]:
+    """Return the volume store IDs in a Node's labels. A kubelet of an earlier release sets none."""
     labels = node["metadata"].get("labels") or ()
     return sorted(label.removeprefix(STORE_LABEL) for label in labels if label.startswith(STORE_LABEL))
 
@@ -73,18 +75,28 @@ def affinity_to(store: str) -> Object:
     return {"required": {"nodeSelectorTerms": [term]}}
 
 
-def no_node_has(volume: Object) -> str:
-    """Return why the data of a placed volume is missing when no Node has the label of its store."""
-    return f"no node has volume store {store_of(volume)}, which was last seen on node {', '.join(nodes_of(volume))}"
+def missing_store_message(volume: Object) -> str:
+    """Return the error message for a PersistentVolume whose volume store is not on any Node."""
+    nodes = ", ".join(last_seen_nodes(volume))
+    return f"no node has volume store {volume_store_id(volume)}, which was last seen on node {nodes}"
 
 
-def remedy(namespace: str, claim: str) -> str:
-    """Return what a user can do about a claim whose data is missing."""
+def recovery_instructions(namespace: str, claim: str) -> str:
+    """Return recovery instructions for a PersistentVolumeClaim whose data is missing."""
     return (
         "Mount the disk, or restore volumes/ in the data directory. To continue with an empty volume, run: "
         f"`kubectl annotate pvc -n {namespace} {claim} {ACCEPT_DATA_LOSS}=true`"
     )
 
 
-def _annotation(volume: Object, key: str) -> str:
+def _get_annotation(volume: Object, key: str) -> str:
     return str((volume["metadata"].get("annotations") or {}).get(key) or "")
+
+
+# Former names, kept for compatibility.
+store_of = volume_store_id
+nodes_of = last_seen_nodes
+is_confined = is_pinned_to_nodes
+stores_of = node_store_ids
+no_node_has = missing_store_message
+remedy = recovery_instructions

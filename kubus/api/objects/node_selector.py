@@ -49,11 +49,11 @@ def _matches_requirement(requirement: Object, labels: Mapping[str, str]) -> bool
         case "DoesNotExist":
             return value is None
         case "Gt" | "Lt":
-            return _compares(value, requirement["operator"], values)
+            return _matches_gt_or_lt(value, requirement["operator"], values)
     return False
 
 
-def _compares(value: str | None, operator: str, bounds: Any) -> bool:
+def _matches_gt_or_lt(value: str | None, operator: str, bounds: Any) -> bool:
     """Evaluate Gt or Lt on integers. A value that is not an integer never matches."""
     try:
         number, bound = int(value or ""), int(bounds[0])

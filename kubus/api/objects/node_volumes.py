@@ -34,11 +34,11 @@ def volumes_only_on(node: Object, nodes: Collection[Object], volumes: Iterable[O
 
 def describe(volumes: Collection[Object], limit: int = MAX_NAMED) -> str:
     """Return the names of volumes, each with its claim and its capacity."""
-    named = [_describe(volume) for volume in list(volumes)[:limit]]
+    named = [_describe_volume(volume) for volume in list(volumes)[:limit]]
     return ", ".join(named) + (f" and {len(volumes) - limit} more" if len(volumes) > limit else "")
 
 
-def _describe(volume: Object) -> str:
+def _describe_volume(volume: Object) -> str:
     claim, capacity = volume["spec"].get("claimRef"), (volume["spec"].get("capacity") or {}).get("storage")
     details = [f"claim {claim['namespace']}/{claim['name']}" if claim else "no claim", capacity]
     return f"{volume['metadata']['name']} ({', '.join(filter(None, details))})"

@@ -26,7 +26,10 @@ def qos_class(spec: Mapping[str, Any]) -> str:
     for owner in owners:
         resources = owner.get("resources") or {}
         limits = resources.get("limits") or {}
-        bounds, asked = _amounts(limits), _amounts({**limits, **(resources.get("requests") or {})})
+        bounds, asked = (
+            _positive_quantities(limits),
+            _positive_quantities({**limits, **(resources.get("requests") or {})}),
+        )
         some = some or bool(bounds or asked)
         equal = equal and len(bounds) == len(COMPUTE) and asked == bounds
     if not some:
@@ -34,7 +37,7 @@ def qos_class(spec: Mapping[str, Any]) -> str:
     return GUARANTEED if equal else BURSTABLE
 
 
-def _amounts(given: Mapping[str, str]) -> dict[str, Decimal]:
+def _positive_quantities(given: Mapping[str, str]) -> dict[str, Decimal]:
     """Return the positive CPU and memory quantities."""
     found = {name: parse_quantity(given[name]) for name in COMPUTE if given and name in given}
     return {name: amount for name, amount in found.items() if amount > 0}

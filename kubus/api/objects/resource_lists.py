@@ -25,11 +25,16 @@ class _ResourceList(msgspec.Struct):
     resources: list[Row] | None = None
 
 
-def rows_of(document: Any) -> list[Row]:
+def parse_resource_list(document: Any) -> list[Row]:
     """Return the entries of a decoded APIResourceList. Raises ValueError if it is invalid."""
     return msgspec.convert(document, _ResourceList).resources or []
 
 
-def rows_in(body: bytes) -> list[Row]:
+def decode_resource_list(body: bytes) -> list[Row]:
     """Return the entries of a JSON-encoded APIResourceList. Raises ValueError if it is invalid."""
     return msgspec.json.decode(body, type=_ResourceList).resources or []
+
+
+# Former names, kept for compatibility.
+rows_of = parse_resource_list
+rows_in = decode_resource_list

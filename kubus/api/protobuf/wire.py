@@ -2,13 +2,13 @@
 
 VARINT, FIXED64, BYTES = 0, 1, 2  # wire types
 
-_SMALL = tuple(bytes([number]) for number in range(0x80))
+_SINGLE_BYTE_VARINTS = tuple(bytes([number]) for number in range(0x80))
 
 
 def varint(number: int) -> bytes:
     """Encode a non-negative integer as a varint: seven bits per byte, least significant first."""
     if number < 0x80:
-        return _SMALL[number]
+        return _SINGLE_BYTE_VARINTS[number]
     out = bytearray()
     while number > 0x7F:
         out.append(number & 0x7F | 0x80)

@@ -165,13 +165,13 @@ class SpdyConnection:
         if stream is None or not stream.incoming:
             return None
         if frame.fin:
-            self._end_incoming(frame.stream_id, stream)
+            self._close_incoming(frame.stream_id, stream)
         return DataReceived(frame.stream_id, frame.data, frame.fin)
 
     def _on_control(self, frame: Control) -> Event | None:
         match frame.type:
             case Type.SYN_STREAM:
-                return self._on_open(frame)
+                return self._on_syn_stream(frame)
             case Type.SYN_REPLY | Type.HEADERS:
                 return self._on_headers(frame)
             case Type.RST_STREAM:
@@ -186,14 +186,14 @@ class SpdyConnection:
             case _:  # SETTINGS and WINDOW_UPDATE are unused, and the spec requires ignoring unknown types
                 return None
 
-    def _on_open(self, frame: Control) -> Event | None:
+    def _on_syn_stream(self, frame: Control) -> Event | None:
         if len(frame.payload) < _SYN_STREAM.size:
-            raise FrameError("SYN_STREAM is cut short")
+            raise FrameError("the SYN_STREAM frame is truncated")
         stream_id = _SYN_STREAM.unpack_from(frame.payload)[0] & _ID_MASK
         # Decompress even if the stream is refused, to keep the zlib context in sync.
         headers = self._decompressor.unpack(frame.payload[_SYN_STREAM.size :])
         if stream_id % 2 == self._next_id % 2 or stream_id <= self._last_peer_id:
-            raise SpdyError(f"the peer opened stream {stream_id} after {self._last_peer_id}")
+            raise SpdyError(f"the peer opened invalid stream ID {stream_id} (previous ID: {self._last_peer_id})")
         self._last_peer_id = stream_id
         if len(self._streams) >= MAX_STREAMS:
             self._out.append(frames.pack_numbers(Type.RST_STREAM, stream_id, ResetStatus.REFUSED_STREAM))
@@ -210,7 +210,7 @@ class SpdyConnection:
             return None
         fin = bool(frame.flags & Flag.FIN)
         if fin:
-            self._end_incoming(stream_id, stream)
+            self._close_incoming(stream_id, stream)
         if frame.type == Type.SYN_REPLY:
             return StreamReplied(stream_id, headers, fin)
         return DataReceived(stream_id, b"", fin) if fin else None
@@ -221,7 +221,7 @@ class SpdyConnection:
         else:
             self._out.append(frames.pack_numbers(Type.PING, ping_id))
 
-    def _end_incoming(self, stream_id: int, stream: _StreamState) -> None:
+    def _close_incoming(self, stream_id: int, stream: _StreamState) -> None:
         stream.incoming = False
         self._remove_if_closed(stream_id, stream)
 

@@ -12,9 +12,9 @@ VERSION = 3
 MAX_CONTROL_BYTES = 64 * 1024  # payload limit of a control frame; only header blocks exceed a few bytes
 MAX_DATA_BYTES = (1 << 24) - 1  # maximum of the 24-bit length field
 
-_HEAD = struct.Struct("!II")  # control bit, version and type, or stream id; flags and length
-_CONTROL = 1 << 31
-_STREAM_ID = (1 << 31) - 1
+_FRAME_HEADER = struct.Struct("!II")  # control bit, version and type, or stream id; flags and length
+_CONTROL_BIT = 1 << 31
+_STREAM_ID_MASK = (1 << 31) - 1
 
 
 class FrameError(Exception):
@@ -64,13 +64,13 @@ class Data:
 
 
 def pack_control(kind: Type, payload: bytes, flags: int = 0) -> bytes:
-    return _HEAD.pack(_CONTROL | VERSION << 16 | kind, flags << 24 | len(payload)) + payload
+    return _FRAME_HEADER.pack(_CONTROL_BIT | VERSION << 16 | kind, flags << 24 | len(payload)) + payload
 
 
 def pack_data(stream_id: int, data: bytes, fin: bool = False) -> bytes:
     if len(data) > MAX_DATA_BYTES:
         raise ValueError(f"a data frame holds at most {MAX_DATA_BYTES} bytes")
-    return _HEAD.pack(stream_id, (Flag.FIN if fin else 0) << 24 | len(data)) + data
+    return _FRAME_HEADER.pack(stream_id, (Flag.FIN if fin else 0) << 24 | len(data)) + data
 
 
 def pack_numbers(kind: Type, *numbers: int) -> bytes:
@@ -83,7 +83,7 @@ def numbers_of(frame: Control, count: int) -> tuple[int, ...]:
     try:
         return struct.unpack_from(f"!{count}I", frame.payload)
     except struct.error as error:
-        raise FrameError(f"control frame of type {frame.type} is cut short") from error
+        raise FrameError(f"control frame of type {frame.type} is truncated") from error
 
 
 class Reader:
@@ -101,7 +101,7 @@ class Reader:
                 if not self._buffer:
                     return
                 yield self._next_chunk()
-            elif len(self._buffer) < _HEAD.size:
+            elif len(self._buffer) < _FRAME_HEADER.size:
                 return
             else:
                 frame = self._next()
@@ -120,19 +120,19 @@ class Reader:
         """Parse a frame header. Return a complete frame, True if a data frame has started, or None if bytes are
         missing.
         """
-        first, second = _HEAD.unpack_from(self._buffer)
+        first, second = _FRAME_HEADER.unpack_from(self._buffer)
         flags, length = second >> 24, second & MAX_DATA_BYTES
-        if not first & _CONTROL:
-            del self._buffer[: _HEAD.size]
-            self._data_id, self._data_fin, self._data_left = first & _STREAM_ID, bool(flags & Flag.FIN), length
+        if not first & _CONTROL_BIT:
+            del self._buffer[: _FRAME_HEADER.size]
+            self._data_id, self._data_fin, self._data_left = first & _STREAM_ID_MASK, bool(flags & Flag.FIN), length
             return True if length else Data(self._data_id, b"", self._data_fin)
         version, kind = first >> 16 & 0x7FFF, first & 0xFFFF
         if version != VERSION:
             raise FrameError(f"SPDY version {version}; this side speaks {VERSION}")
         if length > MAX_CONTROL_BYTES:
             raise FrameError(f"control frame of {length} bytes; at most {MAX_CONTROL_BYTES} are allowed")
-        if len(self._buffer) < _HEAD.size + length:
+        if len(self._buffer) < _FRAME_HEADER.size + length:
             return None
-        payload = bytes(self._buffer[_HEAD.size : _HEAD.size + length])
-        del self._buffer[: _HEAD.size + length]
+        payload = bytes(self._buffer[_FRAME_HEADER.size : _FRAME_HEADER.size + length])
+        del self._buffer[: _FRAME_HEADER.size + length]
         return Control(kind, flags, payload)

@@ -14,7 +14,7 @@ DICTIONARY_ADLER32 = 0xE3C6A7C2  # checksum of the standard SPDY/3 dictionary
 _LENGTH = struct.Struct("!I")
 
 # The dictionary consists of length-prefixed names and values, followed by text without length prefixes.
-_NAMES = (
+_DICTIONARY_WORDS = (
     "options head post put delete trace accept accept-charset accept-encoding accept-language accept-ranges age allow "
     "authorization cache-control connection content-base content-encoding content-language content-length "
     "content-location content-md5 content-range content-type date etag expect expires from host if-match "
@@ -22,8 +22,18 @@ _NAMES = (
     "proxy-authenticate proxy-authorization range referer retry-after server te trailer transfer-encoding upgrade "
     "user-agent vary via warning www-authenticate method get status"
 )
-_COUNTED = (*_NAMES.split(), "200 OK", "version", "HTTP/1.1", "url", "public", "set-cookie", "keep-alive", "origin")
-_PLAIN = (
+_LENGTH_PREFIXED_WORDS = (
+    *_DICTIONARY_WORDS.split(),
+    "200 OK",
+    "version",
+    "HTTP/1.1",
+    "url",
+    "public",
+    "set-cookie",
+    "keep-alive",
+    "origin",
+)
+_DICTIONARY_TAIL = (
     "100101201202205206300302303304305306307402405406407408409410411412413414415416417502504505"
     "203 Non-Authoritative Information204 No Content301 Moved Permanently400 Bad Request401 Unauthorized403 Forbidden"
     "404 Not Found500 Internal Server Error501 Not Implemented503 Service Unavailable"
@@ -31,7 +41,9 @@ _PLAIN = (
     "chunked,text/html,image/png,image/jpg,image/gif,application/xml,application/xhtml+xml,text/plain,"
     "text/javascript,publicprivatemax-age=gzip,deflate,sdchcharset=utf-8charset=iso-8859-1,utf-,*,enq=0."
 )
-DICTIONARY = b"".join(_LENGTH.pack(len(text)) + text.encode() for text in _COUNTED) + _PLAIN.encode()
+DICTIONARY = (
+    b"".join(_LENGTH.pack(len(text)) + text.encode() for text in _LENGTH_PREFIXED_WORDS) + _DICTIONARY_TAIL.encode()
+)
 assert zlib.adler32(DICTIONARY) == DICTIONARY_ADLER32, "SPDY/3's dictionary"
 
 
@@ -61,13 +73,13 @@ class Decompressor:
         try:
             plain = self._inflate.decompress(block, MAX_BLOCK_BYTES)
         except zlib.error as error:
-            raise HeaderError(f"header block is not zlib: {error}") from error
+            raise HeaderError(f"cannot decompress the header block: {error}") from error
         if self._inflate.unconsumed_tail:
             raise HeaderError(f"header block is longer than {MAX_BLOCK_BYTES} bytes")
-        return _pairs(plain)
+        return _parse_header_pairs(plain)
 
 
-def _pairs(plain: bytes) -> dict[str, str]:
+def _parse_header_pairs(plain: bytes) -> dict[str, str]:
     texts: list[str] = []
     try:
         (count,) = _LENGTH.unpack_from(plain)
@@ -76,11 +88,11 @@ def _pairs(plain: bytes) -> dict[str, str]:
             (length,) = _LENGTH.unpack_from(plain, at)
             at += _LENGTH.size
             if at + length > len(plain):
-                raise HeaderError("header block is cut short")
+                raise HeaderError("header block is truncated")
             texts.append(plain[at : at + length].decode("latin-1"))
             at += length
     except struct.error as error:
-        raise HeaderError("header block is cut short") from error
+        raise HeaderError("header block is truncated") from error
     if len(texts) != 2 * count:
-        raise HeaderError(f"header block has {len(texts)} texts; {count} headers were announced")
+        raise HeaderError(f"header block declares {count} headers but has {len(texts)} names and values")
     return dict(zip((name.lower() for name in texts[::2]), texts[1::2], strict=True))

@@ -131,13 +131,13 @@ class Session:
     async def open(self, headers: Mapping[str, str], *, fin: bool = False) -> SpdyStream:
         """Open a stream, and wait until the peer has accepted it. Raises SessionEnded."""
         if self.ended.is_set():
-            raise SessionEnded("the connection has ended")
+            raise SessionEnded("the SPDY connection is closed")
         stream = SpdyStream(self, self._connection.open(headers, fin=fin), headers)
         self._streams[stream.id] = stream
         await self._flush()
         await stream.replied.wait()
         if stream.was_reset:
-            raise SessionEnded("the peer refused the stream")
+            raise SessionEnded("the peer rejected the SPDY stream")
         return stream
 
     async def ping(self) -> int:

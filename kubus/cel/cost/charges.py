@@ -17,88 +17,88 @@ from kubus.cel.values import size_of
 PER_CHARACTER = 0.1  # cost per character of a traversed string
 REGEX_FACTOR = 0.25  # cost per character of a regex
 LIST, MAP, STRUCT = 10, 30, 40  # base cost of creating each container type
-CHECK = 350_000  # cost of an authorization check; allows two per expression
+AUTHORIZATION_CHECK_COST = 350_000  # cost of an authorization check; allows two per expression
 PER_REQUIREMENT = 50  # cost of a selector requirement: one struct and its list of values
 
 Charge = Callable[[Sequence[Any], Any], int]
 
-_PATTERN_SIZES = {
+_FORMAT_REGEX_LENGTHS = {
     "dns1123Label": 30, "dns1123Subdomain": 60, "dns1035Label": 30, "qualifiedName": 60, "dns1123LabelPrefix": 30,
     "dns1123SubdomainPrefix": 60, "dns1035LabelPrefix": 30, "labelValue": 40, "uri": 1_000, "uuid": 140, "byte": 80,
     "date": 130, "datetime": 130,
 }  # fmt: skip
 
 
-def through(size: int, times: int = 1) -> int:
+def scan_cost(size: int, times: int = 1) -> int:
     """Return the cost of traversing `size` characters `times` times."""
     return ceil(size * times * PER_CHARACTER)
 
 
-def traversal(value: Any) -> int:
+def deep_traversal_cost(value: Any) -> int:
     """Return the cost of traversing a value recursively."""
     if isinstance(value, str):
         return int(len(value.encode()) * PER_CHARACTER)
     if isinstance(value, bytes):
         return int(len(value) * PER_CHARACTER)
     if isinstance(value, list):
-        return sum(map(traversal, value))
+        return sum(map(deep_traversal_cost, value))
     if isinstance(value, dict):
-        return sum(traversal(key) + traversal(part) for key, part in value.items())
+        return sum(deep_traversal_cost(key) + deep_traversal_cost(part) for key, part in value.items())
     return 1
 
 
-def pattern(text: int, size: int) -> int:
+def regex_match_cost(text: int, size: int) -> int:
     """Return the cost of matching a string of length `text` against a regex of length `size`."""
     return ceil((1 + text) * PER_CHARACTER) * ceil(size * REGEX_FACTOR)
 
 
 def _first_arg_cost(args: Sequence[Any], result: Any) -> int:
-    return through(size_of(args[0]))
+    return scan_cost(size_of(args[0]))
 
 
 def _two_pass_cost(args: Sequence[Any], result: Any) -> int:
-    return through(size_of(args[0]), 2)
+    return scan_cost(size_of(args[0]), 2)
 
 
 def _traversal_cost(args: Sequence[Any], result: Any) -> int:
-    return traversal(args[0]) if args else 1
+    return deep_traversal_cost(args[0]) if args else 1
 
 
 def _smaller_arg_cost(args: Sequence[Any], result: Any) -> int:
-    return through(min(size_of(args[0]), size_of(args[1])))
+    return scan_cost(min(size_of(args[0]), size_of(args[1])))
 
 
 def _both_args_cost(args: Sequence[Any], result: Any) -> int:
-    return through(size_of(args[0]) + size_of(args[1]))
+    return scan_cost(size_of(args[0]) + size_of(args[1]))
 
 
 def _regex_cost(args: Sequence[Any], result: Any) -> int:
-    return pattern(size_of(args[0]), size_of(args[1]))
+    return regex_match_cost(size_of(args[0]), size_of(args[1]))
 
 
-def _product(args: Sequence[Any], result: Any) -> int:
-    return through(size_of(args[0])) * through(size_of(args[1]))
+def _substring_search_cost(args: Sequence[Any], result: Any) -> int:
+    return scan_cost(size_of(args[0])) * scan_cost(size_of(args[1]))
 
 
-def _selector(args: Sequence[Any], result: Any) -> int:
+def _selector_parse_cost(args: Sequence[Any], result: Any) -> int:
     size = size_of(args[1])
-    return LIST + through(size) + ceil(size * 0.5) * PER_REQUIREMENT
+    return LIST + scan_cost(size) + ceil(size * 0.5) * PER_REQUIREMENT
 
 
 def _prefix_bytes(cidr: Any) -> int:
     return ceil(int(opaque.text_of(cidr).rpartition("/")[2]) / 8)
 
 
-def _contains_ip(args: Sequence[Any], result: Any) -> int:
-    parsed = through(len(args[1])) if isinstance(args[1], str) else 0
-    return through(_prefix_bytes(args[0]), 2) + parsed
+def _contains_ip_cost(args: Sequence[Any], result: Any) -> int:
+    parsed = scan_cost(len(args[1])) if isinstance(args[1], str) else 0
+    return scan_cost(_prefix_bytes(args[0]), 2) + parsed
 
 
-def _contains_cidr(args: Sequence[Any], result: Any) -> int:
-    return _contains_ip(args, result) + through(_prefix_bytes(args[0])) + 1
+def _contains_cidr_cost(args: Sequence[Any], result: Any) -> int:
+    return _contains_ip_cost(args, result) + scan_cost(_prefix_bytes(args[0])) + 1
 
 
-def _sets(factor: int) -> Charge:
+def _set_operation_cost(factor: int) -> Charge:
     return lambda args, result: 1 + size_of(args[0]) * size_of(args[1]) * factor
 
 
@@ -106,84 +106,84 @@ def _new_list_cost(size: float) -> int:
     return int(size) + 1 + LIST
 
 
-def _flattened(args: Sequence[Any], result: Any) -> int:
+def _flatten_cost(args: Sequence[Any], result: Any) -> int:
     return _new_list_cost(size_of(args[0]) * (args[1] if len(args) > 1 else 1))
 
 
 def _pairwise_cost(index: int) -> Charge:
     """Return a quadratic charge for comparing all pairs of elements, as in the worst case of `sort` and `distinct`."""
 
-    def charge(args: Sequence[Any], result: Any) -> int:
+    def compute_cost(args: Sequence[Any], result: Any) -> int:
         members = args[index]
         factor = 2 + (PER_CHARACTER if members and isinstance(members[0], str | bytes) else 0)
         return _new_list_cost(len(members) ** 2 * factor)
 
-    return charge
+    return compute_cost
 
 
-def _validated(args: Sequence[Any], result: Any) -> int:
-    """Return the cost of `validate` minus 1, because the wrapper call that `methods` adds costs 1."""
-    return pattern(size_of(args[1]), _PATTERN_SIZES[opaque.text_of(args[0])]) - 1
+def _format_validate_cost(args: Sequence[Any], result: Any) -> int:
+    """Return the cost of the CEL `validate` method minus 1, because `call_rewriter` wraps it in a call that costs 1."""
+    return regex_match_cost(size_of(args[1]), _FORMAT_REGEX_LENGTHS[opaque.text_of(args[0])]) - 1
 
 
 def _is_opaque(value: Any) -> bool:
     return hasattr(value, "DESCRIPTOR")
 
 
-_SCALARS = frozenset({int, bool, float, type(None)})
+_SCALAR_TYPES = frozenset({int, bool, float, type(None)})
 
 
-def _equal(args: Sequence[Any], result: Any) -> int:
+def _equality_cost(args: Sequence[Any], result: Any) -> int:
     one, other = args
-    if one.__class__ in _SCALARS and other.__class__ in _SCALARS:
+    if one.__class__ in _SCALAR_TYPES and other.__class__ in _SCALAR_TYPES:
         return 1
     return 1 if _is_opaque(one) else _smaller_arg_cost(args, result)
 
 
-def _ordered(args: Sequence[Any], result: Any) -> int:
+def _comparison_cost(args: Sequence[Any], result: Any) -> int:
     one = args[0]
     return _smaller_arg_cost(args, result) if one.__class__ is str or one.__class__ is bytes else 1
 
 
-def _added(args: Sequence[Any], result: Any) -> int:
+def _addition_cost(args: Sequence[Any], result: Any) -> int:
     one = args[0]
     return _both_args_cost(args, result) if one.__class__ is str or one.__class__ is bytes else 1
 
 
-def _in(args: Sequence[Any], result: Any) -> int:
+def _membership_cost(args: Sequence[Any], result: Any) -> int:
     return size_of(args[1]) if isinstance(args[1], list) else 1
 
 
-def _from_bytes(args: Sequence[Any], result: Any) -> int:
+def _bytes_to_string_cost(args: Sequence[Any], result: Any) -> int:
     return _first_arg_cost(args, result) if isinstance(args[0], bytes) else 1
 
 
-def _from_text(args: Sequence[Any], result: Any) -> int:
+def _string_to_bytes_cost(args: Sequence[Any], result: Any) -> int:
     return _first_arg_cost(args, result) if isinstance(args[0], str) else 1
 
 
-_OF_FUNCTIONS: Mapping[str, Charge] = {
-    "check": lambda args, result: CHECK,
-    "fieldSelector": _selector,
-    "labelSelector": _selector,
-    "join": lambda args, result: through(size_of(result), 2),
+_COSTS_BY_FUNCTION: Mapping[str, Charge] = {
+    "check": lambda args, result: AUTHORIZATION_CHECK_COST,
+    "fieldSelector": _selector_parse_cost,
+    "labelSelector": _selector_parse_cost,
+    "join": lambda args, result: scan_cost(size_of(result), 2),
     "find": _regex_cost,
     "findAll": _regex_cost,
     "ip": lambda args, result: 1 if _is_opaque(args[0]) else _first_arg_cost(args, result),
     "ip.isCanonical": _two_pass_cost,
-    "containsIP": _contains_ip,
-    "containsCIDR": _contains_cidr,
-    "kubernetes.validated": _validated,
+    "containsIP": _contains_ip_cost,
+    "containsCIDR": _contains_cidr_cost,
+    "kubernetes.validated": _format_validate_cost,
     "kubernetes.namedFormat": lambda args, result: 0,  # the wrapper call already costs 1
-    "sets.contains": _sets(1),
-    "sets.intersects": _sets(1),
-    "sets.equivalent": _sets(2),
-    "flatten": _flattened,
+    "sets.contains": _set_operation_cost(1),
+    "sets.intersects": _set_operation_cost(1),
+    "sets.equivalent": _set_operation_cost(2),
+    "flatten": _flatten_cost,
     "distinct": _pairwise_cost(0),
     "sort": _pairwise_cost(0),
     "@sortByAssociatedKeys": _pairwise_cost(1),
     **dict.fromkeys(("slice", "reverse", "lists.range"), lambda args, result: _new_list_cost(size_of(result))),
-    "_==_": _equal,
+    "_==_": _equality_cost,
     "_!=_": _smaller_arg_cost,
     "startsWith": _first_arg_cost,
     "endsWith": _first_arg_cost,
@@ -195,22 +195,30 @@ _OF_FUNCTIONS: Mapping[str, Charge] = {
     **dict.fromkeys(("cidr", "isIP", "isCIDR", "quantity", "isQuantity", "semver", "isSemver"), _first_arg_cost),
     **dict.fromkeys(("replace", "split"), _two_pass_cost),
 }
-_BY_VALUES: Mapping[str, Charge] = {
-    "@in": _in,
-    "_+_": _added,
-    "contains": _product,
-    "string": _from_bytes,
-    "bytes": _from_text,
-    **dict.fromkeys(("_<_", "_<=_", "_>_", "_>=_"), _ordered),
+_VALUE_DEPENDENT_COSTS: Mapping[str, Charge] = {
+    "@in": _membership_cost,
+    "_+_": _addition_cost,
+    "contains": _substring_search_cost,
+    "string": _bytes_to_string_cost,
+    "bytes": _string_to_bytes_cost,
+    **dict.fromkeys(("_<_", "_<=_", "_>_", "_>=_"), _comparison_cost),
 }
 
 
-def charge_of(function: str, overloads: tuple[str, ...], is_typed: bool) -> Charge | None:
+def find_cost_function(function: str, overloads: tuple[str, ...], is_typed: bool) -> Charge | None:
     """Return the function that computes a call's cost, or None if the cost is 1.
 
     If `is_typed` is set, calls with an unresolved overload are also charged by their argument values.
     """
-    fixed = _OF_FUNCTIONS.get(function)
+    fixed = _COSTS_BY_FUNCTION.get(function)
     if fixed is not None:
         return fixed
-    return _BY_VALUES.get(function) if is_typed or len(overloads) == 1 else None
+    return _VALUE_DEPENDENT_COSTS.get(function) if is_typed or len(overloads) == 1 else None
+
+
+# Former names, kept for compatibility.
+CHECK = AUTHORIZATION_CHECK_COST
+through = scan_cost
+traversal = deep_traversal_cost
+pattern = regex_match_cost
+charge_of = find_cost_function

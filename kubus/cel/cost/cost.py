@@ -14,18 +14,18 @@ from typing import Any
 
 from kubus.cel import declared, tree
 from kubus.cel.cost.charges import LIST, MAP, STRUCT
-from kubus.cel.cost.estimates import Call, of_call
+from kubus.cel.cost.estimates import Call, estimate_call
 from kubus.cel.cost.ranges import MAX, NOTHING, ONE, UNKNOWN, Range, exactly
 from kubus.cel.declared import ANYTHING, Declared
 
 _ITEMS, _KEYS, _VALUES, _INDICES = "@items", "@keys", "@values", "@indices"
-_SCALARS = frozenset({declared.BOOL, declared.DOUBLE, declared.INT, declared.DURATION, declared.TIMESTAMP})
-_READ = frozenset({declared.MAP, declared.OBJECT})
-_PRIMITIVES = {
+_SCALAR_KINDS = frozenset({declared.BOOL, declared.DOUBLE, declared.INT, declared.DURATION, declared.TIMESTAMP})
+_SELECTABLE_KINDS = frozenset({declared.MAP, declared.OBJECT})
+_PRIMITIVE_KINDS = {
     1: declared.BOOL, 2: declared.INT, 3: declared.INT, 4: declared.DOUBLE, 5: declared.STRING, 6: declared.BYTES,
 }  # fmt: skip
-_WELL_KNOWN = {2: declared.TIMESTAMP, 3: declared.DURATION}
-_CHOICE, _AND, _OR, _INDEX = "_?_:_", "_&&_", "_||_", "_[_]"
+_WELL_KNOWN_KINDS = {2: declared.TIMESTAMP, 3: declared.DURATION}
+_TERNARY, _AND, _OR, _INDEX = "_?_:_", "_&&_", "_||_", "_[_]"
 
 Path = tuple[str, ...]
 
@@ -36,9 +36,9 @@ def estimate(serialized: bytes, variables: dict[str, Declared], bound: str = "")
     `bound` names the variable of a `cel.bind` that wraps the expression only for type checking. That wrapper is free.
     """
     parsed = tree.parse(serialized)
-    estimator = _Estimator(parsed, variables)
+    estimator = _CostEstimator(parsed, variables)
     if bound:
-        assert parsed.root.comprehension_expr.accu_var == bound, "the expression is written so"
+        assert parsed.root.comprehension_expr.accu_var == bound, "the expression must be wrapped in cel.bind"
         return estimator.cost(parsed.root.comprehension_expr.result).most
     return estimator.cost(parsed.root).most
 
@@ -46,32 +46,32 @@ def estimate(serialized: bytes, variables: dict[str, Declared], bound: str = "")
 def bounds(serialized: bytes, variables: dict[str, Declared]) -> Range:
     """Return the minimum and maximum cost of evaluating an expression."""
     parsed = tree.parse(serialized)
-    return _Estimator(parsed, variables).cost(parsed.root)
+    return _CostEstimator(parsed, variables).cost(parsed.root)
 
 
 @dataclass(frozen=True, slots=True)
-class _Entries:
+class _EntrySizes:
     """The size ranges of the keys and values of a list or map."""
 
     kind: str
     key: Range
     value: Range
 
-    def __or__(self, other: "_Entries") -> "_Entries":
-        return _Entries(self.kind, self.key | other.key, self.value | other.value)
+    def __or__(self, other: "_EntrySizes") -> "_EntrySizes":
+        return _EntrySizes(self.kind, self.key | other.key, self.value | other.value)
 
 
 @dataclass(frozen=True, slots=True)
-class _Local:
+class _LocalVariable:
     """A variable that a comprehension or `cel.bind` introduces."""
 
     path: Path
     size: Range | None
-    entries: _Entries | None
+    entries: _EntrySizes | None
 
 
 @dataclass(frozen=True, slots=True)
-class _Argument:
+class _ArgumentInfo:
     type: Declared
     size: Range
     known_size: Range | None
@@ -79,14 +79,14 @@ class _Argument:
     literal: object
 
 
-class _Estimator:
+class _CostEstimator:
     def __init__(self, parsed: tree.Tree, variables: dict[str, Declared]) -> None:
         self._types, self._overloads, self._variables = parsed.types, parsed.overloads, variables
         self._root = next(iter(variables.values()), None)  # the first variable, usually `self`
         self._paths: dict[int, Path] = {}
         self._sizes: dict[int, Range] = {}
-        self._entries: dict[int, _Entries] = {}
-        self._locals: dict[str, list[_Local]] = {}
+        self._entries: dict[int, _EntrySizes] = {}
+        self._locals: dict[str, list[_LocalVariable]] = {}
 
     def cost(self, node: Any) -> Range:
         made = getattr(self, "_" + tree.kind_of(node).removesuffix("_expr"))(node)
@@ -107,7 +107,7 @@ class _Estimator:
         total = self.cost(select.operand)
         if select.test_only:
             return total
-        if self._type(select.operand).kind in _READ:
+        if self._type(select.operand).kind in _SELECTABLE_KINDS:
             total = total + ONE
         self._paths[node.id] = (*self._path(select.operand), select.field)
         return total
@@ -117,7 +117,7 @@ class _Estimator:
         for one in node.list_expr.elements:
             total = total + self.cost(one)
             members = members | self._size_or_unknown(one)
-        self._entries[node.id] = _Entries(declared.LIST, ONE, members)
+        self._entries[node.id] = _EntrySizes(declared.LIST, ONE, members)
         return total + exactly(LIST)
 
     def _struct(self, node: Any) -> Range:
@@ -128,7 +128,7 @@ class _Estimator:
             total = total + self.cost(one.map_key) + self.cost(one.value)
             keys = keys | self._size_or_unknown(one.map_key)
             values = values | self._size_or_unknown(one.value)
-        self._entries[node.id] = _Entries(declared.MAP, keys, values)
+        self._entries[node.id] = _EntrySizes(declared.MAP, keys, values)
         return total + exactly(STRUCT if node.struct_expr.message_name else MAP)
 
     # --- loops
@@ -138,13 +138,13 @@ class _Estimator:
         if tree.is_bind(loop):
             return self._bind(node, loop)
         total = self.cost(loop.iter_range) + self.cost(loop.accu_init)
-        self._push(loop.accu_var, self._own(loop.accu_init))
+        self._push_local(loop.accu_var, self._own(loop.accu_init))
         if loop.iter_var2:
-            self._push(loop.iter_var, self._key_of(loop.iter_range))
-            self._push(loop.iter_var2, self._value_of(loop.iter_range))
+            self._push_local(loop.iter_var, self._key_variable(loop.iter_range))
+            self._push_local(loop.iter_var2, self._value_variable(loop.iter_range))
         else:
             of_list = self._container(loop.iter_range) == declared.LIST
-            self._push(loop.iter_var, (self._value_of if of_list else self._key_of)(loop.iter_range))
+            self._push_local(loop.iter_var, (self._value_variable if of_list else self._key_variable)(loop.iter_range))
         turn = self.cost(loop.loop_condition) + self.cost(loop.loop_step)
         self._locals[loop.iter_var].pop()
         if loop.iter_var2:
@@ -152,44 +152,44 @@ class _Estimator:
         total = total + self.cost(loop.result)
         self._locals[loop.accu_var].pop()
         turns = self._size_or_unknown(loop.iter_range)
-        self._note_result(node, loop, turns)
+        self._record_result_size(node, loop, turns)
         return total + turns * turn
 
-    def _note_result(self, node: Any, loop: Any, turns: Range) -> None:
+    def _record_result_size(self, node: Any, loop: Any, turns: Range) -> None:
         kind = tree.kind_of(loop.accu_init)
         if kind == "const_expr":
             self._set_size(node, self._size(loop.accu_init))
         elif kind in ("list_expr", "struct_expr"):
             self._set_size(node, turns)
-            self._set_entries(node, self._entries_of(loop.loop_step))
+            self._set_entry_sizes(node, self._entry_sizes_of(loop.loop_step))
 
     def _bind(self, node: Any, loop: Any) -> Range:
         total = self.cost(loop.iter_range) + self.cost(loop.accu_init)
-        self._push(loop.accu_var, self._own(loop.accu_init))
+        self._push_local(loop.accu_var, self._own(loop.accu_init))
         total = total + self.cost(loop.result)
         self._locals[loop.accu_var].pop()
         self._set_size(node, self._size(loop.result))
-        self._set_entries(node, self._entries_of(loop.result))
+        self._set_entry_sizes(node, self._entry_sizes_of(loop.result))
         return total
 
-    def _push(self, name: str, local: _Local) -> None:
+    def _push_local(self, name: str, local: _LocalVariable) -> None:
         self._locals.setdefault(name, []).append(local)
 
-    def _own(self, node: Any) -> _Local:
-        return _Local(self._path(node), self._size(node), self._entries_of(node))
+    def _own(self, node: Any) -> _LocalVariable:
+        return _LocalVariable(self._path(node), self._size(node), self._entry_sizes_of(node))
 
-    def _key_of(self, ranged: Any) -> _Local:
-        entries = self._entries_of(ranged)
+    def _key_variable(self, ranged: Any) -> _LocalVariable:
+        entries = self._entry_sizes_of(ranged)
         step = _INDICES if self._container(ranged) == declared.LIST else _KEYS
-        return _Local(self._below(ranged, step), entries.key if entries else None, None)
+        return _LocalVariable(self._below(ranged, step), entries.key if entries else None, None)
 
-    def _value_of(self, ranged: Any) -> _Local:
-        entries = self._entries_of(ranged)
+    def _value_variable(self, ranged: Any) -> _LocalVariable:
+        entries = self._entry_sizes_of(ranged)
         step = _ITEMS if self._container(ranged) == declared.LIST else _VALUES
-        return _Local(self._below(ranged, step), entries.value if entries else None, None)
+        return _LocalVariable(self._below(ranged, step), entries.value if entries else None, None)
 
     def _container(self, node: Any) -> str:
-        entries = self._entries_of(node)
+        entries = self._entry_sizes_of(node)
         return entries.kind if entries else self._type(node).kind
 
     def _below(self, node: Any, step: str) -> Path:
@@ -204,55 +204,55 @@ class _Estimator:
         total = sum(costs, NOTHING)
         if call.function == "dyn":
             self._set_size(node, self._size(parts[0]))
-            self._set_entries(node, self._entries_of(parts[0]))
+            self._set_entry_sizes(node, self._entry_sizes_of(parts[0]))
             return total + ONE
         if call.function in (_AND, _OR):
             return Range(costs[0].least, total.most)
-        if call.function == _CHOICE:
-            return self._choice(node, parts, costs)
-        made = self._of_overloads(node, call.function, parts)
+        if call.function == _TERNARY:
+            return self._ternary_cost(node, parts, costs)
+        made = self._overloads_cost(node, call.function, parts)
         return total + made
 
-    def _choice(self, node: Any, parts: list[Any], costs: list[Range]) -> Range:
+    def _ternary_cost(self, node: Any, parts: list[Any], costs: list[Range]) -> Range:
         self._set_size(node, self._size_or_unknown(parts[1]) | self._size_or_unknown(parts[2]))
-        one, other = self._entries_of(parts[1]), self._entries_of(parts[2])
-        self._set_entries(node, one | other if one and other else None)
+        one, other = self._entry_sizes_of(parts[1]), self._entry_sizes_of(parts[2])
+        self._set_entry_sizes(node, one | other if one and other else None)
         return costs[0] + (costs[1] | costs[2])
 
-    def _of_overloads(self, node: Any, function: str, parts: list[Any]) -> Range:
-        args: list[Any] = [self._argument(part) for part in parts]
+    def _overloads_cost(self, node: Any, function: str, parts: list[Any]) -> Range:
+        args: list[Any] = [self._describe_argument(part) for part in parts]
         cost, size = Range(MAX, 0), None
         for overload in self._overloads.get(node.id, ()) or ("",):
-            made: Call = of_call(function, overload, args)
+            made: Call = estimate_call(function, overload, args)
             cost = cost | made.cost
             if made.size is not None:
                 size = made.size if size is None else size | made.size
-        if function == "_+_" and (one := self._entries_of(parts[0])) and (other := self._entries_of(parts[1])):
-            self._set_entries(node, one | other)
+        if function == "_+_" and (one := self._entry_sizes_of(parts[0])) and (other := self._entry_sizes_of(parts[1])):
+            self._set_entry_sizes(node, one | other)
         if function in (_INDEX, "_[?_]"):
             of_list = self._container(parts[0]) == declared.LIST
             self._paths[node.id] = self._below(parts[0], _ITEMS if of_list else _VALUES)
-            entries = self._entries_of(parts[0])
+            entries = self._entry_sizes_of(parts[0])
             size = entries.value if entries else None
         if function == "_?._":
             self._paths[node.id] = (*self._path(parts[0]), parts[1].const_expr.string_value)
         self._set_size(node, size if size is not None else self._size(node))
         return cost
 
-    def _argument(self, node: Any) -> _Argument:
+    def _describe_argument(self, node: Any) -> _ArgumentInfo:
         size = self._size(node)
         literal = None
         if node.HasField("const_expr"):
             literal = getattr(node.const_expr, tree.constant_kind(node))
-        return _Argument(self._type(node), size or UNKNOWN, size, self._member_size(node), literal)
+        return _ArgumentInfo(self._type(node), size or UNKNOWN, size, self._element_size(node), literal)
 
-    def _member_size(self, node: Any) -> Range | None:
+    def _element_size(self, node: Any) -> Range | None:
         path = self._path(node)
         return self._size_at((*path, _ITEMS)) if path else None
 
     # --- paths, types and sizes of AST nodes
 
-    def _local(self, name: str) -> _Local | None:
+    def _local(self, name: str) -> _LocalVariable | None:
         stack = self._locals.get(name)
         return stack[-1] if stack else None
 
@@ -276,7 +276,7 @@ class _Estimator:
         path = self._path(node)
         if path and (found := self._declared(path)) is not None:
             return found
-        return _type_of(self._types.get(node.id))
+        return _to_declared_type(self._types.get(node.id))
 
     def _size_or_unknown(self, node: Any) -> Range:
         return self._size(node) or UNKNOWN
@@ -289,7 +289,7 @@ class _Estimator:
         if (size := self._size_at(self._path(node))) is not None:
             self._sizes[node.id] = size
             return size
-        if _is_scalar(_type_of(self._types.get(node.id))):
+        if _is_scalar(_to_declared_type(self._types.get(node.id))):
             return ONE
         if node.HasField("ident_expr") and (local := self._local(node.ident_expr.name)) is not None:
             return local.size
@@ -299,11 +299,11 @@ class _Estimator:
         if size is not None:
             self._sizes[node.id] = size
 
-    def _set_entries(self, node: Any, entries: _Entries | None) -> None:
+    def _set_entry_sizes(self, node: Any, entries: _EntrySizes | None) -> None:
         if entries is not None:
             self._entries[node.id] = entries
 
-    def _entries_of(self, node: Any) -> _Entries | None:
+    def _entry_sizes_of(self, node: Any) -> _EntrySizes | None:
         if (known := self._entries.get(node.id)) is not None:
             return known
         if node.HasField("ident_expr") and (local := self._local(node.ident_expr.name)) is not None:
@@ -338,21 +338,21 @@ def _literal_size(node: Any) -> Range | None:
 def _is_scalar(kind: Declared) -> bool:
     if kind.kind == declared.OPTIONAL and kind.element is not None:
         return _is_scalar(kind.element)
-    return kind.kind in _SCALARS
+    return kind.kind in _SCALAR_KINDS
 
 
-def _type_of(found: Any) -> Declared:
+def _to_declared_type(found: Any) -> Declared:
     """Convert a type from the checker to a `Declared`."""
     if found is None:
         return ANYTHING
     if found.HasField("list_type"):
-        return Declared(declared.LIST, element=_type_of(found.list_type.elem_type))
+        return Declared(declared.LIST, element=_to_declared_type(found.list_type.elem_type))
     if found.HasField("map_type"):
-        return Declared(declared.MAP, element=_type_of(found.map_type.value_type))
+        return Declared(declared.MAP, element=_to_declared_type(found.map_type.value_type))
     if found.message_type:
         is_opaque = found.message_type.startswith("kubernetes.")
         return Declared(declared.OPAQUE if is_opaque else declared.OBJECT, name=found.message_type)
     if found.HasField("abstract_type") and found.abstract_type.parameter_types:
-        return Declared(declared.OPTIONAL, element=_type_of(found.abstract_type.parameter_types[0]))
-    kind = _PRIMITIVES.get(found.primitive or found.wrapper) or _WELL_KNOWN.get(found.well_known)
+        return Declared(declared.OPTIONAL, element=_to_declared_type(found.abstract_type.parameter_types[0]))
+    kind = _PRIMITIVE_KINDS.get(found.primitive or found.wrapper) or _WELL_KNOWN_KINDS.get(found.well_known)
     return ANYTHING if kind is None else Declared(kind)

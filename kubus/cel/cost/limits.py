@@ -10,17 +10,17 @@ iterations. Expressions whose cost reflects their work never reach it, even on a
 
 import time
 
-from kubus.api.loop_budget import QUICK_S, TakesLong, is_hurried
-from kubus.cel.errors import OutOfBudget, OutOfTime
+from kubus.api.loop_budget import LOOP_BUDGET_S, LoopBudgetExceededError, has_loop_budget
+from kubus.cel.errors import CpuTimeExceededError, OutOfBudget
 
 OUT_OF_BUDGET = "validation failed due to running out of cost budget, no further validation rules will be run"
 
 PER_CALL = 1_000_000  # limit per expression; at most about 0.2 s
-RUNTIME = 10_000_000  # budget for all rules of a custom resource, or for one policy binding
+RUNTIME_COST_BUDGET = 10_000_000  # budget for all rules of a custom resource, or for one policy binding
 MATCH_CONDITIONS = 2_500_000  # budget for the match conditions of one webhook or policy
 CHECK_FREQUENCY = 100  # loop iterations between CPU time checks
 CHECK_COST = 20_000  # cost units between CPU time checks outside loops; a few milliseconds
-LONGEST_S = 5.0  # CPU time limit per budget; twice the slowest measured use of RUNTIME units
+MAX_CPU_TIME_S = 5.0  # CPU time limit per budget; twice the slowest measured use of RUNTIME units
 
 
 class Budget:
@@ -28,26 +28,35 @@ class Budget:
 
     __slots__ = ("_is_hurried", "_next_check_at", "ends_at", "left")
 
-    def __init__(self, cost: int = RUNTIME, seconds: float = LONGEST_S) -> None:
+    def __init__(self, cost: int = RUNTIME_COST_BUDGET, seconds: float = MAX_CPU_TIME_S) -> None:
         self.left = cost
         self._next_check_at = cost - CHECK_COST
-        self._is_hurried = is_hurried()
-        self.ends_at = time.thread_time() + (QUICK_S if self._is_hurried else seconds)
+        self._is_hurried = has_loop_budget()
+        self.ends_at = time.thread_time() + (LOOP_BUDGET_S if self._is_hurried else seconds)
 
     def spend(self, cost: int) -> None:
-        """Deduct an evaluation's cost. Raises OutOfBudget if it is too high, or an error from `look_at_the_clock`."""
+        """Deduct an evaluation's cost and check the CPU time limit. Raises OutOfBudget if the budget is used up."""
         if cost > self.left:
             self.left = -1
             raise OutOfBudget(OUT_OF_BUDGET)
         self.left -= cost
         if self.left < self._next_check_at:
             self._next_check_at = self.left - CHECK_COST
-            self.look_at_the_clock()
+            self.check_time_limit()
 
-    def look_at_the_clock(self) -> None:
-        """Check the CPU time limit. If it is exceeded, raise TakesLong inside `hurried` and OutOfTime otherwise."""
+    def check_time_limit(self) -> None:
+        """Raise CpuTimeExceededError if the CPU time limit is exceeded, or LoopBudgetExceededError on the event
+        loop.
+        """
         if time.thread_time() > self.ends_at:
             if self._is_hurried:
-                raise TakesLong()
+                raise LoopBudgetExceededError()
             self.left = -1
-            raise OutOfTime("operation interrupted")
+            raise CpuTimeExceededError("operation interrupted")
+
+    look_at_the_clock = check_time_limit  # former name, kept for compatibility
+
+
+# Former names, kept for compatibility.
+RUNTIME = RUNTIME_COST_BUDGET
+LONGEST_S = MAX_CPU_TIME_S

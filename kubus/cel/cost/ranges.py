@@ -6,7 +6,7 @@ from dataclasses import dataclass
 MAX = 2**64 - 1
 
 
-def _bounded(value: int) -> int:
+def _saturate(value: int) -> int:
     return min(value, MAX)
 
 
@@ -18,10 +18,10 @@ class Range:
     most: int
 
     def __add__(self, other: "Range") -> "Range":
-        return Range(_bounded(self.least + other.least), _bounded(self.most + other.most))
+        return Range(_saturate(self.least + other.least), _saturate(self.most + other.most))
 
     def __mul__(self, other: "Range") -> "Range":
-        return Range(_bounded(self.least * other.least), _bounded(self.most * other.most))
+        return Range(_saturate(self.least * other.least), _saturate(self.most * other.most))
 
     def __or__(self, other: "Range") -> "Range":
         """Return the smallest range that contains both ranges."""
@@ -29,10 +29,10 @@ class Range:
 
     def times(self, factor: float) -> "Range":
         """Multiply both bounds by `factor`, rounding up."""
-        return Range(_times(self.least, factor), _times(self.most, factor))
+        return Range(_saturating_multiply(self.least, factor), _saturating_multiply(self.most, factor))
 
 
-def _times(value: int, factor: float) -> int:
+def _saturating_multiply(value: int, factor: float) -> int:
     product = math.ceil(float(value) * factor)
     return MAX if product >= 2.0**64 else product
 

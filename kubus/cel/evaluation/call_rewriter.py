@@ -7,7 +7,7 @@ function returns a possibly empty list of errors. `library.formats` implements t
 
 import re
 
-_TOKEN = re.compile(
+_TOKEN_PATTERN = re.compile(
     r"""
     (?P<string>[rRbB]{0,2}(?:\"\"\"(?:\\.|[^\\])*?\"\"\"|\'\'\'(?:\\.|[^\\])*?\'\'\'|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'))
     |(?P<blank>\s+|//[^\n]*)
@@ -17,44 +17,44 @@ _TOKEN = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 )
-_METHODS = {  # the text to insert before and after the arguments
+_REPLACEMENTS_BY_METHOD = {  # the text to insert before and after the arguments
     "named": ("optional.ofNonZeroValue(kubernetes.namedFormat(", "))"),
     "validate": ("optional.ofNonZeroValue(kubernetes.validated(", "))"),
 }
 _OF_FORMAT = "named"  # its receiver `format` is a namespace, not a value
-_SUSPECT = re.compile(r"\.\s*(?:named|validate)\s*\(").search
-_OPENING = {")": "(", "]": "[", "}": "{"}
-_OPERATORS = frozenset({"in"})  # keywords that cannot end an operand
+_may_need_rewrite = re.compile(r"\.\s*(?:named|validate)\s*\(").search
+_OPENING_BRACKETS = {")": "(", "]": "[", "}": "{"}
+_KEYWORD_OPERATORS = frozenset({"in"})  # keywords that cannot end an operand
 MAX_REWRITTEN = 64  # rewrites per expression; the compiler rejects any remaining calls
 
 Token = tuple[str, str]  # (kind, text)
 
 
-def rewritten(expression: str) -> str:
+def rewrite_calls(expression: str) -> str:
     """Return the expression with `validate` and `format.named` rewritten as function calls."""
-    if _SUSPECT(expression) is None:
+    if _may_need_rewrite(expression) is None:
         return expression
-    tokens = _tokens(expression)
+    tokens = _tokenize(expression)
     for _ in range(MAX_REWRITTEN):
-        at = _find(tokens)
+        at = _find_call_to_rewrite(tokens)
         if at is None:
             break
-        tokens = _replaced(tokens, *at)
+        tokens = _replace_call(tokens, *at)
     return "".join(text for _, text in tokens)
 
 
-def _tokens(text: str) -> list[Token]:
-    return [(found.lastgroup or "", found.group()) for found in _TOKEN.finditer(text)]
+def _tokenize(text: str) -> list[Token]:
+    return [(found.lastgroup or "", found.group()) for found in _TOKEN_PATTERN.finditer(text)]
 
 
-def _find(tokens: list[Token]) -> tuple[int, int, int, int] | None:
+def _find_call_to_rewrite(tokens: list[Token]) -> tuple[int, int, int, int] | None:
     """Return the token indexes of the receiver, dot, name and opening parenthesis of the first call to rewrite."""
     for dot, (kind, text) in enumerate(tokens):
         if (kind, text) != ("other", "."):
             continue
-        name = _after(tokens, dot)
-        opening = _after(tokens, name)
-        if opening >= len(tokens) or tokens[name][1] not in _METHODS or tokens[opening][1] != "(":
+        name = _next_token_index(tokens, dot)
+        opening = _next_token_index(tokens, name)
+        if opening >= len(tokens) or tokens[name][1] not in _REPLACEMENTS_BY_METHOD or tokens[opening][1] != "(":
             continue
         begin = _receiver_start(tokens, dot)
         if begin is None or (tokens[name][1] == _OF_FORMAT and tokens[begin][1] != "format"):
@@ -63,23 +63,23 @@ def _find(tokens: list[Token]) -> tuple[int, int, int, int] | None:
     return None
 
 
-def _replaced(tokens: list[Token], begin: int, dot: int, name: int, opening: int) -> list[Token]:
+def _replace_call(tokens: list[Token], begin: int, dot: int, name: int, opening: int) -> list[Token]:
     end = _closing_bracket(tokens, opening)
-    before, after = map(_tokens, _METHODS[tokens[name][1]])
+    before, after = map(_tokenize, _REPLACEMENTS_BY_METHOD[tokens[name][1]])
     arguments = tokens[opening + 1 : end]
     if tokens[name][1] != _OF_FORMAT:
         arguments = [*tokens[begin:dot], ("other", ","), *arguments]
     return [*tokens[:begin], *before, *arguments, *after, *tokens[end + 1 :]]
 
 
-def _after(tokens: list[Token], at: int) -> int:
+def _next_token_index(tokens: list[Token], at: int) -> int:
     at += 1
     while at < len(tokens) and tokens[at][0] == "blank":
         at += 1
     return at
 
 
-def _before(tokens: list[Token], at: int) -> int:
+def _previous_token_index(tokens: list[Token], at: int) -> int:
     at -= 1
     while at >= 0 and tokens[at][0] == "blank":
         at -= 1
@@ -113,31 +113,35 @@ def _depth_change(token: Token) -> int:
 
 def _receiver_start(tokens: list[Token], dot: int) -> int | None:
     """Return the index at which the receiver before a dot starts, or None if there is no receiver."""
-    at = _before(tokens, dot)
+    at = _previous_token_index(tokens, dot)
     while at >= 0:
-        at = _primary(tokens, at)
+        at = _primary_expression_start(tokens, at)
         if at < 0:
             return None
-        before = _before(tokens, at)
+        before = _previous_token_index(tokens, at)
         if before < 0 or tokens[before][1] not in (".", "?"):
             return at
-        if tokens[before][1] == "?" and (_before(tokens, before) < 0 or tokens[_before(tokens, before)][1] != "."):
+        if tokens[before][1] == "?" and (
+            _previous_token_index(tokens, before) < 0 or tokens[_previous_token_index(tokens, before)][1] != "."
+        ):
             return at
-        at = _before(tokens, before if tokens[before][1] == "." else _before(tokens, before))
+        at = _previous_token_index(
+            tokens, before if tokens[before][1] == "." else _previous_token_index(tokens, before)
+        )
     return None
 
 
-def _primary(tokens: list[Token], at: int) -> int:
+def _primary_expression_start(tokens: list[Token], at: int) -> int:
     """Return the start index of the name, literal or call that ends at `at`, or -1 if there is none."""
     while True:
         kind, text = tokens[at]
         if kind in ("string", "number") or _is_name(tokens[at]):
             return at
-        if text not in _OPENING:
+        if text not in _OPENING_BRACKETS:
             return -1
         start = _opening_bracket(tokens, at)
-        before = _before(tokens, start)
-        if start < 0 or before < 0 or not _continues_operand(tokens[before], _OPENING[text]):
+        before = _previous_token_index(tokens, start)
+        if start < 0 or before < 0 or not _continues_operand(tokens[before], _OPENING_BRACKETS[text]):
             return start
         at = before
 
@@ -152,4 +156,8 @@ def _continues_operand(operand: Token, bracket: str) -> bool:
 
 
 def _is_name(token: Token) -> bool:
-    return token[0] == "name" and token[1] not in _OPERATORS
+    return token[0] == "name" and token[1] not in _KEYWORD_OPERATORS
+
+
+# Former names, kept for compatibility.
+rewritten = rewrite_calls

@@ -9,22 +9,22 @@ from typing import Any
 
 from kubus.cel.cost import charges
 from kubus.cel.errors import EvaluationError, no_such_overload
-from kubus.cel.evaluation.field_access import qualified
+from kubus.cel.evaluation.field_access import add_qualifier
 from kubus.cel.evaluation.frames import Attribute, Frame, Qualifier, Run, Step, constant
-from kubus.cel.values import MISSING, Optional, Uint, same
+from kubus.cel.values import MISSING, Optional, Uint, are_equal
 
 
-def caller(do: Callable[..., Any], steps: list[Step], charge: charges.Charge | None) -> Run:
-    """Return a closure that evaluates all arguments, calls `do` and adds the cost of the call."""
+def compile_call(do: Callable[..., Any], steps: list[Step], charge: charges.Charge | None) -> Run:
+    """Return a closure that evaluates all arguments, calls the implementation `do` and adds the cost of the call."""
     runs = [one.run for one in steps]
     if len(runs) == 2 and steps[1].constant is not MISSING:
-        return _caller_with_constant(do, runs[0], steps[1].constant, charge)
+        return _compile_call_with_constant(do, runs[0], steps[1].constant, charge)
     if len(runs) == 1:
-        return _caller_of_one(do, runs[0], charge)
+        return _compile_unary_call(do, runs[0], charge)
     if len(runs) == 2:
-        return _caller_of_two(do, runs[0], runs[1], charge)
+        return _compile_binary_call(do, runs[0], runs[1], charge)
 
-    def run(frame: Frame) -> Any:
+    def evaluate_call(frame: Frame) -> Any:
         try:
             args = [one(frame) for one in runs]
             value = do(*args)
@@ -34,11 +34,11 @@ def caller(do: Callable[..., Any], steps: list[Step], charge: charges.Charge | N
         frame.cost += 1 if charge is None else charge(args, value)
         return value
 
-    return run
+    return evaluate_call
 
 
-def _caller_of_one(do: Callable[..., Any], argument: Run, charge: charges.Charge | None) -> Run:
-    def run(frame: Frame) -> Any:
+def _compile_unary_call(do: Callable[..., Any], argument: Run, charge: charges.Charge | None) -> Run:
+    def evaluate_call(frame: Frame) -> Any:
         try:
             one = argument(frame)
             value = do(one)
@@ -48,11 +48,11 @@ def _caller_of_one(do: Callable[..., Any], argument: Run, charge: charges.Charge
         frame.cost += 1 if charge is None else charge((one,), value)
         return value
 
-    return run
+    return evaluate_call
 
 
-def _caller_with_constant(do: Callable[..., Any], left: Run, other: Any, charge: charges.Charge | None) -> Run:
-    def run(frame: Frame) -> Any:
+def _compile_call_with_constant(do: Callable[..., Any], left: Run, other: Any, charge: charges.Charge | None) -> Run:
+    def evaluate_call(frame: Frame) -> Any:
         try:
             one = left(frame)
             value = do(one, other)
@@ -62,16 +62,16 @@ def _caller_with_constant(do: Callable[..., Any], left: Run, other: Any, charge:
         frame.cost += 1 if charge is None else charge((one, other), value)
         return value
 
-    return run
+    return evaluate_call
 
 
-def _caller_of_two(do: Callable[..., Any], left: Run, right: Run, charge: charges.Charge | None) -> Run:
-    def run(frame: Frame) -> Any:
+def _compile_binary_call(do: Callable[..., Any], left: Run, right: Run, charge: charges.Charge | None) -> Run:
+    def evaluate_call(frame: Frame) -> Any:
         try:
             one = left(frame)
         except EvaluationError:
             frame.cost += 1
-            _cost_only(right, frame)
+            _evaluate_for_cost(right, frame)
             raise
         try:
             other = right(frame)
@@ -82,10 +82,10 @@ def _caller_of_two(do: Callable[..., Any], left: Run, right: Run, charge: charge
         frame.cost += 1 if charge is None else charge((one, other), value)
         return value
 
-    return run
+    return evaluate_call
 
 
-def _cost_only(run: Run, frame: Frame) -> None:
+def _evaluate_for_cost(run: Run, frame: Frame) -> None:
     """Evaluate the right operand only for its cost, after the left operand has failed."""
     try:
         run(frame)
@@ -94,7 +94,7 @@ def _cost_only(run: Run, frame: Frame) -> None:
 
 
 def set_membership(steps: list[Step], overloads: tuple[str, ...]) -> Step | None:
-    """Return a free set lookup for `x in [...]` with a list of scalar constants, or None for any other list."""
+    """Compile `x in [...]` to a set lookup with no CEL cost. Return None unless the list has only scalar constants."""
     members = steps[1].constant
     if overloads != ("in_list",) or not isinstance(members, list):
         return None
@@ -106,25 +106,25 @@ def set_membership(steps: list[Step], overloads: tuple[str, ...]) -> Step | None
     texts = frozenset(one for one in members if type(one) is str)
     others = [one for one in members if type(one) is not str]
 
-    def run(frame: Frame) -> bool:
+    def is_member(frame: Frame) -> bool:
         value = wanted(frame)
-        return value in texts if type(value) is str else any(same(value, one) for one in others)
+        return value in texts if type(value) is str else any(are_equal(value, one) for one in others)
 
-    return Step(run)
-
-
-def _and(steps: list[Step]) -> Step:
-    return Step(_logical(steps[0].run, steps[1].run, False))
+    return Step(is_member)
 
 
-def _or(steps: list[Step]) -> Step:
-    return Step(_logical(steps[0].run, steps[1].run, True))
+def _compile_and(steps: list[Step]) -> Step:
+    return Step(_compile_logical_operator(steps[0].run, steps[1].run, False))
 
 
-def _logical(left: Run, right: Run, deciding: bool) -> Run:
+def _compile_or(steps: list[Step]) -> Step:
+    return Step(_compile_logical_operator(steps[0].run, steps[1].run, True))
+
+
+def _compile_logical_operator(left: Run, right: Run, deciding: bool) -> Run:
     """Return a closure for `&&` or `||`. If either operand equals `deciding`, an error in the other is ignored."""
 
-    def run(frame: Frame) -> bool:
+    def evaluate_operands(frame: Frame) -> bool:
         failed: EvaluationError | None = None
         try:
             one = left(frame)
@@ -143,14 +143,14 @@ def _logical(left: Run, right: Run, deciding: bool) -> Run:
             raise failed
         return not deciding
 
-    return run
+    return evaluate_operands
 
 
-def _choice(steps: list[Step]) -> Step:
+def _compile_ternary(steps: list[Step]) -> Step:
     condition = steps[0].run
     chosen, other = (one.bare or one.run for one in steps[1:])
 
-    def root(frame: Frame) -> Any:
+    def evaluate_chosen_branch(frame: Frame) -> Any:
         which = condition(frame)
         if which is True:
             return chosen(frame)
@@ -158,13 +158,15 @@ def _choice(steps: list[Step]) -> Step:
             return other(frame)
         raise no_such_overload("_?_:_", which)
 
-    return Step(root, root, attribute=Attribute(root, "", False, True, ()))
+    return Step(
+        evaluate_chosen_branch, evaluate_chosen_branch, attribute=Attribute(evaluate_chosen_branch, "", False, True, ())
+    )
 
 
-def _not_strictly_false(steps: list[Step]) -> Step:
+def _compile_not_strictly_false(steps: list[Step]) -> Step:
     value = steps[0].run
 
-    def run(frame: Frame) -> bool:
+    def is_not_false(frame: Frame) -> bool:
         try:
             found = value(frame) is not False
         except EvaluationError:
@@ -172,56 +174,61 @@ def _not_strictly_false(steps: list[Step]) -> Step:
         frame.cost += 1
         return found
 
-    return Step(run)
+    return Step(is_not_false)
 
 
-def _index(steps: list[Step]) -> Step:
-    return _indexed(steps, False)
+def _compile_index(steps: list[Step]) -> Step:
+    return _compile_index_access(steps, False)
 
 
-def _optional_index(steps: list[Step]) -> Step:
-    return _indexed(steps, True)
+def _compile_optional_index(steps: list[Step]) -> Step:
+    return _compile_index_access(steps, True)
 
 
-def _indexed(steps: list[Step], is_optional: bool) -> Step:
+def _compile_index_access(steps: list[Step], is_optional: bool) -> Step:
     operand, key = steps
     if key.constant is not MISSING:
-        return qualified(operand, Qualifier(key.constant, None, is_optional))
-    return qualified(operand, Qualifier(None, key.bare or key.run, is_optional))
+        return add_qualifier(operand, Qualifier(key.constant, None, is_optional))
+    return add_qualifier(operand, Qualifier(None, key.bare or key.run, is_optional))
 
 
-def _or_value(steps: list[Step]) -> Step:
+def _compile_or_value(steps: list[Step]) -> Step:
     option, other = steps[0].run, steps[1].run
 
-    def run(frame: Frame) -> Any:
+    def value_or_default(frame: Frame) -> Any:
         found = option(frame)
         if type(found) is not Optional:
             raise no_such_overload("orValue", found)
         return other(frame) if found.value is MISSING else found.value
 
-    return Step(run)
+    return Step(value_or_default)
 
 
-def _or_option(steps: list[Step]) -> Step:
+def _compile_optional_or(steps: list[Step]) -> Step:
     option, other = steps[0].run, steps[1].run
 
-    def run(frame: Frame) -> Any:
+    def first_present_optional(frame: Frame) -> Any:
         found = option(frame)
         if type(found) is not Optional:
             raise no_such_overload("or", found)
         return other(frame) if found.value is MISSING else found
 
-    return Step(run)
+    return Step(first_present_optional)
 
 
-SPECIAL: Mapping[str, Callable[[list[Step]], Step]] = {
-    "_&&_": _and,
-    "_||_": _or,
-    "_?_:_": _choice,
-    "@not_strictly_false": _not_strictly_false,
-    "_[_]": _index,
-    "_?._": _optional_index,
-    "_[?_]": _optional_index,
-    "orValue": _or_value,
-    "or": _or_option,
+SPECIAL_FORMS: Mapping[str, Callable[[list[Step]], Step]] = {
+    "_&&_": _compile_and,
+    "_||_": _compile_or,
+    "_?_:_": _compile_ternary,
+    "@not_strictly_false": _compile_not_strictly_false,
+    "_[_]": _compile_index,
+    "_?._": _compile_optional_index,
+    "_[?_]": _compile_optional_index,
+    "orValue": _compile_or_value,
+    "or": _compile_optional_or,
 }
+
+
+# Former names, kept for compatibility.
+SPECIAL = SPECIAL_FORMS
+caller = compile_call

@@ -18,15 +18,15 @@ from kubus.cel.library import times
 from kubus.cel.values import TypeOf, Uint, type_of
 
 LARGEST, SMALLEST, LARGEST_UINT = 2**63 - 1, -(2**63), 2**64 - 1
-_EXPONENT_FROM = 6  # Go's %g writes 1000000 as 1e+06
+_SCIENTIFIC_NOTATION_EXPONENT = 6  # Go's %g writes 1000000 as 1e+06
 
-_INTEGER = re.compile(r"[+-]?[0-9]+").fullmatch
-_UNSIGNED = re.compile(r"[0-9]+").fullmatch
-_DOUBLE = re.compile(
+_match_integer = re.compile(r"[+-]?[0-9]+").fullmatch
+_match_unsigned = re.compile(r"[0-9]+").fullmatch
+_match_double = re.compile(
     r"[+-]?(?:inf|infinity|nan|(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:e[+-]?[0-9]+)?)", re.IGNORECASE
 ).fullmatch
-_TRUE = frozenset({"1", "t", "T", "true", "TRUE", "True"})
-_FALSE = frozenset({"0", "f", "F", "false", "FALSE", "False"})
+_TRUE_STRINGS = frozenset({"1", "t", "T", "true", "TRUE", "True"})
+_FALSE_STRINGS = frozenset({"0", "f", "F", "false", "FALSE", "False"})
 
 
 def _conversion_error(value: Any, wanted: str) -> EvaluationError:
@@ -44,7 +44,7 @@ def to_int(value: Any) -> int:
             raise EvaluationError("integer overflow")
         return int(value)
     if kind is str:
-        if _INTEGER(value) and SMALLEST <= int(value) <= LARGEST:
+        if _match_integer(value) and SMALLEST <= int(value) <= LARGEST:
             return int(value)
         raise _conversion_error(value, "int")
     if kind is Timestamp:
@@ -65,7 +65,7 @@ def to_uint(value: Any) -> Uint:
             raise EvaluationError("unsigned integer overflow")
         return Uint(int(value))
     if kind is str:
-        if _UNSIGNED(value) and int(value) <= LARGEST_UINT:
+        if _match_unsigned(value) and int(value) <= LARGEST_UINT:
             return Uint(int(value))
         raise _conversion_error(value, "uint")
     raise no_such_overload("uint", value)
@@ -84,7 +84,7 @@ def to_double(value: Any) -> float:
     if kind is int or kind is Uint:
         return float(value)
     if kind is str:
-        if _DOUBLE(value):
+        if _match_double(value):
             made = float(value)
             if not math.isinf(made) or "i" in value.lower():  # reject finite literals that overflow
                 return made
@@ -97,9 +97,9 @@ def to_bool(value: Any) -> bool:
         return value
     if type(value) is not str:
         raise no_such_overload("bool", value)
-    if value in _TRUE:
+    if value in _TRUE_STRINGS:
         return True
-    if value in _FALSE:
+    if value in _FALSE_STRINGS:
         return False
     raise _conversion_error(value, "bool")
 
@@ -112,7 +112,7 @@ def to_bytes(value: Any) -> bytes:
     return value.encode()
 
 
-def _text_of_bytes(value: bytes) -> str:
+def _decode_utf8(value: bytes) -> str:
     try:
         return value.decode()
     except UnicodeDecodeError as error:
@@ -126,9 +126,9 @@ def text_of_double(value: float) -> str:
     if math.isinf(value):
         return "+Inf" if value > 0 else "-Inf"
     sign, digits, shift = Decimal(repr(value)).normalize().as_tuple()
-    assert isinstance(shift, int), "infinity and what is no number were told"
+    assert isinstance(shift, int), "infinity and NaN must be handled earlier"
     exponent = len(digits) + shift - 1
-    if value == 0 or -4 <= exponent < _EXPONENT_FROM:
+    if value == 0 or -4 <= exponent < _SCIENTIFIC_NOTATION_EXPONENT:
         return plain_text_of_double(value)
     text = "".join(map(str, digits))
     point = "." if len(text) > 1 else ""
@@ -141,13 +141,13 @@ def plain_text_of_double(value: float) -> str:
     return text.removesuffix(".0")
 
 
-_TEXTS: dict[type, Callable[[Any], str]] = {
+_STRING_CONVERTERS: dict[type, Callable[[Any], str]] = {
     str: lambda value: value,
     int: str,
     Uint: lambda value: str(int(value)),
     float: text_of_double,
     bool: lambda value: "true" if value else "false",
-    bytes: _text_of_bytes,
+    bytes: _decode_utf8,
     Timestamp: times.text_of_timestamp,
     Duration: lambda value: plain_text_of_double(times.seconds_of(value)) + "s",
     TypeOf: lambda value: value.name,
@@ -155,7 +155,7 @@ _TEXTS: dict[type, Callable[[Any], str]] = {
 
 
 def to_string(value: Any) -> str:
-    made = _TEXTS.get(type(value))
+    made = _STRING_CONVERTERS.get(type(value))
     if made is not None:
         return made(value)
     if getattr(type(value), "DESCRIPTOR", None) is not None and type(value).DESCRIPTOR.name in ("IP", "CIDR"):

@@ -12,7 +12,7 @@ from kubus.cel.evaluation.frames import Attribute, Frame, Qualifier, Run, Step
 from kubus.cel.values import MISSING, NONE, Domains, Lookup, Optional, Uint, type_of
 
 
-class Later:
+class LazyValue:
     """The value of a `cel.bind`, computed when it is first read."""
 
     __slots__ = ("_made", "_run")
@@ -27,65 +27,65 @@ class Later:
         return self._made
 
 
-def reader(name: str, is_plain: bool) -> Run:
+def compile_variable_lookup(name: str, is_plain: bool) -> Run:
     """Return a closure that reads a variable. `is_plain` means that it is not an accumulator or a `cel.bind`
     variable.
     """
     if is_plain:
         return lambda frame: frame.variables[name]
 
-    def read(frame: Frame) -> Any:
+    def read_variable(frame: Frame) -> Any:
         value = frame.variables[name]
         if value.__class__ is EvaluationError:  # an accumulator that holds an error
             raise value
-        if value.__class__ is Later:
+        if value.__class__ is LazyValue:
             return value.value(frame)
         return value
 
-    return read
+    return read_variable
 
 
-def qualified(operand: Step, qualifier: Qualifier) -> Step:
+def add_qualifier(operand: Step, qualifier: Qualifier) -> Step:
     attribute = operand.attribute
     if attribute is None:
         attribute = Attribute(operand.run, "", False, False, ())
-    return of_attribute(replace(attribute, qualifiers=(*attribute.qualifiers, qualifier)))
+    return compile_attribute(replace(attribute, qualifiers=(*attribute.qualifiers, qualifier)))
 
 
-def of_attribute(attribute: Attribute) -> Step:
+def compile_attribute(attribute: Attribute) -> Step:
     own = 0 if attribute.is_choice else 1
-    bare = _bare_of(attribute)
+    bare = _compile_qualifiers(attribute)
     if not attribute.is_choice and all(one.compute is None and not one.is_optional for one in attribute.qualifiers):
-        return Step(_chain(attribute, 1), bare, attribute=attribute)
+        return Step(_compile_constant_path(attribute, 1), bare, attribute=attribute)
 
-    def run(frame: Frame) -> Any:
+    def read_attribute(frame: Frame) -> Any:
         frame.cost += own
         return bare(frame)
 
-    return Step(run, bare, attribute=attribute)
+    return Step(read_attribute, bare, attribute=attribute)
 
 
-def _bare_of(attribute: Attribute) -> Run:
+def _compile_qualifiers(attribute: Attribute) -> Run:
     if all(one.compute is None and not one.is_optional for one in attribute.qualifiers):
-        return _chain(attribute, 0)
+        return _compile_constant_path(attribute, 0)
     root, qualifiers = attribute.root, attribute.qualifiers
 
-    def run(frame: Frame) -> Any:
+    def apply_qualifiers(frame: Frame) -> Any:
         value = root(frame)
         for one in qualifiers:
             key = one.key if one.compute is None else one.compute(frame)
             if one.is_optional:
-                value = _optional_member(value, key)
+                value = _get_optional_member(value, key)
                 frame.cost += value.value is not MISSING
             else:
                 frame.cost += 1
-                value = _member(value, key)
+                value = _get_member(value, key)
         return value
 
-    return run
+    return apply_qualifiers
 
 
-def _chain(attribute: Attribute, own: int) -> Run:
+def _compile_constant_path(attribute: Attribute, own: int) -> Run:
     """Return a closure that reads a variable followed by constant keys. This is the fast path for most steps."""
     root, keys = attribute.root, tuple(one.key for one in attribute.qualifiers)
     cost = own + len(keys)
@@ -96,19 +96,19 @@ def _chain(attribute: Attribute, own: int) -> Run:
         name = attribute.name
         if attribute.is_plain:
 
-            def plain_name(frame: Frame) -> Any:
+            def read_plain_variable(frame: Frame) -> Any:
                 frame.cost += 1
                 return frame.variables[name]
 
-            return plain_name
+            return read_plain_variable
 
-        def name_alone(frame: Frame) -> Any:
+        def read_variable(frame: Frame) -> Any:
             frame.cost += 1
             return root(frame)
 
-        return name_alone
+        return read_variable
 
-    def run(frame: Frame) -> Any:
+    def read_path(frame: Frame) -> Any:
         frame.cost += cost
         value = root(frame)
         for key in keys:
@@ -118,17 +118,17 @@ def _chain(attribute: Attribute, own: int) -> Run:
                 except KeyError:
                     raise EvaluationError(f"no such key: {key}") from None
             else:
-                value = _member(value, key)
+                value = _get_member(value, key)
         return value
 
-    return run
+    return read_path
 
 
-def _member(value: Any, key: Any) -> Any:
+def _get_member(value: Any, key: Any) -> Any:
     """Return a value's field or element for `key`. Raises EvaluationError if there is none."""
     if type(value) is Optional:
-        return NONE if value.value is MISSING else _optional_member(value.value, key)
-    found = _lookup(value, key)
+        return NONE if value.value is MISSING else _get_optional_member(value.value, key)
+    found = _find_member(value, key)
     if found is not MISSING:
         return found
     if isinstance(value, list):
@@ -136,16 +136,16 @@ def _member(value: Any, key: Any) -> Any:
     raise EvaluationError(f"no such key: {key}")
 
 
-def _optional_member(value: Any, key: Any) -> Optional:
+def _get_optional_member(value: Any, key: Any) -> Optional:
     if type(value) is Optional:
         if value.value is MISSING:
             return NONE
         value = value.value
-    found = _lookup(value, key)
+    found = _find_member(value, key)
     return NONE if found is MISSING else Optional(found)
 
 
-def _lookup(value: Any, key: Any) -> Any:
+def _find_member(value: Any, key: Any) -> Any:
     if type(value) is dict:
         return value.get(key, MISSING) if operators.in_(key, value) else MISSING
     if isinstance(value, list):
@@ -161,17 +161,25 @@ def _lookup(value: Any, key: Any) -> Any:
     return value.member(key) if isinstance(value, Lookup) and type(key) is str else MISSING
 
 
-def presence(operand: Step, name: str) -> Step:
+def compile_has_macro(operand: Step, name: str) -> Step:
     """Return the step for `has(operand.name)`."""
     subject = operand.bare or operand.run
 
-    def run(frame: Frame) -> bool:
+    def has_field(frame: Frame) -> bool:
         frame.cost += 1
         value = subject(frame)
         if value.__class__ is dict or value.__class__ is Domains:
             return name in value
         if type(value) is Optional:
-            return value.value is not MISSING and _lookup(value.value, name) is not MISSING
+            return value.value is not MISSING and _find_member(value.value, name) is not MISSING
         return isinstance(value, Lookup) and value.has(name)  # scalars have no fields
 
-    return Step(run)
+    return Step(has_field)
+
+
+# Former names, kept for compatibility.
+Later = LazyValue
+reader = compile_variable_lookup
+qualified = add_qualifier
+of_attribute = compile_attribute
+presence = compile_has_macro

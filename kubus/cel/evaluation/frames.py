@@ -21,14 +21,14 @@ class Frame:
         self.turns = 0
 
     def turn(self) -> None:
-        """Count one loop iteration. Raises Stopped if a cost or time limit is exceeded."""
+        """Count one loop iteration. Raises EvaluationAbortedError if a cost or time limit is exceeded."""
         if self.cost > PER_CALL:
             self.budget.spend(self.cost)
             raise CostExceeded()
         self.turns += 1
         if self.turns >= CHECK_FREQUENCY:
             self.turns = 0
-            self.budget.look_at_the_clock()
+            self.budget.check_time_limit()
 
 
 Run = Callable[[Frame], Any]
@@ -36,10 +36,10 @@ Run = Callable[[Frame], Any]
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A compiled AST node.
+    """A compiled AST node. `run` evaluates it.
 
-    `bare` is the variant of `run` for a branch of `?:` or the operand of `has`, where a variable lookup is free. If it
-    is None, `run` is used.
+    `bare` also evaluates it, but charges nothing for a variable lookup, as CEL requires in a branch of `?:` and in the
+    operand of `has`. If `bare` is None, `run` is used.
     """
 
     run: Run

@@ -22,8 +22,8 @@ from kubus.cel.values import Uint
 
 Function = Callable[..., Any]
 
-_OWN: dict[str, Function] = {**CONVERSIONS, **GETTERS, **SEQUENCES, **NUMBERS}
-_CHECKS: dict[str, Callable[[Any], bool]] = {
+_BUILTIN_FUNCTIONS: dict[str, Function] = {**CONVERSIONS, **GETTERS, **SEQUENCES, **NUMBERS}
+_TYPE_CHECKS: dict[str, Callable[[Any], bool]] = {
     "DYN": lambda value: True,
     "STRING": lambda value: type(value) is str,
     "INT": lambda value: type(value) is int,
@@ -38,41 +38,45 @@ _CHECKS: dict[str, Callable[[Any], bool]] = {
 }
 
 
-def function_of(name: str, count: int) -> Function:
+def resolve_function(name: str, count: int) -> Function:
     """Return the implementation for a call with `count` arguments, including the receiver.
 
     Raises CompileError if the function is unknown.
     """
-    found = NATIVE.get((name, count)) or _OWN.get(name)
+    found = NATIVE.get((name, count)) or _BUILTIN_FUNCTIONS.get(name)
     if found is not None:
         return found
     if name not in IMPLEMENTED:
         raise CompileError(f"undeclared reference to '{name}'")
-    return _dispatcher(name, IMPLEMENTED[name])
+    return _overload_dispatcher(name, IMPLEMENTED[name])
 
 
-def _dispatcher(name: str, overloads: Sequence[Implementation]) -> Function:
+def _overload_dispatcher(name: str, overloads: Sequence[Implementation]) -> Function:
     choices = [(one, tuple(_type_check(kind) for kind in one.parameters)) for one in overloads]
 
-    def call(*args: Any) -> Any:
+    def call_matching_overload(*args: Any) -> Any:
         for one, checks in choices:
             if len(checks) == len(args) and all(check(arg) for check, arg in zip(checks, args, strict=True)):
                 return _call_overload(one, args)
         raise no_such_overload(name, *args)
 
-    return call
+    return call_matching_overload
 
 
 def _type_check(kind: Any) -> Callable[[Any], bool]:
     name = kind.name().partition("<")[0]
-    return _CHECKS.get(name) or (lambda value: isinstance(value, Message) and value.DESCRIPTOR.full_name == name)
+    return _TYPE_CHECKS.get(name) or (lambda value: isinstance(value, Message) and value.DESCRIPTOR.full_name == name)
 
 
 def _call_overload(one: Implementation, args: Sequence[Any]) -> Any:
-    assert one.do is not None, "what has no implementation of its own was found before"
+    assert one.do is not None, "built-in overloads must be resolved before dispatch"
     try:
         return one.do(*args)
     except EvaluationError:
         raise
     except (ValueError, TypeError, ArithmeticError) as error:
         raise EvaluationError(str(error)) from error
+
+
+# Former names, kept for compatibility.
+function_of = resolve_function

@@ -17,11 +17,24 @@ from kubus.cel.cost import charges
 from kubus.cel.cost.limits import Budget
 from kubus.cel.errors import EvaluationError
 from kubus.cel.evaluation import macros, operators
-from kubus.cel.evaluation.calls import SPECIAL, caller, set_membership
-from kubus.cel.evaluation.field_access import of_attribute, presence, qualified, reader
+from kubus.cel.evaluation.calls import SPECIAL_FORMS, compile_call, set_membership
+from kubus.cel.evaluation.field_access import (
+    add_qualifier,
+    compile_attribute,
+    compile_has_macro,
+    compile_variable_lookup,
+)
 from kubus.cel.evaluation.frames import Attribute, Frame, Qualifier, Run, Step, constant
-from kubus.cel.evaluation.functions import function_of
-from kubus.cel.evaluation.loops import Loop, Turns, binding, listing, mapping, quantifier, single
+from kubus.cel.evaluation.functions import resolve_function
+from kubus.cel.evaluation.loops import (
+    Loop,
+    LoopRange,
+    compile_bind,
+    compile_exists_one,
+    compile_list_comprehension,
+    compile_map_comprehension,
+    compile_quantifier,
+)
 from kubus.cel.values import MISSING, Optional, TypeOf, Uint
 
 _CONVERSIONS = frozenset({"bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "type", "uint"})
@@ -37,10 +50,10 @@ class Interpreter:
     def compile(self, serialized: bytes) -> Run:
         """Return a closure that evaluates a serialized AST."""
         parsed = tree.parse(serialized)
-        return _Compilation(self._names, self._is_typed, parsed.overloads).step(parsed.root).run
+        return _AstCompiler(self._names, self._is_typed, parsed.overloads).step(parsed.root).run
 
 
-class _Compilation:
+class _AstCompiler:
     def __init__(self, names: frozenset[str], is_typed: bool, overloads: Mapping[int, tuple[str, ...]]) -> None:
         self._names = names
         self._is_typed = is_typed
@@ -57,7 +70,9 @@ class _Compilation:
         kind = tree.constant_kind(node)
         value = getattr(node.const_expr, kind)
         return constant(
-            {"null_value": None, "uint64_value": Uint(value)}.get(kind, value) if kind in _SPECIAL else value
+            {"null_value": None, "uint64_value": Uint(value)}.get(kind, value)
+            if kind in _CONVERTED_CONSTANT_KINDS
+            else value
         )
 
     def _ident(self, node: Any) -> Step:
@@ -65,14 +80,14 @@ class _Compilation:
         if name not in self._local and name not in self._names:
             return constant(TypeOf(name))
         is_plain = name not in self._late
-        return of_attribute(Attribute(reader(name, is_plain), name, is_plain, False, ()))
+        return compile_attribute(Attribute(compile_variable_lookup(name, is_plain), name, is_plain, False, ()))
 
     def _select(self, node: Any) -> Step:
         select = node.select_expr
         operand = self.step(select.operand)
         if select.test_only:
-            return presence(operand, select.field)
-        return qualified(operand, Qualifier(select.field, None, False))
+            return compile_has_macro(operand, select.field)
+        return add_qualifier(operand, Qualifier(select.field, None, False))
 
     def _list(self, node: Any) -> Step:
         listed = node.list_expr
@@ -80,51 +95,53 @@ class _Compilation:
         optional = frozenset(listed.optional_indices)
         if not optional and all(one.constant is not MISSING for one in steps):
             return constant([one.constant for one in steps])
-        return Step(_list_maker([one.run for one in steps], optional))
+        return Step(_compile_list_literal([one.run for one in steps], optional))
 
     def _struct(self, node: Any) -> Step:
         entries = [
             (self.step(one.map_key), self.step(one.value), one.optional_entry) for one in node.struct_expr.entries
         ]
         if all(
-            not option and type(key.constant) in _KEYS and value.constant is not MISSING
+            not option and type(key.constant) in _MAP_KEY_TYPES and value.constant is not MISSING
             for key, value, option in entries
         ):
             made = {key.constant: value.constant for key, value, _ in entries}
             if len(made) == len(entries):  # a duplicate key must fail at evaluation time
                 return constant(made)
-        return Step(_map_maker([(key.run, value.run, option) for key, value, option in entries]))
+        return Step(_compile_map_literal([(key.run, value.run, option) for key, value, option in entries]))
 
     def _comprehension(self, node: Any) -> Step:
         loop = node.comprehension_expr
         self._late.add(loop.accu_var)
         if tree.is_bind(loop):
             start = self.step(loop.accu_init)
-            with_name = self._step_in_scope((loop.accu_var,), loop.result)
-            return Step(binding(loop.accu_var, start.run, with_name.run))
+            with_name = self._compile_in_scope((loop.accu_var,), loop.result)
+            return Step(compile_bind(loop.accu_var, start.run, with_name.run))
         names = (loop.accu_var, loop.iter_var, *([loop.iter_var2] if loop.iter_var2 else []))
         ranged = self.step(loop.iter_range)
-        turns = Turns(ranged.run, loop.iter_var, loop.iter_var2)
-        if (found := macros.quantifier(loop)) is not None:
+        turns = LoopRange(ranged.run, loop.iter_var, loop.iter_var2)
+        if (found := macros.match_quantifier(loop)) is not None:
             predicate, decider = found
-            return Step(quantifier(turns, self._step_in_scope(names[1:], predicate).run, decider))
-        if (only := macros.single(loop)) is not None:
-            return Step(single(turns, self._step_in_scope(names[1:], only).run))
-        if (listed := macros.listing(loop)) is not None:
+            return Step(compile_quantifier(turns, self._compile_in_scope(names[1:], predicate).run, decider))
+        if (only := macros.match_exists_one(loop)) is not None:
+            return Step(compile_exists_one(turns, self._compile_in_scope(names[1:], only).run))
+        if (listed := macros.match_list_comprehension(loop)) is not None:
             condition, element = listed
-            kept = None if condition is None else self._step_in_scope(names[1:], condition).run
-            return Step(listing(turns, kept, self._step_in_scope(names[1:], element).run))
-        if (mapped := macros.mapping(loop)) is not None:
+            kept = None if condition is None else self._compile_in_scope(names[1:], condition).run
+            return Step(compile_list_comprehension(turns, kept, self._compile_in_scope(names[1:], element).run))
+        if (mapped := macros.match_map_comprehension(loop)) is not None:
             condition, parts = mapped
-            kept = None if condition is None else self._step_in_scope(names[1:], condition).run
-            return Step(mapping(turns, kept, [self._step_in_scope(names[1:], part).run for part in parts]))
+            kept = None if condition is None else self._compile_in_scope(names[1:], condition).run
+            return Step(
+                compile_map_comprehension(turns, kept, [self._compile_in_scope(names[1:], part).run for part in parts])
+            )
         start = self.step(loop.accu_init)
-        going_on = self._step_in_scope(names, loop.loop_condition)
-        step = self._step_in_scope(names, loop.loop_step)
-        result = self._step_in_scope((loop.accu_var,), loop.result)
+        going_on = self._compile_in_scope(names, loop.loop_condition)
+        step = self._compile_in_scope(names, loop.loop_step)
+        result = self._compile_in_scope((loop.accu_var,), loop.result)
         return Step(Loop(turns, loop.accu_var, start.run, going_on, step.run, result.run).run)
 
-    def _step_in_scope(self, names: tuple[str, ...], node: Any) -> Step:
+    def _compile_in_scope(self, names: tuple[str, ...], node: Any) -> Step:
         for name in names:
             self._local[name] = self._local.get(name, 0) + 1
         made = self.step(node)
@@ -138,23 +155,23 @@ class _Compilation:
         call = node.call_expr
         name, is_member = call.function, call.HasField("target")
         steps = [self.step(one) for one in ([call.target] if is_member else []) + list(call.args)]
-        if name in SPECIAL:
-            return SPECIAL[name](steps)
+        if name in SPECIAL_FORMS:
+            return SPECIAL_FORMS[name](steps)
         overloads = self._overloads.get(node.id, ())
         if name == "@in" and (member := set_membership(steps, overloads)) is not None:
             return member
-        charge = charges.charge_of(name, overloads, self._is_typed)
-        made = Step(caller(function_of(name, len(steps)), steps, charge))
+        charge = charges.find_cost_function(name, overloads, self._is_typed)
+        made = Step(compile_call(resolve_function(name, len(steps)), steps, charge))
         if name in _CONVERSIONS and len(steps) == 1 and steps[0].constant is not MISSING:
-            return _folded(made)
+            return _fold_constant(made)
         return made
 
 
-_SPECIAL = frozenset({"null_value", "uint64_value"})
-_KEYS = (str, int, bool, Uint)  # valid map key types
+_CONVERTED_CONSTANT_KINDS = frozenset({"null_value", "uint64_value"})
+_MAP_KEY_TYPES = (str, int, bool, Uint)  # valid map key types
 
 
-def _folded(step: Step) -> Step:
+def _fold_constant(step: Step) -> Step:
     """Fold a conversion of a constant. If the conversion fails, defer the error to evaluation time."""
     try:
         return constant(step.run(Frame({}, Budget())))
@@ -165,38 +182,38 @@ def _folded(step: Step) -> Step:
 # --- lists and maps
 
 
-def _list_maker(runs: list[Run], optional: frozenset[int]) -> Run:
-    def run(frame: Frame) -> list[Any]:
+def _compile_list_literal(runs: list[Run], optional: frozenset[int]) -> Run:
+    def build_list(frame: Frame) -> list[Any]:
         values = [one(frame) for one in runs]
         frame.cost += charges.LIST
         if not optional:
             return values
         return [
-            _unwrap(one) if i in optional else one
+            _unwrap_optional(one) if i in optional else one
             for i, one in enumerate(values)
             if i not in optional or _has_value(one)
         ]
 
-    return run
+    return build_list
 
 
-def _map_maker(entries: list[tuple[Run, Run, bool]]) -> Run:
-    def run(frame: Frame) -> dict[Any, Any]:
+def _compile_map_literal(entries: list[tuple[Run, Run, bool]]) -> Run:
+    def build_map(frame: Frame) -> dict[Any, Any]:
         made: dict[Any, Any] = {}
         for key_of, value_of, option in entries:
             key, value = key_of(frame), value_of(frame)
-            if type(key) not in _KEYS:
+            if type(key) not in _MAP_KEY_TYPES:
                 raise EvaluationError(f"unsupported key type: {type(key).__name__}")
             if operators.in_(key, made):
                 raise EvaluationError(f"Failed with repeated key: {key}")
             if not option:
                 made[key] = value
             elif _has_value(value):
-                made[key] = _unwrap(value)
+                made[key] = _unwrap_optional(value)
         frame.cost += charges.MAP
         return made
 
-    return run
+    return build_map
 
 
 def _has_value(option: Any) -> bool:
@@ -205,5 +222,5 @@ def _has_value(option: Any) -> bool:
     return option.value is not MISSING
 
 
-def _unwrap(option: Optional) -> Any:
+def _unwrap_optional(option: Optional) -> Any:
     return option.value

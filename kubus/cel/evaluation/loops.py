@@ -9,36 +9,36 @@ from typing import Any
 
 from kubus.cel.cost.charges import LIST
 from kubus.cel.errors import EvaluationError, no_such_overload
-from kubus.cel.evaluation.field_access import Later
+from kubus.cel.evaluation.field_access import LazyValue
 from kubus.cel.evaluation.frames import Frame, Run, Step
 
 
-def binding(name: str, start: Run, result: Run) -> Run:
-    def run(frame: Frame) -> Any:
+def compile_bind(name: str, start: Run, result: Run) -> Run:
+    def evaluate_with_binding(frame: Frame) -> Any:
         variables = frame.variables
-        frame.variables = {**variables, name: Later(_in_frame(start, variables))}
+        frame.variables = {**variables, name: LazyValue(_capture_scope(start, variables))}
         try:
             return result(frame)
         finally:
             frame.variables = variables
 
-    return run
+    return evaluate_with_binding
 
 
-def _in_frame(run: Run, variables: dict[str, Any]) -> Run:
+def _capture_scope(run: Run, variables: dict[str, Any]) -> Run:
     """Wrap a closure so that it runs with the variables of the scope in which it was defined."""
 
-    def seeing(frame: Frame) -> Any:
+    def run_in_captured_scope(frame: Frame) -> Any:
         now, frame.variables = frame.variables, variables
         try:
             return run(frame)
         finally:
             frame.variables = now
 
-    return seeing
+    return run_in_captured_scope
 
 
-class Turns:
+class LoopRange:
     """The range of a comprehension and its loop variables. With two variables, the first is the index or key."""
 
     __slots__ = ("_first", "_range", "_second")
@@ -56,12 +56,12 @@ class Turns:
         return (ranged.items() if isinstance(ranged, dict) else enumerate(ranged)), self._first, self._second
 
 
-def quantifier(turns: Turns, predicate: Run, decider: bool) -> Run:
+def compile_quantifier(turns: LoopRange, predicate: Run, decider: bool) -> Run:
     """Return the loop for `all` (`decider` is False) or `exists` (`decider` is True)."""
     going_on = 3 if decider else 2  # cost of the loop condition
     step = going_on + 1
 
-    def run(frame: Frame) -> Any:
+    def evaluate_quantifier(frame: Frame) -> Any:
         ranged, first, second = turns.start(frame)
         outside = frame.variables
         frame.variables = variables = {**outside}
@@ -92,13 +92,13 @@ def quantifier(turns: Turns, predicate: Run, decider: bool) -> Run:
             raise come_to
         return come_to
 
-    return run
+    return evaluate_quantifier
 
 
-def single(turns: Turns, predicate: Run) -> Run:
+def compile_exists_one(turns: LoopRange, predicate: Run) -> Run:
     """Return the loop for `exists_one`, which evaluates every element."""
 
-    def run(frame: Frame) -> bool:
+    def evaluate_exists_one(frame: Frame) -> bool:
         ranged, first, second = turns.start(frame)
         outside = frame.variables
         frame.variables = variables = {**outside}
@@ -127,14 +127,14 @@ def single(turns: Turns, predicate: Run) -> Run:
             raise failed
         return count == 1
 
-    return run
+    return evaluate_exists_one
 
 
-def listing(turns: Turns, condition: Run | None, element: Run) -> Run:
+def compile_list_comprehension(turns: LoopRange, condition: Run | None, element: Run) -> Run:
     """Return the loop for `map`, `filter` and `transformList`, which build a list."""
     added = 1 + LIST + 1  # read the accumulator, create a one-element list, concatenate
 
-    def run(frame: Frame) -> list[Any]:
+    def build_list(frame: Frame) -> list[Any]:
         ranged, first, second = turns.start(frame)
         outside = frame.variables
         frame.variables = variables = {**outside}
@@ -166,14 +166,14 @@ def listing(turns: Turns, condition: Run | None, element: Run) -> Run:
             raise failed
         return made
 
-    return run
+    return build_list
 
 
-def mapping(turns: Turns, condition: Run | None, parts: list[Run]) -> Run:
+def compile_map_comprehension(turns: LoopRange, condition: Run | None, parts: list[Run]) -> Run:
     """Return the loop for `transformMap` and `transformMapEntry`, which build a map."""
     inserted = 1 + 1  # read the accumulator and insert into it
 
-    def run(frame: Frame) -> dict[Any, Any]:
+    def build_map(frame: Frame) -> dict[Any, Any]:
         ranged, first, second = turns.start(frame)
         outside = frame.variables
         frame.variables = variables = {**outside}
@@ -193,7 +193,7 @@ def mapping(turns: Turns, condition: Run | None, parts: list[Run]) -> Run:
                         if not kept:
                             continue
                     frame.cost += inserted
-                    _insert(made, [part(frame) for part in parts])
+                    _insert_map_entries(made, [part(frame) for part in parts])
                 except EvaluationError as error:
                     failed = failed or error
                 finally:
@@ -205,10 +205,10 @@ def mapping(turns: Turns, condition: Run | None, parts: list[Run]) -> Run:
             raise failed
         return made
 
-    return run
+    return build_map
 
 
-def _insert(made: dict[Any, Any], values: list[Any]) -> None:
+def _insert_map_entries(made: dict[Any, Any], values: list[Any]) -> None:
     entries = values[0] if len(values) == 1 else {values[0]: values[1]}
     if type(entries) is not dict:
         raise no_such_overload("cel.@mapInsert", made, *values)
@@ -223,7 +223,7 @@ class Loop:
 
     __slots__ = ("_accu", "_condition", "_is_endless", "_result", "_start", "_step", "_turns")
 
-    def __init__(self, turns: Turns, accu: str, start: Run, condition: Step, step: Run, result: Run) -> None:
+    def __init__(self, turns: LoopRange, accu: str, start: Run, condition: Step, step: Run, result: Run) -> None:
         self._turns, self._accu = turns, accu
         self._start, self._step, self._result = start, step, result
         self._condition = condition.run
@@ -249,3 +249,12 @@ class Loop:
             return self._result(frame)
         finally:
             frame.variables = outside
+
+
+# Former names, kept for compatibility.
+binding = compile_bind
+quantifier = compile_quantifier
+single = compile_exists_one
+listing = compile_list_comprehension
+mapping = compile_map_comprehension
+Turns = LoopRange

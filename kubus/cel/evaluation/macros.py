@@ -6,50 +6,55 @@ This covers `all`, `exists`, `exists_one`, `map`, `filter`, `transformList`, `tr
 from typing import Any
 
 
-def quantifier(loop: Any) -> tuple[Any, bool] | None:
+def match_quantifier(loop: Any) -> tuple[Any, bool] | None:
     """Return the predicate and the short-circuit value of `all` (False) or `exists` (True), or None for other loops."""
     if not loop.accu_init.HasField("const_expr") or loop.accu_init.const_expr.WhichOneof("kind") != "bool_value":
         return None
     decider = not loop.accu_init.const_expr.bool_value
-    asked = _argument(loop.loop_condition, "@not_strictly_false")
+    asked = _single_argument_of_call(loop.loop_condition, "@not_strictly_false")
     if decider and asked is not None:
-        asked = _argument(asked, "!_")
+        asked = _single_argument_of_call(asked, "!_")
     step = loop.loop_step.call_expr
     if asked is None or step.function != ("_||_" if decider else "_&&_") or len(step.args) != 2:
         return None
-    if not all(_is_accu(one, loop) for one in (asked, step.args[0], loop.result)):
+    if not all(_is_accumulator(one, loop) for one in (asked, step.args[0], loop.result)):
         return None
     return step.args[1], decider
 
 
-def single(loop: Any) -> Any | None:
+def match_exists_one(loop: Any) -> Any | None:
     """Return the predicate of `exists_one`, or None for other loops."""
     step, result = loop.loop_step.call_expr, loop.result.call_expr
     is_endless = loop.loop_condition.HasField("const_expr") and loop.loop_condition.const_expr.bool_value
-    if not is_endless or not _is_integer(loop.accu_init, 0) or step.function != "_?_:_" or result.function != "_==_":
+    if (
+        not is_endless
+        or not _is_integer_literal(loop.accu_init, 0)
+        or step.function != "_?_:_"
+        or result.function != "_==_"
+    ):
         return None
     more = step.args[1].call_expr
-    counts = more.function == "_+_" and _is_accu(more.args[0], loop) and _is_integer(more.args[1], 1)
-    if not counts or not all(_is_accu(one, loop) for one in (step.args[2], result.args[0])):
+    counts = more.function == "_+_" and _is_accumulator(more.args[0], loop) and _is_integer_literal(more.args[1], 1)
+    if not counts or not all(_is_accumulator(one, loop) for one in (step.args[2], result.args[0])):
         return None
-    return step.args[0] if _is_integer(result.args[1], 1) else None
+    return step.args[0] if _is_integer_literal(result.args[1], 1) else None
 
 
-def listing(loop: Any) -> tuple[Any | None, Any] | None:
+def match_list_comprehension(loop: Any) -> tuple[Any | None, Any] | None:
     """Return the optional filter and the element expression of a loop that builds a list, or None for other loops."""
     starts_empty = loop.accu_init.HasField("list_expr") and not loop.accu_init.list_expr.elements
     is_endless = loop.loop_condition.HasField("const_expr") and loop.loop_condition.const_expr.bool_value
-    if not starts_empty or not is_endless or not _is_accu(loop.result, loop):
+    if not starts_empty or not is_endless or not _is_accumulator(loop.result, loop):
         return None
     step = loop.loop_step.call_expr
-    if step.function == "_?_:_" and _is_accu(step.args[2], loop):
+    if step.function == "_?_:_" and _is_accumulator(step.args[2], loop):
         element = _appended_element(step.args[1], loop)
         return None if element is None else (step.args[0], element)
     element = _appended_element(loop.loop_step, loop)
     return None if element is None else (None, element)
 
 
-def mapping(loop: Any) -> tuple[Any | None, list[Any]] | None:
+def match_map_comprehension(loop: Any) -> tuple[Any | None, list[Any]] | None:
     """Return the optional filter and the insert arguments of a loop that builds a map, or None for other loops.
 
     The arguments are either a key and a value, or a map of entries.
@@ -57,14 +62,14 @@ def mapping(loop: Any) -> tuple[Any | None, list[Any]] | None:
     if (
         not loop.accu_init.HasField("struct_expr")
         or loop.accu_init.struct_expr.entries
-        or not _is_accu(loop.result, loop)
+        or not _is_accumulator(loop.result, loop)
     ):
         return None
     step, condition = loop.loop_step, None
-    if step.call_expr.function == "_?_:_" and _is_accu(step.call_expr.args[2], loop):
+    if step.call_expr.function == "_?_:_" and _is_accumulator(step.call_expr.args[2], loop):
         condition, step = step.call_expr.args[0], step.call_expr.args[1]
     call = step.call_expr
-    if call.function != "cel.@mapInsert" or not _is_accu(call.args[0], loop):
+    if call.function != "cel.@mapInsert" or not _is_accumulator(call.args[0], loop):
         return None
     return condition, list(call.args[1:])
 
@@ -72,7 +77,7 @@ def mapping(loop: Any) -> tuple[Any | None, list[Any]] | None:
 def _appended_element(node: Any, loop: Any) -> Any | None:
     """Return the element that a loop step appends to the accumulator, or None if the step does something else."""
     call = node.call_expr
-    if call.function != "_+_" or len(call.args) != 2 or not _is_accu(call.args[0], loop):
+    if call.function != "_+_" or len(call.args) != 2 or not _is_accumulator(call.args[0], loop):
         return None
     listed = call.args[1].list_expr
     if not call.args[1].HasField("list_expr") or len(listed.elements) != 1 or listed.optional_indices:
@@ -80,17 +85,24 @@ def _appended_element(node: Any, loop: Any) -> Any | None:
     return listed.elements[0]
 
 
-def _is_integer(node: Any, value: int) -> bool:
+def _is_integer_literal(node: Any, value: int) -> bool:
     constant = node.const_expr
     return (
         node.HasField("const_expr") and constant.WhichOneof("kind") == "int64_value" and constant.int64_value == value
     )
 
 
-def _argument(node: Any, function: str) -> Any | None:
+def _single_argument_of_call(node: Any, function: str) -> Any | None:
     call = node.call_expr
     return call.args[0] if call.function == function and len(call.args) == 1 else None
 
 
-def _is_accu(node: Any, loop: Any) -> bool:
+def _is_accumulator(node: Any, loop: Any) -> bool:
     return node.HasField("ident_expr") and node.ident_expr.name == loop.accu_var
+
+
+# Former names, kept for compatibility.
+quantifier = match_quantifier
+single = match_exists_one
+listing = match_list_comprehension
+mapping = match_map_comprehension

@@ -15,11 +15,11 @@ from kubus.api.patterns import BadPattern, compile_pattern
 from kubus.cel.errors import EvaluationError, no_such_overload
 from kubus.cel.evaluation.conversions import LARGEST, LARGEST_UINT, SMALLEST
 from kubus.cel.library.times import NANOS, duration_of, nanos_of, timestamp_of
-from kubus.cel.values import MISSING, NONE, Optional, TypeOf, Uint, contains, joined, same, type_of
+from kubus.cel.values import MISSING, NONE, Optional, TypeOf, Uint, are_equal, concatenate_lists, contains, type_of
 
 Function = Callable[..., Any]
 
-_NUMBERS = frozenset({int, float, Uint})
+_NUMERIC_TYPES = frozenset({int, float, Uint})
 
 
 def _check_overflow(value: int, like: Any) -> int:
@@ -50,7 +50,7 @@ def add(one: Any, other: Any) -> Any:
     if kind is type(other) and kind in (float, str, bytes):
         return one + other
     if isinstance(one, list) and isinstance(other, list):
-        return joined(one, other)
+        return concatenate_lists(one, other)
     times = {kind, type(other)}
     if times == {Timestamp, Duration} or times == {Duration}:
         return _time_result(one, other, nanos_of(one) + nanos_of(other))
@@ -114,10 +114,10 @@ def not_(value: Any) -> bool:
     return not value
 
 
-def _ordered(name: str, of: Callable[[Any, Any], bool]) -> Function:
+def _comparison_operator(name: str, of: Callable[[Any, Any], bool]) -> Function:
     def compare(one: Any, other: Any) -> bool:
         kind, kind_of_other = type(one), type(other)
-        if kind in _NUMBERS and kind_of_other in _NUMBERS:
+        if kind in _NUMERIC_TYPES and kind_of_other in _NUMERIC_TYPES:
             if kind is not kind_of_other and float in (kind, kind_of_other):
                 return of(float(one), float(other))
             return of(one, other)
@@ -135,15 +135,19 @@ def in_(wanted: Any, within: Any) -> bool:
     if isinstance(within, list):
         return contains(within, wanted)
     if isinstance(within, dict):
-        return _is_key(wanted) and wanted in within and (type(wanted) is not bool or _has_bool(within, wanted))
+        return (
+            _is_valid_map_key(wanted)
+            and wanted in within
+            and (type(wanted) is not bool or _has_bool_key(within, wanted))
+        )
     raise no_such_overload("@in", wanted, within)
 
 
-def _is_key(value: Any) -> bool:
+def _is_valid_map_key(value: Any) -> bool:
     return type(value) in (str, int, bool, Uint, float)
 
 
-def _has_bool(within: dict[Any, Any], wanted: bool) -> bool:
+def _has_bool_key(within: dict[Any, Any], wanted: bool) -> bool:
     return any(key is wanted for key in within)
 
 
@@ -154,15 +158,15 @@ def size(value: Any) -> int:
 
 
 def _string_predicate(name: str, of: Callable[[str, str], bool]) -> Function:
-    def called(one: Any, other: Any) -> bool:
+    def check_strings(one: Any, other: Any) -> bool:
         if type(one) is str and type(other) is str:
             return of(one, other)
         raise no_such_overload(name, one, other)
 
-    return called
+    return check_strings
 
 
-def _matches(text: str, pattern: str) -> bool:
+def _matches_regex(text: str, pattern: str) -> bool:
     try:
         return compile_pattern(pattern).search(text) is not None
     except BadPattern as error:
@@ -181,29 +185,29 @@ def _join(items: Any, separator: Any = "") -> str:
     return separator.join(items)
 
 
-_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
-_UPPER = str.maketrans(string.ascii_lowercase, string.ascii_uppercase)
+_ASCII_LOWER_TABLE = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
+_ASCII_UPPER_TABLE = str.maketrans(string.ascii_lowercase, string.ascii_uppercase)
 
 
-def _translated(name: str, table: dict[int, int]) -> Function:
-    def called(text: Any) -> str:
+def _case_converter(name: str, table: dict[int, int]) -> Function:
+    def convert_case(text: Any) -> str:
         if type(text) is not str:
             raise no_such_overload(name, text)
         return text.translate(table)
 
-    return called
+    return convert_case
 
 
 def _optional_of(value: Any) -> Optional:
     return Optional(value)
 
 
-def _of_non_zero(value: Any) -> Optional:
+def _optional_of_non_zero_value(value: Any) -> Optional:
     is_zero = value is None or (isinstance(value, bool | int | float | str | bytes | list | dict) and not value)
     return NONE if is_zero else Optional(value)
 
 
-def _value(option: Any) -> Any:
+def _optional_value(option: Any) -> Any:
     if type(option) is not Optional:
         raise no_such_overload("value", option)
     if option.value is MISSING:
@@ -222,12 +226,12 @@ def _type_of(value: Any) -> TypeOf:
 
 
 NATIVE: Mapping[tuple[str, int], Function] = {
-    ("_==_", 2): same,
-    ("_!=_", 2): lambda one, other: not same(one, other),
-    ("_<_", 2): _ordered("_<_", lambda a, b: a < b),
-    ("_<=_", 2): _ordered("_<=_", lambda a, b: a <= b),
-    ("_>_", 2): _ordered("_>_", lambda a, b: a > b),
-    ("_>=_", 2): _ordered("_>=_", lambda a, b: a >= b),
+    ("_==_", 2): are_equal,
+    ("_!=_", 2): lambda one, other: not are_equal(one, other),
+    ("_<_", 2): _comparison_operator("_<_", lambda a, b: a < b),
+    ("_<=_", 2): _comparison_operator("_<=_", lambda a, b: a <= b),
+    ("_>_", 2): _comparison_operator("_>_", lambda a, b: a > b),
+    ("_>=_", 2): _comparison_operator("_>=_", lambda a, b: a >= b),
     ("_+_", 2): add,
     ("_-_", 2): subtract,
     ("_*_", 2): multiply,
@@ -240,17 +244,17 @@ NATIVE: Mapping[tuple[str, int], Function] = {
     ("startsWith", 2): _string_predicate("startsWith", str.startswith),
     ("endsWith", 2): _string_predicate("endsWith", str.endswith),
     ("contains", 2): _string_predicate("contains", str.__contains__),
-    ("matches", 2): _string_predicate("matches", _matches),
+    ("matches", 2): _string_predicate("matches", _matches_regex),
     ("type", 1): _type_of,
     ("dyn", 1): lambda value: value,
     ("split", 2): _split,
     ("join", 1): _join,
     ("join", 2): _join,
-    ("lowerAscii", 1): _translated("lowerAscii", _LOWER),
-    ("upperAscii", 1): _translated("upperAscii", _UPPER),
+    ("lowerAscii", 1): _case_converter("lowerAscii", _ASCII_LOWER_TABLE),
+    ("upperAscii", 1): _case_converter("upperAscii", _ASCII_UPPER_TABLE),
     ("optional.of", 1): _optional_of,
     ("optional.none", 0): lambda: NONE,
-    ("optional.ofNonZeroValue", 1): _of_non_zero,
-    ("value", 1): _value,
+    ("optional.ofNonZeroValue", 1): _optional_of_non_zero_value,
+    ("value", 1): _optional_value,
     ("hasValue", 1): _has_value,
 }

@@ -2,11 +2,11 @@
 
 standard, strings, formatting, sequences, numbers, times     the standard library and its extensions
 quantities, addresses, urls, regexes, semantic_versions      Kubernetes value types and their methods
-formats, lists, json_patches, authorizing                    other Kubernetes libraries
+formats, lists, json_patches, authorization                  other Kubernetes libraries
 ordering                                                     comparisons that quantities and versions share
-declaring                                                    helpers for declaring functions
+declarations                                                 helpers for declaring functions
 
-`evaluation.methods` rewrites calls that cannot be declared to cel-expr-python under their own names.
+`evaluation.call_rewriter` rewrites calls that cannot be declared to cel-expr-python under their own names.
 """
 
 from functools import cache

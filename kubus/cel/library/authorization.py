@@ -5,7 +5,7 @@
     authorizer.serviceAccount('web', 'builder').group('').resource('pods').check('get').allowed()
 
 Each intermediate value is an opaque message that holds the attributes collected so far as JSON. The authorization
-callback is not part of the value. Callers set it with `deciding` and evaluate on the same thread.
+callback is not part of the value. Callers set it with `use_authorizer` and evaluate on the same thread.
 """
 
 from collections.abc import Callable, Iterator
@@ -21,46 +21,46 @@ from kubus.cel.library.declarations import AUTHORIZER, BOOL, STRING, declare, me
 Question = dict[str, str]
 Decide = Callable[[Question], tuple[bool, str]]  # -> (allowed, reason)
 
-_DECIDE: ContextVar[Decide] = ContextVar("who decides")
-_OUTCOME = "outcome"
+_CURRENT_CALLBACK: ContextVar[Decide] = ContextVar("authorize_callback")
+_DECISION_KEY = "outcome"
 
 
 @contextmanager
-def deciding(decide: Decide) -> Iterator[None]:
+def use_authorizer(decide: Decide) -> Iterator[None]:
     """Use `decide` for the authorization checks of expressions that are evaluated in this context."""
-    token = _DECIDE.set(decide)
+    token = _CURRENT_CALLBACK.set(decide)
     try:
         yield
     finally:
-        _DECIDE.reset(token)
+        _CURRENT_CALLBACK.reset(token)
 
 
 def authorizer(**said: str) -> Any:
-    """Return an `authorizer` value. `said` holds preset attributes, such as the resource of the request."""
+    """Return a CEL `authorizer` value. The keyword arguments preset attributes, such as the resource of the request."""
     return opaque.make("Authorizer", orjson.dumps(said).decode())
 
 
 def _attribute_setter(*names: str) -> Callable[..., Any]:
-    def add(value: Any, *texts: str) -> Any:
-        return authorizer(**_attributes(value), **dict(zip(names, texts, strict=True)))
+    def set_attributes(value: Any, *texts: str) -> Any:
+        return authorizer(**_decode_attributes(value), **dict(zip(names, texts, strict=True)))
 
-    return add
+    return set_attributes
 
 
-def _attributes(value: Any) -> Question:
+def _decode_attributes(value: Any) -> Question:
     return orjson.loads(opaque.text_of(value))
 
 
-def _check(value: Any, verb: str) -> Any:
-    said = _attributes(value)
+def _check_access(value: Any, verb: str) -> Any:
+    said = _decode_attributes(value)
     if not said.keys() & {"resource", "path"}:
-        raise ValueError("neither a resource nor a path was given")
-    allowed, reason = _DECIDE.get()({**said, "verb": verb})
+        raise ValueError("authorizer check() needs a resource or a path; call resource() or path() first")
+    allowed, reason = _CURRENT_CALLBACK.get()({**said, "verb": verb})
     return authorizer(outcome="yes" if allowed else "no", reason=reason)
 
 
 def _is_allowed(value: Any) -> bool:
-    return _attributes(value).get(_OUTCOME) == "yes"
+    return _decode_attributes(value).get(_DECISION_KEY) == "yes"
 
 
 def functions() -> list[Any]:
@@ -83,12 +83,16 @@ def functions() -> list[Any]:
             )
             for name, keys in steps.items()
         ),
-        declare("check", method("authorizer_check", AUTHORIZER, [AUTHORIZER, STRING], _check)),
+        declare("check", method("authorizer_check", AUTHORIZER, [AUTHORIZER, STRING], _check_access)),
         declare("allowed", method("decision_allowed", BOOL, [AUTHORIZER], _is_allowed)),
         declare(
             "reason",
-            method("decision_reason", STRING, [AUTHORIZER], lambda value: _attributes(value).get("reason", "")),
+            method("decision_reason", STRING, [AUTHORIZER], lambda value: _decode_attributes(value).get("reason", "")),
         ),
         declare("errored", method("decision_errored", BOOL, [AUTHORIZER], lambda value: False)),
         declare("error", method("decision_error", STRING, [AUTHORIZER], lambda value: "")),
     ]
+
+
+# Former names, kept for compatibility.
+deciding = use_authorizer

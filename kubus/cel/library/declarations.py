@@ -53,11 +53,11 @@ def method(overload: str, result: Any, parameters: list[Any], do: Callable[..., 
 def succeeds(parse: Callable[..., Any]) -> Callable[..., bool]:
     """Return a predicate that is true where `parse` raises no ValueError."""
 
-    def check(*arguments: Any) -> bool:
+    def is_parsable(*arguments: Any) -> bool:
         try:
             parse(*arguments)
         except ValueError:
             return False
         return True
 
-    return check
+    return is_parsable

@@ -1,6 +1,6 @@
 """The Kubernetes CEL `format` library: `format.dns1123Label().validate('a_b')` returns an optional list of errors.
 
-`evaluation.methods` rewrites `validate` and `format.named` to the functions that are declared here.
+`call_rewriter` rewrites `validate` and `format.named` to the functions that are declared here.
 """
 
 import base64
@@ -15,13 +15,13 @@ from kubus.api import names
 from kubus.cel import opaque
 from kubus.cel.library.declarations import DYN, FORMAT, STRING, Type, declare, function
 
-_UUID = re.compile(r"[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}", re.IGNORECASE).fullmatch
-_DATE_TIME = re.compile(r"\d{4}-\d\d-\d\d[Tt]\d\d:\d\d:\d\d(?:\.\d+)?(?:[Zz]|[+-]\d\d:?\d\d)").fullmatch
+_match_uuid = re.compile(r"[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}", re.IGNORECASE).fullmatch
+_match_date_time = re.compile(r"\d{4}-\d\d-\d\d[Tt]\d\d:\d\d:\d\d(?:\.\d+)?(?:[Zz]|[+-]\d\d:?\d\d)").fullmatch
 
 Check = Callable[[str], Iterable[str]]
 
 
-def _uri(text: str) -> list[str]:
+def _validate_uri(text: str) -> list[str]:
     try:
         parts = urlsplit(text)
         _ = parts.port
@@ -32,7 +32,7 @@ def _uri(text: str) -> list[str]:
     return []
 
 
-def _byte(text: str) -> list[str]:
+def _validate_base64(text: str) -> list[str]:
     try:
         base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
@@ -40,7 +40,7 @@ def _byte(text: str) -> list[str]:
     return []
 
 
-def _date(text: str) -> list[str]:
+def _validate_date(text: str) -> list[str]:
     try:
         datetime.datetime.strptime(text, "%Y-%m-%d")
     except ValueError:
@@ -48,8 +48,8 @@ def _date(text: str) -> list[str]:
     return [] if len(text) == len("2006-01-02") else ["invalid date"]
 
 
-def _date_time(text: str) -> list[str]:
-    if _DATE_TIME(text) is None:
+def _validate_date_time(text: str) -> list[str]:
+    if _match_date_time(text) is None:
         return ["invalid datetime"]
     try:
         datetime.datetime.fromisoformat(text.upper())
@@ -59,9 +59,9 @@ def _date_time(text: str) -> list[str]:
 
 
 FORMATS: dict[str, Check] = {
-    "byte": _byte,
-    "date": _date,
-    "datetime": _date_time,
+    "byte": _validate_base64,
+    "date": _validate_date,
+    "datetime": _validate_date_time,
     "dns1035Label": names.dns_label_1035,
     "dns1035LabelPrefix": lambda text: names.dns_label_1035(text, True),
     "dns1123Label": names.dns_label,
@@ -70,8 +70,8 @@ FORMATS: dict[str, Check] = {
     "dns1123SubdomainPrefix": lambda text: names.dns_subdomain(text, True),
     "labelValue": names.label_value,
     "qualifiedName": names.qualified_name,
-    "uri": _uri,
-    "uuid": lambda text: [] if _UUID(text) else ["does not match the UUID format"],
+    "uri": _validate_uri,
+    "uuid": lambda text: [] if _match_uuid(text) else ["does not match the UUID format"],
 }
 
 
@@ -79,12 +79,12 @@ def _format_constructor(name: str) -> Callable[[], Any]:
     return lambda: opaque.make("Format", name)
 
 
-def _named(name: str) -> Any:
+def _find_format(name: str) -> Any:
     """Return the format with this name, or None (which becomes an empty optional) if it does not exist."""
     return opaque.make("Format", name) if name in FORMATS else None
 
 
-def _validate(of: Any, text: str) -> list[str]:
+def _validate_format(of: Any, text: str) -> list[str]:
     return list(FORMATS[opaque.text_of(of)](text))
 
 
@@ -95,6 +95,6 @@ def functions() -> list[Any]:
             declare(f"format.{name}", function(f"format_{name.lower()}", FORMAT, [], _format_constructor(name)))
             for name in FORMATS
         ),
-        declare("kubernetes.namedFormat", function("format_named", DYN, [STRING], _named)),
-        declare("kubernetes.validated", function("format_validate", texts, [FORMAT, STRING], _validate)),
+        declare("kubernetes.namedFormat", function("format_named", DYN, [STRING], _find_format)),
+        declare("kubernetes.validated", function("format_validate", texts, [FORMAT, STRING], _validate_format)),
     ]

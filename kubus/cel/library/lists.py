@@ -11,22 +11,22 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from kubus.cel.evaluation.operators import add
 from kubus.cel.library.declarations import BOOL, DYN, INT, STRING, Type, declare, method
-from kubus.cel.library.strings import found_at, last_found_at
+from kubus.cel.library.strings import index_of, last_index_of
 from kubus.cel.library.times import nanos_of
-from kubus.cel.values import Uint, same
+from kubus.cel.values import Uint, are_equal
 
-_LIST = Type.List(DYN)
-_PLAIN = (int, float, str, bytes, bool)
-_TIMES = (Timestamp, Duration)
+_DYN_LIST = Type.List(DYN)
+_ORDERED_SCALAR_TYPES = (int, float, str, bytes, bool)
+_TIME_TYPES = (Timestamp, Duration)
 
 
 def _sort_key(value: Any) -> Any:
     """Return the sort key of a list element. Raises TypeError if the element is not comparable."""
-    if isinstance(value, _PLAIN):
+    if isinstance(value, _ORDERED_SCALAR_TYPES):
         return value
-    if isinstance(value, _TIMES):
+    if isinstance(value, _TIME_TYPES):
         return nanos_of(value)
-    raise TypeError("the members of the list cannot be ordered")
+    raise TypeError("the list elements are not comparable")
 
 
 def _sum(values: list[Any]) -> Any:
@@ -34,7 +34,7 @@ def _sum(values: list[Any]) -> Any:
     for value in values[1:]:
         total = add(total, value)
     if type(total) not in (int, float, Uint, Duration):
-        raise TypeError("the members of the list cannot be added")
+        raise TypeError("sum() needs a list of numbers or durations")
     return total
 
 
@@ -43,40 +43,40 @@ def _is_sorted(values: list[Any]) -> bool:
     return all(a <= b for a, b in pairwise(ordered))
 
 
-def _extremum(name: str, choose: Any) -> Any:
-    def chosen(values: list[Any]) -> Any:
+def _min_or_max_function(name: str, choose: Any) -> Any:
+    def find_extremum(values: list[Any]) -> Any:
         if not values:
             raise ValueError(f"{name} called on empty list")
         return choose(values, key=_sort_key)
 
-    return chosen
+    return find_extremum
 
 
-def _index(values: list[Any], wanted: Any) -> int:
-    return next((at for at, value in enumerate(values) if same(value, wanted)), -1)
+def _index_of(values: list[Any], wanted: Any) -> int:
+    return next((at for at, value in enumerate(values) if are_equal(value, wanted)), -1)
 
 
-def _last_index(values: list[Any], wanted: Any) -> int:
-    return next((at for at in reversed(range(len(values))) if same(values[at], wanted)), -1)
+def _last_index_of(values: list[Any], wanted: Any) -> int:
+    return next((at for at in reversed(range(len(values))) if are_equal(values[at], wanted)), -1)
 
 
 def functions() -> list[Any]:
-    anything, pair = [_LIST, DYN], [STRING, STRING]
+    anything, pair = [_DYN_LIST, DYN], [STRING, STRING]
     return [
         declare(
             "indexOf",
-            method("string_index_of_string", INT, pair, found_at),
-            method("string_index_of_string_int", INT, [*pair, INT], found_at),
-            method("list_a_index_of_int", INT, anything, _index),
+            method("string_index_of_string", INT, pair, index_of),
+            method("string_index_of_string_int", INT, [*pair, INT], index_of),
+            method("list_a_index_of_int", INT, anything, _index_of),
         ),
         declare(
             "lastIndexOf",
-            method("string_last_index_of_string", INT, pair, last_found_at),
-            method("string_last_index_of_string_int", INT, [*pair, INT], last_found_at),
-            method("list_a_last_index_of_int", INT, anything, _last_index),
+            method("string_last_index_of_string", INT, pair, last_index_of),
+            method("string_last_index_of_string_int", INT, [*pair, INT], last_index_of),
+            method("list_a_last_index_of_int", INT, anything, _last_index_of),
         ),
-        declare("isSorted", method("list_is_sorted", BOOL, [_LIST], _is_sorted)),
-        declare("sum", method("list_sum", DYN, [_LIST], _sum)),
-        declare("min", method("list_min", DYN, [_LIST], _extremum("min", min))),
-        declare("max", method("list_max", DYN, [_LIST], _extremum("max", max))),
+        declare("isSorted", method("list_is_sorted", BOOL, [_DYN_LIST], _is_sorted)),
+        declare("sum", method("list_sum", DYN, [_DYN_LIST], _sum)),
+        declare("min", method("list_min", DYN, [_DYN_LIST], _min_or_max_function("min", min))),
+        declare("max", method("list_max", DYN, [_DYN_LIST], _min_or_max_function("max", max))),
     ]

@@ -5,14 +5,14 @@ from typing import Any
 from kubus.cel.library import quantities, semantic_versions
 from kubus.cel.library.declarations import BOOL, INT, QUANTITY, SEMVER, declare, method
 
-_COMPARE = {"Quantity": quantities.compare, "Semver": semantic_versions.compare}
+_COMPARATORS_BY_TYPE = {"Quantity": quantities.compare, "Semver": semantic_versions.compare}
 
 
 def _compare(one: Any, other: Any) -> int:
     kind = type(one).DESCRIPTOR.name
-    if kind not in _COMPARE or type(other) is not type(one):
+    if kind not in _COMPARATORS_BY_TYPE or type(other) is not type(one):
         raise TypeError("no such overload")
-    return _COMPARE[kind](one, other)
+    return _COMPARATORS_BY_TYPE[kind](one, other)
 
 
 def functions() -> list[Any]:

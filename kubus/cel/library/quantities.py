@@ -24,7 +24,7 @@ def _to_quantity(amount: Decimal) -> Any:
     return opaque.make("Quantity", format(amount.normalize(), "f"))
 
 
-def _amount(value: Any) -> Decimal:
+def _to_decimal(value: Any) -> Decimal:
     return Decimal(opaque.text_of(value))
 
 
@@ -33,23 +33,23 @@ def parse(text: str) -> Any:
 
 
 def _is_integer(value: Any) -> bool:
-    amount = _amount(value)
+    amount = _to_decimal(value)
     return amount == amount.to_integral_value() and abs(amount) <= _LARGEST_INT
 
 
 def _as_integer(value: Any) -> int:
     if not _is_integer(value):
         raise ValueError("cannot convert value to integer")
-    return int(_amount(value))
+    return int(_to_decimal(value))
 
 
 def _sign(value: Any) -> int:
-    amount = _amount(value)
+    amount = _to_decimal(value)
     return (amount > 0) - (amount < 0)
 
 
 def compare(one: Any, other: Any) -> int:
-    a, b = _amount(one), _amount(other)
+    a, b = _to_decimal(one), _to_decimal(other)
     return (a > b) - (a < b)
 
 
@@ -60,16 +60,16 @@ def functions() -> list[Any]:
         declare("isQuantity", function("is_quantity_string", BOOL, [STRING], succeeds(parse_quantity))),
         declare("isInteger", method("quantity_is_integer", BOOL, [QUANTITY], _is_integer)),
         declare("asInteger", method("quantity_as_integer", INT, [QUANTITY], _as_integer)),
-        declare("asApproximateFloat", method("quantity_as_float", DOUBLE, [QUANTITY], lambda q: float(_amount(q)))),
+        declare("asApproximateFloat", method("quantity_as_float", DOUBLE, [QUANTITY], lambda q: float(_to_decimal(q)))),
         declare("sign", method("quantity_sign", INT, [QUANTITY], _sign)),
         declare(
             "add",
-            method("quantity_add", QUANTITY, pair, lambda a, b: _to_quantity(_amount(a) + _amount(b))),
-            method("quantity_add_int", QUANTITY, [QUANTITY, INT], lambda a, b: _to_quantity(_amount(a) + b)),
+            method("quantity_add", QUANTITY, pair, lambda a, b: _to_quantity(_to_decimal(a) + _to_decimal(b))),
+            method("quantity_add_int", QUANTITY, [QUANTITY, INT], lambda a, b: _to_quantity(_to_decimal(a) + b)),
         ),
         declare(
             "sub",
-            method("quantity_sub", QUANTITY, pair, lambda a, b: _to_quantity(_amount(a) - _amount(b))),
-            method("quantity_sub_int", QUANTITY, [QUANTITY, INT], lambda a, b: _to_quantity(_amount(a) - b)),
+            method("quantity_sub", QUANTITY, pair, lambda a, b: _to_quantity(_to_decimal(a) - _to_decimal(b))),
+            method("quantity_sub_int", QUANTITY, [QUANTITY, INT], lambda a, b: _to_quantity(_to_decimal(a) - b)),
         ),
     ]

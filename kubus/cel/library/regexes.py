@@ -6,7 +6,7 @@ from kubus.api.patterns import BadPattern, compile_pattern
 from kubus.cel.library.declarations import INT, STRING, Type, declare, method
 
 
-def _compiled(pattern: str) -> Any:
+def _compile_regex(pattern: str) -> Any:
     try:
         return compile_pattern(pattern)
     except BadPattern as error:
@@ -14,13 +14,13 @@ def _compiled(pattern: str) -> Any:
 
 
 def _find(text: str, pattern: str) -> str:
-    found = _compiled(pattern).search(text)
+    found = _compile_regex(pattern).search(text)
     return found.group() if found else ""
 
 
 def _find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
     found: list[str] = []
-    for match in _compiled(pattern).finditer(text):
+    for match in _compile_regex(pattern).finditer(text):
         if 0 <= limit <= len(found):
             break
         found.append(match.group())

@@ -7,14 +7,18 @@ from kubus.cel import opaque
 from kubus.cel.library.declarations import BOOL, INT, SEMVER, STRING, declare, function, method, succeeds
 
 LONGEST = 256  # characters; a longer version is invalid
-_PARTS = r"(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)"
-_WORDS = r"[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*"
-_SEMVER = re.compile(rf"{_PARTS}(?:-({_WORDS}))?(?:\+({_WORDS}))?").fullmatch
-_LOOSE = re.compile(rf"v?(\d+)(?:\.(\d+))?(?:\.(\d+))?(?:-({_WORDS}))?(?:\+({_WORDS}))?").fullmatch
+_VERSION_CORE_PATTERN = r"(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)"
+_IDENTIFIERS_PATTERN = r"[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*"
+_match_semver = re.compile(
+    rf"{_VERSION_CORE_PATTERN}(?:-({_IDENTIFIERS_PATTERN}))?(?:\+({_IDENTIFIERS_PATTERN}))?"
+).fullmatch
+_match_loose_semver = re.compile(
+    rf"v?(\d+)(?:\.(\d+))?(?:\.(\d+))?(?:-({_IDENTIFIERS_PATTERN}))?(?:\+({_IDENTIFIERS_PATTERN}))?"
+).fullmatch
 
 
-def _canonical(text: str, normalize: bool = False) -> str:
-    found = (_LOOSE if normalize else _SEMVER)(text) if len(text) <= LONGEST else None
+def _canonicalize(text: str, normalize: bool = False) -> str:
+    found = (_match_loose_semver if normalize else _match_semver)(text) if len(text) <= LONGEST else None
     if found is None:
         raise ValueError(f"Invalid semver: {text[:LONGEST]!r}")
     numbers = ".".join(str(int(part or 0)) for part in found.groups()[:3])
@@ -26,7 +30,7 @@ def _canonical(text: str, normalize: bool = False) -> str:
 
 
 def parse(text: str, normalize: bool = False) -> Any:
-    return opaque.make("Semver", _canonical(text, normalize))
+    return opaque.make("Semver", _canonicalize(text, normalize))
 
 
 def _sort_key(value: Any) -> tuple:
@@ -36,7 +40,7 @@ def _sort_key(value: Any) -> tuple:
     return tuple(int(part) for part in numbers.split(".")), 0 if before else 1, words
 
 
-def _part(index: int) -> Any:
+def _version_part_getter(index: int) -> Any:
     return lambda value: _sort_key(value)[0][index]
 
 
@@ -57,11 +61,11 @@ def functions() -> list[Any]:
         ),
         declare(
             "isSemver",
-            function("is_semver_string", BOOL, [STRING], succeeds(_canonical)),
-            function("is_semver_string_bool", BOOL, flagged, succeeds(_canonical)),
+            function("is_semver_string", BOOL, [STRING], succeeds(_canonicalize)),
+            function("is_semver_string_bool", BOOL, flagged, succeeds(_canonicalize)),
         ),
         *(
-            declare(name, method(f"semver_{name}", INT, [SEMVER], _part(index)))
+            declare(name, method(f"semver_{name}", INT, [SEMVER], _version_part_getter(index)))
             for index, name in enumerate(("major", "minor", "patch"))
         ),
     ]

@@ -12,19 +12,19 @@ from kubus.cel.library.times import nanos_of
 from kubus.cel.values import NONE, MapList, Optional, SetList, Uint, contains
 
 MAX_RANGE = PER_CALL  # maximum size of `lists.range`; each element costs 1
-_LISTS = (list, SetList, MapList)
-_COMPARABLE = (int, Uint, float, bool, str, bytes, Timestamp, Duration)
+_LIST_TYPES = (list, SetList, MapList)
+_COMPARABLE_TYPES = (int, Uint, float, bool, str, bytes, Timestamp, Duration)
 
 
 def _list_function(name: str, do: Callable[..., Any], *others: type) -> Callable[..., Any]:
     """Wrap `do` to check that its first argument is a list and that the rest have one of the types in `others`."""
 
-    def called(*args: Any) -> Any:
+    def check_types_and_call(*args: Any) -> Any:
         if not isinstance(args[0], list) or any(type(arg) not in others for arg in args[1:]):
             raise no_such_overload(name, *args)
         return do(*args)
 
-    return called
+    return check_types_and_call
 
 
 def _slice(items: list[Any], start: int, end: int) -> list[Any]:
@@ -70,7 +70,7 @@ def _distinct(items: list[Any]) -> list[Any]:
     return made
 
 
-def _sorted_by(items: list[Any], keys: list[Any]) -> list[Any]:
+def _sort_by_keys(items: list[Any], keys: list[Any]) -> list[Any]:
     if len(items) != len(keys):
         sizes = f"{len(items)} and {len(keys)} elements respectively"
         detail = f"expected a list of the same size as the associated keys list, but got {sizes}"
@@ -78,7 +78,7 @@ def _sorted_by(items: list[Any], keys: list[Any]) -> list[Any]:
     if not items:
         return items
     kind = type(keys[0])
-    if kind not in _COMPARABLE:
+    if kind not in _COMPARABLE_TYPES:
         raise EvaluationError("list elements must be comparable")
     if any(type(key) is not kind for key in keys):
         raise EvaluationError("list elements must have the same type")
@@ -98,7 +98,7 @@ def _intersect(items: list[Any], others: list[Any]) -> bool:
     return any(contains(others, one) for one in items)
 
 
-def _end(at: int) -> Callable[[list[Any]], Any]:
+def _first_or_last_getter(at: int) -> Callable[[list[Any]], Any]:
     return lambda items: Optional(items[at]) if items else NONE
 
 
@@ -108,11 +108,11 @@ SEQUENCES: dict[str, Callable[..., Any]] = {
     "flatten": _list_function("flatten", _flatten, int),
     "distinct": _list_function("distinct", _distinct),
     "reverse": _list_function("reverse", lambda items: items[::-1]),
-    "sort": _list_function("sort", lambda items: _sorted_by(items, items)),
-    "@sortByAssociatedKeys": _list_function("sortBy", _sorted_by, *_LISTS),
-    "first": _list_function("first", _end(0)),
-    "last": _list_function("last", _end(-1)),
-    "sets.contains": _list_function("sets.contains", _contains_all, *_LISTS),
-    "sets.equivalent": _list_function("sets.equivalent", _are_equivalent, *_LISTS),
-    "sets.intersects": _list_function("sets.intersects", _intersect, *_LISTS),
+    "sort": _list_function("sort", lambda items: _sort_by_keys(items, items)),
+    "@sortByAssociatedKeys": _list_function("sortBy", _sort_by_keys, *_LIST_TYPES),
+    "first": _list_function("first", _first_or_last_getter(0)),
+    "last": _list_function("last", _first_or_last_getter(-1)),
+    "sets.contains": _list_function("sets.contains", _contains_all, *_LIST_TYPES),
+    "sets.equivalent": _list_function("sets.equivalent", _are_equivalent, *_LIST_TYPES),
+    "sets.intersects": _list_function("sets.intersects", _intersect, *_LIST_TYPES),
 }

@@ -4,11 +4,11 @@ from typing import Any
 
 from kubus.cel.errors import EvaluationError
 from kubus.cel.library.declarations import INT, STRING, Type, declare, function, method
-from kubus.cel.library.formatting import formatted
+from kubus.cel.library.formatting import format_string
 
-_WHITE = "\t\n\v\f\r \x85\xa0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u2028\u2029"
-_WHITE += "\u202f\u205f\u3000"  # Go's whitespace set, which differs from Python's
-_QUOTED = str.maketrans(
+_WHITESPACE = "\t\n\v\f\r \x85\xa0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u2028\u2029"
+_WHITESPACE += "\u202f\u205f\u3000"  # Go's whitespace set, which differs from Python's
+_QUOTE_ESCAPES = str.maketrans(
     {
         "\a": "\\a", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v", "\\": "\\\\",
         '"': '\\"',
@@ -22,7 +22,7 @@ def _check_indexes(text: str, *places: int) -> None:
             raise EvaluationError(f"index out of range: {place}")
 
 
-def _character(text: str, at: int) -> str:
+def _char_at(text: str, at: int) -> str:
     _check_indexes(text, at)
     return text[at : at + 1]
 
@@ -53,7 +53,7 @@ def _replace(text: str, old: str, new: str, limit: int = -1) -> str:
     return text.replace(old, new, max(limit, -1))
 
 
-def found_at(text: str, part: str, start: int = 0) -> int:
+def index_of(text: str, part: str, start: int = 0) -> int:
     if not part:
         return start
     if start < 0:
@@ -61,7 +61,7 @@ def found_at(text: str, part: str, start: int = 0) -> int:
     return text.find(part, start)
 
 
-def last_found_at(text: str, part: str, start: int | None = None) -> int:
+def last_index_of(text: str, part: str, start: int | None = None) -> int:
     if not part:
         return len(text) if start is None else start
     if start is None:
@@ -72,16 +72,16 @@ def last_found_at(text: str, part: str, start: int | None = None) -> int:
 
 
 def quoted(text: str) -> str:
-    return f'"{text.translate(_QUOTED)}"'
+    return f'"{text.translate(_QUOTE_ESCAPES)}"'
 
 
 def functions() -> list[Any]:
     texts, pair = Type.List(STRING), [STRING, STRING]
     return [
-        declare("charAt", method("string_char_at_int", STRING, [STRING, INT], _character)),
+        declare("charAt", method("string_char_at_int", STRING, [STRING, INT], _char_at)),
         declare("lowerAscii", method("string_lower_ascii", STRING, [STRING], None)),
         declare("upperAscii", method("string_upper_ascii", STRING, [STRING], None)),
-        declare("trim", method("string_trim", STRING, [STRING], lambda text: text.strip(_WHITE))),
+        declare("trim", method("string_trim", STRING, [STRING], lambda text: text.strip(_WHITESPACE))),
         declare(
             "substring",
             method("string_substring_int", STRING, [STRING, INT], _substring),
@@ -102,6 +102,11 @@ def functions() -> list[Any]:
             method("list_join", STRING, [texts], None),
             method("list_join_string", STRING, [texts, STRING], None),
         ),
-        declare("format", method("string_format", STRING, [STRING, Type.List(Type.DYN)], formatted)),
+        declare("format", method("string_format", STRING, [STRING, Type.List(Type.DYN)], format_string)),
         declare("strings.quote", function("strings_quote", STRING, [STRING], quoted)),
     ]
+
+
+# Former names, kept for compatibility.
+found_at = index_of
+last_found_at = last_index_of

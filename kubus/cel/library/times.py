@@ -17,19 +17,19 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from kubus.cel.errors import EvaluationError, no_such_overload
 
 NANOS = 10**9
-_FIRST, _LAST = -62_135_596_800, 253_402_300_799  # Unix time range of the years 1 to 9999
-_LARGEST_NANOS = 2**63 - 1  # the longest duration, about 292 years
+_MIN_UNIX_SECONDS, _MAX_UNIX_SECONDS = -62_135_596_800, 253_402_300_799  # Unix time range of the years 1 to 9999
+_MAX_DURATION_NANOS = 2**63 - 1  # the longest duration, about 292 years
 
-_TIMESTAMP = re.compile(
+_match_timestamp = re.compile(
     r"(\d{4})-(\d\d)-(\d\d)T(\d{1,2}):(\d\d):(\d\d)(?:[.,](\d+))?(?:Z|([+-])(\d\d):(\d\d))", re.ASCII
 ).fullmatch
-_UNITS = {
+_NANOS_PER_UNIT = {
     "ns": 1, "us": 10**3, "µs": 10**3, "μs": 10**3, "ms": 10**6, "s": NANOS, "m": 60 * NANOS, "h": 3600 * NANOS,
 }  # fmt: skip
-_PART = r"(?:\d{1,18}(?:\.\d{0,18})?|\.\d{1,18})(?:ns|us|µs|μs|ms|s|m|h)"
-_DURATION = re.compile(rf"([-+]?)(?:0|(?:{_PART})+)", re.ASCII).fullmatch
-_DURATION_PARTS = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)", re.ASCII).findall
-_OFFSET = re.compile(r"([+-]?)(\d{1,2}):(\d\d)", re.ASCII).fullmatch
+_DURATION_PART_PATTERN = r"(?:\d{1,18}(?:\.\d{0,18})?|\.\d{1,18})(?:ns|us|µs|μs|ms|s|m|h)"
+_match_duration = re.compile(rf"([-+]?)(?:0|(?:{_DURATION_PART_PATTERN})+)", re.ASCII).fullmatch
+_find_duration_parts = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)", re.ASCII).findall
+_match_utc_offset = re.compile(r"([+-]?)(\d{1,2}):(\d\d)", re.ASCII).fullmatch
 
 
 def nanos_of(value: Any) -> int:
@@ -41,13 +41,13 @@ def seconds_of(value: Any) -> float:
 
 
 def timestamp_of(seconds: int, nanos: int) -> Any:
-    if not _FIRST <= seconds <= _LAST:
+    if not _MIN_UNIX_SECONDS <= seconds <= _MAX_UNIX_SECONDS:
         raise EvaluationError("timestamp overflow")
     return Timestamp(seconds=seconds, nanos=nanos)
 
 
 def duration_of(nanos: int) -> Any:
-    if abs(nanos) > _LARGEST_NANOS:
+    if abs(nanos) > _MAX_DURATION_NANOS:
         raise EvaluationError("duration overflow")
     seconds, rest = divmod(abs(nanos), NANOS)
     sign = -1 if nanos < 0 else 1
@@ -56,7 +56,7 @@ def duration_of(nanos: int) -> Any:
 
 def parsed_timestamp(text: str) -> Any | None:
     """Parse an RFC 3339 timestamp. Return None if the text is invalid."""
-    found = _TIMESTAMP(text)
+    found = _match_timestamp(text)
     if found is None:
         return None
     year, month, day, hour, minute, second = map(int, found.groups()[:6])
@@ -66,31 +66,31 @@ def parsed_timestamp(text: str) -> Any | None:
     except ValueError:
         return None
     east = 0 if sign is None else (1 if sign == "+" else -1) * (int(hours) * 3600 + int(minutes) * 60)
-    seconds = (_FIRST - 1 if year == 0 else int(moment.timestamp())) - east
+    seconds = (_MIN_UNIX_SECONDS - 1 if year == 0 else int(moment.timestamp())) - east
     return timestamp_of(seconds, int((fraction or "")[:9].ljust(9, "0")))
 
 
 def parsed_duration(text: str) -> Any | None:
     """Parse a duration such as 1h30m or -1.5s. Return None if the text is invalid."""
-    found = _DURATION(text)
+    found = _match_duration(text)
     if found is None:
         return None
-    nanos = int(sum(Decimal(number) * _UNITS[unit] for number, unit in _DURATION_PARTS(text)))
-    return None if nanos > _LARGEST_NANOS else duration_of(-nanos if found[1] == "-" else nanos)
+    nanos = int(sum(Decimal(number) * _NANOS_PER_UNIT[unit] for number, unit in _find_duration_parts(text)))
+    return None if nanos > _MAX_DURATION_NANOS else duration_of(-nanos if found[1] == "-" else nanos)
 
 
 def text_of_timestamp(value: Any) -> str:
-    moment = _FIRST_MOMENT + timedelta(seconds=value.seconds - _FIRST)
+    moment = _MIN_DATETIME + timedelta(seconds=value.seconds - _MIN_UNIX_SECONDS)
     fraction = f".{value.nanos:09d}".rstrip("0") if value.nanos else ""
     return f"{moment:%Y}".zfill(4) + f"{moment:-%m-%dT%H:%M:%S}{fraction}Z"
 
 
-_FIRST_MOMENT = datetime(1, 1, 1)
+_MIN_DATETIME = datetime(1, 1, 1)
 
 
-def _zone(name: str) -> tzinfo:
+def _parse_time_zone(name: str) -> tzinfo:
     if ":" in name:
-        found = _OFFSET(name)
+        found = _match_utc_offset(name)
         if found is None or (east := timedelta(hours=int(found[2]), minutes=int(found[3]))) >= timedelta(days=1):
             raise EvaluationError(f"invalid time zone offset: {name}")
         return timezone(-east if found[1] == "-" else east)
@@ -102,7 +102,7 @@ def _zone(name: str) -> tzinfo:
         raise EvaluationError(f"unknown time zone {name}") from error
 
 
-_OF_TIMESTAMPS: dict[str, Callable[[datetime], int]] = {
+_TIMESTAMP_ACCESSORS: dict[str, Callable[[datetime], int]] = {
     "getFullYear": lambda moment: moment.year,
     "getMonth": lambda moment: moment.month - 1,
     "getDate": lambda moment: moment.day,
@@ -114,24 +114,29 @@ _OF_TIMESTAMPS: dict[str, Callable[[datetime], int]] = {
     "getSeconds": lambda moment: moment.second,
     "getMilliseconds": lambda moment: moment.microsecond // 1000,
 }
-_OF_DURATIONS = {"getHours": 3600 * NANOS, "getMinutes": 60 * NANOS, "getSeconds": NANOS, "getMilliseconds": 10**6}
+_DURATION_ACCESSOR_UNITS = {
+    "getHours": 3600 * NANOS,
+    "getMinutes": 60 * NANOS,
+    "getSeconds": NANOS,
+    "getMilliseconds": 10**6,
+}
 
 
-def _getter(name: str) -> Callable[..., int]:
-    read, unit = _OF_TIMESTAMPS[name], _OF_DURATIONS.get(name)
+def _make_accessor(name: str) -> Callable[..., int]:
+    read, unit = _TIMESTAMP_ACCESSORS[name], _DURATION_ACCESSOR_UNITS.get(name)
 
-    def get(value: Any, *zone: Any) -> int:
+    def read_component(value: Any, *zone: Any) -> int:
         if type(value) is Duration and unit is not None and not zone:
             nanos = nanos_of(value)
             return nanos // unit if nanos >= 0 else -(-nanos // unit)
         if type(value) is not Timestamp or any(type(one) is not str for one in zone):
             raise no_such_overload(name, value, *zone)
         try:
-            return read(value.ToDatetime(tzinfo=_zone(*zone) if zone else UTC))
+            return read(value.ToDatetime(tzinfo=_parse_time_zone(*zone) if zone else UTC))
         except OverflowError as error:  # the time zone shifts the date outside the years 1 to 9999
             raise EvaluationError("timestamp overflow") from error
 
-    return get
+    return read_component
 
 
-GETTERS: dict[str, Callable[..., int]] = {name: _getter(name) for name in _OF_TIMESTAMPS}
+GETTERS: dict[str, Callable[..., int]] = {name: _make_accessor(name) for name in _TIMESTAMP_ACCESSORS}

@@ -8,15 +8,15 @@ from kubus.cel import opaque
 from kubus.cel.library.declarations import BOOL, STRING, URL, Type, declare, function, method, succeeds
 
 _SAFE_IN_PATH = "/%:@!$&'()*+,;=~-._"
-_BAD_ESCAPE = re.compile("%(?![0-9A-Fa-f]{2})").search
-_NOT_IN_HOST = re.compile(r'[ "<>\\^`{|}]').search
+_find_invalid_escape = re.compile("%(?![0-9A-Fa-f]{2})").search
+_find_invalid_host_char = re.compile(r'[ "<>\\^`{|}]').search
 
 
-def _split(text: str) -> Any:
+def _parse_request_uri(text: str) -> Any:
     """Parse a URL like Go's ParseRequestURI: the path may contain spaces, and `#` has no special meaning."""
     if any(c < " " or c == "\x7f" for c in text):
         raise _parse_error(text, "net/url: invalid control character in URL")
-    if not text or _BAD_ESCAPE(text.partition("?")[0]):
+    if not text or _find_invalid_escape(text.partition("?")[0]):
         raise _parse_error(text, "invalid URL escape" if text else "empty url")
     try:
         parts = urlsplit(text, allow_fragments=False)
@@ -25,7 +25,7 @@ def _split(text: str) -> Any:
         raise _parse_error(text, str(error)) from error
     if not parts.scheme and not text.startswith("/"):
         raise _parse_error(text, "invalid URI for request")
-    if bad := _NOT_IN_HOST(parts.netloc):
+    if bad := _find_invalid_host_char(parts.netloc):
         raise _parse_error(text, f'invalid character "{bad[0]}" in host name')
     return parts
 
@@ -35,16 +35,16 @@ def _parse_error(text: str, why: str) -> ValueError:
 
 
 def parse(text: str) -> Any:
-    _split(text)
+    _parse_request_uri(text)
     return opaque.make("URL", text)
 
 
-def _parts(value: Any) -> Any:
+def _url_components(value: Any) -> Any:
     return urlsplit(opaque.text_of(value), allow_fragments=False)
 
 
 def _host(value: Any) -> str:
-    return _parts(value).netloc.rpartition("@")[2]
+    return _url_components(value).netloc.rpartition("@")[2]
 
 
 def _hostname(value: Any) -> str:
@@ -55,7 +55,7 @@ def _hostname(value: Any) -> str:
 
 
 def _port(value: Any) -> str:
-    port = _parts(value).port
+    port = _url_components(value).port
     return "" if port is None else str(port)
 
 
@@ -63,16 +63,19 @@ def functions() -> list[Any]:
     queries = Type.Map(STRING, Type.List(STRING))
     return [
         declare("url", function("string_to_url", URL, [STRING], parse)),
-        declare("isURL", function("is_url_string", BOOL, [STRING], succeeds(_split))),
-        declare("getScheme", method("url_get_scheme", STRING, [URL], lambda u: _parts(u).scheme)),
+        declare("isURL", function("is_url_string", BOOL, [STRING], succeeds(_parse_request_uri))),
+        declare("getScheme", method("url_get_scheme", STRING, [URL], lambda u: _url_components(u).scheme)),
         declare("getHost", method("url_get_host", STRING, [URL], _host)),
         declare("getHostname", method("url_get_hostname", STRING, [URL], _hostname)),
         declare("getPort", method("url_get_port", STRING, [URL], _port)),
         declare(
-            "getEscapedPath", method("url_get_path", STRING, [URL], lambda u: quote(_parts(u).path, _SAFE_IN_PATH))
+            "getEscapedPath",
+            method("url_get_path", STRING, [URL], lambda u: quote(_url_components(u).path, _SAFE_IN_PATH)),
         ),
         declare(
             "getQuery",
-            method("url_get_query", queries, [URL], lambda u: parse_qs(_parts(u).query, keep_blank_values=True)),
+            method(
+                "url_get_query", queries, [URL], lambda u: parse_qs(_url_components(u).query, keep_blank_values=True)
+            ),
         ),
     ]

@@ -45,10 +45,10 @@ def status(data_dir: Path) -> None:
 @data_dir_option
 def enable(data_dir: Path) -> None:
     """Encrypt all Secrets, and erase their plaintext from disk."""
-    from kubus.api.shared_keys import is_on
+    from kubus.api.shared_keys import is_encryption_enabled
 
     async def turn_on(masters: "KeyChangeClient") -> None:
-        if is_on(await masters.read_encryption()):
+        if is_encryption_enabled(await masters.read_encryption()):
             await masters.turn(lambda text: text)  # an interrupted run may not have reached every API server
         else:
             await _next_key(masters)
@@ -63,11 +63,11 @@ def enable(data_dir: Path) -> None:
 @data_dir_option
 def rotate(data_dir: Path) -> None:
     """Create a new key, and encrypt all Secrets with it."""
-    from kubus.api.shared_keys import is_on
+    from kubus.api.shared_keys import is_encryption_enabled
     from kubus.cluster.keys import encryption
 
     async def turn(masters: "KeyChangeClient") -> None:
-        if not is_on(await masters.read_encryption()):
+        if not is_encryption_enabled(await masters.read_encryption()):
             fail("Secrets are not encrypted in this cluster; run `kubus encryption enable` first")
         await _next_key(masters)
         await _rewrite(masters)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from kubus.api.objects.node_pools import POOL
+from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.cli.admin_lock import admin_lock
 from kubus.cli.nodes.bundle import put_bundle
 from kubus.cli.shared_options import data_dir_option, fail, output_option, running
@@ -198,20 +198,20 @@ def _create(data_dir: Path, name: str, like: str | None) -> None:
     """Have the supervisor create a node on this machine."""
     import msgspec
 
-    from kubus.api.supervisor_messages import ADD_S, AddNodeRequest
+    from kubus.api.supervisor_messages import ADD_TIMEOUT_S, AddNodeRequest
     from kubus.cluster.nodes import machines, removal
 
     if removal.is_marked(_with_api(data_dir, lambda api: machines.find_node(api, name))):
         fail(f"the removal of {name} was interrupted; complete it with `kubus node remove {name}` first")
-    _request(data_dir, AddNodeRequest(name, msgspec.to_builtins(_local_node_config(data_dir, like))), ADD_S)
+    _request(data_dir, AddNodeRequest(name, msgspec.to_builtins(_local_node_config(data_dir, like))), ADD_TIMEOUT_S)
 
 
 def _remove_here(data_dir: Path, target: "NodeToRemove") -> None:
-    from kubus.api.supervisor_messages import REMOVE_S, RemoveNodeRequest
+    from kubus.api.supervisor_messages import REMOVE_TIMEOUT_S, RemoveNodeRequest
     from kubus.cluster.nodes import machines, removal
 
     _with_api(data_dir, lambda api: removal.mark_for_removal(api, target))
-    _request(data_dir, RemoveNodeRequest(target.name), REMOVE_S)
+    _request(data_dir, RemoveNodeRequest(target.name), REMOVE_TIMEOUT_S)
     _with_api(data_dir, lambda api: machines.delete_node(api, target.name))
 
 
@@ -341,7 +341,7 @@ def _worker_template(config: Any, name: str | None) -> Any:
     if not workers:
         return None
     found = workers[name or next(iter(workers))]
-    labels = {key: value for key, value in found.labels.items() if key != POOL}
+    labels = {key: value for key, value in found.labels.items() if key != POOL_LABEL}
     return msgspec.structs.replace(found, count=1, labels=labels)
 
 
@@ -354,7 +354,7 @@ def _row(node: dict[str, Any], pods: list[dict[str, Any]]) -> dict[str, Any]:
     if node["spec"].get("unschedulable"):
         status += ",SchedulingDisabled"
     count = sum(1 for pod in pods if pod["spec"].get("nodeName") == metadata["name"])
-    pool = (metadata.get("labels") or {}).get(POOL, "")
+    pool = (metadata.get("labels") or {}).get(POOL_LABEL, "")
     return {"name": metadata["name"], "status": status, "pool": pool, "pods": count}
 
 

@@ -314,9 +314,11 @@ def _key_files_for_state(wanted: RestorePlan) -> Iterator[StoredFile]:
     if own and own != of_state and _file_content(wanted.state, CA_CERT_PATH):
         with contextlib.suppress(shared_keys.KeyFileError, UnicodeDecodeError):  # a custom file is taken as it is
             text, own_text = of_state.decode(), own.decode()
-            keys = {key["name"]: key for key in (*shared_keys.keys_of(text), *shared_keys.keys_of(own_text))}
-            of_state = shared_keys.with_keys(
-                text or own_text, [*keys.values()], writes=shared_keys.is_on(text)
+            keys = {
+                key["name"]: key for key in (*shared_keys.encryption_keys(text), *shared_keys.encryption_keys(own_text))
+            }
+            of_state = shared_keys.render_encryption_file(
+                text or own_text, [*keys.values()], writes=shared_keys.is_encryption_enabled(text)
             ).encode()
     if of_state:
         yield StoredFile(ENCRYPTION_CONFIG_PATH, 0o600, of_state)

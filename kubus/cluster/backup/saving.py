@@ -24,7 +24,7 @@ from kubus.actors.state.snapshots.offline import UnreadableStateError, read_stop
 from kubus.api.addresses import MASTER_ROLES
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import added_nodes
-from kubus.api.machine.data_dir_location import former
+from kubus.api.machine.data_dir_location import previous_path
 from kubus.api.machine.network import instance_id
 from kubus.api.machine.volume_store import VOLUMES
 from kubus.api.meta import now_rfc3339
@@ -166,7 +166,7 @@ def save(
 
 def _cgroup_instance_id(data_dir: Path) -> str:
     """Return the ID in the names of the Pods' cgroups. After a move it changes only at the next start."""
-    old = former(data_dir)
+    old = previous_path(data_dir)
     return instance_id(old if old is not None and not old.exists() else data_dir)
 
 

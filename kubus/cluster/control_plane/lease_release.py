@@ -10,7 +10,7 @@ from typing import Any
 
 from kubus.api.addresses import nodes_of_role
 from kubus.api.client import ApiClient
-from kubus.api.client.election import release_of
+from kubus.api.client.election import release_dead_holder
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
 from kubus.bus.errors import BusError
@@ -42,7 +42,7 @@ class LeaseReleaser:
         deadline = asyncio.get_running_loop().time() + RELEASE_TIMEOUT_S
         while asyncio.get_running_loop().time() < deadline and not self._pid_of(name):
             try:
-                if await release_of(self._api, lease, name, lambda: not self._pid_of(name)):
+                if await release_dead_holder(self._api, lease, name, lambda: not self._pid_of(name)):
                     self._say(f"{name} has exited; its leader Lease was released")
                 return
             except (ApiError, BusError):

@@ -13,7 +13,15 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 
-from kubus.api.shared_keys import ENCRYPTION_FILE, PROVIDER, KeyFileError, Keys, is_on, keys_of, with_keys
+from kubus.api.shared_keys import (
+    ENCRYPTION_FILE,
+    PROVIDER,
+    KeyFileError,
+    Keys,
+    encryption_keys,
+    is_encryption_enabled,
+    render_encryption_file,
+)
 from kubus.runtime.system.files import atomic_write
 
 FILE = ENCRYPTION_FILE
@@ -27,21 +35,21 @@ MAX_KEY_TIME_SKEW = datetime.timedelta(minutes=1)  # of the clock: keys that are
 
 def initial_config(now: datetime.datetime) -> str:
     """Return the encryption config of a new cluster, with its first key."""
-    return with_keys("", [_new_key(now)], writes=True)
+    return render_encryption_file("", [_new_key(now)], writes=True)
 
 
 def with_next_key(text: str, now: datetime.datetime) -> str:
     """Return the encryption config with a new decrypt-only key, unless it already has one. Raises KeyFileError."""
-    keys = keys_of(text)
-    if keys and not (is_on(text) and keys[0]["name"] == newest_key_name(keys)):
+    keys = encryption_keys(text)
+    if keys and not (is_encryption_enabled(text) and keys[0]["name"] == newest_key_name(keys)):
         return text
     key = _new_key(now if not keys else _next_key_time(newest_key_name(keys), now))
-    return with_keys(text, [*keys, key], writes=is_on(text))
+    return render_encryption_file(text, [*keys, key], writes=is_encryption_enabled(text))
 
 
 def with_newest_first(text: str) -> str:
     """Return the encryption config with the newest key first, so that it encrypts new writes."""
-    return with_keys(text, _keys_newest_first(text), writes=True)
+    return render_encryption_file(text, _keys_newest_first(text), writes=True)
 
 
 def without_old_keys(text: str, in_use: Collection[str]) -> str:
@@ -51,12 +59,12 @@ def without_old_keys(text: str, in_use: Collection[str]) -> str:
     """
     keys = _keys_newest_first(text)
     needed = [key for key in keys[RETAINED_KEY_COUNT:] if f"k8s:enc:{PROVIDER}:v1:{key['name']}" in in_use]
-    return with_keys(text, [*keys[:RETAINED_KEY_COUNT], *needed], writes=is_on(text))
+    return render_encryption_file(text, [*keys[:RETAINED_KEY_COUNT], *needed], writes=is_encryption_enabled(text))
 
 
 def with_encryption_disabled(text: str) -> str:
     """Return the encryption config changed to write plaintext while still decrypting with all keys."""
-    return with_keys(text, keys_of(text), writes=False)
+    return render_encryption_file(text, encryption_keys(text), writes=False)
 
 
 def newest_key_name(keys: Keys) -> str:
@@ -75,7 +83,7 @@ def write(pki: Path, text: str) -> None:
 
 
 def _keys_newest_first(text: str) -> Keys:
-    return sorted(keys_of(text), key=lambda key: key["name"], reverse=True)
+    return sorted(encryption_keys(text), key=lambda key: key["name"], reverse=True)
 
 
 def _next_key_time(name: str, now: datetime.datetime) -> datetime.datetime:

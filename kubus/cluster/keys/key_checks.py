@@ -47,7 +47,7 @@ def _check_encryption_at_rest(data_dir: Path) -> list[Check]:
     if named := config.apiserver.encryption_provider_config:
         return [Check(name, Verdict.OK, f"configured by {named}")]
     try:
-        is_on = shared_keys.is_on(encryption.read(data_dir / "pki"))
+        is_on = shared_keys.is_encryption_enabled(encryption.read(data_dir / "pki"))
     except shared_keys.KeyFileError:
         return [Check(name, Verdict.OK, f"configured by {data_dir / 'pki' / encryption.FILE}")]
     if is_on:

@@ -18,9 +18,9 @@ from kubus.api.addresses import (
     Address,
     apiserver_address,
     balancer_bind,
+    connectable_address,
     nodes_of_role,
     parse_address,
-    reachable,
 )
 from kubus.api.config import ClusterConfig
 from kubus.cluster.keys import kubeconfig_merge
@@ -148,7 +148,7 @@ def _listen_addresses(config: ClusterConfig, here: Collection[str]) -> dict[str,
     """Return the API addresses by actor in order of preference: local balancers, or else the API servers."""
     balancers = [node for node in nodes_of_role(config, "balancer") if node in here]
     if balancers:
-        return {f"balancer@{node}": reachable(balancer_bind(config, node)) for node in balancers}
+        return {f"balancer@{node}": connectable_address(balancer_bind(config, node)) for node in balancers}
     nodes = sorted(nodes_of_role(config, "apiserver"), key=lambda node: node not in here)
     return {f"apiserver@{node}": apiserver_address(config, node) for node in nodes}
 
@@ -165,7 +165,7 @@ def _known_address(data_dir: Path, name: str, address: Address) -> Address | Non
     if address.port:
         return address
     file = Path(data_dir) / "actors" / name / "endpoint"
-    return reachable(parse_address(file.read_text())) if file.exists() else None
+    return connectable_address(parse_address(file.read_text())) if file.exists() else None
 
 
 def _url(address: Address) -> str:

@@ -22,7 +22,7 @@ from kubus.actors.apiserver.messages import (
     RewriteRequest,
 )
 from kubus.actors.state.messages import DefragmentRequest
-from kubus.api.shared_keys import ENCRYPTION_FILE, digest_of, merge_encryption, mode_of
+from kubus.api.shared_keys import ENCRYPTION_FILE, digest_of, file_mode, merge_encryption
 from kubus.bus import BusError, Client, Directory, Request, Unavailable
 from kubus.runtime.system.files import write_if_changed
 
@@ -66,7 +66,7 @@ class KeyChangeClient:
     async def fetch_encryption(self) -> None:
         """Add the API servers' keys to the file of a machine that runs none of them. Raises as `read_encryption`."""
         if text := merge_encryption(await self.read_encryption(), self._read(ENCRYPTION_FILE).decode()):
-            write_if_changed(self._pki / ENCRYPTION_FILE, text, mode_of(ENCRYPTION_FILE))
+            write_if_changed(self._pki / ENCRYPTION_FILE, text, file_mode(ENCRYPTION_FILE))
 
     async def turn(self, change: Callable[[str], str]) -> None:
         """Apply `change` to the encryption config on all API servers. Raises KeyChangeError, KeyFileError, OSError."""
@@ -146,7 +146,7 @@ class KeyChangeClient:
             await self._keyring(name, KeyringRequest(files, self._holder, expected))
         if not self._local:  # otherwise an API server has written them, and a later command may have done so too
             for file, content in files.items():
-                write_if_changed(self._pki / file, content, mode_of(file))
+                write_if_changed(self._pki / file, content, file_mode(file))
         if self._has_processes:
             await asyncio.sleep(KEY_RELOAD_TIMEOUT_S)
 

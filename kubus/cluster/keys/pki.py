@@ -26,7 +26,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from kubus.api.addresses import is_unspecified, kubelet_names
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.own_address import own_address
-from kubus.api.token_keys import blocks_of, public_of
+from kubus.api.token_keys import public_key_pem, split_pem_blocks
 from kubus.cluster.keys import encryption
 from kubus.cluster.keys.pki_files import PkiPaths
 from kubus.runtime.system.files import atomic_write
@@ -290,8 +290,8 @@ def _ensure_token_signing_key(pki: PkiPaths) -> None:
 
     The public key file also retains earlier keys, so that their tokens stay valid until they expire.
     """
-    own = public_of(_load_or_create_key(pki.sa_key))
-    known = blocks_of(pki.sa_pub.read_bytes()) if pki.sa_pub.exists() else []
+    own = public_key_pem(_load_or_create_key(pki.sa_key))
+    known = split_pem_blocks(pki.sa_pub.read_bytes()) if pki.sa_pub.exists() else []
     if own not in known:
         atomic_write(pki.sa_pub, b"".join([own, *known]), CERTIFICATE_MODE)
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from kubus.api.token_keys import public_of
+from kubus.api.token_keys import public_key_pem
 from kubus.cluster.keys.masters import KeyChangeClient
 
 PRIVATE, PUBLIC = "sa.key", "sa.pub"
@@ -24,7 +24,7 @@ async def rotate(masters: KeyChangeClient) -> None:
     """Switch all API servers to a new signing key. Raises KeyChangeError or OSError."""
     key = ec.generate_private_key(ec.SECP256R1())
     private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    public = public_of(key)
+    public = public_key_pem(key)
 
     def add_public_key(files: Mapping[str, bytes]) -> dict[str, bytes]:
         return {PUBLIC: files[PUBLIC] if public in files[PUBLIC] else public + files[PUBLIC]}

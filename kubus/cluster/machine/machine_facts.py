@@ -113,7 +113,7 @@ def gather(
 def _cel_problem() -> str:
     from kubus.cel import self_check
 
-    return self_check.problem()
+    return self_check.run_self_check()
 
 
 _VERSION_COMMANDS = {

@@ -28,9 +28,9 @@ def handle_moved_data_dir(data_dir: Path, config: ClusterConfig, say: Callable[[
 
     Raises CopiedDataDirError or OSError.
     """
-    before = data_dir_location.recorded(data_dir)
-    now = data_dir_location.here(data_dir, before)
-    old = data_dir_location.former(data_dir)
+    before = data_dir_location.recorded_location(data_dir)
+    now = data_dir_location.current_location(data_dir, before)
+    old = data_dir_location.previous_path(data_dir)
     if old is not None:
         _reject_copied_data_dir(data_dir, old)
         _clean_up_old_path(data_dir, old, config, say)

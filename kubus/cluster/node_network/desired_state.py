@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from kubus.api.addresses import ipv6_of, nodes_gateway
+from kubus.api.addresses import derive_ipv6_address, nodes_gateway
 from kubus.api.config import ClusterConfig
-from kubus.api.machine.network import cable_name, instance_id, namespace_name, nodes_bridge
+from kubus.api.machine.network import instance_id, namespace_name, nodes_bridge, veth_name
 
 NETNS_DIRECTORY = Path("/run/netns")  # the directory that `ip netns` uses
 INTERFACE = "eth0"
@@ -63,7 +63,7 @@ def node_networks(config: ClusterConfig, data_dir: Path, names: Collection[str] 
         NodeNetwork(
             name,
             namespace_path(data_dir, name),
-            cable_name(instance, int(ipaddress.IPv4Address(node.address)) - int(network.network_address)),
+            veth_name(instance, int(ipaddress.IPv4Address(node.address)) - int(network.network_address)),
             places[name],
             ipv6_address_for(places[name]) if pods_ipv6 else "",
         )
@@ -78,7 +78,7 @@ def node_networks(config: ClusterConfig, data_dir: Path, names: Collection[str] 
 def ipv6_address_for(address: str) -> str:
     """Return the IPv6 address and prefix length that correspond to an IPv4 address in the node network."""
     own = ipaddress.IPv4Interface(address)
-    return f"{ipv6_of(str(own.ip))}/{96 + own.network.prefixlen}"
+    return f"{derive_ipv6_address(str(own.ip))}/{96 + own.network.prefixlen}"
 
 
 def namespace_path(data_dir: Path, node: str) -> Path:
@@ -112,7 +112,7 @@ def node_forwarding_rules(networks: NodeNetworks, links: Iterable[str]) -> str:
     On the bridge, that traffic would pass through the host's rules and connection tracking. All of the cluster's veth
     pairs in `links` are included, even those of nodes that are not in `networks`.
     """
-    table, start = f"table netdev {networks.table}", cable_name(networks.instance)
+    table, start = f"table netdev {networks.table}", veth_name(networks.instance)
     first = ipaddress.IPv4Interface(networks.gateway).network.network_address
     cables = {int(link.removeprefix(start), 16): link for link in links if link.startswith(start)}
     if not cables:

@@ -58,7 +58,7 @@ def ensure_node_networks(wanted: NodeNetworks) -> None:
         raise
     IP_FORWARD.write_text("1")
     if wanted.gateway_ipv6:
-        ipv6.forward()
+        ipv6.enable_forwarding()
     _run("nft", "-f", "-", text=masquerade_rules(wanted))
     # an optimization; without kernel support, traffic uses the bridge
     _run_unchecked("nft", ["-f", "-"], text=node_forwarding_rules(wanted, _link_names()))

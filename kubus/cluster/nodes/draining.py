@@ -11,7 +11,7 @@ from typing import Any
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
-from kubus.api.objects.drain import eviction_of, losses, to_evict
+from kubus.api.objects.drain import data_loss_warnings, eviction_of, to_evict
 
 POLL_S = 1.0  # interval for checking the remaining Pods
 TOO_MANY_REQUESTS = 429  # the status with which a PodDisruptionBudget denies an eviction
@@ -28,7 +28,7 @@ async def cordon(api: ApiClient, node: str, unschedulable: bool) -> None:
 
 async def check_drain_is_safe(api: ApiClient, node: str) -> None:
     """Raise DrainError if a Pod of a node has no controller or has data there. Also raises ApiError."""
-    if lost := losses(await _list_pods_to_evict(api, node)):
+    if lost := data_loss_warnings(await _list_pods_to_evict(api, node)):
         raise DrainError(f"{'; '.join(lost)}. Use --force to drain anyway")
 
 

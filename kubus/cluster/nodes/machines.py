@@ -18,7 +18,7 @@ from kubus.api.errors import ApiError
 from kubus.api.machine import joined_nodes
 from kubus.api.machine.joined_nodes import JoinedNode
 from kubus.api.meta import get_condition
-from kubus.api.objects.node_pools import made_by, pool_of
+from kubus.api.objects.node_pools import machine_creator, pool_of
 from kubus.cluster.up.checks import check
 from kubus.runtime.config import ConfigError, Loaded
 
@@ -108,7 +108,7 @@ async def find_node(api: ApiClient, name: str) -> dict[str, Any] | None:
 
 def is_waiting_for_machine(node: dict[str, Any]) -> bool:
     """Return whether a pool has created a Node whose hook has not succeeded yet."""
-    return pool_of(node) is not None and not made_by(node) and "deletionTimestamp" not in node["metadata"]
+    return pool_of(node) is not None and not machine_creator(node) and "deletionTimestamp" not in node["metadata"]
 
 
 async def get_node_readiness(api: ApiClient, name: str) -> bool | None:
@@ -141,7 +141,7 @@ async def _update_record(api: ApiClient, name: str, change: JoinRecordUpdate) ->
     """Update a node's record, retrying on conflicts. Raises ApiError."""
     for left in reversed(range(MAX_UPDATE_ATTEMPTS)):
         secret = await _get_or_none(api, "secrets", joined_nodes.secret_name(name), joined_nodes.NAMESPACE)
-        known = (joined_nodes.of_secret(secret) if secret is not None else None) or JoinedNode()
+        known = (joined_nodes.node_from_secret(secret) if secret is not None else None) or JoinedNode()
         wanted = joined_nodes.secret_of(name, change(known))
         try:
             if secret is None:

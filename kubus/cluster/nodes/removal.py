@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from kubus.api.client import ApiClient
-from kubus.api.objects.node_pools import SUPERVISOR, made_by, pool_of
+from kubus.api.objects.node_pools import SUPERVISOR, machine_creator, pool_of
 from kubus.api.objects.node_volumes import DISCARD_VOLUMES, volumes_only_on
 from kubus.cluster.nodes import draining, machines
 
@@ -41,7 +41,7 @@ class NodeToRemove:
     @property
     def is_of_hook(self) -> bool:
         """Whether a pool's hook destroys the node's machine."""
-        return self.node is not None and bool(self.pool) and made_by(self.node) != SUPERVISOR
+        return self.node is not None and bool(self.pool) and machine_creator(self.node) != SUPERVISOR
 
     @property
     def is_terminating(self) -> bool:

@@ -20,7 +20,7 @@ from kubus.api import supervisor_messages
 from kubus.api.addresses import MASTER_ROLES, roles_of
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.api.machine import added_nodes
-from kubus.api.objects.node_pools import POOL
+from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.bus import BadAddress, BusError, Context, Empty, RemoteError
 from kubus.bus.address import ipc_endpoint
 from kubus.cluster.compose import CONTAINERD, compose, local_nodes
@@ -118,8 +118,8 @@ class LocalNodeManager:
 
     def _record(self, name: str, node: NodeConfig) -> NodeConfig:
         """Record a node for the next start; return it with its address. A pool's node keeps its original config."""
-        known, pool = self._config.nodes.get(name), node.labels.get(POOL)
-        if known is not None and pool is not None and known.labels.get(POOL) == pool:
+        known, pool = self._config.nodes.get(name), node.labels.get(POOL_LABEL)
+        if known is not None and pool is not None and known.labels.get(POOL_LABEL) == pool:
             wanted = self._config
         elif is_node_config_allowed(self._config, node):
             worker = joining.config_for_added_node(self._config, name, node)
@@ -141,7 +141,7 @@ class LocalNodeManager:
         """Start the actors of a node that do not run yet, and the machine's proxy if nodes now need one."""
         cluster = self._supervisor.cluster
         if prepare:
-            await self._run_node_task(node_tasks.PREPARE, name, supervisor_messages.ADD_S)
+            await self._run_node_task(node_tasks.PREPARE, name, supervisor_messages.ADD_TIMEOUT_S)
         composition = compose(self._config, cluster.data_dir, cluster.run_dir, self._here, self._restraint)
         if self._restraint is not None:
             control_plane_user.chown_keys(cluster.data_dir, self._restraint.user)
@@ -188,7 +188,7 @@ class LocalNodeManager:
             )
         await self._stop(name)
         if runs_containers(node):
-            await self._run_node_task(node_tasks.CLEAN, name, supervisor_messages.REMOVE_S)
+            await self._run_node_task(node_tasks.CLEAN, name, supervisor_messages.REMOVE_TIMEOUT_S)
         self._forget(name)
         if "proxy" in node.roles and not node.own_network:
             await self._replace_machine_proxy()
@@ -204,7 +204,7 @@ class LocalNodeManager:
         await self._supervisor.remove([actor for actor in actors if actor != containerd])
         if containerd in actors and any(imported.glob("*")):
             try:
-                await self._run_node_task(node_tasks.SAVE_IMAGES, name, supervisor_messages.REMOVE_S)
+                await self._run_node_task(node_tasks.SAVE_IMAGES, name, supervisor_messages.REMOVE_TIMEOUT_S)
             except RemoteError as error:  # the node must go all the same, because its containers still run
                 self._supervisor.note("nodes", f"images that only {name} had must be imported again: {error.message}")
         await self._supervisor.remove([containerd])

@@ -21,7 +21,6 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine import data_dir_location
 from kubus.api.machine.network import (
     bridge_name,
-    cable_name,
     instance_id,
     load_balancer_label,
     loopback_label,
@@ -30,6 +29,7 @@ from kubus.api.machine.network import (
     node_suffix,
     nodes_bridge,
     route_protocol,
+    veth_name,
     vxlan_name,
 )
 from kubus.cluster.backup.freezer import thaw_all
@@ -160,7 +160,7 @@ def _cluster_links(scope: PurgeScope, links: Iterable[Link]) -> list[str]:
     bridges = [link.name for link in links if _is_bridge(scope, link.name)]
     shared = (vxlan_name(scope.instance), nodes_bridge(scope.instance))
     beyond = [link.name for link in links if link.name in shared and not scope.node]
-    beyond += [link.name for link in links if link.name.startswith(cable_name(scope.instance)) and not scope.node]
+    beyond += [link.name for link in links if link.name.startswith(veth_name(scope.instance)) and not scope.node]
     return [link.name for link in links if link.master in bridges] + bridges + beyond
 
 
@@ -209,7 +209,7 @@ def build_purge_scope(data_dir: Path, bridge: str, instance: str) -> PurgeScope:
     """
     path = Path(os.path.realpath(data_dir))
     _check_can_purge(path)
-    old = data_dir_location.former(path)
+    old = data_dir_location.previous_path(path)
     if old is not None and data_dir_location.is_original(old, path):
         return PurgeScope(path, instance, bridge)
     nodes = node_containerd_paths(path)
@@ -244,7 +244,7 @@ def purge_data_dir(data_dir: Path) -> list[str]:
     path = Path(os.path.realpath(data_dir))
     config = _recorded_or_default_config(path)
     scope = build_purge_scope(path, bridge_name(path, config), instance_id(path))
-    old = data_dir_location.former(path)
+    old = data_dir_location.previous_path(path)
     left = (
         purge_old_path(old, path, config) if old is not None and not old.exists() else []
     )  # moved, and not started since

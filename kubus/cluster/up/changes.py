@@ -14,7 +14,7 @@ import msgspec
 
 from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
-from kubus.api.machine.network import NUMBERS, instance_id, numbers, numbers_in
+from kubus.api.machine.network import NUMBERS, default_node_numbers, instance_id, read_node_numbers
 from kubus.cluster.compose import local_nodes
 from kubus.cluster.control_plane.founders import members_with_data
 from kubus.runtime.system.files import make_directory, write_if_changed
@@ -158,8 +158,8 @@ def store_node_numbers(
     data_dir: Path, before: ClusterConfig | None, config: ClusterConfig, here: Collection[str] = ()
 ) -> None:
     """Assign a permanent number to each node with a Pod network. The node's bridge is named after the number."""
-    known = numbers(data_dir) or (numbers_in(before) if before is not None else {})
-    wanted = {name: number for name, number in numbers_in(config).items() if not here or name in here}
+    known = read_node_numbers(data_dir) or (default_node_numbers(before) if before is not None else {})
+    wanted = {name: number for name, number in default_node_numbers(config).items() if not here or name in here}
     kept = assign_node_numbers(known, [name for name in known if (data_dir / "nodes" / name).is_dir()], wanted)
     if kept:
         make_directory((data_dir / NUMBERS).parent)

@@ -11,7 +11,7 @@ import msgspec
 
 from kubus.api.addresses import DNS
 from kubus.api.config import ClusterConfig, NodeConfig, PoolConfig
-from kubus.api.objects.node_pools import POOL
+from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.cluster.machine.simulate import runs_containers
 from kubus.cluster.up.dns_placement import is_enabled
 
@@ -63,7 +63,7 @@ def _with_network(config: ClusterConfig, pool: PoolConfig) -> PoolConfig:
 
 def is_pool_node(config: ClusterConfig, node: NodeConfig) -> bool:
     """Return whether a node was created by one of the config's pools, which may also remove it at any time."""
-    return node.labels.get(POOL) in config.pools
+    return node.labels.get(POOL_LABEL) in config.pools
 
 
 def with_current_pools(config: ClusterConfig) -> ClusterConfig:
@@ -82,8 +82,10 @@ def with_saved_pool_nodes(config: ClusterConfig, saved: ClusterConfig) -> Cluste
     """
     nodes = dict(config.nodes)
     for name, node in saved.nodes.items():
-        if name not in nodes and is_pool_node(config, node) and not (pool := config.pools[node.labels[POOL]]).hook:
-            nodes[name] = msgspec.structs.replace(pool.node, labels={**pool.node.labels, POOL: node.labels[POOL]})
+        if name not in nodes and is_pool_node(config, node) and not (pool := config.pools[node.labels[POOL_LABEL]]).hook:
+            nodes[name] = msgspec.structs.replace(
+                pool.node, labels={**pool.node.labels, POOL_LABEL: node.labels[POOL_LABEL]}
+            )
     return msgspec.structs.replace(config, nodes=nodes)
 
 
@@ -92,11 +94,11 @@ def _with_current_pool_settings(config: ClusterConfig, node: NodeConfig) -> Node
 
     If the pool's runtime has changed, the node keeps its whole config, because its containers still run.
     """
-    name = node.labels[POOL]
+    name = node.labels[POOL_LABEL]
     model = config.pools[name].node
     if any(getattr(model, key) != getattr(node, key) for key in ("runtime", "containerd_socket", "own_network")):
         return node
-    return msgspec.structs.replace(model, address=node.address, labels={**model.labels, POOL: name})
+    return msgspec.structs.replace(model, address=node.address, labels={**model.labels, POOL_LABEL: name})
 
 
 def without_pool_nodes(config: ClusterConfig) -> ClusterConfig:

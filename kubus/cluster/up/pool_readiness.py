@@ -13,7 +13,7 @@ from kubus.api.client import ApiClient
 from kubus.api.config import PoolConfig
 from kubus.api.errors import ApiError
 from kubus.api.meta import get_condition, parse_time
-from kubus.api.objects.node_pools import POOL
+from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.bus import BusError
 from kubus.cluster.up.readiness import NotReadyError
 
@@ -36,7 +36,7 @@ async def wait_for_minimum_pool_sizes(
     problem = "the nodes of the pools could not be listed"
     while time.monotonic() < deadline:
         try:
-            nodes = (await api.list("nodes", label_selector=POOL))["items"]
+            nodes = (await api.list("nodes", label_selector=POOL_LABEL))["items"]
             members = {name: _nodes_of_pool(name, nodes) for name in pools}
             usable = {
                 name: [node for node in members[name] if _counts_toward_minimum(node, pool, serves)]
@@ -63,7 +63,7 @@ def _nodes_of_pool(pool: str, nodes: Sequence[Object]) -> list[Object]:
     return [
         node
         for node in nodes
-        if node["metadata"]["labels"][POOL] == pool and "deletionTimestamp" not in node["metadata"]
+        if node["metadata"]["labels"][POOL_LABEL] == pool and "deletionTimestamp" not in node["metadata"]
     ]
 
 

@@ -3,7 +3,7 @@
 import itertools
 from typing import Any
 
-from kubus.api.meta import copied, rfc3339
+from kubus.api.meta import deep_copy, rfc3339
 
 Object = dict[str, Any]
 
@@ -152,7 +152,7 @@ def node(name: str = "w1", *, ready: str | None = "True", spec: Object | None = 
 
 def plain(obj):
     """An object as a user would apply it."""
-    obj = copied(obj)
+    obj = deep_copy(obj)
     kept = {
         name: obj["metadata"][name] for name in ("name", "namespace", "labels", "finalizers") if name in obj["metadata"]
     }

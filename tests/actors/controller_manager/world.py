@@ -10,7 +10,7 @@ from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.workloads.job_status import validate_status
 from kubus.api import errors
-from kubus.api.meta import copied, key_of, rfc3339
+from kubus.api.meta import deep_copy, key_of, rfc3339
 from kubus.bus import DeadlineExceeded, Unavailable
 from kubus.runtime.clock import ManualClock
 
@@ -103,12 +103,12 @@ class World:
     async def get(
         self, resource: str, name: str, namespace: str | None = None, subresource: str | None = None
     ) -> Object:
-        found = copied(self._found(known(resource), namespace, name))
+        found = deep_copy(self._found(known(resource), namespace, name))
         return scale_of(found) if subresource == "scale" else found
 
     async def list(self, resource: str, namespace: str | None = None, **selectors: Any) -> Object:
         found = [obj for obj in self.objects[resource].values() if obj["metadata"].get("namespace") == namespace]
-        return {"items": copied(found), "metadata": {"resourceVersion": str(self.revision)}}
+        return {"items": deep_copy(found), "metadata": {"resourceVersion": str(self.revision)}}
 
     async def call(self, verb: str, path: str, query: str = "", *, accept: str = "") -> Any:
         """Discovery."""
@@ -150,7 +150,7 @@ class World:
             return obj
         made = self.put(resource, obj)
         self.faults.after()
-        return copied(made)
+        return deep_copy(made)
 
     async def update(self, resource: str, obj: Object, subresource: str | None = None) -> Object:
         self.faults.before()
@@ -159,9 +159,9 @@ class World:
         self._check(resource, current, metadata)
         if subresource == "scale":
             obj = merged(current, {"spec": {"replicas": obj["spec"]["replicas"]}})
-        made = self._merge(resource, current, copied(obj), subresource)
+        made = self._merge(resource, current, deep_copy(obj), subresource)
         self.faults.after()
-        return copied(made)
+        return deep_copy(made)
 
     async def patch(
         self, resource: str, name: str, patch: Any, namespace: str | None = None, *, subresource: str | None = None
@@ -171,7 +171,7 @@ class World:
         self._check(resource, current, patch.get("metadata") or {})
         made = self._merge(resource, current, merged(current, patch), subresource)
         self.faults.after()
-        return copied(made)
+        return deep_copy(made)
 
     async def delete(
         self,
@@ -204,7 +204,7 @@ class World:
 
     def put(self, resource: str, obj: Object) -> Object:
         """Create an object."""
-        obj = copied(obj)
+        obj = deep_copy(obj)
         key = key_of(obj)
         if key in self.objects[resource]:
             raise errors.already_exists(resource, obj["metadata"]["name"])
@@ -225,7 +225,7 @@ class World:
 
     def remove(self, resource: str, obj: Object, *, propagation: str | None = None, graceful: bool = True) -> None:
         """Delete an object, or begin to."""
-        current = copied(self.objects[resource][key_of(obj)])
+        current = deep_copy(self.objects[resource][key_of(obj)])
         metadata = current["metadata"]
         if resource == "namespaces" and current["spec"]["finalizers"]:
             metadata["deletionTimestamp"] = rfc3339(self.clock.wall())
@@ -263,10 +263,10 @@ class World:
 
     def _merge(self, resource: str, current: Object, wanted: Object, subresource: str | None) -> Object:
         """Store what an update may change: the status, or all but the status."""
-        new = copied(wanted)
+        new = deep_copy(wanted)
         if subresource in ("status", "approval"):
             metadata = new["metadata"]
-            new = copied(current) | {"status": new.get("status") or {}}
+            new = deep_copy(current) | {"status": new.get("status") or {}}
             if resource == "services":
                 new["metadata"] = metadata
             elif metadata.get("annotations"):
@@ -274,7 +274,7 @@ class World:
             if resource == "jobs.batch" and (wrong := validate_status(new, current)):
                 raise errors.invalid("Job", new["metadata"]["name"], wrong)
         elif "status" in current:
-            new["status"] = copied(current["status"])
+            new["status"] = deep_copy(current["status"])
         for name in ("uid", "creationTimestamp", "generation", "deletionTimestamp", "resourceVersion"):
             new["metadata"].pop(name, None)
             if name in current["metadata"]:
@@ -326,7 +326,7 @@ def scale_of(obj: Object) -> Object:
 def merged(target: Any, patch: Any) -> Any:
     """RFC 7396."""
     if not isinstance(patch, dict):
-        return copied(patch)
+        return deep_copy(patch)
     result = dict(target) if isinstance(target, dict) else {}
     for name, value in patch.items():
         if value is None:

@@ -11,7 +11,7 @@ from typing import Any
 
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
 from kubus.api import errors
-from kubus.api.meta import copied, key_of
+from kubus.api.meta import deep_copy, key_of
 from kubus.bus import Unavailable
 from kubus.runtime.informer import Expired, SourceFailed
 
@@ -38,7 +38,7 @@ class FakeApi:
 
     def put(self, resource: str, obj: Object) -> Object:
         """Write an object as another client would."""
-        made = copied(obj)
+        made = deep_copy(obj)
         made["metadata"].setdefault("uid", f"uid-{next(self._revision)}")
         made["metadata"]["resourceVersion"] = str(next(self._revision))
         self.objects.setdefault(resource, {})[key_of(made)] = made
@@ -51,7 +51,7 @@ class FakeApi:
             self._tell(resource, key, None)
 
     def request_deletion(self, name: str, grace_s: int) -> None:
-        pod = copied(self.objects["pods"][f"default/{name}"])
+        pod = deep_copy(self.objects["pods"][f"default/{name}"])
         pod["metadata"] |= {"deletionTimestamp": "2024-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace_s}
         self.put("pods", pod)
 
@@ -68,7 +68,7 @@ class FakeApi:
 
     async def get(self, resource: str, name: str, namespace: str | None = None) -> Object:
         await self._pass("get", resource)
-        return copied(self._find(resource, name, namespace))
+        return deep_copy(self._find(resource, name, namespace))
 
     async def update(self, resource: str, obj: Object, subresource: str | None = None) -> Object:
         await self._pass("update", resource)
@@ -84,7 +84,7 @@ class FakeApi:
         for field in ("uid", "resourceVersion"):
             if guards.get(field, found["metadata"][field]) != found["metadata"][field]:
                 raise errors.conflict(resource, name, "changed")
-        return self.put(resource, _merged(found, copied(patch)))
+        return self.put(resource, _merged(found, deep_copy(patch)))
 
     async def delete(self, resource: str, name: str, namespace: str | None = None, **how: Any) -> Object:
         await self._pass("delete", resource)
@@ -114,7 +114,7 @@ class FakeApi:
     def _tell(self, resource: str, key: str, obj: Object | None) -> None:
         for watched, queue in self._watches:
             if watched == resource:
-                queue.put_nowait((key, copied(obj), str(next(self._revision))))
+                queue.put_nowait((key, deep_copy(obj), str(next(self._revision))))
 
     def subscribe(self, resource: str) -> "asyncio.Queue[tuple[str, Object | None, str]]":
         queue: asyncio.Queue[tuple[str, Object | None, str]] = asyncio.Queue()
@@ -136,7 +136,7 @@ class FakeSource:
         if self._api.is_away:
             raise SourceFailed("away")
         self._queue = self._api.subscribe(self._resource)
-        return copied(self._api.objects.get(self._resource, {})), "1"
+        return deep_copy(self._api.objects.get(self._resource, {})), "1"
 
     async def watch(self, version: str) -> AsyncIterator[tuple[str, Object | None, str]]:
         if self._api.is_away:

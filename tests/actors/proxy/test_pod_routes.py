@@ -100,6 +100,6 @@ def test_ipv6_routes_and_interfaces_that_need_router_advertisements_are_found(tm
         f"{nowhere} 00 {nowhere} 00 {gateway} 00000400 1 0 00450003     eth0\n"
     )
     assert ipv6_gateways(table) == {"fd01:0:0:1::/64": "fe80::1", "::/0": "fe80::1"}
-    assert ipv6.listening(table.read_text()) == {"eth0"}
+    assert ipv6.interfaces_with_advertised_route(table.read_text()) == {"eth0"}
     assert has_ipv6_route("fd02::/112", "kbr-x", table.read_text())
     assert not has_ipv6_route("fd02::/112", "eth0", table.read_text())

@@ -1,6 +1,6 @@
 """A CEL expression: Kubus rewrites the text, evaluates the checked tree and implements the functions."""
 
-from kubus.cel.environment import dynamic
+from kubus.cel.environment import dynamic_environment
 from kubus.cel.errors import CelError
 
 OBJECT = {"name": "web-1", "n": 3, "f": 1.5, "list": [3, 1, 2], "map": {"a": "x", "b": None}, "empty": ""}
@@ -32,7 +32,7 @@ def seeds() -> list[bytes]:
 
 def run(data: bytes) -> bool:
     try:
-        dynamic("o").compile(data.decode(errors="ignore")).evaluate({"o": OBJECT})
+        dynamic_environment("o").compile(data.decode(errors="ignore")).evaluate({"o": OBJECT})
     except CelError:
         return False
     return True

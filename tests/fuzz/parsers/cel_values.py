@@ -6,7 +6,7 @@ The next eight bytes are the integer `n` and the double `f`, and the rest is the
 
 import struct
 
-from kubus.cel.environment import dynamic
+from kubus.cel.environment import dynamic_environment
 from kubus.cel.errors import CelError
 
 SAMPLES = [  # an expression, and a value of `s` that it accepts
@@ -45,7 +45,7 @@ def run(data: bytes) -> bool:
     (double,) = struct.unpack_from("<d", data, 1)
     variables = {"n": integer, "f": double, "s": data[HEADER.size :].decode(errors="ignore")}
     try:
-        dynamic(*variables).compile(SAMPLES[number % len(SAMPLES)][0]).evaluate(variables)
+        dynamic_environment(*variables).compile(SAMPLES[number % len(SAMPLES)][0]).evaluate(variables)
     except CelError:
         return False
     return True

@@ -5,12 +5,12 @@ from typing import Any
 
 import pytest
 
-from kubus.cel.environment import dynamic
+from kubus.cel.environment import dynamic_environment
 from kubus.cel.errors import EvaluationError
-from kubus.cel.values import exposed
+from kubus.cel.values import to_python
 from tests.kubus.cel.by_library import evaluator, plain
 
-ENV = dynamic("o", "x")
+ENV = dynamic_environment("o", "x")
 OBJECT = {
     "i": 7, "n": -7, "f": 2.5, "s": "Größe", "e": "", "b": True, "l": [3, 1, 2], "t": ["a", "b", "a"], "z": None,
     "m": {"a": 1, "b": {"c": "d"}}, "d": [{"k": "x", "v": 1}, {"k": "y"}], "empty": [], "none": {},
@@ -232,7 +232,7 @@ EXPRESSIONS = [
 def by(evaluate: Any) -> Any:
     """Return a value, or that there was none: errors have the words of who evaluates."""
     try:
-        return exposed(plain(evaluate({"o": OBJECT, "x": 1})))
+        return to_python(plain(evaluate({"o": OBJECT, "x": 1})))
     except (EvaluationError, RuntimeError, TypeError, OverflowError):
         return EvaluationError
 

@@ -5,10 +5,10 @@ import pytest
 from kubus.cel import declared, tree, typecheck
 from kubus.cel.cost import cost
 from kubus.cel.declared import Declared, escape, list_of, map_of
-from kubus.cel.environment import dynamic
+from kubus.cel.environment import dynamic_environment
 from kubus.cel.errors import CompileError, CostExceeded, EvaluationError
 
-ENV = dynamic("self", "oldSelf")
+ENV = dynamic_environment("self", "oldSelf")
 
 
 def value(expression: str, given: object = None):
@@ -90,7 +90,7 @@ SPEC = Declared(
         "nested": list_of(list_of(Declared(declared.INT))),
     },
 )
-CHECKED = typecheck.checked({"self": SPEC})
+CHECKED = typecheck.checking_environment({"self": SPEC})
 
 
 def test_expressions_are_checked_against_declared_types():

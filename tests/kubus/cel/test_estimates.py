@@ -9,7 +9,7 @@ from kubus.cel import typecheck
 from kubus.cel.cost import cost
 from kubus.cel.declared import Declared, list_of
 
-PLAIN = typecheck.checked({"authorizer": Declared("opaque", name="kubernetes.Authorizer")})
+PLAIN = typecheck.checking_environment({"authorizer": Declared("opaque", name="kubernetes.Authorizer")})
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def text(most: int | None = None, **more: object) -> dict:
 def of_rule(schema: dict, rule: str) -> int:
     own = declare(StructuralSchema(schema))
     sizes = {"self": own, "oldSelf": own}
-    return cost.estimate(typecheck.checked(sizes).compile(rule).serialized(), sizes)
+    return cost.estimate(typecheck.checking_environment(sizes).compile(rule).serialized(), sizes)
 
 
 PORT = {"type": "object", "properties": {"port": kind("int-or-string")}}
@@ -169,5 +169,5 @@ def test_what_names_the_old_value_costs_nothing():
     own = declare(StructuralSchema(text(10)))
     sizes = {"self": own, "oldSelf__": list_of(own, 1)}
     rule = with_optional_old_self("oldSelf.hasValue() || self.contains('test')")
-    program = typecheck.checked(sizes).compile(rule)
+    program = typecheck.checking_environment(sizes).compile(rule)
     assert cost.estimate(program.serialized(), sizes, bound="oldSelf") == 1 + 1 + 1 + 4

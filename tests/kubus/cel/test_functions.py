@@ -3,10 +3,10 @@ other implementations."""
 
 import pytest
 
-from kubus.cel.environment import dynamic
+from kubus.cel.environment import dynamic_environment
 from kubus.cel.errors import EvaluationError
 
-ENV = dynamic("o")
+ENV = dynamic_environment("o")
 OBJECT = {"i": 7, "f": 2.5, "s": "a,b", "l": [3, 1, 2], "m": {"a": 1}, "big": 9007199254740993}
 T = "timestamp('2026-03-01T23:30:05.123456789Z')"
 D = "duration('10s')"

@@ -4,12 +4,12 @@ import pytest
 
 from kubus.cel.cost.cost import estimate
 from kubus.cel.declared import Declared
-from kubus.cel.environment import dynamic
+from kubus.cel.environment import dynamic_environment
 from kubus.cel.errors import CelError
-from kubus.cel.evaluation.call_rewriter import rewritten
-from kubus.cel.typecheck import checked
+from kubus.cel.evaluation.call_rewriter import rewrite_calls
+from kubus.cel.typecheck import checking_environment
 
-ENVIRONMENT = dynamic("o")
+ENVIRONMENT = dynamic_environment("o")
 OBJECT = {"items": ["x", "y"], "name": "a_b", "other": {"validate": 3}}
 
 
@@ -72,15 +72,15 @@ def test_what_has_no_value(expression):
 
 @pytest.mark.parametrize("text", ["o.items", "'.indexOf('", "indexOf(x)", ".indexOf(", "x.named(y)", "- .validate(x)"])
 def test_texts_that_are_none_of_it_come_back(text):
-    assert rewritten(text) == text
+    assert rewrite_calls(text) == text
 
 
 def test_what_is_never_closed_comes_to_an_end():
-    assert len(rewritten("a.indexOf(" * 400)) < 40_000
+    assert len(rewrite_calls("a.indexOf(" * 400)) < 40_000
 
 
 def test_a_declared_type_is_checked():
-    environment = checked({"self": Declared("string", 100)})
+    environment = checking_environment({"self": Declared("string", 100)})
     program = environment.compile("!format.dns1123Label().validate(self).hasValue()")
     assert program.result_type() == "BOOL"
     assert 10 < estimate(program.serialized(), {"self": Declared("string", 100)}) < 1000

@@ -11,13 +11,13 @@ from cel_expr_python import cel
 from hypothesis import HealthCheck, given, reject, settings
 from hypothesis import strategies as st
 
-from kubus.cel.environment import dynamic
+from kubus.cel.environment import dynamic_environment
 from kubus.cel.errors import CompileError, EvaluationError
 from kubus.cel.values import TypeOf
 from tests.kubus.cel.by_library import evaluator
 
 NAMES = ("self", "n", "s", "b", "l", "m")
-ENV = dynamic(*NAMES)
+ENV = dynamic_environment(*NAMES)
 FAILED = "failed"
 # To cel-go a number has no fields, and an integer is nanoseconds: no errors. transformMap is no use in the library.
 KINDER = ("has(", ".?", "duration(", "transformMap(")

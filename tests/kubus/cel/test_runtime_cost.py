@@ -3,11 +3,11 @@
 import pytest
 
 from kubus.cel.cost.limits import PER_CALL, Budget
-from kubus.cel.environment import Program, dynamic, typed
-from kubus.cel.errors import CostExceeded, EvaluationError, OutOfBudget, OutOfTime
-from kubus.cel.library.authorization import authorizer, deciding
+from kubus.cel.environment import Program, dynamic_environment, prechecked_environment
+from kubus.cel.errors import CostExceeded, CpuTimeExceededError, EvaluationError, OutOfBudget
+from kubus.cel.library.authorization import authorizer, use_authorizer
 
-RULES = typed("self", "oldSelf")
+RULES = prechecked_environment("self", "oldSelf")
 
 
 def measured(program: Program, given: dict) -> tuple[object, int]:
@@ -185,21 +185,21 @@ def test_an_optional_may_be_named_before_it_is_asked():
 
 
 def test_asking_the_authorizer_is_dear():
-    program = dynamic("authorizer").compile(
+    program = dynamic_environment("authorizer").compile(
         "authorizer.group('apps').resource('deployments').check('create').allowed()"
     )
-    with deciding(lambda question: (True, "")):
+    with use_authorizer(lambda question: (True, "")):
         assert measured(program, {"authorizer": authorizer()}) == (True, 350_004)
-    selected = dynamic("authorizer").compile(
+    selected = dynamic_environment("authorizer").compile(
         "authorizer.group('').resource('pods')"
         ".fieldSelector('spec.nodeName=example-node-name.fully.qualified.domain.name.example.com').check('get').allowed()"
     )
-    with deciding(lambda question: (True, "")):
+    with use_authorizer(lambda question: (True, "")):
         assert measured(selected, {"authorizer": authorizer()}) == (True, 1821 + 350_001)
 
 
 def test_what_has_no_type_is_charged_as_one_step():
-    program = dynamic("object").compile("object.a + object.a != 'x' && 'y' in object.l")
+    program = dynamic_environment("object").compile("object.a + object.a != 'x' && 'y' in object.l")
     given = {"object": {"a": "0123456789" * 10, "l": ["y"] * 50}}
     assert measured(program, given) == (True, 6 + 3)
     assert cost_of("self.a + self.a != 'x' && 'y' in self.l", given["object"]) == 4 + 20 + 1 + 2 + 50
@@ -233,5 +233,5 @@ def test_what_fails_is_paid_for_too():
 
 
 def test_what_costs_little_and_takes_long_ends_by_the_clock():
-    with pytest.raises(OutOfTime):
+    with pytest.raises(CpuTimeExceededError):
         RULES.compile("self.all(x, x >= 0)").evaluate({"self": list(range(1_000))}, Budget(seconds=-1.0))

@@ -8,12 +8,12 @@ from kubus.cel import environment, program, self_check
 
 
 def test_all_kinds_of_functions_work():
-    assert self_check.problem() == ""
-    assert self_check.first_fault(self_check.evaluate_sample) == ""
+    assert self_check.run_self_check() == ""
+    assert self_check.find_first_failure(self_check.evaluate_sample) == ""
 
 
 def test_a_wrong_value_is_a_fault():
-    assert self_check.first_fault(lambda expression: 8, {"o.i": 7}) == "'o.i' is 8, and should be 7"
+    assert self_check.find_first_failure(lambda expression: 8, {"o.i": 7}) == "'o.i' is 8, and should be 7"
 
 
 def test_a_library_that_refuses_is_named_to_whoever_needs_it(monkeypatch):
@@ -21,7 +21,7 @@ def test_a_library_that_refuses_is_named_to_whoever_needs_it(monkeypatch):
         raise RuntimeError("ALREADY_EXISTS: function already registered")
 
     monkeypatch.setattr(program.cel, "NewEnv", refuse)
-    self_check.problem.cache_clear()
+    self_check.run_self_check.cache_clear()
     self_check._sample_evaluator.cache_clear()
     try:
         with structlog.testing.capture_logs() as logs, pytest.raises(ApiError) as raised:
@@ -31,5 +31,5 @@ def test_a_library_that_refuses_is_named_to_whoever_needs_it(monkeypatch):
         assert "function already registered" in str(raised.value)
         assert [log["event"] for log in logs] == ["expressions cannot be evaluated"]
     finally:
-        self_check.problem.cache_clear()
+        self_check.run_self_check.cache_clear()
         self_check._sample_evaluator.cache_clear()

@@ -24,7 +24,7 @@ def test_a_dual_stack_cluster_may_have_addresses_of_both_families():
     for text, complaint in (
         ("fd00::/64", "expected at most 65536 addresses of IPv6"),
         ("fd01::7", "fd01::7 overlaps network.pod_cidr fd01::/56"),
-        ("10.0.0.1-fd00::1", "of two families"),
+        ("10.0.0.1-fd00::1", "different IP families"),
     ):
         with pytest.raises(ConfigError, match=complaint):
             checked(f"{{addresses: ['{text}']}}\n{DUAL_STACK}")

@@ -35,7 +35,7 @@ def copied(home, path):
 
 def test_unmoved_directory_prints_nothing(home):
     assert started(home) == started(home) == []
-    assert data_dir_location.former(home) is None
+    assert data_dir_location.previous_path(home) is None
     assert data_dir_location.owner_of(home) == instance_id(home)
 
 
@@ -72,7 +72,7 @@ def test_a_directory_of_an_earlier_version_is_known_by_its_containerd(home, tmp_
     config = home / "nodes" / "w1" / "containerd" / "config.toml"
     config.parent.mkdir(parents=True)
     config.write_text(f'version = 2\nroot = "{home}/nodes/w1/containerd/root"\nstate = "x"\n')
-    assert data_dir_location.former(home) is None
+    assert data_dir_location.previous_path(home) is None
     copy = copied(home, tmp_path / "copy")
     (copy / "nodes" / "w1" / "containerd").mkdir(parents=True)
     (copy / "nodes" / "w1" / "containerd" / "config.toml").write_text(config.read_text())

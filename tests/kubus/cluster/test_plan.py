@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from kubus.api.addresses import apiserver_bind, bus_endpoints
-from kubus.api.config import ClusterConfig, of_settings
+from kubus.api.config import ClusterConfig, cluster_config_from_settings
 from kubus.api.machine.network import bridge_name
 from kubus.bus.address import Directory, ipc_endpoint
 from kubus.cluster.compose import (
@@ -206,7 +206,7 @@ def test_settings_carry_the_config_as_plain_data(tmp_path):
     spec = next(spec for spec in compose(cluster, tmp_path, tmp_path).specs if spec.name == "kubelet@w1")
     assert isinstance(spec.launch, ActorLaunch)
     json.dumps(spec.launch.settings)
-    assert of_settings(spec.launch.settings) == cluster
+    assert cluster_config_from_settings(spec.launch.settings) == cluster
     assert spec.launch.settings["node"]["count"] == 3
 
 

@@ -9,9 +9,9 @@ import msgspec
 import pytest
 
 from kubus.actors.apiserver.resources.bootstrap import system_objects
-from kubus.api.addresses import address_for_pods, bus_places, nodes_gateway
+from kubus.api.addresses import address_for_pods, node_bus_addresses, nodes_gateway
 from kubus.api.config import ClusterConfig, NodeConfig, PoolConfig
-from kubus.api.objects.node_pools import POOL
+from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.cluster import exits
 from kubus.cluster.node_network.addressing import assign_node_addresses
 from kubus.cluster.up.checks import check
@@ -35,7 +35,7 @@ def load(folder: Path, text: str) -> ClusterConfig:
 def with_members(config: ClusterConfig, *addresses: str) -> ClusterConfig:
     model = config.pools["web"].node
     members = {
-        f"web-{number}": msgspec.structs.replace(model, address=address, labels={POOL: "web"})
+        f"web-{number}": msgspec.structs.replace(model, address=address, labels={POOL_LABEL: "web"})
         for number, address in enumerate(addresses)
     }
     return msgspec.structs.replace(config, nodes=config.nodes | members)
@@ -80,21 +80,23 @@ def test_existing_nodes_take_new_settings_but_keep_their_runtime(tmp_path: Path)
         return with_current_pools(msgspec.structs.replace(changed, nodes=nodes)).nodes["web-0"]
 
     relabeled = restarted("labels: {disk: ssd}")
-    assert (relabeled.labels, relabeled.address) == ({"disk": "ssd", POOL: "web"}, "10.212.0.2")
+    assert (relabeled.labels, relabeled.address) == ({"disk": "ssd", POOL_LABEL: "web"}, "10.212.0.2")
     assert restarted("runtime: simulated") == nodes["web-0"]
 
 
 def test_a_restore_with_a_config_file_keeps_the_nodes_of_its_pools(tmp_path: Path):
     saved = with_members(load(tmp_path, M1 + REAL), "10.212.0.2")
     restored = with_saved_pool_nodes(load(tmp_path, M1 + REAL), saved).nodes["web-0"]
-    assert (restored.labels, restored.own_network, restored.address) == ({POOL: "web"}, True, "")
+    assert (restored.labels, restored.own_network, restored.address) == ({POOL_LABEL: "web"}, True, "")
     assert list(with_saved_pool_nodes(load(tmp_path, M1), saved).nodes) == ["m1"]
 
 
 def test_simulated_nodes_do_not_shift_the_ports_of_other_nodes(tmp_path: Path):
     config = load(tmp_path, M1 + REAL)
     simulated = {"played": NodeConfig(roles=["kubelet"], runtime="simulated")}
-    assert bus_places(msgspec.structs.replace(config, nodes=simulated | config.nodes)) == bus_places(config)
+    assert node_bus_addresses(msgspec.structs.replace(config, nodes=simulated | config.nodes)) == node_bus_addresses(
+        config
+    )
 
 
 def test_a_relative_hook_is_found_from_any_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -107,7 +109,7 @@ class OneNode:
     """An API with one Node of the pool `web`."""
 
     def __init__(self, status: str) -> None:
-        metadata = {"name": "web-0", "labels": {POOL: "web"}}
+        metadata = {"name": "web-0", "labels": {POOL_LABEL: "web"}}
         self._node = {"metadata": metadata, "status": {"conditions": [{"type": "Ready", "status": status}]}}
 
     async def list(self, resource: str, **selectors: str) -> dict[str, Any]:

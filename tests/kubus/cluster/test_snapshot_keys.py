@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.apiserver.messages import KeyringReply
-from kubus.api.shared_keys import keys_of
+from kubus.api.shared_keys import encryption_keys
 from kubus.bus import Directory
 from kubus.cluster.backup.saving import ensure_keys_unchanged
 from kubus.cluster.keys import encryption
@@ -51,7 +51,7 @@ def test_a_rotation_during_the_save_fails_it(tmp_path):
 
 def test_a_machine_without_an_api_server_fetches_the_current_keys(tmp_path):
     assert save(tmp_path, ApiServer(), REMOTE) == []
-    assert keys_of(encryption.read(tmp_path)) == keys_of(NEW)
+    assert encryption_keys(encryption.read(tmp_path)) == encryption_keys(NEW)
 
 
 def test_it_warns_if_the_api_servers_are_down(tmp_path):

@@ -6,7 +6,7 @@ import orjson
 
 from kubus.actors.apiserver.messages import ApiReply, ApiRequest
 from kubus.actors.state.messages import Range, RangeReply, RangeRequest, RangeResult
-from kubus.api.config import of_settings
+from kubus.api.config import cluster_config_from_settings
 from kubus.cluster.up.pool_nodes import node_names
 from kubus.runtime.actor import Actor
 
@@ -35,7 +35,7 @@ class TinyApi(Actor):
         if request.path == "/readyz":
             return ApiReply(200, "text/plain", b"ok")
         ready = {"conditions": [{"type": "Ready", "status": "True"}]}
-        names = node_names(of_settings(self.setup.settings))
+        names = node_names(cluster_config_from_settings(self.setup.settings))
         nodes = [{"metadata": {"name": name}, "status": ready} for name in names]
         return ApiReply(200, "application/json", orjson.dumps({"items": nodes}))
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from kubus.actors.apiserver.admission.attributes import CREATE, AdmissionAttributes
 from kubus.actors.apiserver.request.offload import offload_if_large
-from kubus.api.objects.quota.amounts import Amount, Amounts, added, amounts, largest
+from kubus.api.objects.quota.amounts import Amount, Amounts, add_amounts, amounts, max_amounts
 from kubus.api.objects.quota.pod_resources import is_sidecar
 
 LIMIT_RANGER_ANNOTATION = "kubernetes.io/limit-ranger"
@@ -150,11 +150,11 @@ def _pod_total(pod: Object, side: str) -> Amounts:
     ]
     total: Amounts = {}
     for own in summed:
-        total = added(total, own)
+        total = add_amounts(total, own)
     total = {name: one for name, one in total.items() if all(name in own for own in summed)}
     for one in init:
         if not is_sidecar(one):
-            total = largest(total, _resource_amounts(one, side))
+            total = max_amounts(total, _resource_amounts(one, side))
     return total | _resource_amounts(spec, side)
 
 

@@ -18,8 +18,16 @@ from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.extra_writes import QuotaChangedError, QuotaCharge
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.api import errors
-from kubus.api.objects.quota.amounts import Amounts, added, amounts, masked, shown, written
-from kubus.api.objects.quota.usage import UNCOUNTED, group_resource_of, matching, speaks_of, total, undeclared, usage
+from kubus.api.objects.quota.amounts import Amounts, add_amounts, amounts, format_amounts, masked, to_resource_list
+from kubus.api.objects.quota.usage import (
+    UNCOUNTED,
+    describe_missing_resources,
+    group_resource_of,
+    matching_resource_names,
+    quota_applies,
+    total,
+    usage,
+)
 
 Object = dict[str, Any]
 
@@ -47,8 +55,8 @@ def affects_usage(group_resource: str, subresource: str, operation: str) -> bool
 
 def charged_resources(quota: Object, group_resource: str, obj: Object) -> list[str]:
     """Return the quota's resource names that the object is charged for, or [] if the quota does not apply to it."""
-    names = matching(group_resource, (quota.get("spec") or {}).get("hard") or {})
-    return names if speaks_of(quota, group_resource, obj, names) else []
+    names = matching_resource_names(group_resource, (quota.get("spec") or {}).get("hard") or {})
+    return names if quota_applies(quota, group_resource, obj, names) else []
 
 
 def usage_after_write(
@@ -62,25 +70,25 @@ def usage_after_write(
     """
     name = quota["metadata"]["name"]
     if group_resource == "pods":
-        missing = undeclared(obj, names)
+        missing = describe_missing_resources(obj, names)
         if missing:
             raise QuotaExceededError(f"failed quota: {name}: must specify {missing}")
     more = masked(usage(group_resource, obj, now), names)
     negative = sorted(which for which, one in more.items() if one.value < 0)
     if negative:
         raise QuotaExceededError(f"quota usage is negative for resource(s): {','.join(negative)}")
-    if old is not None and speaks_of(quota, group_resource, old, names):
+    if old is not None and quota_applies(quota, group_resource, old, names):
         more = _increased_amounts(more, usage(group_resource, old, now))
     more = {which: one for which, one in more.items() if one.value}
     if not more:
         return None
     hard, used = amounts(quota["spec"]["hard"]), amounts(quota["status"]["used"])
-    after = added(used, more)
+    after = add_amounts(used, more)
     exceeded = [which for which in more if after[which].value > hard[which].value]
     if exceeded:
-        wanted, had, limit = (shown(masked(listed, exceeded)) for listed in (more, used, hard))
+        wanted, had, limit = (format_amounts(masked(listed, exceeded)) for listed in (more, used, hard))
         raise QuotaExceededError(f"exceeded quota: {name}, requested: {wanted}, used: {had}, limited: {limit}")
-    return written(after)
+    return to_resource_list(after)
 
 
 def _increased_amounts(new: Amounts, old: Mapping[str, Any]) -> Amounts:
@@ -199,7 +207,7 @@ async def compute_usage(deps: Dependencies, quota: Object) -> dict[str, str]:
                 await resource.custom.wait_for_cache_sync()
             entries = deps.cache.of(resource).within(resource.key(namespace, ""))
             objs = (entry.content() for entry in entries)
-            used |= written(total(quota, resource.group_resource, objs, deps.clock.wall()))
+            used |= to_resource_list(total(quota, resource.group_resource, objs, deps.clock.wall()))
     return used
 
 

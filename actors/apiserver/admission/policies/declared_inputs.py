@@ -73,4 +73,4 @@ def _environment(more_names: tuple[str, ...], variables: tuple[str, ...]) -> Env
         types["namespaceObject"] = NAMESPACE_TYPE
     if "variables" in types:
         types["variables"] = _object_type(**dict.fromkeys(variables, ANYTHING))
-    return typecheck.checked(types)
+    return typecheck.checking_environment(types)

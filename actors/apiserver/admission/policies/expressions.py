@@ -11,10 +11,10 @@ from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.policies.literals import rewrite_object_literals
 from kubus.actors.apiserver.admission.webhooks.conditions import VARIABLE_NAMES as INPUTS
 from kubus.actors.apiserver.admission.webhooks.conditions import check_authorization
-from kubus.cel.cost.limits import RUNTIME, Budget
-from kubus.cel.environment import Environment, Program, dynamic
+from kubus.cel.cost.limits import RUNTIME_COST_BUDGET, Budget
+from kubus.cel.environment import Environment, Program, dynamic_environment
 from kubus.cel.errors import CostExceeded, EvaluationError
-from kubus.cel.library.authorization import Question, deciding
+from kubus.cel.library.authorization import Question, use_authorizer
 from kubus.cel.values import MISSING, Lookup
 
 Object = dict[str, Any]
@@ -30,7 +30,7 @@ ALL_VARIABLES = (*INPUTS, *POLICY_ONLY_VARIABLES)
 
 def environment(more_names: tuple[str, ...] = POLICY_ONLY_VARIABLES) -> Environment:
     """Return the CEL environment for policies or, with fewer `more_names`, for match conditions."""
-    return dynamic(*INPUTS, *more_names)
+    return dynamic_environment(*INPUTS, *more_names)
 
 
 def compile_expression(expression: str, more_names: tuple[str, ...] = POLICY_ONLY_VARIABLES) -> Program:
@@ -49,12 +49,12 @@ class Evaluation:
         self._attrs = attrs
         self._declared = tuple(variables)
         self._inputs = inputs
-        self._budget = Budget(RUNTIME)
+        self._budget = Budget(RUNTIME_COST_BUDGET)
         self._seen = inputs | {"variables": _Variables(self._declared, inputs, self._budget)}
 
     def value(self, expression: str) -> Any:
         """Evaluate an expression. Raises CelError, or OutOfBudget, after which no other expression can be evaluated."""
-        with deciding(self._decide):
+        with use_authorizer(self._decide):
             return compile_expression(expression).evaluate(self._seen, self._budget)
 
     def with_new_budget(self) -> "Evaluation":

@@ -16,7 +16,7 @@ from kubus.cel import declared
 from kubus.cel.declared import ANYTHING, Declared
 from kubus.cel.environment import Environment
 from kubus.cel.errors import CompileError
-from kubus.cel.typecheck import checked
+from kubus.cel.typecheck import checking_environment
 
 MAX_KINDS = 10  # kinds checked per policy, as in Kubernetes
 MAX_NESTING = 12  # deeper structs are dynamically typed; a CronJob's Pod template has nine levels
@@ -89,10 +89,10 @@ def _environment(kind: Resource, spec: Object, resources: list[Resource]) -> Env
     types |= {"object": of_kind, "oldObject": of_kind, "params": _params_type(spec, resources)}
     declared_variables = spec.get("variables") or ()
     if not declared_variables:
-        return checked(types)
-    alone = checked(types)
+        return checking_environment(types)
+    alone = checking_environment(types)
     fields = {one["name"]: Declared(_result_type(alone, one["expression"])) for one in declared_variables}
-    return checked({**types, "variables": Declared(declared.OBJECT, fields=fields)})
+    return checking_environment({**types, "variables": Declared(declared.OBJECT, fields=fields)})
 
 
 def _result_type(environment: Environment, expression: str) -> str:

@@ -14,9 +14,9 @@ from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.cel.cost.limits import MATCH_CONDITIONS, Budget
-from kubus.cel.environment import dynamic
+from kubus.cel.environment import dynamic_environment
 from kubus.cel.errors import CelError, OutOfBudget
-from kubus.cel.library.authorization import Question, authorizer, deciding
+from kubus.cel.library.authorization import Question, authorizer, use_authorizer
 
 Object = dict[str, Any]
 
@@ -79,11 +79,11 @@ def all_conditions_match(
     names: tuple[str, ...] = VARIABLE_NAMES,
 ) -> bool:
     """Return whether all conditions, given as (name, expression), are true. Raises MatchConditionError."""
-    environment, budget = dynamic(*names), Budget(MATCH_CONDITIONS)
+    environment, budget = dynamic_environment(*names), Budget(MATCH_CONDITIONS)
     failed: list[str] = []
     for name, expression in conditions:
         try:
-            with deciding(lambda question: check_authorization(attrs, question)):
+            with use_authorizer(lambda question: check_authorization(attrs, question)):
                 value = environment.compile(expression).evaluate(inputs, budget)
         except OutOfBudget as error:
             raise MatchConditionError(str(error)) from error

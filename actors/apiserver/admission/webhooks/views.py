@@ -18,7 +18,7 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.serializer import decode
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.stored import encode_stored
-from kubus.api.meta import copied
+from kubus.api.meta import deep_copy
 
 SCALE = "scale"
 STATUS = "status"
@@ -123,7 +123,7 @@ async def _apply_mutation(attrs: AdmissionAttributes, obj: Object, changed: Obje
 
 async def _apply_scale_mutation(attrs: AdmissionAttributes, obj: Object, changed: Object, old: Object | None) -> None:
     scale, _ = decode.normalize_to_schema(changed, "autoscaling/v1", "Scale", decode.IGNORE, [])
-    await _apply_mutation(attrs, obj, apply_scale(attrs.resource, copied(obj), scale), old)
+    await _apply_mutation(attrs, obj, apply_scale(attrs.resource, deep_copy(obj), scale), old)
 
 
 async def _apply_body_mutation(attrs: AdmissionAttributes, obj: Object, changed: Object, old: Object | None) -> None:

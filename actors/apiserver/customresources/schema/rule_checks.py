@@ -111,7 +111,7 @@ def _check_all(
         is_optional: {SELF: own, **({OLD_SELF_LIST: declared.list_of(own, 1)} if is_optional else {OLD_SELF: own})}
         for is_optional in {bool(rule.get("optionalOldSelf")) for rule in rules}
     }
-    environments = {which: typecheck.checked(sizes, found.environments) for which, sizes in known.items()}
+    environments = {which: typecheck.checking_environment(sizes, found.environments) for which, sizes in known.items()}
     for i, rule in enumerate(rules):
         where, which = f"{path}.{structural.RULES}[{i}]", bool(rule.get("optionalOldSelf"))
         _check_form(rule, where, schema, found.causes)
@@ -183,7 +183,7 @@ def _check_rule(
             detail = f"cel expression must evaluate to a {word}"
             found.causes.append(causes_.invalid(f"{where}.{name}", text, detail))
             continue
-        if wrong := literal_checks.unreadable(serialized):
+        if wrong := literal_checks.find_invalid_literal(serialized):
             found.causes.append(causes_.invalid(f"{where}.{name}", text, f"compilation failed: {wrong}"))
             continue
         uses_old = OLD_SELF in tree.identifiers(serialized, is_bound=bool(rule.get("optionalOldSelf")))

@@ -17,7 +17,7 @@ from kubus.actors.apiserver.customresources.schema.structural_schema import UNSE
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 from kubus.cel import environment, tree
-from kubus.cel.cost.limits import OUT_OF_BUDGET, RUNTIME, Budget
+from kubus.cel.cost.limits import OUT_OF_BUDGET, RUNTIME_COST_BUDGET, Budget
 from kubus.cel.environment import Program
 from kubus.cel.errors import CelError, CostExceeded, OutOfBudget
 from kubus.cel.values import NONE, Optional
@@ -57,7 +57,7 @@ class Rule:
 
 def compile_rule(source: dict[str, Any]) -> Rule:
     """Compile a rule of a validated CRD. Raises CompileError."""
-    env = environment.typed(SELF, OLD_SELF)
+    env = environment.prechecked_environment(SELF, OLD_SELF)
     rule = env.compile(source["rule"])
     written = source.get("messageExpression") or ""
     optional, text = bool(source.get("optionalOldSelf")), source["rule"].strip()
@@ -159,7 +159,7 @@ class RuleEvaluation:
     """The failures and the remaining cost budget while the rules of one object are evaluated."""
 
     def __init__(self) -> None:
-        self._budget = Budget(RUNTIME)
+        self._budget = Budget(RUNTIME_COST_BUDGET)
         self.causes: list[Cause] = []
         self.is_over = False
 

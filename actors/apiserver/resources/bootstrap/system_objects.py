@@ -18,7 +18,7 @@ from kubus.actors.apiserver.resources.bootstrap import kubernetes_service, polic
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.api.addresses import DNS, dns_address, dns_addresses, nodes_of_role
-from kubus.api.cluster_dns import KEY, OWNER, OWNER_LABEL, addresses_of, is_own_dns
+from kubus.api.cluster_dns import DNS_SERVICE_KEY, OWNER, OWNER_LABEL, addresses_of, is_builtin_dns
 from kubus.api.config import ClusterConfig
 
 _PRIORITY_CLASS_DESCRIPTIONS = {
@@ -42,7 +42,7 @@ def system_priority_classes() -> list[dict[str, Any]]:
     ]
 
 
-DNS_SERVICE_NAMESPACE, _, DNS_SERVICE_NAME = KEY.partition("/")
+DNS_SERVICE_NAMESPACE, _, DNS_SERVICE_NAME = DNS_SERVICE_KEY.partition("/")
 DNS_SERVICE_LABELS = {
     "k8s-app": "kube-dns",
     "kubernetes.io/cluster-service": "true",  # `kubectl cluster-info` shows it
@@ -86,7 +86,7 @@ def is_dns_enabled(config: ClusterConfig) -> bool:
 def with_ipv6_cluster_ip(stored: dict[str, Any], config: ClusterConfig) -> dict[str, Any] | None:
     """Return the Service with its IPv6 cluster IP added, or None if nothing is missing."""
     wanted = dns_addresses(config)
-    if not is_own_dns(stored) or len(addresses_of(stored)) >= len(wanted):
+    if not is_builtin_dns(stored) or len(addresses_of(stored)) >= len(wanted):
         return None
     both = {"clusterIPs": [stored["spec"]["clusterIP"], wanted[1]], "ipFamilies": ["IPv4", "IPv6"]}
     return {**stored, "spec": {**stored["spec"], **both, "ipFamilyPolicy": "PreferDualStack"}}
@@ -140,7 +140,7 @@ async def _ensure_dns_service(server: Server, handler: Handler) -> bool:
             return True
         except BootstrapError as error:
             server.log.warning("cannot create the kube-dns Service; set dns.address to a free IP", why=str(error))
-    elif (entry := _find_stored_entry(server, wanted)) is not None and is_own_dns(entry.decode()):
+    elif (entry := _find_stored_entry(server, wanted)) is not None and is_builtin_dns(entry.decode()):
         path = f"{_collection_path(_resource_of(server, wanted), DNS_SERVICE_NAMESPACE)}/{DNS_SERVICE_NAME}"
         await _send_or_raise(handler, "DELETE", path, {}, accept=(200, 404))
     return False

@@ -7,7 +7,7 @@ to nine decimal places.
 from decimal import ROUND_UP, Decimal
 from functools import lru_cache
 
-from kubus.api.quantity import EXACT, MAX_EXPONENT, BadQuantity, exact
+from kubus.api.quantity import EXACT, MAX_EXPONENT, BadQuantity, parse_uncapped
 
 __all__ = ["BadQuantity", "amount", "canonicalize", "is_integer", "is_multiple"]
 
@@ -18,7 +18,7 @@ _BINARY_SUFFIXES = ("", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")
 @lru_cache(maxsize=4096)
 def canonicalize(text: str) -> str:
     """Return the canonical form of a quantity. Raises BadQuantity if it is invalid."""
-    amount, suffix = exact(text)
+    amount, suffix = parse_uncapped(text)
     if amount == 0:
         return "0"
     if suffix in _BINARY_SUFFIXES and suffix and abs(amount) >= 1024:
@@ -33,7 +33,7 @@ def canonicalize(text: str) -> str:
 @lru_cache(maxsize=4096)
 def amount(text: str) -> Decimal:
     """Return the exact value of a quantity. Raises BadQuantity if it is invalid."""
-    return exact(text)[0]
+    return parse_uncapped(text)[0]
 
 
 def is_integer(text: str) -> bool:

@@ -14,7 +14,7 @@ from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.resources.validation.metadata import validate_object_meta
 from kubus.api import errors
 from kubus.api.errors import Cause
-from kubus.api.meta import copied
+from kubus.api.meta import deep_copy
 
 MAX_NAME_CHARS_IN_ERROR = 256  # longer names are invalid and are truncated in the error message
 _LIST_INDEX_PATTERN = re.compile(r"\[\d+\]")
@@ -50,7 +50,7 @@ def _validate_content(resource: Resource, obj: dict[str, Any], *, is_new: bool =
 
 def _drop_preexisting_errors(causes: list[Cause], resource: Resource, old: dict[str, Any]) -> list[Cause]:
     """Drop the causes that the old object also has, ignoring list indexes."""
-    stored = copied(old)
+    stored = deep_copy(old)
     resource.strategy.default(stored)
     known = {_ratcheting_key(cause) for cause in _validate_content(resource, stored, is_new=False)}
     return [cause for cause in causes if _ratcheting_key(cause) not in known]

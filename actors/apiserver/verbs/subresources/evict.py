@@ -20,7 +20,7 @@ from kubus.actors.apiserver.verbs.delete import delete_attributes, delete_object
 from kubus.actors.apiserver.verbs.deletion import DeleteOptions
 from kubus.actors.apiserver.verbs.write_requests import create_options, is_dry_run, read_body_as_kind, success_response
 from kubus.api import errors, meta, selectors
-from kubus.api.objects.disruption import disruption_target, tell_allowed
+from kubus.api.objects.disruption import disruption_target, sync_disruption_allowed
 
 PDB_EXEMPT_PHASES = frozenset({"Succeeded", "Failed", "Pending"})  # Pod phases that no PDB protects
 RETRY_AFTER_S = 10  # Retry-After while the PDB's status is out of date
@@ -153,7 +153,7 @@ async def _consume_disruption(server: Server, namespace: str, budget_name: str, 
         _check_disruptions_allowed(budget, status)
         status["disruptionsAllowed"] -= 1
         if not status["disruptionsAllowed"]:
-            tell_allowed(status, server.clock.wall())
+            sync_disruption_allowed(status, server.clock.wall())
         status.setdefault("disruptedPods", {})[pod_name] = meta.now_rfc3339(server.clock)
         return Write(budget)
 

@@ -25,7 +25,7 @@ from kubus.actors.apiserver.verbs.write_requests import (
     read_body_as_kind,
 )
 from kubus.api import errors
-from kubus.api.meta import copied
+from kubus.api.meta import deep_copy
 
 GROUP, VERSION, KIND = "autoscaling", "v1", "Scale"
 SCALE_RESOURCE = Resource(  # used to render a Scale
@@ -47,7 +47,7 @@ async def update_scale(server: Server, call: ApiCall, info: RequestInfo, resourc
     scale, warnings = await read_body_as_kind(call, info, GROUP, VERSION, KIND)
 
     def build_object(current: dict[str, Any]) -> dict[str, Any]:
-        return apply_scale(resource, copied(current), scale)
+        return apply_scale(resource, deep_copy(current), scale)
 
     entry = await ObjectUpdate(server, call, info, resource).run(build_object)
     return _scale_response(server, call, info, resource, entry, warnings)
@@ -64,7 +64,7 @@ async def patch_scale(server: Server, call: ApiCall, info: RequestInfo, resource
         scale, warnings[:] = apply_patch_for_kind(
             f"{GROUP}/{VERSION}", KIND, seen, call.body, call.content_type, field_validation(info)
         )
-        return apply_scale(resource, copied(current), scale)
+        return apply_scale(resource, deep_copy(current), scale)
 
     entry = await ObjectUpdate(server, call, info, resource).run(build_object)
     return _scale_response(server, call, info, resource, entry, warnings)

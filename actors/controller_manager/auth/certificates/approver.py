@@ -23,10 +23,10 @@ from kubus.actors.controller_manager.auth.certificates.signers import (
 )
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure, Update
 from kubus.actors.controller_manager.control_loop.controller import Controller
-from kubus.api.addresses import beside, kubelet_names
+from kubus.api.addresses import kubelet_names, nodes_on_same_machine
 from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
-from kubus.api.machine.joined_nodes import NAMESPACE, of_secret, secret_name
+from kubus.api.machine.joined_nodes import NAMESPACE, node_from_secret, secret_name
 from kubus.api.meta import rfc3339
 from kubus.api.names import dns_subdomain
 
@@ -63,7 +63,7 @@ def is_own_serving_request(csr: Object, config: ClusterConfig) -> bool:
     if common_name(request) != csr["spec"].get("username") or node not in config.nodes:
         return False
     names = {str(name.value) for name in alternative_names(request)}
-    return names <= set(kubelet_names(config, beside(config, node)))
+    return names <= set(kubelet_names(config, nodes_on_same_machine(config, node)))
 
 
 def build_access_review(csr: Object, permission: str) -> Object:
@@ -134,7 +134,7 @@ class ApprovingController(Controller):
             if error.reason != "NotFound":
                 raise
             return config
-        known = of_secret(secret)
+        known = node_from_secret(secret)
         if known is None or known.config is None:
             return config
         return msgspec.structs.replace(config, nodes={**config.nodes, node: known.config})

@@ -9,7 +9,7 @@ from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Batch, EmitEvent, Patch, RequeueAfter, Update
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_ready, is_terminal
-from kubus.api.meta import copied, rfc3339
+from kubus.api.meta import deep_copy, rfc3339
 
 Object = dict[str, Any]
 
@@ -68,7 +68,7 @@ def check_heartbeat(node: Object, silence_s: float, grace_s: float, now: float) 
     """Return a status update if the Node's grace period has expired, or a requeue for when it will."""
     if silence_s < grace_s:
         return [RequeueAfter(grace_s - silence_s)]
-    conditions = copied((node.get("status") or {}).get("conditions") or [])
+    conditions = deep_copy((node.get("status") or {}).get("conditions") or [])
     changed = [_set_condition_unknown(conditions, type_, node, now) for type_ in KUBELET_CONDITION_TYPES]
     if not any(changed):
         return []

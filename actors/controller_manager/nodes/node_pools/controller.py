@@ -20,7 +20,7 @@ from kubus.actors.controller_manager.objects.pods import Pod, is_terminating
 from kubus.api.config import PoolConfig
 from kubus.api.errors import ApiError
 from kubus.api.objects.drain import eviction_of
-from kubus.api.objects.node_pools import SUPERVISOR, made_by, pool_of
+from kubus.api.objects.node_pools import SUPERVISOR, machine_creator, pool_of
 from kubus.api.objects.node_volumes import DISCARD_VOLUMES, describe, node_selector_of, volumes_only_on
 
 Object = dict[str, Any]
@@ -100,7 +100,7 @@ class NodePoolController(Controller):
         """Return the Node's next step. Each leader requests local machines again, as a restored cluster lacks them."""
         step = machine_lifecycle.next_step(node, pods)
         pool = self._pools.get(pool_of(node) or "")
-        is_unconfirmed = made_by(node) == SUPERVISOR and node["metadata"]["name"] not in self._confirmed
+        is_unconfirmed = machine_creator(node) == SUPERVISOR and node["metadata"]["name"] not in self._confirmed
         return (
             MachineStep.MAKE
             if step is MachineStep.NOTHING and is_unconfirmed and pool is not None and not pool.hook
@@ -109,7 +109,7 @@ class NodePoolController(Controller):
 
     def _volume_removal_blocker(self, node: Object) -> str:
         """Return why a Node's machine must stay. Volumes of nodes on this machine outlive them."""
-        if not is_managed_by_hook(made_by(node), self._pools.get(pool_of(node) or "")):
+        if not is_managed_by_hook(machine_creator(node), self._pools.get(pool_of(node) or "")):
             return ""
         return machine_removal_blocker(node, self.nodes.list(), self._volumes.list())
 
@@ -186,7 +186,7 @@ class NodePoolController(Controller):
             case MachineStep.MAKE if pool is not None:
                 creator = await machines.create(name, pool_name, pool)
                 self._confirmed.add(name)
-                return [] if made_by(node) else machine_lifecycle.record_creator(node, creator)
+                return [] if machine_creator(node) else machine_lifecycle.record_creator(node, creator)
             case MachineStep.CORDON:
                 return machine_lifecycle.cordon(node)
             case MachineStep.DRAIN:
@@ -194,7 +194,7 @@ class NodePoolController(Controller):
                     await self._evict(pod)
                 return [RequeueAfter(DRAIN_POLL_S)]
             case MachineStep.REMOVE:
-                await machines.remove(name, made_by(node), pool)
+                await machines.remove(name, machine_creator(node), pool)
                 return machine_lifecycle.finalize_node(node, self.pods.by_index(BY_NODE, name))
         return []
 
@@ -230,7 +230,7 @@ def _relevant_fields(node: Object | None) -> Any:
     if node is None:
         return None
     metadata = node["metadata"]
-    told = pool_of(node), made_by(node), "deletionTimestamp" in metadata
+    told = pool_of(node), machine_creator(node), "deletionTimestamp" in metadata
     return (
         *told,
         ready_status(node),

@@ -14,7 +14,7 @@ from kubus.actors.controller_manager.nodes.node_pools.scale_down import is_idle
 from kubus.actors.controller_manager.nodes.node_pools.sizes import new_node
 from kubus.actors.controller_manager.objects.pods import Pod, condition, is_terminating
 from kubus.api.config import PoolConfig
-from kubus.api.objects.drain import stays
+from kubus.api.objects.drain import is_skipped_by_drain
 
 MIN_PRIORITY = -10  # Pods with a lower priority never trigger a scale-up
 # In the scheduler's message: the Pod waits for a claim that is missing, unbound or in use, which no new Node changes.
@@ -75,7 +75,8 @@ class PoolDemand:
         rooms = [
             NodeCapacity(node, pods)
             for node in nodes
-            if not node["spec"].get("unschedulable") and all(map(stays, pods := self._pods_of(_node_name(node))))
+            if not node["spec"].get("unschedulable")
+            and all(map(is_skipped_by_drain, pods := self._pods_of(_node_name(node))))
         ]
         pattern = self._capacity_factory(name, pool, nodes)
         tied = [pod for pod in self._pending if pool.hook and self._uses_existing_local_volume(pod)]
@@ -94,7 +95,9 @@ class PoolDemand:
         made["metadata"]["name"] = name
         known = next((node for node in nodes if (node.get("status") or {}).get("allocatable")), None)
         allocatable = known["status"]["allocatable"] if known is not None else pool.node.capacity
-        daemons = [pod for pod in self._pods_of(_node_name(known)) if stays(pod)] if known is not None else []
+        daemons = (
+            [pod for pod in self._pods_of(_node_name(known)) if is_skipped_by_drain(pod)] if known is not None else []
+        )
         return lambda: NodeCapacity(made | {"status": {"allocatable": allocatable}}, daemons)
 
     def idle_node_names(

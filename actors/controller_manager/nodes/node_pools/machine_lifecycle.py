@@ -9,7 +9,7 @@ from kubus.actors.controller_manager.nodes.node_lifecycle.health import ready_st
 from kubus.actors.controller_manager.nodes.node_pools.sizes import NODES
 from kubus.actors.controller_manager.objects.pods import Pod, is_terminal, is_terminating
 from kubus.api.objects.drain import to_evict
-from kubus.api.objects.node_pools import MACHINE, MADE_BY, made_by
+from kubus.api.objects.node_pools import CREATOR_ANNOTATION, MACHINE_FINALIZER, machine_creator
 
 Object = dict[str, Any]
 
@@ -26,7 +26,7 @@ class MachineStep(enum.Enum):
 
 def next_step(node: Object, pods: Iterable[Pod]) -> MachineStep:
     if not is_terminating(node):
-        return MachineStep.NOTHING if made_by(node) else MachineStep.MAKE
+        return MachineStep.NOTHING if machine_creator(node) else MachineStep.MAKE
     if ready_status(node) != "True":
         return MachineStep.REMOVE  # no kubelet can stop the Pods gracefully
     if not node["spec"].get("unschedulable"):
@@ -42,7 +42,7 @@ def pods_to_drain(pods: Iterable[Pod]) -> list[Pod]:
 def record_creator(node: Object, by: str) -> list[Action]:
     """Return the patch that records on the Node who created its machine."""
     metadata = node["metadata"]
-    patch = {"metadata": {"uid": metadata["uid"], "annotations": {MADE_BY: by}}}
+    patch = {"metadata": {"uid": metadata["uid"], "annotations": {CREATOR_ANNOTATION: by}}}
     return [Patch(NODES, None, metadata["name"], patch)]
 
 
@@ -55,7 +55,7 @@ def cordon(node: Object) -> list[Action]:
 def finalize_node(node: Object, pods: Iterable[Pod]) -> list[Action]:
     """Return actions that force-delete the Pods of a Node whose machine is gone, then remove its finalizer."""
     metadata = node["metadata"]
-    kept = [name for name in metadata["finalizers"] if name != MACHINE]
+    kept = [name for name in metadata["finalizers"] if name != MACHINE_FINALIZER]
     patch = {
         "metadata": {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"], "finalizers": kept or None}
     }

@@ -9,8 +9,8 @@ from pathlib import Path
 import msgspec
 
 from kubus.api.config import PoolConfig
-from kubus.api.objects.node_pools import HOOK, POOL, SUPERVISOR
-from kubus.api.supervisor_messages import ADD_S, REMOVE_S, AddNodeRequest, RemoveNodeRequest
+from kubus.api.objects.node_pools import HOOK, POOL_LABEL, SUPERVISOR
+from kubus.api.supervisor_messages import ADD_TIMEOUT_S, REMOVE_TIMEOUT_S, AddNodeRequest, RemoveNodeRequest
 from kubus.bus import BusError, Client, ipc_endpoint
 from kubus.runtime.supervisor.messages import NAME
 from kubus.runtime.system import command
@@ -34,8 +34,8 @@ class MachineProvisioner:
         if pool.hook:
             await _run_hook(pool.hook, "add", node)
             return HOOK
-        labelled = msgspec.structs.replace(pool.node, labels={**pool.node.labels, POOL: name})
-        await self._request_supervisor(AddNodeRequest(node, msgspec.to_builtins(labelled)), ADD_S)
+        labelled = msgspec.structs.replace(pool.node, labels={**pool.node.labels, POOL_LABEL: name})
+        await self._request_supervisor(AddNodeRequest(node, msgspec.to_builtins(labelled)), ADD_TIMEOUT_S)
         return SUPERVISOR
 
     async def remove(self, node: str, made_by: str, pool: PoolConfig | None) -> None:
@@ -47,7 +47,7 @@ class MachineProvisioner:
                 )
             await _run_hook(pool.hook, "remove", node)
             return
-        await self._request_supervisor(RemoveNodeRequest(node), REMOVE_S)
+        await self._request_supervisor(RemoveNodeRequest(node), REMOVE_TIMEOUT_S)
 
     async def _request_supervisor(self, request: AddNodeRequest | RemoveNodeRequest, within_s: float) -> None:
         try:

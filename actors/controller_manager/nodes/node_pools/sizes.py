@@ -9,7 +9,7 @@ from kubus.actors.controller_manager.nodes.node_lifecycle.taints import NOT_READ
 from kubus.actors.controller_manager.nodes.node_pools.replacement import not_ready_timeout_s, select_nodes_to_replace
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.api.config import PoolConfig
-from kubus.api.objects.node_pools import MACHINE, POOL
+from kubus.api.objects.node_pools import MACHINE_FINALIZER, POOL_LABEL
 
 Object = dict[str, Any]
 
@@ -97,8 +97,8 @@ def new_node(name: str, pool: PoolConfig) -> Object:
         "apiVersion": "v1",
         "metadata": {
             "generateName": f"{name}-",
-            "labels": {**pool.node.labels, POOL: name},
-            "finalizers": [MACHINE],
+            "labels": {**pool.node.labels, POOL_LABEL: name},
+            "finalizers": [MACHINE_FINALIZER],
         },
         "spec": {"taints": [*taints, {"key": NOT_READY, "effect": "NoSchedule"}]},
     }

@@ -75,7 +75,7 @@ class LocalVolumeController(Controller):
         return VolumeState(volume, claim, pods, {node["metadata"]["name"]: node for node in self.nodes.list()})
 
     async def _find_copies_on_node(self, state: VolumeState, node: str) -> VolumeCopies | None:
-        former = "" if local.store_of(state.volume) else state.path
+        former = "" if local.volume_store_id(state.volume) else state.path
         try:
             report: VolumeCopies = await self.context.kubelets.request(node, FindVolumeRequest(state.name, former))
         except (BusError, ApiError) as error:
@@ -133,5 +133,7 @@ def _relevant_pod_fields(pod: Object | None) -> tuple[Any, ...]:
 
 def _relevant_node_fields(node: Object | None) -> tuple[Any, ...]:
     return (
-        () if node is None else (local.stores_of(node), store_instance_id(node), has_real_kubelet(node), is_ready(node))
+        ()
+        if node is None
+        else (local.node_store_ids(node), store_instance_id(node), has_real_kubelet(node), is_ready(node))
     )

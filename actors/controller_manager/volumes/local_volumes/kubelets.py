@@ -41,4 +41,4 @@ class KubeletClient:
             if error.reason == "NotFound":
                 return None
             raise
-        return joined_nodes.of_secret(secret)
+        return joined_nodes.node_from_secret(secret)

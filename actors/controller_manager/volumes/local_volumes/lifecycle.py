@@ -36,7 +36,7 @@ def nodes_to_search(state: VolumeState) -> list[str]:
     """Return the nodes that must be searched for the volume's directory before `plan` is called."""
     if local.is_unused(state.volume) or _must_delete(state):
         return []
-    if not (store := local.store_of(state.volume)):
+    if not (store := local.volume_store_id(state.volume)):
         return [
             name for name in migration.candidate_nodes(state) if migration.can_report_volume_copies(state.nodes[name])
         ]
@@ -54,7 +54,7 @@ def plan(state: VolumeState) -> Plan:
         return Plan(_remove_finalizer(state))
     if local.is_unused(state.volume):
         return _plan_initial_placement(state)
-    if store := local.store_of(state.volume):
+    if store := local.volume_store_id(state.volume):
         if state.is_data_loss_accepted:
             return _plan_data_loss_recovery(state, store)
         return Plan(migration.delete_misplaced_pods(state) or _check_store_location(state, store))
@@ -71,7 +71,7 @@ def _plan_initial_placement(state: VolumeState) -> Plan:
     if name not in state.nodes:
         return Plan(reschedule)
     node = state.nodes[name]
-    stores = local.stores_of(node)
+    stores = local.node_store_ids(node)
     if local.SIMULATED_STORE in stores:
         return Plan([state.assign_to_store(local.SIMULATED_STORE, name)])
     if not store_instance_id(node):  # a kubelet of an earlier release creates the directory itself
@@ -96,12 +96,12 @@ def _nodes_of_consumers(state: VolumeState) -> Iterator[str]:
 
 def _check_store_location(state: VolumeState, store: str) -> list[Action]:
     """Emit a warning Event if the volume's store (its parent directory) is on no node or on several machines."""
-    holders, last = state.nodes_with_store(store), local.nodes_of(state.volume)
+    holders, last = state.nodes_with_store(store), local.last_seen_nodes(state.volume)
     if store == local.SIMULATED_STORE:
         is_obsolete = not holders and state.claim is not None and any(map(store_instance_id, state.nodes.values()))
         return [state.annotate_claim({local.ACCEPT_DATA_LOSS: "true"})] if is_obsolete else []  # it never had data
     if not holders:
-        return state.report_missing_data(local.no_node_has(state.volume))
+        return state.report_missing_data(local.missing_store_message(state.volume))
     if len({store_instance_id(state.nodes[name]) for name in holders}) == 1:
         kept = [name for name in last if name in holders] or holders[:1]
         return state.annotate({local.NODES: ",".join(kept), local.CONFLICT: ""})
@@ -140,7 +140,7 @@ def _must_delete(state: VolumeState) -> bool:
 
 def _delete(state: VolumeState) -> Plan:
     """Delete the volume's files before the PersistentVolume, because nothing would clean them up afterwards."""
-    metadata, store = state.volume["metadata"], local.store_of(state.volume)
+    metadata, store = state.volume["metadata"], local.volume_store_id(state.volume)
     delete = Delete(VOLUMES, None, state.name, metadata["uid"], metadata["resourceVersion"])
     done: list[Action] = _remove_finalizer(state) if is_deleting(state.volume) else [delete]
     if local.is_unused(state.volume) or store == local.SIMULATED_STORE:
@@ -149,7 +149,7 @@ def _delete(state: VolumeState) -> Plan:
         names = migration.candidate_nodes(state)
         if waiting := [name for name in names if not migration.can_report_volume_copies(state.nodes[name])]:
             return _report_delayed_deletion(state, f"these nodes are ready and upgraded: {', '.join(waiting)}")
-        stores = {name: local.stores_of(state.nodes[name])[0] for name in names}
+        stores = {name: local.node_store_ids(state.nodes[name])[0] for name in names}
         requests = {name: DeleteVolumeRequest(state.name, each, state.path) for name, each in stores.items()}
         return Plan(done, requests, "VolumeFailedDelete")
     holders = state.nodes_with_store(store)

@@ -48,7 +48,7 @@ def candidate_nodes(state: VolumeState) -> list[str]:
 
 
 def can_report_volume_copies(node: Object) -> bool:
-    return bool(store_instance_id(node) and local.stores_of(node)) and is_ready(node)
+    return bool(store_instance_id(node) and local.node_store_ids(node)) and is_ready(node)
 
 
 def plan(state: VolumeState) -> Plan:
@@ -101,7 +101,7 @@ def _pods_on_real_nodes(state: VolumeState) -> list[Object]:
 
 def _nodes_that_used_volume(state: VolumeState) -> set[str]:
     """Return the nodes on which the volume has been mounted, or is about to be."""
-    found = set(local.nodes_of(state.volume))
+    found = set(local.last_seen_nodes(state.volume))
     for pod in state.pods:
         name = pod["spec"].get("nodeName")
         node = state.nodes.get(name)
@@ -153,7 +153,7 @@ def _resolve_conflict(state: VolumeState, copies: list[VolumeCopy], progress: di
 
 
 def _adopt_copy(state: VolumeState, copies: list[VolumeCopy], copy: VolumeCopy, node: str) -> Plan:
-    store = local.stores_of(state.nodes[node])[0]
+    store = local.node_store_ids(state.nodes[node])[0]
     request = AdoptVolumeRequest(state.name, store, state.claim_key, state.path, copy.paths[node])
     message = f'Volume "{state.name}" is stored on the machine of node {node}.'
     if others := [other.locations[0] for other in copies if other is not copy]:

@@ -102,7 +102,7 @@ class VolumeState:
     def report_missing_data(self, why: str) -> list[Action]:
         if self.claim is None:
             return []
-        remedy = local.remedy(self.claim["metadata"]["namespace"], self.claim["metadata"]["name"])
+        remedy = local.recovery_instructions(self.claim["metadata"]["namespace"], self.claim["metadata"]["name"])
         return [self.event("Warning", "VolumeMissing", f'The data of volume "{self.name}" is missing: {why}. {remedy}')]
 
 
@@ -133,7 +133,7 @@ def has_real_kubelet(node: Object) -> bool:
     """Return whether a Node has a real Kubus kubelet, of this or an earlier release."""
     info = (node.get("status") or {}).get("nodeInfo") or {}
     is_real = "+kubus" in info.get("kubeletVersion", "") and SIMULATED not in info.get("containerRuntimeVersion", "")
-    return bool(store_instance_id(node)) or (is_real and not local.stores_of(node))
+    return bool(store_instance_id(node)) or (is_real and not local.node_store_ids(node))
 
 
 def has_started(pod: Object) -> bool:

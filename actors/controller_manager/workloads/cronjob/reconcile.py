@@ -25,7 +25,7 @@ from kubus.actors.controller_manager.objects.pods import condition, is_terminati
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.completion import is_finished
 from kubus.actors.controller_manager.workloads.job.reconcile import JOBS
-from kubus.api.meta import copied, object_reference, owner_reference, rfc3339
+from kubus.api.meta import deep_copy, object_reference, owner_reference, rfc3339
 from kubus.api.objects.cron import Schedule, cron_error
 
 Object = dict[str, Any]
@@ -125,7 +125,7 @@ def _create_job(cron_job: Object, name: str, at: float, zone: tzinfo) -> Create:
             "annotations": {**(metadata.get("annotations") or {}), SCHEDULED_TIME_ANNOTATION: local},
             "ownerReferences": [owner_reference(cron_job)],
         },
-        "spec": copied(template["spec"]),
+        "spec": deep_copy(template["spec"]),
     }
     return Create(
         JOBS,
@@ -136,7 +136,7 @@ def _create_job(cron_job: Object, name: str, at: float, zone: tzinfo) -> Create:
 
 
 def _compute_status(cron_job: Object, jobs: Sequence[Object], active: Sequence[Object]) -> Object:
-    status = copied(cron_job.get("status") or {})
+    status = deep_copy(cron_job.get("status") or {})
     status.pop("active", None)
     if active:
         fields = ("apiVersion", "kind", "namespace", "name", "uid")

@@ -43,7 +43,7 @@ from kubus.actors.controller_manager.workloads.daemonset.rolling_update import (
     rolling_update,
 )
 from kubus.actors.controller_manager.workloads.history import REVISION_LABEL, NextRevision, prune_revisions
-from kubus.api.meta import copied
+from kubus.api.meta import deep_copy
 
 Object = dict[str, Any]
 
@@ -214,7 +214,7 @@ def observed_status(
         "numberUnavailable": len(wanted) - available,
         "observedGeneration": daemon_set["metadata"].get("generation", 0),
     }
-    status = copied(daemon_set.get("status") or {})
+    status = deep_copy(daemon_set.get("status") or {})
     for name in _OPTIONAL_STATUS_FIELDS:
         status.pop(name, None)
     return status | {name: count for name, count in counts.items() if count or name not in _OPTIONAL_STATUS_FIELDS}

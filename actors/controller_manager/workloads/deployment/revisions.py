@@ -14,7 +14,7 @@ import orjson
 
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.deployment.strategy import max_surge, replicas_of
-from kubus.api.meta import copied, owner_reference
+from kubus.api.meta import deep_copy, owner_reference
 
 Object = dict[str, Any]
 
@@ -154,10 +154,10 @@ def new_replica_set(deployment: Object, revision: int, replicas: int) -> Object:
     """Return the ReplicaSet to create for the Deployment's template."""
     metadata, spec = deployment["metadata"], deployment["spec"]
     hash_ = _current_template_hash(deployment)
-    template = copied(spec["template"])
+    template = deep_copy(spec["template"])
     template_metadata = template.setdefault("metadata", {})
     template_metadata["labels"] = {**(template_metadata.get("labels") or {}), HASH_LABEL: hash_}
-    selector = copied(spec["selector"])
+    selector = deep_copy(spec["selector"])
     selector["matchLabels"] = {**(selector.get("matchLabels") or {}), HASH_LABEL: hash_}
     annotations = {
         name: value for name, value in annotations_of(deployment).items() if name not in _ANNOTATIONS_NOT_COPIED

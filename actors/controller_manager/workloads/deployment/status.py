@@ -10,14 +10,14 @@ from kubus.actors.controller_manager.objects.conditions import remove_condition
 from kubus.actors.controller_manager.objects.pods import condition
 from kubus.actors.controller_manager.workloads.deployment.rollout import Rollout, status_count
 from kubus.actors.controller_manager.workloads.deployment.strategy import min_available
-from kubus.api.meta import copied, rfc3339
+from kubus.api.meta import deep_copy, rfc3339
 
 Object = dict[str, Any]
 
 
 def calculate_status(rollout: Rollout, now: float) -> Object:
     """Return the status with updated counters and Available condition. Other conditions are unchanged."""
-    status = copied(rollout.deployment.get("status") or {})
+    status = deep_copy(rollout.deployment.get("status") or {})
     available = _sum_status_field(rollout, "availableReplicas")
     counts = {
         "replicas": _sum_status_field(rollout, "replicas"),

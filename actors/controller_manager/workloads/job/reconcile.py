@@ -38,7 +38,7 @@ from kubus.actors.controller_manager.workloads.job.job_pod import (
     remove_tracking_finalizer,
 )
 from kubus.actors.controller_manager.workloads.job.scaling import delete, is_suspended, scale
-from kubus.api.meta import copied, rfc3339
+from kubus.api.meta import deep_copy, rfc3339
 
 Object = dict[str, Any]
 
@@ -121,7 +121,7 @@ def _next_status(
 def _status_with_counters(
     job: Object, pods: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures
 ) -> Object:
-    status = copied(job.get("status") or {})
+    status = deep_copy(job.get("status") or {})
     active = [pod for pod in pods if is_active(pod)]
     numbers = {"active": len(active), "succeeded": counted.succeeded, "failed": counted.failed}
     for name, number in numbers.items():

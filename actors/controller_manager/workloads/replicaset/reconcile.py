@@ -35,7 +35,7 @@ from kubus.actors.controller_manager.objects.pods import (
     ready_since,
 )
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
-from kubus.api.meta import copied, get_condition, owner_reference
+from kubus.api.meta import deep_copy, get_condition, owner_reference
 
 FAILURE_REASONS = {"create": "FailedCreate", "delete": "FailedDelete"}
 
@@ -46,7 +46,7 @@ def observed_status(owner: dict[str, Any], pods: Sequence[Pod], failure: Failure
     active = [pod for pod in pods if is_active(pod)]
     wanted_labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or {}
     min_ready_s = spec.get("minReadySeconds") or 0
-    status = copied(owner.get("status") or {})
+    status = deep_copy(owner.get("status") or {})
     status["replicas"] = len(active)
     counters = {
         "fullyLabeledReplicas": sum(_has_labels(pod, wanted_labels) for pod in active),

@@ -18,7 +18,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
 )
 from kubus.actors.controller_manager.objects.pods import Pod
 from kubus.actors.controller_manager.workloads.statefulset.identity import claim_name, pod_name
-from kubus.api.meta import copied, owner_reference
+from kubus.api.meta import deep_copy, owner_reference
 
 Object = dict[str, Any]
 ClaimLookup = Callable[[str], Object | None]  # looks up a PVC by name
@@ -85,7 +85,7 @@ def _create(stateful_set: Object, ordinal: int, template: Object, name: str) -> 
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
         "metadata": {"name": name, "namespace": owner["namespace"], "labels": labels},
-        "spec": copied(template["spec"]),
+        "spec": deep_copy(template["spec"]),
     }
     if metadata.get("annotations"):
         made["metadata"]["annotations"] = dict(metadata["annotations"])

@@ -13,7 +13,7 @@ from kubus.actors.controller_manager.objects.pods import (
     phase,
 )
 from kubus.actors.controller_manager.workloads.statefulset.identity import replicas_of, revision_of
-from kubus.api.meta import copied
+from kubus.api.meta import deep_copy
 
 Object = dict[str, Any]
 
@@ -51,7 +51,7 @@ def observed_status(stateful_set: Object, pods: Iterable[Pod], current: str, upd
     is_done = counts["updatedReplicas"] == counts["readyReplicas"] == len(pods) == replicas_of(stateful_set)
     if is_done and stateful_set["spec"].get("updateStrategy", {}).get("type") != ON_DELETE:
         current, counts["currentReplicas"] = update, counts["updatedReplicas"]
-    status = copied(stateful_set.get("status") or {})
+    status = deep_copy(stateful_set.get("status") or {})
     for name in _COUNTER_FIELDS:
         if counts[name]:
             status[name] = counts[name]

@@ -76,7 +76,7 @@ async def _forward(instance: str, network: PodNetwork) -> None:
         await run("modprobe", "br_netfilter")
     _switch_on(BRIDGE_NF)
     if network.has_ipv6:
-        ipv6.forward()
+        ipv6.enable_forwarding()
         _switch_on(BRIDGE_NF_IPV6)
     for program in ("iptables", "ip6tables") if network.has_ipv6 else ("iptables",):
         if find_program(program) is not None:
@@ -99,7 +99,7 @@ def forwards(network: PodNetwork) -> bool:
     """Return whether IP forwarding and bridge netfilter are enabled."""
     switches = (IP_FORWARD, BRIDGE_NF, *((BRIDGE_NF_IPV6,) if network.has_ipv6 else ()))
     are_on = all(path.exists() and path.read_text().strip() != "0" for path in switches)
-    return are_on and (not network.has_ipv6 or ipv6.forwards())
+    return are_on and (not network.has_ipv6 or ipv6.is_forwarding_enabled())
 
 
 def _switch_on(path: Path) -> None:

@@ -24,7 +24,7 @@ class NetworkRepair:
     async def make(self, wanted: PodNetwork, host_ports: Sequence[HostPort]) -> None:
         """Configure the network unconditionally. Raises NetworkSetupError."""
         await network.ensure(self._instance, wanted, host_ports, self._conf_dir, tables=self._tables)
-        self._is_dropped = nftables.drops(*network.FORWARD)
+        self._is_dropped = nftables.has_drop_policy(*network.FORWARD)
 
     async def mend(self, wanted: PodNetwork) -> bool:
         """Reconfigure the network if part of it is missing, and return whether it was. Raises NetworkSetupError."""
@@ -35,7 +35,7 @@ class NetworkRepair:
         return True
 
     def _is_intact(self, wanted: PodNetwork) -> bool:
-        was_dropped, self._is_dropped = self._is_dropped, nftables.drops(*network.FORWARD)
+        was_dropped, self._is_dropped = self._is_dropped, nftables.has_drop_policy(*network.FORWARD)
         families = (socket.AF_INET, socket.AF_INET6) if wanted.has_ipv6 else (socket.AF_INET,)
         return (
             all(nftables.has_rules(table_name(self._tables), "postrouting", family) for family in families)

@@ -16,7 +16,7 @@ from kubus.actors.kubelet.pods.config.manifest import MAX_BYTES, InvalidManifest
 from kubus.actors.kubelet.pods.pod import CONFIG_MIRROR
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.meta import copied, key_of, split_key
+from kubus.api.meta import deep_copy, key_of, split_key
 from kubus.bus import BusError
 
 POLL_INTERVAL_S = 1.0  # the polling interval for the manifest directory
@@ -36,7 +36,7 @@ def mirror_of(pod: pods.Pod, node: dict[str, Any] | None) -> pods.Pod:
             {"apiVersion": "v1", "kind": "Node", "name": node["metadata"]["name"], "uid": node["metadata"]["uid"],
              "controller": True}
         ]  # fmt: skip
-    spec = {name: value for name, value in copied(pod["spec"]).items() if name != "priority" or value}
+    spec = {name: value for name, value in deep_copy(pod["spec"]).items() if name != "priority" or value}
     return {"kind": "Pod", "apiVersion": "v1", "metadata": made, "spec": spec}
 
 

@@ -54,12 +54,12 @@ def amounts(listed: Mapping[str, str | int | float] | None) -> Amounts:
     return {name: amount(text) for name, text in (listed or {}).items()}
 
 
-def written(listed: Mapping[str, Amount]) -> dict[str, str]:
+def to_resource_list(listed: Mapping[str, Amount]) -> dict[str, str]:
     """Return amounts as a ResourceList."""
     return {name: str(one) for name, one in listed.items()}
 
 
-def added(one: Mapping[str, Amount], other: Mapping[str, Amount]) -> Amounts:
+def add_amounts(one: Mapping[str, Amount], other: Mapping[str, Amount]) -> Amounts:
     """Add two resource lists. A resource that is in only one list keeps its amount."""
     total = dict(one)
     for name, more in other.items():
@@ -67,7 +67,7 @@ def added(one: Mapping[str, Amount], other: Mapping[str, Amount]) -> Amounts:
     return total
 
 
-def largest(one: Mapping[str, Amount], other: Mapping[str, Amount]) -> Amounts:
+def max_amounts(one: Mapping[str, Amount], other: Mapping[str, Amount]) -> Amounts:
     """Return the larger amount of each resource."""
     result = dict(one)
     for name, more in other.items():
@@ -81,6 +81,13 @@ def masked(listed: Mapping[str, Amount], names: Iterable[str]) -> Amounts:
     return {name: listed[name] for name in names if name in listed}
 
 
-def shown(listed: Mapping[str, Amount]) -> str:
+def format_amounts(listed: Mapping[str, Amount]) -> str:
     """Format amounts for a message, for example `cpu=2,pods=1`."""
     return ",".join(f"{name}={listed[name]}" for name in sorted(listed))
+
+
+# Former names, kept for compatibility.
+written = to_resource_list
+added = add_amounts
+largest = max_amounts
+shown = format_amounts

@@ -24,12 +24,12 @@ def matches(requirement: Object, group_resource: str, obj: Object) -> bool:
     """Return whether an object matches one scope requirement."""
     scope = requirement["scopeName"]
     if group_resource == "pods":
-        return _pod_matches(requirement, scope, obj)
+        return _pod_matches_scope(requirement, scope, obj)
     if group_resource == "persistentvolumeclaims" and scope == "VolumeAttributesClass":
         names = _volume_attributes_classes(obj)
         if requirement.get("operator") == "Exists":
             return bool(names)
-        return any(_selects(requirement, name) for name in names or [""])
+        return any(_matches_scope_value(requirement, name) for name in names or [""])
     return False
 
 
@@ -38,7 +38,7 @@ def is_best_effort(pod: Object) -> bool:
     return qos_class(pod.get("spec") or {}) == BEST_EFFORT
 
 
-def _pod_matches(requirement: Object, scope: str, pod: Object) -> bool:
+def _pod_matches_scope(requirement: Object, scope: str, pod: Object) -> bool:
     spec = pod.get("spec") or {}
     if scope in ("Terminating", "NotTerminating"):
         deadline = spec.get("activeDeadlineSeconds")
@@ -47,11 +47,11 @@ def _pod_matches(requirement: Object, scope: str, pod: Object) -> bool:
         return is_best_effort(pod) == (scope == "BestEffort")
     if scope == "PriorityClass":
         name = spec.get("priorityClassName") or ""
-        return bool(name) if requirement.get("operator") == "Exists" else _selects(requirement, name)
-    return scope == "CrossNamespacePodAffinity" and _crosses_namespaces(spec.get("affinity") or {})
+        return bool(name) if requirement.get("operator") == "Exists" else _matches_scope_value(requirement, name)
+    return scope == "CrossNamespacePodAffinity" and _has_cross_namespace_affinity(spec.get("affinity") or {})
 
 
-def _selects(requirement: Object, value: str) -> bool:
+def _matches_scope_value(requirement: Object, value: str) -> bool:
     """Evaluate the requirement as a label selector on the scope name. An empty `value` means that the label is
     absent.
     """
@@ -60,7 +60,7 @@ def _selects(requirement: Object, value: str) -> bool:
     return from_match(None, [expression]).matches({scope: value} if value else {})
 
 
-def _crosses_namespaces(affinity: Object) -> bool:
+def _has_cross_namespace_affinity(affinity: Object) -> bool:
     for side in ("podAffinity", "podAntiAffinity"):
         rules = affinity.get(side) or {}
         terms = list(rules.get("requiredDuringSchedulingIgnoredDuringExecution") or ())

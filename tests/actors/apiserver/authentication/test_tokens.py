@@ -15,7 +15,7 @@ from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.actors.controller_manager.auth.tokens.service_account import ACCOUNT_NAME_ANNOTATION, SECRET_TYPE, reconcile
 from kubus.api.config import OidcConfig
 from kubus.api.meta import rfc3339
-from kubus.api.token_keys import public_of
+from kubus.api.token_keys import public_key_pem
 from kubus.runtime.clock import ManualClock
 from tests.actors.apiserver.api_harness import pod, with_account, with_api
 from tests.actors.apiserver.authentication.provider_keys import provider_key
@@ -294,7 +294,7 @@ async def test_tokens_stay_valid_after_signing_key_rotation(api):
     await with_account(api)
     await api.server.barrier.fresh()
     tokens, keys = api.server.tokens, [ec.generate_private_key(ec.SECP256R1()) for _ in range(2)]
-    public = b"".join(map(public_of, keys))
+    public = b"".join(map(public_key_pem, keys))
     private = [key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()) for key in keys]
     made = []
     for one in private:
@@ -305,6 +305,6 @@ async def test_tokens_stay_valid_after_signing_key_rotation(api):
         key["kid"] for key in tokens.key_set()["keys"]
     }
     with pytest.raises(ValueError, match="not among those"):
-        tokens.reload_keys(private[0], public_of(keys[1]))
-    tokens.reload_keys(private[1], public_of(keys[1]))
+        tokens.reload_keys(private[0], public_key_pem(keys[1]))
+    tokens.reload_keys(private[1], public_key_pem(keys[1]))
     assert [tokens.authenticate(token) is not None for token in made] == [False, True]

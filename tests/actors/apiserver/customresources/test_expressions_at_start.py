@@ -19,7 +19,7 @@ def test_cel_self_check_runs_only_if_expressions_are_stored(monkeypatch, spec, i
         loop = asyncio.get_running_loop()
         async with serving() as api:
             await established(api, definition(versions=[version(spec=spec)]))
-            monkeypatch.setattr(self_check, "problem", lambda: loop.call_soon_threadsafe(tried.set) and "")
+            monkeypatch.setattr(self_check, "run_self_check", lambda: loop.call_soon_threadsafe(tried.set) and "")
             await api.extensions.try_expressions()
             await asyncio.sleep(0)
             return tried.is_set()

@@ -15,7 +15,7 @@ from kubus.actors.controller_manager.nodes.node_pools.machines import is_managed
 from kubus.actors.controller_manager.nodes.node_pools.replacement import LOCAL_STARTUP_GRACE_S, NotReadyTimers
 from kubus.actors.controller_manager.nodes.node_pools.sizes import PoolMember, reconcile
 from kubus.api.config import ClusterConfig, NodeConfig, PoolConfig
-from kubus.api.objects.node_pools import MACHINE, POOL
+from kubus.api.objects.node_pools import MACHINE_FINALIZER, POOL_LABEL
 from tests.actors.controller_manager.objects import node, plain, pod
 from tests.actors.controller_manager.simulation import Simulation
 
@@ -44,8 +44,8 @@ def test_undersized_pool_creates_missing_nodes():
     assert done(made) == ([], 2)
     new = made[0].obj
     assert new["metadata"]["generateName"] == "web-"
-    assert new["metadata"]["labels"] == {POOL: "web"}
-    assert new["metadata"]["finalizers"] == [MACHINE]
+    assert new["metadata"]["labels"] == {POOL_LABEL: "web"}
+    assert new["metadata"]["finalizers"] == [MACHINE_FINALIZER]
     assert new["spec"]["taints"] == [{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]
     assert reconcile("web", pool(2), [member("a"), member("b")], majority_ready=True) == []
 
@@ -102,7 +102,7 @@ def test_timers_restart_when_majority_returns():
 
 def of_pool(*, by="", deleting=False, **more):
     found = node("web-1", **more)
-    found["metadata"] |= {"finalizers": [MACHINE], "labels": {POOL: "web"}}
+    found["metadata"] |= {"finalizers": [MACHINE_FINALIZER], "labels": {POOL_LABEL: "web"}}
     found["metadata"] |= {"annotations": {machine_lifecycle.MADE_BY: by}} if by else {}
     found["metadata"] |= {"deletionTimestamp": "2026-01-01T00:00:00Z"} if deleting else {}
     return found

@@ -230,10 +230,10 @@ def test_a_store_on_two_machines_confines_the_pods_to_the_first(placed: Cluster)
     shutil.copytree(placed.root / "w1/volumes", placed.root / "w2/volumes", dirs_exist_ok=True)
     placed.start("w2")
     placed.run()
-    assert local.is_confined(placed.volume) and local.nodes_of(placed.volume) == ["w1"]
+    assert local.is_pinned_to_nodes(placed.volume) and local.last_seen_nodes(placed.volume) == ["w1"]
     placed.remove("nodes", "w1")
     placed.run()
-    assert not local.is_confined(placed.volume) and local.nodes_of(placed.volume) == ["w2"]
+    assert not local.is_pinned_to_nodes(placed.volume) and local.last_seen_nodes(placed.volume) == ["w2"]
 
 
 @pytest.mark.parametrize("volume_first", [False, True])
@@ -274,7 +274,7 @@ def test_a_volume_of_simulated_nodes_is_reset_when_real_nodes_replace_them(clust
     cluster.register("w1", {local.STORE_LABEL + local.SIMULATED_STORE: "true"}, "simulated")
     cluster.add_pod("w1")
     cluster.run()
-    assert local.store_of(cluster.volume) == local.SIMULATED_STORE
+    assert local.volume_store_id(cluster.volume) == local.SIMULATED_STORE
     cluster.start("w1")
     cluster.run()
     assert cluster.reachable_from == ["w1"] and cluster.directory("w1").is_dir()
@@ -292,7 +292,7 @@ def test_migration_waits_for_all_kubelets_and_keeps_pods_where_they_ran(cluster:
     cluster.remove("pods", "default/on-w2")  # a drain
     cluster.start("w2")
     cluster.run()
-    assert local.is_confined(cluster.volume) and local.nodes_of(cluster.volume) == ["w2"]
+    assert local.is_pinned_to_nodes(cluster.volume) and local.last_seen_nodes(cluster.volume) == ["w2"]
     cluster.start("w1")
     cluster.run()
     assert cluster.reachable_from == ["w2"]
@@ -321,7 +321,7 @@ def test_the_user_chooses_between_copies_and_none_is_deleted(cluster: Cluster) -
     cluster.add_pod("w2")
     cluster.annotate(local.USE_COPY, "w1:/etc")
     assert "w1:/etc is not one of the copies" in cluster.events("VolumeConflict")
-    assert local.is_confined(cluster.volume) and local.nodes_of(cluster.volume) == ["w2"]
+    assert local.is_pinned_to_nodes(cluster.volume) and local.last_seen_nodes(cluster.volume) == ["w2"]
     cluster.annotate(local.USE_COPY, f"w1:{cluster.directory('w1')}")
     assert cluster.reachable_from == ["w1"]
     assert [(cluster.directory(node) / "file").read_text() for node in ("w1", "w2")] == ["w1", "w2"]
@@ -354,7 +354,7 @@ def test_a_volume_that_may_have_had_data_is_missing(cluster: Cluster, cause: str
     if cause == "node deleted":
         cluster.remove("nodes", "w2")
     cluster.run()
-    assert local.is_confined(cluster.volume)
+    assert local.is_pinned_to_nodes(cluster.volume)
     assert "accept-data-loss=true" in cluster.events("VolumeMissing")
     cluster.annotate(local.ACCEPT_DATA_LOSS, "true")
     assert local.is_unused(cluster.volume)
@@ -365,7 +365,7 @@ def test_an_unmigrated_volume_is_left_alone_while_no_kubelet_can_be_asked(cluste
     cluster.provision_as_earlier_release()
     cluster.world.put("nodes", {"metadata": {"name": "of-a-pool"}})
     cluster.run()
-    assert local.is_confined(cluster.volume)
+    assert local.is_pinned_to_nodes(cluster.volume)
 
 
 def test_a_directory_that_the_user_restores_later_is_found(cluster: Cluster) -> None:
@@ -385,7 +385,7 @@ def test_a_new_volume_survives_the_upgrade_of_the_kubelet_that_was_to_create_it(
     cluster.start_earlier_release("w1", "w2")
     cluster.add_pod("w1", has_started=False)
     cluster.run()
-    assert local.is_confined(cluster.volume) and local.nodes_of(cluster.volume) == ["w1"]
+    assert local.is_pinned_to_nodes(cluster.volume) and local.last_seen_nodes(cluster.volume) == ["w1"]
     cluster.start("w1")
     cluster.run()
     assert cluster.reachable_from == ["w1"] and cluster.directory("w1").is_dir()

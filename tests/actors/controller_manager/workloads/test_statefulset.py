@@ -7,7 +7,7 @@ from kubus.actors.controller_manager.objects.pods import is_ready, is_terminatin
 from kubus.actors.controller_manager.workloads.history import template_of
 from kubus.actors.controller_manager.workloads.statefulset.controller import StatefulSetController
 from kubus.actors.controller_manager.workloads.statefulset.identity import ordinal_of, revision_of
-from kubus.api.meta import copied
+from kubus.api.meta import deep_copy
 from tests.actors.controller_manager.objects import Object, metadata, template
 from tests.actors.controller_manager.simulation import Simulation
 
@@ -208,7 +208,7 @@ def test_stateful_set_converges_after_crashes_and_stops_writing(seed):
     for number in range(4):
         world.run_some(80)
         world.world.edit(SETS, "default/db", {"spec": {"replicas": number + 1, "template": template(f"db:{number}")}})
-    for pod in copied(world.world.all("pods"))[:1]:
+    for pod in deep_copy(world.world.all("pods"))[:1]:
         world.world.edit("pods", f"default/{pod['metadata']['name']}", {"status": {"phase": "Failed"}}, "status")
     world.run()
     assert list(world.pods) == [5, 6, 7, 8] and world.images == ["db:3"] * 4

@@ -40,7 +40,7 @@ class Imagined:
 def world(tmp_path, monkeypatch):
     """Run a test with two API servers and a Servers over them, with short patience for those that are to fail."""
     monkeypatch.setattr(client_servers, "ANSWER_TIMEOUT_S", 0.1)
-    monkeypatch.setattr(client_servers, "SIGN_TIMEOUT_S", 0.5)
+    monkeypatch.setattr(client_servers, "HEALTH_CHECK_TIMEOUT_S", 0.5)
 
     def run(test, dead=False):
         monkeypatch.setattr(client_servers, "CONNECT_S", 0.2 if dead else 5.0)
@@ -104,7 +104,7 @@ def test_a_read_is_repeated_elsewhere(world):
 
 
 def test_a_slow_answer_is_waited_for_while_there_are_signs_of_life(world, monkeypatch):
-    monkeypatch.setattr(client_servers, "SIGN_TIMEOUT_S", 5.0)
+    monkeypatch.setattr(client_servers, "HEALTH_CHECK_TIMEOUT_S", 5.0)
 
     async def test(servers, first, second):
         assert await ask(servers, "POST", "/slow") == "m1"

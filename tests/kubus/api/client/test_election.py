@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from kubus.api.client.election import LeaderElector, NotLeader, Observation, Step, decide, release_of
+from kubus.api.client.election import LeaderElector, NotLeader, Observation, Step, decide, release_dead_holder
 from kubus.api.errors import ApiError, conflict, not_found
 from kubus.runtime.clock import ManualClock
 from kubus.runtime.process.logging import logger_of
@@ -110,16 +110,16 @@ def test_the_lead_of_a_dead_leader_is_given_up_unless_it_lives_again():
     async def scenario():
         leases, clock = Leases(), ManualClock()
         first, second = elector(leases, "a", clock), elector(leases, "b", clock)
-        assert not await release_of(leases, "l", "a", lambda: True), "there is no lease yet"
+        assert not await release_dead_holder(leases, "l", "a", lambda: True), "there is no lease yet"
         assert await first._try_acquire_or_renew()
-        assert not await release_of(leases, "l", "b", lambda: True), "another one leads"
-        assert not await release_of(leases, "l", "a", lambda: False), "its successor lives already"
+        assert not await release_dead_holder(leases, "l", "b", lambda: True), "another one leads"
+        assert not await release_dead_holder(leases, "l", "a", lambda: False), "its successor lives already"
         stale = leases.found
         assert await first._try_acquire_or_renew()
         leases.get, get = lambda *names: asyncio.sleep(0, stale), leases.get
-        assert not await release_of(leases, "l", "a", lambda: True), "it was renewed in the meantime"
+        assert not await release_dead_holder(leases, "l", "a", lambda: True), "it was renewed in the meantime"
         leases.get = get
-        assert await release_of(leases, "l", "a", lambda: True)
+        assert await release_dead_holder(leases, "l", "a", lambda: True)
         assert await second._try_acquire_or_renew()
 
     asyncio.run(scenario())

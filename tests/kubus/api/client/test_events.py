@@ -7,10 +7,10 @@ from typing import Any
 from kubus.api import errors
 from kubus.api.client.events import (
     BURST,
-    GIVE_WAY_S,
-    QUEUE,
-    SENT_AT_ONCE,
-    SENT_PER_S,
+    EVENT_BURST,
+    EVENT_QPS,
+    MAX_DEFERRAL_S,
+    MAX_QUEUED_EVENTS,
     EventBroadcaster,
     EventRecorder,
 )
@@ -58,13 +58,13 @@ def scenario(play: Callable[[Api, EventBroadcaster, EventRecorder], Coroutine[An
 
 def test_a_few_go_out_at_once_and_a_rush_at_a_steady_pace() -> None:
     async def play(api: Api, broadcaster: EventBroadcaster, recorder: EventRecorder) -> None:
-        for number in range(SENT_AT_ONCE + 50):
+        for number in range(EVENT_BURST + 50):
             recorder.event(pod(number), "Normal", "Started", "Started container c")
         await asyncio.sleep(0.001)
-        assert len(api.created) == SENT_AT_ONCE
-        await asyncio.sleep(50 / SENT_PER_S)
+        assert len(api.created) == EVENT_BURST
+        await asyncio.sleep(50 / EVENT_QPS)
         told = [event["involvedObject"]["name"] for _, event in api.created]
-        assert told == [f"p{number}" for number in range(SENT_AT_ONCE + 50)]
+        assert told == [f"p{number}" for number in range(EVENT_BURST + 50)]
 
     scenario(play)
 
@@ -72,24 +72,24 @@ def test_a_few_go_out_at_once_and_a_rush_at_a_steady_pace() -> None:
 def test_recorders_of_a_process_share_the_pace_and_a_full_queue_drops() -> None:
     async def play(api: Api, broadcaster: EventBroadcaster, recorder: EventRecorder) -> None:
         other = EventRecorder(broadcaster, "scheduler", "", VirtualClock(asyncio.get_running_loop()))
-        for number in range(QUEUE + 10):
+        for number in range(MAX_QUEUED_EVENTS + 10):
             (recorder if number % 2 else other).event(pod(number), "Normal", "ReplyCallback", "told")
         assert broadcaster.is_full
         assert recorder.dropped + other.dropped == 10
         await asyncio.sleep(0.001)
-        assert len(api.created) == SENT_AT_ONCE
+        assert len(api.created) == EVENT_BURST
 
     scenario(play)
 
 
 def test_an_orderly_end_holds_nothing_back() -> None:
     async def play(api: Api, broadcaster: EventBroadcaster, recorder: EventRecorder) -> None:
-        for number in range(SENT_AT_ONCE * 2):
+        for number in range(EVENT_BURST * 2):
             recorder.event(pod(number), "Normal", "Started", "Started container c")
         await asyncio.sleep(0.001)
         begin = asyncio.get_running_loop().time()
         await broadcaster.flush()
-        assert len(api.created) == SENT_AT_ONCE * 2
+        assert len(api.created) == EVENT_BURST * 2
         assert asyncio.get_running_loop().time() - begin < 0.1
 
     scenario(play)
@@ -100,7 +100,7 @@ def test_events_wait_for_a_busy_process_but_not_for_ever_and_not_at_its_end() ->
         calm = asyncio.Event()
         broadcaster.give_way(calm)
         recorder.event(pod(1), "Normal", "Pulled", "there")
-        await asyncio.sleep(GIVE_WAY_S - 1)
+        await asyncio.sleep(MAX_DEFERRAL_S - 1)
         recorder.event(pod(2), "Normal", "Pulled", "there")
         assert api.created == []
         await asyncio.sleep(1.001)

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from kubus.api.objects.held_resources import held_spec
-from kubus.api.objects.quota.amounts import written
+from kubus.api.objects.quota.amounts import to_resource_list
 from kubus.api.objects.quota.usage import usage
 
 GIVEN = {"requests": {"cpu": "1"}, "limits": {"cpu": "2"}}
@@ -35,7 +35,7 @@ def resized(asked: dict[str, Any], given: dict[str, Any], reason: str = "", of: 
 )
 def test_what_a_container_holds(pod: dict[str, Any], held: dict[str, Any]) -> None:
     assert held_spec(pod)["containers"][0]["resources"] == held
-    used = written(usage("pods", pod, 0.0))
+    used = to_resource_list(usage("pods", pod, 0.0))
     assert (used["requests.cpu"], used["limits.cpu"]) == (held["requests"]["cpu"], held["limits"]["cpu"])
 
 

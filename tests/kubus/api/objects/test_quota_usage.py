@@ -2,9 +2,16 @@
 
 import pytest
 
-from kubus.api.objects.quota.amounts import amount, amounts, shown, written
+from kubus.api.objects.quota.amounts import amount, amounts, format_amounts, to_resource_list
 from kubus.api.objects.quota.pod_resources import pod_limits, pod_requests
-from kubus.api.objects.quota.usage import group_resource_of, matching, speaks_of, total, undeclared, usage
+from kubus.api.objects.quota.usage import (
+    describe_missing_resources,
+    group_resource_of,
+    matching_resource_names,
+    quota_applies,
+    total,
+    usage,
+)
 
 NOW = 1_700_000_000.0
 
@@ -39,7 +46,7 @@ def test_sums_keep_their_format(one, other, sum_):
 
 
 def test_amounts_in_a_message():
-    assert shown(amounts({"pods": "1", "cpu": "1500m"})) == "cpu=1500m,pods=1"
+    assert format_amounts(amounts({"pods": "1", "cpu": "1500m"})) == "cpu=1500m,pods=1"
 
 
 @pytest.mark.parametrize(
@@ -68,17 +75,17 @@ def test_amounts_in_a_message():
     ],
 )  # fmt: skip
 def test_what_a_pod_requests(of, requests):
-    assert written(pod_requests(of)) == requests
+    assert to_resource_list(pod_requests(of)) == requests
 
 
 def test_overhead_is_added_to_limits_that_are_there():
     of = pod(container(limits={"cpu": "1"}), overhead={"cpu": "250m", "memory": "1Mi"})
-    assert written(pod_limits(of)) == {"cpu": "1250m"}
+    assert to_resource_list(pod_limits(of)) == {"cpu": "1250m"}
 
 
 def test_usage_of_a_pod():
     of = pod(container(requests={"cpu": "1", "memory": "1Gi", "example.com/gpu": "2"}, limits={"cpu": "2"}))
-    assert written(usage("pods", of, NOW)) == {
+    assert to_resource_list(usage("pods", of, NOW)) == {
         "count/pods": "1",
         "pods": "1",
         "cpu": "1",
@@ -108,7 +115,7 @@ def test_usage_of_a_claim_by_its_class():
         "spec": {"storageClassName": "gold", "resources": {"requests": {"storage": "1.5Gi"}}},
         "status": {"allocatedResources": {"storage": "2Gi"}},
     }
-    assert written(usage("persistentvolumeclaims", claim, NOW)) == {
+    assert to_resource_list(usage("persistentvolumeclaims", claim, NOW)) == {
         "persistentvolumeclaims": "1",
         "count/persistentvolumeclaims": "1",
         "requests.storage": "2Gi",
@@ -127,7 +134,7 @@ def test_usage_of_a_claim_by_its_class():
     ],
 )
 def test_usage_of_a_service(spec, node_ports, load_balancers):
-    used = written(usage("services", {"metadata": {}, "spec": spec}, NOW))
+    used = to_resource_list(usage("services", {"metadata": {}, "spec": spec}, NOW))
     assert (used["services.nodeports"], used["services.loadbalancers"]) == (node_ports, load_balancers)
     assert used["services"] == "1"
 
@@ -149,7 +156,7 @@ def test_usage_of_a_service(spec, node_ports, load_balancers):
 )
 def test_what_a_name_is_about(name, resource):
     assert group_resource_of(name) == resource
-    assert matching(resource, [name, "other"]) == ([name] if resource else [])
+    assert matching_resource_names(resource, [name, "other"]) == ([name] if resource else [])
 
 
 def quota(hard: dict, **spec) -> dict:
@@ -194,21 +201,21 @@ def quota(hard: dict, **spec) -> dict:
     ],
 )  # fmt: skip
 def test_a_scoped_quota_counts_only_pods_in_its_scope(spec, of, speaks):
-    assert speaks_of(quota({"pods": "1"}, **spec), "pods", of, ["pods"]) is speaks
+    assert quota_applies(quota({"pods": "1"}, **spec), "pods", of, ["pods"]) is speaks
 
 
 def test_a_scoped_quota_speaks_of_no_other_kind():
-    assert not speaks_of(quota({"services": "1"}, scopes=["Terminating"]), "services", {}, ["services"])
+    assert not quota_applies(quota({"services": "1"}, scopes=["Terminating"]), "services", {}, ["services"])
 
 
 def test_what_containers_must_declare():
     of = pod(container("a", requests={"cpu": "1"}), container("b"))
-    assert undeclared(of, ["cpu", "limits.memory", "pods"]) == "cpu for: b; limits.memory for: a,b"
-    assert undeclared(of, ["pods", "requests.ephemeral-storage"]) == ""
+    assert describe_missing_resources(of, ["cpu", "limits.memory", "pods"]) == "cpu for: b; limits.memory for: a,b"
+    assert describe_missing_resources(of, ["pods", "requests.ephemeral-storage"]) == ""
 
 
 def test_the_total_has_zeros_and_only_what_the_quota_names():
     of = quota({"pods": "5", "requests.cpu": "3", "services": "1"})
     found = [pod(container(requests={"cpu": "1", "memory": "1"})), pod(phase="Failed")]
-    assert written(total(of, "pods", found, NOW)) == {"pods": "1", "requests.cpu": "1"}
-    assert written(total(of, "services", [], NOW)) == {"services": "0"}
+    assert to_resource_list(total(of, "pods", found, NOW)) == {"pods": "1", "requests.cpu": "1"}
+    assert to_resource_list(total(of, "services", [], NOW)) == {"services": "0"}

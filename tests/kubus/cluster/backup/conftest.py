@@ -67,7 +67,9 @@ def stopped(tmp_path, kubus):
         taken = image.capture(machine, 1)
         manifest = archive.manifest_of(taken.head, "kubus", "state@m1", "2026-01-01T00:00:00Z")
         manifest = msgspec.structs.replace(manifest, inventory=archive.Inventory([node] if node else []))
-        encryption = shared_keys.with_keys("", [{"name": f"key-of-{node}", "secret": "c2VjcmV0"}], writes=True)
+        encryption = shared_keys.render_encryption_file(
+            "", [{"name": f"key-of-{node}", "secret": "c2VjcmV0"}], writes=True
+        )
         files = [
             archive.StoredFile("cluster.json", 0o644, msgspec.json.encode(SEVERAL if node else ONE)),
             archive.StoredFile("pki/ca.crt", 0o644, b"authority"),

@@ -174,7 +174,7 @@ def test_each_machine_keeps_its_own_keys_and_volumes_and_all_share_the_state(sto
     assert "pv-w1  2.5 kB  (claim shop/of-pv-w1)" in outputs["w1"]
     assert "other members may have newer writes" in outputs["m2"]
     assert Path("new-m1/actors/state@m1/group").read_text() == Path("new-m2/actors/state@m2/group").read_text()
-    keys = shared_keys.keys_of(Path("new-m2/pki/encryption.yaml").read_text())
+    keys = shared_keys.encryption_keys(Path("new-m2/pki/encryption.yaml").read_text())
     assert [key["name"] for key in keys] == ["key-of-m1", "key-of-m2"]
     assert not Path("new-w1/actors").exists()
 

@@ -35,7 +35,7 @@ _DEVICE_TYPE = Declared(
 
 @cache
 def _cel_environment() -> Environment:
-    return typecheck.checked({"device": _DEVICE_TYPE})
+    return typecheck.checking_environment({"device": _DEVICE_TYPE})
 
 
 def validate_expression(expression: str, path: str) -> list[Cause]:

@@ -16,7 +16,7 @@ from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors, names
 from kubus.api.errors import Cause
-from kubus.api.meta import copied
+from kubus.api.meta import deep_copy
 from kubus.api.objects.qos import qos_class
 
 RESIZABLE_RESOURCES = frozenset({"cpu", "memory"})
@@ -168,7 +168,7 @@ class PodStrategy(StatusSubresourceStrategy):
 
     def prepare_for_subresource_update(self, subresource: str, obj: dict[str, Any], old: dict[str, Any]) -> None:
         """Keep only the spec changes that the ephemeralcontainers or resize subresource may make."""
-        given, spec = obj.get("spec") or {}, copied(old["spec"])
+        given, spec = obj.get("spec") or {}, deep_copy(old["spec"])
         if subresource == "ephemeralcontainers":
             spec.pop("ephemeralContainers", None)
             if containers := given.get("ephemeralContainers"):

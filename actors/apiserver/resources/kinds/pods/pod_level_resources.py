@@ -5,7 +5,7 @@ from typing import Any
 from kubus.actors.apiserver.resources.kinds.pods import resource_lists
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
-from kubus.api.objects.quota.amounts import Amounts, amounts, written
+from kubus.api.objects.quota.amounts import Amounts, amounts, to_resource_list
 from kubus.api.objects.quota.pod_resources import pod_requests
 
 _CONTAINER_LISTS = ("initContainers", "containers")
@@ -18,7 +18,7 @@ def default_pod_level_resources(spec: dict[str, Any]) -> None:
         return
     requests = resources.setdefault("requests", {})
     try:
-        of_containers = written(_container_requests(spec))
+        of_containers = to_resource_list(_container_requests(spec))
     except ValueError:
         return  # validation reports the invalid quantity
     for name, amount in of_containers.items():

@@ -3,7 +3,7 @@
 import msgspec
 
 from kubus.actors.apiserver.resources.bootstrap.system_objects import ensure_system_objects
-from kubus.api.cluster_dns import is_own_dns
+from kubus.api.cluster_dns import is_builtin_dns
 from kubus.api.config import ClusterConfig, DnsConfig, NetworkConfig, NodeConfig
 from tests.actors.apiserver.api_harness import Api, with_api
 
@@ -25,7 +25,7 @@ async def started(api: Api, config: ClusterConfig) -> None:
 async def test_kube_dns_service_exists_only_with_cluster_dns(api):
     await started(api, SERVED)
     service = await api.must("GET", f"{SERVICES}/kube-dns")
-    assert service["spec"]["clusterIP"] == "10.96.0.10" and is_own_dns(service)
+    assert service["spec"]["clusterIP"] == "10.96.0.10" and is_builtin_dns(service)
     await started(api, NOT_SERVED)
     assert (await api.get(f"{SERVICES}/kube-dns"))[0] == 404
 
