@@ -64,7 +64,7 @@ class Program:
         self._run: Run | None = None
 
     def evaluate(self, variables: Mapping[str, Any], budget: Budget | None = None) -> Any:
-        """Evaluate the expression. Raises EvaluationError if it fails, or EvaluationAbortedError if it exceeds a cost limit."""
+        """Evaluate the expression. Raises EvaluationError on failure, or EvaluationAbortedError at a cost limit."""
         return to_python(self.raw(variables, budget or Budget()))
 
     def raw(self, variables: Mapping[str, Any], budget: Budget) -> Any:

@@ -12,25 +12,26 @@ declarations                                                 helpers for declari
 from functools import cache
 from typing import Any
 
-from kubus.cel.library import (
-    addresses,
-    authorization,
-    formats,
-    json_patches,
-    lists,
-    ordering,
-    quantities,
-    regexes,
-    semantic_versions,
-    standard,
-    strings,
-    urls,
-)
-
 
 @cache
 def functions() -> tuple[Any, ...]:
     """Register all function implementations and return their declarations for the checker."""
+    # Imported here because `evaluation` imports modules of this package, and `lists` imports `evaluation`.
+    from kubus.cel.library import (
+        addresses,
+        authorization,
+        formats,
+        json_patches,
+        lists,
+        ordering,
+        quantities,
+        regexes,
+        semantic_versions,
+        standard,
+        strings,
+        urls,
+    )
+
     return (
         *quantities.functions(),
         *addresses.functions(),
