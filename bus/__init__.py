@@ -3,13 +3,12 @@
 record, frames                       message bodies and headers
 errors                               the exceptions that the bus raises
 address                              actor names, roles and socket endpoints
-server, endpoints, deduplication     the server side, including deduplication of retried writes
+server                               the server, with deduplication of retried writes and traffic counters
 client, connection, blocking         the asynchronous and blocking clients
 streams/                             streaming replies with credit-based flow control
 pubsub                               best-effort notifications (hints)
 keys                                 CURVE keys that authenticate actors across machines
 transport, zeromq/, simulated        transports: ZeroMQ sockets or a simulated network
-traffic                              message counters by peer
 
 wire.md specifies the protocol. This package does not depend on Kubernetes concepts. It treats a role only as the
 part of an actor's name before the `@`.

@@ -8,20 +8,128 @@ caller then gets an `internal` error, and `on_failure` decides whether the proce
 import asyncio
 import functools
 import inspect
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from kubus.bus import frames
 from kubus.bus.address import role_of
-from kubus.bus.deduplication import AnsweredRequests
-from kubus.bus.endpoints import Endpoints
 from kubus.bus.errors import BusError, DeadlineExceeded, Overloaded, ProtocolViolation, Refused
 from kubus.bus.frames import Kind
 from kubus.bus.record import ANYONE, Record, Request, decode, encode
 from kubus.bus.streams.stream_in import InStream, Records
 from kubus.bus.streams.stream_out import OutStream
-from kubus.bus.traffic import Traffic
-from kubus.bus.transport import ZMQ, CannotSend, Port, Transport
+from kubus.bus.transport import ZMQ, CannotSend, OnFrames, Port, Transport
+from kubus.bus.zeromq.socket import Frames
+
+
+class Endpoints:
+    """Several listening ports combined into one `Port`."""
+
+    def __init__(self, transport: Transport, endpoints: Sequence[str], on_frames: OnFrames):
+        self._ports: list[Port] = []
+        self.endpoints: list[str] = []
+        try:
+            for number, endpoint in enumerate(endpoints):
+                port, bound = transport.listen(endpoint, _with_number(bytes([number]), on_frames))
+                self._ports.append(port)
+                self.endpoints.append(bound)
+        except BaseException:
+            self.close()
+            raise
+
+    @property
+    def closed(self) -> bool:
+        return all(port.closed for port in self._ports)
+
+    @property
+    def trouble(self) -> str:
+        return ""
+
+    def send(self, frames: Frames) -> None:
+        peer = frames[0]
+        self._ports[peer[0]].send((peer[1:], *frames[1:]))
+
+    def drain_now(self) -> None:
+        for port in self._ports:
+            port.drain_now()
+
+    def close(self) -> None:
+        for port in self._ports:
+            port.close()
+
+
+def _with_number(number: bytes, on_frames: OnFrames) -> Callable[..., None]:
+    def numbered(message: list[bytes], sender: str = "") -> None:
+        message[0] = number + message[0]
+        on_frames(message, sender)
+
+    return numbered
+
+
+MAX_PAIRS = 4096  # (peer, method) counters, about 0.5 MB; further peers are counted under OTHERS
+OTHERS = "others"
+
+
+class Traffic:
+    def __init__(self) -> None:
+        self._counts: dict[tuple[str, str], int] = {}
+
+    def add(self, peer: str, method: str, messages: int = 1) -> None:
+        pair = peer, method
+        if pair not in self._counts and len(self._counts) >= MAX_PAIRS:
+            pair = OTHERS, method
+        self._counts[pair] = self._counts.get(pair, 0) + messages
+
+    def by_peer(self) -> dict[str, dict[str, int]]:
+        """Return the counts since the actor's start."""
+        found: dict[str, dict[str, int]] = {}
+        for (peer, method), count in self._counts.items():
+            found.setdefault(peer, {})[method] = count
+        return found
+
+
+Answer = tuple[bytes, bytes]
+Send = Callable[[Answer], object]
+
+ANSWERS = 8192  # several seconds of writes at full load, which is longer than any caller retries
+ANSWER_BYTES = 16 * 1024 * 1024  # total size of cached replies
+
+
+class AnsweredRequests:
+    """Cached replies by message ID, and the peers that are waiting for a reply still in progress."""
+
+    def __init__(self) -> None:
+        self._answers: OrderedDict[str, Answer] = OrderedDict()
+        self._bytes = 0
+        self._waiting: dict[str, dict[bytes, Send]] = {}
+
+    def answer(self, message_id: str) -> Answer | None:
+        return self._answers.get(message_id)
+
+    def join(self, message_id: str, peer: bytes, send: Send) -> bool:
+        """If the request is in progress, register this peer to receive its reply too, and return True."""
+        waiting = self._waiting.get(message_id)
+        if waiting is None:
+            return False
+        waiting[peer] = send
+        return True
+
+    def begin(self, message_id: str) -> None:
+        self._waiting[message_id] = {}
+
+    def finish(self, message_id: str, answer: Answer, *, keep: bool = True) -> None:
+        """Send a reply to the waiting peers and cache it. Pass `keep=False` for transient errors."""
+        for send in self._waiting.pop(message_id, {}).values():
+            send(answer)
+        if not keep:
+            return
+        self._answers[message_id] = answer
+        self._bytes += len(answer[1])
+        while len(self._answers) > ANSWERS or self._bytes > ANSWER_BYTES:
+            _, forgotten = self._answers.popitem(last=False)
+            self._bytes -= len(forgotten[1])
+
 
 MAX_IN_FLIGHT = 8192  # concurrent requests; more are rejected with Overloaded
 MAX_STREAMS_OF_PEER = 4096  # streams per connection; more are rejected with Overloaded

@@ -15,7 +15,7 @@ config                     loading YAML into typed configuration
 release                    the version number, and which releases can open a data directory
 tls                        server TLS settings and certificate reloading
 http_server, http_client   HTTP for health checks, metrics, probes and the kubelet
-sending                    writing to a connection that may be closed
+stream_writes              writing to a connection that may be closed
 failpoint                  named points for fault injection
 """
 

@@ -44,7 +44,7 @@ from kubus.runtime.messages import (
     Traffic,
     TrafficRequest,
 )
-from kubus.runtime.process import logging, tasks
+from kubus.runtime.process import logging, task_dump
 from kubus.runtime.process.exits import EXIT_BROKEN, EXIT_CANNOT_SERVE, EXIT_DISK_FULL, EXIT_ORPHANED, exit_reason_path
 from kubus.runtime.sandbox import gateway
 from kubus.runtime.supervisor import rundir
@@ -206,7 +206,7 @@ class Actor:
         )
         self._control.register(TrafficRequest, lambda request, context: Traffic(self.server.traffic))
         loop = asyncio.get_running_loop()
-        self._control.register(TasksRequest, lambda request, context: TasksText(tasks.tasks_text(loop)))
+        self._control.register(TasksRequest, lambda request, context: TasksText(task_dump.tasks_text(loop)))
         self._control.start()
         self._open_gateways(self._control, "control")
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from kubus.runtime.sending import write
+from kubus.runtime.stream_writes import write
 
 MAX_HEAD_BYTES = 64 * 1024  # for the status line and headers of a response
 RESPONSE_ERRORS = (EOFError, ValueError)

@@ -12,7 +12,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import httptools
 
 from kubus.runtime.fair_share import ConnectionLimit
-from kubus.runtime.sending import send
+from kubus.runtime.stream_writes import send
 
 MAX_HEAD_BYTES = 8192  # a connection with a longer request is aborted
 REQUEST_TIMEOUT_S = 5.0  # from connecting to the last byte of the response

@@ -15,7 +15,7 @@ from kubus.actors.dns.query_handler import QueryHandler
 from kubus.actors.dns.wire import MAX_UDP_BYTES, MESSAGE_ID_BYTES
 from kubus.api.machine.network import IP_FREEBIND, IPV6_FREEBIND
 from kubus.runtime.fair_share import ConnectionLimit, FairShare, source_of
-from kubus.runtime.sending import send
+from kubus.runtime.stream_writes import send
 
 MAX_READS_PER_ITERATION = 64  # UDP queries per event-loop iteration
 UDP_RECEIVE_BUFFER_BYTES = 1 << 20  # receive buffer for a few thousand queries

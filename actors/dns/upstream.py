@@ -11,7 +11,7 @@ import struct
 from kubus.actors.dns import wire
 from kubus.actors.dns.upstream_response import MalformedReplyError, Reply, parse_reply
 from kubus.api.addresses import Address
-from kubus.runtime.sending import write
+from kubus.runtime.stream_writes import write
 
 _HEADER_STRUCT = struct.Struct("!HHHHHH")
 _MAX_MESSAGE_BYTES = 65_535

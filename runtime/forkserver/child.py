@@ -9,6 +9,7 @@ its lifeline closes. The lifeline is a pipe whose write end only the supervisor 
 import ctypes
 import os
 import random
+import resource
 import signal
 import sys
 import traceback
@@ -18,9 +19,22 @@ from setproctitle import setproctitle
 
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.messages import StartActor, StartCommand
-from kubus.runtime.process import open_files, python_gc
+from kubus.runtime.process import python_gc
 from kubus.runtime.process.exits import EXIT_BROKEN
 from kubus.runtime.system import network_namespace
+
+# Enough for the connection limits of every server. Most shells start programs with a soft limit of 1,024, and a server
+# would run out of file descriptors before it reached its own limits.
+WANTED = 65_536
+
+
+def raise_limit() -> None:
+    """Raise the soft limit as far as the hard limit allows, as Go programs do at startup."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = WANTED if hard == resource.RLIM_INFINITY else min(WANTED, hard)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+
 
 EXIT_NO_EXEC = 127  # the shell's exit code for a command that cannot be executed
 PR_SET_PDEATHSIG = 1  # <linux/prctl.h>
@@ -68,7 +82,7 @@ def _redirect(log_path: str) -> None:
 def _run_actor(message: StartActor, parent: int, lifeline: int) -> int:
     python_gc.adapt()
     if sys.platform == "linux":  # macOS reports a hard limit that it does not grant
-        open_files.raise_limit()
+        raise_limit()
     random.seed()
     setproctitle(f"kubus: {message.name}")
     # Imported here so that the fork server keeps working if these modules fail to import.
@@ -78,7 +92,7 @@ def _run_actor(message: StartActor, parent: int, lifeline: int) -> int:
 
     setup = msgspec.convert(message.setup, Setup, dec_hook=lambda kind, value: kind(value))  # Path(str)
     if message.sandbox is not None:
-        from kubus.runtime.sandbox.entering import enter
+        from kubus.runtime.sandbox.child_setup import enter
 
         setup = enter(setup, message.sandbox)
         _die_with(parent)  # again, because the user has changed

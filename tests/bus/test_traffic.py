@@ -1,11 +1,11 @@
 """Messages are counted by name and method, and names that are too many together."""
 
-from kubus.bus import traffic
-from kubus.bus.traffic import OTHERS, Traffic
+from kubus.bus import server
+from kubus.bus.server import OTHERS, Traffic
 
 
 def test_too_many_names_are_counted_together(monkeypatch):
-    monkeypatch.setattr(traffic, "MAX_PAIRS", 2)
+    monkeypatch.setattr(server, "MAX_PAIRS", 2)
     counts = Traffic()
     for name in "abcda":
         counts.add(name, "api.request")

@@ -5,7 +5,7 @@ import sys
 
 PROGRAM = """
 import resource
-from kubus.runtime.process.open_files import raise_limit
+from kubus.runtime.forkserver.child import raise_limit
 resource.setrlimit(resource.RLIMIT_NOFILE, (256, 1000))
 raise_limit()
 print(*resource.getrlimit(resource.RLIMIT_NOFILE))

@@ -7,7 +7,7 @@ import struct
 import pytest
 import uvloop
 
-from kubus.runtime.sending import send, write
+from kubus.runtime.stream_writes import send, write
 
 RESET_AT_ITS_END = struct.pack("ii", 1, 0)
 

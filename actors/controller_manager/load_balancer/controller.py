@@ -134,7 +134,9 @@ class ServiceController(Controller):
         except AddressUnavailableError as error:
             self._waiting.add(key)
             taken = (
-                self._publish_addresses(key, service, LoadBalancerAddresses((), BY_NOBODY)) if is_managed_by_kubus(service) else []
+                self._publish_addresses(key, service, LoadBalancerAddresses((), BY_NOBODY))
+                if is_managed_by_kubus(service)
+                else []
             )
             return [*taken, *report_sync_failure(service, str(error))]
         self._waiting.discard(key)

@@ -18,7 +18,7 @@ from kubus.actors.kubelet.server.handlers import HttpHandlers, text_response
 from kubus.actors.kubelet.server.port import serving_cert_paths
 from kubus.runtime.fair_share import FairShare
 from kubus.runtime.http_server import MalformedRequestError, Request, encode_chunk, encode_response_head
-from kubus.runtime.sending import send, write
+from kubus.runtime.stream_writes import send, write
 from kubus.runtime.tls import ReloadingContext, server_context
 
 MAX_UNAUTHORIZED_CONNECTIONS = 64  # connections that have not sent an authorized request

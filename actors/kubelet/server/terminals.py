@@ -27,7 +27,7 @@ from kubus.actors.kubelet.messages import (
 )
 from kubus.bus import RemoteError
 from kubus.runtime.http_server import Request, encode_response_head
-from kubus.runtime.sending import write
+from kubus.runtime.stream_writes import write
 
 PROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
 MAX_MESSAGE_BYTES = 1 << 20

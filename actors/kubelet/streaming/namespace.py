@@ -11,7 +11,7 @@ import threading
 from pathlib import Path
 
 from kubus.actors.kubelet.streaming.process import UnreachableError
-from kubus.runtime.sending import send
+from kubus.runtime.stream_writes import send
 from kubus.runtime.system import network_namespace
 
 CONNECT_S = 10.0  # enough within one machine; upstream relies on TCP's two-minute timeout

@@ -104,7 +104,7 @@ def _test_confinement(user: int, data_dir: Path) -> None:
     """Check in a separate process that the user can be sandboxed and can read the Python installation. Raises
     OSError.
     """
-    from kubus.runtime.sandbox.entering import become
+    from kubus.runtime.sandbox.child_setup import become
 
     become(user, [data_dir / "logs"])
     for file in (os.__file__, msgspec.__file__, __file__):

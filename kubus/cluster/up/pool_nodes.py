@@ -82,7 +82,11 @@ def with_saved_pool_nodes(config: ClusterConfig, saved: ClusterConfig) -> Cluste
     """
     nodes = dict(config.nodes)
     for name, node in saved.nodes.items():
-        if name not in nodes and is_pool_node(config, node) and not (pool := config.pools[node.labels[POOL_LABEL]]).hook:
+        if (
+            name not in nodes
+            and is_pool_node(config, node)
+            and not (pool := config.pools[node.labels[POOL_LABEL]]).hook
+        ):
             nodes[name] = msgspec.structs.replace(
                 pool.node, labels={**pool.node.labels, POOL_LABEL: node.labels[POOL_LABEL]}
             )

@@ -19,7 +19,7 @@ from kubus.actors.apiserver.http.client.trust import TlsContext, TlsSettings, tl
 from kubus.actors.apiserver.verbs.connect.port_forward import TunnelStream
 from kubus.actors.kubelet.messages import TunnelData
 from kubus.bus import BusError
-from kubus.runtime.sending import send
+from kubus.runtime.stream_writes import send
 
 READ_BYTES = 128 * 1024
 CONNECT_TIMEOUT_S = 10.0

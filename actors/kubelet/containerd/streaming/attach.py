@@ -17,7 +17,7 @@ from kubus.api.spdy.connection import Role, SpdyError
 from kubus.api.spdy.session import Session, SessionEnded, SpdyStream
 from kubus.runtime.background import spawn
 from kubus.runtime.http_client import RESPONSE_ERRORS, send_request
-from kubus.runtime.sending import send
+from kubus.runtime.stream_writes import send
 
 PROTOCOL = "v4.channel.k8s.io"
 UPGRADE_HEADERS = (
