@@ -10,7 +10,7 @@ from tests.differential.scenarios.runner import ATTEMPTS, Outcome, Runner
 from tests.differential.scenarios.steps import Step
 
 COMMAND = "python -m tests.differential.scenarios"
-CONCURRENCY = 32  # scenarios mostly wait; this many keep two cores busy
+CONCURRENCY = 64  # scenarios mostly wait; this many keep two cores busy
 SHRUNK = 3  # shrinking runs a scenario dozens of times
 SHOWN_DIFFERENCES = 8
 SHOWN_CHARS = 400

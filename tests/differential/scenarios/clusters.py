@@ -44,7 +44,7 @@ controllers:
   node_monitor_grace_period_s: 86400
 """
 # These gates are off in 1.34 and on in 1.36. With them, the features are compared instead of listed as differences.
-FEATURE_GATES = "--feature-gates=DeploymentReplicaSetTerminatingReplicas=true"
+FEATURE_GATES = "--feature-gates=DeploymentReplicaSetTerminatingReplicas=true,PodTopologyLabelsAdmission=true"
 REFERENCE_FLAGS = {
     "kube-apiserver": [FEATURE_GATES],
     "kube-controller-manager": [
@@ -169,10 +169,9 @@ class ControlPlane:
             return
         if kind == "Event":
             key = subject.get("kind", ""), obj.get("type", ""), obj.get("reason", "")
-            if key in view.events:
-                return
-            view.events[key] = obj.get("message", "")
-        elif is_deleted:
+            view.events.setdefault(key, obj.get("message", ""))
+            return
+        if is_deleted:
             view.objects.pop((kind, name), None)
         else:
             view.objects[kind, name] = view.seen[kind, name] = obj

@@ -1,7 +1,8 @@
 """Runs scenarios on Kubus and the reference in lockstep, and shrinks those that differ.
 
 After each step, the runner waits until both control planes are quiet and agree. If they stay quiet and disagree, the
-scenario differs. Kubernetes has races of its own, so a difference counts only if it occurs in every attempt.
+scenario differs. Events are compared after the last step, because both sides send them late under load. Kubernetes
+has races of its own, so a difference counts only if it occurs in every attempt.
 """
 
 import asyncio
@@ -22,7 +23,8 @@ from tests.differential.scenarios.steps import RESOURCES, Object, Step
 POLL_S = 0.1  # for looking at the views; it causes no requests
 QUIET_S = 0.3
 BATCHING_QUIET_S = 1.3  # for Jobs, whose controller collects changes for a second, and after the last step
-PATIENCE_S = 6.0  # exceeds the delays of Events and of the garbage collector, and the scheduler's first backoffs
+PATIENCE_S = 6.0  # exceeds the delays of the garbage collector and the scheduler's first backoffs
+EVENT_PATIENCE = 3  # multiples of the patience for objects
 RESTLESS_S = 90.0  # a control plane that still writes this long after a step is in a loop
 ATTEMPTS = 3
 OBSERVING_KINDS = {"Deployment", "ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet"}
@@ -104,6 +106,8 @@ class Runner:
                 outcome.differences = await self._compare(sides, quiet_s, self._patience_s * slowness, outcome)
             if outcome.differences:
                 break
+        else:
+            outcome.differences = await self._compare_events(sides, self._patience_s * slowness, outcome)
         await asyncio.gather(*(side.clean_up() for side in sides))
         return outcome
 
@@ -123,6 +127,13 @@ class Runner:
                 return []
             if all(side.is_quiet(patience_s) for side in sides):
                 return found
+
+    async def _compare_events(self, sides: list["_Side"], patience_s: float, outcome: Outcome) -> list[str]:
+        while found := _unintended(snapshot.event_differences(*(side.view for side in sides)), outcome):
+            if all(side.is_quiet(patience_s * EVENT_PATIENCE) for side in sides):
+                break
+            await asyncio.sleep(POLL_S)
+        return found
 
 
 def _unintended(differences: list[str], outcome: Outcome) -> list[str]:

@@ -157,7 +157,7 @@ def _text(value: Any) -> str:
 
 
 def differences(kubus: View, reference: View) -> list[str]:
-    """Describe how the objects and Events of a scenario differ."""
+    """Describe how the objects of a scenario differ."""
     groups: dict[str, tuple[list[Object], list[Object]]] = {}
     for side, view in enumerate((kubus, reference)):
         for entry in entries(view):
@@ -172,6 +172,12 @@ def differences(kubus: View, reference: View) -> list[str]:
             found += [f"{name} {difference}" for difference in _field_differences("", left, right)]
         found += [f"{name}: only in kubus"] * (len(ours) - len(theirs))
         found += [f"{name}: only in reference"] * (len(theirs) - len(ours))
+    return found
+
+
+def event_differences(kubus: View, reference: View) -> list[str]:
+    """Describe the Events that only one control plane has recorded, by kind of object, type and reason."""
+    found = []
     for side, view, other in (("kubus", kubus, reference), ("reference", reference, kubus)):
         for (kind, type_, reason), message in view.events.items():
             if (kind, type_, reason) not in other.events and (kind, reason) not in RACE_EVENTS:

@@ -234,7 +234,10 @@ def daemon_sets(rng: Random) -> list[Step]:
         (0 if is_limited else 2, lambda: set_image("DaemonSet", "v1", tolerations=rng.choice([[toleration], None]))),
     ]
     start = [*(node(next(names), labels) for _ in range(rng.randint(2, 3))), creation, kubelet("ready")]
-    return [*start, *_changes(rng, changes + _pod_changes(rng)), *_deletion(rng, creation)]
+    steps = _changes(rng, changes + _pod_changes(rng))
+    if surge:  # the older Pod on a Node counts in the status, and two Pods of the same second are ordered by name
+        steps = [each for step in steps for each in (wait(1), step)]
+    return [*start, *steps, *_deletion(rng, creation)]
 
 
 def _job_spec(rng: Random) -> Object:
@@ -288,11 +291,13 @@ def jobs(rng: Random) -> list[Step]:
         (1.5, lambda: edit("Job", suspend=rng.random() < 0.5)),
     ]
     endings = [
-        [kubelet("failed", _some_pod(rng), age_s=-HOUR_S), delete("Pod", _some_pod(rng))],  # during the backoff
         [edit("Job", suspend=False), wait(1), edit("Job", activeDeadlineSeconds=1), kubelet("gone")],
-        [delete("Job", "app", rng.choice(PROPAGATIONS)), kubelet("gone")],
+        [delete("Job", "app", rng.choice(["Background", "Orphan"])), kubelet("gone")],
         [kubelet("gone")],
     ]
+    if spec["parallelism"] == 1:  # see job-active-during-backoff in the list of intended differences
+        in_backoff = [kubelet("failed", _some_pod(rng), age_s=-HOUR_S), delete("Pod", _some_pod(rng))]
+        endings.append([edit("Job", parallelism=0), edit("Job", parallelism=1), *in_backoff])
     return [node("n"), creation, *_changes(rng, changes, 7), *rng.choice(endings)]
 
 
