@@ -12,7 +12,7 @@ from pathlib import Path
 
 from kubus.bus.errors import BusError
 
-SOCKETS = ("work", "control", "events")
+SOCKET_NAMES = ("work", "control", "events")
 MAX_IPC_PATH_BYTES = 107  # sockaddr_un.sun_path without the terminating NUL
 
 
@@ -42,12 +42,12 @@ def ipc_endpoint(run_dir: Path, name: str, socket: str) -> str:
     return f"ipc://{path}"
 
 
-def named(endpoint: str, name: str) -> str:
+def with_server_name(endpoint: str, name: str) -> str:
     """Append the expected server's name to a TCP endpoint. Other endpoints are returned unchanged."""
     return f"{endpoint}/{name}" if endpoint.startswith("tcp://") else endpoint
 
 
-def split_name(endpoint: str) -> tuple[str, str]:
+def split_server_name(endpoint: str) -> tuple[str, str]:
     """Split an endpoint into its address and the expected server's name, which is empty if not given."""
     if not endpoint.startswith("tcp://"):
         return endpoint, ""
@@ -55,7 +55,7 @@ def split_name(endpoint: str) -> tuple[str, str]:
     return f"tcp://{address}", name
 
 
-def check_in_the_clear(endpoint: str) -> None:
+def check_plaintext_allowed(endpoint: str) -> None:
     """Raise BadAddress unless the endpoint is local and therefore safe to use without encryption."""
     scheme, _, rest = endpoint.partition("://")
     if scheme in ("ipc", "inproc"):
@@ -82,9 +82,9 @@ class Directory:
         self.remote = {name: dict(sockets) for name, sockets in (remote or {}).items()}
 
     def endpoint(self, name: str, socket: str) -> str:
-        """Return the endpoint of one of an actor's `SOCKETS`."""
+        """Return the endpoint of an actor's work, control or events socket."""
         if (elsewhere := self.remote.get(name, {}).get(socket)) is not None:
-            return named(elsewhere, name)
+            return with_server_name(elsewhere, name)
         return ipc_endpoint(self.run_dir, name, socket)
 
     def work(self, name: str) -> str:

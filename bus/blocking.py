@@ -18,8 +18,8 @@ from kubus.bus.transport import ZmqTransport
 
 # The private event loop is idle between calls. It needs one iteration to notice events such as a disconnected peer, and
 # another to handle them.
-TURNS_TO_CATCH_UP = 2
-JOIN_S = 1.0  # wait for publishers to register a subscriber; slower ones are still received later
+CATCH_UP_LOOP_ITERATIONS = 2
+SUBSCRIBE_TIMEOUT_S = 1.0  # wait for publishers to register a subscriber; slower ones are still received later
 
 Result = TypeVar("Result")
 
@@ -41,7 +41,7 @@ class BlockingClient:
 
     def run(self, work: Callable[[Client], Coroutine[Any, Any, Result]]) -> Result:
         """Run a coroutine function with the asynchronous client and return its result."""
-        return self._run(self._with_client(work))
+        return self._run(self._call_with_client(work))
 
     def each(self, work: Callable[[Client], AsyncIterator[Result]]) -> Iterator[Result]:
         """Run an async generator function with the asynchronous client and yield its items. Stop iterating to close
@@ -72,14 +72,14 @@ class BlockingClient:
         """Subscribe to a topic prefix and yield its notifications indefinitely."""
         subscriber = self._run(self._subscribe(endpoints, topic))
 
-        async def heard() -> AsyncIterator[Hint]:
+        async def receive_hints() -> AsyncIterator[Hint]:
             try:
                 async for hint in subscriber:
                     yield hint
             finally:
                 subscriber.close()
 
-        return self._iterate(heard())
+        return self._iterate(receive_hints())
 
     def close(self) -> None:
         if self._client is not None or self._subscribers:
@@ -102,9 +102,9 @@ class BlockingClient:
             self._client = Client(self.sender, ZmqTransport(self._keyring))
         return self._client
 
-    async def _with_client(self, work: Callable[[Client], Coroutine[Any, Any, Result]]) -> Result:
+    async def _call_with_client(self, work: Callable[[Client], Coroutine[Any, Any, Result]]) -> Result:
         client = self._async_client()
-        for _ in range(TURNS_TO_CATCH_UP):
+        for _ in range(CATCH_UP_LOOP_ITERATIONS):
             await asyncio.sleep(0)
         return await work(client)
 
@@ -113,7 +113,7 @@ class BlockingClient:
 
     def _run_outside_loop(self, step: Callable[[], Result]) -> Result:
         """Run a function that uses the private event loop, in a thread that has no other loop running."""
-        if not _is_in_a_loop():
+        if not _has_running_loop():
             return step()  # outside any `except` block, so exceptions are not chained
         if self._thread is None:
             self._thread = ThreadPoolExecutor(1, "kubus-bus")
@@ -122,7 +122,7 @@ class BlockingClient:
     async def _subscribe(self, endpoints: list[str], topic: str) -> Subscriber:
         subscriber = Subscriber(endpoints, [topic], keyring=self._keyring)
         self._subscribers.append(subscriber)
-        await subscriber.joined(JOIN_S)
+        await subscriber.joined(SUBSCRIBE_TIMEOUT_S)
         return subscriber
 
     async def _close(self) -> None:
@@ -131,7 +131,7 @@ class BlockingClient:
         self._async_client().close()
 
     def _iterate(self, items: Any) -> Iterator[Any]:
-        async def following() -> tuple[bool, Any]:
+        async def next_item() -> tuple[bool, Any]:
             try:
                 return True, await items.__anext__()
             except StopAsyncIteration:
@@ -139,7 +139,7 @@ class BlockingClient:
 
         try:
             while True:
-                more, item = self._run(following())
+                more, item = self._run(next_item())
                 if not more:
                     return
                 yield item
@@ -148,7 +148,7 @@ class BlockingClient:
                 self._run(items.aclose())
 
 
-def _is_in_a_loop() -> bool:
+def _has_running_loop() -> bool:
     try:
         asyncio.get_running_loop()
     except RuntimeError:

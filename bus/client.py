@@ -22,10 +22,12 @@ from kubus.bus.streams.client_stream import ClientOutStream
 from kubus.bus.streams.stream_in import WINDOW_BYTES, InStream, Records
 from kubus.bus.transport import ZMQ, Transport
 
-CONNECT_SHARE = 0.5  # fraction of the remaining time to wait for a connection before trying the next endpoint
-ATTEMPT_SHARE = 0.5  # fraction of the remaining time for each attempt except the last
-ATTEMPTS = 6  # per request with `retry=True`, across all endpoints
-PAUSE_S = 0.02  # initial backoff after a failed attempt; doubles each time
+CONNECT_TIMEOUT_FRACTION = (
+    0.5  # fraction of the remaining time to wait for a connection before trying the next endpoint
+)
+ATTEMPT_TIMEOUT_FRACTION = 0.5  # fraction of the remaining time for each attempt except the last
+MAX_ATTEMPTS = 6  # per request with `retry=True`, across all endpoints
+RETRY_DELAY_S = 0.02  # initial backoff after a failed attempt; doubles each time
 
 Endpoints = str | Sequence[str]
 OnReply = Callable[[Any, BusError | None], None]  # (reply record, None) or (None, error)
@@ -56,7 +58,7 @@ class Client:
         candidates = self._ordered_endpoints(endpoints)
         message_id = message_id or frames.new_id()
         body = encode(request)
-        attempts = ATTEMPTS if retry else len(candidates)
+        attempts = MAX_ATTEMPTS if retry else len(candidates)
         for attempt in range(attempts):
             endpoint = candidates[attempt % len(candidates)]
             last = attempt + 1 == attempts
@@ -65,19 +67,19 @@ class Client:
             try:
                 connection = self._connection(endpoint)
                 if not connection.is_up:
-                    await connection.wait_up(left_s if last else left_s * CONNECT_SHARE)
+                    await connection.wait_up(left_s if last else left_s * CONNECT_TIMEOUT_FRACTION)
                     left_s = deadline - loop.time()
                 sent = True
-                attempt_s = left_s if last or not retry else left_s * ATTEMPT_SHARE
+                attempt_s = left_s if last or not retry else left_s * ATTEMPT_TIMEOUT_FRACTION
                 answer = await self._request_once(connection, message_id, request, body, cause, attempt_s)
             except (Unavailable, DeadlineExceeded, Overloaded):
-                if last or (sent and not retry) or deadline - loop.time() <= PAUSE_S:
+                if last or (sent and not retry) or deadline - loop.time() <= RETRY_DELAY_S:
                     raise
-                await asyncio.sleep(min(PAUSE_S * 2**attempt, deadline - loop.time()))
+                await asyncio.sleep(min(RETRY_DELAY_S * 2**attempt, deadline - loop.time()))
             else:
                 self._remember(endpoints, endpoint)
                 return decode(answer, request.reply)
-        raise Unavailable("no endpoint was given")
+        raise Unavailable("no endpoint to send the request to")
 
     def tell(
         self, endpoint: str, request: Request, on_reply: OnReply, *, timeout_s: float, message_id: str = ""
@@ -92,7 +94,9 @@ class Client:
         message_id = message_id or frames.new_id()
         callback = ReplyCallback(functools.partial(_deliver_reply, on_reply, request.reply))
         try:
-            connection.tell(message_id, self._header(request, message_id, "", timeout_s), encode(request), callback)
+            connection.tell(
+                message_id, self._request_header(request, message_id, "", timeout_s), encode(request), callback
+            )
         except Unavailable:
             return False
         loop = asyncio.get_running_loop()
@@ -142,7 +146,7 @@ class Client:
         if request.input is None:
             raise Refused(f"{request.method} takes no input")
         stream, sender = await self._open(endpoints, request, timeout_s, cause, window_bytes)
-        assert sender is not None, "a request with input"
+        assert sender is not None, "a bidirectional stream request must declare an input type"
         try:
             yield Duplex(stream, request.reply, sender)
         finally:
@@ -164,7 +168,7 @@ class Client:
         for left, endpoint in zip(range(len(candidates) - 1, -1, -1), candidates, strict=True):
             connection = self._connection(endpoint)
             try:
-                await connection.wait_up(timeout_s * CONNECT_SHARE if left else timeout_s)
+                await connection.wait_up(timeout_s * CONNECT_TIMEOUT_FRACTION if left else timeout_s)
                 stream = connection.open_stream(message_id, header, body, window_bytes)
             except Unavailable:
                 if not left:
@@ -172,7 +176,7 @@ class Client:
             else:
                 self._remember(endpoints, endpoint)
                 return stream, None if request.input is None else connection.open_input(message_id)
-        raise Unavailable("no endpoint was given")
+        raise Unavailable("no endpoint to send the request to")
 
     async def _request_once(
         self, connection: Connection, message_id: str, request: Request, body: bytes, cause: str, timeout_s: float
@@ -181,8 +185,10 @@ class Client:
             raise Refused(f"{request.method} is a stream")
         if timeout_s <= 0:
             raise DeadlineExceeded(f"{request.method}: deadline exceeded before sending to {connection.endpoint}")
-        answer = connection.request(message_id, self._header(request, message_id, cause, timeout_s), body)
-        timer = asyncio.get_running_loop().call_later(timeout_s, _expire, answer, request.method, connection.endpoint)
+        answer = connection.request(message_id, self._request_header(request, message_id, cause, timeout_s), body)
+        timer = asyncio.get_running_loop().call_later(
+            timeout_s, _expire_future, answer, request.method, connection.endpoint
+        )
         try:
             return await answer
         except asyncio.CancelledError:
@@ -192,7 +198,7 @@ class Client:
             timer.cancel()
             connection.forget(message_id)
 
-    def _header(self, request: Request, message_id: str, cause: str, timeout_s: float) -> bytes:
+    def _request_header(self, request: Request, message_id: str, cause: str, timeout_s: float) -> bytes:
         time_left_ms = max(1, int(timeout_s * 1000))
         return frames.pack(Kind.REQUEST, message_id, request.method, self.sender, cause, time_left_ms, 0)
 
@@ -249,6 +255,6 @@ def _expire_callback(connection: Connection, message_id: str, callback: ReplyCal
         callback.set_exception(DeadlineExceeded(f"{method}: timed out waiting for a reply from {connection.endpoint}"))
 
 
-def _expire(answer: "asyncio.Future[bytes]", method: str, endpoint: str) -> None:
+def _expire_future(answer: "asyncio.Future[bytes]", method: str, endpoint: str) -> None:
     if not answer.done():
         answer.set_exception(DeadlineExceeded(f"{method}: timed out waiting for a reply from {endpoint}"))

@@ -126,7 +126,7 @@ class Connection:
         try:
             self._port.send((header, b""))
         except CannotSend:
-            self._drop("a message could not be sent")  # a stream that misses its credit would hang
+            self._drop("failed to send a control message to the peer")  # a stream that misses its credit would hang
 
     def _on_frames(self, message: list[bytes]) -> None:
         try:
@@ -158,7 +158,7 @@ class Connection:
             if sender is not None:
                 sender.grant(frames.non_negative_int(fields[2:3]))
         else:
-            raise ProtocolViolation(f"kind {kind!r} is not for a client")
+            raise ProtocolViolation(f"a client cannot receive messages of kind {kind!r}")
 
     def _on_error(self, message_id: str, error: BusError) -> None:
         answer = self._waiting.pop(message_id, None)

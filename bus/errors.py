@@ -69,7 +69,7 @@ class RemoteError(BusError):
         self.kind = kind
 
 
-_BY_CODE = {
+_ERROR_TYPES_BY_CODE = {
     kind.code: kind
     for kind in (BusError, Unavailable, DeadlineExceeded, Overloaded, Refused, ProtocolViolation, StreamLost)
 }
@@ -84,4 +84,4 @@ def from_wire(code: str, message: str, detail: Any, kind: str) -> BusError:
     """Return the error that a peer sent. An unknown code becomes a plain BusError."""
     if code == RemoteError.code:
         return RemoteError(message, detail, kind)
-    return _BY_CODE.get(code, BusError)(message, detail)
+    return _ERROR_TYPES_BY_CODE.get(code, BusError)(message, detail)

@@ -18,7 +18,7 @@ PROTOCOL_VERSION = 1
 
 MAX_HEADER_BYTES = 4096  # headers hold only IDs, names and numbers; larger ones are dropped as violations
 MAX_BODY_BYTES = 64 * 1024 * 1024  # a list of about 50,000 objects; ZeroMQ disconnects a peer that sends more
-ERROR_TEXT_CHARACTERS = 16_384  # error messages are truncated to this length
+MAX_ERROR_CHARS = 16_384  # error messages are truncated to this length
 
 
 class Kind(enum.IntEnum):
@@ -35,17 +35,17 @@ class Kind(enum.IntEnum):
 
 
 _packer = msgpack.Packer(autoreset=True)
-_ids = itertools.count(1)
-_prefix = ""
-_prefix_pid = 0
+_id_counter = itertools.count(1)
+_id_prefix = ""
+_id_prefix_pid = 0
 
 
 def new_id() -> str:
     """Return a message ID that is unique across processes: a random per-process prefix and a counter."""
-    global _prefix, _prefix_pid
-    if _prefix_pid != os.getpid():  # a forked child needs its own prefix
-        _prefix, _prefix_pid = os.urandom(4).hex(), os.getpid()
-    return f"{_prefix}-{next(_ids)}"
+    global _id_prefix, _id_prefix_pid
+    if _id_prefix_pid != os.getpid():  # a forked child needs its own prefix
+        _id_prefix, _id_prefix_pid = os.urandom(4).hex(), os.getpid()
+    return f"{_id_prefix}-{next(_id_counter)}"
 
 
 def pack(*fields: Any) -> bytes:
@@ -80,7 +80,7 @@ def non_negative_int(fields: tuple[Any, ...]) -> int:
 def pack_error(error: BusError) -> bytes:
     """Encode an error as the body of an ERROR message."""
     code, message, detail, kind = to_wire(error)
-    return msgpack.packb((code, message[:ERROR_TEXT_CHARACTERS], detail, kind))
+    return msgpack.packb((code, message[:MAX_ERROR_CHARS], detail, kind))
 
 
 def unpack_error(body: bytes) -> BusError:

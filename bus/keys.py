@@ -20,8 +20,8 @@ from kubus.bus.errors import BusError
 SECRET_SUFFIX, PUBLIC_SUFFIX = ".key", ".pub"
 KEY_BYTES = 32
 KEY_CHARACTERS = 40  # length of a Z85-encoded key
-SETTLED_NS = 1_000_000_000  # a directory's mtime reliably reveals further changes once it is this old
-NAME = re.compile(r"[a-z0-9][a-z0-9-]*@[a-zA-Z0-9][a-zA-Z0-9._-]*")  # role@node; excludes path traversal
+MTIME_SETTLE_NS = 1_000_000_000  # a directory's mtime reliably reveals further changes once it is this old
+ACTOR_NAME_PATTERN = re.compile(r"[a-z0-9][a-z0-9-]*@[a-zA-Z0-9][a-zA-Z0-9._-]*")  # role@node; excludes path traversal
 
 
 class BadKeys(BusError):
@@ -42,11 +42,11 @@ class Keyring:
 
     def secret(self) -> bytes:
         """Return this actor's secret key. Raises BadKeys if it is missing or invalid."""
-        return _read(self.directory / f"{_validate_name(self.name)}{SECRET_SUFFIX}")
+        return _read_key(self.directory / f"{_validate_name(self.name)}{SECRET_SUFFIX}")
 
     def public_of(self, name: str) -> bytes:
         """Return an actor's public key. Raises BadKeys if it is missing or invalid."""
-        return _read(self.directory / f"{_validate_name(name)}{PUBLIC_SUFFIX}")
+        return _read_key(self.directory / f"{_validate_name(name)}{PUBLIC_SUFFIX}")
 
     def name_of(self, public: bytes) -> str:
         """Return the name that a public key belongs to, or an empty string if the key is not trusted."""
@@ -67,65 +67,65 @@ class Keyring:
         state = status.st_mtime_ns, status.st_ino
         if state == self._seen:
             return
-        self._names = _names_in(self.directory)
+        self._names = _names_by_public_key(self.directory)
         self._trusted = frozenset(self._names.values())
         # File timestamps have millisecond granularity, so a recently changed directory can change again with the same
         # mtime.
-        is_settled = abs(time.time_ns() - status.st_mtime_ns) > SETTLED_NS
+        is_settled = abs(time.time_ns() - status.st_mtime_ns) > MTIME_SETTLE_NS
         self._seen = state if is_settled else None
 
 
-def new_pair() -> tuple[bytes, bytes]:
+def generate_key_pair() -> tuple[bytes, bytes]:
     """Generate a key pair and return it as (public, secret)."""
     public, secret = zmq.curve_keypair()
     return public, secret
 
 
-def make(directory: Path, name: str) -> bytes:
+def ensure_key_pair(directory: Path, name: str) -> bytes:
     """Generate a key pair for an actor unless it has one, and return its public key."""
     secret_path = Path(directory) / f"{_validate_name(name)}{SECRET_SUFFIX}"
     if secret_path.exists():
-        return put(directory, name, _read(secret_path))
-    return put(directory, name, new_pair()[1])
+        return store_secret_key(directory, name, _read_key(secret_path))
+    return store_secret_key(directory, name, generate_key_pair()[1])
 
 
-def put(directory: Path, name: str, secret: bytes) -> bytes:
+def store_secret_key(directory: Path, name: str, secret: bytes) -> bytes:
     """Store an actor's secret key and the matching public key, and return the public key."""
     if not is_key(secret):
-        raise BadKeys(f"the secret key of {name} is damaged")
-    _write(Path(directory) / f"{_validate_name(name)}{SECRET_SUFFIX}", secret, 0o600)
+        raise BadKeys(f"the secret key of {name} is corrupt")
+    _write_key_file(Path(directory) / f"{_validate_name(name)}{SECRET_SUFFIX}", secret, 0o600)
     public = zmq.curve_public(secret)
-    allow(directory, name, public)
+    trust_key(directory, name, public)
     return public
 
 
-def allow(directory: Path, name: str, public: bytes) -> None:
+def trust_key(directory: Path, name: str, public: bytes) -> None:
     """Trust a public key as the key of `name`."""
     if not is_key(public):
-        raise BadKeys(f"the public key of {name} is damaged")
-    _write(Path(directory) / f"{_validate_name(name)}{PUBLIC_SUFFIX}", public, 0o644)
+        raise BadKeys(f"the public key of {name} is corrupt")
+    _write_key_file(Path(directory) / f"{_validate_name(name)}{PUBLIC_SUFFIX}", public, 0o644)
 
 
-def replace(directory: Path, name: str, public: bytes) -> None:
+def replace_trusted_key(directory: Path, name: str, public: bytes) -> None:
     """Trust a public key as the key of `name`, and delete a stored secret key that does not match it."""
     secret_path = Path(directory) / f"{_validate_name(name)}{SECRET_SUFFIX}"
-    if secret_path.exists() and zmq.curve_public(_read(secret_path)) != public:
+    if secret_path.exists() and zmq.curve_public(_read_key(secret_path)) != public:
         secret_path.unlink(missing_ok=True)
-    allow(directory, name, public)
+    trust_key(directory, name, public)
 
 
-def update(directory: Path, believed: Mapping[str, str], void: Iterable[str]) -> None:
+def update_trusted_keys(directory: Path, believed: Mapping[str, str], void: Iterable[str]) -> None:
     """Trust the public keys in `believed` and revoke the names in `void`.
 
     Raises BadKeys, before changing anything, if a key is invalid. Raises OSError if a file cannot be written.
     """
     for name, public in believed.items():
         if not is_key(public.encode()):
-            raise BadKeys(f"the public key of {name} is damaged")
+            raise BadKeys(f"the public key of {name} is corrupt")
     for name in void:
-        withdraw(directory, name)
+        revoke_keys(directory, name)
     for name, public in believed.items():
-        replace(directory, name, public.encode())
+        replace_trusted_key(directory, name, public.encode())
 
 
 def has_secret(directory: Path, name: str) -> bool:
@@ -133,23 +133,23 @@ def has_secret(directory: Path, name: str) -> bool:
     return (Path(directory) / f"{_validate_name(name)}{SECRET_SUFFIX}").exists()
 
 
-def withdraw(directory: Path, name: str) -> None:
+def revoke_keys(directory: Path, name: str) -> None:
     """Revoke `name` by deleting its public and secret keys, if they exist."""
     for suffix in (PUBLIC_SUFFIX, SECRET_SUFFIX):
         (Path(directory) / f"{_validate_name(name)}{suffix}").unlink(missing_ok=True)
 
 
-def allowed(directory: Path) -> dict[str, bytes]:
+def trusted_keys(directory: Path) -> dict[str, bytes]:
     """Return the public keys of all trusted actors, by name."""
-    return {name: public for public, name in _names_in(Path(directory)).items()}
+    return {name: public for public, name in _names_by_public_key(Path(directory)).items()}
 
 
-def of_node(directory: Path, node: str) -> dict[str, bytes]:
+def node_public_keys(directory: Path, node: str) -> dict[str, bytes]:
     """Return the public keys of a node's actors, by name. Invalid keys are skipped."""
     found = {}
     for path in Path(directory).glob(f"*@{node}{PUBLIC_SUFFIX}"):
         try:
-            found[path.name.removesuffix(PUBLIC_SUFFIX)] = _read(path)
+            found[path.name.removesuffix(PUBLIC_SUFFIX)] = _read_key(path)
         except BadKeys:
             continue
     return found
@@ -165,32 +165,32 @@ def is_key(text: bytes) -> bool:
         return False
 
 
-def _names_in(directory: Path) -> dict[bytes, str]:
+def _names_by_public_key(directory: Path) -> dict[bytes, str]:
     """Return names by public key. Invalid files and keys that are shared by two names are ignored."""
     names: dict[bytes, str] = {}
     doubled = set()
     for path in sorted(directory.glob(f"*{PUBLIC_SUFFIX}")):
         name = path.name.removesuffix(PUBLIC_SUFFIX)
         try:
-            public = _read(path)
+            public = _read_key(path)
         except BadKeys:
             continue
-        if NAME.fullmatch(name) and names.setdefault(public, name) != name:
+        if ACTOR_NAME_PATTERN.fullmatch(name) and names.setdefault(public, name) != name:
             doubled.add(public)
     return {public: name for public, name in names.items() if public not in doubled}
 
 
 def _validate_name(name: str) -> str:
-    if not NAME.fullmatch(name):
+    if not ACTOR_NAME_PATTERN.fullmatch(name):
         raise BadKeys(f"{name!r} is not a valid actor name; expected role@node")
     return name
 
 
-def _read(path: Path) -> bytes:
+def _read_key(path: Path) -> bytes:
     try:
         text = path.read_bytes().strip()
     except FileNotFoundError as error:
-        raise BadKeys(f"there is no key {path}") from error
+        raise BadKeys(f"key file {path} does not exist") from error
     except OSError as error:
         raise BadKeys(f"{path} cannot be read: {error}") from error
     if not is_key(text):
@@ -198,7 +198,7 @@ def _read(path: Path) -> bytes:
     return text
 
 
-def _write(path: Path, text: bytes, mode: int) -> None:
+def _write_key_file(path: Path, text: bytes, mode: int) -> None:
     """Write a key file atomically and durably, unless it already has this content and mode."""
     if path.exists() and path.read_bytes().strip() == text and path.stat().st_mode & 0o777 == mode:
         return

@@ -24,12 +24,12 @@ from kubus.bus.transport import OnChange, bind, prepare_connect
 from kubus.bus.zeromq.socket import LoopSocket, open_socket
 
 BOOKMARK_EVERY_S = 2.0  # maximum delay before a subscriber detects that it missed the latest hint
-UNREAD_HINTS = 10_000  # per subscriber; beyond this the oldest are dropped and reported as a gap
+MAX_UNREAD_HINTS = 10_000  # per subscriber; beyond this the oldest are dropped and reported as a gap
 
 
 @dataclass(frozen=True, slots=True)
 class Hint:
-    """A published notification. A bookmark has no `body` and only reports that hints were missed (`gap`)."""
+    """A published notification. A hint without a `body` only reports that earlier notifications were lost (`gap`)."""
 
     topic: str
     sender: str
@@ -70,12 +70,16 @@ class Publisher:
         self._repeat_bookmarks()
 
     def wanted(self, topic: str) -> bool:
-        """Return whether the topic has a subscriber, so that callers can skip building unused hints."""
+        """Return whether the topic has a subscriber, so that callers can skip building notifications that are not
+        read.
+        """
         encoded = topic.encode()
         return any(encoded.startswith(prefix) for prefix in self._subscriptions)
 
     def publish(self, topic: str, body: Any) -> None:
-        """Send a hint to the topic's subscribers. A slow subscriber loses hints and sees a gap."""
+        """Send a notification to the topic's subscribers. A slow subscriber loses some, which `Hint.gap` then
+        reports.
+        """
         sequence = self._sequences[topic] = self._sequences.get(topic, 0) + 1
         if self.wanted(topic):
             self._send(topic, Kind.HINT, sequence, msgpack.packb(body))
@@ -181,7 +185,7 @@ class Subscriber:
             return
         if hint.body is None and not hint.gap:
             return
-        if len(self._hints) >= UNREAD_HINTS:
+        if len(self._hints) >= MAX_UNREAD_HINTS:
             self._hints.popleft()
             self._overflowed = True
         self._hints.append(hint)

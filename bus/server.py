@@ -23,15 +23,19 @@ from kubus.bus.transport import ZMQ, CannotSend, OnFrames, Port, Transport
 from kubus.bus.zeromq.socket import Frames
 
 
-class Endpoints:
-    """Several listening ports combined into one `Port`."""
+class MultiEndpointPort:
+    """A `Port` that listens on several endpoints, such as a Unix socket and an encrypted TCP socket.
+
+    Each endpoint has its own port because only network traffic needs encryption. A peer's identity is prefixed with the
+    port's index, so that replies are routed through the same port.
+    """
 
     def __init__(self, transport: Transport, endpoints: Sequence[str], on_frames: OnFrames):
         self._ports: list[Port] = []
         self.endpoints: list[str] = []
         try:
             for number, endpoint in enumerate(endpoints):
-                port, bound = transport.listen(endpoint, _with_number(bytes([number]), on_frames))
+                port, bound = transport.listen(endpoint, _prefix_port_number(bytes([number]), on_frames))
                 self._ports.append(port)
                 self.endpoints.append(bound)
         except BaseException:
@@ -59,52 +63,59 @@ class Endpoints:
             port.close()
 
 
-def _with_number(number: bytes, on_frames: OnFrames) -> Callable[..., None]:
-    def numbered(message: list[bytes], sender: str = "") -> None:
+def _prefix_port_number(number: bytes, on_frames: OnFrames) -> Callable[..., None]:
+    def on_port_frames(message: list[bytes], sender: str = "") -> None:
         message[0] = number + message[0]
         on_frames(message, sender)
 
-    return numbered
+    return on_port_frames
 
 
-MAX_PAIRS = 4096  # (peer, method) counters, about 0.5 MB; further peers are counted under OTHERS
-OTHERS = "others"
+MAX_TRAFFIC_COUNTERS = 4096  # (peer, method) counters, about 0.5 MB; further peers are counted under OTHERS
+OTHER_PEERS = "others"
 
 
-class Traffic:
+class TrafficCounters:
+    """Counters of the messages that a server exchanged with each client, by method. `kubus ui` displays them."""
+
     def __init__(self) -> None:
         self._counts: dict[tuple[str, str], int] = {}
 
     def add(self, peer: str, method: str, messages: int = 1) -> None:
         pair = peer, method
-        if pair not in self._counts and len(self._counts) >= MAX_PAIRS:
-            pair = OTHERS, method
+        if pair not in self._counts and len(self._counts) >= MAX_TRAFFIC_COUNTERS:
+            pair = OTHER_PEERS, method
         self._counts[pair] = self._counts.get(pair, 0) + messages
 
     def by_peer(self) -> dict[str, dict[str, int]]:
-        """Return the counts since the actor's start."""
+        """Return the message counts by peer and method since the server started."""
         found: dict[str, dict[str, int]] = {}
         for (peer, method), count in self._counts.items():
             found.setdefault(peer, {})[method] = count
         return found
 
 
-Answer = tuple[bytes, bytes]
-Send = Callable[[Answer], object]
+ReplyFrames = tuple[bytes, bytes]
+Send = Callable[[ReplyFrames], object]
 
-ANSWERS = 8192  # several seconds of writes at full load, which is longer than any caller retries
-ANSWER_BYTES = 16 * 1024 * 1024  # total size of cached replies
+MAX_CACHED_REPLIES = 8192  # several seconds of writes at full load, which is longer than any caller retries
+MAX_CACHED_REPLY_BYTES = 16 * 1024 * 1024  # total size of cached replies
 
 
-class AnsweredRequests:
-    """Cached replies by message ID, and the peers that are waiting for a reply still in progress."""
+class ReplyCache:
+    """A cache of replies by message ID, so that a retried write gets the original reply and is not applied twice.
+
+    It also tracks the peers that wait for a reply still in progress. The cache is bounded by count and size, evicts the
+    oldest replies first and is lost on restart. A retry that misses the cache runs again, so callers must also guard
+    their writes with preconditions.
+    """
 
     def __init__(self) -> None:
-        self._answers: OrderedDict[str, Answer] = OrderedDict()
+        self._answers: OrderedDict[str, ReplyFrames] = OrderedDict()
         self._bytes = 0
         self._waiting: dict[str, dict[bytes, Send]] = {}
 
-    def answer(self, message_id: str) -> Answer | None:
+    def answer(self, message_id: str) -> ReplyFrames | None:
         return self._answers.get(message_id)
 
     def join(self, message_id: str, peer: bytes, send: Send) -> bool:
@@ -118,7 +129,7 @@ class AnsweredRequests:
     def begin(self, message_id: str) -> None:
         self._waiting[message_id] = {}
 
-    def finish(self, message_id: str, answer: Answer, *, keep: bool = True) -> None:
+    def finish(self, message_id: str, answer: ReplyFrames, *, keep: bool = True) -> None:
         """Send a reply to the waiting peers and cache it. Pass `keep=False` for transient errors."""
         for send in self._waiting.pop(message_id, {}).values():
             send(answer)
@@ -126,13 +137,13 @@ class AnsweredRequests:
             return
         self._answers[message_id] = answer
         self._bytes += len(answer[1])
-        while len(self._answers) > ANSWERS or self._bytes > ANSWER_BYTES:
+        while len(self._answers) > MAX_CACHED_REPLIES or self._bytes > MAX_CACHED_REPLY_BYTES:
             _, forgotten = self._answers.popitem(last=False)
             self._bytes -= len(forgotten[1])
 
 
 MAX_IN_FLIGHT = 8192  # concurrent requests; more are rejected with Overloaded
-MAX_STREAMS_OF_PEER = 4096  # streams per connection; more are rejected with Overloaded
+MAX_STREAMS_PER_PEER = 4096  # streams per connection; more are rejected with Overloaded
 INPUT_WINDOW_BYTES = 512 * 1024  # unread input per stream; keeps even tiny items below ZeroMQ's queue limit
 MAX_TIME_LEFT_MS = 3_600_000  # deadlines are capped at one hour
 RETRY_AFTER_MS = 100  # retry delay suggested in Overloaded errors
@@ -183,8 +194,8 @@ class Server:
         self._on_failure = on_failure
         self._only_role = ""
         self._methods: dict[str, tuple[type[Request], Handler]] = {}
-        self._answered = AnsweredRequests()
-        self._traffic = Traffic()
+        self._answered = ReplyCache()
+        self._traffic = TrafficCounters()
         self._in_flight: dict[tuple[bytes, str], asyncio.Future[Any]] = {}
         self._streams: dict[bytes, dict[str, OutStream]] = {}
         self._inputs: dict[tuple[bytes, str], InStream] = {}  # input of bidirectional streams
@@ -212,7 +223,7 @@ class Server:
         if not self.also:
             self._port, self.endpoint = self._transport.listen(self.endpoint, self._on_frames)
             return
-        self._port = ports = Endpoints(self._transport, (self.endpoint, *self.also), self._on_frames)
+        self._port = ports = MultiEndpointPort(self._transport, (self.endpoint, *self.also), self._on_frames)
         self.endpoint, *self.also = ports.endpoints
 
     def beside(self, endpoint: str, transport: Transport, *, only_role: str = "") -> "Server":
@@ -283,7 +294,7 @@ class Server:
         elif kind in (Kind.ITEM, Kind.END):
             self._on_input(peer, message_id, body if kind == Kind.ITEM else None)
         else:
-            raise ProtocolViolation(f"kind {kind!r} is not for a server")
+            raise ProtocolViolation(f"a server cannot receive messages of kind {kind!r}")
 
     def _on_input(self, peer: bytes, message_id: str, body: bytes | None) -> None:
         """Pass client input to its stream. Input for a closed stream is ignored and is not a violation."""
@@ -296,7 +307,7 @@ class Server:
         if inputs.unread_bytes >= INPUT_WINDOW_BYTES:
             del self._inputs[peer, message_id]
             self._streams[peer][message_id].cancel()
-            raise ProtocolViolation(f"stream {message_id}: an item without credit")
+            raise ProtocolViolation(f"stream {message_id}: the client exceeded its flow-control credit")
         inputs.put(body)
 
     def _on_request(self, peer: bytes, message_id: str, fields: tuple[Any, ...], body: bytes, name: str) -> None:
@@ -320,7 +331,7 @@ class Server:
                 self._open_stream(peer, request, handler, context, frames.non_negative_int((window_bytes,)))
             elif (peer, message_id) in self._in_flight:
                 return  # a retry; the pending reply answers it too
-            elif not (request_type.once and self._answered_before(peer, message_id)):
+            elif not (request_type.once and self._handle_duplicate_request(peer, message_id)):
                 self._call(peer, request_type, handler, request, context)
         except BusError as error:
             self._send_error(peer, message_id, error)
@@ -337,7 +348,7 @@ class Server:
         self._traffic.add(context.sender, method)
         return request_type, handler
 
-    def _answered_before(self, peer: bytes, message_id: str) -> bool:
+    def _handle_duplicate_request(self, peer: bytes, message_id: str) -> bool:
         answer = self._answered.answer(message_id)
         if answer is not None:
             self._send(peer, answer)
@@ -350,7 +361,7 @@ class Server:
         try:
             answer = handler(request, context)
         except BusError as error:
-            self._answer_error(peer, kind, context.message_id, error)
+            self._reply_with_error(peer, kind, context.message_id, error)
             return
         except Exception as error:
             self._fail(peer, kind, context.message_id, error)
@@ -358,16 +369,16 @@ class Server:
         if isinstance(answer, Record):
             self._answer(peer, kind, context.message_id, answer)
         else:
-            self._await(peer, kind, context, answer)
+            self._await_handler(peer, kind, context, answer)
 
-    def _await(self, peer: bytes, kind: type[Request], context: Context, answer: Awaitable[Record]) -> None:
+    def _await_handler(self, peer: bytes, kind: type[Request], context: Context, answer: Awaitable[Record]) -> None:
         task = asyncio.ensure_future(answer)
         key = (peer, context.message_id)
         self._in_flight[key] = task
         timer = self._loop.call_at(context.deadline, task.cancel)
-        task.add_done_callback(functools.partial(self._on_done, key, kind, context, timer))
+        task.add_done_callback(functools.partial(self._on_handler_done, key, kind, context, timer))
 
-    def _on_done(
+    def _on_handler_done(
         self,
         key: tuple[bytes, str],
         kind: type[Request],
@@ -379,13 +390,13 @@ class Server:
         self._in_flight.pop(key, None)
         peer, message_id = key
         if task.cancelled():
-            self._answer_error(peer, kind, message_id, DeadlineExceeded(f"{kind.method} took too long"))
+            self._reply_with_error(peer, kind, message_id, DeadlineExceeded(f"{kind.method} took too long"))
             return
         error = task.exception()
         if error is None:
             self._answer(peer, kind, message_id, task.result())
         elif isinstance(error, BusError):
-            self._answer_error(peer, kind, message_id, error)
+            self._reply_with_error(peer, kind, message_id, error)
         else:
             self._fail(peer, kind, message_id, error)
 
@@ -395,14 +406,14 @@ class Server:
             self._answered.finish(message_id, answer)
         self._send(peer, answer)
 
-    def _answer_error(self, peer: bytes, kind: type[Request], message_id: str, error: BusError) -> None:
+    def _reply_with_error(self, peer: bytes, kind: type[Request], message_id: str, error: BusError) -> None:
         answer = (frames.pack(Kind.ERROR, message_id), frames.pack_error(error))
         if kind.once:
             self._answered.finish(message_id, answer, keep=not isinstance(error, (DeadlineExceeded, Overloaded)))
         self._send(peer, answer)
 
     def _fail(self, peer: bytes, kind: type[Request], message_id: str, error: BaseException) -> None:
-        self._answer_error(peer, kind, message_id, BusError(f"{self.name} failed in {kind.method}"))
+        self._reply_with_error(peer, kind, message_id, BusError(f"{self.name} failed in {kind.method}"))
         if self._on_failure is not None:
             self._on_failure(error)
 
@@ -425,13 +436,13 @@ class Server:
         of_peer = self._streams.setdefault(peer, {})
         if context.message_id in of_peer:
             raise ProtocolViolation(f"stream {context.message_id} is open already")
-        if len(of_peer) >= MAX_STREAMS_OF_PEER:
-            raise Overloaded(f"{context.sender} has {MAX_STREAMS_OF_PEER} streams", {"retry_after_ms": RETRY_AFTER_MS})
+        if len(of_peer) >= MAX_STREAMS_PER_PEER:
+            raise Overloaded(f"{context.sender} has {MAX_STREAMS_PER_PEER} streams", {"retry_after_ms": RETRY_AFTER_MS})
         message_id = context.message_id
         if request.input is None:
             items = handler(request, context)
         else:
-            other_end = _Peer(self, peer, context.sender)
+            other_end = _StreamPeer(self, peer, context.sender)
             inputs = InStream(other_end, message_id, INPUT_WINDOW_BYTES, watched=False)
             self._inputs[peer, message_id] = inputs
             other_end.grant(message_id, INPUT_WINDOW_BYTES)
@@ -454,8 +465,8 @@ class Server:
             self._on_failure(failure)
 
 
-class _Peer:
-    """The client of a bidirectional stream, as the `Sender` of the server's input stream."""
+class _StreamPeer:
+    """An adapter through which the server grants flow-control credit to the client of a bidirectional stream."""
 
     def __init__(self, server: Server, peer: bytes, sender: str):
         self._server = server

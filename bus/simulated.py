@@ -198,18 +198,18 @@ class _Pipe:
         loop = asyncio.get_running_loop()
         self._free_at = max(self._free_at, loop.time() + self._network.random.uniform(*self._network.delay_s))
         self._in_transit.append(frames)
-        loop.call_at(self._free_at, self._arrive)
+        loop.call_at(self._free_at, self._deliver_next)
 
     def flush(self) -> None:
         for _ in range(len(self._in_transit)):
-            asyncio.get_running_loop().call_soon(self._arrive)
+            asyncio.get_running_loop().call_soon(self._deliver_next)
 
     def drop(self) -> None:
         self._dropped = True
         self._network.lost += len(self._in_transit)
         self._in_transit.clear()
 
-    def _arrive(self) -> None:
+    def _deliver_next(self) -> None:
         if self._dropped or not self._in_transit or self._network.is_stalled(self._host):
             return
         self._network.delivered += 1

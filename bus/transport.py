@@ -17,7 +17,7 @@ from typing import Protocol
 import zmq
 from zmq.utils.monitor import parse_monitor_message
 
-from kubus.bus.address import check_in_the_clear, named, split_name
+from kubus.bus.address import check_plaintext_allowed, split_server_name, with_server_name
 from kubus.bus.errors import BusError
 from kubus.bus.keys import BadKeys, Keyring
 from kubus.bus.zeromq.authentication import authenticator
@@ -25,22 +25,22 @@ from kubus.bus.zeromq.socket import Frames, LoopSocket, NamedLoopSocket, open_so
 
 RECONNECT_MS = 10  # initial reconnect delay; doubles each time
 RECONNECT_MAX_MS = 200
-HANDSHAKE_MS = 5_000  # time for a remote peer to authenticate before it is disconnected
+HANDSHAKE_TIMEOUT_MS = 5_000  # time for a remote peer to authenticate before it is disconnected
 HEARTBEAT_MS = 1_000  # heartbeat interval for remote peers; three missed heartbeats close the connection
-REFUSED_PAUSE_S = 1.0  # delay before retrying a rejected handshake; the key may be trusted by then
-CONNECT_MS = 2_000  # TCP connect timeout, after which the connection is retried
-TROUBLE: dict[int, str] = {
+HANDSHAKE_RETRY_DELAY_S = 1.0  # delay before retrying a rejected handshake; the key may be trusted by then
+CONNECT_TIMEOUT_MS = 2_000  # TCP connect timeout, after which the connection is retried
+HANDSHAKE_FAILURE_REASONS: dict[int, str] = {
     zmq.EVENT_HANDSHAKE_FAILED_AUTH: "the server does not trust this actor's key",
     zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: "the server has an unexpected key or does not use encryption",
     zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL: "the server did not finish the handshake",
 }
-NOBODY = "nobody"  # replaces the name of a peer whose key was revoked, so that all its requests are rejected
-REFUSALS = functools.reduce(operator.or_, TROUBLE)
+UNTRUSTED_SENDER = "nobody"  # replaces the name of a peer whose key was revoked, so that all its requests are rejected
+HANDSHAKE_REJECTION_EVENTS = functools.reduce(operator.or_, HANDSHAKE_FAILURE_REASONS)
 
 OnFrames = Callable[..., None]  # (frames), or (frames, peer name) on an encrypted socket
 OnChange = Callable[[], None]
 
-_bound_early: dict[str, int] = {}  # file descriptors of listening sockets, by endpoint
+_prebound_sockets: dict[str, int] = {}  # file descriptors of listening sockets, by endpoint
 
 
 class CannotSend(BusError):
@@ -128,7 +128,7 @@ class _ConnectingPort(_ZmqPort):
 
     def __init__(self, endpoint: str, keyring: Keyring | None, on_frames: OnFrames, on_up: OnChange, on_down: OnChange):
         self._endpoint = endpoint
-        self._server_name = split_name(endpoint)[1]
+        self._server_name = split_server_name(endpoint)[1]
         self._keyring = keyring
         self._on_frames = on_frames
         self._on_up = on_up
@@ -154,7 +154,7 @@ class _ConnectingPort(_ZmqPort):
             raise
         self._raw = raw
         self._socket = LoopSocket(raw, self._on_trusted_frames if self._server_key else self._on_frames)
-        watched = zmq.EVENT_HANDSHAKE_SUCCEEDED | zmq.EVENT_DISCONNECTED | REFUSALS
+        watched = zmq.EVENT_HANDSHAKE_SUCCEEDED | zmq.EVENT_DISCONNECTED | HANDSHAKE_REJECTION_EVENTS
         self._monitor = LoopSocket(raw.get_monitor_socket(watched), self._on_event)
         raw.connect(address)
 
@@ -174,7 +174,7 @@ class _ConnectingPort(_ZmqPort):
             return False
         if self._keyring.name_of(self._server_key) == self._server_name:
             return False
-        self.trouble = TROUBLE[zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL]
+        self.trouble = HANDSHAKE_FAILURE_REASONS[zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL]
         self._disconnect()
         self._on_down()
         if self._retry is None:
@@ -191,20 +191,20 @@ class _ConnectingPort(_ZmqPort):
             self._on_up()
         elif event == zmq.EVENT_DISCONNECTED:
             self._on_down()
-        elif event in TROUBLE:
-            self.trouble = TROUBLE[event]
+        elif event in HANDSHAKE_FAILURE_REASONS:
+            self.trouble = HANDSHAKE_FAILURE_REASONS[event]
             if self._retry is None:
                 self._retry_later()
 
     def _retry_later(self) -> None:
-        self._retry = asyncio.get_running_loop().call_later(REFUSED_PAUSE_S, self._connect_again)
+        self._retry = asyncio.get_running_loop().call_later(HANDSHAKE_RETRY_DELAY_S, self._reconnect)
 
     def _cancel_retry(self) -> None:
         if self._retry is not None:
             self._retry.cancel()
             self._retry = None
 
-    def _connect_again(self) -> None:
+    def _reconnect(self) -> None:
         self._retry = None
         self._disconnect()
         try:
@@ -238,7 +238,7 @@ class ZmqTransport:
         return _ConnectingPort(endpoint, self._keyring, on_frames, on_up, on_down)
 
 
-def bind_early(endpoint: str, mode: int) -> None:
+def prebind_socket(endpoint: str, mode: int) -> None:
     """Create a Unix socket that `bind` uses later, when this process may no longer create it. Raises OSError."""
     path = Path(endpoint.removeprefix("ipc://"))
     path.unlink(missing_ok=True)
@@ -250,7 +250,7 @@ def bind_early(endpoint: str, mode: int) -> None:
             os.umask(umask)
         listener.listen(SOMAXCONN)
         listener.setblocking(False)
-        _bound_early[endpoint] = listener.detach()
+        _prebound_sockets[endpoint] = listener.detach()
 
 
 def bind(socket: zmq.Socket, endpoint: str, keyring: Keyring | None) -> tuple[str, OnChange | None]:
@@ -258,15 +258,15 @@ def bind(socket: zmq.Socket, endpoint: str, keyring: Keyring | None) -> tuple[st
 
     Returns the bound endpoint and, for an encrypted socket, a cleanup function to call after closing it.
     """
-    address, _ = split_name(endpoint)
+    address, _ = split_server_name(endpoint)
     leave: OnChange | None = None
     if keyring is not None and address.startswith("tcp://"):
-        leave = _serve_encrypted(socket, keyring)
+        leave = _enable_curve_server(socket, keyring)
         _set_network_options(socket, address)
     else:
-        check_in_the_clear(address)
-    if address in _bound_early:
-        socket.setsockopt(zmq.USE_FD, _bound_early.pop(address))
+        check_plaintext_allowed(address)
+    if address in _prebound_sockets:
+        socket.setsockopt(zmq.USE_FD, _prebound_sockets.pop(address))
     try:
         socket.bind(address)
     except zmq.ZMQError as error:
@@ -274,14 +274,14 @@ def bind(socket: zmq.Socket, endpoint: str, keyring: Keyring | None) -> tuple[st
             leave()
         raise EndpointTaken(f"cannot bind {endpoint}: {error}") from error
     bound = socket.getsockopt_string(zmq.LAST_ENDPOINT) or address
-    return (named(bound, keyring.name) if leave is not None and keyring is not None else bound), leave
+    return (with_server_name(bound, keyring.name) if leave is not None and keyring is not None else bound), leave
 
 
 def prepare_connect(socket: zmq.Socket, endpoint: str, keyring: Keyring | None) -> str:
     """Configure a socket for an endpoint and return the address to connect to. Raises BadAddress or BadKeys."""
-    address, name = split_name(endpoint)
+    address, name = split_server_name(endpoint)
     if keyring is None or not name:
-        check_in_the_clear(address)
+        check_plaintext_allowed(address)
         return address
     secret = keyring.secret()
     socket.curve_serverkey = keyring.public_of(name)
@@ -293,13 +293,13 @@ def prepare_connect(socket: zmq.Socket, endpoint: str, keyring: Keyring | None) 
 def _with_trust_check(keyring: Keyring, on_frames: OnFrames) -> OnFrames:
     """Wrap `on_frames` to check the peer's key on every message, so that revocation affects open connections."""
 
-    def checked(message: list[bytes], name: str) -> None:
-        on_frames(message, name if keyring.believes(name) else NOBODY)
+    def on_checked_frames(message: list[bytes], name: str) -> None:
+        on_frames(message, name if keyring.believes(name) else UNTRUSTED_SENDER)
 
-    return checked
+    return on_checked_frames
 
 
-def _serve_encrypted(socket: zmq.Socket, keyring: Keyring) -> OnChange:
+def _enable_curve_server(socket: zmq.Socket, keyring: Keyring) -> OnChange:
     secret = keyring.secret()
     service = authenticator()
     domain = service.enter(keyring)
@@ -307,7 +307,7 @@ def _serve_encrypted(socket: zmq.Socket, keyring: Keyring) -> OnChange:
     socket.curve_secretkey = secret
     socket.zap_domain = domain
     socket.setsockopt(zmq.ZAP_ENFORCE_DOMAIN, 1)  # reject all peers if the ZAP handler is unavailable
-    socket.setsockopt(zmq.HANDSHAKE_IVL, HANDSHAKE_MS)
+    socket.setsockopt(zmq.HANDSHAKE_IVL, HANDSHAKE_TIMEOUT_MS)
     return functools.partial(service.leave, domain)
 
 
@@ -315,7 +315,7 @@ def _set_network_options(socket: zmq.Socket, address: str) -> None:
     """Enable heartbeats and timeouts, so that a peer that loses power is detected within seconds."""
     socket.setsockopt(zmq.HEARTBEAT_IVL, HEARTBEAT_MS)
     socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 3 * HEARTBEAT_MS)
-    socket.setsockopt(zmq.CONNECT_TIMEOUT, CONNECT_MS)
+    socket.setsockopt(zmq.CONNECT_TIMEOUT, CONNECT_TIMEOUT_MS)
     socket.setsockopt(zmq.IPV6, "[" in address)
 
 

@@ -27,8 +27,16 @@ from kubus.cluster.client.calling import TIMEOUT_S, MethodCaller
 from kubus.runtime.actor import Actor as RuntimeActor
 from kubus.runtime.actor import CannotServe, Setup
 from kubus.runtime.informer import Informer
-from kubus.runtime.own_methods import OPERATORS, Arguments, OwnMethod, OwnMethods, Value, methods_request, request_of
-from kubus.runtime.workqueue import ShutDown, WorkQueue
+from kubus.runtime.own_methods import (
+    OPERATOR_ROLES,
+    Arguments,
+    OwnMethod,
+    OwnMethods,
+    Value,
+    methods_request_type,
+    request_type_for_method,
+)
+from kubus.runtime.workqueue import QueueShutDownError, WorkQueue
 
 MARK = "__kubus_roles__"  # function attribute with the roles that may call it; empty means users and custom actors
 WORKERS = 4  # default number of keys that `reconcile` processes concurrently
@@ -71,9 +79,9 @@ class Actor(RuntimeActor):
         self._caller = MethodCaller(self.client, setup.directory)
         self._elector: LeaderElector | None = None
         nodes = cluster_config_from_settings(setup.settings).nodes.values()
-        self._callers = OPERATORS | {role for node in nodes for role in node.actors}
+        self._callers = OPERATOR_ROLES | {role for node in nodes for role in node.actors}
         self._methods = [_register(self, name, marked) for name, marked in _exposed_methods(type(self))]
-        self.server.register(methods_request(self._callers), lambda request, context: OwnMethods(self._methods))
+        self.server.register(methods_request_type(self._callers), lambda request, context: OwnMethods(self._methods))
 
     async def call(
         self,
@@ -159,7 +167,7 @@ class Actor(RuntimeActor):
         while True:
             try:
                 key = await queue.get()
-            except ShutDown:
+            except QueueShutDownError:
                 return
             try:
                 await self._process_key(queue, work, key)
@@ -190,7 +198,9 @@ def _exposed_methods(kind: type[Actor]) -> list[tuple[str, Callable[..., Any]]]:
 def _register(actor: Actor, name: str, function: Callable[..., Any]) -> OwnMethod:
     """Register a decorated method with the actor's server, and return its description for callers."""
     is_stream = inspect.isasyncgenfunction(function)
-    kind = request_of(f"{actor.setup.role}.{name}", stream=is_stream, roles=getattr(function, MARK) or actor._callers)
+    kind = request_type_for_method(
+        f"{actor.setup.role}.{name}", stream=is_stream, roles=getattr(function, MARK) or actor._callers
+    )
     taken = _Parameters(name, function)
     bound = getattr(actor, name)
 

@@ -22,7 +22,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 
 from kubus.bus import Client, Context, Directory, Empty, Keyring, Publisher, RemoteError, Server, ZmqTransport, keys
 from kubus.bus.address import ipc_endpoint
-from kubus.bus.zeromq.socket import finish
+from kubus.bus.zeromq.socket import destroy_context
 from kubus.runtime import background, failpoint
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.key_messages import TrustKeysRequest
@@ -45,7 +45,7 @@ from kubus.runtime.messages import (
     TrafficRequest,
 )
 from kubus.runtime.process import logging, task_dump
-from kubus.runtime.process.exits import EXIT_BROKEN, EXIT_CANNOT_SERVE, EXIT_DISK_FULL, EXIT_ORPHANED, exit_reason_path
+from kubus.runtime.process.exits import EXIT_CANNOT_SERVE, EXIT_CRASHED, EXIT_DISK_FULL, EXIT_ORPHANED, exit_reason_path
 from kubus.runtime.sandbox import gateway
 from kubus.runtime.supervisor import rundir
 from kubus.runtime.system.full_disk import is_from_full_disk
@@ -84,15 +84,17 @@ class Setup(msgspec.Struct, frozen=True):
         return self.keyring_in(self.keys_dir) if self.keys_dir is not None else None
 
     def keyring_in(self, keys_dir: Path) -> Keyring:
-        """Return this actor's view of the machine's keys. A confined actor has copies in its gateway."""
+        """Return this actor's keyring for the machine's bus keys. A sandboxed custom actor reads copies of the keys."""
         if self.is_confined:
-            keys_dir = gateway.keys_of(self.run_dir, self.custom_users[self.role])
+            keys_dir = gateway.keys_dir_of_user(self.run_dir, self.custom_users[self.role])
         return Keyring(keys_dir, self.name)
 
     @property
     def directory(self) -> Directory:
-        """Where this actor reaches other actors. A confined actor uses the sockets in its gateway."""
-        run_dir = gateway.directory_of(self.run_dir, self.custom_users[self.role]) if self.is_confined else self.run_dir
+        """The bus endpoints of all actors. A sandboxed custom actor uses the sockets in its role's gateway
+        directory.
+        """
+        run_dir = gateway.gateway_dir(self.run_dir, self.custom_users[self.role]) if self.is_confined else self.run_dir
         return Directory(run_dir, self.actors, self.remote)
 
 
@@ -102,7 +104,7 @@ class Actor:
     def __init__(self, setup: Setup):
         self.setup = setup
         self.name = setup.name
-        self.log = logging.logger_of(setup.name)
+        self.log = logging.actor_logger(setup.name)
         self.clock: Clock = SystemClock()
         self.metrics = CollectorRegistry()
         self._transport = ZmqTransport(setup.keyring)
@@ -130,7 +132,7 @@ class Actor:
         return {}
 
     def failpoints(self) -> Collection[str]:
-        """Return the names that this actor passes to `failpoint.passing`."""
+        """Return the names of the failpoints (fault injection points) that this actor supports."""
         return ()
 
     def spawn(self, coroutine: Coroutine[Any, Any, Any], name: str) -> "asyncio.Task[Any]":
@@ -154,23 +156,23 @@ class Actor:
 
     async def live(self, lifeline: int | None) -> int:
         """Start the actor, serve until a stop is requested, shut down and return the exit status."""
-        self._open_control()
+        self._open_control_socket()
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(background.LoopExceptionHandler(self.fail, self.log))
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self.request_stop)
         if lifeline is not None:
-            loop.add_reader(lifeline, self._on_lifeline, lifeline)
+            loop.add_reader(lifeline, self._on_supervisor_exit, lifeline)
         try:
             await self._serve()
         finally:
             await self._end()
         if isinstance(self.failure, CannotServe):
-            self._write_last_words(str(self.failure))
+            self._write_exit_reason(str(self.failure))
             return EXIT_CANNOT_SERVE
         return _exit_status(self.failure) if self.failure is not None else 0
 
-    def _write_last_words(self, text: str) -> None:
+    def _write_exit_reason(self, text: str) -> None:
         if self.setup.is_confined:
             os.write(self.setup.last_words_descriptor, text.encode(errors="replace"))
         else:
@@ -193,20 +195,20 @@ class Actor:
         also = self._network_endpoints(socket)
         return Server(self.name, endpoint, also=also, on_failure=self.fail, transport=self._transport)
 
-    def _open_control(self) -> None:
+    def _open_control_socket(self) -> None:
         self._control.register(HealthRequest, self._health)
         self._control.register(InspectRequest, lambda request, context: Inspection(self._inspection()))
         self._control.register(StopRequest, self._stop)
-        self._control.register(ListenRequest, self._listen_to_networks)
-        self._control.register(FailpointRequest, self._failpoint)
+        self._control.register(ListenRequest, self._handle_listen)
+        self._control.register(FailpointRequest, self._handle_failpoint)
         self._control.register(FailpointsRequest, lambda request, context: Failpoints(sorted(self.failpoints())))
-        self._control.register(ClockRequest, self._shift_clock)
+        self._control.register(ClockRequest, self._handle_clock_shift)
         self._control.register(
             MetricsRequest, lambda request, context: MetricsText(generate_latest(self.metrics).decode())
         )
         self._control.register(TrafficRequest, lambda request, context: Traffic(self.server.traffic))
         loop = asyncio.get_running_loop()
-        self._control.register(TasksRequest, lambda request, context: TasksText(task_dump.tasks_text(loop)))
+        self._control.register(TasksRequest, lambda request, context: TasksText(task_dump.format_tasks(loop)))
         self._control.start()
         self._open_gateways(self._control, "control")
 
@@ -224,7 +226,7 @@ class Actor:
     async def _start(self) -> None:
         self.publisher.start()
         if self.setup.keys_dir is not None and not self.setup.is_confined:
-            self.server.register(TrustKeysRequest, self._trust_keys)
+            self.server.register(TrustKeysRequest, self._handle_trust_keys)
         await self.start()
         self.server.start()
         self._open_gateways(self.server, "work")
@@ -239,7 +241,7 @@ class Actor:
             async with asyncio.timeout(STOP_DEADLINE_S):
                 await self.stop()
         except TimeoutError:
-            self.log.warning("did not stop in time", deadline_s=STOP_DEADLINE_S)
+            self.log.warning("graceful shutdown timed out", deadline_s=STOP_DEADLINE_S)
         except Exception as error:  # noqa: BLE001 - the process exits anyway, but the error must be logged
             self.fail(error)
         background = list(self._tasks)
@@ -269,7 +271,7 @@ class Actor:
         asyncio.get_running_loop().call_soon(self.request_stop)
         return Empty()
 
-    def _listen_to_networks(self, request: ListenRequest, context: Context) -> Empty:
+    def _handle_listen(self, request: ListenRequest, context: Context) -> Empty:
         """Serve the work socket's methods on a network address too. Raises BusError if it cannot be bound."""
         if "work" in self.setup.listen or self._network_server is not None:
             return Empty()
@@ -279,21 +281,21 @@ class Actor:
         self._network_server = later
         return Empty()
 
-    async def _trust_keys(self, request: TrustKeysRequest, context: Context) -> Empty:
+    async def _handle_trust_keys(self, request: TrustKeysRequest, context: Context) -> Empty:
         """Trust and revoke the keys of remote actors. Raises BusError if the request names a local actor."""
         directory = self.setup.keys_dir
-        assert directory is not None, "else this is not served"
+        assert directory is not None, "this handler is registered only if keys_dir is set"
         given = [*request.keys, *request.void]
         if own := [name for name in given if name in self.setup.actors and name not in self.setup.remote]:
             raise RemoteError(
                 f"{', '.join(own)} cannot be changed remotely: these actors run on this machine", kind="invalid"
             )
-        await asyncio.to_thread(keys.update, directory, request.keys, request.void)
+        await asyncio.to_thread(keys.update_trusted_keys, directory, request.keys, request.void)
         for name in request.void:
             self.server.hang_up(name)
         return Empty()
 
-    def _failpoint(self, request: FailpointRequest, context: Context) -> Empty:
+    def _handle_failpoint(self, request: FailpointRequest, context: Context) -> Empty:
         if request.name not in self.failpoints():
             there = ", ".join(sorted(self.failpoints())) or "none"
             raise RemoteError(f"{self.name} has no failpoint {request.name!r}; available: {there}", kind="invalid")
@@ -303,10 +305,10 @@ class Actor:
             raise RemoteError(str(error), kind="invalid") from error
         return Empty()
 
-    def _shift_clock(self, request: ClockRequest, context: Context) -> Empty:
+    def _handle_clock_shift(self, request: ClockRequest, context: Context) -> Empty:
         if not isinstance(self.clock, SystemClock):
             raise RemoteError("this actor does not use the system clock", kind="invalid")
-        self.log.warning("the wall clock is shifted", by_s=request.wall_shift_s)
+        self.log.warning("shifted the wall clock for a clock skew test", by_s=request.wall_shift_s)
         self.clock.wall_shift_s = request.wall_shift_s
         return Empty()
 
@@ -315,17 +317,17 @@ class Actor:
         if not task.cancelled() and (error := task.exception()) is not None:
             self.fail(error)
 
-    def _on_lifeline(self, lifeline: int) -> None:
+    def _on_supervisor_exit(self, lifeline: int) -> None:
         """Exit because the supervisor has died and can no longer restart or stop this process."""
         loop = asyncio.get_running_loop()
         loop.remove_reader(lifeline)
-        self.log.warning("the supervisor is gone")
+        self.log.warning("the supervisor has exited; stopping")
         loop.call_later(ORPHAN_DEADLINE_S, functools.partial(os._exit, EXIT_ORPHANED))
         self.request_stop()
 
 
 def _exit_status(failure: BaseException) -> int:
-    return EXIT_DISK_FULL if is_from_full_disk(failure) else EXIT_BROKEN
+    return EXIT_DISK_FULL if is_from_full_disk(failure) else EXIT_CRASHED
 
 
 def run(target: str, setup: Setup, lifeline: int | None = None) -> int:
@@ -334,7 +336,7 @@ def run(target: str, setup: Setup, lifeline: int | None = None) -> int:
     `lifeline` is the read end of a pipe that stays open as long as the supervisor is running.
     """
     logging.configure(setup.log_level)
-    log = logging.logger_of(setup.name)
+    log = logging.actor_logger(setup.name)
     module, _, name = target.partition(":")
 
     async def main() -> int:
@@ -347,6 +349,6 @@ def run(target: str, setup: Setup, lifeline: int | None = None) -> int:
         log.error("actor failed", error=repr(error), exc_info=error)
         return _exit_status(error)
     finally:
-        finish()
+        destroy_context()
         sys.stdout.flush()
         sys.stderr.flush()

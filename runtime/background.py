@@ -11,7 +11,7 @@ from typing import Any
 
 from kubus.bus import BusError
 
-MESSAGE = "a background task failed"
+TASK_FAILED_MESSAGE = "a background task failed"
 
 # Exceptions that almost always indicate a programming error.
 PROGRAMMING_ERRORS = (
@@ -24,21 +24,21 @@ PROGRAMMING_ERRORS = (
     NotImplementedError,
 )
 
-_running: set["asyncio.Task[Any]"] = set()  # the event loop holds only weak references to tasks
+_running_tasks: set["asyncio.Task[Any]"] = set()  # the event loop holds only weak references to tasks
 
 
 def spawn(coroutine: Coroutine[Any, Any, Any], name: str) -> "asyncio.Task[Any]":
     """Start a background task whose failure is reported immediately. The caller may still cancel or await it."""
     task = asyncio.get_running_loop().create_task(coroutine, name=name)
-    _running.add(task)
+    _running_tasks.add(task)
     task.add_done_callback(_on_task_done)
     return task
 
 
 def _on_task_done(task: "asyncio.Task[Any]") -> None:
-    _running.discard(task)
+    _running_tasks.discard(task)
     if not task.cancelled() and (error := task.exception()) is not None:
-        context = {"message": MESSAGE, "exception": error, "task": task}
+        context = {"message": TASK_FAILED_MESSAGE, "exception": error, "task": task}
         task.get_loop().call_exception_handler(context)
 
 
@@ -65,7 +65,7 @@ def is_fatal(context: dict[str, Any], error: BaseException) -> bool:
     programming errors are fatal, because it may have failed on the I/O it was waiting for. Transport and protocol
     errors are not, because a peer must not be able to break more than its own connection.
     """
-    if context["message"] == MESSAGE:
+    if context["message"] == TASK_FAILED_MESSAGE:
         return True
     if isinstance(error, OSError | BusError) or "protocol" in context or "transport" in context:
         return False

@@ -40,7 +40,7 @@ class ManualClock:
 
     def advance(self, seconds: float) -> None:
         if seconds < 0:
-            raise ValueError("time does not go back; use jump_wall for a clock that was set")
+            raise ValueError("cannot advance by a negative time; use jump_wall to set the wall clock back")
         self._monotonic += seconds
         self._wall += seconds
 

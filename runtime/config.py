@@ -22,7 +22,7 @@ MAX_DEPTH = 32  # YAML nesting limit, so that a hostile file cannot exhaust the 
 
 T = TypeVar("T")
 Key = str | int
-Place = tuple[Key, ...]
+KeyPath = tuple[Key, ...]
 
 
 class ConfigError(Exception):
@@ -30,19 +30,19 @@ class ConfigError(Exception):
 
 
 @dataclass(frozen=True)
-class Loaded(Generic[T]):
+class LoadedConfig(Generic[T]):
     """A parsed config with the line number of each key."""
 
     value: T
     source: str
-    lines: dict[Place, int] = field(default_factory=dict)
+    lines: dict[KeyPath, int] = field(default_factory=dict)
 
     def error(self, place: Sequence[Key], complaint: str) -> ConfigError:
         """Return an error, with file and line, for a value that has the right type but is invalid."""
-        return _error(self.source, self.lines, tuple(place), complaint)
+        return _config_error(self.source, self.lines, tuple(place), complaint)
 
 
-def load(path: Path, kind: type[T]) -> Loaded[T]:
+def load(path: Path, kind: type[T]) -> LoadedConfig[T]:
     """Load a YAML file as the msgspec.Struct type `kind`. Raises ConfigError."""
     try:
         content = path.read_bytes()
@@ -51,20 +51,20 @@ def load(path: Path, kind: type[T]) -> Loaded[T]:
     return parse(content, str(path), kind)
 
 
-def parse(content: bytes, source: str, kind: type[T]) -> Loaded[T]:
+def parse(content: bytes, source: str, kind: type[T]) -> LoadedConfig[T]:
     """Parse YAML as the type `kind`. `source` is the file name for error messages. Raises ConfigError."""
     if len(content) > MAX_FILE_BYTES:
-        raise ConfigError(f"{source}: {len(content)} bytes; a config has at most {MAX_FILE_BYTES}")
-    lines: dict[Place, int] = {}
-    plain = _Reader(source, lines).read(content)
+        raise ConfigError(f"{source}: {len(content)} bytes exceed the config size limit of {MAX_FILE_BYTES}")
+    lines: dict[KeyPath, int] = {}
+    plain = _YamlReader(source, lines).read(content)
     value = _convert(plain, kind, (), source, lines)
-    return Loaded(value, source, lines)
+    return LoadedConfig(value, source, lines)
 
 
-class _Reader:
+class _YamlReader:
     """A YAML reader that records the line of each key and rejects ambiguous input such as duplicate keys."""
 
-    def __init__(self, source: str, lines: dict[Place, int]):
+    def __init__(self, source: str, lines: dict[KeyPath, int]):
         self._source = source
         self._lines = lines
         self._values = 0
@@ -73,7 +73,7 @@ class _Reader:
         try:
             loader = yaml.SafeLoader(content)
             node = loader.get_single_node()
-            return {} if node is None else self._plain(loader, node, ())
+            return {} if node is None else self._node_to_python(loader, node, ())
         except yaml.MarkedYAMLError as error:
             mark = error.problem_mark or error.context_mark
             line = f":{mark.line + 1}" if mark is not None else ""
@@ -83,20 +83,20 @@ class _Reader:
         except RecursionError as error:
             raise ConfigError(f"{self._source}: nested more than {MAX_DEPTH} deep") from error
 
-    def _plain(self, loader: yaml.SafeLoader, node: yaml.Node, place: Place) -> Any:
+    def _node_to_python(self, loader: yaml.SafeLoader, node: yaml.Node, place: KeyPath) -> Any:
         if len(place) > MAX_DEPTH:
-            raise _error(self._source, self._lines, place[:3], f"nested more than {MAX_DEPTH} deep")
+            raise _config_error(self._source, self._lines, place[:3], f"nested more than {MAX_DEPTH} deep")
         self._values += 1
         if self._values > MAX_VALUES:
-            raise ConfigError(f"{self._source}: more than {MAX_VALUES} values, aliases counted each time")
+            raise ConfigError(f"{self._source}: more than {MAX_VALUES} values after expanding YAML aliases")
         self._lines.setdefault(place, node.start_mark.line + 1)
         if isinstance(node, yaml.MappingNode):
-            return self._mapping(loader, node, place)
+            return self._mapping_to_dict(loader, node, place)
         if isinstance(node, yaml.SequenceNode):
-            return [self._plain(loader, item, (*place, index)) for index, item in enumerate(node.value)]
+            return [self._node_to_python(loader, item, (*place, index)) for index, item in enumerate(node.value)]
         return loader.construct_object(node)
 
-    def _mapping(self, loader: yaml.SafeLoader, node: yaml.MappingNode, place: Place) -> dict[str, Any]:
+    def _mapping_to_dict(self, loader: yaml.SafeLoader, node: yaml.MappingNode, place: KeyPath) -> dict[str, Any]:
         plain: dict[str, Any] = {}
         for key_node, value_node in node.value:
             key = key_node.value if isinstance(key_node, yaml.ScalarNode) else None
@@ -106,14 +106,14 @@ class _Reader:
             inner = (*place, key)
             if key in plain:
                 raise ConfigError(
-                    f"{self._source}:{line}: {_path(inner)}: given twice (also in line {self._lines[inner]})"
+                    f"{self._source}:{line}: {_format_key_path(inner)}: given twice (also in line {self._lines[inner]})"
                 )
             self._lines[inner] = line
-            plain[key] = self._plain(loader, value_node, inner)
+            plain[key] = self._node_to_python(loader, value_node, inner)
         return plain
 
 
-def _convert(value: Any, kind: Any, place: Place, source: str, lines: dict[Place, int]) -> Any:
+def _convert(value: Any, kind: Any, place: KeyPath, source: str, lines: dict[KeyPath, int]) -> Any:
     """Convert `value` to `kind` recursively, tracking the key path for error messages."""
     kind = _unwrap_optional(kind, value)
     if _is_struct(kind):
@@ -124,7 +124,7 @@ def _convert(value: Any, kind: Any, place: Place, source: str, lines: dict[Place
     if origin is list and isinstance(value, list):
         return [_convert(item, arguments[0], (*place, index), source, lines) for index, item in enumerate(value)]
     if isinstance(value, float) and not math.isfinite(value):
-        raise _error(source, lines, place, f"expected {_describe_type(kind)}, got {value}")
+        raise _config_error(source, lines, place, f"expected {_describe_type(kind)}, got {value}")
     try:
         return msgspec.convert(value, kind)
     except msgspec.ValidationError:
@@ -140,27 +140,27 @@ def _unwrap_optional(kind: Any, value: Any) -> Any:
     return choices[0] if optional and value is not None and len(choices) == 1 else kind
 
 
-def _convert_struct(value: Any, kind: Any, place: Place, source: str, lines: dict[Place, int]) -> Any:
+def _convert_struct(value: Any, kind: Any, place: KeyPath, source: str, lines: dict[KeyPath, int]) -> Any:
     if not isinstance(value, dict):
         if value is None:  # an empty section such as "apiserver:" means all defaults
             value = {}
         else:
-            raise _error(source, lines, place, f"expected {_describe_type(kind)}, got {_describe_value(value)}")
+            raise _config_error(source, lines, place, f"expected {_describe_type(kind)}, got {_describe_value(value)}")
     fields = {info.encode_name: info for info in msgspec.structs.fields(kind)}
     for key in value:
         if key not in fields:
-            raise _error(source, lines, (*place, key), f"unknown key; {suggestion(key, fields)}")
+            raise _config_error(source, lines, (*place, key), f"unknown key; {suggest_key(key, fields)}")
     for name, info in fields.items():
         if info.required and name not in value:
-            example = f"; expected {_example(info.type)}" if place else ""
-            raise _error(source, lines, place, f"key {name} is missing{example}")
+            example = f"; expected {_example_for_type(info.type)}" if place else ""
+            raise _config_error(source, lines, place, f"key {name} is missing{example}")
     converted = {
         fields[key].name: _convert(item, fields[key].type, (*place, key), source, lines) for key, item in value.items()
     }
     return kind(**converted)
 
 
-def _raise_type_error(value: Any, kind: Any, place: Place, source: str, lines: dict[Place, int]) -> NoReturn:
+def _raise_type_error(value: Any, kind: Any, place: KeyPath, source: str, lines: dict[KeyPath, int]) -> NoReturn:
     hint = ""
     if typing.get_origin(kind) is typing.Literal and isinstance(value, str):
         close = difflib.get_close_matches(value, typing.get_args(kind), 1)
@@ -171,10 +171,10 @@ def _raise_type_error(value: Any, kind: Any, place: Place, source: str, lines: d
         hint = "; write it without quotes"
     elif typing.get_origin(kind) is list and not isinstance(value, dict | list | None):
         hint = f"; write one value as a list: [{value}]"
-    raise _error(source, lines, place, f"expected {_describe_type(kind)}, got {_describe_value(value)}{hint}")
+    raise _config_error(source, lines, place, f"expected {_describe_type(kind)}, got {_describe_value(value)}{hint}")
 
 
-def suggestion(key: str, known: Iterable[str]) -> str:
+def suggest_key(key: str, known: Iterable[str]) -> str:
     """Return a hint with the closest match for a mistyped key, or with all valid keys."""
     known = list(known)
     close = difflib.get_close_matches(key, known, 1, cutoff=0.5)
@@ -189,29 +189,29 @@ def _describe_type(kind: Any) -> str:
     if origin is typing.Literal:
         return " or ".join(str(choice) for choice in arguments)
     if origin is list:
-        return f"a list such as {_example(kind)}"
+        return f"a list such as {_example_for_type(kind)}"
     if origin is dict or _is_struct(kind):
-        return f"a map such as {_example(kind)}"
+        return f"a map such as {_example_for_type(kind)}"
     if arguments:
         return " or ".join(_describe_type(argument) for argument in arguments)
     return _TYPE_NAMES.get(kind, getattr(kind, "__name__", str(kind)))
 
 
-_EXAMPLES = {str: "TEXT", int: "NUMBER", float: "NUMBER", bool: "true"}
+_EXAMPLE_VALUES = {str: "TEXT", int: "NUMBER", float: "NUMBER", bool: "true"}
 
 
-def _example(kind: Any) -> str:
+def _example_for_type(kind: Any) -> str:
     """Return a one-line YAML example of a type, with placeholders in capitals."""
     origin, arguments = typing.get_origin(kind), typing.get_args(kind)
     if origin is list:
-        return f"[{_example(arguments[0])}]"
+        return f"[{_example_for_type(arguments[0])}]"
     if origin is dict:
-        return f"{{NAME: {_example(arguments[1])}}}"
+        return f"{{NAME: {_example_for_type(arguments[1])}}}"
     if _is_struct(kind):
         fields = msgspec.structs.fields(kind)
         shown = [info for info in fields if info.required] or fields[:1]
-        return "{" + ", ".join(f"{info.encode_name}: {_example(info.type)}" for info in shown) + "}"
-    return _EXAMPLES.get(kind, str(arguments[0]) if origin is typing.Literal else "VALUE")
+        return "{" + ", ".join(f"{info.encode_name}: {_example_for_type(info.type)}" for info in shown) + "}"
+    return _EXAMPLE_VALUES.get(kind, str(arguments[0]) if origin is typing.Literal else "VALUE")
 
 
 def _is_number(text: str) -> bool:
@@ -237,16 +237,16 @@ def _is_struct(kind: Any) -> bool:
     return isinstance(kind, type) and issubclass(kind, msgspec.Struct)
 
 
-def _error(source: str, lines: dict[Place, int], place: Place, complaint: str) -> ConfigError:
+def _config_error(source: str, lines: dict[KeyPath, int], place: KeyPath, complaint: str) -> ConfigError:
     known = place
     while known and known not in lines:
         known = known[:-1]
     line = f":{lines[known]}" if known in lines else ""
-    where = f" {_path(place)}:" if place else ""
+    where = f" {_format_key_path(place)}:" if place else ""
     return ConfigError(f"{source}{line}:{where} {complaint}")
 
 
-def _path(place: Place) -> str:
+def _format_key_path(place: KeyPath) -> str:
     path = ""
     for key in place:
         path += f"[{key}]" if isinstance(key, int) else f".{key}" if path else key

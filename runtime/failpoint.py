@@ -10,34 +10,34 @@ from dataclasses import dataclass
 ACTIONS = ("crash", "error", "off")
 
 
-class FailpointHit(Exception):
+class FailpointError(Exception):
     """Execution reached a failpoint that is armed with the action `error`."""
 
 
 @dataclass(slots=True)
-class _Armed:
+class _ArmedFailpoint:
     action: str
     skip: int
 
 
-_armed: dict[str, _Armed] = {}
+_armed_failpoints: dict[str, _ArmedFailpoint] = {}
 
 
 def arm(name: str, action: str, skip: int = 0) -> None:
     """Arm a failpoint, or disarm it with the action `off`. Raises ValueError for an unknown action."""
     if action not in ACTIONS:
-        raise ValueError(f"failpoint action {action!r}; expected one of {', '.join(ACTIONS)}")
+        raise ValueError(f"unknown failpoint action {action!r}; expected one of {', '.join(ACTIONS)}")
     if action == "off":
-        _armed.pop(name, None)
+        _armed_failpoints.pop(name, None)
     else:
-        _armed[name] = _Armed(action, skip)
+        _armed_failpoints[name] = _ArmedFailpoint(action, skip)
 
 
 def passing(name: str) -> None:
     """Trigger the failpoint `name` if it is armed."""
-    if not _armed:
+    if not _armed_failpoints:
         return
-    point = _armed.get(name)
+    point = _armed_failpoints.get(name)
     if point is None:
         return
     if point.skip > 0:
@@ -45,5 +45,5 @@ def passing(name: str) -> None:
         return
     if point.action == "crash":
         os.kill(os.getpid(), signal.SIGKILL)
-    del _armed[name]
-    raise FailpointHit(name)
+    del _armed_failpoints[name]
+    raise FailpointError(name)

@@ -37,7 +37,9 @@ class FairShare(Generic[Holder]):
         return len(self) >= self._limit and len(self._holders_of.get(client, ())) >= self._largest_count
 
     def add(self, client: Hashable, holder: Holder) -> Holder | None:
-        """Give the holder a slot. Return the holder that lost its slot, which the caller must close or cancel."""
+        """Assign a slot to a connection or task. Return the one that was evicted, which the caller must close or
+        cancel.
+        """
         evicted = None
         if len(self) >= self._limit:
             largest = client if self.is_exhausted_for(client) else self._largest_client()
@@ -46,11 +48,11 @@ class FairShare(Generic[Holder]):
         holders = self._holders_of.setdefault(client, {})
         holders[holder] = None
         self._client_of[holder] = client
-        self._recount(client, len(holders) - 1, len(holders))
+        self._update_client_count(client, len(holders) - 1, len(holders))
         return evicted
 
     def discard(self, holder: Holder) -> None:
-        """Release the holder's slot, if it has one."""
+        """Release the slot of a connection or task, if it has one."""
         if holder not in self._client_of:
             return
         client = self._client_of.pop(holder)
@@ -58,10 +60,10 @@ class FairShare(Generic[Holder]):
         del holders[holder]
         if not holders:
             del self._holders_of[client]
-        self._recount(client, len(holders) + 1, len(holders))
+        self._update_client_count(client, len(holders) + 1, len(holders))
 
     def touch(self, holder: Holder) -> None:
-        """Make the holder its client's newest, so that the client's idle holders are evicted first."""
+        """Mark a connection or task as recently used, so that the same client's idle ones are evicted first."""
         if holder in self._client_of:
             holders = self._holders_of[self._client_of[holder]]
             holders[holder] = holders.pop(holder)
@@ -69,7 +71,7 @@ class FairShare(Generic[Holder]):
     def _largest_client(self) -> Hashable:
         return next(iter(self._clients_by_count[self._largest_count]))
 
-    def _recount(self, client: Hashable, before: int, after: int) -> None:
+    def _update_client_count(self, client: Hashable, before: int, after: int) -> None:
         if before:
             del self._clients_by_count[before][client]
             if not self._clients_by_count[before]:
@@ -86,7 +88,7 @@ class ConnectionLimit(FairShare[asyncio.StreamWriter]):
     @contextmanager
     def holding(self, writer: asyncio.StreamWriter) -> Iterator[None]:
         """Count a connection while the block runs, and close it afterwards. An evicted connection is aborted."""
-        evicted = self.add(source_of(writer), writer)
+        evicted = self.add(peer_ip(writer), writer)
         if evicted is not None:
             evicted.transport.abort()
         try:
@@ -96,7 +98,7 @@ class ConnectionLimit(FairShare[asyncio.StreamWriter]):
             writer.close()
 
 
-def source_of(connection: asyncio.StreamWriter | asyncio.BaseTransport) -> str:
+def peer_ip(connection: asyncio.StreamWriter | asyncio.BaseTransport) -> str:
     """Return the IP address of the peer, or an empty string if the peer has already reset the connection."""
     peer = connection.get_extra_info("peername")
     return peer[0] if peer else ""

@@ -16,9 +16,9 @@ from kubus.bus import BusError
 from kubus.runtime.clock import Clock
 from kubus.runtime.offload import in_thread_if, is_large
 
-FIRST_PAUSE_S = 0.05  # initial retry backoff; doubles each time
-LONGEST_PAUSE_S = 10.0
-SLICE = 100  # listed objects to process before yielding to the event loop, with `in_slices`
+INITIAL_BACKOFF_S = 0.05  # initial retry backoff; doubles each time
+MAX_BACKOFF_S = 10.0
+RELIST_BATCH_SIZE = 100  # listed objects to process before yielding to the event loop, with `in_slices`
 HEALTHY_AFTER_S = 5.0  # a watch that lasted this long resets the backoff
 
 Object = dict[str, Any]
@@ -26,11 +26,11 @@ Handler = Callable[[str, Object | None, Object | None], None]
 Transform = Callable[[Object], Object]
 
 
-class Expired(Exception):
+class VersionExpiredError(Exception):
     """The version to resume the watch from has expired, so the collection must be relisted."""
 
 
-class SourceFailed(Exception):
+class ListWatchError(Exception):
     """The source rejected the request or was unreachable. The informer retries later."""
 
 
@@ -38,20 +38,22 @@ class ListerWatcher(Protocol):
     """A collection that can be listed and watched. Keys are strings, versions opaque."""
 
     async def list(self) -> tuple[dict[str, Object], str]:
-        """Return all objects by key, and the version to watch from. Raises SourceFailed or BusError."""
+        """Return all objects by key, and the version to watch from. Raises ListWatchError or BusError."""
 
     def watch(self, version: str) -> AsyncIterator[tuple[str, Object | None, str]]:
-        """Yield (key, object or None when deleted, version). Raises Expired, SourceFailed or BusError.
+        """Yield (key, object or None when deleted, version). Raises VersionExpiredError, ListWatchError or BusError.
 
         An empty key carries only a newer version.
         """
 
 
-class Transformed:
+class TransformingSource:
     """A source that applies a transform to each object, typically to drop unneeded fields."""
 
     def __init__(self, source: ListerWatcher, transform: Transform, *, is_dear: bool = False) -> None:
-        """Wrap a source. Set `is_dear` for an expensive transform, so that large objects are handled in a thread."""
+        """Wrap a list/watch source. Set `is_dear` if the transform is expensive, to run it in a thread for large
+        objects.
+        """
         self._source = source
         self._transform = transform
         self._is_expensive = is_dear
@@ -127,7 +129,7 @@ class Informer:
 
     async def run(self) -> None:
         """Keep the cache current until cancelled."""
-        pause_s = FIRST_PAUSE_S
+        pause_s = INITIAL_BACKOFF_S
         loop = asyncio.get_running_loop()
         while True:
             begin = loop.time()
@@ -135,15 +137,15 @@ class Informer:
                 if not self._version:
                     await self._relist()
                 await self._follow()
-            except Expired:
+            except VersionExpiredError:
                 self._version = ""
                 self._log.info("watch expired; relisting", informer=self.name)
-            except (SourceFailed, BusError) as error:
+            except (ListWatchError, BusError) as error:
                 self._log.debug("list or watch failed; retrying", informer=self.name, error=str(error))
             if loop.time() - begin > HEALTHY_AFTER_S:
-                pause_s = FIRST_PAUSE_S  # the watch was healthy, so reset the backoff
+                pause_s = INITIAL_BACKOFF_S  # the watch was healthy, so reset the backoff
             await asyncio.sleep(pause_s * random.uniform(0.8, 1.2))
-            pause_s = min(pause_s * 2, LONGEST_PAUSE_S)
+            pause_s = min(pause_s * 2, MAX_BACKOFF_S)
 
     async def _relist(self) -> None:
         objects, version = await self._source.list()
@@ -152,7 +154,7 @@ class Informer:
             self._set(key, None)
         for number, (key, found) in enumerate(objects.items(), 1):
             self._set(key, found)
-            if self._in_slices and number % SLICE == 0:
+            if self._in_slices and number % RELIST_BATCH_SIZE == 0:
                 await asyncio.sleep(0)
         self._version = version
         self._synced.set()

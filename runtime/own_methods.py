@@ -10,7 +10,7 @@ import msgspec
 
 from kubus.bus.record import Record, Request
 
-OPERATORS = frozenset({"cli", "chaos"})
+OPERATOR_ROLES = frozenset({"cli", "chaos"})
 
 
 class Value(Record, frozen=True, array_like=True, gc=False):
@@ -18,10 +18,10 @@ class Value(Record, frozen=True, array_like=True, gc=False):
 
 
 class Arguments(Request, frozen=True, array_like=True, gc=False):
-    """The keyword arguments of a custom actor's method. `request_of` creates a subclass for each method."""
+    """The keyword arguments of a custom actor's method. Each method has its own subclass."""
 
     method: ClassVar[str] = "own.METHOD"
-    roles: ClassVar[frozenset[str]] = OPERATORS
+    roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
     reply: ClassVar[type[Record]] = Value
 
     arguments: dict[str, Any] = {}
@@ -39,21 +39,23 @@ class OwnMethods(Record, frozen=True, array_like=True, gc=False):
 
 class OwnMethodsRequest(Request, frozen=True, array_like=True, gc=False):
     method: ClassVar[str] = "own.methods"
-    roles: ClassVar[frozenset[str]] = OPERATORS
+    roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
     reply: ClassVar[type[Record]] = OwnMethods
 
 
-def request_of(name: str, *, stream: bool = False, roles: frozenset[str] = OPERATORS) -> type[Arguments]:
+def request_type_for_method(
+    name: str, *, stream: bool = False, roles: frozenset[str] = OPERATOR_ROLES
+) -> type[Arguments]:
     """Return the request type for a custom actor's method."""
-    return cast(type[Arguments], _subclass(Arguments, {"method": name, "stream": stream, "roles": roles}))
+    return cast(type[Arguments], _make_request_subclass(Arguments, {"method": name, "stream": stream, "roles": roles}))
 
 
-def methods_request(roles: frozenset[str]) -> type[OwnMethodsRequest]:
+def methods_request_type(roles: frozenset[str]) -> type[OwnMethodsRequest]:
     """Return a variant of `OwnMethodsRequest` that the given roles may call."""
-    return cast(type[OwnMethodsRequest], _subclass(OwnMethodsRequest, {"roles": roles}))
+    return cast(type[OwnMethodsRequest], _make_request_subclass(OwnMethodsRequest, {"roles": roles}))
 
 
-def _subclass(kind: type[Request], contract: dict[str, Any]) -> type[Any]:
+def _make_request_subclass(kind: type[Request], contract: dict[str, Any]) -> type[Any]:
     return msgspec.defstruct(
         kind.__name__, [], bases=(kind,), namespace=contract, frozen=True, array_like=True, gc=False
     )

@@ -11,10 +11,10 @@ from typing import NamedTuple
 
 VERSION = "0.3.0"
 OLDEST_READER = "0.1.0"  # the oldest release that can open what this release stores
-UNRECORDED = "0.1.0"  # the release that wrote no record
-RECORD = "release.json"  # in the data directory
+LAST_UNRECORDED_VERSION = "0.1.0"  # the release that wrote no record
+RECORD_FILE = "release.json"  # in the data directory
 
-_VERSION = re.compile(r"\d{1,9}(\.\d{1,9})*")
+_VERSION_PATTERN = re.compile(r"\d{1,9}(\.\d{1,9})*")
 
 
 class IncompatibleDataError(Exception):
@@ -26,13 +26,13 @@ class Release(NamedTuple):
     oldest_reader: str
 
 
-def check(data_dir: Path) -> Release | None:
+def check_data_dir(data_dir: Path) -> Release | None:
     """Return the record of a data directory, or None if it has none. Raises IncompatibleDataError."""
-    path = data_dir / RECORD
+    path = data_dir / RECORD_FILE
     try:
         content = json.loads(path.read_bytes())
         found = Release(content["version"], content["oldest_reader"])
-        is_too_new = _ordered(found.oldest_reader) > _ordered(VERSION)
+        is_too_new = _parse_version(found.oldest_reader) > _parse_version(VERSION)
     except (FileNotFoundError, NotADirectoryError, PermissionError):
         return None  # the command itself reports a directory that it cannot use
     except (OSError, ValueError, TypeError, KeyError) as error:
@@ -48,19 +48,19 @@ def check(data_dir: Path) -> Release | None:
     return found
 
 
-def record(data_dir: Path) -> Release | None:
+def record_release(data_dir: Path) -> Release | None:
     """Record that this release uses a data directory, and return the previous record.
 
     The caller holds the data directory's lock. Raises IncompatibleDataError and OSError.
     """
     from kubus.runtime.system.files import write_if_changed  # every command imports this module, and few of them write
 
-    before = check(data_dir)
-    write_if_changed(data_dir / RECORD, json.dumps(Release(VERSION, OLDEST_READER)._asdict()).encode() + b"\n")
+    before = check_data_dir(data_dir)
+    write_if_changed(data_dir / RECORD_FILE, json.dumps(Release(VERSION, OLDEST_READER)._asdict()).encode() + b"\n")
     return before
 
 
-def _ordered(version: str) -> tuple[int, ...]:
-    if not _VERSION.fullmatch(version):
+def _parse_version(version: str) -> tuple[int, ...]:
+    if not _VERSION_PATTERN.fullmatch(version):
         raise ValueError(f"{version!r} is not a version number")
     return tuple(map(int, version.split(".")))

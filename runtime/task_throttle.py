@@ -28,10 +28,10 @@ class TaskThrottle:
 
     def _admit(self) -> None:
         if not self._admitted:
-            asyncio.get_running_loop().call_soon(self._begin_round)
+            asyncio.get_running_loop().call_soon(self._on_next_iteration)
         self._admitted += 1
 
-    def _begin_round(self) -> None:
+    def _on_next_iteration(self) -> None:
         self._admitted = 0
         while self._waiting and self._admitted < TASKS_PER_ITERATION:
             waiter = self._waiting.popleft()

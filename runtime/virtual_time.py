@@ -17,14 +17,14 @@ EPOCH_S = 1_700_000_000.0  # the wall time at which every simulation begins
 # How early a timer may fire. asyncio's default of 1 ns is lost to float rounding after three months of virtual time.
 # The value must stay below the wall clock's 240 ns resolution, or a task that waits for a wall time would wake early
 # forever.
-EARLY_S = 1e-8
+TIMER_TOLERANCE_S = 1e-8
 
 
-class Deadlock(Exception):
+class DeadlockError(Exception):
     """All tasks are blocked and no timer is pending."""
 
 
-class _JumpingSelector(selectors.SelectSelector):
+class _VirtualTimeSelector(selectors.SelectSelector):
     """A selector that advances the virtual time instead of sleeping."""
 
     def __init__(self) -> None:
@@ -33,16 +33,16 @@ class _JumpingSelector(selectors.SelectSelector):
 
     def select(self, timeout: float | None = None) -> Any:
         if timeout is None:
-            raise Deadlock("all tasks are blocked and no timer is pending")
+            raise DeadlockError("all tasks are blocked and no timer is pending")
         self.now += max(0.0, timeout)
         return []
 
 
 class VirtualTimeLoop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
-        self._jumping = _JumpingSelector()
+        self._jumping = _VirtualTimeSelector()
         super().__init__(self._jumping)
-        self._clock_resolution = EARLY_S
+        self._clock_resolution = TIMER_TOLERANCE_S
 
     def time(self) -> float:
         return self._jumping.now
@@ -63,6 +63,6 @@ class VirtualClock:
 
 
 def run(main: Coroutine[Any, Any, Result]) -> Result:
-    """Run a coroutine to completion in virtual time. Raises Deadlock if it can never complete."""
+    """Run a coroutine to completion in virtual time. Raises DeadlockError if it can never complete."""
     with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
         return runner.run(main)

@@ -16,7 +16,7 @@ BASE_DELAY_S = 0.005  # after a key's first failure; doubles with each further f
 MAX_DELAY_S = 1000.0
 
 
-class ShutDown(Exception):
+class QueueShutDownError(Exception):
     """The queue was shut down and is empty."""
 
 
@@ -88,7 +88,7 @@ class WorkQueue:
         self._timers[key] = (due, timer)
 
     def add_rate_limited(self, key: Any) -> None:
-        """Add the key after a wait that doubles with each failure since the last `forget`."""
+        """Add the key after an exponential backoff, which doubles with each failure until `forget` resets it."""
         self.add_after(key, self._limiter.delay_s(key))
 
     def failures(self, key: Any) -> int:
@@ -99,10 +99,10 @@ class WorkQueue:
         self._limiter.forget(key)
 
     async def get(self) -> Any:
-        """Wait for the next key and mark it as being processed. Raises ShutDown after the queue is shut down."""
+        """Wait for the next key and mark it as being processed. Raises QueueShutDownError after shutdown."""
         while not self._ready:
             if self._closed:
-                raise ShutDown
+                raise QueueShutDownError
             waiter = asyncio.get_running_loop().create_future()
             self._waiters.append(waiter)
             try:

@@ -12,7 +12,7 @@ import json
 from http.client import HTTPException
 
 from kubus.cluster.node_network.desired_state import namespace_path
-from kubus.runtime.supervisor.datadir import holder
+from kubus.runtime.supervisor.datadir import lock_holder_pid
 from tests import traces
 from tests.cluster import Cluster, eventually
 from tests.conformance.access import Api
@@ -24,14 +24,14 @@ EMPTY_LIMIT_S = 80.0  # for all: a kubelet looks each minute for sandboxes that 
 def check(cluster: Cluster) -> None:
     """AssertionError when something stays that belongs to no pod."""
     nodes = [path.parent.name for path in (cluster.data_dir / "nodes").glob("*/containerd")]
-    if any(traces.of_gone_pods(cluster.data_dir, node, set()) for node in nodes) and holder(cluster.data_dir):
+    if any(traces.of_gone_pods(cluster.data_dir, node, set()) for node in nodes) and lock_holder_pid(cluster.data_dir):
         eventually(lambda: _is_clean(cluster, nodes), "nothing is left of pods that are gone", LIMIT_S)
 
 
 def check_empty(cluster: Cluster) -> None:
     """AssertionError when a cluster without pods has anything of pods: in containerd, the network, or open files."""
     nodes = [path.parent.name for path in (cluster.data_dir / "nodes").glob("*/containerd")]
-    if not nodes or not holder(cluster.data_dir) or _uids(cluster):
+    if not nodes or not lock_holder_pid(cluster.data_dir) or _uids(cluster):
         return
     for node in nodes:
         eventually(lambda node=node: _is_empty(cluster, node), f"nothing is left of pods on {node}", EMPTY_LIMIT_S)

@@ -21,7 +21,7 @@ from kubus.api.config import cluster_config_from_settings
 from kubus.api.machine.free_port import free_port
 from kubus.bus import BusError, DeadlineExceeded
 from kubus.runtime.actor import Actor, CannotServe, Setup
-from kubus.runtime.fair_share import FairShare, source_of
+from kubus.runtime.fair_share import FairShare, peer_ip
 
 BACKLOG = 4096  # connections that wait to be accepted
 MAX_CONNECTIONS = 16_384  # concurrent connections; further ones are aborted
@@ -124,7 +124,7 @@ class BalancerActor(Actor):
 
     def _mark_inactive(self, client: RelayConnection) -> None:
         if client.transport is not None and client not in self._inactive:
-            evicted = self._inactive.add(source_of(client.transport), client)
+            evicted = self._inactive.add(peer_ip(client.transport), client)
             if evicted is not None:
                 evicted.abort()
 

@@ -30,7 +30,7 @@ from kubus.api.config import DnsConfig, cluster_config_from_settings, node_confi
 from kubus.api.machine.resolver import NO_LOOKUPS, Dns, node_dns
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.http_server import PROMETHEUS_TEXT, Response, start_http_server
-from kubus.runtime.informer import Informer, Transform, Transformed
+from kubus.runtime.informer import Informer, Transform, TransformingSource
 
 RESOLV_CONF_REFRESH_S = 1.0  # minimum interval between reads of resolv.conf
 
@@ -149,7 +149,9 @@ class DnsActor(Actor):
         }
 
     def _informer(self, api: ApiClient, resource: str, transform: Transform) -> Informer:
-        return Informer(Transformed(api.source(resource), transform), name=resource.partition(".")[0], log=self.log)
+        return Informer(
+            TransformingSource(api.source(resource), transform), name=resource.partition(".")[0], log=self.log
+        )
 
     def _on_slice(self, key: str, old: Object | None, new: Object | None) -> None:
         if old is not None and (new is None or new["service"] != old["service"]):

@@ -14,7 +14,7 @@ from kubus.actors.dns.cluster_cache import ClusterCache
 from kubus.actors.dns.query_handler import QueryHandler
 from kubus.actors.dns.wire import MAX_UDP_BYTES, MESSAGE_ID_BYTES
 from kubus.api.machine.network import IP_FREEBIND, IPV6_FREEBIND
-from kubus.runtime.fair_share import ConnectionLimit, FairShare, source_of
+from kubus.runtime.fair_share import ConnectionLimit, FairShare, peer_ip
 from kubus.runtime.stream_writes import send
 
 MAX_READS_PER_ITERATION = 64  # UDP queries per event-loop iteration
@@ -116,7 +116,7 @@ class TcpServer:
                 writer.transport.abort()
 
     async def _answer_queries(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        client = source_of(writer)
+        client = peer_ip(writer)
         while True:
             async with asyncio.timeout(TCP_IDLE_TIMEOUT_S):
                 message = await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))

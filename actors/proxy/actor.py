@@ -44,7 +44,7 @@ from kubus.bus.record import Empty
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.informer import Informer
 from kubus.runtime.offload import in_thread_if, is_large
-from kubus.runtime.system.command import CommandFailed, run
+from kubus.runtime.system.command import CommandError, run
 
 
 @dataclass(frozen=True, slots=True)
@@ -318,7 +318,7 @@ class ProxyActor(Actor):
             try:
                 if not self.simulated:
                     await run("nft", "-f", "-", text=text)
-            except CommandFailed as error:
+            except CommandError as error:
                 self._on_sync_failed(str(error))
                 return False
         if self._error:
@@ -388,7 +388,7 @@ class ProxyActor(Actor):
             self._flows_stale.clear()
             try:
                 await delete_stale_flows(self._udp.take(), kernel.local_addresses(), self._families)
-            except CommandFailed as error:
+            except CommandError as error:
                 self.log.info("could not delete stale UDP flows; they will time out", error=str(error))
 
     async def _detect_flushed_rules(self) -> None:
@@ -408,7 +408,7 @@ class ProxyActor(Actor):
             try:
                 self._routed = all([await self._ensure_service_route(table.service_cidr) for table in self.tables])
                 said = ""
-            except CommandFailed as error:
+            except CommandError as error:
                 self._routed = False
                 if str(error) != said:
                     said = str(error)
@@ -437,7 +437,7 @@ class ProxyActor(Actor):
                     if address not in let_in:
                         await kernel.allow_input(address, instance)
                         let_in.add(address)
-            except CommandFailed as error:
+            except CommandError as error:
                 self.log.warning("could not set up the API server or DNS address for Pods", error=str(error))
             await asyncio.sleep(ROUTE_CHECK_PERIOD_S)
 

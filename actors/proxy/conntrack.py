@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from kubus.actors.proxy.endpoints import SlicesByPort, serving_addresses
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.actors.proxy.service import service_ports
-from kubus.runtime.system.command import CommandFailed, run
+from kubus.runtime.system.command import CommandError, run
 
 # Captures the original destination address and port, and the source address of the reply.
 _CONNTRACK_LINE_PATTERN = re.compile(r"\bdst=(\S+) sport=\d+ dport=(\d+) .*?\bsrc=(\S+)")
@@ -122,6 +122,6 @@ async def _delete_flow(flow: Flow) -> None:
     way = ("--orig-dst", flow.ip, "--orig-port-dst", str(flow.port), "--reply-src", flow.answered_by)
     try:
         await run("conntrack", "-D", "-p", "udp", *way)
-    except CommandFailed as error:
+    except CommandError as error:
         if "0 flow entries" not in str(error):  # the flow has already expired
             raise

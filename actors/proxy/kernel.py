@@ -15,7 +15,7 @@ import psutil
 from kubus.actors.proxy.nftables.family import IPV4, IPV6, IpFamily
 from kubus.api.machine import ipv6
 from kubus.api.machine.network import loopback_label, metric_of
-from kubus.runtime.system.command import CommandFailed, find_program, run
+from kubus.runtime.system.command import CommandError, find_program, run
 
 SYSCTL_ROOT = Path("/proc/sys")
 IP_FORWARD = "net/ipv4/ip_forward"
@@ -33,7 +33,7 @@ def write_sysctl(name: str, value: str) -> None:
         if path.read_text().strip() != value:
             path.write_text(value)
     except OSError as error:
-        raise CommandFailed(f"sysctl {name.replace('/', '.')} could not be set to {value}: {error.strerror}") from error
+        raise CommandError(f"sysctl {name.replace('/', '.')} could not be set to {value}: {error.strerror}") from error
 
 
 async def enable_forwarding(families: Iterable[IpFamily] = (IPV4,)) -> list[str]:
@@ -41,14 +41,14 @@ async def enable_forwarding(families: Iterable[IpFamily] = (IPV4,)) -> list[str]
     problems = []
     try:
         write_sysctl(IP_FORWARD, "1")
-    except CommandFailed as error:
+    except CommandError as error:
         problems.append(f"{error}; traffic between pods and services is not forwarded")
     try:
         if not (SYSCTL_ROOT / BRIDGE_NETFILTER_SYSCTLS[IPV4]).exists():
             await run("modprobe", "br_netfilter")
         for family in families:
             write_sysctl(BRIDGE_NETFILTER_SYSCTLS[family], "1")
-    except CommandFailed as error:
+    except CommandError as error:
         problems.append(f"{error}; pods may not reach pods of their own node through a service")
     try:
         if IPV6 in families:
@@ -101,7 +101,7 @@ async def allow_input(address: str, instance: str) -> None:
     rule = ("INPUT", "-d", address, "-m", "comment", "--comment", f"kubus-{instance}", "-j", "ACCEPT")
     try:
         await run(program, "-w", "-C", *rule)
-    except CommandFailed:
+    except CommandError:
         await run(program, "-w", "-I", *rule)
 
 

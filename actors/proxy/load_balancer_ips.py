@@ -26,7 +26,7 @@ from kubus.actors.proxy.service import load_balancer_ips
 from kubus.api.load_balancer import announcer
 from kubus.api.machine import ipv6
 from kubus.api.machine.network import load_balancer_label, metric_of
-from kubus.runtime.system.command import CommandFailed, run
+from kubus.runtime.system.command import CommandError, run
 
 ETHERTYPE_ARP = 0x0806
 BROADCAST_MAC = "ff:ff:ff:ff:ff:ff"
@@ -138,7 +138,7 @@ class AnnouncedAddresses:
                     announce_address(address)
                     announced[address] += 1
                 said = ""
-            except (CommandFailed, OSError) as error:
+            except (CommandError, OSError) as error:
                 if str(error) != said:
                     said = str(error)
                     self._log.warning("could not assign or announce load balancer IPs", error=said)
@@ -152,7 +152,7 @@ class AnnouncedAddresses:
             self._by_service.clear()
             try:
                 await self._reconcile(())
-            except CommandFailed as error:
+            except CommandError as error:
                 self._log.warning("could not remove load balancer IPs", error=str(error))
 
     async def _reconcile(self, wanted: Collection[str]) -> None:

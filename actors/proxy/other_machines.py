@@ -10,7 +10,7 @@ from kubus.actors.proxy.links import RemotePodRoutes
 from kubus.actors.proxy.nftables.family import IPV6
 from kubus.actors.proxy.pod_routes import internal_ip, pod_cidrs_of, remote_api_servers, remote_subnets
 from kubus.runtime.informer import Informer
-from kubus.runtime.system.command import CommandFailed
+from kubus.runtime.system.command import CommandError
 
 ROUTE_CHECK_PERIOD_S = 2.0  # how often to repair routes that another program changed
 API_SERVER_ENDPOINT_SLICE_KEY = "default/kubernetes"  # the EndpointSlice that lists the API servers
@@ -42,7 +42,7 @@ class RemoteRouteManager:
             try:
                 await self._apply_routes(wanted, self._nodes.get(node) or {"spec": {}}, address)
                 said = ""
-            except CommandFailed as error:
+            except CommandError as error:
                 if str(error) != said:
                     said = str(error)
                     self._log.warning("could not set up routes to Pods on other machines", error=said)

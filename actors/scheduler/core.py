@@ -42,7 +42,7 @@ from kubus.actors.scheduler.preemption.nominations import Nomination, Nomination
 from kubus.actors.scheduler.preemption.preemption import Preemption
 from kubus.actors.scheduler.queue import SchedulingQueue
 from kubus.api.objects.held_resources import held_spec
-from kubus.runtime.process.cpu_limit import CpuLimit, TookTooLong, uninterrupted
+from kubus.runtime.process.cpu_limit import CpuLimit, CpuLimitExceededError, uninterrupted
 
 SCHEDULER_NAME = "default-scheduler"
 DECISION_CPU_LIMIT_S = (
@@ -193,7 +193,7 @@ class SchedulerCore:
         try:
             self._limit.renew()
             return self._schedule_pod(key, pod, now_s)
-        except TookTooLong as error:
+        except CpuLimitExceededError as error:
             self._plans.clear()
             self._preemption = Preemption(self.cache, self.budgets)
             self.queue.retry_with_backoff(key, now_s)

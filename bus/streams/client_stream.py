@@ -25,7 +25,7 @@ class ClientOutStream:
 
     async def send(self, record: Record) -> None:
         """Send a record, waiting for credit from the server. Raises StreamLost if the stream is closed."""
-        assert not self._ended, "nothing is sent after the end"
+        assert not self._ended, "cannot send on a stream after end() was called"
         while self._credit <= 0 and self._closed is None:
             self._changed.clear()
             await self._changed.wait()

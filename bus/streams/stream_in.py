@@ -7,10 +7,10 @@ from typing import Any, Protocol, Self
 
 from kubus.bus.errors import BusError, StreamLost
 from kubus.bus.record import decode
-from kubus.bus.streams.stream_out import ALIVE_EVERY_S, ITEM_COST_BYTES
+from kubus.bus.streams.stream_out import HEARTBEAT_INTERVAL_S, ITEM_COST_BYTES
 
 WINDOW_BYTES = 4 * 1024 * 1024  # maximum size of a stream's unread items
-SILENCE_S = 3 * ALIVE_EVERY_S  # a stream with no item or heartbeat for this long is lost
+IDLE_TIMEOUT_S = 3 * HEARTBEAT_INTERVAL_S  # a stream with no item or heartbeat for this long is lost
 
 
 class Sender(Protocol):
@@ -41,7 +41,7 @@ class InStream:
         self._wake: asyncio.Future[None] | None = None
         self._loop = asyncio.get_running_loop()
         self._received_at = self._loop.time()
-        self._watchdog = self._loop.call_later(SILENCE_S, self._check_silence) if watched else None
+        self._watchdog = self._loop.call_later(IDLE_TIMEOUT_S, self._check_idle_timeout) if watched else None
 
     def put(self, body: bytes | None) -> None:
         """Queue an item. None is a heartbeat."""
@@ -105,12 +105,12 @@ class InStream:
         if self._wake is not None and not self._wake.done():
             self._wake.set_result(None)
 
-    def _check_silence(self) -> None:
+    def _check_idle_timeout(self) -> None:
         silent_s = self._loop.time() - self._received_at
-        if silent_s >= SILENCE_S:
+        if silent_s >= IDLE_TIMEOUT_S:
             self.give_up(f"{self._connection.endpoint}: no data or heartbeat for {silent_s:.0f} s")
         else:
-            self._watchdog = self._loop.call_later(SILENCE_S - silent_s, self._check_silence)
+            self._watchdog = self._loop.call_later(IDLE_TIMEOUT_S - silent_s, self._check_idle_timeout)
 
 
 class Records:

@@ -14,7 +14,7 @@ from kubus.bus.frames import Kind
 from kubus.bus.record import Record, encode
 
 ITEM_COST_BYTES = 64  # so that tiny items are bounded too
-ALIVE_EVERY_S = 5.0  # heartbeat interval of an idle stream; the reader times out after three intervals
+HEARTBEAT_INTERVAL_S = 5.0  # heartbeat interval of an idle stream; the reader times out after three intervals
 MAX_WINDOW_BYTES = 64 * 1024 * 1024  # cap on the credit that a reader can grant
 
 Send = Callable[[tuple[bytes, bytes]], bool]
@@ -50,12 +50,12 @@ class OutStream:
         self._task = loop.create_task(self._run())
         pulse = loop.create_task(self._send_heartbeats())
 
-        def ended(task: asyncio.Task[None]) -> None:
+        def on_task_done(task: asyncio.Task[None]) -> None:
             pulse.cancel()
             failure = None if task.cancelled() else task.exception()
             on_end(failure)
 
-        self._task.add_done_callback(ended)
+        self._task.add_done_callback(on_task_done)
 
     def grant(self, more_bytes: int) -> None:
         self._credit = min(self._credit + more_bytes, MAX_WINDOW_BYTES)
@@ -85,7 +85,7 @@ class OutStream:
         except BusError as error:
             self._send((frames.pack(Kind.ERROR, self._id), frames.pack_error(error)))
         except Exception:
-            self._send((frames.pack(Kind.ERROR, self._id), frames.pack_error(BusError("the stream's source failed"))))
+            self._send((frames.pack(Kind.ERROR, self._id), frames.pack_error(BusError("the stream's handler failed"))))
             raise
         finally:
             await self._items.aclose()  # type: ignore[attr-defined]
@@ -98,7 +98,7 @@ class OutStream:
 
     async def _send_heartbeats(self) -> None:
         while True:
-            await asyncio.sleep(ALIVE_EVERY_S)
+            await asyncio.sleep(HEARTBEAT_INTERVAL_S)
             if self._quiet and not self._send((frames.pack(Kind.ALIVE, self._id), b"")):
                 self.cancel()
                 return

@@ -16,10 +16,10 @@ from zmq.utils import z85
 from kubus.bus.keys import KEY_BYTES, Keyring
 from kubus.bus.zeromq.socket import LoopSocket, open_socket
 
-ADDRESS = "inproc://zeromq.zap.01"
-VERSION = b"1.0"
+ZAP_ADDRESS = "inproc://zeromq.zap.01"
+ZAP_VERSION = b"1.0"
 USER_ID = "User-Id"  # the message property that holds the authenticated name
-FRAMES = 8  # frames in a ZAP request before the credentials
+ZAP_REQUEST_FRAMES = 8  # frames in a ZAP request before the credentials
 
 
 class Authenticator:
@@ -49,13 +49,13 @@ class Authenticator:
         if self._users[domain] <= 0:
             del self._users[domain], self._domains[domain]
         if not self._domains and self._socket is not None:
-            self._raw.unbind(ADDRESS)  # frees the address immediately, which close() alone does not
+            self._raw.unbind(ZAP_ADDRESS)  # frees the address immediately, which close() alone does not
             self._socket.close()
             self._socket = None
 
     def _open(self) -> None:
         self._raw = open_socket(zmq.ROUTER)
-        self._raw.bind(ADDRESS)
+        self._raw.bind(ZAP_ADDRESS)
         self._socket = LoopSocket(self._raw, self._on_frames)
 
     def _on_frames(self, message: list[bytes]) -> None:
@@ -63,34 +63,34 @@ class Authenticator:
         credentials].
         """
         assert self._socket is not None
-        if len(message) < FRAMES:
+        if len(message) < ZAP_REQUEST_FRAMES:
             return  # not a request from libzmq
         peer, _, version, request_id, domain = message[:5]
-        name = self._name_of(version, domain, message[7], message[8:])
+        name = self._authenticate(version, domain, message[7], message[8:])
         status = (b"200", b"OK") if name else (b"400", b"this key is not known here")
         if not name:
             self.refused += 1
-        self._socket.send((peer, b"", VERSION, request_id, *status, name.encode(), b""))
+        self._socket.send((peer, b"", ZAP_VERSION, request_id, *status, name.encode(), b""))
 
-    def _name_of(self, version: bytes, domain: bytes, mechanism: bytes, credentials: list[bytes]) -> str:
+    def _authenticate(self, version: bytes, domain: bytes, mechanism: bytes, credentials: list[bytes]) -> str:
         keyring = self._domains.get(domain)
-        if keyring is None or version != VERSION or mechanism != b"CURVE" or len(credentials) != 1:
+        if keyring is None or version != ZAP_VERSION or mechanism != b"CURVE" or len(credentials) != 1:
             return ""
-        return keyring.name_of(z85_of(credentials[0]))
+        return keyring.name_of(encode_z85(credentials[0]))
 
 
-def z85_of(key: bytes) -> bytes:
+def encode_z85(key: bytes) -> bytes:
     """Encode a binary key as Z85, the format of key files."""
     return z85.encode(key) if len(key) == KEY_BYTES else b""
 
 
-_current: tuple[int, asyncio.AbstractEventLoop, Authenticator] | None = None
+_current_authenticator: tuple[int, asyncio.AbstractEventLoop, Authenticator] | None = None
 
 
 def authenticator() -> Authenticator:
     """Return the ZAP handler of this process and event loop. A forked child or a new loop gets a new one."""
-    global _current
+    global _current_authenticator
     loop = asyncio.get_running_loop()
-    if _current is None or _current[:2] != (os.getpid(), loop):
-        _current = os.getpid(), loop, Authenticator()
-    return _current[2]
+    if _current_authenticator is None or _current_authenticator[:2] != (os.getpid(), loop):
+        _current_authenticator = os.getpid(), loop, Authenticator()
+    return _current_authenticator[2]

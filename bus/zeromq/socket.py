@@ -13,14 +13,16 @@ from zmq import backend
 
 from kubus.bus.frames import MAX_BODY_BYTES
 
-DRAIN_MESSAGES = 256  # per socket and event-loop iteration
-QUEUE_MESSAGES = 10_000  # ZeroMQ's queue limit per peer and direction; beyond it a send fails
+MAX_MESSAGES_PER_DRAIN = 256  # per socket and event-loop iteration
+MAX_QUEUED_MESSAGES = 10_000  # ZeroMQ's queue limit per peer and direction; beyond it a send fails
 LINGER_MS = 200  # time to flush unsent messages on close
 # Poll before the first few reads of a drain. Most drains are short, and catching zmq.Again costs twice as much as a
 # poll.
 POLLED_READS = 3
 
-COPY_BYTES = 65_536  # a last frame shorter than this is copied, which is cheaper than sharing it with libzmq
+ZERO_COPY_THRESHOLD_BYTES = (
+    65_536  # a last frame shorter than this is copied, which is cheaper than sharing it with libzmq
+)
 
 Frames = Sequence[bytes]
 
@@ -28,7 +30,7 @@ Frames = Sequence[bytes]
 # third of a request's time in the client.
 _send: Any = backend.Socket.send
 _receive: Any = backend.Socket.recv
-_option: Any = backend.Socket.get
+_get_option: Any = backend.Socket.get
 _DONTWAIT = int(zmq.DONTWAIT)
 _MORE = int(zmq.SNDMORE) | _DONTWAIT
 _EVENTS = int(zmq.EVENTS)
@@ -41,7 +43,7 @@ def context() -> zmq.Context:
     return zmq.Context.instance()
 
 
-def finish() -> None:
+def destroy_context() -> None:
     """Flush unsent messages, such as a final reply, and destroy the ZeroMQ context before the process exits."""
     context().destroy(LINGER_MS)
 
@@ -50,7 +52,7 @@ def open_socket(kind: int) -> zmq.Socket:
     """Create a socket with the bus's queue and message size limits."""
     socket = context().socket(kind)
     socket.linger = LINGER_MS
-    socket.set_hwm(QUEUE_MESSAGES)
+    socket.set_hwm(MAX_QUEUED_MESSAGES)
     socket.setsockopt(zmq.MAXMSGSIZE, MAX_BODY_BYTES)
     return socket
 
@@ -75,17 +77,17 @@ class LoopSocket:
             for number in range(last):
                 _send(socket, frames[number], _MORE, True, False)
             body = frames[last]
-            _send(socket, body, _DONTWAIT, len(body) < COPY_BYTES, False)
+            _send(socket, body, _DONTWAIT, len(body) < ZERO_COPY_THRESHOLD_BYTES, False)
         except zmq.ZMQError:
             if not self._drain_is_due:
                 self._schedule_drain()  # a failed send can consume the wake-up too
             raise
-        if not self._drain_is_due and _option(socket, _EVENTS) & _POLLIN:
+        if not self._drain_is_due and _get_option(socket, _EVENTS) & _POLLIN:
             self._schedule_drain()
 
     def drain_now(self) -> None:
         """Handle all received messages synchronously."""
-        while not self.closed and _option(self._socket, _EVENTS) & _POLLIN:
+        while not self.closed and _get_option(self._socket, _EVENTS) & _POLLIN:
             self._drain()
 
     def close(self) -> None:
@@ -102,14 +104,14 @@ class LoopSocket:
         """Pass received messages to the callback. This is the hot path of every process."""
         self._drain_is_due = False
         socket = self._socket
-        for number in range(DRAIN_MESSAGES):
-            if self.closed or (0 < number < POLLED_READS and not _option(socket, _EVENTS) & _POLLIN):
+        for number in range(MAX_MESSAGES_PER_DRAIN):
+            if self.closed or (0 < number < POLLED_READS and not _get_option(socket, _EVENTS) & _POLLIN):
                 return
             try:
                 frames = [_receive(socket, _DONTWAIT, True, False)]
             except zmq.Again:
                 return
-            while _option(socket, _RCVMORE):
+            while _get_option(socket, _RCVMORE):
                 frames.append(_receive(socket, _DONTWAIT, True, False))
             self._on_frames(frames)
         if not self.closed:
@@ -120,12 +122,12 @@ class NamedLoopSocket(LoopSocket):
     """An encrypted socket that passes the peer's authenticated name along with each message."""
 
     def __init__(self, socket: zmq.Socket, on_frames: Callable[[list[bytes], str], None]):
-        super().__init__(socket, self._never)
+        super().__init__(socket, self._reject_unnamed_message)
         self._on_named_frames = on_frames
 
     def _drain(self) -> None:
         self._drain_is_due = False
-        for _ in range(DRAIN_MESSAGES):
+        for _ in range(MAX_MESSAGES_PER_DRAIN):
             if self.closed:
                 return
             try:
@@ -136,5 +138,5 @@ class NamedLoopSocket(LoopSocket):
         if not self.closed:
             self._schedule_drain()
 
-    def _never(self, message: list[bytes]) -> None:
-        raise AssertionError("a message without a name")
+    def _reject_unnamed_message(self, message: list[bytes]) -> None:
+        raise AssertionError("an encrypted socket delivered a message without a sender name")

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from kubus.chaos.faults import Cut, Slow
 from kubus.cluster.node_network.desired_state import INTERFACE, NodeNetwork, NodeNetworks
-from kubus.runtime.system.command import CommandFailed, find_program, run
+from kubus.runtime.system.command import CommandError, find_program, run
 
 QUEUE_MS = 500  # maximum queueing delay on a throttled link; excess packets are dropped
 BURST_BYTES = 1600  # one full packet
@@ -80,7 +80,7 @@ async def changed(made: Sequence[Change]) -> AsyncIterator[None]:
     finally:
         _, said = await guard.communicate(b"")  # closes the guard's standard input
     if said:
-        raise CommandFailed(f"could not restore a node's network link: {said.decode(errors='replace').strip()}")
+        raise CommandError(f"could not restore a node's network link: {said.decode(errors='replace').strip()}")
 
 
 async def is_met(made: Sequence[Change]) -> bool:

@@ -51,14 +51,14 @@ class Processes:
         rows = await self._rows()
         for name in actors_in_restart_order(rows, list(dict.fromkeys(row.node for row in rows))):
             before, deadline = (await self.pids())[name], _now() + DEADLINE_S
-            await self.ask(messages.NAME, RestartRequest(name), PROOF_S)
+            await self.ask(messages.SUPERVISOR_NAME, RestartRequest(name), PROOF_S)
             while not any(row.name == name and _is_back(row, before) for row in await self._rows()):
                 if _now() > deadline:
                     raise NoEffectError(f"{name} does not come back")
                 await asyncio.sleep(POLL_S)
 
     async def _rows(self) -> list[ChildStatus]:
-        status: messages.Status = await self.ask(messages.NAME, StatusRequest(memory=False), PROOF_S)
+        status: messages.Status = await self.ask(messages.SUPERVISOR_NAME, StatusRequest(memory=False), PROOF_S)
         return status.actors
 
     async def ask(self, name: str, request: Request, timeout_s: float, socket: str = "control") -> Any:
@@ -119,7 +119,7 @@ class Processes:
         deadline = _now() + PROOF_S
         while True:
             try:
-                return int((await self.ask(messages.NAME, KillRequest(actor, number), PROOF_S)).pid)
+                return int((await self.ask(messages.SUPERVISOR_NAME, KillRequest(actor, number), PROOF_S)).pid)
             except BusError as error:
                 if getattr(error, "kind", "") != NOT_RUNNING or _now() > deadline:
                     raise

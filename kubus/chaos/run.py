@@ -35,8 +35,8 @@ from kubus.cluster.client.calling import NON_ACTOR_ROLE, NotRunning
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.messages import FailpointsRequest
 from kubus.runtime.supervisor import messages
-from kubus.runtime.supervisor.datadir import holder
-from kubus.runtime.system.command import CommandFailed
+from kubus.runtime.supervisor.datadir import lock_holder_pid
+from kubus.runtime.system.command import CommandError
 
 ANSWER_S = 5.0
 FIRST_ANSWER_S = 30.0  # time allowed for the probe's first success, before any fault
@@ -60,7 +60,9 @@ class ChaosOptions(msgspec.Struct, frozen=True):
 
 async def follow_actors(site: Site, recorder: Recorder) -> None:
     """Record the supervisor's lifecycle events until canceled."""
-    subscriber = Subscriber([ipc_endpoint(site.run_dir, messages.NAME, "events")], [messages.LIFECYCLE])
+    subscriber = Subscriber(
+        [ipc_endpoint(site.run_dir, messages.SUPERVISOR_NAME, "events")], [messages.LIFECYCLE_TOPIC]
+    )
     try:
         async for hint in subscriber:
             if hint.body is not None:
@@ -96,7 +98,7 @@ async def run_chaos(
 async def _wait_until_stopped(data_dir: Path) -> None:
     """Wait until no supervisor holds the data directory."""
     while True:
-        if not holder(data_dir):
+        if not lock_holder_pid(data_dir):
             return
         await asyncio.sleep(SUPERVISOR_POLL_S)
 
@@ -220,7 +222,7 @@ class Chaos:
             recorder.note(STRUCK, str(step.fault), number)
             try:
                 await self._injector.inject(step.fault, lambda proof: recorder.note(PROVED, proof, number))
-            except (NoEffectError, BusError, CommandFailed) as error:
+            except (NoEffectError, BusError, CommandError) as error:
                 recorder.note(UNPROVED, str(error).partition("\n")[0], number)
             finally:
                 recorder.note(UNDONE, str(step.fault), number)

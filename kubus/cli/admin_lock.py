@@ -16,7 +16,7 @@ import click
 from kubus.cli.shared_options import fail
 from kubus.cluster import exits
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
-from kubus.runtime.supervisor.datadir import holder
+from kubus.runtime.supervisor.datadir import lock_holder_pid
 
 if TYPE_CHECKING:
     from kubus.api.client import ApiClient
@@ -57,7 +57,7 @@ def lease_identity(data_dir: Path) -> str:
 
 def _needs_lease(data_dir: Path) -> bool:
     """Return whether this is a running control-plane machine of a cluster that spans several machines."""
-    if not holder(data_dir):
+    if not lock_holder_pid(data_dir):
         return False
     from kubus.cluster.client.identity import load_keyring
     from kubus.cluster.up.records import recorded_config, recorded_local_nodes

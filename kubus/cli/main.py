@@ -72,9 +72,9 @@ def main() -> None:
         sys.stderr.close()
         sys.exit(exits.OK)
     except OSError as error:
-        from kubus.runtime.system.full_disk import is_full
+        from kubus.runtime.system.full_disk import is_disk_full_error
 
-        if not is_full(error):
+        if not is_disk_full_error(error):
             raise
         sys.stderr.write(f"kubus: {error if error.filename else 'cannot write the output: no space left on device'}\n")
         os._exit(exits.FAILURE)  # skips the flush at exit, which would fail again

@@ -50,7 +50,7 @@ def explained_errors() -> Iterator[None]:
 
 
 def supervisor_endpoint(run_dir: Path) -> str:
-    return ipc_endpoint(run_dir, messages.NAME, "control")
+    return ipc_endpoint(run_dir, messages.SUPERVISOR_NAME, "control")
 
 
 def status(blocking: BlockingClient, run_dir: Path, *, memory: bool) -> messages.Status:

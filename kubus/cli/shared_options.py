@@ -9,7 +9,7 @@ import click
 
 from kubus.cluster import exits
 from kubus.runtime import release
-from kubus.runtime.supervisor.datadir import default_data_dir, holder
+from kubus.runtime.supervisor.datadir import default_data_dir, lock_holder_pid
 from kubus.runtime.system.output_files import Recognizer, check_output, write_output
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -32,7 +32,7 @@ def _check_release(context: click.Context, _: click.Parameter, data_dir: Path) -
     """Exit before a command touches a data directory that only a newer release can open."""
     if not context.resilient_parsing:
         try:
-            release.check(data_dir)
+            release.check_data_dir(data_dir)
         except release.IncompatibleDataError as error:
             fail(str(error))
     return data_dir
@@ -81,7 +81,7 @@ def running(data_dir: Path) -> tuple[Path, int]:
     from kubus.runtime.supervisor.rundir import find
 
     data_dir = Path(os.path.abspath(data_dir))
-    pid = holder(data_dir)
+    pid = lock_holder_pid(data_dir)
     if not pid:
         fail(f"no Kubus runs on {data_dir}; `kubus up` starts one", exits.NOT_RUNNING)
     return find(data_dir), pid

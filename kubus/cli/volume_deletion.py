@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from kubus.cli.shared_options import Function, fail
-from kubus.runtime.supervisor.datadir import LOCK
+from kubus.runtime.supervisor.datadir import LOCK_FILE
 
 
 def yes_option(function: Function) -> Function:
@@ -28,7 +28,7 @@ def confirm_volume_deletion(data_dir: Path, *, yes: bool, only: Collection[str] 
 
     directory = data_dir / VOLUMES
     try:
-        if not (data_dir / LOCK).exists():
+        if not (data_dir / LOCK_FILE).exists():
             return
         sizes = {name: size for name, size in inventory.volume_sizes(data_dir).items() if only is None or name in only}
         claims = inventory.recorded_claims(data_dir)

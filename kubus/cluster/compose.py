@@ -19,7 +19,7 @@ from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.bus.address import node_of, role_of
 from kubus.cluster.keys import bus_keys
 from kubus.cluster.node_network.desired_state import namespace_path
-from kubus.runtime.forkserver.messages import Restraint, Sandbox
+from kubus.runtime.forkserver.messages import PrivilegeDropSpec, Sandbox
 from kubus.runtime.supervisor.spec import ActorLaunch, ChildSpec, CommandLaunch
 
 
@@ -83,7 +83,7 @@ class Composition:
     listen: dict[str, dict[str, str]]  # endpoints at which other machines reach the local actors
     keys_dir: Path | None  # directory of the CURVE keys; None in a single-machine cluster
     preload: tuple[str, ...]
-    restraint: Restraint | None = None  # the privilege drop for unprivileged roles
+    restraint: PrivilegeDropSpec | None = None  # the privilege drop for unprivileged roles
     custom_users: dict[str, int] = field(default_factory=dict)  # user IDs of the confined custom roles
 
 
@@ -100,7 +100,7 @@ def compose(
     data_dir: Path,
     run_dir: Path,
     here: Collection[str] = (),
-    restraint: Restraint | None = None,
+    restraint: PrivilegeDropSpec | None = None,
 ) -> Composition:
     """Return the processes to run for the nodes in `here`, or for all nodes.
 
@@ -197,7 +197,7 @@ def _actor_spec(
     )
 
 
-def _with_dropped_privileges(spec: ChildSpec, config: ClusterConfig, restraint: Restraint) -> ChildSpec:
+def _with_dropped_privileges(spec: ChildSpec, config: ClusterConfig, restraint: PrivilegeDropSpec) -> ChildSpec:
     """Return the spec with root privileges dropped, if its role does not need them."""
     if spec.role not in UNPRIVILEGED_ROLES:
         return spec

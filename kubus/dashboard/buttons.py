@@ -8,7 +8,7 @@ from kubus.bus import BusError, Client, ipc_endpoint
 from kubus.dashboard.collect import Collector
 from kubus.dashboard.cuts import Cuts, NodeNotPartitionableError
 from kubus.runtime.supervisor import messages
-from kubus.runtime.system.command import CommandFailed
+from kubus.runtime.system.command import CommandError
 
 SIGNALS = {"kill": signal.SIGKILL, "hang": signal.SIGSTOP, "continue": signal.SIGCONT}
 DONE = {"kill": "was killed", "hang": "hangs", "continue": "goes on", "restart": "is started anew"}
@@ -18,7 +18,7 @@ PLUGGED = {"cut": "is cut off", "join": "is joined again"}
 class Buttons:
     def __init__(self, client: Client, run_dir: Path, collector: Collector, cuts: Cuts) -> None:
         self._client = client
-        self._supervisor = ipc_endpoint(run_dir, messages.NAME, "control")
+        self._supervisor = ipc_endpoint(run_dir, messages.SUPERVISOR_NAME, "control")
         self._collector = collector
         self._cuts = cuts
 
@@ -38,7 +38,7 @@ class Buttons:
             await self._client.request(self._supervisor, _request(what, name))
         except BusError as error:
             return {"fault": error.message}
-        except (NodeNotPartitionableError, CommandFailed) as error:
+        except (NodeNotPartitionableError, CommandError) as error:
             return {"fault": str(error)}
         return {"said": f"{name} {DONE[what]}"}
 

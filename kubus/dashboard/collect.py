@@ -70,7 +70,7 @@ class Collector:
 
     async def _poll_status(self, *, memory: bool) -> None:
         answer: messages.Status = await self._client.request(
-            self._endpoint(messages.NAME, "control"), messages.StatusRequest(memory), timeout_s=TIMEOUT_S
+            self._endpoint(messages.SUPERVISOR_NAME, "control"), messages.StatusRequest(memory), timeout_s=TIMEOUT_S
         )
         for actor in answer.actors:
             if memory:
@@ -100,7 +100,7 @@ class Collector:
         self._board.put("traffic", name, found or None)
 
     async def _follow_lifecycle(self) -> None:
-        subscriber = Subscriber([self._endpoint(messages.NAME, "events")], [messages.LIFECYCLE])
+        subscriber = Subscriber([self._endpoint(messages.SUPERVISOR_NAME, "events")], [messages.LIFECYCLE_TOPIC])
         try:
             async for hint in subscriber:
                 if hint.body is not None:

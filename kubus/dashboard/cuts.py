@@ -13,7 +13,7 @@ from kubus.chaos.faults import Cut
 from kubus.chaos.site import Site
 from kubus.dashboard.board import Board
 from kubus.dashboard.events import Events
-from kubus.runtime.system.command import CommandFailed
+from kubus.runtime.system.command import CommandError
 
 
 class NodeNotPartitionableError(Exception):
@@ -59,7 +59,7 @@ class Cuts:
                 return
             try:
                 await held.aclose()
-            except CommandFailed:
+            except CommandError:
                 if node in names_in(self._site()):  # otherwise the node and its link were deleted
                     raise
             finally:

@@ -23,7 +23,7 @@ from websockets.exceptions import ConnectionClosed
 from websockets.http11 import Request, Response
 
 from kubus.dashboard.board import Board
-from kubus.runtime.fair_share import FairShare, source_of
+from kubus.runtime.fair_share import FairShare, peer_ip
 
 HOST = "127.0.0.1"
 TYPES = {
@@ -54,7 +54,7 @@ class _LimitedConnection(ServerConnection):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        evicted = self._limit.add(source_of(transport), self)
+        evicted = self._limit.add(peer_ip(transport), self)
         if evicted is not None:
             evicted.transport.abort()
 

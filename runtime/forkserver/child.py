@@ -20,18 +20,18 @@ from setproctitle import setproctitle
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
 from kubus.runtime.forkserver.messages import StartActor, StartCommand
 from kubus.runtime.process import python_gc
-from kubus.runtime.process.exits import EXIT_BROKEN
+from kubus.runtime.process.exits import EXIT_CRASHED
 from kubus.runtime.system import network_namespace
 
 # Enough for the connection limits of every server. Most shells start programs with a soft limit of 1,024, and a server
 # would run out of file descriptors before it reached its own limits.
-WANTED = 65_536
+OPEN_FILES_TARGET = 65_536
 
 
-def raise_limit() -> None:
-    """Raise the soft limit as far as the hard limit allows, as Go programs do at startup."""
+def raise_open_files_limit() -> None:
+    """Raise the soft limit on open files as far as the hard limit allows, as Go programs do at startup."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = WANTED if hard == resource.RLIM_INFINITY else min(WANTED, hard)
+    wanted = OPEN_FILES_TARGET if hard == resource.RLIM_INFINITY else min(OPEN_FILES_TARGET, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
@@ -43,22 +43,22 @@ LOG_MODE = 0o600
 
 def run_child(message: StartActor | StartCommand, parent: int, lifeline: int) -> NoReturn:
     """Run the requested actor or command in this newly forked process. Never returns."""
-    code = EXIT_BROKEN
+    code = EXIT_CRASHED
     try:
         os.setsid()
         _reset_signals()
-        _redirect(message.log_path)
+        _redirect_stdio(message.log_path)
         if message.network_namespace:
             network_namespace.enter(message.network_namespace)
         if isinstance(message, StartActor) and message.restraint is not None:
             drop_privileges(message.restraint)
         if sys.platform == "linux":
-            _die_with(parent)  # last, because changing the user clears the parent-death signal
-        code = _run_actor(message, parent, lifeline) if isinstance(message, StartActor) else _execute(message)
+            _set_parent_death_signal(parent)  # last, because changing the user clears the parent-death signal
+        code = _run_actor(message, parent, lifeline) if isinstance(message, StartActor) else _exec_command(message)
     except BaseException:  # noqa: BLE001 - no exception may return into the fork server's code
         traceback.print_exc()
     finally:
-        _flush()
+        _flush_stdio()
         os._exit(code)
 
 
@@ -68,7 +68,7 @@ def _reset_signals() -> None:
     signal.pthread_sigmask(signal.SIG_SETMASK, [])
 
 
-def _redirect(log_path: str) -> None:
+def _redirect_stdio(log_path: str) -> None:
     """Redirect stdin from /dev/null and output to the log. Append mode keeps concurrent writes intact."""
     nothing = os.open(os.devnull, os.O_RDONLY)
     out = os.open(log_path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, LOG_MODE)
@@ -80,9 +80,9 @@ def _redirect(log_path: str) -> None:
 
 
 def _run_actor(message: StartActor, parent: int, lifeline: int) -> int:
-    python_gc.adapt()
+    python_gc.enable_adaptive_gc()
     if sys.platform == "linux":  # macOS reports a hard limit that it does not grant
-        raise_limit()
+        raise_open_files_limit()
     random.seed()
     setproctitle(f"kubus: {message.name}")
     # Imported here so that the fork server keeps working if these modules fail to import.
@@ -92,14 +92,14 @@ def _run_actor(message: StartActor, parent: int, lifeline: int) -> int:
 
     setup = msgspec.convert(message.setup, Setup, dec_hook=lambda kind, value: kind(value))  # Path(str)
     if message.sandbox is not None:
-        from kubus.runtime.sandbox.child_setup import enter
+        from kubus.runtime.sandbox.child_setup import enter_sandbox
 
-        setup = enter(setup, message.sandbox)
-        _die_with(parent)  # again, because the user has changed
+        setup = enter_sandbox(setup, message.sandbox)
+        _set_parent_death_signal(parent)  # again, because the user has changed
     return run(message.target, setup, lifeline)
 
 
-def _execute(message: StartCommand) -> int:
+def _exec_command(message: StartCommand) -> int:
     os.chdir(message.cwd)
     try:
         os.execvpe(message.argv[0], message.argv, message.env)
@@ -108,7 +108,7 @@ def _execute(message: StartCommand) -> int:
         return EXIT_NO_EXEC
 
 
-def _die_with(parent: int) -> None:
+def _set_parent_death_signal(parent: int) -> None:
     """Have the kernel send SIGKILL when the fork server dies. Raises ProcessLookupError if it already has."""
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0) != 0:
@@ -117,7 +117,7 @@ def _die_with(parent: int) -> None:
         raise ProcessLookupError("the fork server has exited")
 
 
-def _flush() -> None:
+def _flush_stdio() -> None:
     for stream in (sys.stdout, sys.stderr):
         try:
             stream.flush()

@@ -10,7 +10,7 @@ import os
 import struct
 
 from kubus.runtime.forkserver import syscall_filter
-from kubus.runtime.forkserver.messages import Restraint
+from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.forkserver.path_access import expose_paths
 
 PR_SET_KEEPCAPS, PR_SET_NO_NEW_PRIVS = 8, 38  # <linux/prctl.h>
@@ -18,7 +18,7 @@ CAPABILITY_VERSION_3 = 0x20080522  # <linux/capability.h>
 CAP_NET_BIND_SERVICE = 10
 
 
-def drop_privileges(restraint: Restraint) -> None:
+def drop_privileges(restraint: PrivilegeDropSpec) -> None:
     """Switch user and drop all privileges except, if requested, binding to ports below 1024. Raises OSError."""
     user = restraint.user
     expose_paths(restraint.places, user)
@@ -28,7 +28,7 @@ def drop_privileges(restraint: Restraint) -> None:
     os.setresgid(user, user, user)
     os.setresuid(user, user, user)
     if restraint.low_ports:
-        _keep_only(CAP_NET_BIND_SERVICE)
+        _keep_only_capability(CAP_NET_BIND_SERVICE)
     _prctl(PR_SET_NO_NEW_PRIVS)
     syscall_filter.install()
 
@@ -39,7 +39,7 @@ def _prctl(option: int) -> None:
         raise OSError(ctypes.get_errno(), f"prctl({option})")
 
 
-def _keep_only(capability: int) -> None:
+def _keep_only_capability(capability: int) -> None:
     """Enable one retained capability and permanently drop all others."""
     libc, wanted = ctypes.CDLL(None, use_errno=True), 1 << capability
     header = struct.pack("=Ii", CAPABILITY_VERSION_3, 0)

@@ -14,18 +14,26 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import kubus
-from kubus.runtime.forkserver.messages import LENGTH, Begin, FromParent, StartActor, StartCommand, from_parent, pack
+from kubus.runtime.forkserver.messages import (
+    LENGTH_PREFIX,
+    FromParent,
+    Initialize,
+    StartActor,
+    StartCommand,
+    pack,
+    response_decoder,
+)
 
 if TYPE_CHECKING:
     import asyncio  # imported lazily at run time to speed up startup
 
-BOOT = """\
+BOOTSTRAP_SCRIPT = """\
 import sys
 if sys.argv[3] not in sys.path: sys.path.insert(0, sys.argv[3])
 from kubus.runtime.forkserver.parent import main
 main()
 """
-ROOT = str(Path(kubus.__file__).resolve().parents[1])  # the directory that contains the `kubus` package
+IMPORT_ROOT = str(Path(kubus.__file__).resolve().parents[1])  # the directory that contains the `kubus` package
 
 # Threads of numeric libraries would not survive the fork, and more malloc arenas would waste memory.
 ENVIRONMENT = {
@@ -50,7 +58,7 @@ class ForkServerLink:
         self._on_lost: Callable[[ForkServerLink, str], None]
         ours, theirs = socket.socketpair()
         lifeline, self._lifeline = os.pipe()
-        command = [sys.executable, "-P", "-c", BOOT, str(theirs.fileno()), str(lifeline), ROOT]
+        command = [sys.executable, "-P", "-c", BOOTSTRAP_SCRIPT, str(theirs.fileno()), str(lifeline), IMPORT_ROOT]
         with theirs, open(log_path, "ab", opener=_open_private) as log:
             self.process = subprocess.Popen(
                 command,
@@ -63,7 +71,7 @@ class ForkServerLink:
                 start_new_session=True,
             )
         os.close(lifeline)
-        ours.sendall(pack(Begin([path for path in sys.path if path], list(preload))))
+        ours.sendall(pack(Initialize([path for path in sys.path if path], list(preload))))
         self._pair = ours
         self._writer: asyncio.StreamWriter | None = None
         self._reading: asyncio.Task[None] | None = None
@@ -113,11 +121,11 @@ class ForkServerLink:
 
         while True:
             try:
-                (length,) = LENGTH.unpack(await reader.readexactly(LENGTH.size))
+                (length,) = LENGTH_PREFIX.unpack(await reader.readexactly(LENGTH_PREFIX.size))
                 body = await reader.readexactly(length)
             except (asyncio.IncompleteReadError, ConnectionError):
                 break
-            self._on_message(from_parent.decode(body))
+            self._on_message(response_decoder.decode(body))
         self._disconnect()
         code = await self._reap()
         if not self._closing:

@@ -9,18 +9,18 @@ from typing import Any
 
 import msgspec
 
-LENGTH = struct.Struct("!I")
+LENGTH_PREFIX = struct.Struct("!I")
 MAX_MESSAGE_BYTES = 16 * 1024 * 1024  # far larger than any cluster's config
 
 
-class Begin(msgspec.Struct, frozen=True, tag="begin"):
+class Initialize(msgspec.Struct, frozen=True, tag="begin"):
     """The first message, with the module search path and the modules to preload while idle."""
 
     paths: list[str]
     preload: list[str]
 
 
-class Restraint(msgspec.Struct, frozen=True):
+class PrivilegeDropSpec(msgspec.Struct, frozen=True):
     """How to drop privileges for an actor that root starts but that does not need root."""
 
     user: int  # the user and group ID to run as
@@ -29,7 +29,7 @@ class Restraint(msgspec.Struct, frozen=True):
 
 
 class Sandbox(msgspec.Struct, frozen=True):
-    """Where the code of a confined custom actor is. See `kubus.runtime.sandbox`."""
+    """The location of a sandboxed custom actor's code. See `kubus.runtime.sandbox`."""
 
     module: str
     python_path: tuple[str, ...]
@@ -44,7 +44,7 @@ class StartActor(msgspec.Struct, frozen=True, tag="start-actor"):
     setup: dict[str, Any]
     log_path: str
     network_namespace: str = ""  # a path, or empty for the fork server's namespace
-    restraint: Restraint | None = None  # None keeps the supervisor's privileges
+    restraint: PrivilegeDropSpec | None = None  # None keeps the supervisor's privileges
     sandbox: Sandbox | None = None
 
 
@@ -58,7 +58,7 @@ class StartCommand(msgspec.Struct, frozen=True, tag="start-command"):
     network_namespace: str = ""
 
 
-ToParent = Begin | StartActor | StartCommand
+ToParent = Initialize | StartActor | StartCommand
 
 
 class Ready(msgspec.Struct, frozen=True, tag="ready"):
@@ -89,12 +89,12 @@ class Exited(msgspec.Struct, frozen=True, tag="exited"):
 FromParent = Ready | Forked | ForkFailed | Exited
 
 _encoder = msgspec.msgpack.Encoder()
-to_parent = msgspec.msgpack.Decoder(ToParent)
-from_parent = msgspec.msgpack.Decoder(FromParent)
+request_decoder = msgspec.msgpack.Decoder(ToParent)
+response_decoder = msgspec.msgpack.Decoder(FromParent)
 
 
 def pack(message: msgspec.Struct) -> bytes:
     """Encode a message with its length prefix."""
     body = _encoder.encode(message)
     assert len(body) <= MAX_MESSAGE_BYTES, f"{type(message).__name__} of {len(body)} bytes"
-    return LENGTH.pack(len(body)) + body
+    return LENGTH_PREFIX.pack(len(body)) + body

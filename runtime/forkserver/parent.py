@@ -25,16 +25,16 @@ from setproctitle import setproctitle
 
 from kubus.runtime.forkserver import child
 from kubus.runtime.forkserver.messages import (
-    LENGTH,
-    Begin,
+    LENGTH_PREFIX,
     Exited,
     Forked,
     ForkFailed,
+    Initialize,
     Ready,
     StartActor,
     StartCommand,
     pack,
-    to_parent,
+    request_decoder,
 )
 
 log = logging.getLogger("kubus.warm")
@@ -60,7 +60,7 @@ class ForkServer:
         os.set_blocking(self._woken, False)
         os.set_blocking(self._waker, False)
         signal.set_wakeup_fd(self._waker, warn_on_full_buffer=False)
-        signal.signal(signal.SIGCHLD, _noop)  # a handler must exist for the wakeup to be written
+        signal.signal(signal.SIGCHLD, _noop_signal_handler)  # a handler must exist for the wakeup to be written
         self._selector.register(self._pair, selectors.EVENT_READ)
         self._selector.register(self._woken, selectors.EVENT_READ)
         try:
@@ -77,11 +77,11 @@ class ForkServer:
         if self._pair.fileno() in ready:
             self._handle(self._receive())
         elif self._preload:
-            _import(self._preload.popleft())
+            _preload_module(self._preload.popleft())
 
-    def _receive(self) -> Begin | StartActor | StartCommand:
-        (length,) = LENGTH.unpack(self._read(LENGTH.size))
-        return to_parent.decode(self._read(length))
+    def _receive(self) -> Initialize | StartActor | StartCommand:
+        (length,) = LENGTH_PREFIX.unpack(self._read(LENGTH_PREFIX.size))
+        return request_decoder.decode(self._read(length))
 
     def _read(self, count: int) -> bytes:
         data = b""
@@ -92,8 +92,8 @@ class ForkServer:
             data += more
         return data
 
-    def _handle(self, message: Begin | StartActor | StartCommand) -> None:
-        if isinstance(message, Begin):
+    def _handle(self, message: Initialize | StartActor | StartCommand) -> None:
+        if isinstance(message, Initialize):
             sys.path[:] = message.paths
             self._preload.extend(message.preload)
             self._pair.sendall(pack(Ready()))
@@ -101,9 +101,9 @@ class ForkServer:
         if isinstance(message, StartActor):
             module = message.target.partition(":")[0]
             while module in self._preload:
-                _import(self._preload.popleft())  # so that the child also shares the modules listed earlier
-            _import("kubus.runtime.actor")
-            _import(module)
+                _preload_module(self._preload.popleft())  # so that the child also shares the modules listed earlier
+            _preload_module("kubus.runtime.actor")
+            _preload_module(module)
         try:
             self._fork(message)
         except OSError as error:
@@ -139,7 +139,7 @@ class ForkServer:
             self._pair.sendall(pack(Exited(message.name, pid, code, by_signal)))
 
 
-def _noop(_number: int, _frame: object) -> None:
+def _noop_signal_handler(_number: int, _frame: object) -> None:
     """Do nothing, because the wakeup descriptor notifies the main loop."""
 
 
@@ -154,11 +154,11 @@ def _reap_next(children: Mapping[int, StartActor | StartCommand]) -> tuple[int, 
     if ended is None:
         return 0, 0
     if isinstance(children.get(ended.si_pid), StartActor):
-        _kill_group(ended.si_pid)
+        _kill_process_group(ended.si_pid)
     return os.waitpid(ended.si_pid, 0)
 
 
-def _kill_group(pid: int) -> None:
+def _kill_process_group(pid: int) -> None:
     """Kill the processes that an actor left behind, such as a running nft."""
     try:
         os.killpg(pid, signal.SIGKILL)
@@ -166,7 +166,7 @@ def _kill_group(pid: int) -> None:
         return  # the process group is empty
 
 
-def _import(module: str) -> None:
+def _preload_module(module: str) -> None:
     """Preload a module. A failure is logged here, and again by the child that needs the module."""
     if module in sys.modules:
         return

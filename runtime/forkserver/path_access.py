@@ -17,8 +17,8 @@ MS_RDONLY, MS_NOSUID, MS_NODEV, MS_REMOUNT, MS_BIND, MS_REC, MS_SLAVE = 1, 2, 4,
 
 
 # System and temporary directories, which are never unmounted.
-SYSTEM = ("/etc", "/usr", "/lib", "/lib64", "/bin", "/sbin")
-TEMPORARY = ("/tmp", "/var/tmp")
+SYSTEM_DIRECTORIES = ("/etc", "/usr", "/lib", "/lib64", "/bin", "/sbin")
+TEMPORARY_DIRECTORIES = ("/tmp", "/var/tmp")
 
 
 def expose_paths(places: Iterable[str], user: int, *, keeps_disks: bool = False) -> None:
@@ -31,7 +31,7 @@ def expose_paths(places: Iterable[str], user: int, *, keeps_disks: bool = False)
     if not found:
         return
     libc = ctypes.CDLL(None, use_errno=True)
-    _checked(libc.unshare(CLONE_NEWNS), "a mount namespace")
+    _check_libc_result(libc.unshare(CLONE_NEWNS), "a mount namespace")
     _mount(libc, "", "/", MS_REC | MS_SLAVE)
     mounts = "" if keeps_disks else Path("/proc/self/mountinfo").read_text(errors="surrogateescape")
     for disk in unrelated_disks(mounts, needed):
@@ -56,7 +56,9 @@ def unrelated_disks(mountinfo: str, needed: Iterable[Path]) -> list[Path]:
         mount, _, disk = line.partition(" - ")
         point = Path(mount.split(" ")[4].encode("latin-1", "surrogateescape").decode("unicode_escape"))
         is_needed = any(place.is_relative_to(point) or point.is_relative_to(place) for place in places)
-        is_system = str(point) in TEMPORARY or any(point.is_relative_to(folder) for folder in SYSTEM)
+        is_system = str(point) in TEMPORARY_DIRECTORIES or any(
+            point.is_relative_to(folder) for folder in SYSTEM_DIRECTORIES
+        )
         if disk.split(" ")[1].startswith("/dev/") and not is_needed and not is_system:
             found.append(point)
     return found
@@ -66,13 +68,13 @@ def blocking_directories(places: Iterable[Path], user: int) -> dict[Path, list[P
     """Map each outermost directory that the user cannot enter to the needed paths inside it, outer paths first."""
     found: dict[Path, list[Path]] = {}
     for place in sorted({each for path in places if path.is_dir() for each in (path, path.resolve())}):
-        private = next((folder for folder in reversed(place.parents) if not may_enter(folder.stat(), user)), None)
+        private = next((folder for folder in reversed(place.parents) if not can_traverse(folder.stat(), user)), None)
         if private is not None and not any(outer in place.parents for outer in found.get(private, ())):
             found.setdefault(private, []).append(place)
     return found
 
 
-def may_enter(folder: os.stat_result, user: int) -> bool:
+def can_traverse(folder: os.stat_result, user: int) -> bool:
     """Return whether an unprivileged user can traverse a directory."""
     if folder.st_uid == user:
         return bool(folder.st_mode & stat.S_IXUSR)
@@ -82,10 +84,10 @@ def may_enter(folder: os.stat_result, user: int) -> bool:
 def _mount(libc: ctypes.CDLL, source: str, target: str | Path, flags: int, data: str = "") -> None:
     kind = b"tmpfs" if source == "tmpfs" else None
     words = source.encode(), os.fsencode(target), kind, ctypes.c_ulong(flags), data.encode() or None
-    _checked(libc.mount(*words), f"mount {target}")
+    _check_libc_result(libc.mount(*words), f"mount {target}")
 
 
-def _checked(result: int, what: str) -> None:
+def _check_libc_result(result: int, what: str) -> None:
     if result != 0:
         code = ctypes.get_errno()
         raise OSError(code, f"{what}: {os.strerror(code)}")

@@ -13,16 +13,16 @@ import struct
 from collections.abc import Iterable
 
 LOAD, JUMP_EQUAL, JUMP_AT_LEAST, JUMP_ANY_BIT, RETURN = 0x20, 0x15, 0x35, 0x45, 0x06
-CALL, MACHINE, FIRST_ARGUMENT = 0, 4, 16  # offsets in struct seccomp_data
-ALLOW, REFUSE = 0x7FFF0000, 0x00050000  # SECCOMP_RET_ALLOW, SECCOMP_RET_ERRNO
+SYSCALL_NUMBER_OFFSET, ARCH_OFFSET, FIRST_ARG_OFFSET = 0, 4, 16  # offsets in struct seccomp_data
+ALLOW, RETURN_ERRNO = 0x7FFF0000, 0x00050000  # SECCOMP_RET_ALLOW, SECCOMP_RET_ERRNO
 PR_SET_SECCOMP, SECCOMP_MODE_FILTER = 22, 2
-X32_CALLS = 0x40000000  # the x32 ABI repeats the x86_64 system calls from this number on
-NEW_NAMESPACES = 0x7E020000  # all CLONE_NEW* that clone(2) takes
+X32_SYSCALL_BIT = 0x40000000  # the x32 ABI repeats the x86_64 system calls from this number on
+CLONE_NAMESPACE_FLAGS = 0x7E020000  # all CLONE_NEW* that clone(2) takes
 
 AUDIT_ARCH = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}  # <linux/audit.h>
 CLONE = {"x86_64": 56, "aarch64": 220}
 CLONE3 = 435  # a filter cannot inspect its flags; glibc falls back to clone on ENOSYS
-REFUSED = {  # (x86_64, aarch64) system call numbers; None if the call does not exist
+DENIED_SYSCALLS = {  # (x86_64, aarch64) system call numbers; None if the call does not exist
     "mount": (165, 40), "umount2": (166, 39), "pivot_root": (155, 41), "chroot": (161, 51),
     "open_tree": (428, 428), "move_mount": (429, 429), "fsopen": (430, 430), "fsconfig": (431, 431),
     "fsmount": (432, 432), "fspick": (433, 433), "mount_setattr": (442, 442), "open_tree_attr": (467, 467),
@@ -41,7 +41,7 @@ REFUSED = {  # (x86_64, aarch64) system call numbers; None if the call does not 
 }  # fmt: skip
 
 
-class _Program(ctypes.Structure):
+class _SockFprog(ctypes.Structure):
     """struct sock_fprog"""
 
     _fields_ = (("length", ctypes.c_ushort), ("filter", ctypes.c_char_p))
@@ -54,34 +54,34 @@ def install() -> None:
     """
     if platform.machine() not in AUDIT_ARCH:
         return
-    made = program(platform.machine())
+    made = build_bpf_program(platform.machine())
     libc = ctypes.CDLL(None, use_errno=True)
-    filtered = ctypes.byref(_Program(len(made) // 8, made))
+    filtered = ctypes.byref(_SockFprog(len(made) // 8, made))
     if libc.prctl(PR_SET_SECCOMP, ctypes.c_ulong(SECCOMP_MODE_FILTER), filtered) != 0:
         code = ctypes.get_errno()
         if code != errno.EINVAL:
             raise OSError(code, f"prctl(PR_SET_SECCOMP): {os.strerror(code)}")
 
 
-def program(machine: str) -> bytes:
+def build_bpf_program(machine: str) -> bytes:
     """Return the BPF program of the filter for a CPU architecture."""
-    numbers = [call[list(AUDIT_ARCH).index(machine)] for call in REFUSED.values()]
-    refuse, allow = _instruction(RETURN, REFUSE | errno.EPERM), _instruction(RETURN, ALLOW)
+    numbers = [call[list(AUDIT_ARCH).index(machine)] for call in DENIED_SYSCALLS.values()]
+    refuse, allow = _bpf_instruction(RETURN, RETURN_ERRNO | errno.EPERM), _bpf_instruction(RETURN, ALLOW)
     return b"".join(
         [
-            _instruction(LOAD, MACHINE),
-            _instruction(JUMP_EQUAL, AUDIT_ARCH[machine], yes=1),
+            _bpf_instruction(LOAD, ARCH_OFFSET),
+            _bpf_instruction(JUMP_EQUAL, AUDIT_ARCH[machine], yes=1),
             refuse,  # another ABI, such as i386 on x86_64
-            _instruction(LOAD, CALL),
-            _instruction(JUMP_AT_LEAST, X32_CALLS, no=1),
+            _bpf_instruction(LOAD, SYSCALL_NUMBER_OFFSET),
+            _bpf_instruction(JUMP_AT_LEAST, X32_SYSCALL_BIT, no=1),
             refuse,
-            _instruction(JUMP_EQUAL, CLONE3, no=1),
-            _instruction(RETURN, REFUSE | errno.ENOSYS),
+            _bpf_instruction(JUMP_EQUAL, CLONE3, no=1),
+            _bpf_instruction(RETURN, RETURN_ERRNO | errno.ENOSYS),
             *_deny_all(number for number in numbers if number is not None),
-            _instruction(JUMP_EQUAL, CLONE[machine], yes=1),
+            _bpf_instruction(JUMP_EQUAL, CLONE[machine], yes=1),
             allow,
-            _instruction(LOAD, FIRST_ARGUMENT),
-            _instruction(JUMP_ANY_BIT, NEW_NAMESPACES, no=1),
+            _bpf_instruction(LOAD, FIRST_ARG_OFFSET),
+            _bpf_instruction(JUMP_ANY_BIT, CLONE_NAMESPACE_FLAGS, no=1),
             refuse,
             allow,
         ]
@@ -93,10 +93,10 @@ def _deny_all(numbers: Iterable[int]) -> list[bytes]:
     return [
         step
         for number in numbers
-        for step in (_instruction(JUMP_EQUAL, number, no=1), _instruction(RETURN, REFUSE | errno.EPERM))
+        for step in (_bpf_instruction(JUMP_EQUAL, number, no=1), _bpf_instruction(RETURN, RETURN_ERRNO | errno.EPERM))
     ]
 
 
-def _instruction(code: int, value: int, yes: int = 0, no: int = 0) -> bytes:
+def _bpf_instruction(code: int, value: int, yes: int = 0, no: int = 0) -> bytes:
     """Encode a struct sock_filter. `yes` and `no` are the numbers of instructions to skip."""
     return struct.pack("=HBBI", code, yes, no, value)

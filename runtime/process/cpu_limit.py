@@ -1,8 +1,8 @@
 """CPU time limits, so that one expensive object cannot stall the processing of all others.
 
-`CpuLimit` limits work on the event loop's thread with a CPU-time timer. `Interruptible` wraps work in another thread so
-that the event loop can interrupt it. Both raise `TookTooLong` between Python instructions, so a call into C finishes
-first. Limited work must have no important side effects, except inside `uninterrupted`.
+`CpuLimit` limits work on the event loop's thread with a CPU-time timer. `InterruptibleCall` wraps work in another
+thread so that the event loop can interrupt it. Both raise `CpuLimitExceededError` between Python instructions, so a
+call into C finishes first. Limited work must have no important side effects, except inside `uninterrupted`.
 """
 
 import _weakrefset
@@ -17,26 +17,26 @@ from contextlib import contextmanager
 from typing import Any, Generic, TypeVar
 
 T = TypeVar("T")
-NEVER_S = float("inf")
-SOON_S = 0.001
-WEAK = frozenset({weakref.__file__, _weakrefset.__file__})
+UNLIMITED_S = float("inf")
+TIMER_RETRY_S = 0.001
+WEAKREF_MODULES = frozenset({weakref.__file__, _weakrefset.__file__})
 
 
-class TookTooLong(Exception):
+class CpuLimitExceededError(Exception):
     """The work was interrupted because it exceeded its CPU time limit."""
 
 
 class CpuLimit:
     """A context manager that limits the CPU time of its block. It has no effect outside the main thread.
 
-    `renew` restarts the limit for the next object, and can also be called after `TookTooLong`.
+    `renew` restarts the limit for the next object, and can also be called after `CpuLimitExceededError`.
     """
 
     _running: "CpuLimit | None" = None
 
     def __init__(self, most_s: float) -> None:
         self._most_s = most_s
-        self._ends_s = NEVER_S
+        self._ends_s = UNLIMITED_S
         self._is_armed = False
         self._holds = 0
         self._is_late = False
@@ -57,7 +57,7 @@ class CpuLimit:
         CpuLimit._running = None
 
     def renew(self) -> None:
-        """Restart the limit for the next object."""
+        """Restart the CPU time limit for the next unit of work."""
         if CpuLimit._running is self:
             self._is_late = False
             self._ends_s = time.thread_time() + self._most_s
@@ -67,12 +67,12 @@ class CpuLimit:
 
     def lift(self) -> None:
         """Disable the limit, so that the remaining work is not interrupted."""
-        self._ends_s = NEVER_S
+        self._ends_s = UNLIMITED_S
 
     def timer_ran_out(self) -> None:
-        """Raise TookTooLong if this thread used up its time. The timer also counts other threads of the process."""
+        """Raise CpuLimitExceededError if this thread used up its time. The timer also counts other threads."""
         self._is_armed = False
-        if self._ends_s == NEVER_S:
+        if self._ends_s == UNLIMITED_S:
             return
         left_s = self._ends_s - time.thread_time()
         if left_s > 0:
@@ -82,7 +82,7 @@ class CpuLimit:
             self._is_late = True
         else:
             self.lift()
-            raise TookTooLong(f"it took more than {self._most_s:g} s of CPU time")
+            raise CpuLimitExceededError(f"processing took more than {self._most_s:g} s of CPU time")
 
     @contextmanager
     def held(self) -> Iterator[None]:
@@ -99,7 +99,7 @@ def _on_timer(_: int, frame: types.FrameType | None) -> None:
     if CpuLimit._running is None:
         return
     if _discards_exceptions(frame):
-        signal.setitimer(signal.ITIMER_PROF, SOON_S)
+        signal.setitimer(signal.ITIMER_PROF, TIMER_RETRY_S)
     else:
         CpuLimit._running.timer_ran_out()
 
@@ -108,7 +108,7 @@ def _discards_exceptions(frame: types.FrameType | None) -> bool:
     """Return whether a finalizer or weak reference callback is running, where Python would discard an exception."""
     while frame is not None:
         code = frame.f_code
-        if code.co_name == "__del__" or code.co_filename in WEAK:
+        if code.co_name == "__del__" or code.co_filename in WEAKREF_MODULES:
             return True
         frame = frame.f_back
     return False
@@ -116,7 +116,7 @@ def _discards_exceptions(frame: types.FrameType | None) -> bool:
 
 @contextmanager
 def uninterrupted() -> Iterator[None]:
-    """Protect a block from interruption. If the limit expires inside it, TookTooLong is raised after the block."""
+    """Protect a block from interruption. If the limit expires inside the block, the error is raised afterwards."""
     if CpuLimit._running is None:
         yield
     else:
@@ -125,7 +125,7 @@ def uninterrupted() -> Iterator[None]:
 
 
 @types.coroutine
-def each_turn(limit: CpuLimit, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
+def limit_each_step(limit: CpuLimit, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
     """Await a coroutine, applying the CPU limit separately to each step between its awaits."""
     go_on: Callable[[Any], Any] = work.send
     given: Any = None
@@ -141,7 +141,7 @@ def each_turn(limit: CpuLimit, work: Coroutine[Any, Any, T]) -> Generator[Any, A
             go_on, given = work.throw, error
 
 
-class Interruptible(Generic[T]):
+class InterruptibleCall(Generic[T]):
     """A function that runs in another thread and can be interrupted from this one."""
 
     def __init__(self, do: Callable[[], T]) -> None:
@@ -155,7 +155,7 @@ class Interruptible(Generic[T]):
         try:
             with self._lock:
                 if self._is_interrupted:
-                    raise TookTooLong("it was interrupted before it began")
+                    raise CpuLimitExceededError("the call was interrupted before it started")
                 self._began_s, self._thread = time.thread_time(), threading.get_ident()
             return self._do()
         finally:
@@ -171,8 +171,10 @@ class Interruptible(Generic[T]):
             return time.clock_gettime(time.pthread_getcpuclockid(self._thread)) - self._began_s
 
     def interrupt(self) -> None:
-        """Make the function raise TookTooLong if it is running or has not started yet."""
+        """Make the function raise CpuLimitExceededError if it is running or has not started yet."""
         with self._lock:
             self._is_interrupted = True
             if self._thread:
-                ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread), ctypes.py_object(TookTooLong))
+                ctypes.pythonapi.PyThreadState_SetAsyncExc(
+                    ctypes.c_ulong(self._thread), ctypes.py_object(CpuLimitExceededError)
+                )

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-EXIT_BROKEN = 70  # EX_SOFTWARE: an unexpected error
+EXIT_CRASHED = 70  # EX_SOFTWARE: an unexpected error
 EXIT_ORPHANED = 71  # the supervisor died
 EXIT_DISK_FULL = 73  # EX_CANTCREAT: the disk is full, so the exit-reason file may be missing
 EXIT_CANNOT_SERVE = 78  # EX_CONFIG: a quick restart will not help; see the exit-reason file

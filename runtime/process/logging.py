@@ -35,6 +35,6 @@ def configure(level: str = "info", stream: TextIO | None = None, *, console: boo
     logging.basicConfig(stream=out, level=logging.WARNING, format="%(levelname)s %(name)s %(message)s", force=True)
 
 
-def logger_of(actor: str) -> Any:
+def actor_logger(actor: str) -> Any:
     """Return a logger that adds the actor's name to every line."""
     return structlog.get_logger().bind(actor=actor)

@@ -9,31 +9,36 @@ collection, and the amount of garbage found. A busy API server, for example, fin
 import gc
 from typing import Any
 
-LEAST, MOST = 700, 10_000  # Python's default threshold, and the value above which nothing is gained
-YOUNG_SHARE = 20  # the threshold is at least the number of live objects divided by this
-FRUITLESS_SHARE = 4  # the threshold is at most the number of live objects divided by this
-MUCH, LITTLE = 10, 100  # garbage above 1/10 of the threshold halves it; below 1/100 doubles it
+MIN_THRESHOLD, MAX_THRESHOLD = 700, 10_000  # Python's default threshold, and the value above which nothing is gained
+MIN_THRESHOLD_DIVISOR = 20  # the threshold is at least the number of live objects divided by this
+MAX_THRESHOLD_DIVISOR = 4  # the threshold is at most the number of live objects divided by this
+HIGH_GARBAGE_DIVISOR, LOW_GARBAGE_DIVISOR = (
+    10,
+    100,
+)  # garbage above 1/10 of the threshold halves it; below 1/100 doubles it
 
-_bounds = [LEAST, LEAST]
+_current_bounds = [MIN_THRESHOLD, MIN_THRESHOLD]
 
 
-def bounds(living: int) -> tuple[int, int]:
+def threshold_bounds(living: int) -> tuple[int, int]:
     """Return the minimum and maximum collection threshold for this number of live objects."""
-    return min(max(LEAST, living // YOUNG_SHARE), MOST), min(max(LEAST, living // FRUITLESS_SHARE), MOST)
+    return min(max(MIN_THRESHOLD, living // MIN_THRESHOLD_DIVISOR), MAX_THRESHOLD), min(
+        max(MIN_THRESHOLD, living // MAX_THRESHOLD_DIVISOR), MAX_THRESHOLD
+    )
 
 
 def next_threshold(threshold: int, found: int, least: int, most: int) -> int:
     """Return the next threshold after a collection that freed `found` objects."""
-    if found * MUCH > threshold:
+    if found * HIGH_GARBAGE_DIVISOR > threshold:
         threshold //= 2
-    elif found * LITTLE < threshold:
+    elif found * LOW_GARBAGE_DIVISOR < threshold:
         threshold *= 2
     return min(max(least, threshold), most)
 
 
-def adapt() -> None:
+def enable_adaptive_gc() -> None:
     """Enable garbage collection with an adaptive threshold."""
-    _bounds[:] = LEAST, LEAST
+    _current_bounds[:] = MIN_THRESHOLD, MIN_THRESHOLD
     gc.callbacks.append(_on_collection)
     gc.enable()
 
@@ -42,6 +47,6 @@ def _on_collection(phase: str, info: dict[str, Any]) -> None:
     if phase != "stop":
         return
     if info["generation"] == 2:
-        _bounds[:] = bounds(len(gc.get_objects()))
+        _current_bounds[:] = threshold_bounds(len(gc.get_objects()))
     now, *older = gc.get_threshold()
-    gc.set_threshold(next_threshold(now, info["collected"], *_bounds), *older)
+    gc.set_threshold(next_threshold(now, info["collected"], *_current_bounds), *older)

@@ -8,16 +8,16 @@ MAX_TASKS = 500  # listed per dump; the rest are only counted
 MAX_DEPTH = 40  # nested awaits shown per task
 
 
-def tasks_text(loop: asyncio.AbstractEventLoop) -> str:
+def format_tasks(loop: asyncio.AbstractEventLoop) -> str:
     """Return a line for each task: its name, and the chain of awaits down to what it waits for."""
     tasks = sorted(asyncio.all_tasks(loop), key=lambda task: task.get_name())
-    lines = [f"{task.get_name()}: {' > '.join(_chain(task.get_coro()))}" for task in tasks[:MAX_TASKS]]
+    lines = [f"{task.get_name()}: {' > '.join(_await_chain(task.get_coro()))}" for task in tasks[:MAX_TASKS]]
     if len(tasks) > MAX_TASKS:
         lines.append(f"... and {len(tasks) - MAX_TASKS} more")
     return "\n".join(lines)
 
 
-def _chain(awaited: Any) -> list[str]:
+def _await_chain(awaited: Any) -> list[str]:
     found: list[str] = []
     while awaited is not None and len(found) < MAX_DEPTH:
         if isinstance(awaited, CoroutineType):

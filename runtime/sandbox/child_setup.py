@@ -12,12 +12,12 @@ from pathlib import Path
 
 import msgspec
 
-from kubus.bus.address import SOCKETS, ipc_endpoint
-from kubus.bus.transport import bind_early
+from kubus.bus.address import SOCKET_NAMES, ipc_endpoint
+from kubus.bus.transport import prebind_socket
 from kubus.runtime.actor import Setup
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
-from kubus.runtime.forkserver.link import ROOT
-from kubus.runtime.forkserver.messages import Restraint, Sandbox
+from kubus.runtime.forkserver.link import IMPORT_ROOT
+from kubus.runtime.forkserver.messages import PrivilegeDropSpec, Sandbox
 from kubus.runtime.forkserver.path_access import blocking_directories, expose_paths
 from kubus.runtime.process.exits import exit_reason_path
 from kubus.runtime.sandbox import code, gateway
@@ -26,35 +26,37 @@ from kubus.runtime.supervisor.rundir import grant_group_access
 FIRST_UNPRIVILEGED_PORT = 1024
 
 
-def enter(setup: Setup, sandbox: Sandbox) -> Setup:
-    """Become the user of the actor's role, and return the setup that applies from then on. Raises OSError."""
+def enter_sandbox(setup: Setup, sandbox: Sandbox) -> Setup:
+    """Switch to the user of the actor's role, and return the `Setup` to use inside the sandbox. Raises OSError."""
     user = setup.custom_users[setup.role]
     os.umask(0o022)
-    home, own_gateway = setup.data_dir / "actors" / setup.name, gateway.directory_of(setup.run_dir, user)
-    _give_directory(home, user)
+    home, own_gateway = setup.data_dir / "actors" / setup.name, gateway.gateway_dir(setup.run_dir, user)
+    _chown_directory(home, user)
     hidden = (setup.data_dir, setup.run_dir)
-    python_path = code.readable_path(sandbox.python_path, sandbox.module, own_gateway / "code" / setup.name, hidden)
+    python_path = code.make_python_path_readable(
+        sandbox.python_path, sandbox.module, own_gateway / "code" / setup.name, hidden
+    )
     _bind_sockets(setup)
     words = exit_reason_path(setup.run_dir, setup.name)
     words.unlink(missing_ok=True)
     descriptor = os.open(words, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     ports = [int(endpoint.rpartition(":")[2]) for endpoint in setup.listen.values()]
-    places = [home, own_gateway, *map(Path, python_path), *_installed_places(sandbox.module)]
-    become(user, places, low_ports=any(port < FIRST_UNPRIVILEGED_PORT for port in ports))
+    places = [home, own_gateway, *map(Path, python_path), *_editable_install_dirs(sandbox.module)]
+    switch_to_user(user, places, low_ports=any(port < FIRST_UNPRIVILEGED_PORT for port in ports))
     os.environ["HOME"] = str(home)
     settings = setup.settings | {"cluster": setup.settings["cluster"] | {"python_path": python_path}}
     return msgspec.structs.replace(setup, settings=settings, last_words_descriptor=descriptor)
 
 
-def become(user: int, places: list[Path], *, low_ports: bool = False) -> None:
-    """Become a user who can reach Python and these directories, even below private directories. Raises OSError."""
-    needed = [*places, *(Path(each) for each in (sys.prefix, sys.base_prefix, ROOT, *sys.path) if each)]
+def switch_to_user(user: int, places: list[Path], *, low_ports: bool = False) -> None:
+    """Switch to a user, keeping Python and `places` accessible even inside private directories. Raises OSError."""
+    needed = [*places, *(Path(each) for each in (sys.prefix, sys.base_prefix, IMPORT_ROOT, *sys.path) if each)]
     while blocking_directories(needed, user):  # one private directory can be inside another
         expose_paths(map(str, needed), user, keeps_disks=True)
-    drop_privileges(Restraint(user, low_ports=low_ports))
+    drop_privileges(PrivilegeDropSpec(user, low_ports=low_ports))
 
 
-def _installed_places(module: str) -> list[Path]:
+def _editable_install_dirs(module: str) -> list[Path]:
     """Return the directories of a package that is installed in editable mode, which may not be on `sys.path`."""
     spec = importlib.util.find_spec(module.partition(".")[0])  # imports nothing for a top-level name
     if spec is None:
@@ -66,17 +68,19 @@ def _installed_places(module: str) -> list[Path]:
 
 
 def _bind_sockets(setup: Setup) -> None:
-    """Create the actor's usual sockets, and its sockets in every gateway. Its user may not create files there."""
-    for socket in SOCKETS:
-        bind_early(ipc_endpoint(setup.run_dir, setup.name, socket), 0o700)
+    """Create the actor's sockets in the run directory and in all gateway directories, where its user cannot write."""
+    for socket in SOCKET_NAMES:
+        prebind_socket(ipc_endpoint(setup.run_dir, setup.name, socket), 0o700)
     grant_group_access(setup.run_dir, ipc_endpoint(setup.run_dir, setup.name, "work"))
     for user in setup.custom_users.values():
         for socket in ("work", "control"):
-            bind_early(ipc_endpoint(gateway.directory_of(setup.run_dir, user), setup.name, socket), gateway.SOCKET_MODE)
+            prebind_socket(
+                ipc_endpoint(gateway.gateway_dir(setup.run_dir, user), setup.name, socket), gateway.SOCKET_MODE
+            )
 
 
-def _give_directory(directory: Path, user: int) -> None:
-    """Give the user the actor's directory, including the files from a time when the actor ran as another user."""
+def _chown_directory(directory: Path, user: int) -> None:
+    """Change the owner of the actor's directory recursively, including files that another user created earlier."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     if directory.stat().st_uid == user:
         return

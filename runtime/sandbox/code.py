@@ -17,10 +17,12 @@ from importlib.machinery import all_suffixes
 from pathlib import Path
 
 MODULE_SUFFIXES = (".py", ".so")
-OPEN_DIRECTORY = stat.S_IROTH | stat.S_IXOTH
+WORLD_TRAVERSABLE_BITS = stat.S_IROTH | stat.S_IXOTH
 
 
-def readable_path(python_path: Sequence[str], module: str, copies: Path, hidden: Collection[Path]) -> list[str]:
+def make_python_path_readable(
+    python_path: Sequence[str], module: str, copies: Path, hidden: Collection[Path]
+) -> list[str]:
     """Return `python_path` with each unreadable directory replaced by a copy in `copies`. Raises OSError.
 
     Nothing in the `hidden` directories is copied or returned.
@@ -33,7 +35,7 @@ def readable_path(python_path: Sequence[str], module: str, copies: Path, hidden:
         if _is_readable(root, needed[root]):
             found.append(str(root))
         else:
-            found.append(str(_copy(root, needed[root], copies / str(number))))
+            found.append(str(_copy_files(root, needed[root], copies / str(number))))
     return found
 
 
@@ -43,26 +45,28 @@ def _needed_files(roots: Sequence[Path], first: str, hidden: Collection[Path]) -
     while pending:
         name = pending.pop()
         for root in needed:
-            for file in _files_of(root, name, hidden):
+            for file in _module_files(root, name, hidden):
                 needed[root].append(file)
-                imported = _imported_by(file) - seen
+                imported = _find_imports(file) - seen
                 seen |= imported
                 pending += imported
     return needed
 
 
-def _files_of(root: Path, name: str, hidden: Collection[Path]) -> list[Path]:
+def _module_files(root: Path, name: str, hidden: Collection[Path]) -> list[Path]:
     """Return the files of a top-level module or package. A directory without any module is not a package."""
     package = root / name
     files = [root / f"{name}{suffix}" for suffix in all_suffixes()]
-    files = [file for file in (*files, *_walk(package, hidden)) if file.is_file() and not _is_inside(file, hidden)]
+    files = [
+        file for file in (*files, *_walk_package(package, hidden)) if file.is_file() and not _is_inside(file, hidden)
+    ]
     modules = [file for file in files if _is_module(file)]
     if not modules or package.is_symlink():
         return modules
     return [file for file in files if _is_module(file) or (not file.is_symlink() and _has_mode(file, stat.S_IROTH))]
 
 
-def _walk(package: Path, hidden: Collection[Path]) -> Iterator[Path]:
+def _walk_package(package: Path, hidden: Collection[Path]) -> Iterator[Path]:
     for directory, inner, names in os.walk(package):
         if _is_inside(Path(directory), hidden) or "pyvenv.cfg" in names:
             inner.clear()
@@ -71,7 +75,7 @@ def _walk(package: Path, hidden: Collection[Path]) -> Iterator[Path]:
         yield from (Path(directory, name) for name in names if not name.startswith("."))
 
 
-def _imported_by(file: Path) -> set[str]:
+def _find_imports(file: Path) -> set[str]:
     """Return the top-level names that a source file imports."""
     if file.suffix != ".py":
         return set()
@@ -89,12 +93,12 @@ def _is_readable(root: Path, files: Sequence[Path]) -> bool:
     directories = {root, *(root / parent for file in files for parent in file.relative_to(root).parents)}
     if any(path.is_symlink() for path in (*files, *directories - {root})):
         return False
-    return all(_has_mode(each, OPEN_DIRECTORY) for each in directories) and all(
+    return all(_has_mode(each, WORLD_TRAVERSABLE_BITS) for each in directories) and all(
         _has_mode(file, stat.S_IROTH) for file in files
     )
 
 
-def _copy(root: Path, files: Sequence[Path], destination: Path) -> Path:
+def _copy_files(root: Path, files: Sequence[Path], destination: Path) -> Path:
     destination.mkdir(parents=True)
     for file in files:
         copy = destination / file.relative_to(root)
@@ -105,7 +109,7 @@ def _copy(root: Path, files: Sequence[Path], destination: Path) -> Path:
 
 
 def _is_module(file: Path) -> bool:
-    """A symbolic link counts only if its target is a module, so that a link cannot expose any other file of root."""
+    """Return whether a file is a Python module. A symlink's target must be one too, so no other file is exposed."""
     return file.suffix in MODULE_SUFFIXES and file.resolve().suffix in MODULE_SUFFIXES
 
 

@@ -16,27 +16,27 @@ from kubus.bus import BadKeys, Keyring, Server, keys
 from kubus.bus.address import ipc_endpoint, role_of
 from kubus.bus.transport import ZMQ
 
-LONGEST_PREFIX = f"u{2**32 - 1}/"  # the most that a gateway adds to a socket path
+LONGEST_DIRECTORY_NAME = f"u{2**32 - 1}/"  # the most that a gateway adds to a socket path
 DIRECTORY_MODE = 0o1775
 SOCKET_MODE = 0o666  # access is controlled by the directories above the socket
 
 
-def directory_of(run_dir: Path, user: int) -> Path:
+def gateway_dir(run_dir: Path, user: int) -> Path:
     return Path(run_dir) / f"u{user}"
 
 
-def keys_of(run_dir: Path, user: int) -> Path:
-    return directory_of(run_dir, user) / "keys"
+def keys_dir_of_user(run_dir: Path, user: int) -> Path:
+    return gateway_dir(run_dir, user) / "keys"
 
 
 def create(run_dir: Path, users: Iterable[int]) -> None:
-    """Replace the gateways of the previous run with empty gateways for these users. Raises OSError."""
+    """Replace the gateway directories of the previous run with empty ones for these users. Raises OSError."""
     for stale in run_dir.glob("u[0-9]*"):
         if stale.is_dir() and not stale.is_symlink():
             shutil.rmtree(stale)
     for user in users:
-        directory = directory_of(run_dir, user)
-        for each in (directory, keys_of(run_dir, user), directory / "code"):
+        directory = gateway_dir(run_dir, user)
+        for each in (directory, keys_dir_of_user(run_dir, user), directory / "code"):
             each.mkdir()
             each.chmod(0o755)
         os.chown(directory, 0, run_dir.stat().st_gid)
@@ -52,7 +52,7 @@ def serve(
     """
     servers = []
     for role, user in users.items():
-        endpoint = ipc_endpoint(directory_of(run_dir, user), server.name, socket)
+        endpoint = ipc_endpoint(gateway_dir(run_dir, user), server.name, socket)
         servers.append(server.beside(endpoint, ZMQ, only_role=role))
         servers[-1].start()
         if not is_bound:
@@ -61,16 +61,16 @@ def serve(
 
 
 def copy_keys(keys_dir: Path, run_dir: Path, users: Mapping[str, int]) -> None:
-    """Update the keys in each gateway from the machine's bus keys. Raises OSError."""
-    public = keys.allowed(keys_dir)
+    """Copy the machine's current bus keys into each custom role's gateway directory. Raises OSError."""
+    public = keys.trusted_keys(keys_dir)
     for role, user in users.items():
-        copies = keys_of(run_dir, user)
-        copied = keys.allowed(copies)
+        copies = keys_dir_of_user(run_dir, user)
+        copied = keys.trusted_keys(copies)
         for name in copied.keys() - public.keys():
-            keys.withdraw(copies, name)
+            keys.revoke_keys(copies, name)
         for name, key in public.items():
             if copied.get(name) != key:
-                keys.replace(copies, name, key)
+                keys.replace_trusted_key(copies, name, key)
             if role_of(name) == role and not keys.has_secret(copies, name):
                 _copy_secret(keys_dir, copies, name, user)
 
@@ -80,7 +80,7 @@ def _copy_secret(keys_dir: Path, copies: Path, name: str, user: int) -> None:
         secret = Keyring(keys_dir, name).secret()
     except BadKeys:
         return  # the actor runs on another machine
-    keys.put(copies, name, secret)
+    keys.store_secret_key(copies, name, secret)
     path = copies / f"{name}{keys.SECRET_SUFFIX}"
     os.chown(path, 0, user)
     path.chmod(0o640)

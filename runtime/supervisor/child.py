@@ -12,7 +12,7 @@ import enum
 import signal
 from collections import deque
 
-from kubus.runtime.supervisor.events import Action, Announce, CpuTime, Fork, KillParent, Probe, Probed, Signal
+from kubus.runtime.supervisor.events import Action, Announce, CpuTime, Fork, KillForkServer, Probe, ProbeResult, Signal
 from kubus.runtime.supervisor.spec import ChildSpec, RestartPolicy
 
 
@@ -27,8 +27,8 @@ class Phase(enum.Enum):
     STOPPED = "stopped"
 
 
-ALIVE = frozenset({Phase.FORKING, Phase.STARTING, Phase.SERVING, Phase.STOPPING})
-SERVING_WORD = "serving"  # the health state of a child that is ready
+ALIVE_PHASES = frozenset({Phase.FORKING, Phase.STARTING, Phase.SERVING, Phase.STOPPING})
+SERVING_STATE = "serving"  # the health state of a child that is ready
 
 
 class Child:
@@ -90,17 +90,17 @@ class Child:
         self.probe_at = None
         return [Probe(self.name, self.incarnation)]
 
-    def probed(self, answer: Probed, now: float) -> list[Action]:
-        if answer.health == SERVING_WORD:
+    def probed(self, answer: ProbeResult, now: float) -> list[Action]:
+        if answer.health == SERVING_STATE:
             self.answered = now, answer.cpu
         if self.phase is Phase.STARTING:
-            return self._probed_while_starting(answer, now)
+            return self._on_probe_while_starting(answer, now)
         if self.phase is Phase.SERVING:
-            return self._probed_while_serving(answer, now)
+            return self._on_probe_while_serving(answer, now)
         return []
 
-    def _probed_while_starting(self, answer: Probed, now: float) -> list[Action]:
-        if answer.health != SERVING_WORD:
+    def _on_probe_while_starting(self, answer: ProbeResult, now: float) -> list[Action]:
+        if answer.health != SERVING_STATE:
             self.reason = answer.reason or answer.health
             self.probe_at = now + self.policy.start_probe_s
             return []
@@ -113,9 +113,9 @@ class Child:
         self.probe_at = now + self.policy.health_period_s
         return [Announce(self.name, "serving", f"in {now - self.started_at:.2f} s")]
 
-    def _probed_while_serving(self, answer: Probed, now: float) -> list[Action]:
+    def _on_probe_while_serving(self, answer: ProbeResult, now: float) -> list[Action]:
         self.probe_at = now + self.policy.health_period_s
-        if answer.health == SERVING_WORD:
+        if answer.health == SERVING_STATE:
             back = not self.is_healthy
             self.is_healthy, self.failed_probes, self.reason = True, 0, ""
             return [Announce(self.name, "serving", "again")] if back else []
@@ -148,7 +148,7 @@ class Child:
         """Handle a missed deadline for forking, starting or stopping."""
         if not self.pid:
             self.wake_at = now + self.spec.stop_deadline_s
-            return [KillParent(f"it did not fork {self.name} in time")]
+            return [KillForkServer(f"timed out forking {self.name}")]
         if self.phase is Phase.STARTING:
             return self.kill(f"not serving after {self.spec.start_deadline_s:g} s: {self.reason}", now)
         if self.phase is Phase.STOPPING:
@@ -167,7 +167,7 @@ class Child:
         self.again = again
         if self.phase is Phase.STOPPING or self.phase is Phase.STOPPED:
             return []
-        if self.phase not in ALIVE:
+        if self.phase not in ALIVE_PHASES:
             return self._finish_stop()
         self.phase = Phase.STOPPING
         self.is_healthy = False
@@ -189,7 +189,7 @@ class Child:
             return self._finish_stop()
         told = Announce(self.name, "exited", self._record_exit_reason(detail))
         if not self.is_killed:
-            return [told, *self._crashed(now)]
+            return [told, *self._on_crashed(now)]
         self.phase = Phase.WAITING
         self.wake_at = None
         self.restarts += 1
@@ -222,7 +222,7 @@ class Child:
             self.phase = Phase.STOPPED
         return [Announce(self.name, "stopped")]
 
-    def _crashed(self, now: float) -> list[Action]:
+    def _on_crashed(self, now: float) -> list[Action]:
         if self.gave_up and self.phase is Phase.SERVING and now - self.served_at >= self.policy.window_s:
             self.gave_up = False
         self.crashes.append(now)
@@ -231,8 +231,8 @@ class Child:
         self.restarts += 1
         if self.gave_up or len(self.crashes) > self.policy.intensity:
             policy = self.policy
-            often = f"it crashed more than {policy.intensity} times within {policy.window_s:g} s"
-            return self._fail(now, f"{often}, the last time with: {self.reason}")
+            often = f"crashed more than {policy.intensity} times within {policy.window_s:g} s"
+            return self._fail(now, f"{often}; last crash: {self.reason}")
         self.phase = Phase.BACKOFF
         self.wake_at = now + self.policy.backoff_s(len(self.crashes))
         return []

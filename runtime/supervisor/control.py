@@ -15,10 +15,10 @@ from kubus.runtime.supervisor import process
 from kubus.runtime.supervisor.child import Child, Phase
 from kubus.runtime.supervisor.events import Announce, Restart
 from kubus.runtime.supervisor.messages import (
-    LIFECYCLE,
-    NAME,
+    LIFECYCLE_TOPIC,
     NO_SUCH_CHILD,
     NOT_RUNNING,
+    SUPERVISOR_NAME,
     ChildStatus,
     Killed,
     KillRequest,
@@ -45,8 +45,8 @@ class ControlSocket:
         run_dir = supervisor.cluster.run_dir
         self._supervisor = supervisor
         self._started_at = supervisor.clock.monotonic()
-        self._server = Server(NAME, ipc_endpoint(run_dir, NAME, "control"))
-        self._publisher = Publisher(NAME, ipc_endpoint(run_dir, NAME, "events"))
+        self._server = Server(SUPERVISOR_NAME, ipc_endpoint(run_dir, SUPERVISOR_NAME, "control"))
+        self._publisher = Publisher(SUPERVISOR_NAME, ipc_endpoint(run_dir, SUPERVISOR_NAME, "events"))
         self._gateways: list[Server] = []
 
     def open(self) -> None:
@@ -70,7 +70,7 @@ class ControlSocket:
 
     def publish(self, announcement: Announce, pid: int) -> None:
         body = {"name": announcement.name, "what": announcement.what, "detail": announcement.detail, "pid": pid}
-        self._publisher.publish(LIFECYCLE, body)
+        self._publisher.publish(LIFECYCLE_TOPIC, body)
 
     async def _status(self, request: StatusRequest, context: Context) -> Status:
         supervisor = self._supervisor
@@ -90,7 +90,7 @@ class ControlSocket:
             run_dir=str(supervisor.cluster.run_dir),
         )
         rows = zip(children, leads, memory[2:], strict=True)
-        return Status(itself, [_status_of(child, leader, pss_mb, now) for child, leader, pss_mb in rows])
+        return Status(itself, [_child_status(child, leader, pss_mb, now) for child, leader, pss_mb in rows])
 
     async def _is_leader(self, child: Child) -> bool | None:
         """Query whether a child is the leader. Return None if it does not respond promptly."""
@@ -114,7 +114,7 @@ class ControlSocket:
     def _kill(self, request: KillRequest, context: Context) -> Killed:
         self._require_child(request.name)
         if request.signal not in signal.valid_signals():
-            raise RemoteError(f"{request.signal} is not a signal", kind="invalid")
+            raise RemoteError(f"{request.signal} is not a valid signal number", kind="invalid")
         pid = self._supervisor.signal(request.name, request.signal)
         if not pid:
             raise RemoteError(f"{request.name} has no process", kind=NOT_RUNNING)
@@ -130,7 +130,7 @@ def _memory_mb(pids: list[int]) -> list[float]:
     return [round(process.pss_bytes(pid) / MIB, 1) if pid else 0.0 for pid in pids]
 
 
-def _status_of(child: Child, leader: bool | None, pss_mb: float, now: float) -> ChildStatus:
+def _child_status(child: Child, leader: bool | None, pss_mb: float, now: float) -> ChildStatus:
     spec = child.spec
     return ChildStatus(
         name=spec.name,
@@ -143,5 +143,5 @@ def _status_of(child: Child, leader: bool | None, pss_mb: float, now: float) -> 
         restarts=child.restarts,
         pss_mb=pss_mb,
         reason=child.reason,
-        user=process.user(child.pid),
+        user=process.effective_uid(child.pid),
     )

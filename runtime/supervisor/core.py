@@ -8,36 +8,36 @@ processes, because a new fork is requested only after the previous exit was obse
 from collections.abc import Iterable, Sequence
 from enum import Enum
 
-from kubus.runtime.supervisor.child import ALIVE, Child, Phase
+from kubus.runtime.supervisor.child import ALIVE_PHASES, Child, Phase
 from kubus.runtime.supervisor.events import (
     Action,
-    Add,
+    AddChildren,
     AllStopped,
     Announce,
     Event,
     Exited,
     Forked,
     ForkFailed,
+    ForkServerLost,
+    ForkServerReady,
     KilledOnRequest,
-    KillParent,
-    ParentLost,
-    ParentReady,
-    Probed,
-    Remove,
+    KillForkServer,
+    ProbeResult,
+    RemoveChildren,
     Removed,
     Restart,
     Start,
-    StartParent,
+    StartForkServer,
     Stop,
-    Wake,
+    TimerFired,
 )
 from kubus.runtime.supervisor.spec import ChildSpec, RestartPolicy, check_specs
 
-PARENT = "warm-parent"  # the fork server's name in announcements
-PARENT_START_DEADLINE_S = 120.0  # until the fork server is ready; imports can take 30 s on slow machines
+FORK_SERVER_NAME = "warm-parent"  # the fork server's name in announcements
+FORK_SERVER_START_TIMEOUT_S = 120.0  # until the fork server is ready; imports can take 30 s on slow machines
 
 
-class Parent(Enum):
+class ForkServerPhase(Enum):
     """The phase of the fork server."""
 
     DOWN = "down"
@@ -46,13 +46,13 @@ class Parent(Enum):
     BACKOFF = "backoff"
 
 
-class Core:
+class SupervisorStateMachine:
     """The state of all children and of the fork server. Only `handle` modifies it."""
 
     def __init__(self, specs: Iterable[ChildSpec], policy: RestartPolicy | None = None):
         self.policy = policy or RestartPolicy()
         self.children: dict[str, Child] = {}
-        self.parent = Parent.DOWN
+        self.parent = ForkServerPhase.DOWN
         self.stopping = False
         self.parent_crashes: list[float] = []
         self._parent_wake_at: float | None = None
@@ -64,45 +64,45 @@ class Core:
 
     def handle(self, event: Event, now: float) -> list[Action]:
         """Process one event and return the actions to perform, in order."""
-        return self._react(event, now) + self._advance(now)
+        return self._dispatch_event(event, now) + self._advance(now)
 
     def next_wake(self) -> float | None:
-        """Return the time at which the next Wake event is due, or None."""
+        """Return the time at which the next TimerFired event is due, or None."""
         times = [self._parent_wake_at]
         for child in self.children.values():
             times.append(child.probe_at)
-            if child.phase in ALIVE or self.parent is Parent.READY:
+            if child.phase in ALIVE_PHASES or self.parent is ForkServerPhase.READY:
                 times.append(child.wake_at)
         due = [time for time in times if time is not None]
         return min(due, default=None)
 
-    def _react(self, event: Event, now: float) -> list[Action]:
+    def _dispatch_event(self, event: Event, now: float) -> list[Action]:
         match event:
             case Start():
                 return self._start_parent(now)
-            case ParentReady():
-                self.parent = Parent.READY
+            case ForkServerReady():
+                self.parent = ForkServerPhase.READY
                 self._parent_wake_at = None
-                return [Announce(PARENT, "serving")]
-            case ParentLost(reason):
-                return self._parent_lost(reason, now)
+                return [Announce(FORK_SERVER_NAME, "serving")]
+            case ForkServerLost(reason):
+                return self._on_fork_server_lost(reason, now)
             case Restart(name):
                 is_ending = self.stopping or name in self._leaving
                 return [] if is_ending else self.children[name].stop(now, again=True)
             case KilledOnRequest(name):
                 self.children[name].is_killed = True
                 return []
-            case Add(specs):
+            case AddChildren(specs):
                 self._add(specs)
                 return []
-            case Remove(names):
+            case RemoveChildren(names):
                 self._leaving |= names & self.children.keys()
                 return []
             case Stop():
                 self.stopping = True
                 self._parent_wake_at = None
                 return []
-            case Wake():
+            case TimerFired():
                 return self._wake(now)
             case _:
                 return self._handle_child_event(event, now)
@@ -111,7 +111,7 @@ class Core:
         match event:
             case Forked(name, incarnation, pid):
                 child = self.children[name]
-                assert child.incarnation == incarnation and child.pid == 0, f"a second process of {name}"
+                assert child.incarnation == incarnation and child.pid == 0, f"a second process was forked for {name}"
                 return child.forked(pid, now)
             case ForkFailed(name, _, reason):
                 return self.children[name].ended(f"fork failed: {reason}", now)
@@ -122,7 +122,7 @@ class Core:
                 if last_words:
                     return child.cannot_serve(last_words, now)
                 return child.ended(f"signal {signal}" if signal else f"exit code {code}", now)
-            case Probed(name, incarnation):
+            case ProbeResult(name, incarnation):
                 asked = self.children.get(name)  # None if it has been removed
                 return asked.probed(event, now) if asked and incarnation == asked.incarnation else []
             case _:
@@ -138,24 +138,24 @@ class Core:
                 self._dependents[needed].append(self.children[spec.name])
 
     def _start_parent(self, now: float) -> list[Action]:
-        self.parent = Parent.STARTING
-        self._parent_wake_at = now + PARENT_START_DEADLINE_S
-        return [StartParent()]
+        self.parent = ForkServerPhase.STARTING
+        self._parent_wake_at = now + FORK_SERVER_START_TIMEOUT_S
+        return [StartForkServer()]
 
-    def _wake_parent(self, now: float) -> list[Action]:
+    def _check_fork_server_timer(self, now: float) -> list[Action]:
         if self._parent_wake_at is None or now < self._parent_wake_at:
             return []
-        if self.parent is Parent.BACKOFF:
+        if self.parent is ForkServerPhase.BACKOFF:
             return self._start_parent(now)
-        self._parent_wake_at = now + PARENT_START_DEADLINE_S
-        return [KillParent("it is not ready in time")]
+        self._parent_wake_at = now + FORK_SERVER_START_TIMEOUT_S
+        return [KillForkServer("timed out waiting for the fork server to start")]
 
-    def _parent_lost(self, reason: str, now: float) -> list[Action]:
-        actions: list[Action] = [Announce(PARENT, "exited", reason)]
+    def _on_fork_server_lost(self, reason: str, now: float) -> list[Action]:
+        actions: list[Action] = [Announce(FORK_SERVER_NAME, "exited", reason)]
         for child in self.children.values():
-            if child.phase in ALIVE:
+            if child.phase in ALIVE_PHASES:
                 actions += child.lost_with_parent()
-        self.parent = Parent.DOWN
+        self.parent = ForkServerPhase.DOWN
         if self.stopping:
             return actions
         recent = [time for time in self.parent_crashes if time >= now - self.policy.window_s]
@@ -163,32 +163,32 @@ class Core:
         backoff_s = self.policy.backoff_s(len(self.parent_crashes))
         if backoff_s == 0.0:
             return actions + self._start_parent(now)
-        self.parent = Parent.BACKOFF
+        self.parent = ForkServerPhase.BACKOFF
         self._parent_wake_at = now + backoff_s
         return actions
 
     def _wake(self, now: float) -> list[Action]:
-        actions = self._wake_parent(now)
+        actions = self._check_fork_server_timer(now)
         for child in self.children.values():
             if child.probe_at is not None and now >= child.probe_at:
                 actions += child.probe()
-            if child.wake_at is not None and now >= child.wake_at and child.phase in ALIVE:
+            if child.wake_at is not None and now >= child.wake_at and child.phase in ALIVE_PHASES:
                 actions += child.overdue(now)
         return actions
 
     def _advance(self, now: float) -> list[Action]:
         """Return the starts and stops that are now possible."""
         if self.stopping:
-            return self._advance_stop(now)
-        actions = self._advance_removal(now)
-        if self.parent is not Parent.READY:
+            return self._next_stop_actions(now)
+        actions = self._next_removal_actions(now)
+        if self.parent is not ForkServerPhase.READY:
             return actions
         for child in self.children.values():
-            if self._may_start(child, now):
+            if self._can_start(child, now):
                 actions += child.fork(now)
         return actions
 
-    def _advance_removal(self, now: float) -> list[Action]:
+    def _next_removal_actions(self, now: float) -> list[Action]:
         """Stop the children that are being removed, in reverse order, and drop those that have stopped."""
         actions: list[Action] = []
         for name in [name for name in reversed(self.children) if name in self._leaving]:
@@ -208,12 +208,12 @@ class Core:
         for needed in child.spec.after:
             self._dependents[needed].remove(child)
 
-    def _may_start(self, child: Child, now: float) -> bool:
+    def _can_start(self, child: Child, now: float) -> bool:
         if child.phase is Phase.WAITING:
             return all(self.children[needed].has_served for needed in child.spec.after)
         return child.phase in (Phase.BACKOFF, Phase.FAILED) and child.wake_at is not None and now >= child.wake_at
 
-    def _advance_stop(self, now: float) -> list[Action]:
+    def _next_stop_actions(self, now: float) -> list[Action]:
         actions: list[Action] = []
         progress = True
         while progress:  # a child that is not running stops immediately, which may unblock its dependencies

@@ -8,14 +8,21 @@ import fcntl
 import os
 from pathlib import Path
 
-from kubus.runtime.system.full_disk import naming_full_disk
+from kubus.runtime.system.full_disk import explain_full_disk
 
-LOCK = "lock"
-TAKE_ATTEMPTS = 10
-MODE = 0o700  # it holds private keys and Secrets
-OF_DISKS = ("lost+found",)  # present on a new file system
-FOR_DISKS = ("actors", "pki", "logs", "cache", "nodes", "volumes")  # allowed mount points before the first start
-REMEDY = "free up space or choose another --data-dir"
+LOCK_FILE = "lock"
+LOCK_ATTEMPTS = 10
+DIRECTORY_MODE = 0o700  # it holds private keys and Secrets
+NEW_FILESYSTEM_ENTRIES = ("lost+found",)  # present on a new file system
+MOUNT_POINT_NAMES = (
+    "actors",
+    "pki",
+    "logs",
+    "cache",
+    "nodes",
+    "volumes",
+)  # allowed mount points before the first start
+DISK_FULL_REMEDY = "free up space or choose another --data-dir"
 
 
 def default_data_dir() -> Path:
@@ -30,7 +37,7 @@ class DataDirError(Exception):
     """A data directory cannot be used. The message gives the reason."""
 
 
-class DataDirInUse(DataDirError):
+class DataDirInUseError(DataDirError):
     """Another Kubus process has locked the data directory."""
 
     def __init__(self, path: Path, pid: int):
@@ -42,12 +49,12 @@ class DataDir:
     """A data directory that this process has locked."""
 
     def __init__(self, path: Path):
-        """Create the directory if necessary and lock it. Raises DataDirInUse or DataDirError."""
+        """Create the directory if necessary and lock it. Raises DataDirInUseError or DataDirError."""
         self.path = Path(os.path.abspath(path))
         try:
-            with naming_full_disk(self.path, REMEDY):
+            with explain_full_disk(self.path, DISK_FULL_REMEDY):
                 self._create()
-                self._lock = os.open(self.path / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+                self._lock = os.open(self.path / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except OSError as error:
             raise DataDirError(f"data directory {self.path}: {error.strerror}") from error
         try:
@@ -61,53 +68,56 @@ class DataDir:
         os.close(self._lock)
 
     def _acquire_lock(self) -> None:
-        """Acquire the lock. Retry a few times, because `holder` also takes it briefly."""
-        for _ in range(TAKE_ATTEMPTS):
+        """Acquire the lock. Retry a few times, because `lock_holder_pid` also takes it briefly."""
+        for _ in range(LOCK_ATTEMPTS):
             try:
                 fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except OSError as error:
                 if error.errno not in (errno.EWOULDBLOCK, errno.EACCES):
-                    raise DataDirError(f"cannot lock {self.path / LOCK}: {error.strerror}") from error
-                pid = holder(self.path)
+                    raise DataDirError(f"cannot lock {self.path / LOCK_FILE}: {error.strerror}") from error
+                pid = lock_holder_pid(self.path)
                 if pid:
-                    raise DataDirInUse(self.path, pid) from error
+                    raise DataDirInUseError(self.path, pid) from error
             else:
                 return
-        raise DataDirInUse(self.path, 0)
+        raise DataDirInUseError(self.path, 0)
 
     def _initialize(self) -> None:
         """Set the directory's mode, record this process's PID and create the log directory."""
         try:
-            with naming_full_disk(self.path, REMEDY):
-                os.chmod(self.path, MODE)  # only after locking: a running cluster may have widened it
+            with explain_full_disk(self.path, DISK_FULL_REMEDY):
+                os.chmod(self.path, DIRECTORY_MODE)  # only after locking: a running cluster may have widened it
                 os.ftruncate(self._lock, 0)
                 os.pwrite(self._lock, f"{os.getpid()}\n".encode(), 0)
-                (self.path / "logs").mkdir(mode=MODE, exist_ok=True)
+                (self.path / "logs").mkdir(mode=DIRECTORY_MODE, exist_ok=True)
         except OSError as error:
             raise DataDirError(f"data directory {self.path}: {error.strerror}") from error
 
     def _create(self) -> None:
-        self.path.mkdir(mode=MODE, parents=True, exist_ok=True)
-        if not (self.path / LOCK).exists() and not is_empty(self.path):
+        self.path.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
+        if not (self.path / LOCK_FILE).exists() and not is_empty(self.path):
             raise DataDirError(f"{self.path} is neither empty nor a data directory of Kubus; choose another directory")
 
 
 def is_empty(path: Path) -> bool:
-    """Return whether a directory holds nothing but empty disks that are mounted for a data directory."""
-    return all(item.name in OF_DISKS or (item.name in FOR_DISKS and has_no_files(item)) for item in path.iterdir())
+    """Return whether a directory is empty, ignoring empty file systems mounted at a data directory's subdirectories."""
+    return all(
+        item.name in NEW_FILESYSTEM_ENTRIES or (item.name in MOUNT_POINT_NAMES and has_no_files(item))
+        for item in path.iterdir()
+    )
 
 
 def has_no_files(path: Path) -> bool:
-    """Return whether a path is a directory that holds only empty directories and what a new file system has."""
+    """Return whether a path is a directory that contains only empty directories and `lost+found`."""
     if path.is_symlink() or not path.is_dir():
         return False
-    return all(item.name in OF_DISKS or has_no_files(item) for item in path.iterdir())
+    return all(item.name in NEW_FILESYSTEM_ENTRIES or has_no_files(item) for item in path.iterdir())
 
 
-def holder(path: Path) -> int:
+def lock_holder_pid(path: Path) -> int:
     """Return the PID of the supervisor that has locked a data directory, or 0 if it is not locked."""
     try:
-        descriptor = os.open(path / LOCK, os.O_RDONLY | os.O_CLOEXEC)
+        descriptor = os.open(path / LOCK_FILE, os.O_RDONLY | os.O_CLOEXEC)
     except OSError:
         return 0
     try:

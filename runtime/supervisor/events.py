@@ -11,12 +11,12 @@ class Start:
 
 
 @dataclass(frozen=True, slots=True)
-class ParentReady:
+class ForkServerReady:
     """Event: the fork server is ready to accept requests."""
 
 
 @dataclass(frozen=True, slots=True)
-class ParentLost:
+class ForkServerLost:
     """Event: the fork server died, and all its children have been killed."""
 
     reason: str
@@ -59,7 +59,7 @@ class CpuTime:
 
 
 @dataclass(frozen=True, slots=True)
-class Probed:
+class ProbeResult:
     """Event: the result of a health check. If the child did not respond, `health` is empty and `reason` explains why.
 
     `cpu` is the current CPU usage, or None if the system does not report it.
@@ -73,7 +73,7 @@ class Probed:
 
 
 @dataclass(frozen=True, slots=True)
-class Wake:
+class TimerFired:
     """Event: the time returned by `next_wake` has been reached."""
 
 
@@ -92,14 +92,14 @@ class KilledOnRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class Add:
+class AddChildren:
     """Event: supervise more children. Handling it raises SpecError if they conflict with the existing ones."""
 
     specs: tuple[ChildSpec, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Remove:
+class RemoveChildren:
     """Event: gracefully stop and remove these children, on which no others may depend. Removed follows for each."""
 
     names: frozenset[str]
@@ -112,29 +112,29 @@ class Stop:
 
 Event = (
     Start
-    | ParentReady
-    | ParentLost
+    | ForkServerReady
+    | ForkServerLost
     | Forked
     | ForkFailed
     | Exited
-    | Probed
-    | Wake
+    | ProbeResult
+    | TimerFired
     | Restart
     | KilledOnRequest
-    | Add
-    | Remove
+    | AddChildren
+    | RemoveChildren
     | Stop
 )
 
 
 @dataclass(frozen=True, slots=True)
-class StartParent:
-    """Action: start a fork server. ParentReady or ParentLost follows."""
+class StartForkServer:
+    """Action: start a fork server. ForkServerReady or ForkServerLost follows."""
 
 
 @dataclass(frozen=True, slots=True)
-class KillParent:
-    """Action: kill a fork server that hangs. ParentLost follows."""
+class KillForkServer:
+    """Action: kill a fork server that hangs. ForkServerLost follows."""
 
     reason: str
 
@@ -156,7 +156,7 @@ class Signal:
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """Action: check the child's health. Probed follows."""
+    """Action: check the child's health. ProbeResult follows."""
 
     name: str
     incarnation: int
@@ -186,4 +186,4 @@ class AllStopped:
     """Action: report that all children have stopped."""
 
 
-Action = StartParent | KillParent | Fork | Signal | Probe | Announce | Removed | AllStopped
+Action = StartForkServer | KillForkServer | Fork | Signal | Probe | Announce | Removed | AllStopped

@@ -12,11 +12,11 @@ from typing import Any, BinaryIO
 
 import msgspec
 
-from kubus.runtime.system.full_disk import is_full
+from kubus.runtime.system.full_disk import is_disk_full_error
 
 MAX_LOG_BYTES = 32 * 1024 * 1024  # rotation size per actor, about a day of busy logging
 ROTATE_EVERY_S = 60.0
-OURS = ("*@*.log", "supervisor.log", "warm-parent.log")
+ROTATED_LOG_PATTERNS = ("*@*.log", "supervisor.log", "warm-parent.log")
 
 
 class Journal:
@@ -38,7 +38,7 @@ class Journal:
         try:
             written = os.write(self._out, line)
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
             return False
         if written < len(line):
@@ -56,21 +56,21 @@ def rotate_logs(directory: Path, limit_bytes: int = MAX_LOG_BYTES) -> list[str]:
     Symbolic links are not followed, because other users can write to the directory.
     """
     cut = []
-    for path in (path for pattern in OURS for path in directory.glob(pattern)):
+    for path in (path for pattern in ROTATED_LOG_PATTERNS for path in directory.glob(pattern)):
         if path.lstat().st_size > limit_bytes:
             with open(os.open(path, os.O_RDWR | os.O_NOFOLLOW), "r+b") as log:
-                _copy_aside(log, path.with_name(path.name + ".1"))
+                _copy_to_rotated_file(log, path.with_name(path.name + ".1"))
                 log.truncate(0)
             cut.append(path.name)
     return cut
 
 
-def _copy_aside(log: BinaryIO, old: Path) -> None:
+def _copy_to_rotated_file(log: BinaryIO, old: Path) -> None:
     old.unlink(missing_ok=True)
     try:
         with open(os.open(old, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as kept:
             shutil.copyfileobj(log, kept)
     except OSError as error:
-        if not is_full(error):
+        if not is_disk_full_error(error):
             raise
         old.unlink(missing_ok=True)

@@ -1,6 +1,6 @@
 """The bus methods that the supervisor serves on `supervisor.control` in the run directory, for the command line.
 
-The supervisor also publishes `LIFECYCLE` hints on `supervisor.events`. Each is a map of `name`, `what` (starting,
+The supervisor also publishes `LIFECYCLE_TOPIC` hints on `supervisor.events`. Each is a map of `name`, `what` (starting,
 serving, unhealthy, killed, exited, failed, stopping, stopped), `detail` and `pid`.
 """
 
@@ -8,9 +8,9 @@ from typing import ClassVar
 
 from kubus.bus.record import ANYONE, Empty, Record, Request
 
-NAME = "supervisor"
-LIFECYCLE = "supervisor.lifecycle"
-OPERATORS = frozenset({"cli", "chaos"})
+SUPERVISOR_NAME = "supervisor"
+LIFECYCLE_TOPIC = "supervisor.lifecycle"
+OPERATOR_ROLES = frozenset({"cli", "chaos"})
 
 NO_SUCH_CHILD = "no_such_child"
 NOT_RUNNING = "not_running"
@@ -59,7 +59,7 @@ class StopRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to stop all children and exit. The reply is immediate. The data directory is unlocked on exit."""
 
     method: ClassVar[str] = "supervisor.stop"
-    roles: ClassVar[frozenset[str]] = OPERATORS
+    roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
     reply: ClassVar[type[Record]] = Empty
 
 
@@ -67,7 +67,7 @@ class RestartRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to restart a child gracefully. The reply is immediate. Fails with NO_SUCH_CHILD."""
 
     method: ClassVar[str] = "supervisor.restart"
-    roles: ClassVar[frozenset[str]] = OPERATORS
+    roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
     reply: ClassVar[type[Record]] = Empty
 
     name: str
@@ -81,7 +81,7 @@ class KillRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to send a signal to a child's process. Fails with NO_SUCH_CHILD or NOT_RUNNING."""
 
     method: ClassVar[str] = "supervisor.kill"
-    roles: ClassVar[frozenset[str]] = OPERATORS
+    roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
     reply: ClassVar[type[Record]] = Killed
 
     name: str

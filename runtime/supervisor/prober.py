@@ -12,7 +12,7 @@ from kubus.bus.client import Client
 from kubus.bus.errors import BusError
 from kubus.runtime.messages import Health, HealthRequest
 from kubus.runtime.supervisor import messages
-from kubus.runtime.supervisor.child import SERVING_WORD
+from kubus.runtime.supervisor.child import SERVING_STATE
 from kubus.runtime.supervisor.spec import PROBE_TIMEOUT_S, ChildSpec, CommandLaunch, socket_path
 
 
@@ -32,7 +32,7 @@ class Prober:
         if client is None:
             if endpoint.startswith("ipc://") and not os.path.exists(socket_path(endpoint)):
                 return Health("", "no control socket yet")
-            client = self._clients[spec.name] = Client(messages.NAME)
+            client = self._clients[spec.name] = Client(messages.SUPERVISOR_NAME)
         try:
             health = await client.request(endpoint, HealthRequest(), timeout_s=PROBE_TIMEOUT_S)
         except BusError as error:
@@ -60,11 +60,11 @@ class Prober:
 
     async def _command(self, launch: CommandLaunch) -> Health:
         if not launch.socket:
-            return Health(SERVING_WORD)
+            return Health(SERVING_STATE)
         try:
             async with asyncio.timeout(PROBE_TIMEOUT_S):
                 _, writer = await asyncio.open_unix_connection(socket_path(launch.socket))
         except (OSError, TimeoutError) as error:
             return Health("", f"{launch.socket}: {error}")
         writer.close()
-        return Health(SERVING_WORD)
+        return Health(SERVING_STATE)

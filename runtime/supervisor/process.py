@@ -12,21 +12,21 @@ from typing import Any
 
 from kubus.runtime.supervisor.events import CpuTime
 
-_LINUX = sys.platform == "linux"
-POLL_S = 0.005  # poll interval for the exit of a process that is not a child of this one
-_STATE, _START = 0, 19  # field indexes in /proc/PID/stat, counted after the command name
+_IS_LINUX = sys.platform == "linux"
+POLL_INTERVAL_S = 0.005  # poll interval for the exit of a process that is not a child of this one
+_STATE_FIELD, _START_TIME_FIELD = 0, 19  # field indexes in /proc/PID/stat, counted after the command name
 
 
 def start_time(pid: int) -> int:
     """Return the start time of a process as an opaque number, or 0 if there is no such process."""
-    return _start_time_linux(pid) if _LINUX else _start_time_elsewhere(pid)
+    return _start_time_linux(pid) if _IS_LINUX else _start_time_psutil(pid)
 
 
 def pss_bytes(pid: int) -> int:
     """Return the proportional set size (PSS) of a process, or its resident set size on systems other than Linux."""
     try:
-        if not _LINUX:
-            return _psutil(pid).memory_info().rss
+        if not _IS_LINUX:
+            return _psutil_process(pid).memory_info().rss
         for line in Path(f"/proc/{pid}/smaps_rollup").read_bytes().splitlines():
             if line.startswith(b"Pss:"):
                 return int(line.split()[1]) * 1024
@@ -44,11 +44,11 @@ def cpu_time(pid: int) -> CpuTime | None:
     return CpuTime(int(had_ns) / 1e9, int(waited_ns) / 1e9)
 
 
-def user(pid: int) -> int | None:
+def effective_uid(pid: int) -> int | None:
     """Return the effective user ID of a process, or None if there is no such process."""
     try:
-        if not _LINUX:
-            return int(_psutil(pid).uids().effective)
+        if not _IS_LINUX:
+            return int(_psutil_process(pid).uids().effective)
         return int(Path(f"/proc/{pid}/status").read_bytes().partition(b"\nUid:")[2].split()[1])
     except (OSError, LookupError):
         return None
@@ -68,20 +68,20 @@ def kill(pid: int, started: int, number: int = signal.SIGKILL) -> bool:
 def is_stopped(pid: int) -> bool:
     """Return whether a process exists and is stopped, for example by SIGSTOP."""
     try:
-        if not _LINUX:
-            return bool(_psutil(pid).status() == "stopped")
-        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[_STATE] == b"T"
+        if not _IS_LINUX:
+            return bool(_psutil_process(pid).status() == "stopped")
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[_STATE_FIELD] == b"T"
     except (OSError, LookupError):
         return False
 
 
-def wait_gone(pid: int, started: int, timeout_s: float) -> bool:
+def wait_for_exit(pid: int, started: int, timeout_s: float) -> bool:
     """Block until a process exits. Return False on timeout."""
     until = time.monotonic() + timeout_s
     while start_time(pid) == started:
         if time.monotonic() >= until:
             return False
-        time.sleep(POLL_S)
+        time.sleep(POLL_INTERVAL_S)
     return True
 
 
@@ -98,18 +98,18 @@ def _start_time_linux(pid: int) -> int:
         fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
     except OSError:
         return 0
-    return 0 if fields[_STATE] in (b"Z", b"X") else int(fields[_START])
+    return 0 if fields[_STATE_FIELD] in (b"Z", b"X") else int(fields[_START_TIME_FIELD])
 
 
-def _start_time_elsewhere(pid: int) -> int:
+def _start_time_psutil(pid: int) -> int:
     try:
-        process = _psutil(pid)
+        process = _psutil_process(pid)
         return 0 if process.status() == "zombie" else int(process.create_time() * 1000)
     except LookupError:
         return 0
 
 
-def _psutil(pid: int) -> Any:
+def _psutil_process(pid: int) -> Any:
     import psutil
 
     try:

@@ -10,10 +10,10 @@ from pathlib import Path
 import msgspec
 
 from kubus.runtime.supervisor import process
-from kubus.runtime.system.full_disk import is_full
+from kubus.runtime.system.full_disk import is_disk_full_error
 
-FILE = "children.json"
-GONE_DEADLINE_S = 10.0  # after SIGKILL; only a process stuck in the kernel takes longer
+RECORDS_FILE = "children.json"
+EXIT_TIMEOUT_S = 10.0  # after SIGKILL; only a process stuck in the kernel takes longer
 
 
 class ChildRecord(msgspec.Struct):
@@ -31,20 +31,20 @@ class LeftoverProcessError(Exception):
     """A process from the previous run did not exit after SIGKILL."""
 
 
-class Recorder:
-    """The writer of DATA/children.json."""
+class ChildRecorder:
+    """The writer of DATA/children.json, which records the PID and start time of each child process."""
 
     def __init__(self, data_dir: Path):
-        self._path = data_dir / FILE
+        self._path = data_dir / RECORDS_FILE
         self._boot = process.boot_id()
         self._children: dict[str, ChildRecord] = {}
         self._is_behind = False  # the last write failed, for example on a full disk
 
     def end_left_over(self) -> list[str]:
-        """Kill the previous supervisor's remaining children, wait for them and return their names. Raises LeftOver."""
+        """Kill the previous supervisor's remaining children and return their names. Raises LeftoverProcessError."""
         found = [child for child in self._load() if process.kill(child.pid, child.started)]
         for child in found:
-            if not process.wait_gone(child.pid, child.started, GONE_DEADLINE_S):
+            if not process.wait_for_exit(child.pid, child.started, EXIT_TIMEOUT_S):
                 raise LeftoverProcessError(
                     f"{child.name} (pid {child.pid}) from the previous run did not exit after SIGKILL"
                 )
@@ -59,7 +59,7 @@ class Recorder:
             self._save()
 
     def catch_up(self) -> None:
-        """Retry a write that failed earlier."""
+        """Write children.json again if the last write failed."""
         if self._is_behind:
             self._save()
 
@@ -79,17 +79,17 @@ class Recorder:
         return records.children if records.boot == self._boot else []
 
     def _save(self) -> None:
-        """Write the file. If the disk is full, keep the old file until `catch_up`.
+        """Write the file. If the disk is full, keep the old file until the next retry.
 
         Stale entries are harmless because the reader compares start times. A deleted data directory is tolerated too,
         because this supervisor must still stop its children.
         """
-        beside = self._path.with_name(FILE + ".new")
+        beside = self._path.with_name(RECORDS_FILE + ".new")
         try:
             beside.write_bytes(msgspec.json.encode(Records(self._boot, list(self._children.values()))))
             os.replace(beside, self._path)
         except OSError as error:
-            if not is_full(error) and not isinstance(error, FileNotFoundError):
+            if not is_disk_full_error(error) and not isinstance(error, FileNotFoundError):
                 raise
             self._is_behind = True
         else:

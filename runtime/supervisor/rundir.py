@@ -11,12 +11,12 @@ import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
-from kubus.bus.address import MAX_IPC_PATH_BYTES, SOCKETS
+from kubus.bus.address import MAX_IPC_PATH_BYTES, SOCKET_NAMES
 from kubus.runtime.process.exits import EXIT_REASON_SUFFIX
 from kubus.runtime.supervisor.datadir import DataDirError
 
-RECORD = "run.path"
-MODE = 0o700  # a user who can enter it can impersonate any actor
+PATH_RECORD_FILE = "run.path"
+DIRECTORY_MODE = 0o700  # a user who can enter it can impersonate any actor
 
 
 class RunDirError(DataDirError):
@@ -25,9 +25,9 @@ class RunDirError(DataDirError):
 
 def prepare(data_dir: Path, names: Iterable[str]) -> Path:
     """Create and return a run directory (mode 0700) that fits all socket paths. Requires the data directory's lock."""
-    longest = max((len(os.fsencode(f"/{name}.{socket}")) for name in names for socket in SOCKETS), default=0)
+    longest = max((len(os.fsencode(f"/{name}.{socket}")) for name in names for socket in SOCKET_NAMES), default=0)
     run_dir = data_dir / "run"
-    record = data_dir / RECORD
+    record = data_dir / PATH_RECORD_FILE
     if len(os.fsencode(run_dir)) + longest > MAX_IPC_PATH_BYTES:
         run_dir = _short_path(data_dir)
         record.write_text(f"{run_dir}\n")
@@ -42,7 +42,7 @@ def prepare(data_dir: Path, names: Iterable[str]) -> Path:
 
 def find(data_dir: Path) -> Path:
     """Return the run directory of a cluster that runs, or ran, on a data directory."""
-    record = data_dir / RECORD
+    record = data_dir / PATH_RECORD_FILE
     try:
         return Path(record.read_text().strip())
     except FileNotFoundError:
@@ -67,10 +67,10 @@ def _short_path(data_dir: Path) -> Path:
 def _create(run_dir: Path) -> None:
     """Create the run directory. Raises RunDirError if it exists and belongs to another user."""
     try:
-        run_dir.mkdir(mode=MODE, exist_ok=True)
+        run_dir.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
         status = os.lstat(run_dir)
     except OSError as error:
         raise RunDirError(f"run directory {run_dir}: {error.strerror}") from error
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
         raise RunDirError(f"run directory {run_dir} belongs to another user")
-    os.chmod(run_dir, MODE)
+    os.chmod(run_dir, DIRECTORY_MODE)

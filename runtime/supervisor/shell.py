@@ -14,7 +14,7 @@ from typing import Any
 
 import msgspec
 
-from kubus.bus.address import SOCKETS, Directory
+from kubus.bus.address import SOCKET_NAMES, Directory
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError
 from kubus.bus.record import Request
@@ -27,21 +27,21 @@ from kubus.runtime.process.exits import EXIT_CANNOT_SERVE, EXIT_DISK_FULL, exit_
 from kubus.runtime.sandbox import gateway
 from kubus.runtime.supervisor import events, journal, process
 from kubus.runtime.supervisor.control import ControlSocket
-from kubus.runtime.supervisor.core import Core
-from kubus.runtime.supervisor.datadir import REMEDY
+from kubus.runtime.supervisor.core import SupervisorStateMachine
+from kubus.runtime.supervisor.datadir import DISK_FULL_REMEDY
 from kubus.runtime.supervisor.journal import Journal
-from kubus.runtime.supervisor.messages import NAME
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 from kubus.runtime.supervisor.prober import Prober
-from kubus.runtime.supervisor.records import Recorder
+from kubus.runtime.supervisor.records import ChildRecorder
 from kubus.runtime.supervisor.spec import ActorLaunch, ChildSpec, RestartPolicy
 from kubus.runtime.system.files import file_fingerprint
 from kubus.runtime.system.full_disk import full_disk_message
 
 PARENT = "warm-parent"
-LISTEN_S = 5.0  # timeout for an actor to start listening on the network
-COPY_KEYS_S = 1.0  # how soon confined actors learn of bus keys that were added or withdrawn
-LAST_WORDS_BYTES = 4096  # limit when reading an exit-reason file, which a custom actor controls
-LOUD = frozenset({"failed", "killed", "unhealthy"})  # announcements logged at warning level or above
+LISTEN_TIMEOUT_S = 5.0  # timeout for an actor to start listening on the network
+KEY_COPY_INTERVAL_S = 1.0  # how soon confined actors learn of bus keys that were added or withdrawn
+MAX_EXIT_REASON_BYTES = 4096  # limit when reading an exit-reason file, which a custom actor controls
+WARNING_EVENTS = frozenset({"failed", "killed", "unhealthy"})  # announcements logged at warning level or above
 
 
 class Cluster(msgspec.Struct, frozen=True):
@@ -78,11 +78,11 @@ class Supervisor:
         clock: Clock | None = None,
     ):
         self.cluster = cluster
-        self.core = Core(specs, policy)
+        self.core = SupervisorStateMachine(specs, policy)
         self.clock = clock or SystemClock()
         self.stopped = asyncio.Event()
         self.prober = Prober(cluster.directory)
-        self.records = Recorder(cluster.data_dir)
+        self.records = ChildRecorder(cluster.data_dir)
         self.link: ForkServerLink | None = None
         self._observer = observer
         self._journal = Journal(cluster.log_path("supervisor"))
@@ -104,7 +104,7 @@ class Supervisor:
         self._journal.write("starting", pid=os.getpid(), children=list(self.core.children))
         upkeep = [self._spawn(self._rotate_logs())]
         if self.cluster.custom_users:
-            upkeep.append(self._spawn(self._keep_keys_copied()))
+            upkeep.append(self._spawn(self._copy_keys_on_change()))
         self.tell(events.Start())
         try:
             await self.stopped.wait()
@@ -146,7 +146,7 @@ class Supervisor:
         self.cluster = msgspec.structs.replace(
             self.cluster, actors=[*self.cluster.actors, *actors], listen={**self.cluster.listen, **(listen or {})}
         )
-        self.tell(events.Add(tuple(specs)))
+        self.tell(events.AddChildren(tuple(specs)))
 
     async def open_to_networks(self, listen: Mapping[str, dict[str, str]], keys_dir: Path) -> None:
         """Make running actors also listen on encrypted network endpoints. Raises BusError."""
@@ -158,7 +158,7 @@ class Supervisor:
         await self._request_listen(listen, keys_dir)  # again, for actors that started during the first call
 
     def _copy_keys(self, keys_dir: Path | None) -> bool:
-        """Give confined actors their keys. Return False after a failure, such as a full disk."""
+        """Copy the bus keys for sandboxed custom actors. Return False on failure, for example if the disk is full."""
         if keys_dir is not None and self.cluster.custom_users:
             try:
                 gateway.copy_keys(keys_dir, self.cluster.run_dir, self.cluster.custom_users)
@@ -167,23 +167,25 @@ class Supervisor:
                 return False
         return True
 
-    async def _keep_keys_copied(self) -> None:
-        """Copy twice after each change of the directory, because two changes can have the same timestamp."""
+    async def _copy_keys_on_change(self) -> None:
+        """Copy the bus keys for custom actors when they change. Copy twice, because two changes can share a
+        timestamp.
+        """
         copied: deque[object] = deque(maxlen=2)
         while True:
-            await asyncio.sleep(COPY_KEYS_S)
+            await asyncio.sleep(KEY_COPY_INTERVAL_S)
             if (keys_dir := self.cluster.keys_dir) is not None:
                 mark = file_fingerprint(keys_dir)
                 if copied.count(mark) < 2 and self._copy_keys(keys_dir):
                     copied.append(mark)
 
     async def _request_listen(self, listen: Mapping[str, dict[str, str]], keys_dir: Path) -> None:
-        client, directory = Client(NAME), self.cluster.directory
+        client, directory = Client(SUPERVISOR_NAME), self.cluster.directory
         there = [name for name in listen if name in self.core.children and self.core.children[name].pid]
         try:
             for name in there:
                 request = ListenRequest(listen[name], str(keys_dir))
-                await client.request(directory.control(name), request, timeout_s=LISTEN_S)
+                await client.request(directory.control(name), request, timeout_s=LISTEN_TIMEOUT_S)
         finally:
             client.close()
 
@@ -191,21 +193,21 @@ class Supervisor:
         """Gracefully stop and remove children, and wait until they have exited."""
         there = frozenset(names) & self.core.children.keys()
         gone = {name: self._removals.setdefault(name, self._loop.create_future()) for name in there}
-        self.tell(events.Remove(there))
+        self.tell(events.RemoveChildren(there))
         await asyncio.gather(*map(asyncio.shield, gone.values()))
         kept = [name for name in self.cluster.actors if name not in there]
         self.cluster = msgspec.structs.replace(self.cluster, actors=kept)
-        gateways = [gateway.directory_of(self.cluster.run_dir, user) for user in self.cluster.custom_users.values()]
+        gateways = [gateway.gateway_dir(self.cluster.run_dir, user) for user in self.cluster.custom_users.values()]
         for name in there:  # a killed actor leaves stale socket files behind
-            for socket in SOCKETS:
+            for socket in SOCKET_NAMES:
                 for directory in (self.cluster.run_dir, *gateways):
                     (directory / f"{name}.{socket}").unlink(missing_ok=True)
 
     def _act(self, action: events.Action) -> None:
         match action:
-            case events.StartParent():
+            case events.StartForkServer():
                 self._spawn(self._start_parent())
-            case events.KillParent(reason):
+            case events.KillForkServer(reason):
                 self._journal.write("killing the fork server", "error", reason=reason)
                 if self.link is not None:
                     self.link.kill()
@@ -234,12 +236,12 @@ class Supervisor:
     async def _start_parent(self) -> None:
         if self.link is None:
             self.link = ForkServerLink(self.cluster.log_path(PARENT), self.cluster.preload)
-        await self.link.attach(self._on_parent, self._on_parent_lost)
+        await self.link.attach(self._on_fork_server_message, self._on_fork_server_lost)
 
-    def _on_parent(self, message: warm.FromParent) -> None:
+    def _on_fork_server_message(self, message: warm.FromParent) -> None:
         match message:
             case warm.Ready():
-                self.tell(events.ParentReady())
+                self.tell(events.ForkServerReady())
             case warm.Forked(name, incarnation, pid):
                 self.records.add(name, pid)
                 self.tell(events.Forked(name, incarnation, pid))
@@ -252,21 +254,21 @@ class Supervisor:
     def _exit_reason(self, name: str, code: int) -> str:
         """Return the reason why an exited child cannot serve, or an empty string for other exits."""
         if code == EXIT_DISK_FULL:
-            return f"{full_disk_message(self.cluster.data_dir)}: {REMEDY}"
+            return f"{full_disk_message(self.cluster.data_dir)}: {DISK_FULL_REMEDY}"
         if code != EXIT_CANNOT_SERVE:
             return ""
         words = exit_reason_path(self.cluster.run_dir, name)
         text = ""
         if words.exists():
             with words.open(errors="replace") as file:
-                text = file.read(LAST_WORDS_BYTES)
-        return text or "it cannot serve; see its log for the reason"
+                text = file.read(MAX_EXIT_REASON_BYTES)
+        return text or "the actor cannot start; see its log for the reason"
 
     def _forget(self, name: str) -> None:
         self.records.remove(name)
         self.prober.forget(self.core.children[name].spec)
 
-    def _on_parent_lost(self, link: ForkServerLink, reason: str) -> None:
+    def _on_fork_server_lost(self, link: ForkServerLink, reason: str) -> None:
         self.link = None
         self._spawn(self._kill_orphans(reason))
 
@@ -275,15 +277,15 @@ class Supervisor:
         for child in self.records.all():
             process.kill(child.pid, child.started)
         for child in self.records.all():
-            if not await asyncio.to_thread(process.wait_gone, child.pid, child.started, 10.0):
+            if not await asyncio.to_thread(process.wait_for_exit, child.pid, child.started, 10.0):
                 self._journal.write("process did not exit after SIGKILL", "error", child=child.name, pid=child.pid)
             self._forget(child.name)
-        self.tell(events.ParentLost(reason))
+        self.tell(events.ForkServerLost(reason))
 
     def _fork(self, name: str, incarnation: int) -> None:
         child = self.core.children[name]
         launch, log_path, namespace = child.spec.launch, str(self.cluster.log_path(name)), child.spec.network_namespace
-        assert self.link is not None, "a fork without a fork server"
+        assert self.link is not None, "cannot fork without a running fork server"
         self.prober.forget(child.spec)
         if isinstance(launch, ActorLaunch):
             setup = self._setup(child.spec, launch)
@@ -319,13 +321,13 @@ class Supervisor:
         if child is None:  # removed before this task ran
             return
         health = await self.prober.probe(child.spec)
-        self.tell(events.Probed(name, incarnation, health.state, health.detail, process.cpu_time(child.pid)))
+        self.tell(events.ProbeResult(name, incarnation, health.state, health.detail, process.cpu_time(child.pid)))
 
     def _announce(self, announcement: events.Announce) -> None:
         name, what, detail = announcement.name, announcement.what, announcement.detail
         child = self.core.children.get(name)
         pid = child.pid if child is not None else 0
-        level = "error" if what == "failed" else "warning" if what in LOUD else "info"
+        level = "error" if what == "failed" else "warning" if what in WARNING_EVENTS else "info"
         self._journal.write(what, level, child=name, detail=detail, pid=pid)
         self._control.publish(announcement, pid)
         self._observer(announcement)
@@ -337,10 +339,10 @@ class Supervisor:
         at = self.core.next_wake()
         if at is not None and not self.stopped.is_set():
             delay_s = max(0.0, at - self.clock.monotonic())
-            self._timer = self._loop.call_later(delay_s, self.tell, events.Wake())
+            self._timer = self._loop.call_later(delay_s, self.tell, events.TimerFired())
 
     def note(self, event: str, detail: str) -> None:
-        """Write something to the supervisor's log."""
+        """Write an event to the supervisor's log."""
         self._journal.write(event, detail=detail)
 
     async def _rotate_logs(self) -> None:

@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 
-from kubus.runtime.forkserver.messages import Restraint, Sandbox
+from kubus.runtime.forkserver.messages import PrivilegeDropSpec, Sandbox
 
 
 class ActorLaunch(msgspec.Struct, frozen=True, tag="actor"):
@@ -14,7 +14,7 @@ class ActorLaunch(msgspec.Struct, frozen=True, tag="actor"):
     target: str  # module and class, as "kubus.actors.state.actor:StateActor"
     settings: dict[str, Any] = {}
     remote: dict[str, dict[str, str]] = {}  # local actors that this actor nevertheless reaches over the network
-    restraint: Restraint | None = None  # set if the actor does not need root privileges
+    restraint: PrivilegeDropSpec | None = None  # set if the actor does not need root privileges
     sandbox: Sandbox | None = None  # of a custom actor; used if its role has a user in `Cluster.custom_users`
 
 
@@ -76,11 +76,11 @@ def check_specs(specs: list[ChildSpec]) -> None:
     """Raise SpecError for a duplicate name, a missing dependency or a dependency cycle."""
     by_name = {spec.name: spec for spec in specs}
     if len(by_name) != len(specs):
-        raise SpecError("two children have the same name")
+        raise SpecError("two supervised processes have the same name")
     for spec in specs:
         for needed in spec.after:
             if needed not in by_name:
-                raise SpecError(f"{spec.name} comes after {needed}, which is not among the children")
+                raise SpecError(f"{spec.name} depends on {needed}, which is not a supervised process")
     started: set[str] = set()
     while len(started) < len(specs):
         ready = {name for name, spec in by_name.items() if name not in started and started.issuperset(spec.after)}

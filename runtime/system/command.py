@@ -12,12 +12,12 @@ import sys
 import tempfile
 from typing import IO
 
-DEADLINE_S = 30.0  # default timeout
-QUOTED = 2000  # characters of stderr to include in an error
+DEFAULT_TIMEOUT_S = 30.0  # default timeout
+MAX_STDERR_CHARS = 2000  # characters of stderr to include in an error
 SYSTEM_DIRS = ("/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/local/bin", "/usr/bin", "/bin")
 
 
-class CommandFailed(Exception):
+class CommandError(Exception):
     """A program is not installed, exited with an error or timed out."""
 
 
@@ -26,20 +26,20 @@ def find_program(program: str) -> str | None:
     return shutil.which(program) or shutil.which(program, path=os.pathsep.join(SYSTEM_DIRS))
 
 
-def environment_of_python() -> dict[str, str]:
+def python_subprocess_env() -> dict[str, str]:
     """Return an environment in which a Python subprocess finds the same modules as this process."""
     return {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
 
 
-async def run(program: str, *words: str, text: str = "", deadline_s: float = DEADLINE_S) -> str:
-    """Run a program with `text` as its stdin and return its stdout. Raises CommandFailed."""
+async def run(program: str, *words: str, text: str = "", deadline_s: float = DEFAULT_TIMEOUT_S) -> str:
+    """Run a program with `text` as its stdin and return its stdout. Raises CommandError."""
     path = find_program(program)
     if path is None:
-        raise CommandFailed(f"{program} is not installed")
+        raise CommandError(f"{program} is not installed")
     with _anonymous_file() as given, _anonymous_file() as printed, _anonymous_file() as complained:
         given.write(text.encode())
         given.seek(0)
-        process = _start([path, *words], given, printed, complained)
+        process = _start_process([path, *words], given, printed, complained)
         try:
             async with asyncio.timeout(deadline_s):
                 await _wait_for_exit(process)
@@ -49,16 +49,16 @@ async def run(program: str, *words: str, text: str = "", deadline_s: float = DEA
                 await _wait_for_exit(process)
             if isinstance(error, asyncio.CancelledError):
                 raise
-            raise CommandFailed(f"{program} {' '.join(words)}: timed out after {deadline_s:.0f} s") from error
+            raise CommandError(f"{program} {' '.join(words)}: timed out after {deadline_s:.0f} s") from error
         finally:
             process.poll()
         if process.returncode:
-            said = _content(complained).strip()[:QUOTED] or f"exit status {process.returncode}"
-            raise CommandFailed(f"{program} {' '.join(words)}: {said}")
-        return _content(printed)
+            said = _read_text(complained).strip()[:MAX_STDERR_CHARS] or f"exit status {process.returncode}"
+            raise CommandError(f"{program} {' '.join(words)}: {said}")
+        return _read_text(printed)
 
 
-def _start(command: list[str], *files: IO[bytes]) -> "subprocess.Popen[bytes]":
+def _start_process(command: list[str], *files: IO[bytes]) -> "subprocess.Popen[bytes]":
     """Start a program with `subprocess`, which unlike the event loop's API does not copy the page tables."""
     given, printed, complained = files
     return subprocess.Popen(command, stdin=given, stdout=printed, stderr=complained)
@@ -69,7 +69,7 @@ def _anonymous_file() -> IO[bytes]:
     return open(os.memfd_create("kubus"), "w+b") if hasattr(os, "memfd_create") else tempfile.TemporaryFile()
 
 
-def _content(file: IO[bytes]) -> str:
+def _read_text(file: IO[bytes]) -> str:
     file.seek(0)
     return file.read().decode(errors="replace")
 

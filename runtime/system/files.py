@@ -10,7 +10,7 @@ import os
 from collections.abc import Iterable
 from pathlib import Path
 
-MANY_FILES = 1000
+SYNCFS_FILE_THRESHOLD = 1000
 Fingerprint = tuple[int, int, int] | None  # (mtime, size, inode), or None if the file does not exist
 
 
@@ -57,18 +57,18 @@ def sync_trees(roots: Iterable[Path]) -> None:
     With many files it syncs the whole file system, which is usually cheaper even though it includes unrelated writes.
     """
     folders = [(folder, names) for root in roots for folder, _, names in os.walk(root)]
-    if sum(len(names) for _, names in folders) > MANY_FILES:
-        _sync_disk(Path(folders[0][0]))
+    if sum(len(names) for _, names in folders) > SYNCFS_FILE_THRESHOLD:
+        _sync_filesystem(Path(folders[0][0]))
         return
     for folder, names in folders:
         for path in (Path(folder), *(Path(folder, name) for name in names)):
             with contextlib.suppress(FileNotFoundError):  # removed concurrently
                 if path.is_symlink() or not (path.is_file() or path.is_dir()):
                     continue
-                _sync(path)
+                _fsync_path(path)
 
 
-def _sync_disk(path: Path) -> None:
+def _sync_filesystem(path: Path) -> None:
     import ctypes  # imported lazily because it is rarely needed
 
     libc = ctypes.CDLL(None, use_errno=True)
@@ -83,10 +83,10 @@ def _sync_disk(path: Path) -> None:
 
 def sync_directory(path: Path) -> None:
     """Flush a directory's entries to disk. Raises OSError."""
-    _sync(path)
+    _fsync_path(path)
 
 
-def _sync(path: Path) -> None:
+def _fsync_path(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)

@@ -1,8 +1,8 @@
 """Handling of full disks: detecting them, dropping log lines and reporting which disk is full.
 
-A failure to write logs or diagnostics must not stop a process, so their writers check `is_full` and continue. The state
-actor handles cluster data separately. A command that creates files cannot continue, and the kernel's write error names
-no file, so `naming_full_disk` adds the path and a remedy.
+A failure to write logs or diagnostics must not stop a process, so their writers check `is_disk_full_error` and
+continue. The state actor handles cluster data separately. A command that creates files cannot continue, and the
+kernel's write error names no file, so `explain_full_disk` adds the path and a remedy.
 """
 
 import contextlib
@@ -15,20 +15,20 @@ from typing import TextIO
 DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
-def is_full(error: OSError) -> bool:
+def is_disk_full_error(error: OSError) -> bool:
     return error.errno in DISK_FULL_ERRNOS
 
 
 def is_from_full_disk(error: BaseException | None) -> bool:
     """Return whether an exception, or any exception in its chain, was caused by a full disk."""
     while error is not None:
-        if isinstance(error, OSError) and is_full(error):
+        if isinstance(error, OSError) and is_disk_full_error(error):
             return True
         error = error.__cause__ or error.__context__
     return False
 
 
-class DiskFull(OSError):
+class DiskFullError(OSError):
     """A file could not be written because its disk is full. The message is for the user."""
 
     def __str__(self) -> str:
@@ -36,16 +36,16 @@ class DiskFull(OSError):
 
 
 @contextlib.contextmanager
-def naming_full_disk(place: Path, remedy: str = "free up space on that disk") -> Iterator[None]:
-    """Convert a full-disk error in the block or decorated function into DiskFull, with the path and a remedy."""
+def explain_full_disk(place: Path, remedy: str = "free up space on that disk") -> Iterator[None]:
+    """Convert a full-disk error in the block or decorated function into DiskFullError, with the path and a remedy."""
     try:
         yield
-    except DiskFull:
+    except DiskFullError:
         raise
     except OSError as error:
-        if not is_full(error):
+        if not is_disk_full_error(error):
             raise
-        raise DiskFull(error.errno, f"{full_disk_message(place, error.errno)}: {remedy}") from error
+        raise DiskFullError(error.errno, f"{full_disk_message(place, error.errno)}: {remedy}") from error
 
 
 def full_disk_message(place: Path, code: int | None = errno.ENOSPC) -> str:
@@ -57,7 +57,7 @@ def full_disk_message(place: Path, code: int | None = errno.ENOSPC) -> str:
     there = next((path for path in (place, *place.parents) if path.exists()), Path("/"))
     disk = os.statvfs(there)
     if disk.f_files and not disk.f_favail and disk.f_bavail:
-        return f"no inode is left for a file on the disk of {place} (all {disk.f_files} are taken)"
+        return f"no inodes are left on the disk of {place} (all {disk.f_files} are in use)"
     size, free = disk.f_frsize * disk.f_blocks, disk.f_frsize * disk.f_bavail
     return f"no space is left on the disk of {place} ({free / 1e6:,.1f} of {size / 1e6:,.1f} MB free)"
 
@@ -76,7 +76,7 @@ class LossyLog:
             self._out.write(text)
             self._out.flush()
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
             self._lost += 1
         else:

@@ -16,15 +16,15 @@ from typing import BinaryIO
 
 from kubus.runtime.system.files import sync_directory
 
-PARTIAL = "kubus-partial"  # in the name of the temporary file beside the output
-NAME_CHARACTERS = 48  # of the output's name in the temporary name, which must fit into 255 bytes
+PARTIAL_SUFFIX = "kubus-partial"  # in the name of the temporary file beside the output
+MAX_NAME_CHARS = 48  # of the output's name in the temporary name, which must fit into 255 bytes
 MAX_PARSED_BYTES = 64 << 20  # far above any bundle, kubeconfig or report; a larger file is foreign and is not read
 
 Recognizer = Callable[[Path], bool]  # returns whether Kubus wrote all of an existing, non-empty file
 
 
 class ForeignFileError(FileExistsError):
-    """The output file has content that Kubus did not write. `strerror` says what to do."""
+    """The output file has content that Kubus did not write. `strerror` includes a remedy."""
 
     def __init__(self, path: Path) -> None:
         remedy = "choose another path, or remove the file first"
@@ -35,7 +35,7 @@ class ForeignFileError(FileExistsError):
 
 
 def check_output(path: Path, is_own: Recognizer) -> None:
-    """Raise ForeignFileError if writing `path` would destroy foreign content. Call it before slow or lasting work."""
+    """Raise ForeignFileError if `path` has content that this command did not write. Call this before starting work."""
     try:
         status = path.stat()
     except FileNotFoundError:
@@ -58,8 +58,8 @@ def output_file(path: Path, is_own: Recognizer, mode: int = 0o600) -> Iterator[B
             yield stream
         return
     target = Path(os.path.realpath(path))
-    prefix = f".{target.name[:NAME_CHARACTERS]}.{PARTIAL}-"
-    _remove_abandoned(target.parent, prefix)
+    prefix = f".{target.name[:MAX_NAME_CHARS]}.{PARTIAL_SUFFIX}-"
+    _remove_abandoned_temp_files(target.parent, prefix)
     partial = target.with_name(prefix + os.urandom(4).hex())
     with os.fdopen(os.open(partial, os.O_RDWR | os.O_CREAT | os.O_EXCL, mode), "w+b") as file:
         try:
@@ -84,22 +84,22 @@ def write_output(path: Path, content: bytes | str, is_own: Recognizer, mode: int
         file.write(content.encode() if isinstance(content, str) else content)
 
 
-def starts_with(*prefixes: bytes) -> Recognizer:
-    """Return a recognizer for a format whose first bytes only Kubus writes."""
+def prefix_recognizer(*prefixes: bytes) -> Recognizer:
+    """Return a function that recognizes a command's own output file by its first bytes."""
 
-    def is_own(path: Path) -> bool:
+    def has_known_prefix(path: Path) -> bool:
         with path.open("rb") as file:
             return file.read(max(map(len, prefixes))).startswith(prefixes)
 
-    return is_own
+    return has_known_prefix
 
 
-def parses_as(is_valid: Callable[[bytes], bool]) -> Recognizer:
-    """Return a recognizer for a small format that is checked as a whole."""
+def content_recognizer(is_valid: Callable[[bytes], bool]) -> Recognizer:
+    """Return a function that recognizes a command's own output file by validating its whole (small) content."""
     return lambda path: path.stat().st_size <= MAX_PARSED_BYTES and is_valid(path.read_bytes())
 
 
-def _remove_abandoned(directory: Path, prefix: str) -> None:
+def _remove_abandoned_temp_files(directory: Path, prefix: str) -> None:
     """Remove the temporary files of commands that were killed. A running command holds a lock on its file."""
     for partial in directory.glob(f"{glob.escape(prefix)}*"):
         with suppress(BlockingIOError, FileNotFoundError, PermissionError), partial.open("rb") as file:

@@ -107,7 +107,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         directory = Path(folder)
         for name in (SERVER, CLIENT):
-            keys.make(directory, name)
+            keys.ensure_key_pair(directory, name)
         address = f"tcp://127.0.0.1:{PORT}"
         for what, endpoint, has_keys in (
             ("ipc", ipc_endpoint(directory, SERVER, "work"), False),

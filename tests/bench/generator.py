@@ -18,7 +18,7 @@ def collect_as_actors_do() -> None:
     """Once: look seldom, and never at what is there already."""
     gc.collect()
     gc.freeze()
-    python_gc.adapt()
+    python_gc.enable_adaptive_gc()
 
 
 class Lateness:

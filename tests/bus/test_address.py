@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from kubus.bus import BadAddress, Directory, ipc_endpoint
-from kubus.bus.address import check_in_the_clear, named, node_of, split_name
+from kubus.bus.address import check_plaintext_allowed, node_of, split_server_name, with_server_name
 
 
 @pytest.mark.parametrize(
@@ -13,12 +13,12 @@ from kubus.bus.address import check_in_the_clear, named, node_of, split_name
 )
 def test_unencrypted_non_loopback_bind_is_rejected(endpoint):
     with pytest.raises(BadAddress):
-        check_in_the_clear(endpoint)
+        check_plaintext_allowed(endpoint)
 
 
 @pytest.mark.parametrize("endpoint", ["tcp://127.0.0.1:5000", "tcp://[::1]:5000", "ipc:///x", "inproc://x"])
 def test_a_private_bind_is_allowed(endpoint):
-    check_in_the_clear(endpoint)
+    check_plaintext_allowed(endpoint)
 
 
 def test_overlong_socket_path_is_rejected():
@@ -43,10 +43,10 @@ def test_node_name_may_be_a_full_hostname(name, node):
 
 @pytest.mark.parametrize("endpoint", ["tcp://10.0.0.1:7001/state@m1", "tcp://[fd00::1]:7001/state@m1"])
 def test_remote_endpoint_includes_the_server_name(endpoint):
-    address, name = split_name(endpoint)
-    assert (name, named(address, name)) == ("state@m1", endpoint)
+    address, name = split_server_name(endpoint)
+    assert (name, with_server_name(address, name)) == ("state@m1", endpoint)
 
 
 def test_local_endpoint_is_unchanged():
-    assert split_name("ipc:///run/k/state@m1.work") == ("ipc:///run/k/state@m1.work", "")
-    assert split_name("tcp://127.0.0.1:1") == ("tcp://127.0.0.1:1", "")
+    assert split_server_name("ipc:///run/k/state@m1.work") == ("ipc:///run/k/state@m1.work", "")
+    assert split_server_name("tcp://127.0.0.1:1") == ("tcp://127.0.0.1:1", "")

@@ -34,7 +34,7 @@ TOO_SHORT_S = 0.3  # for a handshake that must not succeed
 def directory(tmp_path):
     """Keys of a server and of two clients."""
     for name in ("test@a", "adder@b", "other@c"):
-        keys.make(tmp_path / "keys", name)
+        keys.ensure_key_pair(tmp_path / "keys", name)
     return tmp_path / "keys"
 
 
@@ -108,8 +108,8 @@ def test_local_peers_need_no_key_beside_those_on_the_network(directory, tmp_path
 def test_unknown_key_is_rejected_with_a_reason(directory, tmp_path):
     async def scenario():
         stranger = tmp_path / "stranger"
-        keys.make(stranger, "adder@b")
-        keys.allow(stranger, "test@a", keys.allowed(directory)["test@a"])
+        keys.ensure_key_pair(stranger, "adder@b")
+        keys.trust_key(stranger, "test@a", keys.trusted_keys(directory)["test@a"])
         async with serving(directory) as server, asking("adder@b", stranger) as client:
             assert "does not trust this actor's key" in await why_unavailable(client, server.endpoint)
             assert await serves(server, directory)
@@ -119,13 +119,13 @@ def test_unknown_key_is_rejected_with_a_reason(directory, tmp_path):
 
 def test_rejected_client_connects_once_its_key_is_trusted(directory, tmp_path):
     async def scenario():
-        public, own = keys.allowed(directory)["adder@b"], tmp_path / "own"
+        public, own = keys.trusted_keys(directory)["adder@b"], tmp_path / "own"
         shutil.copytree(directory, own)
-        keys.withdraw(directory, "adder@b")
+        keys.revoke_keys(directory, "adder@b")
         async with serving(directory) as server, asking("adder@b", own) as client:
             with pytest.raises(Unavailable):
                 await client.request(server.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
-            keys.allow(directory, "adder@b", public)
+            keys.trust_key(directory, "adder@b", public)
             assert await client.request(server.endpoint, Echo("hi"), timeout_s=LIMIT_S) == Text("adder@b:hi")
 
     run(scenario())
@@ -135,7 +135,7 @@ def test_server_with_an_unexpected_key_is_rejected(directory, tmp_path):
     async def scenario():
         elsewhere = tmp_path / "elsewhere"
         for name in ("test@a", "adder@b"):
-            keys.make(elsewhere, name)
+            keys.ensure_key_pair(elsewhere, name)
         async with serving(elsewhere) as impostor, asking("adder@b", directory) as client:
             with pytest.raises(Unavailable):
                 await client.request(impostor.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
@@ -148,12 +148,12 @@ def test_server_with_a_new_key_is_used_once_it_is_trusted(directory, tmp_path):
 
     async def scenario():
         elsewhere = tmp_path / "elsewhere"
-        public = keys.make(elsewhere, "test@a")
-        keys.allow(elsewhere, "adder@b", keys.allowed(directory)["adder@b"])
+        public = keys.ensure_key_pair(elsewhere, "test@a")
+        keys.trust_key(elsewhere, "adder@b", keys.trusted_keys(directory)["adder@b"])
         async with serving(elsewhere) as successor, asking("adder@b", directory) as client:
             with pytest.raises(Unavailable):
                 await client.request(successor.endpoint, Echo("hi"), timeout_s=TOO_SHORT_S)
-            keys.replace(directory, "test@a", public)
+            keys.replace_trusted_key(directory, "test@a", public)
             assert await client.request(successor.endpoint, Echo("hi"), timeout_s=LIMIT_S) == Text("adder@b:hi")
 
     run(scenario())
@@ -206,14 +206,14 @@ def test_sender_cannot_impersonate_another_actor(directory):
 def test_added_or_revoked_key_takes_effect_immediately(directory):
     async def scenario():
         async with serving(directory) as server:
-            keys.make(directory, "adder@new")
+            keys.ensure_key_pair(directory, "adder@new")
             async with asking("adder@new", directory) as client:
                 assert await client.request(server.endpoint, Echo("hi")) == Text("adder@new:hi")
-                public = keys.allowed(directory)["adder@new"]
-                keys.withdraw(directory, "adder@new")
+                public = keys.trusted_keys(directory)["adder@new"]
+                keys.revoke_keys(directory, "adder@new")
                 with pytest.raises(Refused, match="nobody"):
                     await client.request(server.endpoint, Echo("hi"))
-                keys.allow(directory, "adder@new", public)
+                keys.trust_key(directory, "adder@new", public)
                 assert await client.request(server.endpoint, Echo("hi")) == Text("adder@new:hi")
 
     run(scenario())
@@ -259,7 +259,7 @@ def test_remote_endpoints_require_keys(directory, tmp_path):
 
 def test_all_peers_are_rejected_without_a_zap_handler(directory, monkeypatch):
     """ZeroMQ would let everybody in where there is no ZAP service, if it were not told otherwise."""
-    monkeypatch.setattr("kubus.bus.zeromq.authentication.ADDRESS", "inproc://somewhere-else")
+    monkeypatch.setattr("kubus.bus.zeromq.authentication.ZAP_ADDRESS", "inproc://somewhere-else")
 
     async def scenario():
         async with serving(directory) as server, asking("adder@b", directory) as client:
@@ -281,25 +281,25 @@ def test_zap_handler_closes_with_the_last_socket_and_reopens(directory):
 
 
 def test_key_files_are_created_once_with_private_mode(tmp_path):
-    made = keys.make(tmp_path, "state@m1")
-    assert keys.make(tmp_path, "state@m1") == made == keys.allowed(tmp_path)["state@m1"]
+    made = keys.ensure_key_pair(tmp_path, "state@m1")
+    assert keys.ensure_key_pair(tmp_path, "state@m1") == made == keys.trusted_keys(tmp_path)["state@m1"]
     assert (tmp_path / "state@m1.key").stat().st_mode & 0o777 == 0o600
     assert zmq.curve_public(Keyring(tmp_path, "state@m1").secret()) == made
     for name in ("../etc@m1", "state", "@m1", "state@", "state@a/b", "state@.."):
         with pytest.raises(BadKeys):
-            keys.make(tmp_path, name)
+            keys.ensure_key_pair(tmp_path, name)
     with pytest.raises(BadKeys):
-        keys.allow(tmp_path, "state@m2", b"short")
+        keys.trust_key(tmp_path, "state@m2", b"short")
     (tmp_path / "state@m3.pub").write_bytes(b"\xff" * 40)
-    keys.allow(tmp_path, "state@m4", made)  # a key that stands for two names stands for none
-    assert keys.allowed(tmp_path) == {}
+    keys.trust_key(tmp_path, "state@m4", made)  # a key that stands for two names stands for none
+    assert keys.trusted_keys(tmp_path) == {}
     with pytest.raises(BadKeys, match="not a CURVE key"):
         Keyring(tmp_path, "state@m1").public_of("state@m3")
 
 
 def test_connection_established_during_the_retry_delay_is_kept(directory, monkeypatch):
     """Somebody hangs up in the midst of a handshake, and the server is there when the client tries again at once."""
-    monkeypatch.setattr(transport, "REFUSED_PAUSE_S", 0.2)
+    monkeypatch.setattr(transport, "HANDSHAKE_RETRY_DELAY_S", 0.2)
 
     async def scenario():
         hung_up = asyncio.Event()
@@ -329,16 +329,16 @@ def test_connection_established_during_the_retry_delay_is_kept(directory, monkey
 
 def test_a_running_client_stops_using_a_server_whose_key_was_replaced(directory, tmp_path):
     own = shutil.copytree(directory, tmp_path / "client")
-    key = keys.allowed(own)["test@a"]
+    key = keys.trusted_keys(own)["test@a"]
 
     async def scenario():
         async with serving(directory) as server, asking("adder@b", own) as client:
             assert await client.request(server.endpoint, Echo("hi"), timeout_s=LIMIT_S) == Text("adder@b:hi")
-            keys.replace(own, "test@a", keys.new_pair()[0])
+            keys.replace_trusted_key(own, "test@a", keys.generate_key_pair()[0])
             with pytest.raises(Unavailable):
                 await client.request(server.endpoint, Echo("hi"), timeout_s=LIMIT_S)
             assert not await client.reaches(server.endpoint, TOO_SHORT_S)
-            keys.replace(own, "test@a", key)
+            keys.replace_trusted_key(own, "test@a", key)
             assert await client.request(server.endpoint, Echo("hi"), timeout_s=LIMIT_S) == Text("adder@b:hi")
 
     run(scenario())
@@ -347,6 +347,6 @@ def test_a_running_client_stops_using_a_server_whose_key_was_replaced(directory,
 def test_a_server_without_a_known_key_is_unreachable(directory):
     async def scenario():
         async with asking("adder@b", directory) as client:
-            assert "there is no key" in await client.trouble_with("tcp://127.0.0.1:9/revoked@x", TOO_SHORT_S)
+            assert "does not exist" in await client.trouble_with("tcp://127.0.0.1:9/revoked@x", TOO_SHORT_S)
 
     run(scenario())

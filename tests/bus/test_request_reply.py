@@ -99,7 +99,7 @@ def test_retry_with_the_same_id_is_deduplicated(tmp_path):
 
 
 def test_unreachable_endpoint_is_unavailable_and_the_next_is_tried(tmp_path, monkeypatch):
-    monkeypatch.setattr("kubus.bus.client.CONNECT_SHARE", 0.1 / LIMIT_S)
+    monkeypatch.setattr("kubus.bus.client.CONNECT_TIMEOUT_FRACTION", 0.1 / LIMIT_S)
 
     async def scenario():
         async with served(tmp_path) as (_, server, client):

@@ -7,7 +7,7 @@ import pytest
 
 from kubus.bus import ANYONE, Client, DeadlineExceeded, Record, Request, Server, StreamLost, Unavailable
 from kubus.bus.simulated import SimulatedNetwork
-from kubus.runtime.virtual_time import Deadlock, run
+from kubus.runtime.virtual_time import DeadlockError, run
 
 
 class Number(Record, frozen=True, array_like=True, gc=False):
@@ -145,5 +145,5 @@ def test_blocked_run_raises_deadlock():
     async def scenario():
         await asyncio.Event().wait()
 
-    with pytest.raises(Deadlock):
+    with pytest.raises(DeadlockError):
         run(scenario())

@@ -15,7 +15,7 @@ from kubus.bus.address import ipc_endpoint
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.errors import BusError
 from kubus.runtime.messages import FailpointRequest
-from kubus.runtime.supervisor.messages import NAME, ChildStatus, RestartRequest, StatusRequest
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME, ChildStatus, RestartRequest, StatusRequest
 from kubus.runtime.supervisor.rundir import find
 from tests.cluster import Cluster, eventually
 
@@ -37,7 +37,7 @@ class Control:
         )
 
     def actors(self) -> dict[str, ChildStatus]:
-        return {actor.name: actor for actor in self.ask(NAME, StatusRequest(memory=False)).actors}
+        return {actor.name: actor for actor in self.ask(SUPERVISOR_NAME, StatusRequest(memory=False)).actors}
 
     def actor(self, name: str) -> ChildStatus:
         return self.actors()[name]
@@ -57,7 +57,7 @@ class Control:
 
         The supervisor answers nothing until the end.
         """
-        supervisor = self.ask(NAME, StatusRequest(memory=False)).supervisor.pid
+        supervisor = self.ask(SUPERVISOR_NAME, StatusRequest(memory=False)).supervisor.pid
         pid = self.actor(name).pid
         os.kill(supervisor, signal.SIGSTOP)
         try:
@@ -70,7 +70,7 @@ class Control:
     def restart(self, name: str) -> int:
         """Stop in order, and start again; return the new pid."""
         before = self.actor(name).pid
-        self.ask(NAME, RestartRequest(name))
+        self.ask(SUPERVISOR_NAME, RestartRequest(name))
         return self.serving(name, before)
 
 

@@ -10,7 +10,9 @@ from kubus.runtime import release
 
 
 def write_record(data_dir, version, oldest_reader):
-    (data_dir / release.RECORD).write_text(json.dumps({"version": version, "oldest_reader": oldest_reader, "new": 1}))
+    (data_dir / release.RECORD_FILE).write_text(
+        json.dumps({"version": version, "oldest_reader": oldest_reader, "new": 1})
+    )
 
 
 @pytest.mark.parametrize("command", ["up --detach", "down --purge", "certs renew all", "snapshot save x", "status"])
@@ -19,22 +21,22 @@ def test_commands_refuse_data_of_a_newer_release(tmp_path, command):
     result = CliRunner().invoke(kubus, [*command.split(), "--data-dir", str(tmp_path)])
     assert result.exit_code == 1
     assert f"by Kubus 0.11.1 and needs Kubus 0.10.0 or newer, but this is Kubus {release.VERSION}" in result.output
-    assert [path.name for path in tmp_path.iterdir()] == [release.RECORD]
+    assert [path.name for path in tmp_path.iterdir()] == [release.RECORD_FILE]
 
 
 def test_a_newer_release_that_kept_the_format_is_opened(tmp_path):
     write_record(tmp_path, "0.11.1", release.VERSION)
-    assert release.record(tmp_path) == ("0.11.1", release.VERSION)
-    assert release.check(tmp_path) == (release.VERSION, release.OLDEST_READER)
+    assert release.record_release(tmp_path) == ("0.11.1", release.VERSION)
+    assert release.check_data_dir(tmp_path) == (release.VERSION, release.OLDEST_READER)
 
 
 @pytest.mark.parametrize("content", ["", "[]", "{}", '{"version": "1", "oldest_reader": "one"}', "\xff"])
 def test_a_damaged_record_is_refused_until_it_is_deleted(tmp_path, content):
-    (tmp_path / release.RECORD).write_bytes(content.encode("latin-1"))
+    (tmp_path / release.RECORD_FILE).write_bytes(content.encode("latin-1"))
     with pytest.raises(release.IncompatibleDataError, match="delete that file"):
-        release.record(tmp_path)
-    (tmp_path / release.RECORD).unlink()
-    assert release.record(tmp_path) is None
+        release.record_release(tmp_path)
+    (tmp_path / release.RECORD_FILE).unlink()
+    assert release.record_release(tmp_path) is None
 
 
 def test_the_command_line_prints_the_version():

@@ -266,4 +266,4 @@ def test_an_api_server_stops_in_good_order(cluster: Cluster):
     """Requests that are being worked on are answered; the next ones find a new process."""
     cluster.kubus("restart", "apiserver@m1")
     eventually(lambda: cluster.run("kubectl", "get", "--raw", "/readyz", status=None).returncode == 0, "it is back")
-    assert "did not stop in time" not in (cluster.data_dir / "logs" / "apiserver@m1.log").read_text()
+    assert "graceful shutdown timed out" not in (cluster.data_dir / "logs" / "apiserver@m1.log").read_text()

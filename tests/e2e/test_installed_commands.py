@@ -87,9 +87,9 @@ def test_bundle_introduce_and_accept(tmp_path: Path):
         pki.ensure_pki(data_dir, config)
         bus_keys.generate_missing_keys(bus_keys.key_directory(data_dir), actors)
     introduction = kubus("bundle", "introduce", "w1", "--data-dir", str(here))
-    trusted_before = len(keys.allowed(bus_keys.key_directory(there)))
+    trusted_before = len(keys.trusted_keys(bus_keys.key_directory(there)))
     kubus("bundle", "accept", "--data-dir", str(there), stdin=introduction)
-    trusted = len(keys.allowed(bus_keys.key_directory(there)))
+    trusted = len(keys.trusted_keys(bus_keys.key_directory(there)))
     assert trusted - trusted_before == len(json.loads(introduction)["public"]) > 0
 
 

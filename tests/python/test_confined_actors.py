@@ -160,11 +160,11 @@ def test_an_actor_calls_what_its_role_may_call(cluster):
 
 def test_added_and_withdrawn_bus_keys_reach_the_actor(cluster):
     directory, copies = cluster.data_dir / "pki/bus", cluster.data_dir / f"run/u{DEFAULT_FIRST_USER_ID}/keys"
-    keys.make(directory, "kubelet@new")
-    eventually(lambda: "kubelet@new" in keys.allowed(copies), "the key is copied")
+    keys.ensure_key_pair(directory, "kubelet@new")
+    eventually(lambda: "kubelet@new" in keys.trusted_keys(copies), "the key is copied")
     assert not keys.has_secret(copies, "kubelet@new")
-    keys.withdraw(directory, "kubelet@new")
-    eventually(lambda: "kubelet@new" not in keys.allowed(copies), "the copy is removed")
+    keys.revoke_keys(directory, "kubelet@new")
+    eventually(lambda: "kubelet@new" not in keys.trusted_keys(copies), "the copy is removed")
 
 
 def test_a_restart_runs_the_current_code_and_reports_an_import_error(cluster, project):

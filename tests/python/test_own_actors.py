@@ -13,7 +13,7 @@ from kubus.bus import BlockingClient, Directory
 from kubus.cluster.client.calling import MethodCaller
 from kubus.own_actor import play
 from kubus.runtime.actor import Setup, run
-from kubus.runtime.process.exits import EXIT_BROKEN, EXIT_CANNOT_SERVE, exit_reason_path
+from kubus.runtime.process.exits import EXIT_CANNOT_SERVE, EXIT_CRASHED, exit_reason_path
 
 
 @dataclass
@@ -115,7 +115,7 @@ def test_a_bug_ends_the_process_for_the_supervisor_to_start_it_again(tmp_path):
         with pytest.raises(kubus.BusError, match="greeter@w1 failed in greeter.stumble"):
             Asking(client, tmp_path).call("stumble")
         process.join(10)
-        assert process.exitcode == EXIT_BROKEN
+        assert process.exitcode == EXIT_CRASHED
 
 
 @pytest.mark.parametrize(

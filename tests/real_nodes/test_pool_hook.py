@@ -159,7 +159,7 @@ def test_a_lost_machine_is_replaced_and_its_keys_are_revoked(cloud):
     nodes = until_settled(cloud, 3, without=lost)
     assert cloud.running.keys() == nodes and not machine.data_dir.exists()
     eventually(lambda: ready_pods(cloud, "web").keys() == nodes, "web runs on the new machine", WAIT_S)
-    assert keys.of_node(cloud.machines["m1"].data_dir / "pki" / "bus", lost) == {}
+    assert keys.node_public_keys(cloud.machines["m1"].data_dir / "pki" / "bus", lost) == {}
 
 
 def test_a_machine_with_volumes_is_removed_only_with_consent(cloud):

@@ -23,7 +23,7 @@ from kubus.runtime.messages import (
     StopRequest,
     TasksRequest,
 )
-from kubus.runtime.process.exits import EXIT_BROKEN, EXIT_CANNOT_SERVE, exit_reason_path
+from kubus.runtime.process.exits import EXIT_CANNOT_SERVE, EXIT_CRASHED, exit_reason_path
 from tests.ports import own_ports
 
 LIMIT_S = 20.0  # for a process to begin or to end, which takes a moment
@@ -118,7 +118,7 @@ def test_actor_serves_its_control_socket_and_stops_on_request(tmp_path, client):
 
 def test_actor_with_keys_serves_on_the_network(tmp_path, client, address):
     for name in ("sample@a", "cli@b"):
-        keys.make(tmp_path / "keys", name)
+        keys.ensure_key_pair(tmp_path / "keys", name)
     process = born(tmp_path, network={"listen": {"control": address}, "keys_dir": tmp_path / "keys"})
     serving(client, tmp_path)
     far = Directory(tmp_path / "elsewhere", ["sample@a"], {"sample@a": {"control": address}}).control("sample@a")
@@ -131,7 +131,7 @@ def test_actor_with_keys_serves_on_the_network(tmp_path, client, address):
 
 def test_running_actor_can_start_listening_on_the_network(tmp_path, client, address):
     for name in ("sample@a", "cli@b"):
-        keys.make(tmp_path / "keys", name)
+        keys.ensure_key_pair(tmp_path / "keys", name)
     process = born(tmp_path)
     serving(client, tmp_path)
     far = Directory(tmp_path / "elsewhere", ["sample@a"], {"sample@a": {"work": address}}).work("sample@a")
@@ -154,7 +154,7 @@ def test_signal_stops_the_actor_gracefully(tmp_path, client):
     assert (tmp_path / "actors" / "sample@a" / "stopped").exists()
 
 
-@pytest.mark.parametrize(("action", "status"), [("error", EXIT_BROKEN), ("crash", -signal.SIGKILL)])
+@pytest.mark.parametrize(("action", "status"), [("error", EXIT_CRASHED), ("crash", -signal.SIGKILL)])
 def test_crash_failpoint_kills_the_actor(tmp_path, client, action, status):
     process = born(tmp_path)
     serving(client, tmp_path)
@@ -178,13 +178,13 @@ def test_failpoints_are_listed_and_unknown_ones_rejected(tmp_path, client):
 def test_a_callback_that_fails_ends_the_process(tmp_path):
     process = born(tmp_path, fail_later=True)
     process.join(LIMIT_S)
-    assert process.exitcode == EXIT_BROKEN
+    assert process.exitcode == EXIT_CRASHED
 
 
 def test_a_start_that_fails_ends_the_process(tmp_path, client):
     process = born(tmp_path, fail_start=True)
     process.join(LIMIT_S)
-    assert process.exitcode == EXIT_BROKEN
+    assert process.exitcode == EXIT_CRASHED
     with pytest.raises(Unavailable):
         client.request(control(tmp_path), HealthRequest(), timeout_s=0.1)
 

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from kubus.runtime.system.command import CommandFailed, run
+from kubus.runtime.system.command import CommandError, run
 
 
 def test_a_programs_input_and_output_are_passed():
@@ -19,20 +19,20 @@ def test_program_may_ignore_its_input(text):
 
 
 def test_failure_includes_stderr():
-    with pytest.raises(CommandFailed, match=r"ls /no/such/place: .*No such file"):
+    with pytest.raises(CommandError, match=r"ls /no/such/place: .*No such file"):
         asyncio.run(run("ls", "/no/such/place"))
-    with pytest.raises(CommandFailed, match="exit status 1"):
+    with pytest.raises(CommandError, match="exit status 1"):
         asyncio.run(run("false"))
 
 
 def test_missing_program_is_named_in_the_error():
-    with pytest.raises(CommandFailed, match="kubus-no-such-program is not installed"):
+    with pytest.raises(CommandError, match="kubus-no-such-program is not installed"):
         asyncio.run(run("kubus-no-such-program"))
 
 
 def test_a_program_that_hangs_is_killed_at_the_deadline():
     begin = time.monotonic()
-    with pytest.raises(CommandFailed, match="timed out after"):
+    with pytest.raises(CommandError, match="timed out after"):
         asyncio.run(run("sleep", "60", deadline_s=0.2))
     assert time.monotonic() - begin < 30
 

@@ -11,8 +11,8 @@ import pytest
 
 from kubus.runtime.supervisor import journal, records
 from kubus.runtime.supervisor.journal import Journal, rotate_logs
-from kubus.runtime.supervisor.records import Recorder
-from kubus.runtime.system.full_disk import DiskFull, LossyLog, naming_full_disk
+from kubus.runtime.supervisor.records import ChildRecorder
+from kubus.runtime.system.full_disk import DiskFullError, LossyLog, explain_full_disk
 
 
 class Disk:
@@ -73,7 +73,7 @@ def test_other_disk_errors_are_raised(disk, tmp_path, monkeypatch, what):
             case "journal":
                 Journal(tmp_path / "supervisor.log").write("x")
             case "records":
-                Recorder(tmp_path).add("a@n", os.getpid())
+                ChildRecorder(tmp_path).add("a@n", os.getpid())
 
 
 def test_supervisor_continues_when_its_log_cannot_be_written(disk, tmp_path, monkeypatch):
@@ -99,17 +99,17 @@ def test_supervisor_continues_when_its_log_cannot_be_written(disk, tmp_path, mon
 
 def test_child_records_are_written_once_space_is_free(disk, tmp_path, monkeypatch):
     monkeypatch.setattr(Path, "write_bytes", disk.before(Path.write_bytes))
-    kept = Recorder(tmp_path)
+    kept = ChildRecorder(tmp_path)
     kept.add("a@n", os.getpid())
     disk.errno = errno.ENOSPC
     kept.remove("a@n")
     kept.add("b@n", os.getpid())
     kept.catch_up()
     assert [child.name for child in kept.all()] == ["b@n"]
-    assert [child.name for child in Recorder(tmp_path)._load()] == ["a@n"]
+    assert [child.name for child in ChildRecorder(tmp_path)._load()] == ["a@n"]
     disk.errno = 0
     kept.catch_up()
-    assert [child.name for child in Recorder(tmp_path)._load()] == ["b@n"]
+    assert [child.name for child in ChildRecorder(tmp_path)._load()] == ["b@n"]
 
 
 def test_large_log_is_truncated_on_a_full_disk(disk, tmp_path, monkeypatch):
@@ -122,19 +122,21 @@ def test_large_log_is_truncated_on_a_full_disk(disk, tmp_path, monkeypatch):
 
 def test_disk_full_error_names_the_path_and_a_remedy(tmp_path):
     place = tmp_path / "not" / "there" / "yet"
-    with pytest.raises(DiskFull, match=rf"no space is left on the disk of {place} \(.* MB free\): do this") as told:
-        with naming_full_disk(place, "do this"):
-            with naming_full_disk(tmp_path, "do that"):
+    with pytest.raises(
+        DiskFullError, match=rf"no space is left on the disk of {place} \(.* MB free\): do this"
+    ) as told:
+        with explain_full_disk(place, "do this"):
+            with explain_full_disk(tmp_path, "do that"):
                 pass
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
     assert told.value.errno == errno.ENOSPC
-    with pytest.raises(DiskFull, match="of inner .*: do that"), naming_full_disk(place, "do this"):
-        naming_full_disk(Path("inner"), "do that")(Disk.check)(full_of(errno.ENOSPC))
-    with pytest.raises(DiskFull, match="this user's disk quota is used up"), naming_full_disk(place):
+    with pytest.raises(DiskFullError, match="of inner .*: do that"), explain_full_disk(place, "do this"):
+        explain_full_disk(Path("inner"), "do that")(Disk.check)(full_of(errno.ENOSPC))
+    with pytest.raises(DiskFullError, match="this user's disk quota is used up"), explain_full_disk(place):
         full_of(errno.EDQUOT).check()
-    with pytest.raises(DiskFull, match="has reached this process's file size limit"), naming_full_disk(place):
+    with pytest.raises(DiskFullError, match="has reached this process's file size limit"), explain_full_disk(place):
         full_of(errno.EFBIG).check()
-    with pytest.raises(PermissionError), naming_full_disk(place):
+    with pytest.raises(PermissionError), explain_full_disk(place):
         full_of(errno.EACCES).check()
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from kubus.bus import StreamLost
 from kubus.runtime.clock import SystemClock
-from kubus.runtime.informer import SLICE, Expired, Informer, SourceFailed
+from kubus.runtime.informer import RELIST_BATCH_SIZE, Informer, ListWatchError, VersionExpiredError
 
 
 def obj(name, version, **more):
@@ -99,7 +99,7 @@ def test_a_lost_watch_resumes_where_it_was():
 @pytest.mark.parametrize("in_slices", [False, True])
 def test_large_list_is_applied_atomically_or_in_slices(in_slices):
     async def scenario():
-        source = Scripted(("list", [obj(str(number), 1) for number in range(3 * SLICE)], "1"))
+        source = Scripted(("list", [obj(str(number), 1) for number in range(3 * RELIST_BATCH_SIZE)], "1"))
         informer = Informer(source, name="test", in_slices=in_slices)
         task = asyncio.ensure_future(informer.run())
         seen = set()
@@ -108,19 +108,19 @@ def test_large_list_is_applied_atomically_or_in_slices(in_slices):
                 seen.add(len(informer))
                 await asyncio.sleep(0)
         task.cancel()
-        assert len(informer) == 3 * SLICE
-        assert seen == ({0, SLICE, 2 * SLICE, 3 * SLICE} if in_slices else {0})
+        assert len(informer) == 3 * RELIST_BATCH_SIZE
+        assert seen == ({0, RELIST_BATCH_SIZE, 2 * RELIST_BATCH_SIZE, 3 * RELIST_BATCH_SIZE} if in_slices else {0})
 
     asyncio.run(scenario())
 
 
-@pytest.mark.parametrize("failure", [Expired("410")])
+@pytest.mark.parametrize("failure", [VersionExpiredError("410")])
 def test_relist_after_expiry_reports_missed_deletions(failure):
     async def scenario():
         steps = [
             ("list", [obj("a", 1, color="red"), obj("b", 2)], "2"),
             ("watch", "2", failure),
-            ("list", SourceFailed("away")),
+            ("list", ListWatchError("away")),
             ("list", [obj("b", 2), obj("c", 3)], "4"),
         ]
         async with informed(*steps) as (informer, changes):

@@ -5,9 +5,9 @@ import sys
 
 PROGRAM = """
 import resource
-from kubus.runtime.forkserver.child import raise_limit
+from kubus.runtime.forkserver.child import raise_open_files_limit
 resource.setrlimit(resource.RLIMIT_NOFILE, (256, 1000))
-raise_limit()
+raise_open_files_limit()
 print(*resource.getrlimit(resource.RLIMIT_NOFILE))
 """
 

@@ -5,9 +5,9 @@ import stat
 
 import pytest
 
-from kubus.runtime.system.output_files import ForeignFileError, output_file, starts_with, write_output
+from kubus.runtime.system.output_files import ForeignFileError, output_file, prefix_recognizer, write_output
 
-is_report = starts_with(b"REPORT")
+is_report = prefix_recognizer(b"REPORT")
 
 
 @pytest.mark.parametrize("before", [None, b"", b"REPORT 1"])

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.runtime.sandbox.code import readable_path
+from kubus.runtime.sandbox.code import make_python_path_readable
 
 FILES = {
     "actors/shop.py": "import os, lib.prices\ndef later():\n    from settings import PORT\nimport data, link",
@@ -34,7 +34,7 @@ def project(tmp_path) -> Path:
 
 def path_of(project: Path) -> list[str]:
     python_path = [str(project), str(project / "missing"), str(project / "data/pki")]
-    return readable_path(python_path, "actors.shop", project.parent / "copies", [project / "data"])
+    return make_python_path_readable(python_path, "actors.shop", project.parent / "copies", [project / "data"])
 
 
 def files_in(directory: str) -> list[str]:

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from kubus.runtime.clock import SystemClock
-from kubus.runtime.workqueue import RetryLimiter, ShutDown, WorkQueue
+from kubus.runtime.workqueue import QueueShutDownError, RetryLimiter, WorkQueue
 
 
 def run(scenario):
@@ -69,7 +69,7 @@ def test_shutdown_wakes_all_waiters():
         waiter = asyncio.ensure_future(queue.get())
         await asyncio.sleep(0)
         queue.shut_down()
-        with pytest.raises(ShutDown):
+        with pytest.raises(QueueShutDownError):
             await waiter
 
     run(scenario())

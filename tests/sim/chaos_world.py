@@ -34,8 +34,8 @@ from kubus.runtime.messages import (
     InspectRequest,
 )
 from kubus.runtime.supervisor.messages import (
-    NAME,
     NOT_RUNNING,
+    SUPERVISOR_NAME,
     ChildStatus,
     Killed,
     KillRequest,
@@ -78,7 +78,9 @@ class World:
         self._servers: dict[str, list[Server]] = {}
         self._heard: list[Recorder] = []
         self._serve(
-            NAME, "control", {StatusRequest: self._status, KillRequest: self._kill, RestartRequest: self._restart}
+            SUPERVISOR_NAME,
+            "control",
+            {StatusRequest: self._status, KillRequest: self._kill, RestartRequest: self._restart},
         )
         for name in ACTORS:
             self._start(name)

@@ -18,7 +18,7 @@ from kubus.api.addresses import MASTER_ROLES, bus_endpoints
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.joined_nodes import NAMESPACE, PREFIX, JoinedNode, node_from_secret
 from kubus.bus import keys
-from kubus.bus.address import named
+from kubus.bus.address import with_server_name
 
 RETRY_S = 5.0  # delay after a key could not be written to disk
 _RECORDS = f"/registry/secrets/{NAMESPACE}/{PREFIX}".encode()
@@ -52,7 +52,7 @@ class JoinedNodes:
             return ""
         name = f"kubelet@{node}"
         places = bus_endpoints(ClusterConfig(nodes={node: known.config}))
-        return named(places[name]["work"], name) if name in places else ""
+        return with_server_name(places[name]["work"], name) if name in places else ""
 
     def is_revoked(self, node: str, issued_s: float) -> bool:
         """Return whether a node's client certificate is revoked, because it was issued before the node was removed."""
@@ -111,13 +111,13 @@ def _revoke_keys(directory: Path, due: Mapping[str, JoinedNode]) -> list[str]:
     gone = []
     for node, known in due.items():
         void = {key.encode() for key in known.void_keys}
-        gone += [name for name, public in keys.of_node(directory, node).items() if public in void]
+        gone += [name for name, public in keys.node_public_keys(directory, node).items() if public in void]
     for name in gone:
-        keys.withdraw(directory, name)
+        keys.revoke_keys(directory, name)
     return gone
 
 
 def _trust_keys(directory: Path, due: Mapping[str, JoinedNode]) -> None:
     """Store the nodes' keys as trusted. Raises OSError or BadKeys."""
     for known in due.values():
-        keys.update(directory, known.keys, ())
+        keys.update_trusted_keys(directory, known.keys, ())

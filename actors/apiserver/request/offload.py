@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 
 from kubus.api import errors
 from kubus.api.loop_budget import LoopBudgetExceededError, run_with_loop_budget
-from kubus.runtime.process.cpu_limit import Interruptible, TookTooLong
+from kubus.runtime.process.cpu_limit import CpuLimitExceededError, InterruptibleCall
 
 ResultT = TypeVar("ResultT")
 Steps = Generator[None, None, ResultT]
@@ -74,11 +74,11 @@ async def offload_if_large_or_slow(size_bytes: int, do: Callable[..., T], *args:
 async def run_in_thread(do: Callable[..., T], *args: Any) -> T:
     """Call a function in a thread. Raises ApiError (Timeout) if it uses more than MAX_CPU_S of CPU time."""
     loop = asyncio.get_running_loop()
-    work = Interruptible(partial(copy_context().run, _call_and_clear_frames, do, *args))
+    work = InterruptibleCall(partial(copy_context().run, _call_and_clear_frames, do, *args))
     watch = loop.create_task(_enforce_cpu_limit(work))
     try:
         return await loop.run_in_executor(_threads, work)
-    except TookTooLong:
+    except CpuLimitExceededError:
         raise errors.timeout("request did not complete within the allotted timeout") from None
     except asyncio.CancelledError:
         work.interrupt()  # free the thread for other requests
@@ -87,7 +87,7 @@ async def run_in_thread(do: Callable[..., T], *args: Any) -> T:
         watch.cancel()
 
 
-async def _enforce_cpu_limit(work: Interruptible[Any]) -> None:
+async def _enforce_cpu_limit(work: InterruptibleCall[Any]) -> None:
     left_s = MAX_CPU_S
     while left_s > 0:
         await asyncio.sleep(left_s)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Protocol
 
 from kubus.runtime.clock import Clock
-from kubus.runtime.informer import Informer, ListerWatcher, Transformed
+from kubus.runtime.informer import Informer, ListerWatcher, TransformingSource
 
 Object = dict[str, Any]
 # The fields that the ownership graph needs. Annotations and managedFields, the largest parts, are dropped.
@@ -61,7 +61,7 @@ class Caches:
         if informer is None:
             source = self._api.source(resource, field_selector=field_selector, unhurried=metadata_only)
             if metadata_only:
-                source = Transformed(source, partial_metadata)
+                source = TransformingSource(source, partial_metadata)
             informer = Informer(source, name=resource, log=self._log, clock=self._clock)
             self._informers[name] = informer
             self._start_informer(name)

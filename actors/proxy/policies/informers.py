@@ -19,7 +19,7 @@ from kubus.actors.proxy.policies.policy import parse_policy
 from kubus.api.client import ApiClient
 from kubus.bus import Context
 from kubus.bus.record import Empty
-from kubus.runtime.informer import Informer, Transform, Transformed
+from kubus.runtime.informer import Informer, Transform, TransformingSource
 from kubus.runtime.offload import in_thread_if, is_large
 
 MIRROR_POD_ANNOTATION = "kubernetes.io/config.mirror"
@@ -206,7 +206,7 @@ class NetworkPolicies:
         return {"uids": uids, "has_ended": is_terminated(pod), "values": values}
 
     def _informer(self, resource: str, transform: Transform, fields: str = "", is_dear: bool = False) -> Informer:
-        source = Transformed(self._api.source(resource, field_selector=fields), transform, is_dear=is_dear)
+        source = TransformingSource(self._api.source(resource, field_selector=fields), transform, is_dear=is_dear)
         return Informer(source, name=resource.partition(".")[0], log=self._log)
 
 

@@ -14,7 +14,7 @@ from kubus.actors.state.raft.progress import Mode
 from kubus.actors.state.raft.ready import NotLeaderError
 from kubus.bus.address import role_of
 from kubus.bus.errors import DeadlineExceeded, Unavailable
-from kubus.bus.keys import NAME
+from kubus.bus.keys import ACTOR_NAME_PATTERN
 from kubus.bus.record import Record
 from kubus.bus.server import Context, Server
 
@@ -47,7 +47,11 @@ class Membership:
         return self._reply()
 
     async def add(self, request: m.MemberAddRequest, context: Context) -> Record:
-        if role_of(request.name) != "state" or not NAME.fullmatch(request.name) or len(request.name) > MAX_NAME:
+        if (
+            role_of(request.name) != "state"
+            or not ACTOR_NAME_PATTERN.fullmatch(request.name)
+            or len(request.name) > MAX_NAME
+        ):
             raise errors.invalid(f"a member is named state@NODE, not {request.name!r}")
         if request.name not in self._members or request.as_learner:
             await self._change(lambda members: members.with_learner(request.name))

@@ -25,7 +25,7 @@ from kubus.bus.client import Client
 from kubus.bus.errors import BusError, Refused, RemoteError, Unavailable
 from kubus.bus.record import Record
 from kubus.bus.server import Context, Server
-from kubus.runtime.system.full_disk import is_full
+from kubus.runtime.system.full_disk import is_disk_full_error
 
 MAX_WAITING_BYTES = 32 << 20  # entry data queued per peer; larger than Raft's own window
 MAX_WAITING = 4_096  # messages queued per peer
@@ -239,7 +239,7 @@ class Peers:
         try:
             await self._on_incarnations(self._incarnations.meet, name, birth)
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
             raise Unavailable(f"no space to remember {name}: {error}") from error
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from kubus.actors.state.wal import frames
 from kubus.actors.state.wal.damage import RESTORE, NewerFormatError, NoSpaceError, RepairableError, UnusableDataError
 from kubus.actors.state.wal.disk import Disk, File
-from kubus.runtime.system.full_disk import is_full
+from kubus.runtime.system.full_disk import is_disk_full_error
 
 MAGIC = b"KUBUSSNP"
 SUFFIX = ".snapshot"
@@ -47,7 +47,7 @@ def write(disk: Disk, index: int, chunks: Iterable[bytes]) -> int:
         disk.rename(TEMPORARY, name_of(index))
         disk.sync_names()
     except OSError as error:
-        if not is_full(error):
+        if not is_disk_full_error(error):
             raise
         writer.abandon()
         raise NoSpaceError(str(error)) from error

@@ -28,7 +28,7 @@ from kubus.bus.errors import BusError, Unavailable
 from kubus.bus.record import Empty, Record
 from kubus.bus.server import Context, Server
 from kubus.runtime.clock import Clock
-from kubus.runtime.system.full_disk import is_full
+from kubus.runtime.system.full_disk import is_disk_full_error
 
 Result = TypeVar("Result")
 
@@ -305,7 +305,7 @@ class Snapshots:
             self._peers.check(restored.cluster_id)
             is_whole = True
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
             raise NoSpaceError(str(error)) from error
         finally:

@@ -29,7 +29,7 @@ from kubus.actors.state.wal.disk import Disk, closing_file
 from kubus.actors.state.wal.frames import FORMAT_VERSION
 from kubus.actors.state.wal.log import Log
 from kubus.actors.state.wal.recovery import NOTHING_YET, LogGapError, Replay, SnapshotConflictError
-from kubus.runtime.system.full_disk import is_full
+from kubus.runtime.system.full_disk import is_disk_full_error
 
 FORMAT_NAME = "format"
 _FORMAT_TEMPORARY = "format.tmp"
@@ -246,4 +246,4 @@ def write_format(disk: Disk) -> None:
 
 def _no_space(file: str, error: OSError) -> Exception:
     """Return NoSpaceError if `error` means that the disk is full, otherwise `error` itself."""
-    return NoSpaceError(f"{file}: {error}") if is_full(error) else error
+    return NoSpaceError(f"{file}: {error}") if is_disk_full_error(error) else error

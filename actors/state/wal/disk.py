@@ -4,7 +4,8 @@
 `sync`. A creation, rename or removal is durable only after `sync_names`. Before that, a crash may preserve all, some or
 none of it.
 
-Errors are `OSError`s. `full_disk.is_full` distinguishes a full disk, which is recoverable, from a failed one.
+Errors are `OSError`s. `full_disk.is_disk_full_error` distinguishes a full disk, which is recoverable, from a failed
+one.
 """
 
 import contextlib

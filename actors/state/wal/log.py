@@ -23,7 +23,7 @@ from kubus.actors.state.wal import frames
 from kubus.actors.state.wal.damage import RESTORE, DamagedLogError, NewerFormatError, NoSpaceError, UnusableDataError
 from kubus.actors.state.wal.disk import Disk, File
 from kubus.bus.record import Record
-from kubus.runtime.system.full_disk import is_full
+from kubus.runtime.system.full_disk import is_disk_full_error
 
 MAGIC = b"KUBUSLOG"
 SUFFIX = ".log"
@@ -92,7 +92,7 @@ class Log:
         try:
             self._write(payload)
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
             self._is_tail_dirty = True
             self._try_to_repair_tail()
@@ -108,7 +108,7 @@ class Log:
             if self._reserved_bytes - self._segments[-1].end < PROBE_BYTES:
                 self._begin_segment(PROBE_BYTES)
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
             raise NoSpaceError(str(error)) from error
 
@@ -138,7 +138,7 @@ class Log:
             self._repair_tail()
             self._begin_segment(0)
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
             raise NoSpaceError(str(error)) from error
         return max(segment.last_index for segment in self._segments)
@@ -152,7 +152,7 @@ class Log:
         try:
             self._begin_segment(PROBE_BYTES)
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
             raise NoSpaceError(str(error)) from error
         self.last_index = index
@@ -194,7 +194,7 @@ class Log:
         try:
             self._repair_tail()
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
 
     def _begin_segment(self, room_bytes: int) -> Segment:
@@ -255,7 +255,7 @@ class Log:
         try:
             self._file.reserve(self._reserved_bytes)
         except OSError as error:
-            if not is_full(error):
+            if not is_disk_full_error(error):
                 raise
             self._reserved_bytes = found.end  # reads still work; the first write retries the allocation
 

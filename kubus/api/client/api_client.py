@@ -21,7 +21,7 @@ from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
 from kubus.bus import Client, Directory, RemoteError
 from kubus.bus.address import role_of
-from kubus.runtime.informer import Expired, SourceFailed
+from kubus.runtime.informer import ListWatchError, VersionExpiredError
 
 REQUEST_TIMEOUT_S = 10.0
 LIST_TIMEOUT_S = 60.0
@@ -285,8 +285,8 @@ class ListWatch:
             )
         except ApiError as error:
             if error.reason in ("Expired", "Gone"):
-                raise Expired(error.message) from error
-            raise SourceFailed(f"{self._resource}: {error.message}") from error
+                raise VersionExpiredError(error.message) from error
+            raise ListWatchError(f"{self._resource}: {error.message}") from error
 
     async def watch(self, version: str) -> AsyncIterator[tuple[str, Object | None, str]]:
         query = _encode_query(watch="1", resourceVersion=version, allowWatchBookmarks="true", **self._selectors)
@@ -297,8 +297,8 @@ class ListWatch:
                     yield self._read(orjson.loads(line))
         except ApiError as error:
             if error.code == 410:
-                raise Expired(error.message) from error
-            raise SourceFailed(f"{self._resource}: {error.message}") from error
+                raise VersionExpiredError(error.message) from error
+            raise ListWatchError(f"{self._resource}: {error.message}") from error
 
     def _read(self, event: Object) -> tuple[str, Object | None, str]:
         kind, found = event["type"], event["object"]

@@ -13,7 +13,7 @@ import msgspec
 
 from kubus.api.addresses import MASTER_ROLES
 from kubus.api.config import NodeConfig
-from kubus.bus.keys import NAME, is_key
+from kubus.bus.keys import ACTOR_NAME_PATTERN, is_key
 
 NAMESPACE = "kube-system"
 TYPE = "kubus.io/node"
@@ -68,7 +68,10 @@ def node_from_secret(secret: Object) -> JoinedNode | None:
 def _is_allowed_key(node: str, name: str, key: str) -> bool:
     role, _, place = name.partition("@")
     return (
-        place == node and role not in CONTROL_PLANE_ONLY_ROLES and bool(NAME.fullmatch(name)) and is_key(key.encode())
+        place == node
+        and role not in CONTROL_PLANE_ONLY_ROLES
+        and bool(ACTOR_NAME_PATTERN.fullmatch(name))
+        and is_key(key.encode())
     )
 
 

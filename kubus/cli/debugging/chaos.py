@@ -9,7 +9,7 @@ import click
 
 from kubus.cli.shared_options import check_output_path, data_dir_option, fail, print_or_write
 from kubus.cluster import exits
-from kubus.runtime.system.output_files import parses_as
+from kubus.runtime.system.output_files import content_recognizer
 
 MAX_SEED = 2**32 - 1
 MAX_DURATION_S = 3600.0
@@ -88,8 +88,8 @@ def command(
     for path in filter(None, (timeline, page)):
         if not path.absolute().parent.is_dir():  # fail now rather than after the run
             raise click.UsageError(f"there is no folder {path.parent}")
-    check_output_path(timeline, parses_as(_is_timeline))
-    check_output_path(page, parses_as(_is_page))
+    check_output_path(timeline, content_recognizer(_is_timeline))
+    check_output_path(page, content_recognizer(_is_page))
     from kubus.chaos.plan import InvalidFaultsError
     from kubus.chaos.probe import InvalidProbeError
     from kubus.chaos.steady_state import NotSteady
@@ -113,9 +113,9 @@ def command(
     except KeyboardInterrupt:
         fail("interrupted", exits.INTERRUPTED)
     if timeline is not None:
-        print_or_write(found.json(), timeline, parses_as(_is_timeline), REPORT_MODE)
+        print_or_write(found.json(), timeline, content_recognizer(_is_timeline), REPORT_MODE)
     if page is not None:
-        print_or_write(found.html(), page, parses_as(_is_page), REPORT_MODE)
+        print_or_write(found.html(), page, content_recognizer(_is_page), REPORT_MODE)
     assert found.verdict is not None, "a run that ends has one"
     if shrink and not found.held:
         click.echo(

@@ -24,7 +24,7 @@ def command(data_dir: Path, port: int, opens: bool) -> None:
 
     The printed URL contains a secret token. Anyone who has the URL can use the dashboard with your permissions.
     """
-    from kubus.runtime.system.command import CommandFailed
+    from kubus.runtime.system.command import CommandError
 
     run_dir, _ = running(data_dir)
     with contextlib.suppress(KeyboardInterrupt):  # Ctrl-C is the normal way to exit
@@ -32,7 +32,7 @@ def command(data_dir: Path, port: int, opens: bool) -> None:
             asyncio.run(_serve(data_dir.absolute(), run_dir, port, opens))
         except OSError as error:
             fail(f"cannot open the dashboard's port: {error.strerror}")
-        except CommandFailed as error:
+        except CommandError as error:
             fail(str(error))
 
 

@@ -84,10 +84,14 @@ def _renew_token_key(data_dir: Path) -> None:
     from kubus.cluster.keys import token_keys
     from kubus.cluster.keys.generation import is_bootstrap_machine
     from kubus.cluster.up.records import recorded_config, recorded_local_nodes
-    from kubus.runtime.supervisor.datadir import holder
+    from kubus.runtime.supervisor.datadir import lock_holder_pid
 
     config = recorded_config(data_dir)
-    if config is None or not is_bootstrap_machine(config, recorded_local_nodes(data_dir)) or not holder(data_dir):
+    if (
+        config is None
+        or not is_bootstrap_machine(config, recorded_local_nodes(data_dir))
+        or not lock_holder_pid(data_dir)
+    ):
         return
     is_due = partial(token_keys.needs_rotation, data_dir / "pki", datetime.datetime.now(datetime.UTC))
     if is_due():

@@ -8,7 +8,7 @@ import click
 
 from kubus.cli.shared_options import data_dir_option, fail, output_option
 from kubus.cluster import exits
-from kubus.runtime.system.output_files import ForeignFileError, parses_as, write_output
+from kubus.runtime.system.output_files import ForeignFileError, content_recognizer, write_output
 
 
 @click.command("kubeconfig")
@@ -68,7 +68,9 @@ def _write(text: str, output: Path) -> None:
     from kubus.cluster.keys.kubeconfig_merge import is_generated_by_kubus
 
     try:
-        write_output(output, text, parses_as(lambda content: is_generated_by_kubus(content.decode(errors="replace"))))
+        write_output(
+            output, text, content_recognizer(lambda content: is_generated_by_kubus(content.decode(errors="replace")))
+        )
     except ForeignFileError:
         fail(f"{output} has content that Kubus did not write; add --merge to keep it, or choose another file")
     except OSError as error:

@@ -32,13 +32,13 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     from kubus.cluster.machine import doctor, machine_facts
     from kubus.cluster.up.plan import listen_addresses, load_cluster
     from kubus.runtime.config import ConfigError
-    from kubus.runtime.supervisor.datadir import holder
+    from kubus.runtime.supervisor.datadir import lock_holder_pid
 
     try:
         cluster = load_cluster(config).value
     except ConfigError as error:
         fail(str(error), exits.BAD_CONFIG)
-    is_up = holder(data_dir.absolute()) != 0  # if so, the cluster itself is using the ports
+    is_up = lock_holder_pid(data_dir.absolute()) != 0  # if so, the cluster itself is using the ports
     ports = [] if is_up else listen_addresses(cluster)
     wishes = (node.kubelet.resolv_conf for node in cluster.nodes.values())
     resolver = next((wish for wish in wishes if wish is not None), None)

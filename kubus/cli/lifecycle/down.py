@@ -12,7 +12,7 @@ from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.shared_options import data_dir_option, fail
 from kubus.cli.volume_deletion import confirm_volume_deletion, yes_option
 from kubus.cluster import exits
-from kubus.runtime.supervisor.datadir import holder
+from kubus.runtime.supervisor.datadir import lock_holder_pid
 
 POLL_S = 0.02
 
@@ -43,7 +43,7 @@ def command(data_dir: Path, purge: bool, only: str | None, timeout: float, yes: 
     if purge:
         confirm_volume_deletion(data_dir, yes=yes)
         _remove_service(data_dir)
-    pid = holder(data_dir)
+    pid = lock_holder_pid(data_dir)
     if pid:
         _stop(data_dir, pid, timeout)
     elif not purge:
@@ -123,7 +123,7 @@ def _stop(data_dir: Path, pid: int, timeout_s: float) -> None:
         except Unavailable:  # the supervisor is still starting, or died during startup and left a short-lived child
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGTERM)
-    while holder(data_dir) == pid:
+    while lock_holder_pid(data_dir) == pid:
         if time.monotonic() - begun > timeout_s:
             fail(f"the supervisor (pid {pid}) is still stopping after {timeout_s:g} s")
         time.sleep(POLL_S)  # another process's lock can only be polled

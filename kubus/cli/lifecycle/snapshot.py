@@ -93,14 +93,14 @@ def list_snapshots(data_dir: Path) -> None:
     from kubus.cluster.backup import schedule
     from kubus.cluster.backup.inventory import format_size
     from kubus.cluster.up.records import recorded_config_if_readable
-    from kubus.runtime.supervisor.datadir import holder
+    from kubus.runtime.supervisor.datadir import lock_holder_pid
 
     try:
         directory = schedule.snapshot_directory(
             data_dir, schedule.snapshot_settings(recorded_config_if_readable(data_dir))
         )
         lines = [f"{path}  {format_size(path.stat().st_size)}" for path in schedule.list_snapshots(directory)]
-        warning = schedule.schedule_warning(schedule.read_record(data_dir), holder(data_dir), time.time())
+        warning = schedule.schedule_warning(schedule.read_record(data_dir), lock_holder_pid(data_dir), time.time())
     except OSError as error:
         fail(f"cannot list the snapshots: {error}")
     click.echo("\n".join(lines) or f"No scheduled snapshots in {directory}.", err=not lines)
@@ -129,12 +129,12 @@ def _save(file: Path, data_dir: Path, *, volumes: bool, images: bool) -> None:
     from kubus.cluster.backup.image_stores import ImageStoreError
     from kubus.cluster.backup.inventory import format_size
     from kubus.runtime.config import ConfigError
-    from kubus.runtime.system.full_disk import naming_full_disk
+    from kubus.runtime.system.full_disk import explain_full_disk
     from kubus.runtime.system.output_files import ForeignFileError
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that temporary files are removed
     try:
-        with admin_lock(data_dir, Scope.MACHINE), naming_full_disk(file.absolute()):
+        with admin_lock(data_dir, Scope.MACHINE), explain_full_disk(file.absolute()):
             config, cluster_lock = _config_of(data_dir), admin_lock(data_dir, Scope.REPAIR)
             saved = saving.save(file, data_dir, config, volumes=volumes, images=images, cluster_lock=cluster_lock)
     except ForeignFileError as error:
@@ -181,8 +181,8 @@ def restore(
     from kubus.cluster.backup.image_stores import ImageStoreError
     from kubus.cluster.up.plan import load_cluster
     from kubus.runtime.config import ConfigError
-    from kubus.runtime.supervisor.datadir import REMEDY, DataDirError
-    from kubus.runtime.system.full_disk import naming_full_disk
+    from kubus.runtime.supervisor.datadir import DISK_FULL_REMEDY, DataDirError
+    from kubus.runtime.system.full_disk import explain_full_disk
 
     if volumes_only and state_from is not None:
         fail("--state-from has no effect with --volumes-only, which restores no API objects", exits.USAGE)
@@ -193,7 +193,7 @@ def restore(
         plan = restoring.plan(
             file, data_dir, restoring.RestoreOptions(loaded, only, state_from, not no_images, volumes_only)
         )
-        with admin_lock(data_dir, Scope.MACHINE), naming_full_disk(data_dir, REMEDY):
+        with admin_lock(data_dir, Scope.MACHINE), explain_full_disk(data_dir, DISK_FULL_REMEDY):
             restoring.execute_restore(plan)
     except ConfigError as error:
         fail(str(error), exits.BAD_CONFIG)

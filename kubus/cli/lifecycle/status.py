@@ -10,7 +10,7 @@ import click
 
 from kubus.cli.shared_options import data_dir_option, fail, running
 from kubus.cluster import exits
-from kubus.runtime.supervisor.datadir import holder
+from kubus.runtime.supervisor.datadir import lock_holder_pid
 
 COLUMNS = ("NAME", "PID", "HEALTH", "LEADER", "UPTIME", "RESTARTS", "PSS", "USER")
 NO_QUORUM_ADVICE = (
@@ -36,7 +36,7 @@ def command(data_dir: Path, output: str) -> None:
     The exit status is 1 if an actor is not serving, the datastore has no quorum, or one of its members is unhealthy.
     """
     data_dir = data_dir.absolute()
-    if not holder(data_dir):
+    if not lock_holder_pid(data_dir):
         _explain_superseded(data_dir)
     run_dir, _ = running(data_dir)
     from kubus.cli.running_cluster import client, status
@@ -106,7 +106,7 @@ def _warn(data_dir: Path) -> None:
         click.secho(f"{warning}: `kubus certs check-expiration`", fg="yellow", err=True)
     if warning := token_keys.overdue_rotation_warning(data_dir / "pki", now):
         click.secho(f"{warning}: `kubus certs rotate-token-key`", fg="yellow", err=True)
-    if warning := schedule.schedule_warning(schedule.read_record(data_dir), holder(data_dir), now.timestamp()):
+    if warning := schedule.schedule_warning(schedule.read_record(data_dir), lock_holder_pid(data_dir), now.timestamp()):
         click.secho(f"{warning}. `kubus snapshot trigger` tries again.", fg="yellow", err=True)
 
 

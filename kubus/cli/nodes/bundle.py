@@ -66,7 +66,7 @@ def _create(data_dir: Path, config: Any, nodes: Sequence[str], output: Path | No
     from kubus.cluster.keys import bus_keys, machine_bundle
     from kubus.runtime.key_messages import TrustKeysRequest
     from kubus.runtime.system.files import atomic_write
-    from kubus.runtime.system.full_disk import naming_full_disk
+    from kubus.runtime.system.full_disk import explain_full_disk
 
     machine_bundle.check(data_dir, config, nodes, replace=replace)
     # A marker outlives a command that is killed after it has created keys, so that the next run announces them.
@@ -74,14 +74,14 @@ def _create(data_dir: Path, config: Any, nodes: Sequence[str], output: Path | No
     is_new = replace or machine_bundle.needs_keys(data_dir, config, nodes) or any(map(Path.exists, markers))
     # Exporting existing keys changes nothing. The initial members need them before the cluster has quorum.
     with admin_lock(data_dir, Scope.REPAIR if is_new else Scope.MACHINE):
-        with naming_full_disk(data_dir):
+        with explain_full_disk(data_dir):
             for marker in markers if is_new else ():
                 atomic_write(marker, "")
             text = machine_bundle.create_bundle(data_dir, config, nodes, replace=replace)
         print_or_write(text, output, machine_bundle.is_bundle)
         if is_new:
             directory = bus_keys.key_directory(data_dir)
-            new = {name: key.decode() for node in nodes for name, key in keys.of_node(directory, node).items()}
+            new = {name: key.decode() for node in nodes for name, key in keys.node_public_keys(directory, node).items()}
             _announce_keys(data_dir, config, nodes, TrustKeysRequest(new))
             for marker in markers:
                 marker.unlink(missing_ok=True)
@@ -113,7 +113,7 @@ def _revoke(data_dir: Path, nodes: Sequence[str]) -> None:
     if own := [node for node in nodes if node in local_nodes(config, recorded_local_nodes(data_dir))]:
         fail(f"{', '.join(own)} run on this machine")
     directory = bus_keys.key_directory(data_dir)
-    void = [name for node in nodes for name in keys.of_node(directory, node)]
+    void = [name for node in nodes for name in keys.node_public_keys(directory, node)]
     if not void:
         fail(f"there are no keys of {', '.join(nodes)}")
     _announce_keys(
@@ -138,7 +138,7 @@ def introduce(nodes: tuple[str, ...], data_dir: Path) -> None:
 
     directory = bus_keys.key_directory(data_dir.absolute())
     try:
-        names = [name for name in keys.allowed(directory) if node_of(name) in nodes]
+        names = [name for name in keys.trusted_keys(directory) if node_of(name) in nodes]
         if unknown := sorted(set(nodes) - {node_of(name) for name in names}):
             fail(f"there are no keys of {', '.join(unknown)}; `kubus bundle create` makes them")
         text = bus_keys.export_public_keys(directory, names)
@@ -157,11 +157,11 @@ def accept(file: IO[bytes], data_dir: Path) -> None:
     """
     from kubus.bus import BadKeys
     from kubus.cluster.keys import bus_keys
-    from kubus.runtime.system.full_disk import naming_full_disk
+    from kubus.runtime.system.full_disk import explain_full_disk
 
     try:
         text = file.read()  # before the lock, which the command that writes to the pipe may need
-        with admin_lock(data_dir, Scope.MACHINE), naming_full_disk(data_dir.absolute()):
+        with admin_lock(data_dir, Scope.MACHINE), explain_full_disk(data_dir.absolute()):
             names = bus_keys.unpack(bus_keys.key_directory(data_dir.absolute()), text)
     except (BadKeys, OSError) as error:
         fail(str(error))
@@ -185,9 +185,9 @@ def _announce_keys(data_dir: Path, config: Any, about: Collection[str], request:
     from kubus.cluster.keys import key_distribution
     from kubus.cluster.keys.machine_bundle import is_control_plane_node
     from kubus.cluster.up.records import recorded_local_nodes
-    from kubus.runtime.supervisor.datadir import holder
+    from kubus.runtime.supervisor.datadir import lock_holder_pid
 
-    if not holder(data_dir) or not bus_endpoints(config):
+    if not lock_holder_pid(data_dir) or not bus_endpoints(config):
         return
     import asyncio
 

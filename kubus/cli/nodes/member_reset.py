@@ -10,7 +10,7 @@ import click
 from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.shared_options import data_dir_option, fail
 from kubus.cluster import exits
-from kubus.runtime.supervisor.datadir import DataDir, DataDirError, DataDirInUse
+from kubus.runtime.supervisor.datadir import DataDir, DataDirError, DataDirInUseError
 
 if TYPE_CHECKING:
     from kubus.api.config import ClusterConfig
@@ -39,7 +39,7 @@ def command(data_dir: Path, yes: bool) -> None:
         try:
             with contextlib.closing(DataDir(data_dir)):
                 _reset(data_dir, config, recorded_local_nodes(data_dir), yes=yes)
-        except DataDirInUse as error:
+        except DataDirInUseError as error:
             fail(f"{error}. Stop it with `kubus down` first; containers keep running", exits.IN_USE)
         except (reset.ResetError, DataDirError) as error:
             fail(str(error))

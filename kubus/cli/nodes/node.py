@@ -294,7 +294,7 @@ def _keys_of(data_dir: Path, name: str) -> list[str]:
     from kubus.bus import keys
     from kubus.cluster.keys import bus_keys
 
-    return [key.decode() for key in keys.of_node(bus_keys.key_directory(data_dir), name).values()]
+    return [key.decode() for key in keys.node_public_keys(bus_keys.key_directory(data_dir), name).values()]
 
 
 def _remove_remote(data_dir: Path, name: str) -> None:

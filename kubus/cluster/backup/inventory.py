@@ -10,7 +10,7 @@ import msgspec
 from kubus.api.machine.volume_store import CLAIMS, VOLUMES, is_volume_name
 from kubus.api.objects.local_volumes import PROVISIONED_BY, PROVISIONER, is_unused
 from kubus.cluster.backup.file_trees import disk_usage
-from kubus.runtime.supervisor.datadir import OF_DISKS
+from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
 
 PV_PREFIX = b"/registry/persistentvolumes/"
 
@@ -25,7 +25,11 @@ class PersistentVolume:
 def store_entries(data_dir: Path) -> list[str]:
     """Return the names in DATA/volumes, which are the volumes and the hidden metadata entries."""
     directory = data_dir / VOLUMES
-    return sorted(path.name for path in directory.iterdir() if path.name not in OF_DISKS) if directory.is_dir() else []
+    return (
+        sorted(path.name for path in directory.iterdir() if path.name not in NEW_FILESYSTEM_ENTRIES)
+        if directory.is_dir()
+        else []
+    )
 
 
 def volume_names(data_dir: Path) -> list[str]:

@@ -35,7 +35,7 @@ from kubus.cluster.compose import local_nodes, needs_containerd
 from kubus.cluster.up.changes import ConfigChangeError, check_networks
 from kubus.cluster.up.pool_nodes import with_saved_pool_nodes
 from kubus.cluster.up.records import CONFIG_RECORD, LOCAL_NODES_RECORD, REQUESTED_CONFIG_RECORD, RESTORE_IN_PROGRESS_DIR
-from kubus.runtime.supervisor.datadir import OF_DISKS, DataDir, has_no_files
+from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES, DataDir, has_no_files
 from kubus.runtime.system.files import atomic_write, make_directory, sync_directory, sync_trees
 
 STAGED_ENTRIES = (
@@ -259,7 +259,7 @@ def _remove_partial_restore(data_dir: Path) -> None:
     for name in (*STAGED_ENTRIES, *([VOLUMES] if (staging / OWNS_VOLUMES_MARKER).exists() else [])):
         path = data_dir / name
         is_disk = path.is_dir() and (path.is_symlink() or path.is_mount())
-        for each in [item for item in path.iterdir() if item.name not in OF_DISKS] if is_disk else [path]:
+        for each in [item for item in path.iterdir() if item.name not in NEW_FILESYSTEM_ENTRIES] if is_disk else [path]:
             if each.is_dir() and not each.is_symlink():
                 shutil.rmtree(each)
             else:

@@ -43,7 +43,7 @@ from kubus.cluster.keys.masters import KeyChangeClient, KeyChangeError
 from kubus.cluster.up.records import CONFIG_RECORD, RESTORE_IN_PROGRESS_DIR, recorded_local_nodes
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.supervisor import datadir, rundir
-from kubus.runtime.system.output_files import check_output, output_file, starts_with
+from kubus.runtime.system.output_files import check_output, output_file, prefix_recognizer
 
 NO_API_SERVER_WARNING = (
     "this machine runs no API server, so its encryption keys may be outdated; "
@@ -77,7 +77,7 @@ PULL_RECORDS = "image_manager"  # in a node's directory: which credentials a Pod
 RESPONSE_TIMEOUT_S = 10.0  # for a state actor to begin its response
 COPY_ATTEMPTS = 3  # of a volume that changes although the Pods that were using it are frozen
 
-_is_snapshot = starts_with(archive.MAGIC)
+_is_snapshot = prefix_recognizer(archive.MAGIC)
 
 
 class SaveError(Exception):
@@ -216,7 +216,7 @@ class _SaveJob:
                 raise SaveError(
                     "this cluster stores its data in an external etcd: save it with `etcdctl snapshot save`"
                 )
-        elif datadir.holder(self._data_dir) and is_control_plane:
+        elif datadir.lock_holder_pid(self._data_dir) and is_control_plane:
             return asyncio.run(self._write_running_state(held))
         elif "state" in roles:
             if "apiserver" not in roles:

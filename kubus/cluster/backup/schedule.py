@@ -21,7 +21,7 @@ import msgspec
 
 from kubus.api.config import ClusterConfig, SnapshotsConfig
 from kubus.runtime.system.files import atomic_write
-from kubus.runtime.system.output_files import PARTIAL
+from kubus.runtime.system.output_files import PARTIAL_SUFFIX
 
 STATUS_FILE = "snapshots.json"  # in the data directory
 RETRY_S = 600.0  # after a failed save, unless the interval is shorter
@@ -68,7 +68,7 @@ def _remove_abandoned_temp_files(directory: Path) -> None:
 
     A save cleans up only after earlier saves with the same file name, and scheduled snapshots never reuse a name.
     """
-    for partial in directory.glob(f".*.{PARTIAL}-*"):
+    for partial in directory.glob(f".*.{PARTIAL_SUFFIX}-*"):
         with contextlib.suppress(BlockingIOError, FileNotFoundError), partial.open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)  # a running save holds an exclusive lock
             partial.unlink()

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from kubus.cluster.backup import schedule
-from kubus.runtime.system.command import environment_of_python
+from kubus.runtime.system.command import python_subprocess_env
 
 MAX_SLEEP_S = 60.0  # the longest sleep, because the monotonic clock stops while the machine is suspended
 OVERDUE_GRACE_S = 600.0  # a snapshot is overdue after one more interval, but at least this long
@@ -57,7 +57,7 @@ async def _run_snapshot_command(data_dir: Path) -> str:
     quiet = asyncio.subprocess.DEVNULL
     try:
         process = await asyncio.create_subprocess_exec(
-            *command, stdin=quiet, stdout=quiet, stderr=asyncio.subprocess.PIPE, env=environment_of_python()
+            *command, stdin=quiet, stdout=quiet, stderr=asyncio.subprocess.PIPE, env=python_subprocess_env()
         )
     except OSError as error:
         return f"cannot start {sys.executable}: {error}"

@@ -15,8 +15,8 @@ from kubus.bus.client import Client
 from kubus.bus.errors import Refused, Unavailable
 from kubus.bus.record import Request
 from kubus.cluster.client.record_json import InvalidArgumentError, to_json_value, to_record
-from kubus.runtime.own_methods import Arguments, OwnMethod, OwnMethodsRequest, Value, request_of
-from kubus.runtime.supervisor.messages import NAME as SUPERVISOR
+from kubus.runtime.own_methods import Arguments, OwnMethod, OwnMethodsRequest, Value, request_type_for_method
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME as SUPERVISOR
 
 CONTROL_MESSAGES_MODULE = "kubus.runtime.messages"  # methods on every actor's control socket
 KEY_MESSAGES_MODULE = (
@@ -149,7 +149,7 @@ class MethodCaller:
                 f"{name} has no method {method}; available methods: "
                 f"{', '.join([*signatures, *_declared_methods(name)['control']])}"
             )
-        return endpoint, request_of(full, stream=found.stream)
+        return endpoint, request_type_for_method(full, stream=found.stream)
 
     def _endpoint(self, name: str, socket: str) -> str:
         if name == SUPERVISOR:

@@ -19,7 +19,7 @@ from kubus.bus.client import Client
 from kubus.bus.pubsub import Hint
 from kubus.cluster.client.calling import NON_ACTOR_ROLE, TIMEOUT_S, MethodCaller, NotRunning, find_actor
 from kubus.runtime.supervisor import messages
-from kubus.runtime.supervisor.datadir import default_data_dir, holder
+from kubus.runtime.supervisor.datadir import default_data_dir, lock_holder_pid
 from kubus.runtime.supervisor.messages import ChildStatus, KillRequest, Status, StatusRequest
 from kubus.runtime.supervisor.rundir import find
 
@@ -34,7 +34,7 @@ class Cluster:
 
     def __init__(self, data_dir: Path) -> None:
         self.data_dir = Path(os.path.abspath(data_dir))
-        if not holder(self.data_dir):
+        if not lock_holder_pid(self.data_dir):
             raise NotRunning(f"no cluster is running in {self.data_dir}; start one with `kubus up`")
         self._run_dir = find(self.data_dir)
         self._client = BlockingClient(default_sender_name())  # for the local supervisor
@@ -95,7 +95,10 @@ class Cluster:
 
         Events published between this call and the first iteration are not lost.
         """
-        names = [messages.NAME, *(name for name, actor in self.status().items() if actor.role != NON_ACTOR_ROLE)]
+        names = [
+            messages.SUPERVISOR_NAME,
+            *(name for name, actor in self.status().items() if actor.role != NON_ACTOR_ROLE),
+        ]
         return self._client.hints([ipc_endpoint(self._run_dir, name, "events") for name in names], topic)
 
     def status(self) -> dict[str, ChildStatus]:
@@ -144,7 +147,7 @@ class Cluster:
 
     @property
     def _supervisor(self) -> str:
-        return ipc_endpoint(self._run_dir, messages.NAME, "control")
+        return ipc_endpoint(self._run_dir, messages.SUPERVISOR_NAME, "control")
 
     @property
     def _actor_client(self) -> BlockingClient:

@@ -24,7 +24,7 @@ from kubus.actors.state.snapshots.reset import write_group_of_one
 from kubus.api.addresses import bus_endpoints, nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.bus import keys
-from kubus.bus.address import named, node_of
+from kubus.bus.address import node_of, with_server_name
 from kubus.cluster.client.identity import create_bus_client
 from kubus.cluster.compose import local_nodes
 from kubus.cluster.control_plane import founders, reset_record, state_copies
@@ -98,7 +98,7 @@ def finish_reset(data_dir: Path, record: ResetRecord) -> None:
         state_copies.empty_state_directory(data_dir, name)
     write_group_of_one(data_dir / "actors" / record.survivor, survivor)
     for node in record.fenced_nodes:
-        previous = keys.of_node(bus_keys.key_directory(copy), node)
+        previous = keys.node_public_keys(bus_keys.key_directory(copy), node)
         _replace_keys(bus_keys.key_directory(data_dir), node, previous, was_member=f"state@{node}" in record.lost)
     reset_record.write(data_dir, msgspec.structs.replace(record, is_finished=True))
 
@@ -106,10 +106,10 @@ def finish_reset(data_dir: Path, record: ResetRecord) -> None:
 def _replace_keys(directory: Path, node: str, previous: Mapping[str, bytes], *, was_member: bool) -> None:
     retired = f"{RETIRED_ROLE}@{node}"
     for name in previous.keys() - {retired}:
-        keys.replace(directory, name, keys.new_pair()[0])
+        keys.replace_trusted_key(directory, name, keys.generate_key_pair()[0])
     # A node that has not joined since an earlier reset still has the key that was retired then.
     if (was_member or retired not in previous) and (key := previous.get(f"state@{node}")):
-        keys.allow(directory, retired, key)
+        keys.trust_key(directory, retired, key)
 
 
 def _read_local_members(data_dir: Path) -> list[StoppedMember]:
@@ -145,7 +145,7 @@ async def _remote_statuses(
 ) -> dict[str, StatusReply]:
     local = local_nodes(config, here)
     endpoints = {
-        name: named(sockets["work"], name)
+        name: with_server_name(sockets["work"], name)
         for name, sockets in bus_endpoints(config).items()
         if name in members and node_of(name) not in local
     }

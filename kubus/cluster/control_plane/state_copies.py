@@ -8,7 +8,7 @@ from pathlib import Path
 from kubus.actors.state.group import group
 from kubus.cluster.control_plane.reset_record import REPLACED_DATA_DIR
 from kubus.cluster.keys import bus_keys
-from kubus.runtime.supervisor.datadir import OF_DISKS
+from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
 from kubus.runtime.system.files import make_directory, sync_directory, sync_trees
 
 PARTIAL_COPY_NAME = "partial"  # the name of a copy until it is complete
@@ -44,7 +44,7 @@ def empty_state_directory(data_dir: Path, member: str) -> None:
     if not directory.is_dir():
         return
     for path in directory.iterdir():
-        if path.name not in (group.NAME, *OF_DISKS):
+        if path.name not in (group.NAME, *NEW_FILESYSTEM_ENTRIES):
             shutil.rmtree(path) if path.is_dir() else path.unlink()
     sync_directory(directory)
     (directory / group.NAME).unlink(missing_ok=True)

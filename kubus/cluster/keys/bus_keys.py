@@ -40,11 +40,11 @@ def generate_missing_keys(directory: Path, actors: Iterable[str], here: Collecti
     A trusted name without a local secret key has that key on another machine, and keeps it. For the local nodes in
     `here`, a missing secret key is lost and is replaced.
     """
-    names, believed = list(actors), keys.allowed(directory)
+    names, believed = list(actors), keys.trusted_keys(directory)
     nodes = dict.fromkeys(node_of(name) for name in names)
     for name in [*names, *(f"{CLI_ROLE}@{node}" for node in nodes)]:
         if name not in believed or node_of(name) in here or keys.has_secret(directory, name):
-            keys.make(directory, name)
+            keys.ensure_key_pair(directory, name)
 
 
 def actors_without_secret_key(directory: Path, actors: Iterable[str]) -> list[str]:
@@ -55,13 +55,13 @@ def actors_without_secret_key(directory: Path, actors: Iterable[str]) -> list[st
 def actors_with_remote_secret_key(directory: Path, nodes: Iterable[str]) -> list[str]:
     """Return the trusted actors of `nodes` whose secret keys are not on this machine."""
     own = set(nodes)
-    believed = [name for name in keys.allowed(directory) if node_of(name) in own]
+    believed = [name for name in keys.trusted_keys(directory) if node_of(name) in own]
     return sorted(name for name in believed if not keys.has_secret(directory, name))
 
 
 def bundle(directory: Path, *nodes: str) -> bytes:
     """Return the key bundle for a machine that runs `nodes`. Raises BadKeys if they have no keys."""
-    everybody = keys.allowed(directory)
+    everybody = keys.trusted_keys(directory)
     own = [name for name in everybody if node_of(name) in nodes]
     if missing := set(nodes) - {node_of(name) for name in own}:
         raise BadKeys(f"there are no keys for {', '.join(sorted(missing))}; its actors must be in the config first")
@@ -71,14 +71,14 @@ def bundle(directory: Path, *nodes: str) -> bytes:
 
 def bundle_for_new_node(directory: Path, names: Iterable[str]) -> Bundle:
     """Return a bundle with new keys for `names` and all trusted public keys. The new keys are not stored locally."""
-    pairs = {name: keys.new_pair() for name in names}
-    public = keys.allowed(directory) | {name: pair[0] for name, pair in pairs.items()}
+    pairs = {name: keys.generate_key_pair() for name in names}
+    public = keys.trusted_keys(directory) | {name: pair[0] for name, pair in pairs.items()}
     return Bundle(BUNDLE_FORMAT, {name: pair[1].decode() for name, pair in pairs.items()}, _keys_as_strings(public))
 
 
 def export_public_keys(directory: Path, names: Iterable[str]) -> bytes:
     """Return a file with the public keys of `names`, for other machines to trust. It contains no secrets."""
-    everybody = keys.allowed(directory)
+    everybody = keys.trusted_keys(directory)
     wanted = list(names)
     if missing := [name for name in wanted if name not in everybody]:
         raise BadKeys(f"there are no keys for {', '.join(missing)}")
@@ -97,20 +97,20 @@ def unpack(directory: Path, text: bytes) -> list[str]:
     if given.format != BUNDLE_FORMAT:
         raise BadKeys(f"the bundle has format {given.format}; this release of Kubus supports format {BUNDLE_FORMAT}")
     for name, key in [*given.secret.items(), *given.public.items()]:
-        if not keys.NAME.fullmatch(name) or not keys.is_key(key.encode()):
+        if not keys.ACTOR_NAME_PATTERN.fullmatch(name) or not keys.is_key(key.encode()):
             raise BadKeys(f"the bundle's key of {name!r} is damaged")
     for name, key in given.public.items():
-        keys.replace(directory, name, key.encode())
+        keys.replace_trusted_key(directory, name, key.encode())
     for name, key in given.secret.items():
-        keys.put(directory, name, key.encode())
+        keys.store_secret_key(directory, name, key.encode())
     return sorted(given.public.keys() | given.secret.keys())
 
 
 def revoke_node_keys(directory: Path, node: str) -> list[str]:
     """Revoke all keys of a node and return their names. Connected peers are denied from their next request."""
-    gone = [name for name in keys.allowed(directory) if node_of(name) == node]
+    gone = [name for name in keys.trusted_keys(directory) if node_of(name) == node]
     for name in gone:
-        keys.withdraw(directory, name)
+        keys.revoke_keys(directory, name)
     return gone
 
 

@@ -13,7 +13,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
 from kubus.api.machine import joined_nodes
 from kubus.bus import BusError, Client
-from kubus.bus.address import named, role_of
+from kubus.bus.address import role_of, with_server_name
 from kubus.runtime.key_messages import TrustKeysRequest
 
 CONNECT_TIMEOUT_S = 2.0  # timeout for connecting to a machine
@@ -52,7 +52,7 @@ def one_actor_per_node(endpoints: Mapping[str, Mapping[str, str]]) -> dict[str, 
     for role in KEY_WRITING_ROLES:
         for name in (name for name in endpoints if role_of(name) == role):
             found.setdefault(name.partition("@")[2], name)
-    return {name: named(endpoints[name]["work"], name) for name in found.values()}
+    return {name: with_server_name(endpoints[name]["work"], name) for name in found.values()}
 
 
 async def send_keys(client: Client, actors: Mapping[str, str], request: TrustKeysRequest) -> dict[str, str]:

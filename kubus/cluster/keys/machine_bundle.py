@@ -22,7 +22,7 @@ from kubus.api.shared_keys import (
 from kubus.cluster.keys import bus_keys, encryption
 from kubus.cluster.keys.pki import CERTIFICATE_MODE, KEY_MODE, PkiPaths, issue_kubelet
 from kubus.runtime.system.files import atomic_write
-from kubus.runtime.system.output_files import parses_as
+from kubus.runtime.system.output_files import content_recognizer
 
 FORMAT = 1
 CA_CERT_FILE = "ca.crt"  # every machine needs it to verify API servers
@@ -139,7 +139,7 @@ def is_bundle(path: Path) -> bool:
             return False
         return True
 
-    return parses_as(is_valid)(path)
+    return content_recognizer(is_valid)(path)
 
 
 def unpack(data_dir: Path, config: ClusterConfig, here: Sequence[str], text: bytes) -> None:

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from kubus.runtime.clock import Clock
-from kubus.runtime.system.command import environment_of_python
+from kubus.runtime.system.command import python_subprocess_env
 
 RENEWAL_INTERVAL_S = 24 * 3600.0  # gives about 120 attempts within the last third of a certificate's lifetime
 POLL_S = 600.0  # interval for checking the wall clock, which keeps running while the machine is suspended
@@ -67,7 +67,7 @@ async def renew_in_subprocess(data_dir: Path, note: Callable[[str], None]) -> No
         "--data-dir",
         str(data_dir),
     ]
-    run = partial(subprocess.run, env=environment_of_python())
+    run = partial(subprocess.run, env=python_subprocess_env())
     try:
         done = await asyncio.to_thread(
             run, command, capture_output=True, text=True, timeout=RENEWAL_PROCESS_TIMEOUT_S, check=False

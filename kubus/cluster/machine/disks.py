@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
-from kubus.runtime.supervisor.datadir import OF_DISKS
+from kubus.runtime.supervisor.datadir import NEW_FILESYSTEM_ENTRIES
 
 _NODE_DIR_PATTERN = r"nodes(/[^/]+(/(pods|logs|containerd|containerd/root))?)?"
 _USER_DISK_PATTERN = re.compile(rf"actors(/[^/]+)?|pki|logs|cache|volumes|{_NODE_DIR_PATTERN}")  # in a data directory
@@ -51,7 +51,7 @@ def remaining_entries(path: Path, disks: Collection[str], closed: Collection[str
         return [path]
     if not any(Path(point).is_relative_to(path) for point in (*disks, *closed)):
         return [path]
-    items = (item for item in path.iterdir() if not (str(path) in disks and item.name in OF_DISKS))
+    items = (item for item in path.iterdir() if not (str(path) in disks and item.name in NEW_FILESYSTEM_ENTRIES))
     return [left for item in sorted(items) for left in remaining_entries(item, disks, closed)]
 
 

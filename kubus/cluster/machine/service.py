@@ -17,9 +17,9 @@ from kubus.api.config import ClusterConfig
 from kubus.api.machine.network import instance_id
 from kubus.cluster import exits
 from kubus.cluster.locking.machine_lock import LockError, machine_lock
-from kubus.runtime.supervisor.datadir import holder
+from kubus.runtime.supervisor.datadir import lock_holder_pid
 from kubus.runtime.system.command import find_program
-from kubus.runtime.system.output_files import starts_with, write_output
+from kubus.runtime.system.output_files import prefix_recognizer, write_output
 
 SYSTEMD_UNIT_DIR = Path("/etc/systemd/system")
 SYSTEMD_RUNTIME_DIR = Path("/run/systemd/system")  # exists only if systemd is the init system; see sd_booted(3)
@@ -61,7 +61,7 @@ class ForeignUnitError(ServiceError):
     """A unit has the name of this cluster's service, but Kubus did not write it."""
 
 
-_is_own_unit = starts_with(b"# Written by `kubus service install`")
+_is_own_unit = prefix_recognizer(b"# Written by `kubus service install`")
 
 
 def unit_path(data_dir: Path) -> Path:
@@ -112,7 +112,7 @@ def install(data_dir: Path, text: str, *, start: bool) -> Path:
         _systemctl("daemon-reload")
         _systemctl("enable", path.name)
     if start:
-        if holder(data_dir) and not _is_active(path.name):
+        if lock_holder_pid(data_dir) and not _is_active(path.name):
             raise ServiceError(
                 f"a cluster is already running in {data_dir}; run `kubus down`, then `systemctl start {path.stem}`"
             )

@@ -20,7 +20,7 @@ from kubus.api.machine.joined_nodes import JoinedNode
 from kubus.api.meta import get_condition
 from kubus.api.objects.node_pools import machine_creator, pool_of
 from kubus.cluster.up.checks import check
-from kubus.runtime.config import ConfigError, Loaded
+from kubus.runtime.config import ConfigError, LoadedConfig
 
 DEFAULT_WORKER_ROLES = ("kubelet", "proxy", "dns", "balancer")  # the default roles if there is no worker to copy
 POLL_S = 1.0  # interval for checking that a node is still Ready
@@ -49,7 +49,7 @@ def with_remote_worker(config: ClusterConfig, name: str, address: str, model: No
         raise JoinError(f"{name} is a control-plane node; create its bundle with `kubus bundle create {name}`")
     wanted = msgspec.structs.replace(config, nodes={**config.nodes, name: node})
     try:
-        check(Loaded(wanted, "the new node"))
+        check(LoadedConfig(wanted, "the new node"))
     except ConfigError as error:
         raise JoinError(str(error)) from error
     return wanted

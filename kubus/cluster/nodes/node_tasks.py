@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from kubus.runtime.system.command import environment_of_python
+from kubus.runtime.system.command import python_subprocess_env
 
 PREPARE, SAVE_IMAGES, CLEAN = "prepare", "save-images", "clean"
 
@@ -21,7 +21,7 @@ class NodeTaskError(Exception):
 async def run(task: str, data_dir: Path, node: str, within_s: float) -> None:
     """Run a task in a child process. Raises NodeTaskError."""
     words = [sys.executable, "-P", "-m", __name__, task, str(data_dir), node]
-    environment = environment_of_python()
+    environment = python_subprocess_env()
     try:
         done = await asyncio.to_thread(
             subprocess.run, words, capture_output=True, text=True, timeout=within_s, check=False, env=environment

@@ -35,8 +35,8 @@ from kubus.cluster.up.changes import store_node_numbers
 from kubus.cluster.up.checks import check
 from kubus.cluster.up.pool_nodes import without_pool_nodes
 from kubus.cluster.up.records import record_nodes
-from kubus.runtime.config import ConfigError, Loaded
-from kubus.runtime.forkserver.messages import Restraint
+from kubus.runtime.config import ConfigError, LoadedConfig
+from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.supervisor.shell import Supervisor
 
 
@@ -65,7 +65,11 @@ class LocalNodeManager:
     """The nodes of this machine. Changes are serialized per node, so a slow removal does not block other nodes."""
 
     def __init__(
-        self, supervisor: Supervisor, config: ClusterConfig, here: Collection[str], restraint: Restraint | None = None
+        self,
+        supervisor: Supervisor,
+        config: ClusterConfig,
+        here: Collection[str],
+        restraint: PrivilegeDropSpec | None = None,
     ) -> None:
         """Register the add and remove requests with the supervisor. `restraint` applies to unprivileged actors."""
         self._supervisor = supervisor
@@ -272,7 +276,7 @@ class LocalNodeManager:
                 "control-plane nodes cannot be added this way; use `kubus up --join`", kind=supervisor_messages.BAD_NODE
             )
         try:
-            check(Loaded(wanted, "the new node"))
+            check(LoadedConfig(wanted, "the new node"))
             for role in roles_of(node):
                 ipc_endpoint(self._supervisor.cluster.run_dir, f"{role}@{name}", "control")
         except (ConfigError, BadAddress) as error:

@@ -225,10 +225,10 @@ def _check_can_purge(path: Path) -> None:
     if not path.exists():
         return
     if not (
-        (path / datadir.LOCK).exists() or datadir.is_empty(path) or has_only_container_mounts(path, mount_points())
+        (path / datadir.LOCK_FILE).exists() or datadir.is_empty(path) or has_only_container_mounts(path, mount_points())
     ):
-        raise PurgeError(f"{path} is not a Kubus data directory: it has no file named {datadir.LOCK}")
-    pid = datadir.holder(path)
+        raise PurgeError(f"{path} is not a Kubus data directory: it has no file named {datadir.LOCK_FILE}")
+    pid = datadir.lock_holder_pid(path)
     if pid:
         raise PurgeError(f"{path} is in use by a running cluster (pid {pid}); stop it first with `kubus down`")
 

@@ -63,9 +63,9 @@ def _outdated_members(data_dir: Path) -> dict[str, str]:
 
 def _delete_secret_keys(directory: Path, keep: Collection[str]) -> None:
     """Delete outdated secret keys. The first machine has those of all nodes and would otherwise trust them again."""
-    for name in keys.allowed(directory):
+    for name in keys.trusted_keys(directory):
         if node_of(name) not in keep and keys.has_secret(directory, name):
-            keys.withdraw(directory, name)
+            keys.revoke_keys(directory, name)
 
 
 async def distribute_replaced_keys(
@@ -116,6 +116,6 @@ async def _send_keys(up_options: UpOptions, cluster: Cluster, client: Client, re
 def _replaced_public_keys(data_dir: Path, record: ResetRecord) -> dict[str, str]:
     return {
         name: key.decode()
-        for name, key in keys.allowed(bus_keys.key_directory(data_dir)).items()
+        for name, key in keys.trusted_keys(bus_keys.key_directory(data_dir)).items()
         if node_of(name) in record.fenced_nodes and role_of(name) != group.RETIRED_ROLE
     }

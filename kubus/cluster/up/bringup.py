@@ -66,10 +66,10 @@ from kubus.cluster.up.report import ProgressReport
 from kubus.runtime import release
 from kubus.runtime.config import ConfigError
 from kubus.runtime.forkserver.link import ForkServerLink
-from kubus.runtime.forkserver.messages import Restraint
-from kubus.runtime.supervisor.datadir import REMEDY, DataDir, DataDirError, DataDirInUse
-from kubus.runtime.supervisor.records import LeftoverProcessError, Recorder
-from kubus.runtime.system.full_disk import DiskFull, naming_full_disk
+from kubus.runtime.forkserver.messages import PrivilegeDropSpec
+from kubus.runtime.supervisor.datadir import DISK_FULL_REMEDY, DataDir, DataDirError, DataDirInUseError
+from kubus.runtime.supervisor.records import ChildRecorder, LeftoverProcessError
+from kubus.runtime.system.full_disk import DiskFullError, explain_full_disk
 
 
 class StartupError(Exception):
@@ -92,7 +92,7 @@ def serve(up_options: UpOptions, report: ProgressReport) -> int:
     except StartupError as error:
         report.failed(str(error), error.status)
         return error.status
-    except DiskFull as error:
+    except DiskFullError as error:
         report.failed(str(error), exits.FAILURE)
         return exits.FAILURE
     finally:
@@ -102,7 +102,7 @@ def serve(up_options: UpOptions, report: ProgressReport) -> int:
 def _lock_data_dir(path: Path) -> DataDir:
     try:
         return DataDir(path)
-    except DataDirInUse as error:
+    except DataDirInUseError as error:
         raise StartupError(f"{error}; check it with `kubus status`", exits.IN_USE) from error
     except DataDirError as error:
         raise StartupError(str(error)) from error
@@ -112,7 +112,7 @@ def _serve_locked_data_dir(data_dir: DataDir, up_options: UpOptions, report: Pro
     setproctitle("kubus: supervisor")
     if os.geteuid() == 0:
         os.umask(0o022)  # unprivileged actors must be able to read files that are not secret
-    with naming_full_disk(data_dir.path, REMEDY):
+    with explain_full_disk(data_dir.path, DISK_FULL_REMEDY):
         if up_options.detached:
             _redirect_output(data_dir.path / "logs" / "supervisor.log")
         link = ForkServerLink(
@@ -139,7 +139,7 @@ def _prepare_startup(
         raise StartupError(f"{fault}: run it again, or delete the partial data with `kubus down --purge`")
     try:
         with machine_lock(data_dir, report.note):
-            with naming_full_disk(data_dir, REMEDY):
+            with explain_full_disk(data_dir, DISK_FULL_REMEDY):
                 handle_moved_data_dir(data_dir, up_options.config, report.note)
                 up_options, run_dir = _prepare_data_dir(data_dir, _with_added_nodes(up_options), report.note)
             restraint = _prepare_control_plane_user(up_options, data_dir, run_dir, report.note)
@@ -154,7 +154,7 @@ def _prepare_startup(
 
 def _prepare_control_plane_user(
     up_options: UpOptions, data_dir: Path, run_dir: Path, say: Callable[[str], None]
-) -> Restraint | None:
+) -> PrivilegeDropSpec | None:
     """Prepare the data directory for the control-plane user. Return that user's settings, or None to keep root."""
     config = up_options.config
     restraint = control_plane_user.privilege_drop_for(config, data_dir, run_dir)
@@ -180,7 +180,7 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, say: Callable[[str]
     before = recorded_config_if_readable(data_dir)
     after_reset.prepare_start(data_dir, up_options, say)
     changes.check(before, config, changes.existing_data(data_dir, config), here, join=up_options.join)
-    Recorder(data_dir).end_left_over()
+    ChildRecorder(data_dir).end_left_over()
     _thaw_pods(data_dir)
     if up_options.join:
         discard_rejected_bootstraps(config, data_dir, here)
@@ -196,7 +196,7 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, say: Callable[[str]
     makers: list[Callable[[], object]] = [make_pki, *setup_steps(config, data_dir, here)]
     if not (data_dir / CONFIG_RECORD).exists():
         custom_users.record_new_directory(data_dir)
-    making = ChildProcess([naming_full_disk(data_dir, REMEDY)(make) for make in makers])
+    making = ChildProcess([explain_full_disk(data_dir, DISK_FULL_REMEDY)(make) for make in makers])
     _record_release(data_dir, say)
     write_records(data_dir, config, here, up_options.asked)
     # The event loop's imports take as long as the child process, so do them while it runs.
@@ -207,7 +207,7 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, say: Callable[[str]
     pooled = [
         f"{role}@{placeholder_node_name(name)}" for name, pool in config.pools.items() for role in roles_of(pool.node)
     ]
-    prefix = gateway.LONGEST_PREFIX if custom_users.custom_roles(config) else ""
+    prefix = gateway.LONGEST_DIRECTORY_NAME if custom_users.custom_roles(config) else ""
     run_dir = rundir.prepare(data_dir, [prefix + name for name in (*actor_names(config, here), *pooled, "supervisor")])
     making.wait()
     return replace(up_options, config=config, joining=joining), run_dir
@@ -343,7 +343,7 @@ def _without_keyless_dns_roles(
 
 
 def _record_release(data_dir: Path, say: Callable[[str], None]) -> None:
-    before = release.record(data_dir)
-    version = before.version if before is not None else release.UNRECORDED
+    before = release.record_release(data_dir)
+    version = before.version if before is not None else release.LAST_UNRECORDED_VERSION
     if version != release.VERSION and (data_dir / LOCAL_NODES_RECORD).exists():
         say(f"{data_dir} last ran with Kubus {version} and now runs with Kubus {release.VERSION}.")

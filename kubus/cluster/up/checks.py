@@ -22,7 +22,7 @@ from kubus.cluster.up.network_checks import check_ipv6_networks, check_load_bala
 from kubus.cluster.up.node_checks import OWN_NETWORK_REQUIREMENT, check_node, is_ip_address, may_have_own_network
 from kubus.cluster.up.pool_checks import check_pools
 from kubus.cluster.up.pool_nodes import node_names, pod_subnet_count, too_few_subnets_message, without_pool_nodes
-from kubus.runtime.config import Loaded, suggestion
+from kubus.runtime.config import LoadedConfig, suggest_key
 
 ROLES = ("state", "apiserver", "scheduler", "controller-manager", "kubelet", "proxy", "balancer", "dns")
 MAX_STATE_MEMBERS = 5  # more members only slow down writes
@@ -38,7 +38,7 @@ _BRIDGE_NAME_PATTERN = re.compile(r"[A-Za-z0-9][-A-Za-z0-9_.]{0,14}")  # the ker
 _PORT_RANGE_PATTERN = re.compile(r"(\d+)-(\d+)$")
 
 
-def check(loaded: Loaded[ClusterConfig]) -> None:
+def check(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Raise ConfigError for the first invalid setting."""
     _check_names(loaded)
     _check_roles(loaded)
@@ -58,14 +58,14 @@ def check(loaded: Loaded[ClusterConfig]) -> None:
     check_pools(loaded)
 
 
-def _check_user(loaded: Loaded[ClusterConfig]) -> None:
+def _check_user(loaded: LoadedConfig[ClusterConfig]) -> None:
     for key in ("control_plane_user", "custom_actor_user"):
         user = getattr(loaded.value, key)
         if isinstance(user, int) and not 0 <= user <= MAX_USER_ID:
             raise loaded.error([key], f"expected a numeric user ID of at most {MAX_USER_ID}, got {user}")
 
 
-def _check_snapshots(loaded: Loaded[ClusterConfig]) -> None:
+def _check_snapshots(loaded: LoadedConfig[ClusterConfig]) -> None:
     if not (snapshots := loaded.value.snapshots):
         return
     for key in ("interval_s", "retention", "hook_timeout_s"):
@@ -75,7 +75,7 @@ def _check_snapshots(loaded: Loaded[ClusterConfig]) -> None:
         raise loaded.error(["snapshots", "directory"], f"expected an absolute path, got {snapshots.directory!r}")
 
 
-def _check_names(loaded: Loaded[ClusterConfig]) -> None:
+def _check_names(loaded: LoadedConfig[ClusterConfig]) -> None:
     if names.dns_label(loaded.value.name):
         complaint = f"expected lower-case letters, digits and '-', got {loaded.value.name!r}"
         raise loaded.error(["name"], f"{complaint}; at most {names.DNS_LABEL_MAX}")
@@ -87,12 +87,12 @@ def _check_names(loaded: Loaded[ClusterConfig]) -> None:
             )
 
 
-def _check_roles(loaded: Loaded[ClusterConfig]) -> None:
+def _check_roles(loaded: LoadedConfig[ClusterConfig]) -> None:
     nodes = loaded.value.nodes
     for name, node in nodes.items():
         for index, role in enumerate(node.roles):
             if role not in ROLES:
-                complaint = f"{role!r} is not a valid role; {suggestion(role, ROLES)}"
+                complaint = f"{role!r} is not a valid role; {suggest_key(role, ROLES)}"
                 raise loaded.error(["nodes", name, "roles", index], complaint)
             if role in node.roles[:index]:
                 raise loaded.error(["nodes", name, "roles", index], f"{role} is listed twice")
@@ -101,7 +101,7 @@ def _check_roles(loaded: Loaded[ClusterConfig]) -> None:
     _check_backend(loaded)
 
 
-def _check_backend(loaded: Loaded[ClusterConfig]) -> None:
+def _check_backend(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Check that the config uses either state actors or an external etcd."""
     state = loaded.value.state
     holders = nodes_of_role(loaded.value, "state")
@@ -127,16 +127,16 @@ def _check_backend(loaded: Loaded[ClusterConfig]) -> None:
         raise loaded.error(place, f"at most {MAX_STATE_MEMBERS} nodes may have the role state")
 
 
-def _check_members(loaded: Loaded[ClusterConfig]) -> None:
+def _check_members(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Check that each initial member is a state actor of the config."""
     known = [f"state@{name}" for name in nodes_of_role(loaded.value, "state")]
     for index, name in enumerate(loaded.value.state.initial_members):
         if name not in known:
-            complaint = f"{name} is not a state actor of this cluster; {suggestion(name, known)}"
+            complaint = f"{name} is not a state actor of this cluster; {suggest_key(name, known)}"
             raise loaded.error(["state", "initial_members", index], complaint)
 
 
-def _check_ports(loaded: Loaded[ClusterConfig]) -> None:
+def _check_ports(loaded: LoadedConfig[ClusterConfig]) -> None:
     config = loaded.value
     found = _PORT_RANGE_PATTERN.match(config.network.node_ports)
     if found is None or not 1 <= int(found[1]) <= int(found[2]) <= 65535:
@@ -153,7 +153,7 @@ def _check_ports(loaded: Loaded[ClusterConfig]) -> None:
     _check_listen_addresses(loaded)
 
 
-def _check_listen_addresses(loaded: Loaded[ClusterConfig]) -> None:
+def _check_listen_addresses(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Check that no two API servers, balancers or state actors listen on the same address and port."""
     config = loaded.value
     taken: dict[tuple[str, str, int], str] = {}
@@ -173,7 +173,7 @@ def _check_listen_addresses(loaded: Loaded[ClusterConfig]) -> None:
                 raise loaded.error([*place, "port"], complaint)
 
 
-def _check_binds(loaded: Loaded[ClusterConfig]) -> None:
+def _check_binds(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Check that each bind address is an IP address or a host name, without a port."""
     config = loaded.value
     binds: list[tuple[list[str], str]] = [(["apiserver", "bind"], config.apiserver.bind)]
@@ -194,7 +194,7 @@ def _is_ip_or_hostname(text: str) -> bool:
     return True
 
 
-def _check_addresses(loaded: Loaded[ClusterConfig]) -> None:
+def _check_addresses(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Check that every node of a multi-machine cluster has an address, and that no bus ports overlap."""
     nodes = loaded.value.nodes
     if not any(node.address and not node.own_network for node in nodes.values()):
@@ -217,7 +217,7 @@ def _check_addresses(loaded: Loaded[ClusterConfig]) -> None:
         ports[node.address, node.bus_port] = name
 
 
-def _check_own_networks(loaded: Loaded[ClusterConfig]) -> None:
+def _check_own_networks(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Check the roles and addresses of nodes with `own_network` in a single-machine cluster."""
     network, taken = loaded.value.network.node_cidr, dict[str, str]()
     for name, node in loaded.value.nodes.items():
@@ -235,7 +235,7 @@ def _check_own_networks(loaded: Loaded[ClusterConfig]) -> None:
             raise loaded.error(["nodes", name, "address"], f"{taken[node.address]} has the same address")
 
 
-def _check_address(loaded: Loaded[ClusterConfig], name: str, node: NodeConfig) -> None:
+def _check_address(loaded: LoadedConfig[ClusterConfig], name: str, node: NodeConfig) -> None:
     try:
         ipaddress.ip_address(node.address)
     except ValueError as error:
@@ -246,7 +246,7 @@ def _check_address(loaded: Loaded[ClusterConfig], name: str, node: NodeConfig) -
         raise loaded.error(["apiserver", "port"], "a cluster on several machines needs a fixed port, not 0")
 
 
-def _check_networks(loaded: Loaded[ClusterConfig]) -> None:
+def _check_networks(loaded: LoadedConfig[ClusterConfig]) -> None:
     network = loaded.value.network
     if names.dns_subdomain(network.domain):
         raise loaded.error(
@@ -272,7 +272,7 @@ def _check_networks(loaded: Loaded[ClusterConfig]) -> None:
         raise loaded.error(["network", "pod_cidr"], too_few_subnets_message(loaded.value))
 
 
-def _check_node_cidr(loaded: Loaded[ClusterConfig], others: Collection[ipaddress.IPv4Network]) -> None:
+def _check_node_cidr(loaded: LoadedConfig[ClusterConfig], others: Collection[ipaddress.IPv4Network]) -> None:
     nodes = _parse_ipv4_network(loaded, "node_cidr", loaded.value.network.node_cidr)
     if not MIN_NODE_CIDR_PREFIX <= nodes.prefixlen <= nodes.max_prefixlen - 2:
         expected = f"expected a network of /{MIN_NODE_CIDR_PREFIX} to /{nodes.max_prefixlen - 2}"
@@ -282,7 +282,7 @@ def _check_node_cidr(loaded: Loaded[ClusterConfig], others: Collection[ipaddress
             raise loaded.error(["network", "node_cidr"], f"{nodes} overlaps {other}, the Pod or Service CIDR")
 
 
-def _check_proxy(loaded: Loaded[ClusterConfig]) -> None:
+def _check_proxy(loaded: LoadedConfig[ClusterConfig]) -> None:
     text = loaded.value.proxy.healthz_bind_address
     host, _, port = text.rpartition(":")
     try:
@@ -294,14 +294,14 @@ def _check_proxy(loaded: Loaded[ClusterConfig]) -> None:
         raise loaded.error(["proxy", "healthz_bind_address"], complaint)
 
 
-def _parse_ipv4_network(loaded: Loaded[ClusterConfig], key: str, text: str) -> ipaddress.IPv4Network:
+def _parse_ipv4_network(loaded: LoadedConfig[ClusterConfig], key: str, text: str) -> ipaddress.IPv4Network:
     try:
         return ipaddress.IPv4Network(text)
     except ValueError as error:
         raise loaded.error(["network", key], f"expected an IPv4 network, such as 10.96.0.0/16: {error}") from error
 
 
-def _check_durations(loaded: Loaded[ClusterConfig]) -> None:
+def _check_durations(loaded: LoadedConfig[ClusterConfig]) -> None:
     controllers = loaded.value.controllers
     for name in ControllerConfig.__struct_fields__:
         if getattr(controllers, name) <= 0:

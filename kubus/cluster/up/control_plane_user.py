@@ -23,9 +23,9 @@ from kubus.bus.address import role_of
 from kubus.cluster.compose import UNPRIVILEGED_ROLES, actor_names
 from kubus.cluster.keys.child_process import ChildProcess, ForkedTaskError
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
-from kubus.runtime.forkserver.link import ROOT
-from kubus.runtime.forkserver.messages import Restraint
-from kubus.runtime.supervisor.datadir import LOCK
+from kubus.runtime.forkserver.link import IMPORT_ROOT
+from kubus.runtime.forkserver.messages import PrivilegeDropSpec
+from kubus.runtime.supervisor.datadir import LOCK_FILE
 
 MAX_CONFIG_BYTES = 1 << 18  # larger files are not searched for further paths
 NON_CONFIG_SUFFIXES = (".pem", ".crt", ".key", ".csv")
@@ -83,32 +83,32 @@ class UserAccessError(Exception):
     """The control-plane user cannot access a required file. The message is shown to the administrator."""
 
 
-def privilege_drop_for(config: ClusterConfig, data_dir: Path, run_dir: Path) -> Restraint | None:
+def privilege_drop_for(config: ClusterConfig, data_dir: Path, run_dir: Path) -> PrivilegeDropSpec | None:
     """Return the privilege drop for the control plane, or None if it runs as the invoking user."""
     if os.geteuid() != 0 or sys.platform != "linux" or config.control_plane_user == 0:
         return None
-    places = [sys.prefix, sys.base_prefix, ROOT, *sys.path, str(data_dir), str(run_dir)]
+    places = [sys.prefix, sys.base_prefix, IMPORT_ROOT, *sys.path, str(data_dir), str(run_dir)]
     places += [str(path.parent) for path in sorted(files_referenced_by_config(config, data_dir))]
     places.append(str(_audit_log_directory(config, data_dir) or ""))
-    return Restraint(
+    return PrivilegeDropSpec(
         config.control_plane_user or DEFAULT_USER_ID, tuple(dict.fromkeys(place for place in places if place))
     )
 
 
 def grant_and_verify_access(
-    restraint: Restraint, config: ClusterConfig, data_dir: Path, run_dir: Path, here: Collection[str]
+    restraint: PrivilegeDropSpec, config: ClusterConfig, data_dir: Path, run_dir: Path, here: Collection[str]
 ) -> str:
     """Grant the control-plane user access to its files. Return why it still cannot run, or an empty string."""
     give = partial(_grant_access, config, data_dir, run_dir, actor_names(config, here), restraint.user)
     return _run_checks(restraint, [give, partial(_check_as_user, restraint, config, data_dir)])
 
 
-def find_access_problem(restraint: Restraint, config: ClusterConfig, data_dir: Path) -> str:
+def find_access_problem(restraint: PrivilegeDropSpec, config: ClusterConfig, data_dir: Path) -> str:
     """Return why the control plane cannot run as its user, or an empty string. Changes nothing."""
     return _run_checks(restraint, [partial(_check_as_user, restraint, config, data_dir)])
 
 
-def _run_checks(restraint: Restraint, work: list[Callable[[], None]]) -> str:
+def _run_checks(restraint: PrivilegeDropSpec, work: list[Callable[[], None]]) -> str:
     try:
         ChildProcess(work).wait()
     except ForkedTaskError as error:
@@ -116,7 +116,7 @@ def _run_checks(restraint: Restraint, work: list[Callable[[], None]]) -> str:
     return ""
 
 
-async def maintain_key_ownership(restraint: Restraint, config: ClusterConfig, data_dir: Path) -> None:
+async def maintain_key_ownership(restraint: PrivilegeDropSpec, config: ClusterConfig, data_dir: Path) -> None:
     """Periodically make the control-plane user the owner of key files that root has created or replaced."""
     pki = data_dir / "pki"
     named = (
@@ -155,8 +155,8 @@ def _allow_node_commands(data_dir: Path, user: int, *, is_allowed: bool) -> None
     """Let a pool's hook run `kubus node`, which reads the supervisor's lock file and locks the directory itself."""
     readable = stat.S_IRGRP if is_allowed else 0
     data_dir.chmod(ENTER | readable)
-    if (data_dir / LOCK).exists():
-        _share_with_group(data_dir / LOCK, user, 0o600 | readable)
+    if (data_dir / LOCK_FILE).exists():
+        _share_with_group(data_dir / LOCK_FILE, user, 0o600 | readable)
 
 
 def chown_keys(data_dir: Path, user: int) -> None:
@@ -197,7 +197,7 @@ def _share_with_group(folder: Path, user: int, mode: int) -> None:
     folder.chmod(mode)
 
 
-def _check_as_user(restraint: Restraint, config: ClusterConfig, data_dir: Path) -> None:
+def _check_as_user(restraint: PrivilegeDropSpec, config: ClusterConfig, data_dir: Path) -> None:
     """Switch to the user and check access to all required files. Run it in a child process.
 
     Raises UserAccessError or OSError.

@@ -104,9 +104,9 @@ def _test_confinement(user: int, data_dir: Path) -> None:
     """Check in a separate process that the user can be sandboxed and can read the Python installation. Raises
     OSError.
     """
-    from kubus.runtime.sandbox.child_setup import become
+    from kubus.runtime.sandbox.child_setup import switch_to_user
 
-    become(user, [data_dir / "logs"])
+    switch_to_user(user, [data_dir / "logs"])
     for file in (os.__file__, msgspec.__file__, __file__):
         if not os.access(file, os.R_OK):
             raise PermissionError(f"{file} is not readable")

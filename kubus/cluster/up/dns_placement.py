@@ -16,7 +16,7 @@ from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.bus.keys import BadKeys, Keyring
 from kubus.cluster.keys import bus_keys
 from kubus.cluster.up.node_checks import is_ip_address
-from kubus.runtime.config import Loaded
+from kubus.runtime.config import LoadedConfig
 
 
 def with_dns_role(config: ClusterConfig) -> ClusterConfig:
@@ -46,7 +46,7 @@ def _can_run_dns(node: NodeConfig) -> bool:
     return {"kubelet", "proxy"} <= set(node.roles) and node.runtime == "containerd"
 
 
-def check_dns(loaded: Loaded[ClusterConfig]) -> None:
+def check_dns(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Raise ConfigError for the first invalid setting under `dns`."""
     dns, network = loaded.value.dns, loaded.value.network.service_cidrs[0]
     if dns.address and not (is_ip_address(dns.address) and _is_in_service_cidr(loaded.value)):
@@ -60,7 +60,7 @@ def check_dns(loaded: Loaded[ClusterConfig]) -> None:
         _check_servers(loaded, ["dns", "stubDomains", domain], servers)
 
 
-def _check_servers(loaded: Loaded[ClusterConfig], place: list[str], servers: list[str]) -> None:
+def _check_servers(loaded: LoadedConfig[ClusterConfig], place: list[str], servers: list[str]) -> None:
     for index, server in enumerate(servers):
         try:
             host, port = name_server(server)

@@ -9,12 +9,12 @@ from collections import Counter
 from kubus.api import names
 from kubus.api.config import ClusterConfig
 from kubus.api.load_balancer import MAX_ADDRESSES, address_range, ip_family
-from kubus.runtime.config import Loaded
+from kubus.runtime.config import LoadedConfig
 
 EXPECTED_ADDRESSES_MESSAGE = "expected IP addresses, such as 10.0.0.200-10.0.0.220 or 10.0.1.0/28"
 
 
-def check_load_balancer(loaded: Loaded[ClusterConfig]) -> None:
+def check_load_balancer(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Raise ConfigError for the first invalid setting under `load_balancer`."""
     config, counts = loaded.value.load_balancer, Counter[str]()
     for index, text in enumerate(config.addresses):
@@ -56,7 +56,7 @@ MAX_POD_SUBNET_PREFIX = 120  # gives a node as many addresses as the default IPv
 SERVICE_PREFIX_LENGTHS = range(64, 127)  # Kubernetes' bound, and room for more than one Service
 
 
-def check_ipv6_networks(loaded: Loaded[ClusterConfig]) -> None:
+def check_ipv6_networks(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Raise ConfigError if the IPv6 CIDRs are invalid."""
     network = loaded.value.network
     given = {"pod_cidr": network.pod_cidrs[1:], "service_cidr": network.service_cidrs[1:]}
@@ -79,7 +79,7 @@ def check_ipv6_networks(loaded: Loaded[ClusterConfig]) -> None:
         raise loaded.error(["network", "node_cidr_mask_ipv6"], f"expected {pods.prefixlen} to {longest}, got {length}")
 
 
-def _parse_ipv6_network(loaded: Loaded[ClusterConfig], key: str, text: str) -> ipaddress.IPv6Network:
+def _parse_ipv6_network(loaded: LoadedConfig[ClusterConfig], key: str, text: str) -> ipaddress.IPv6Network:
     try:
         return ipaddress.IPv6Network(text)
     except ValueError as error:

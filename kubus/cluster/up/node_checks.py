@@ -14,7 +14,7 @@ from kubus.api import names
 from kubus.api.addresses import DNS, MAX_OWN_ACTORS, ROLES, roles_of
 from kubus.api.config import EVICTION_SIGNALS, ClusterConfig, KubeletConfig, NodeConfig
 from kubus.api.quantity import parse_quantity
-from kubus.runtime.config import Loaded, suggestion
+from kubus.runtime.config import LoadedConfig, suggest_key
 
 MAX_NODES = 10_000  # per simulated kubelet; twice the cluster size that Kubernetes supports
 TAINT_EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
@@ -30,7 +30,7 @@ OWN_NETWORK_REQUIREMENT = "a node with the roles kubelet and proxy, whose contai
 PERCENTAGE_PATTERN = re.compile(r"[0-9]+(\.[0-9]+)?%")
 
 
-def check_node(loaded: Loaded[ClusterConfig], node: NodeConfig, place: Sequence[str]) -> None:
+def check_node(loaded: LoadedConfig[ClusterConfig], node: NodeConfig, place: Sequence[str]) -> None:
     """Raise ConfigError for a node's first invalid setting. `place` is the node's key path in the config."""
     place = list(place)
     if not 1 <= node.count <= MAX_NODES:
@@ -57,7 +57,7 @@ def check_node(loaded: Loaded[ClusterConfig], node: NodeConfig, place: Sequence[
     _check_kubelet(loaded, [*place, "kubelet"], node.kubelet)
 
 
-def _check_custom_actors(loaded: Loaded[ClusterConfig], place: list[str], node: NodeConfig) -> None:
+def _check_custom_actors(loaded: LoadedConfig[ClusterConfig], place: list[str], node: NodeConfig) -> None:
     if node.address and len(node.actors) > MAX_OWN_ACTORS:
         complaint = (
             f"a node with an address can have at most {MAX_OWN_ACTORS} custom actors, because each needs its own port"
@@ -75,7 +75,7 @@ def _check_custom_actors(loaded: Loaded[ClusterConfig], place: list[str], node: 
             )
 
 
-def _check_labels(loaded: Loaded[ClusterConfig], place: list[str], labels: Mapping[str, str]) -> None:
+def _check_labels(loaded: LoadedConfig[ClusterConfig], place: list[str], labels: Mapping[str, str]) -> None:
     for key, value in labels.items():
         if names.qualified_name(key):
             raise loaded.error(
@@ -87,11 +87,11 @@ def _check_labels(loaded: Loaded[ClusterConfig], place: list[str], labels: Mappi
             )
 
 
-def _check_taint(loaded: Loaded[ClusterConfig], place: list[str | int], taint: Mapping[str, str]) -> None:
+def _check_taint(loaded: LoadedConfig[ClusterConfig], place: list[str | int], taint: Mapping[str, str]) -> None:
     example = "expected a taint, such as {key: dedicated, value: gpu, effect: NoSchedule}"
     for key in taint:
         if key not in TAINT_KEYS:
-            raise loaded.error([*place, key], f"unknown key; {suggestion(key, TAINT_KEYS)}")
+            raise loaded.error([*place, key], f"unknown key; {suggest_key(key, TAINT_KEYS)}")
     if "key" not in taint or "effect" not in taint:
         raise loaded.error(place, f"{'key' if 'key' not in taint else 'effect'} is missing; {example}")
     if names.qualified_name(taint["key"]):
@@ -99,22 +99,22 @@ def _check_taint(loaded: Loaded[ClusterConfig], place: list[str | int], taint: M
     if names.label_value(taint.get("value", "")):
         raise loaded.error([*place, "value"], f"{taint['value']!r} is not a valid taint value; {example}")
     if taint["effect"] not in TAINT_EFFECTS:
-        complaint = f"{taint['effect']!r} is not a valid taint effect; {suggestion(taint['effect'], TAINT_EFFECTS)}"
+        complaint = f"{taint['effect']!r} is not a valid taint effect; {suggest_key(taint['effect'], TAINT_EFFECTS)}"
         raise loaded.error([*place, "effect"], complaint)
 
 
-def _check_quantities(loaded: Loaded[ClusterConfig], place: list[str], amounts: Mapping[str, str]) -> None:
+def _check_quantities(loaded: LoadedConfig[ClusterConfig], place: list[str], amounts: Mapping[str, str]) -> None:
     for name, amount in amounts.items():
         if name not in RESOURCES and "/" not in name and not name.startswith("hugepages-"):
             complaint = (
-                f"unknown node resource; {suggestion(name, RESOURCES)}, or an extended resource with a domain prefix"
+                f"unknown node resource; {suggest_key(name, RESOURCES)}, or an extended resource with a domain prefix"
             )
             raise loaded.error([*place, name], complaint)
         if not _is_quantity(amount):
             raise loaded.error([*place, name], f"{EXPECTED_QUANTITY_MESSAGE}, got {amount!r}")
 
 
-def _check_kubelet(loaded: Loaded[ClusterConfig], place: list[str], kubelet: KubeletConfig) -> None:
+def _check_kubelet(loaded: LoadedConfig[ClusterConfig], place: list[str], kubelet: KubeletConfig) -> None:
     for key in ("lease_duration_s", "lease_renew_s", "status_period_s", "max_pods", "max_container_restart_period_s"):
         if getattr(kubelet, key) <= 0:
             raise loaded.error([*place, key], f"expected more than 0, got {getattr(kubelet, key)}")
@@ -153,7 +153,7 @@ def _check_kubelet(loaded: Loaded[ClusterConfig], place: list[str], kubelet: Kub
     _check_eviction(loaded, place, kubelet)
 
 
-def _check_dns_settings(loaded: Loaded[ClusterConfig], place: list[str], kubelet: KubeletConfig) -> None:
+def _check_dns_settings(loaded: LoadedConfig[ClusterConfig], place: list[str], kubelet: KubeletConfig) -> None:
     """Check the DNS settings that Pods receive."""
     for index, server in enumerate(kubelet.cluster_dns):
         if not is_ip_address(server):
@@ -165,11 +165,11 @@ def _check_dns_settings(loaded: Loaded[ClusterConfig], place: list[str], kubelet
         raise loaded.error([*place, "clusterDomain"], complaint)
 
 
-def _check_eviction(loaded: Loaded[ClusterConfig], place: list[str], kubelet: KubeletConfig) -> None:
+def _check_eviction(loaded: LoadedConfig[ClusterConfig], place: list[str], kubelet: KubeletConfig) -> None:
     for field in ("eviction_hard", "eviction_soft", "eviction_minimum_reclaim", "eviction_soft_grace_period_s"):
         for signal, value in getattr(kubelet, field).items():
             if signal not in EVICTION_SIGNALS:
-                complaint = f"unknown eviction signal; {suggestion(signal, EVICTION_SIGNALS)}"
+                complaint = f"unknown eviction signal; {suggest_key(signal, EVICTION_SIGNALS)}"
                 raise loaded.error([*place, field, signal], complaint)
             if field == "eviction_soft_grace_period_s":
                 if value <= 0:

@@ -21,12 +21,12 @@ from kubus.cluster.up.pool_nodes import (
     with_pool_networks,
     without_pool_nodes,
 )
-from kubus.runtime.config import ConfigError, Loaded, load, parse, suggestion
+from kubus.runtime.config import ConfigError, LoadedConfig, load, parse, suggest_key
 
 DEFAULT_CONFIG = "single.yaml"
 
 
-def load_cluster(path: Path | None) -> Loaded[ClusterConfig]:
+def load_cluster(path: Path | None) -> LoadedConfig[ClusterConfig]:
     """Load and validate a config file, or a built-in config by name. Raises ConfigError.
 
     For example, `ha` selects the built-in `configs/ha.yaml` unless a file `ha` or `ha.yaml` exists.
@@ -148,7 +148,7 @@ def check_local_nodes(config: ClusterConfig, here: Collection[str]) -> None:
     """Raise ConfigError if the nodes in `here` cannot run separately from the rest of the config."""
     for name in here:
         if name not in config.nodes:
-            raise ConfigError(f"--only {name}: no such node; {suggestion(name, config.nodes)}")
+            raise ConfigError(f"--only {name}: no such node; {suggest_key(name, config.nodes)}")
     if here and set(here) != config.nodes.keys() and not all(node.address for node in config.nodes.values()):
         raise ConfigError(
             "--only: every node needs nodes.NAME.address, so that nodes on different machines can reach each other"

@@ -7,7 +7,7 @@ from kubus.api.addresses import MASTER_ROLES, nodes_of_role
 from kubus.api.config import ClusterConfig, PoolConfig
 from kubus.cluster.up.node_checks import check_node
 from kubus.cluster.up.pool_nodes import with_pool_networks, without_pool_nodes
-from kubus.runtime.config import Loaded, suggestion
+from kubus.runtime.config import LoadedConfig, suggest_key
 
 MAX_POOL_NAME_LENGTH = 40  # leaves space for the node name's suffix within a socket path
 MAX_COUNT = 1000  # per pool; each local node needs at least one process
@@ -21,7 +21,7 @@ def placeholder_node_name(pool: str) -> str:
     return f"{pool}-xxxxx"
 
 
-def check_pools(loaded: Loaded[ClusterConfig]) -> None:
+def check_pools(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Raise ConfigError for the first invalid pool setting."""
     for name, pool in loaded.value.pools.items():
         place = ["pools", name]
@@ -43,7 +43,7 @@ def check_pools(loaded: Loaded[ClusterConfig]) -> None:
     _check_node_cidr(loaded)
 
 
-def _check_local_pool(loaded: Loaded[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
+def _check_local_pool(loaded: LoadedConfig[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
     """Check a pool whose nodes the supervisor creates on its own machine."""
     nodes, node = loaded.value.nodes.values(), pool.node
     if any(other.address and not other.own_network for other in nodes):
@@ -63,7 +63,7 @@ def _check_local_pool(loaded: Loaded[ClusterConfig], place: list[str], pool: Poo
         raise loaded.error([*place, "node", "roles"], complaint)
 
 
-def _check_node_cidr(loaded: Loaded[ClusterConfig]) -> None:
+def _check_node_cidr(loaded: LoadedConfig[ClusterConfig]) -> None:
     """Check that the node network has an address for each node of the pools at their maximum size."""
     config = without_pool_nodes(with_pool_networks(loaded.value))
     pooled = sum(pool.bounds[1] for pool in config.pools.values() if pool.node.own_network)
@@ -78,7 +78,7 @@ def _check_node_cidr(loaded: Loaded[ClusterConfig]) -> None:
         raise loaded.error(["network", "node_cidr"], complaint)
 
 
-def _check_replace_after(loaded: Loaded[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
+def _check_replace_after(loaded: LoadedConfig[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
     """Require two Lease renewal periods, so that a partition of many nodes is seen in full before any is replaced."""
     nodes = [*loaded.value.nodes.values(), *(other.node for other in loaded.value.pools.values())]
     renewal_s = max(node.kubelet.lease_renew_s for node in nodes if "kubelet" in node.roles)
@@ -87,7 +87,7 @@ def _check_replace_after(loaded: Loaded[ClusterConfig], place: list[str], pool: 
         raise loaded.error([*place, "replace_after_s"], f"{complaint}, got {pool.replace_after_s:g}")
 
 
-def _check_count(loaded: Loaded[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
+def _check_count(loaded: LoadedConfig[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
     if pool.count is not None and (pool.min or pool.max):
         raise loaded.error([*place, "count"], "set either count, or min and max, but not both")
     least, most = pool.bounds
@@ -95,13 +95,13 @@ def _check_count(loaded: Loaded[ClusterConfig], place: list[str], pool: PoolConf
         raise loaded.error(place, f"expected a count, or 0 <= min <= max, up to {MAX_COUNT}, got {least} and {most}")
 
 
-def _check_roles(loaded: Loaded[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
+def _check_roles(loaded: LoadedConfig[ClusterConfig], place: list[str], pool: PoolConfig) -> None:
     for index, role in enumerate(pool.node.roles):
         if role not in ALLOWED_POOL_ROLES:
             complaint = (
                 "a pool cannot have control-plane roles"
                 if role in MASTER_ROLES
-                else suggestion(role, ALLOWED_POOL_ROLES)
+                else suggest_key(role, ALLOWED_POOL_ROLES)
             )
             raise loaded.error([*place, "node", "roles", index], f"{role!r}: {complaint}")
     if "kubelet" not in pool.node.roles:

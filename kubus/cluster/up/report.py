@@ -11,7 +11,7 @@ import os
 import sys
 from typing import IO, Any, Protocol
 
-from kubus.runtime.system.full_disk import is_full
+from kubus.runtime.system.full_disk import is_disk_full_error
 
 UNPRINTED_STATES = frozenset({"starting", "stopping", "stopped"})  # states that are not printed
 STATE_SYMBOLS = {
@@ -77,7 +77,7 @@ class ConsoleReport:
         try:
             print(line, file=out, flush=True)
         except OSError as error:
-            if not is_full(error):  # if the output's disk is full, drop the line and keep running
+            if not is_disk_full_error(error):  # if the output's disk is full, drop the line and keep running
                 raise
 
 

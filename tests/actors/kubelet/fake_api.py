@@ -13,7 +13,7 @@ from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
 from kubus.api import errors
 from kubus.api.meta import deep_copy, key_of
 from kubus.bus import Unavailable
-from kubus.runtime.informer import Expired, SourceFailed
+from kubus.runtime.informer import ListWatchError, VersionExpiredError
 
 Object = dict[str, Any]
 
@@ -134,21 +134,21 @@ class FakeSource:
 
     async def list(self) -> tuple[dict[str, Object], str]:
         if self._api.is_away:
-            raise SourceFailed("away")
+            raise ListWatchError("away")
         self._queue = self._api.subscribe(self._resource)
         return deep_copy(self._api.objects.get(self._resource, {})), "1"
 
     async def watch(self, version: str) -> AsyncIterator[tuple[str, Object | None, str]]:
         if self._api.is_away:
-            raise SourceFailed("away")
+            raise ListWatchError("away")
         if self._queue is None:
-            raise Expired("list again")
+            raise VersionExpiredError("list again")
         queue, self._queue = self._queue, None
         try:
             while True:
                 key, obj, at = await queue.get()
                 if at == "broken":
-                    raise SourceFailed("the imagined API went away")
+                    raise ListWatchError("the imagined API went away")
                 yield key, obj, at
         finally:
             self._api.unsubscribe(queue)

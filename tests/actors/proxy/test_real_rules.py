@@ -367,11 +367,11 @@ def test_udp_flow_moves_off_a_removed_endpoint(net):
 
 
 def test_nft_error_is_reported():
-    from kubus.runtime.system.command import CommandFailed, run
+    from kubus.runtime.system.command import CommandError, run
 
-    with pytest.raises(CommandFailed, match="syntax error"):
+    with pytest.raises(CommandError, match="syntax error"):
         asyncio.run(run("nft", "-c", "-f", "-", text="add nonsense\n"))
-    with pytest.raises(CommandFailed, match="no-such-tool is not installed"):
+    with pytest.raises(CommandError, match="no-such-tool is not installed"):
         asyncio.run(run("no-such-tool"))
 
 

@@ -54,7 +54,7 @@ class StateProcess:
     def _live(self):
         sys.stdout = sys.stderr = open(self.log_path, "a", buffering=1)  # noqa: SIM115 - for the process's life
         gc.freeze()  # and the rest as for an actor that a warm parent has forked
-        python_gc.adapt()
+        python_gc.enable_adaptive_gc()
         if self.is_patient:
             be_patient()
         self.before()

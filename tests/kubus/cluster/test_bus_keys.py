@@ -21,16 +21,16 @@ def founder(tmp_path):
 
 
 def test_every_actor_and_command_line_gets_a_stable_key(founder):
-    before = keys.allowed(founder)
+    before = keys.trusted_keys(founder)
     assert set(before) == {*ACTORS, "cli@m1", "cli@m2", "cli@w1"}
     bus_keys.generate_missing_keys(founder, ACTORS)
-    assert keys.allowed(founder) == before
+    assert keys.trusted_keys(founder) == before
 
 
 def test_a_bundle_holds_the_secrets_of_its_node_alone(founder, tmp_path):
     there = tmp_path / "m2"
     assert "kubelet@w1" in bus_keys.unpack(there, bus_keys.bundle(founder, "m2"))
-    assert keys.allowed(there) == keys.allowed(founder)
+    assert keys.trusted_keys(there) == keys.trusted_keys(founder)
     assert {path.name for path in there.glob("*.key")} == {"state@m2.key", "cli@m2.key"}
     assert Keyring(there, "state@m2").secret() == Keyring(founder, "state@m2").secret()
     with pytest.raises(BadKeys):

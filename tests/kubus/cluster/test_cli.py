@@ -240,7 +240,7 @@ def test_a_taken_port_is_named_before_anything_starts(kubus):
 
 def test_an_actor_that_can_not_start_is_reported_while_the_rest_runs(kubus):
     up = kubus.run("up", "--config", str(kubus.config), "--detach", check=6, TINY_BROKEN="scheduler")
-    assert "not ready: scheduler@m1: it crashed more than 3 times" in up.stderr
+    assert "not ready: scheduler@m1: crashed more than 3 times" in up.stderr
 
     def healths() -> dict[str, str]:
         return {row["name"]: row["health"] for row in kubus.status()["actors"]}

@@ -60,14 +60,14 @@ def test_workers_get_a_certificate_for_their_kubelets(founder, tmp_path):
 
 def test_new_worker_bundle_has_the_config_and_the_only_copy_of_its_keys(founder, tmp_path):
     grown = machines.with_remote_worker(CONFIG, "w2", "10.0.0.4", CONFIG.nodes["w1"])
-    before = keys.allowed(bus_keys.key_directory(founder))
+    before = keys.trusted_keys(bus_keys.key_directory(founder))
     text, public = machine_bundle.create_for_new_worker(founder, grown, "w2")
-    assert set(public) == {"kubelet@w2"} and keys.allowed(bus_keys.key_directory(founder)) == before
+    assert set(public) == {"kubelet@w2"} and keys.trusted_keys(bus_keys.key_directory(founder)) == before
     brought = machine_bundle.read(text)
     assert (brought.nodes, brought.config) == (["w2"], grown)
     machine_bundle.unpack(tmp_path / "w2", grown, ["w2"], text)
     assert [name for name in files(tmp_path / "w2") if name.endswith(".key")] == ["pki/bus/kubelet@w2.key"]
-    assert keys.allowed(bus_keys.key_directory(tmp_path / "w2")) == before | {
+    assert keys.trusted_keys(bus_keys.key_directory(tmp_path / "w2")) == before | {
         "kubelet@w2": public["kubelet@w2"].encode()
     }
 
@@ -99,9 +99,9 @@ def test_the_first_master_is_replaced_and_the_others_keep_their_keys(founder, tm
     other, again = tmp_path / "m2", tmp_path / "m1"
     machine_bundle.unpack(other, CONFIG, ["m2"], machine_bundle.create_bundle(founder, CONFIG, ["m2"]))
     machine_bundle.unpack(again, CONFIG, ["m1"], machine_bundle.create_bundle(other, CONFIG, ["m1"], replace=True))
-    believed = keys.allowed(bus_keys.key_directory(other))
+    believed = keys.trusted_keys(bus_keys.key_directory(other))
     prepare_keys(again, CONFIG, ["m1"])
-    assert keys.allowed(bus_keys.key_directory(again)) == believed
+    assert keys.trusted_keys(bus_keys.key_directory(again)) == believed
     assert bus_keys.actors_without_secret_key(bus_keys.key_directory(again), ["state@m1", "state@m2"]) == ["state@m2"]
 
 
@@ -149,15 +149,15 @@ def test_keys_that_another_machine_has_are_replaced_on_demand_only(founder, tmp_
     other = tmp_path / "m2"
     machine_bundle.unpack(other, CONFIG, ["m2"], machine_bundle.create_bundle(founder, CONFIG, ["m2"]))
     directory = bus_keys.key_directory(other)
-    believed = keys.allowed(directory)
+    believed = keys.trusted_keys(directory)
     with pytest.raises(BundleError, match="state@m1 are on another machine"):
         machine_bundle.create_bundle(other, CONFIG, ["m1"])
-    assert keys.allowed(directory) == believed
+    assert keys.trusted_keys(directory) == believed
     machine_bundle.create_bundle(other, CONFIG, ["m1"], replace=True)
-    assert keys.allowed(directory)["state@m1"] != believed["state@m1"]
-    assert keys.allowed(directory)["state@m2"] == believed["state@m2"]
+    assert keys.trusted_keys(directory)["state@m1"] != believed["state@m1"]
+    assert keys.trusted_keys(directory)["state@m2"] == believed["state@m2"]
     machine_bundle.create_bundle(other, CONFIG, ["m2"])
-    assert keys.allowed(directory)["state@m2"] == believed["state@m2"]
+    assert keys.trusted_keys(directory)["state@m2"] == believed["state@m2"]
 
 
 def test_an_old_bundle_does_not_undo_rotations(founder, tmp_path):
@@ -177,7 +177,7 @@ def test_an_introduction_of_replaced_keys_discards_the_old_secret_keys(founder, 
     directory = bus_keys.key_directory(founder)
     bus_keys.unpack(directory, bus_keys.export_public_keys(tmp_path / "other", ["state@m2"]))
     bus_keys.generate_missing_keys(directory, ["state@m1", "state@m2"], here=["m1"])
-    assert keys.allowed(directory)["state@m2"] == keys.allowed(tmp_path / "other")["state@m2"]
+    assert keys.trusted_keys(directory)["state@m2"] == keys.trusted_keys(tmp_path / "other")["state@m2"]
 
 
 def create_bundle(founder, *words):
@@ -186,13 +186,13 @@ def create_bundle(founder, *words):
 
 
 def test_a_bundle_replaces_only_a_bundle_and_a_refusal_changes_no_key(founder, tmp_path):
-    output, before = tmp_path / "m2.bundle", keys.allowed(bus_keys.key_directory(founder))
+    output, before = tmp_path / "m2.bundle", keys.trusted_keys(bus_keys.key_directory(founder))
     assert [create_bundle(founder, "-o", output).exit_code for _ in range(2)] == [0, 0]
     output.write_text('{"notes": "mine"}')
     refused = create_bundle(founder, "--replace", "-o", output)
     assert refused.exit_code == 1 and "did not write" in refused.output
     assert output.read_text() == '{"notes": "mine"}'
-    assert keys.allowed(bus_keys.key_directory(founder)) == before
+    assert keys.trusted_keys(bus_keys.key_directory(founder)) == before
 
 
 def test_keys_that_an_interrupted_command_created_are_announced_by_the_next_run(founder, monkeypatch):

@@ -10,7 +10,7 @@ import pytest
 from kubus.api.config import AccessConfig, ApiServerConfig, AuditConfig, ClusterConfig, NodeConfig
 from kubus.cluster.compose import compose
 from kubus.cluster.up import control_plane_user
-from kubus.runtime.forkserver.messages import Restraint
+from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 from kubus.runtime.virtual_time import run
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="root alone has more users")
@@ -63,7 +63,7 @@ def test_keys_that_root_adds_later_are_handed_to_the_user(data_dir, tmp_path):
     elsewhere.write_text("root:x")
     (data_dir / "pki/shadow").hardlink_to(elsewhere)
     (data_dir / "pki/tokens.csv").write_text("")
-    restraint = Restraint(USER)
+    restraint = PrivilegeDropSpec(USER)
 
     async def look() -> None:
         async with asyncio.timeout(control_plane_user.POLL_S * 1.5):
@@ -94,12 +94,12 @@ def test_external_audit_log_needs_a_writable_directory(data_dir):
 
 def test_unprivileged_roles_drop_privileges(tmp_path):
     cluster = config(port=443)
-    specs = compose(cluster, tmp_path, tmp_path, restraint=Restraint(7)).specs
+    specs = compose(cluster, tmp_path, tmp_path, restraint=PrivilegeDropSpec(7)).specs
     found = {spec.name: spec.launch.restraint for spec in specs}
     assert found == {
-        "state@m1": Restraint(7),
-        "apiserver@m1": Restraint(7, low_ports=True),
-        "dns@w1": Restraint(7, low_ports=True),
+        "state@m1": PrivilegeDropSpec(7),
+        "apiserver@m1": PrivilegeDropSpec(7, low_ports=True),
+        "dns@w1": PrivilegeDropSpec(7, low_ports=True),
         "kubelet@w1": None,
     }
 

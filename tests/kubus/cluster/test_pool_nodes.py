@@ -19,7 +19,7 @@ from kubus.cluster.up.plan import load_cluster, with_absolute_paths
 from kubus.cluster.up.pool_nodes import with_current_pools, with_saved_pool_nodes
 from kubus.cluster.up.pool_readiness import wait_for_minimum_pool_sizes
 from kubus.cluster.up.readiness import NotReadyError
-from kubus.runtime.config import ConfigError, Loaded
+from kubus.runtime.config import ConfigError, LoadedConfig
 from tests.cluster import Cluster
 
 M1 = "nodes: {m1: {roles: [state, apiserver, scheduler, controller-manager]}}\n"
@@ -69,7 +69,7 @@ def test_the_control_plane_is_prepared_for_a_pool_without_nodes(tmp_path: Path):
 
 def test_pool_nodes_are_local_and_counted_once(tmp_path: Path):
     config = load(tmp_path, M1 + REAL + "network: {pod_cidr: 10.244.0.0/23}")
-    check(Loaded(with_members(config, "10.212.0.2", "10.212.0.3"), "cluster.json"))
+    check(LoadedConfig(with_members(config, "10.212.0.2", "10.212.0.3"), "cluster.json"))
 
 
 def test_existing_nodes_take_new_settings_but_keep_their_runtime(tmp_path: Path):

@@ -54,19 +54,19 @@ def check_is_reset(data_dir, before, old_keys):
         after.machine.store.check_readable(before.machine.store.revision + 1000)
 
     directory = bus_keys.key_directory(data_dir)
-    changed = {name for name, key in old_keys.items() if keys.allowed(directory)[name] != key}
+    changed = {name for name, key in old_keys.items() if keys.trusted_keys(directory)[name] != key}
     assert changed == {"state@m1", "apiserver@m1", "cli@m1", "state@m3", "cli@m3"}
     assert not any(keys.has_secret(directory, name) for name in changed)
-    assert keys.allowed(directory)["retired-state@m1"] == old_keys["state@m1"]
+    assert keys.trusted_keys(directory)["retired-state@m1"] == old_keys["state@m1"]
 
     copy = data_dir / reset_record.read(data_dir).copy
     assert list(read_stopped(copy / "actors" / "state@m2").chunks()) == list(before.chunks())
-    assert keys.allowed(bus_keys.key_directory(copy)) == old_keys
+    assert keys.trusted_keys(bus_keys.key_directory(copy)) == old_keys
 
 
 def test_a_reset_that_is_killed_at_any_file_operation_can_be_run_again(data_dir, tmp_path, monkeypatch):
     before = read_stopped(data_dir / "actors" / "state@m2")
-    old_keys = keys.allowed(bus_keys.key_directory(data_dir))
+    old_keys = keys.trusted_keys(bus_keys.key_directory(data_dir))
     monkeypatch.setattr(os, "fdatasync", lambda descriptor: None)
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
 

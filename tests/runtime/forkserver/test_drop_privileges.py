@@ -12,7 +12,7 @@ import pytest
 
 from kubus.runtime.forkserver import path_access, syscall_filter
 from kubus.runtime.forkserver.drop_privileges import drop_privileges
-from kubus.runtime.forkserver.messages import Restraint
+from kubus.runtime.forkserver.messages import PrivilegeDropSpec
 
 USER = 60643
 as_root = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="root alone can become somebody")
@@ -43,7 +43,7 @@ def own_status():
 
 @as_root
 def test_all_root_privileges_are_dropped():
-    status = restrained(Restraint(USER), own_status)
+    status = restrained(PrivilegeDropSpec(USER), own_status)
     assert status["Uid"] == status["Gid"] == [str(USER)] * 4
     assert int(status["CapEff"][0], 16) == int(status["CapPrm"][0], 16) == 0
     assert status["NoNewPrivs"] == ["1"]
@@ -60,7 +60,7 @@ def test_low_ports_are_the_only_privilege_that_can_be_kept():
             low.bind(("127.0.0.1", 1007))
         return own_status()
 
-    assert int(restrained(Restraint(USER, low_ports=True), look)["CapPrm"][0], 16) == 1 << 10
+    assert int(restrained(PrivilegeDropSpec(USER, low_ports=True), look)["CapPrm"][0], 16) == 1 << 10
 
 
 @as_root
@@ -81,12 +81,12 @@ def test_filter_allows_threads_and_exec_but_denies_namespaces_and_ptrace():
             argument = 0x10000000 if call == "unshare" else 0  # a user namespace; to be traced; the session's keyring
             number = {"unshare": 272, "ptrace": 101, "keyctl": 250}[call]
             if os.uname().machine == "aarch64":
-                number = syscall_filter.REFUSED[call][1]
+                number = syscall_filter.DENIED_SYSCALLS[call][1]
             result = libc.syscall(ctypes.c_long(number), ctypes.c_ulong(argument), zero, zero, zero)
             heard.append([result, ctypes.get_errno()])
         return heard
 
-    assert restrained(Restraint(USER), look) == ["thread", "program", *[[-1, errno.EPERM]] * 3]
+    assert restrained(PrivilegeDropSpec(USER), look) == ["thread", "program", *[[-1, errno.EPERM]] * 3]
 
 
 @as_root
@@ -101,7 +101,7 @@ def test_only_requested_paths_in_a_private_directory_are_exposed(tmp_path):
         seen = [str(path.relative_to(private)) for path in sorted(private.rglob("*"))]
         return [seen, (private / "deep/data/file").read_text()]
 
-    needed = Restraint(USER, (str(private / "deep/data"),))
+    needed = PrivilegeDropSpec(USER, (str(private / "deep/data"),))
     assert restrained(needed, look) == [["deep", "deep/data", "deep/data/file"], "data"]
     assert (private / "deep/secrets/file").read_text() == "secrets"  # here all is as it was
 
@@ -132,12 +132,12 @@ def test_unrelated_disks_are_unmounted():
      (0o701, 0, 0, True), (0o770, 0, 0, False)],
 )  # fmt: skip
 def test_directory_access_follows_owner_group_and_mode(mode, owner, group, may):
-    assert path_access.may_enter(os.stat_result((mode, 0, 0, 1, owner, group, 0, 0, 0, 0)), USER) is may
+    assert path_access.can_traverse(os.stat_result((mode, 0, 0, 1, owner, group, 0, 0, 0, 0)), USER) is may
 
 
 def verdict(machine, call, argument=0, arch=None):
     """Run a filter as the kernel does, and return the error that a system call gets; 0 for none."""
-    program = syscall_filter.program(machine)
+    program = syscall_filter.build_bpf_program(machine)
     steps = [struct.unpack_from("=HBBI", program, at) for at in range(0, len(program), 8)]
     data = {0: call, 4: arch or syscall_filter.AUDIT_ARCH[machine], 16: argument}
     at, loaded = 0, 0

@@ -7,7 +7,13 @@ import time
 import pytest
 import uvloop
 
-from kubus.runtime.process.cpu_limit import CpuLimit, Interruptible, TookTooLong, each_turn, uninterrupted
+from kubus.runtime.process.cpu_limit import (
+    CpuLimit,
+    CpuLimitExceededError,
+    InterruptibleCall,
+    limit_each_step,
+    uninterrupted,
+)
 
 SHORT_S = 0.05
 PART_S = SHORT_S / 4  # with room for what Python does besides, as looking for garbage
@@ -22,7 +28,7 @@ def work(cpu_s: float) -> str:
 
 
 def test_work_that_takes_too_long_is_interrupted():
-    with pytest.raises(TookTooLong), CpuLimit(SHORT_S):
+    with pytest.raises(CpuLimitExceededError), CpuLimit(SHORT_S):
         work(LONG_S)
     assert work(LONG_S) == "done"  # there is no limit any more
 
@@ -32,10 +38,10 @@ def test_renew_gives_each_object_its_own_limit():
         for _ in range(8):
             limit.renew()
             assert work(PART_S) == "done"
-        with pytest.raises(TookTooLong):
+        with pytest.raises(CpuLimitExceededError):
             work(LONG_S)
         limit.renew()
-        with pytest.raises(TookTooLong):
+        with pytest.raises(CpuLimitExceededError):
             work(LONG_S)
         limit.lift()
         assert work(LONG_S) == "done"
@@ -43,7 +49,7 @@ def test_renew_gives_each_object_its_own_limit():
 
 def test_uninterrupted_block_defers_the_interruption():
     done = []
-    with pytest.raises(TookTooLong), CpuLimit(SHORT_S):
+    with pytest.raises(CpuLimitExceededError), CpuLimit(SHORT_S):
         with uninterrupted():
             done.append(work(LONG_S))
         done.append("more")
@@ -57,7 +63,7 @@ def test_finalizer_is_not_interrupted():
         def __del__(self):
             done.append(work(LONG_S))
 
-    with pytest.raises(TookTooLong), CpuLimit(SHORT_S):
+    with pytest.raises(CpuLimitExceededError), CpuLimit(SHORT_S):
         slow = Slow()
         del slow
         work(LONG_S)
@@ -85,32 +91,32 @@ def test_each_coroutine_step_has_its_own_limit(run):
 
     async def main() -> None:
         limit = CpuLimit(SHORT_S)
-        assert await each_turn(limit, turns(PART_S)) == "done"
-        with pytest.raises(TookTooLong):
-            await each_turn(limit, turns(LONG_S))
+        assert await limit_each_step(limit, turns(PART_S)) == "done"
+        with pytest.raises(CpuLimitExceededError):
+            await limit_each_step(limit, turns(LONG_S))
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.01):
-                await each_turn(limit, asyncio.sleep(10))
+                await limit_each_step(limit, asyncio.sleep(10))
         assert work(LONG_S) == "done"
 
     run(main())
 
 
 def test_work_interrupted_before_it_starts_does_not_run():
-    unwanted = Interruptible(lambda: work(60.0))
+    unwanted = InterruptibleCall(lambda: work(60.0))
     unwanted.interrupt()
-    with pytest.raises(TookTooLong):
+    with pytest.raises(CpuLimitExceededError):
         unwanted()
 
 
 def test_work_in_a_thread_is_interrupted_from_outside():
     async def main() -> None:
-        endless = Interruptible(lambda: work(60.0))
+        endless = InterruptibleCall(lambda: work(60.0))
         running = asyncio.ensure_future(asyncio.to_thread(endless))
         while endless.cpu_s < SHORT_S:
             await asyncio.sleep(0.001)
         endless.interrupt()
-        with pytest.raises(TookTooLong):
+        with pytest.raises(CpuLimitExceededError):
             await running
         endless.interrupt()  # which is too late, and hurts nobody
         assert await asyncio.to_thread(work, SHORT_S) == "done"

@@ -9,7 +9,7 @@ import kubus.runtime.process.logging
 loaded = [name for name in sys.modules if name.partition(".")[0] in ("rich", "pygments")]
 assert not loaded, loaded
 kubus.runtime.process.logging.configure(console=True)
-kubus.runtime.process.logging.logger_of("a").error("it says so", exc_info=ValueError("why"))
+kubus.runtime.process.logging.actor_logger("a").error("it says so", exc_info=ValueError("why"))
 """
 
 

@@ -17,9 +17,9 @@ def untouched() -> Iterator[None]:
 
 
 def test_threshold_is_the_default_for_small_heaps_and_capped_for_large_ones() -> None:
-    assert python_gc.bounds(2_000) == (700, 700)
-    assert python_gc.bounds(20_000) == (1_000, 5_000)
-    assert python_gc.bounds(10_000_000) == (10_000, 10_000)
+    assert python_gc.threshold_bounds(2_000) == (700, 700)
+    assert python_gc.threshold_bounds(20_000) == (1_000, 5_000)
+    assert python_gc.threshold_bounds(10_000_000) == (10_000, 10_000)
 
 
 def test_threshold_rises_with_little_garbage_and_falls_with_much() -> None:
@@ -31,8 +31,8 @@ def test_threshold_rises_with_little_garbage_and_falls_with_much() -> None:
 
 
 def test_full_collection_updates_the_threshold_bounds(untouched: None) -> None:
-    python_gc.adapt()
+    python_gc.enable_adaptive_gc()
     living = [{"number": [number]} for number in range(100_000)]
     gc.collect()
-    assert gc.get_threshold()[0] >= len(living) // python_gc.YOUNG_SHARE
+    assert gc.get_threshold()[0] >= len(living) // python_gc.MIN_THRESHOLD_DIVISOR
     assert gc.get_threshold()[1:] == (10, 10)

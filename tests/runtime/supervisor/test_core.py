@@ -6,9 +6,9 @@ import signal
 import pytest
 
 from kubus.runtime.supervisor.child import Phase
-from kubus.runtime.supervisor.core import PARENT_START_DEADLINE_S, Core, Parent
+from kubus.runtime.supervisor.core import FORK_SERVER_START_TIMEOUT_S, ForkServerPhase, SupervisorStateMachine
 from kubus.runtime.supervisor.events import (
-    Add,
+    AddChildren,
     AllStopped,
     Announce,
     CpuTime,
@@ -16,20 +16,20 @@ from kubus.runtime.supervisor.events import (
     Fork,
     Forked,
     ForkFailed,
+    ForkServerLost,
+    ForkServerReady,
     KilledOnRequest,
-    KillParent,
-    ParentLost,
-    ParentReady,
+    KillForkServer,
     Probe,
-    Probed,
-    Remove,
+    ProbeResult,
+    RemoveChildren,
     Removed,
     Restart,
     Signal,
     Start,
-    StartParent,
+    StartForkServer,
     Stop,
-    Wake,
+    TimerFired,
 )
 from kubus.runtime.supervisor.spec import ActorLaunch, ChildSpec, RestartPolicy, SpecError
 
@@ -53,7 +53,7 @@ class Script:
 
     def __init__(self, *specs, policy=POLICY):
         self.now = 100.0
-        self.core = Core(specs, policy)
+        self.core = SupervisorStateMachine(specs, policy)
 
     def do(self, event, after_s=0.0):
         self.now += after_s
@@ -62,52 +62,52 @@ class Script:
     def up(self, *names):
         """Bring up the parent and these children, in this order."""
         self.do(Start())
-        self.do(ParentReady())
+        self.do(ForkServerReady())
         for pid, name in enumerate(names, start=1000):
             self.do(Forked(name, 1, pid))
-            self.do(Probed(name, 1, "serving"))
+            self.do(ProbeResult(name, 1, "serving"))
 
 
 def test_children_start_after_their_dependencies_serve():
     script = Script(spec("state"), spec("api", "state"), spec("sched", "api"), spec("containerd"))
-    assert without_talk(script.do(Start())) == [StartParent()]
-    assert without_talk(script.do(ParentReady())) == [Fork("state", 1), Fork("containerd", 1)]
+    assert without_talk(script.do(Start())) == [StartForkServer()]
+    assert without_talk(script.do(ForkServerReady())) == [Fork("state", 1), Fork("containerd", 1)]
     assert without_talk(script.do(Forked("state", 1, 11))) == []
-    assert without_talk(script.do(Wake())) == [Probe("state", 1)]
-    assert without_talk(script.do(Probed("state", 1, "starting"))) == []
-    assert without_talk(script.do(Wake(), POLICY.start_probe_s)) == [Probe("state", 1)]
-    assert without_talk(script.do(Probed("state", 1, "serving"))) == [Fork("api", 1)]
+    assert without_talk(script.do(TimerFired())) == [Probe("state", 1)]
+    assert without_talk(script.do(ProbeResult("state", 1, "starting"))) == []
+    assert without_talk(script.do(TimerFired(), POLICY.start_probe_s)) == [Probe("state", 1)]
+    assert without_talk(script.do(ProbeResult("state", 1, "serving"))) == [Fork("api", 1)]
     script.do(Forked("api", 1, 12))
-    assert without_talk(script.do(Probed("api", 1, "serving"))) == [Fork("sched", 1)]
+    assert without_talk(script.do(ProbeResult("api", 1, "serving"))) == [Fork("sched", 1)]
 
 
 def test_children_are_added_and_removed_while_others_run():
     script = Script(spec("state"))
     script.up("state")
-    assert without_talk(script.do(Add((spec("containerd"), spec("kubelet", "state", "containerd"))))) == [
+    assert without_talk(script.do(AddChildren((spec("containerd"), spec("kubelet", "state", "containerd"))))) == [
         Fork("containerd", 1)
     ]
     script.do(Forked("containerd", 1, 20))
-    script.do(Probed("containerd", 1, "serving"))
+    script.do(ProbeResult("containerd", 1, "serving"))
     script.do(Forked("kubelet", 1, 21))
-    leaving = script.do(Remove(frozenset({"containerd", "kubelet"})))
+    leaving = script.do(RemoveChildren(frozenset({"containerd", "kubelet"})))
     assert without_talk(leaving) == [Signal("kubelet", 21, signal.SIGTERM)]
     assert without_talk(script.do(Restart("kubelet"))) == []  # too late
     ended = script.do(Exited("kubelet", 21, 0, 0))
     assert without_talk(ended) == [Removed("kubelet"), Signal("containerd", 20, signal.SIGTERM)]
     assert without_talk(script.do(Exited("containerd", 20, 0, 0))) == [Removed("containerd")]
     assert list(script.core.children) == ["state"]
-    assert without_talk(script.do(Probed("kubelet", 1, "serving"))) == []  # an answer that was on its way
-    assert without_talk(script.do(Add((spec("kubelet", "state"),)))) == [Fork("kubelet", 2)]
+    assert without_talk(script.do(ProbeResult("kubelet", 1, "serving"))) == []  # an answer that was on its way
+    assert without_talk(script.do(AddChildren((spec("kubelet", "state"),)))) == [Fork("kubelet", 2)]
     with pytest.raises(SpecError, match="the same name"):
-        script.do(Add((spec("state"),)))
+        script.do(AddChildren((spec("state"),)))
 
 
 def test_child_in_backoff_is_removed_immediately():
     script = Script(spec("state"), spec("kubelet", "state"))
     script.up("state", "kubelet")
-    script.do(ParentLost("killed"))
-    assert without_talk(script.do(Remove(frozenset({"kubelet", "nobody"})))) == [Removed("kubelet")]
+    script.do(ForkServerLost("killed"))
+    assert without_talk(script.do(RemoveChildren(frozenset({"kubelet", "nobody"})))) == [Removed("kubelet")]
 
 
 def test_first_restart_is_immediate_and_later_ones_back_off():
@@ -119,7 +119,7 @@ def test_first_restart_is_immediate_and_later_ones_back_off():
         script.do(Forked("a", life, 2000 + life))
         script.do(Exited("a", 2000 + life, 0, 9))
         delays.append(script.core.next_wake() - script.now)
-        assert without_talk(script.do(Wake(), delays[-1])) == [Fork("a", life + 1)]
+        assert without_talk(script.do(TimerFired(), delays[-1])) == [Fork("a", life + 1)]
     assert delays == pytest.approx([0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10.0, 10.0])
     assert script.core.children["a"].restarts == 10
 
@@ -129,13 +129,13 @@ def test_one_crash_too_many_marks_a_child_failed_and_retries_slowly_while_the_re
     script.up("a", "b")
     script.do(Exited("a", 1000, 1, 0))
     script.do(ForkFailed("a", 2, "no memory"))
-    script.do(Wake(), 0.1)
+    script.do(TimerFired(), 0.1)
     script.do(Forked("a", 3, 3000))
     actions = script.do(Exited("a", 3000, 1, 0))
     assert said(actions, "a") == ["exited", "failed"]
     assert script.core.children["a"].health == "failed"
     assert script.core.children["b"].health == "serving"
-    assert without_talk(script.do(Wake(), POLICY.failed_retry_s)) == [Probe("b", 1), Fork("a", 4)]
+    assert without_talk(script.do(TimerFired(), POLICY.failed_retry_s)) == [Probe("b", 1), Fork("a", 4)]
     script.do(Forked("a", 4, 4000))
     assert said(script.do(Exited("a", 4000, 1, 0)), "a") == ["exited", "failed"]  # one chance, not another series
 
@@ -144,9 +144,9 @@ def test_failed_child_recovers_after_serving_for_a_full_window():
     script = Script(spec("a"), policy=RestartPolicy(intensity=0))
     script.up("a")
     script.do(Exited("a", 1000, 1, 0))
-    script.do(Wake(), POLICY.failed_retry_s)
+    script.do(TimerFired(), POLICY.failed_retry_s)
     script.do(Forked("a", 2, 2000))
-    script.do(Probed("a", 2, "serving"))
+    script.do(ProbeResult("a", 2, "serving"))
     assert script.core.children["a"].gave_up
     script.do(Exited("a", 2000, 1, 0), POLICY.window_s)
     assert script.core.children["a"].phase is Phase.FAILED  # intensity 0 bears nothing, but it counts anew
@@ -156,10 +156,10 @@ def test_failed_child_recovers_after_serving_for_a_full_window():
 def test_a_child_that_is_not_serving_in_time_is_killed_and_started_again():
     script = Script(spec("a", start_deadline_s=5.0))
     script.do(Start())
-    script.do(ParentReady())
+    script.do(ForkServerReady())
     script.do(Forked("a", 1, 11))
-    script.do(Probed("a", 1, "starting"))
-    assert Signal("a", 11, signal.SIGKILL) in script.do(Wake(), 5.0)
+    script.do(ProbeResult("a", 1, "starting"))
+    assert Signal("a", 11, signal.SIGKILL) in script.do(TimerFired(), 5.0)
     assert without_talk(script.do(Exited("a", 11, -9, 9))) == [Fork("a", 2)]
     assert "not serving after 5 s" in script.core.children["a"].reason
 
@@ -167,10 +167,10 @@ def test_a_child_that_is_not_serving_in_time_is_killed_and_started_again():
 def test_unresponsive_child_is_unhealthy_and_killed_at_the_threshold():
     script = Script(spec("a"), policy=RestartPolicy(health_failures=3))
     script.up("a")
-    assert said(script.do(Probed("a", 1, "", "no answer")), "a") == ["unhealthy"]
+    assert said(script.do(ProbeResult("a", 1, "", "no answer")), "a") == ["unhealthy"]
     assert script.core.children["a"].health == "unhealthy"
-    assert without_talk(script.do(Probed("a", 1, "", "no answer"))) == []
-    assert without_talk(script.do(Probed("a", 1, "", "no answer"))) == [Signal("a", 1000, signal.SIGKILL)]
+    assert without_talk(script.do(ProbeResult("a", 1, "", "no answer"))) == []
+    assert without_talk(script.do(ProbeResult("a", 1, "", "no answer"))) == [Signal("a", 1000, signal.SIGKILL)]
     assert without_talk(script.do(Exited("a", 1000, -9, 9))) == [Fork("a", 2)]
 
 
@@ -178,9 +178,9 @@ def silent(cpu_of, policy=POLICY):
     """Return for how long a child that has served is silent until it is killed; `cpu_of` says what it had by then."""
     script = Script(spec("a"), policy=policy)
     script.up("a")
-    script.do(Probed("a", 1, "serving", cpu=cpu_of(0)))
+    script.do(ProbeResult("a", 1, "serving", cpu=cpu_of(0)))
     for silence_s in range(4, 1000, 4):
-        if without_talk(script.do(Probed("a", 1, "", "no answer", cpu_of(silence_s)), 4.0)):
+        if without_talk(script.do(ProbeResult("a", 1, "", "no answer", cpu_of(silence_s)), 4.0)):
             return silence_s
     return None
 
@@ -197,8 +197,8 @@ def test_hung_child_is_killed_but_cpu_starved_child_is_not():
 def test_cpu_starved_child_is_unhealthy_with_a_reason():
     script = Script(spec("a"), policy=RestartPolicy(health_failures=1))
     script.up("a")
-    script.do(Probed("a", 1, "serving", cpu=CpuTime(1.0, 1.0)))
-    assert said(script.do(Probed("a", 1, "", "no answer", CpuTime(1.1, 4.9)), 4.0), "a") == ["unhealthy"]
+    script.do(ProbeResult("a", 1, "serving", cpu=CpuTime(1.0, 1.0)))
+    assert said(script.do(ProbeResult("a", 1, "", "no answer", CpuTime(1.1, 4.9)), 4.0), "a") == ["unhealthy"]
     child = script.core.children["a"]
     assert (child.health, child.reason) == ("unhealthy", "starved of CPU and not responding: no answer")
 
@@ -206,9 +206,9 @@ def test_cpu_starved_child_is_unhealthy_with_a_reason():
 def test_child_that_responds_again_is_not_killed():
     script = Script(spec("a"), policy=RestartPolicy(health_failures=2))
     script.up("a")
-    script.do(Probed("a", 1, "", "no answer"))
-    assert said(script.do(Probed("a", 1, "serving")), "a") == ["serving"]
-    assert without_talk(script.do(Probed("a", 1, "", "no answer"))) == []
+    script.do(ProbeResult("a", 1, "", "no answer"))
+    assert said(script.do(ProbeResult("a", 1, "serving")), "a") == ["serving"]
+    assert without_talk(script.do(ProbeResult("a", 1, "", "no answer"))) == []
 
 
 def test_probe_results_of_an_old_incarnation_are_ignored():
@@ -216,7 +216,7 @@ def test_probe_results_of_an_old_incarnation_are_ignored():
     script.up("a")
     script.do(Exited("a", 1000, 1, 0))
     script.do(Forked("a", 2, 2000))
-    assert script.do(Probed("a", 1, "serving")) == []
+    assert script.do(ProbeResult("a", 1, "serving")) == []
     assert script.do(Exited("a", 1000, 1, 0)) == []
     assert script.core.children["a"].phase is Phase.STARTING
 
@@ -225,7 +225,7 @@ def test_stop_sends_sigterm_in_reverse_order_then_sigkill():
     script = Script(spec("state"), spec("api", "state"), spec("sched", "api", stop_deadline_s=3.0))
     script.up("state", "api", "sched")
     assert without_talk(script.do(Stop())) == [Signal("sched", 1002, signal.SIGTERM)]
-    assert without_talk(script.do(Wake(), 3.0))[-1] == Signal("sched", 1002, signal.SIGKILL)
+    assert without_talk(script.do(TimerFired(), 3.0))[-1] == Signal("sched", 1002, signal.SIGKILL)
     assert without_talk(script.do(Exited("sched", 1002, -9, 9))) == [Signal("api", 1001, signal.SIGTERM)]
     assert without_talk(script.do(Exited("api", 1001, 0, 0))) == [Signal("state", 1000, signal.SIGTERM)]
     assert without_talk(script.do(Exited("state", 1000, 0, 0))) == [AllStopped()]
@@ -240,7 +240,7 @@ def test_stop_before_start_completes_immediately():
 def test_child_being_forked_is_stopped_once_it_has_a_pid():
     script = Script(spec("a"))
     script.do(Start())
-    script.do(ParentReady())
+    script.do(ForkServerReady())
     assert without_talk(script.do(Stop())) == []
     assert without_talk(script.do(Forked("a", 1, 11))) == [Signal("a", 11, signal.SIGTERM)]
     assert without_talk(script.do(Exited("a", 11, 0, 0))) == [AllStopped()]
@@ -281,29 +281,31 @@ def test_children_restart_after_the_fork_server_dies():
     script = Script(spec("a"), spec("b", "a"), spec("c"))
     script.up("a", "b")
     script.do(Forked("c", 1, 1002))
-    actions = script.do(ParentLost("signal 9"))
-    assert without_talk(actions) == [StartParent()]
+    actions = script.do(ForkServerLost("signal 9"))
+    assert without_talk(actions) == [StartForkServer()]
     assert script.core.next_wake() is not None
-    assert without_talk(script.do(ParentReady())) == [Fork("a", 2), Fork("b", 2), Fork("c", 2)]
+    assert without_talk(script.do(ForkServerReady())) == [Fork("a", 2), Fork("b", 2), Fork("c", 2)]
     assert all(not child.crashes for child in script.core.children.values())
 
 
 def test_hung_fork_server_is_killed():
     script = Script(spec("a", start_deadline_s=5.0))
     script.do(Start())
-    assert without_talk(script.do(Wake(), PARENT_START_DEADLINE_S)) == [KillParent("it is not ready in time")]
-    script.do(ParentReady())
-    assert without_talk(script.do(Wake(), 5.0)) == [KillParent("it did not fork a in time")]
-    assert without_talk(script.do(Wake())) == []
+    assert without_talk(script.do(TimerFired(), FORK_SERVER_START_TIMEOUT_S)) == [
+        KillForkServer("timed out waiting for the fork server to start")
+    ]
+    script.do(ForkServerReady())
+    assert without_talk(script.do(TimerFired(), 5.0)) == [KillForkServer("timed out forking a")]
+    assert without_talk(script.do(TimerFired())) == []
 
 
 def test_crashing_fork_server_restarts_with_backoff():
     script = Script(spec("a"))
     script.do(Start())
-    assert without_talk(script.do(ParentLost("exit code 1"))) == [StartParent()]
-    assert without_talk(script.do(ParentLost("exit code 1"))) == []
-    assert script.core.parent is Parent.BACKOFF
-    assert without_talk(script.do(Wake(), 0.1)) == [StartParent()]
+    assert without_talk(script.do(ForkServerLost("exit code 1"))) == [StartForkServer()]
+    assert without_talk(script.do(ForkServerLost("exit code 1"))) == []
+    assert script.core.parent is ForkServerPhase.BACKOFF
+    assert without_talk(script.do(TimerFired(), 0.1)) == [StartForkServer()]
 
 
 @pytest.mark.parametrize(
@@ -313,7 +315,7 @@ def test_crashing_fork_server_restarts_with_backoff():
 )
 def test_inconsistent_specs_are_rejected(specs):
     with pytest.raises(SpecError):
-        Core(specs)
+        SupervisorStateMachine(specs)
 
 
 class World:
@@ -329,7 +331,7 @@ class World:
             spec("kubelet", "api", "cri"),
             spec("cri"),
         ]
-        self.core = Core(self.specs)
+        self.core = SupervisorStateMachine(self.specs)
         self.pending = []  # (time, order, event)
         self.order = 0
         self.next_pid = 1
@@ -352,11 +354,11 @@ class World:
 
     def act(self, action):
         match action:
-            case StartParent():
+            case StartForkServer():
                 assert not self.parent_up
                 self.parent_up = True
-                self.later(self.random.uniform(0, 1), ParentReady())
-            case KillParent():
+                self.later(self.random.uniform(0, 1), ForkServerReady())
+            case KillForkServer():
                 self.lose_parent()
             case Fork(name, incarnation):
                 self.fork(name, incarnation)
@@ -393,7 +395,7 @@ class World:
             fine = False
         if fine:
             self.served.add(name)
-        self.later(self.random.uniform(0, 0.1), Probed(name, incarnation, "serving" if fine else "", "no answer"))
+        self.later(self.random.uniform(0, 0.1), ProbeResult(name, incarnation, "serving" if fine else "", "no answer"))
 
     def lose_parent(self):
         self.parent_up = False
@@ -401,9 +403,9 @@ class World:
         self.pending = [
             entry
             for entry in self.pending
-            if not isinstance(entry[2], (Forked, ForkFailed, Exited, ParentReady, tuple))
+            if not isinstance(entry[2], (Forked, ForkFailed, Exited, ForkServerReady, tuple))
         ]
-        self.tell(ParentLost("by the seed"))
+        self.tell(ForkServerLost("by the seed"))
 
     def step(self, until):
         """Let the next thing happen; return False when nothing does before `until`."""
@@ -417,7 +419,7 @@ class World:
         self.now = at
         due = min(self.pending, default=None)
         if due is None or due[0] > at:
-            self.tell(Wake())
+            self.tell(TimerFired())
             return True
         self.pending.remove(due)
         if isinstance(due[2], tuple):
@@ -465,11 +467,11 @@ def test_children_recover_from_arbitrary_crashes_and_all_stop(seed):
 
 
 def test_child_that_cannot_serve_fails_immediately_with_its_reason():
-    core = Core([spec("a")])
+    core = SupervisorStateMachine([spec("a")])
     core.handle(Start(), 0.0)
-    core.handle(ParentReady(), 0.0)
+    core.handle(ForkServerReady(), 0.0)
     core.handle(Forked("a", 1, 10), 0.0)
     actions = core.handle(Exited("a", 10, 78, 0, "the log is damaged"), 0.1)
     assert Announce("a", "failed", f"the log is damaged; next try in {core.policy.failed_retry_s:g} s") in actions
     assert core.children["a"].phase is Phase.FAILED
-    assert core.handle(Wake(), 0.2 + core.policy.failed_retry_s)[0] == Fork("a", 2)
+    assert core.handle(TimerFired(), 0.2 + core.policy.failed_retry_s)[0] == Fork("a", 2)

@@ -13,7 +13,7 @@ import pytest
 from kubus.bus import Client, Keyring, RemoteError, ZmqTransport, ipc_endpoint, keys
 from kubus.runtime.messages import InspectRequest
 from kubus.runtime.supervisor import journal, process, records
-from kubus.runtime.supervisor.datadir import DataDir, DataDirError, DataDirInUse, holder
+from kubus.runtime.supervisor.datadir import DataDir, DataDirError, DataDirInUseError, lock_holder_pid
 from kubus.runtime.supervisor.messages import KillRequest, RestartRequest, StatusRequest, StopRequest
 from kubus.runtime.supervisor.rundir import find, prepare
 from kubus.runtime.supervisor.shell import Cluster, Supervisor
@@ -133,7 +133,7 @@ def test_kill_is_detected_immediately_and_status_matches_the_system(play):
 
 def test_network_listener_added_at_run_time_survives_a_restart(play, tmp_path):
     for name in ("a@n", "cli@b"):
-        keys.make(tmp_path / "keys", name)
+        keys.ensure_key_pair(tmp_path / "keys", name)
     address = f"tcp://127.0.0.1:{own_ports()[0]}"
 
     async def scenario(running):
@@ -248,9 +248,9 @@ def test_leftover_processes_are_killed_by_the_next_supervisor(play, tmp_path):
     import subprocess
 
     left = subprocess.Popen(["sleep", "600"])
-    from kubus.runtime.supervisor.records import Recorder
+    from kubus.runtime.supervisor.records import ChildRecorder
 
-    Recorder(tmp_path / "data").add("containerd@n", left.pid)
+    ChildRecorder(tmp_path / "data").add("containerd@n", left.pid)
 
     async def scenario(running):
         await running.until({"a@n": "serving"})
@@ -262,11 +262,11 @@ def test_leftover_processes_are_killed_by_the_next_supervisor(play, tmp_path):
 def test_data_dir_is_locked_by_one_supervisor(tmp_path):
     first = DataDir(tmp_path / "d")
     assert (tmp_path / "d").stat().st_mode & 0o777 == 0o700
-    with pytest.raises(DataDirInUse, match=f"in use by another Kubus .pid {os.getpid()}"):
+    with pytest.raises(DataDirInUseError, match=f"in use by another Kubus .pid {os.getpid()}"):
         DataDir(tmp_path / "d")
-    assert holder(tmp_path / "d") == os.getpid()
+    assert lock_holder_pid(tmp_path / "d") == os.getpid()
     first.close()
-    assert holder(tmp_path / "d") == 0
+    assert lock_holder_pid(tmp_path / "d") == 0
     DataDir(tmp_path / "d").close()
 
 

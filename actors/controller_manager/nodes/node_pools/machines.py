@@ -12,7 +12,7 @@ from kubus.api.config import PoolConfig
 from kubus.api.objects.node_pools import HOOK, POOL_LABEL, SUPERVISOR
 from kubus.api.supervisor_messages import ADD_TIMEOUT_S, REMOVE_TIMEOUT_S, AddNodeRequest, RemoveNodeRequest
 from kubus.bus import BusError, Client, ipc_endpoint
-from kubus.runtime.supervisor.messages import NAME
+from kubus.runtime.supervisor.messages import SUPERVISOR_NAME
 from kubus.runtime.system import command
 
 HOOK_TIMEOUT_S = 600.0  # hook timeout; the hook is then killed and retried
@@ -25,7 +25,7 @@ class MachineError(Exception):
 class MachineProvisioner:
     def __init__(self, client: Client, run_dir: Path) -> None:
         self._client = client
-        self._supervisor = ipc_endpoint(run_dir, NAME, "control")
+        self._supervisor = ipc_endpoint(run_dir, SUPERVISOR_NAME, "control")
 
     async def create(self, node: str, name: str, pool: PoolConfig) -> str:
         """Create a machine for a node of pool `name` and return its creator, HOOK or SUPERVISOR. Raises
@@ -64,5 +64,5 @@ def is_managed_by_hook(made_by: str, pool: PoolConfig | None) -> bool:
 async def _run_hook(hook: list[str], *words: str) -> None:
     try:
         await command.run(hook[0], *hook[1:], *words, deadline_s=HOOK_TIMEOUT_S)
-    except (command.CommandFailed, OSError) as error:
+    except (command.CommandError, OSError) as error:
         raise MachineError(str(error)) from error

@@ -8,7 +8,7 @@ from kubus.api.config import ClusterConfig
 from kubus.api.errors import ApiError
 from kubus.api.machine import joined_nodes
 from kubus.bus import Client, Directory, Request
-from kubus.bus.address import named
+from kubus.bus.address import with_server_name
 
 TIMEOUT_S = 10.0  # every request is idempotent, and is sent again after a timeout
 
@@ -31,7 +31,7 @@ class KubeletClient:
         if joined is not None and joined.config is not None:
             endpoints = bus_endpoints(ClusterConfig(nodes={node: joined.config}))
             if name in endpoints:
-                return named(endpoints[name]["work"], name)
+                return with_server_name(endpoints[name]["work"], name)
         return self._directory.work(name)
 
     async def _get_joined_node(self, node: str) -> joined_nodes.JoinedNode | None:

@@ -94,7 +94,7 @@ async def import_archive(socket: Path, archive: Path) -> list[str]:
     words = ("--address", str(socket), "--namespace", NAMESPACE, "images", "import", str(archive))
     try:
         return imported_names(await command.run("ctr", *words, deadline_s=IMPORT_TIMEOUT_S))
-    except command.CommandFailed as error:
+    except command.CommandError as error:
         is_foreign = "filtered out" in str(error)  # ctr found no manifest for this platform
         reason = f"it has no image for linux/{go_architecture(platform.machine())}" if is_foreign else error
         raise ImageImportError(f"can't import {archive}: {reason}") from error
@@ -105,7 +105,7 @@ async def export_archive(socket: Path, image: str, archive: Path) -> None:
     words = ("--address", str(socket), "--namespace", NAMESPACE, "images", "export", str(archive), image)
     try:
         await command.run("ctr", *words, deadline_s=IMPORT_TIMEOUT_S)
-    except command.CommandFailed as error:
+    except command.CommandError as error:
         raise ImageExportError(f"can't export {image}: {error}") from error
 
 

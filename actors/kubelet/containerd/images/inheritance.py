@@ -134,7 +134,7 @@ async def _listed(node: ContainerdPaths) -> set[str]:
     words = ("--address", str(node.socket), "--namespace", importer.NAMESPACE, "images", "list", "--quiet")
     try:
         return set((await command.run("ctr", *words, deadline_s=LIST_TIMEOUT_S)).split())
-    except command.CommandFailed as error:
+    except command.CommandError as error:
         raise importer.ImageExportError(f"cannot list the images of node {node.node}: {error}") from error
 
 

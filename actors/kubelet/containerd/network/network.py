@@ -43,7 +43,7 @@ async def run(program: str, *words: str, text: str = "") -> str:
     """Run a program and return its stdout. Raises NetworkSetupError if it is missing or fails."""
     try:
         return await command.run(program, *words, text=text, deadline_s=PROGRAM_TIMEOUT_S)
-    except command.CommandFailed as error:
+    except command.CommandError as error:
         raise NetworkSetupError(str(error)) from error
 
 

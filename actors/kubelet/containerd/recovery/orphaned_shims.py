@@ -83,7 +83,7 @@ class OrphanedShims:
             try:
                 words = ("--root", str(records), "delete", "--force", identity)
                 await command.run(program, *words, deadline_s=RUNTIME_LIMIT_S)
-            except command.CommandFailed as error:
+            except command.CommandError as error:
                 raise RuntimeRejectedError(f"cannot clean up container {identity}: {error}") from error
         await asyncio.to_thread(self._remove_files, identity)
 

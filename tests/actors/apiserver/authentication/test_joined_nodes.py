@@ -37,11 +37,11 @@ class Master:
         asyncio.run(self.nodes.settle())
 
     def believed(self) -> dict[str, str]:
-        return {name: key.decode() for name, key in keys.allowed(self.directory).items()}
+        return {name: key.decode() for name, key in keys.trusted_keys(self.directory).items()}
 
 
 def new_key() -> str:
-    return keys.new_pair()[0].decode()
+    return keys.generate_key_pair()[0].decode()
 
 
 def test_joined_node_is_trusted_until_it_is_removed(tmp_path: Path):
@@ -59,8 +59,8 @@ def test_joined_node_is_trusted_until_it_is_removed(tmp_path: Path):
 
 def test_restarted_api_server_applies_node_removals_before_serving(tmp_path: Path):
     key = new_key()
-    keys.allow(tmp_path, "kubelet@w1", key.encode())
-    keys.allow(tmp_path, "kubelet@w10", new_key().encode())
+    keys.trust_key(tmp_path, "kubelet@w1", key.encode())
+    keys.trust_key(tmp_path, "kubelet@w10", new_key().encode())
     master = Master(tmp_path)
     master.told("w1", JoinedNode(void_keys=[key]), 2)
     assert set(master.believed()) == {"kubelet@w10"}
@@ -76,7 +76,7 @@ def test_deleting_a_node_record_revokes_its_keys(tmp_path: Path):
 def test_node_record_can_only_add_keys_of_that_node(tmp_path: Path):
     """Who may write Secrets in kube-system does not become a master by it."""
     own = new_key()
-    keys.allow(tmp_path, "kubelet@m1", own.encode())
+    keys.trust_key(tmp_path, "kubelet@m1", own.encode())
     master = Master(tmp_path)
     strange = ["cli@w1", "state@w1", "apiserver@w1", "supervisor@w1", "kubelet@m1", "kubelet@w2", "../x@w1"]
     master.told("w1", JoinedNode(WORKER, {name: new_key() for name in strange} | {"proxy@w1": "short"}), 2)

@@ -7,7 +7,7 @@ import pytest
 from kubus.api.client.election import LeaderElector, NotLeader, Observation, Step, decide, release_dead_holder
 from kubus.api.errors import ApiError, conflict, not_found
 from kubus.runtime.clock import ManualClock
-from kubus.runtime.process.logging import logger_of
+from kubus.runtime.process.logging import actor_logger
 
 
 def lease(holder, duration_s=15, version="1"):
@@ -69,7 +69,7 @@ class Leases:
 
 
 def elector(leases, identity, clock):
-    return LeaderElector(leases, "l", identity, clock, logger_of(identity), lease_duration_s=15, renew_deadline_s=10)
+    return LeaderElector(leases, "l", identity, clock, actor_logger(identity), lease_duration_s=15, renew_deadline_s=10)
 
 
 def test_only_one_leads_and_a_deposed_leader_is_fenced():
