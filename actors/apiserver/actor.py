@@ -25,24 +25,24 @@ from kubus.actors.apiserver.admission.policies.status_controller import PolicySt
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities
 from kubus.actors.apiserver.authentication.joined_nodes import JoinedNodes
 from kubus.actors.apiserver.authentication.jwt_issuers import Issuer, load_authentication
-from kubus.actors.apiserver.authentication.oidc import OidcTokens, https_fetch
+from kubus.actors.apiserver.authentication.oidc import OidcTokens, create_https_fetcher
 from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens, StaticTokens
 from kubus.actors.apiserver.authorization.authorization_config import load_authorizers
 from kubus.actors.apiserver.authorization.authorizer import Authorizer, attributes
-from kubus.actors.apiserver.authorization.webhook_authorizer import WebhookAuthorizer, https_post
+from kubus.actors.apiserver.authorization.webhook_authorizer import WebhookAuthorizer, create_review_poster
 from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.customresources.setup import ApiExtensions
 from kubus.actors.apiserver.customresources.store import VersionedStore
 from kubus.actors.apiserver.flowcontrol.ensurer import ConfigEnsurer
 from kubus.actors.apiserver.flowcontrol.gate import FairnessCollector
-from kubus.actors.apiserver.http.dispatch import HttpFront
+from kubus.actors.apiserver.http.dispatch import HttpDispatcher
 from kubus.actors.apiserver.http.server import HttpsServer, ListenError, listen, server_tls
 from kubus.actors.apiserver.messages import STATE_ANSWERS, ApiRequest, ApiStreamRequest
 from kubus.actors.apiserver.monitoring.audit.auditor import AuditCollector, Auditor
 from kubus.actors.apiserver.monitoring.audit.file import LineWriter, RotatingFile
 from kubus.actors.apiserver.monitoring.audit.policy import load_policy
 from kubus.actors.apiserver.monitoring.component_metrics import ApiServiceAvailability, BuildInfo
-from kubus.actors.apiserver.monitoring.components import BusComponents
+from kubus.actors.apiserver.monitoring.components import BusComponentHealthChecker
 from kubus.actors.apiserver.monitoring.metrics import RequestMetrics, ServerGauges
 from kubus.actors.apiserver.request.bus_requests import BusRequestHandler
 from kubus.actors.apiserver.request.handler import Handler
@@ -59,16 +59,15 @@ from kubus.actors.apiserver.resources.bootstrap.system_objects import (
 )
 from kubus.actors.apiserver.resources.registry import REGISTRY, build_registry
 from kubus.actors.apiserver.storage.allocation.node_port_repair import NodePortRepair
-from kubus.actors.apiserver.storage.allocation.ranges import node_ports
+from kubus.actors.apiserver.storage.allocation.ranges import node_port_range
 from kubus.actors.apiserver.storage.allocation.service_ip_repair import ServiceIPRepair
-from kubus.actors.apiserver.storage.backend import open_backend
+from kubus.actors.apiserver.storage.backend import DatastoreHealthCheck, open_backend
 from kubus.actors.apiserver.storage.cache.reflector import Reflector
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.apiserver.storage.consistent_read import ConsistentRead
-from kubus.actors.apiserver.storage.encryption.client import EncryptedState
+from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
 from kubus.actors.apiserver.storage.encryption.keyring import Keyring
 from kubus.actors.apiserver.storage.object_leases import ObjectLeases
-from kubus.actors.apiserver.storage.state_health import StateHealth
 from kubus.actors.apiserver.verbs.watch import BOOKMARK_PERIOD_S
 from kubus.api.addresses import Address, address_for_pods, apiserver_bind, processes_of
 from kubus.api.config import ApiServerConfig, AuditConfig, cluster_config_from_settings
@@ -96,11 +95,11 @@ class ApiServerActor(Actor):
         self._backend = open_backend(self, config)
         self._keyring = self._open_keyring(pki, config.apiserver)
         await self._keyring.check_plugins()
-        self._state = state = EncryptedState(self._backend.state, self._keyring)
+        self._state = state = EncryptingStateClient(self._backend.state, self._keyring)
         self.cache = WatchCache(REGISTRY)
         nodes = JoinedNodes(config, self.setup.keys_dir, self.cache, self.log, self.server.hang_up)
         self._reflector = Reflector(state, self.cache, self.log)
-        self._state_health = StateHealth(state)
+        self._state_health = DatastoreHealthCheck(state)
         lifetimes = ObjectLeases(state, self.clock, {EVENTS: config.apiserver.event_ttl_s})
         access = load_authentication(config.apiserver, Path(self.setup.data_dir))
         self._server = Server(
@@ -127,20 +126,22 @@ class ApiServerActor(Actor):
             kubelets=BusKubeletClient(
                 self.client, self.setup.directory, config, AddedNodes(self.setup.data_dir), nodes
             ),
-            components=BusComponents(self.client, self.setup.directory, self.name, state, self.cache, self.clock),
+            components=BusComponentHealthChecker(
+                self.client, self.setup.directory, self.name, state, self.cache, self.clock
+            ),
             log=self.log,
             metrics=self.metrics,
         )
         self._extensions = ApiExtensions(self._server, pki)
         self._handler = Handler(self._server, RequestMetrics(self.metrics), self._checks, self._publish_sample)
         self._audit = self._start_audit(config.apiserver.audit)
-        front = HttpFront(self._handler, self._server.authorizer, self._server.bearer, self.log, nodes)
+        front = HttpDispatcher(self._handler, self._server.authorizer, self._server.bearer, self.log, nodes)
         tls = server_tls(pki / "apiserver.crt", pki / "apiserver.key", pki / "ca.crt")
         self._https = HttpsServer(front, listener, tls)
         self._for_pods = address_for_pods(config, self.setup.node)
-        self._https_for_pods = self._serve_pods(front, tls)
+        self._https_for_pods = self._open_pod_listener(front, tls)
         self._register_metrics()
-        await self._serve_keys()
+        await self._start_key_rotation_handler()
         self.spawn(self._reflector.run(), "watch cache feed")
         self.spawn(self._keyring.run(), "encryption key reload")
         if self._backend.upkeep is not None:
@@ -174,7 +175,7 @@ class ApiServerActor(Actor):
         self.spawn(self._extensions.run(), "custom resources")
         self.spawn(ConfigEnsurer(self.cache, self.clock, self._write_as_self).run(), "flow control objects")
         self.spawn(ServiceIPRepair(self.cache, self.clock, self._write_as_self).run(), "Service IP repair")
-        span = node_ports(config.network.node_ports)
+        span = node_port_range(config.network.node_ports)
         ports = NodePortRepair(self._server.state, self.cache, self.clock, span, self._write_as_self, self.log)
         self.spawn(ports.run(), "node port repair")
         self.spawn(
@@ -188,7 +189,7 @@ class ApiServerActor(Actor):
             self.spawn(self._endpoints.run(), "endpoints of the API servers")
         self.log.info("listening", address=host, port=port)
 
-    async def _serve_keys(self) -> None:
+    async def _start_key_rotation_handler(self) -> None:
         """Serve key requests, and fetch the keys that this machine has missed before any object is read."""
         pki, directory = Path(self.setup.data_dir) / "pki", self.setup.directory
         keys = KeyRotationHandler(pki, self._keyring, self._state, self.cache, self._server.tokens)
@@ -220,14 +221,14 @@ class ApiServerActor(Actor):
         if self._backend.close is not None:
             await self._backend.close()
 
-    def _serve_pods(self, front: HttpFront, tls: ReloadingContext) -> HttpsServer | None:
+    def _open_pod_listener(self, front: HttpDispatcher, tls: ReloadingContext) -> HttpsServer | None:
         """Open a second listener for this machine's Pods if they cannot reach the main one."""
         if self._for_pods is None or sys.platform != "linux":
             return None
         try:
             listener = listen(*self._for_pods, is_shared=self._is_shared, is_early=True)
         except ListenError as error:
-            self.log.warning("pods will not reach the API server", error=str(error))
+            self.log.warning("failed to open the API server listener for Pods", error=str(error))
             return None
         return HttpsServer(front, listener, tls)
 
@@ -285,12 +286,14 @@ class ApiServerActor(Actor):
         Raises InvalidConfigurationError if the configuration is invalid.
         """
         return [
-            step if isinstance(step, str) else WebhookAuthorizer(step, https_post(step.endpoint), self.clock, self.log)
+            step
+            if isinstance(step, str)
+            else WebhookAuthorizer(step, create_review_poster(step.endpoint), self.clock, self.log)
             for step in load_authorizers(config, Path(self.setup.data_dir))
         ]
 
     def _oidc_authenticator(self, issuer: Issuer) -> OidcTokens:
-        return OidcTokens(issuer, https_fetch(issuer.authority_file, issuer.authority), self.clock, self.log)
+        return OidcTokens(issuer, create_https_fetcher(issuer.authority_file, issuer.authority), self.clock, self.log)
 
     async def _write_as_self(self, method: str, path: str, body: dict[str, Any]) -> int:
         """Write an object with the API server's own identity and return the HTTP status.

@@ -14,7 +14,7 @@ from pathlib import Path
 import psutil
 
 from kubus.actors.apiserver.storage.etcd.client import EtcdStateClient
-from kubus.actors.apiserver.storage.etcd.peers import Peers
+from kubus.actors.apiserver.storage.etcd.peers import MemberConnections
 from kubus.actors.state import messages as m
 from tests.actors.state.etcd.etcd_group import EtcdGroup
 from tests.bench.bench_state import show
@@ -26,7 +26,7 @@ ALONE, MANY, AT_ONCE = 300, 3_000, 64
 
 
 async def measure(name: str, endpoint: str, process: psutil.Process, number: int) -> None:
-    state = EtcdStateClient(Peers([endpoint], None, Path()))
+    state = EtcdStateClient(MemberConnections([endpoint], None, Path()))
 
     async def create(key: int) -> None:
         name = f"/bench/{number}/{key}".encode()

@@ -119,12 +119,12 @@ class Etcd:
     async def client(self, number: int) -> StateClient:
         # Here: gRPC's threads must not be there when state actors are forked.
         from kubus.actors.apiserver.storage.etcd.client import EtcdStateClient
-        from kubus.actors.apiserver.storage.etcd.peers import Peers
+        from kubus.actors.apiserver.storage.etcd.peers import MemberConnections
 
         if not self._endpoints:
             leader = self._etcd.names.index(await asyncio.to_thread(self._leader))
             self._endpoints = self._etcd.endpoints[leader:] + self._etcd.endpoints[:leader]
-        return EtcdStateClient(Peers(self._endpoints, None, Path()))
+        return EtcdStateClient(MemberConnections(self._endpoints, None, Path()))
 
     async def close(self, client: Any) -> None:
         await client.close()
@@ -148,7 +148,7 @@ class Etcd:
     @contextlib.asynccontextmanager
     async def watches(self, keys: list[bytes], seen: Seen) -> AsyncIterator[None]:
         """As etcd's own clients do, many watches share a stream."""
-        from kubus.actors.apiserver.storage.etcd.peers import Peers
+        from kubus.actors.apiserver.storage.etcd.peers import MemberConnections
         from kubus.api.etcd.proto import rpc_pb2
 
         opened = asyncio.Semaphore(0)
@@ -157,7 +157,7 @@ class Etcd:
             async for response in call:
                 seen() if response.events else opened.release()
 
-        peers = [Peers(self._etcd.endpoints, None, Path()) for _ in range(STREAMS)]
+        peers = [MemberConnections(self._etcd.endpoints, None, Path()) for _ in range(STREAMS)]
         calls = [(await each.ready()).call("Watch")() for each in peers]
         loop = asyncio.get_running_loop()
         tasks = [loop.create_task(follow(call)) for call in calls]

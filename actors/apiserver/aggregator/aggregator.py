@@ -11,8 +11,7 @@ from kubus.actors.apiserver.aggregator.api_service import api_service_resource, 
 from kubus.actors.apiserver.aggregator.remote import ExtensionServer, FrontProxy
 from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.resources.discovery.priorities import API_REGISTRATION_GROUP, GroupVersion, Priority
-from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.storage.cache.event import DELETED, CacheEvent
+from kubus.actors.apiserver.storage.cache.entry import DELETED, CacheEvent, Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api import errors
 from kubus.api.objects.resource_lists import Row
@@ -63,7 +62,7 @@ class Aggregator:
     def priorities(self) -> dict[GroupVersion, Priority]:
         """Return the group and version priorities that the APIServices specify."""
         return {
-            _version_of(one): Priority(one["spec"]["groupPriorityMinimum"], one["spec"]["versionPriority"])
+            _group_version(one): Priority(one["spec"]["groupPriorityMinimum"], one["spec"]["versionPriority"])
             for one in self._all.values()
             if one["spec"].get("group") != API_REGISTRATION_GROUP
         }
@@ -71,7 +70,8 @@ class Aggregator:
     def extension_server_versions(self) -> dict[GroupVersion, Object]:
         """Return the aggregated discovery entry of each version that an extension API server serves."""
         return {
-            (known.remote.group, known.remote.version): _version_discovery(known) for known in self._served_elsewhere()
+            (known.remote.group, known.remote.version): _version_discovery(known)
+            for known in self._proxied_api_services()
         }
 
     def learn(self, known: ApiServiceInfo, resources: list[Row] | None) -> None:
@@ -82,10 +82,10 @@ class Aggregator:
 
     def openapi_paths(self) -> dict[str, str]:
         """Return the OpenAPI v3 paths of the extension API servers."""
-        paths = (f"apis/{known.remote.group}/{known.remote.version}" for known in self._served_elsewhere())
+        paths = (f"apis/{known.remote.group}/{known.remote.version}" for known in self._proxied_api_services())
         return {path: f"/openapi/v3/{path}" for path in paths}
 
-    def _served_elsewhere(self) -> list[ApiServiceInfo]:
+    def _proxied_api_services(self) -> list[ApiServiceInfo]:
         return [known for known in self._known.values() if not self._is_local(known.remote.group, known.remote.version)]
 
     def _is_local(self, group: str, version: str) -> bool:
@@ -106,7 +106,7 @@ class Aggregator:
             self._add_or_update(api_service)
             return
         self._all.pop(api_service["metadata"]["name"], None)
-        self._forget(_version_of(api_service))
+        self._forget(_group_version(api_service))
 
     def _forget(self, version: tuple[str, str]) -> None:
         if self._known.pop(version, None) is not None:
@@ -114,7 +114,7 @@ class Aggregator:
 
     def _add_or_update(self, api_service: Object) -> None:
         self._all[api_service["metadata"]["name"]] = api_service
-        key = _version_of(api_service)
+        key = _group_version(api_service)
         if not api_service["spec"].get("service"):
             self._forget(key)
             return
@@ -126,7 +126,7 @@ class Aggregator:
             self._registry.replace(*key)
 
 
-def _version_of(api_service: Object) -> GroupVersion:
+def _group_version(api_service: Object) -> GroupVersion:
     return api_service["spec"].get("group", ""), api_service["spec"]["version"]
 
 

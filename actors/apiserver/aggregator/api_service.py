@@ -14,7 +14,7 @@ from kubus.api.meta import get_condition, set_condition
 GROUP = "apiregistration.k8s.io"
 GROUP_VERSION = f"{GROUP}/v1"
 AVAILABLE = "Available"
-AUTOMANAGED = "kube-aggregator.kubernetes.io/automanaged"
+AUTOMANAGED_LABEL = "kube-aggregator.kubernetes.io/automanaged"
 MAX_PRIORITY = {"groupPriorityMinimum": 20_000, "versionPriority": 1_000}
 
 Object = dict[str, Any]
@@ -53,7 +53,7 @@ class APIServiceStrategy(StatusSubresourceStrategy):
             value = spec.get(name, 0)
             if not 0 < value <= most:
                 causes.append(field.invalid(f"spec.{name}", value, f"must be positive and less than {most}"))
-        return causes + _service_causes(spec)
+        return causes + _validate_service_reference(spec)
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         return [
@@ -63,7 +63,7 @@ class APIServiceStrategy(StatusSubresourceStrategy):
         ]
 
 
-def _service_causes(spec: Object) -> list[Cause]:
+def _validate_service_reference(spec: Object) -> list[Cause]:
     service = spec.get("service")
     if not service:
         causes = []

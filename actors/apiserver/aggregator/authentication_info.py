@@ -15,7 +15,7 @@ FRONT_PROXY_USER = "front-proxy-client"  # common name of the front proxy client
 Object = dict[str, Any]
 
 
-def objects(clients: Path, proxy: FrontProxy) -> list[tuple[str, Object]]:
+def authentication_objects(clients: Path, proxy: FrontProxy) -> list[tuple[str, Object]]:
     """Return the objects, each with the path of its collection."""
     data = {
         "client-ca-file": clients.read_text(),

@@ -11,7 +11,12 @@ from typing import Any
 
 from kubus.actors.apiserver.admission.webhooks.addresses import ENDPOINT_SLICES_PREFIX, NoEndpointError, find_address
 from kubus.actors.apiserver.aggregator.aggregator import Aggregator, ApiServiceInfo
-from kubus.actors.apiserver.aggregator.api_service import AUTOMANAGED, AVAILABLE, GROUP_VERSION, api_service_resource
+from kubus.actors.apiserver.aggregator.api_service import (
+    AUTOMANAGED_LABEL,
+    AVAILABLE,
+    GROUP_VERSION,
+    api_service_resource,
+)
 from kubus.actors.apiserver.aggregator.remote import read_body
 from kubus.actors.apiserver.customresources.served import REPLACEABLE_GROUPS, ServedResources
 from kubus.actors.apiserver.request.call import ApiResponse, StreamResponse
@@ -26,7 +31,7 @@ from kubus.api.meta import now_rfc3339, set_condition
 from kubus.api.objects.resource_lists import Row, decode_resource_list
 from kubus.bus import BusError
 
-ROUND_S = 1.0  # interval between checks for changed APIServices, local versions and endpoints
+RECONCILE_INTERVAL_S = 1.0  # interval between checks for changed APIServices, local versions and endpoints
 CHECK_INTERVAL_S = 30.0  # interval between availability checks of a healthy server
 CHECK_TIMEOUT_S = 5.0  # the same as in Kubernetes
 
@@ -50,17 +55,17 @@ class AvailabilityController:
         await self._server.barrier.fresh()
         # separate tasks, so that local APIServices never wait for a remote check
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._repeat(self._sync_if_changed))
-            tasks.create_task(self._repeat(self._check_remote_servers))
+            tasks.create_task(self._run_periodically(self._sync_if_changed))
+            tasks.create_task(self._run_periodically(self._check_remote_servers))
 
-    async def _repeat(self, step: Callable[[], Awaitable[None]]) -> None:
+    async def _run_periodically(self, step: Callable[[], Awaitable[None]]) -> None:
         while True:
             try:
                 await step()
             except (ApiError, BusError) as error:
                 self._server.log.info("APIService sync failed; retrying", why=str(error))
                 self._seen = None
-            await asyncio.sleep(ROUND_S)
+            await asyncio.sleep(RECONCILE_INTERVAL_S)
 
     async def round(self) -> None:
         """Run one reconciliation round. Raises ApiError or BusError."""
@@ -116,7 +121,7 @@ class AvailabilityController:
         if group:
             spec["group"] = group
         spec["versionPriority"] = priority.version
-        metadata = {"name": f"{version}.{group}", "labels": {AUTOMANAGED: label}}
+        metadata = {"name": f"{version}.{group}", "labels": {AUTOMANAGED_LABEL: label}}
         return {"kind": "APIService", "apiVersion": GROUP_VERSION, "metadata": metadata, "spec": spec}
 
     async def _create(self, obj: Object) -> None:
@@ -129,16 +134,16 @@ class AvailabilityController:
                 raise
 
     async def _update_spec(self, name: str, spec: Object) -> None:
-        async def change(current: Object, entry: Entry) -> Write:
+        async def replace_spec(current: Object, entry: Entry) -> Write:
             return Write({**current, "spec": spec})
 
-        await self._update(name, change)
+        await self._update(name, replace_spec)
 
     async def _remove(self, name: str) -> None:
-        async def change(current: Object, entry: Entry) -> Write:
+        async def delete_write(current: Object, entry: Entry) -> Write:
             return Write(None)
 
-        await self._update(name, change)
+        await self._update(name, delete_write)
 
     async def _check(self, known: ApiServiceInfo) -> None:
         """Check an extension API server and update the Available condition of its APIService."""
@@ -147,12 +152,12 @@ class AvailabilityController:
             self._aggregator.learn(known, None)
         now = now_rfc3339(self._server.clock)
 
-        async def change(current: Object, entry: Entry) -> Write:
+        async def update_condition(current: Object, entry: Entry) -> Write:
             found = (current.get("status") or {}).get("conditions") or []
             result = set_condition(found, AVAILABLE, status, reason, message, now)
             return Write({**current, "status": {**(current.get("status") or {}), "conditions": result}})
 
-        await self._update(known.name, change)
+        await self._update(known.name, update_condition)
 
     async def _probe(self, known: ApiServiceInfo) -> tuple[str, str, str]:
         """Probe an extension API server, and return the status, reason and message of its Available condition."""
@@ -198,5 +203,5 @@ class AvailabilityController:
 
 def _is_automanaged(obj: Object, is_start: bool) -> bool:
     """Return whether this controller currently manages the APIService."""
-    label = (obj["metadata"].get("labels") or {}).get(AUTOMANAGED)
+    label = (obj["metadata"].get("labels") or {}).get(AUTOMANAGED_LABEL)
     return not obj["spec"].get("service") and (label == WHILE_SERVED or (label == ON_START and is_start))

@@ -31,7 +31,7 @@ from kubus.runtime.system.files import Fingerprint, file_fingerprint
 
 RESPONSE_TIMEOUT_S = 60.0  # timeout for the response headers; the body of a watch has no timeout
 MAX_DOCUMENT_BYTES = 16 << 20  # for discovery and OpenAPI documents that the API server reads itself
-REMOTE = "x-remote-"
+REMOTE_HEADER_PREFIX = "x-remote-"
 
 Object = dict[str, Any]
 
@@ -109,7 +109,7 @@ class ExtensionServer:
 
     def _head(self, call: ApiCall) -> bytes:
         headers: HeaderList = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in call.others]
-        headers = [pair for pair in headers if not pair[0].startswith(REMOTE)]
+        headers = [pair for pair in headers if not pair[0].startswith(REMOTE_HEADER_PREFIX)]
         for name, value in (
             ("accept", call.accept), ("content-type", call.content_type), ("user-agent", call.user_agent),
         ):  # fmt: skip
@@ -147,7 +147,9 @@ async def read_body(response: ApiResponse | StreamResponse) -> bytes:
             parts.append(chunk)
             size += len(chunk)
             if size > MAX_DOCUMENT_BYTES:
-                raise errors.unavailable(f"a document is larger than {MAX_DOCUMENT_BYTES} bytes")
+                raise errors.unavailable(
+                    f"the extension API server's response is larger than {MAX_DOCUMENT_BYTES} bytes"
+                )
     finally:
         await response.close()
     return b"".join(parts)

@@ -1,5 +1,7 @@
 """Authenticates bearer tokens of all kinds (ServiceAccount, bootstrap, static, OIDC) for requests and TokenReviews."""
 
+import base64
+import binascii
 from collections.abc import Sequence
 from typing import Any
 
@@ -8,6 +10,40 @@ from kubus.actors.apiserver.authentication.legacy_tokens import LegacyTokens
 from kubus.actors.apiserver.authentication.oidc import OidcTokens
 from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens, StaticTokens
 from kubus.actors.apiserver.request.call import Identity
+from kubus.api import errors
+
+TOKEN_PROTOCOL_PREFIX = "base64url.bearer.authorization.k8s.io."
+PROTOCOL_HEADER = b"sec-websocket-protocol"
+
+Headers = Sequence[tuple[bytes, bytes]]
+
+
+def extract_token(headers: Headers) -> tuple[bytes, list[tuple[bytes, bytes]]]:
+    """Extract a bearer token from the WebSocket subprotocols, which browsers use because they cannot set headers.
+
+    Return an Authorization header value (empty if there is no token) and the headers with the token removed. Raises
+    ApiError (Unauthorized) if the token is malformed or is the only subprotocol. The server must respond with one of
+    the subprotocols and must not echo the token.
+    """
+    names = [
+        name.strip()
+        for header, value in headers
+        if header == PROTOCOL_HEADER
+        for name in value.decode("latin-1").split(",")
+        if name.strip()
+    ]
+    tokens = [name.removeprefix(TOKEN_PROTOCOL_PREFIX) for name in names if name.startswith(TOKEN_PROTOCOL_PREFIX)]
+    if not tokens:
+        return b"", list(headers)
+    others = [name for name in names if not name.startswith(TOKEN_PROTOCOL_PREFIX)]
+    if len(tokens) > 1 or not others:
+        raise errors.unauthorized()
+    try:
+        token = base64.b64decode(tokens[0] + "=" * (-len(tokens[0]) % 4), altchars=b"-_", validate=True)
+    except binascii.Error as error:
+        raise errors.unauthorized() from error
+    kept = [(header, value) for header, value in headers if header != PROTOCOL_HEADER]
+    return b"Bearer " + token, [*kept, (PROTOCOL_HEADER, ", ".join(others).encode("latin-1"))]
 
 
 class BearerTokens:

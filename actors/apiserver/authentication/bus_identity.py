@@ -8,10 +8,10 @@ kubelet that simulates several nodes acts for all of them. A user-defined actor 
 from kubus.actors.apiserver.request.call import AUTHENTICATED, SYSTEM_MASTERS_GROUP, Identity
 from kubus.api.config import ClusterConfig
 
-NODES = "system:nodes"
-OWN_ACTORS = "kubus:actors"
+NODES_GROUP = "system:nodes"
+USER_ACTORS_GROUP = "kubus:actors"
 
-_USER_OF_ROLE = {
+_USER_BY_ROLE = {
     "scheduler": "system:kube-scheduler",
     "controller-manager": "system:kube-controller-manager",
     "proxy": "system:kube-proxy",
@@ -34,20 +34,22 @@ class BusIdentities:
         if known is None:
             known = self._create(sender, role)
             # Operators and custom actors choose their own names, which would fill the cache.
-            if known is not None and role not in _MASTER_ROLES and OWN_ACTORS not in known.groups:
+            if known is not None and role not in _MASTER_ROLES and USER_ACTORS_GROUP not in known.groups:
                 self._known[sender] = known
         return known
 
     def _create(self, sender: str, role: str) -> Identity | None:
         if role == "kubelet":
             node = sender.partition("@")[2]
-            return Identity(f"system:node:{node}", (NODES, AUTHENTICATED), nodes=frozenset(self._node_names(node)))
+            return Identity(
+                f"system:node:{node}", (NODES_GROUP, AUTHENTICATED), nodes=frozenset(self._node_names(node))
+            )
         if role in _MASTER_ROLES:
             return Identity(f"system:{role}", (SYSTEM_MASTERS_GROUP, AUTHENTICATED))
-        user = _USER_OF_ROLE.get(role)
+        user = _USER_BY_ROLE.get(role)
         nodes = (*self._config.nodes.values(), *(pool.node for pool in self._config.pools.values()))
         if user is None and any(role in node.actors for node in nodes):
-            return Identity(f"kubus:{role}", (OWN_ACTORS, AUTHENTICATED))
+            return Identity(f"kubus:{role}", (USER_ACTORS_GROUP, AUTHENTICATED))
         return Identity(user, (AUTHENTICATED,)) if user else None
 
     def _node_names(self, node: str) -> list[str]:

@@ -29,7 +29,7 @@ def load_source(config: AccessConfig, data_dir: Path, key: str) -> tuple[Any, st
     path = data_dir / config.config_file
     try:
         if path.stat().st_size > MAX_BYTES:
-            raise InvalidConfigurationError(f"{path}: a configuration has at most {MAX_BYTES} bytes")
+            raise InvalidConfigurationError(f"{path}: the configuration file exceeds {MAX_BYTES} bytes")
         return yaml.safe_load(path.read_bytes()), str(path)
     except OSError as error:
         raise InvalidConfigurationError(f"the configuration {path} cannot be read: {error.strerror}") from error
@@ -42,13 +42,13 @@ def check_kind(source: Any, name: str, kind: str, versions: Sequence[str], known
 
     Raises InvalidConfigurationError if its kind or version is wrong.
     """
-    found = fields_of(source, name, ("apiVersion", "kind", *known))
+    found = expect_fields(source, name, ("apiVersion", "kind", *known))
     if found.get("kind") != kind or found.get("apiVersion") not in versions:
         raise InvalidConfigurationError(f"{name}: expected {versions[0]}, kind {kind}")
     return found
 
 
-def fields_of(source: Any, at: str, known: Sequence[str]) -> Mapping[str, Any]:
+def expect_fields(source: Any, at: str, known: Sequence[str]) -> Mapping[str, Any]:
     """Return `source` as a mapping. Raises InvalidConfigurationError if it has fields that are not in `known`."""
     if source is None:
         return {}

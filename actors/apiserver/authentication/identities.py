@@ -4,13 +4,13 @@ from collections.abc import Iterable, Mapping
 
 from kubus.actors.apiserver.request.call import ANONYMOUS_USER, AUTHENTICATED, UNAUTHENTICATED, Identity
 
-NODES = "system:nodes"
+NODES_GROUP = "system:nodes"
 NODE_PREFIX = "system:node:"
-_NOTHING: Mapping[str, list[str]] = {}
+_NO_NODES: Mapping[str, list[str]] = {}
 
 
-def authenticated(
-    user: str, groups: Iterable[str] = (), uid: str = "", extra: Mapping[str, list[str]] = _NOTHING
+def authenticated_identity(
+    user: str, groups: Iterable[str] = (), uid: str = "", extra: Mapping[str, list[str]] = _NO_NODES
 ) -> Identity:
     """Return an identity in the group system:authenticated, unless the user is anonymous or unauthenticated."""
     found = tuple(groups)
@@ -20,14 +20,14 @@ def authenticated(
 
 
 def identity_with_groups(
-    user: str, groups: tuple[str, ...], uid: str = "", extra: Mapping[str, list[str]] = _NOTHING
+    user: str, groups: tuple[str, ...], uid: str = "", extra: Mapping[str, list[str]] = _NO_NODES
 ) -> Identity:
     """Return an identity with exactly these groups. A kubelet's node is still derived from its user name."""
-    return Identity(user, groups, uid, extra, nodes_of(user, groups))
+    return Identity(user, groups, uid, extra, node_names_for_user(user, groups))
 
 
-def nodes_of(user: str, groups: Iterable[str]) -> frozenset[str]:
+def node_names_for_user(user: str, groups: Iterable[str]) -> frozenset[str]:
     """Return the node that a kubelet user acts for, or an empty set for other users."""
-    if user.startswith(NODE_PREFIX) and NODES in groups:
+    if user.startswith(NODE_PREFIX) and NODES_GROUP in groups:
         return frozenset((user.removeprefix(NODE_PREFIX),))
     return frozenset()

@@ -14,8 +14,8 @@ from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.request.call import ANONYMOUS_USER, AUTHENTICATED, UNAUTHENTICATED, Identity
 from kubus.api import errors
 
-PREFIX = b"impersonate-"
-AUTHENTICATION = "authentication.k8s.io"
+HEADER_PREFIX = b"impersonate-"
+AUTHENTICATION_GROUP = "authentication.k8s.io"
 
 
 def impersonate(authorizer: Authorizer, caller: Identity, headers: Iterable[tuple[bytes, bytes]]) -> Identity:
@@ -55,10 +55,10 @@ def _required_permissions(user: str, groups: list[str], uid: str, extra: dict[st
     for group in groups:
         yield Attributes("impersonate", "", "groups", name=group)
     if uid:
-        yield Attributes("impersonate", AUTHENTICATION, "uids", name=uid)
+        yield Attributes("impersonate", AUTHENTICATION_GROUP, "uids", name=uid)
     for key, values in extra.items():
         for value in values:
-            yield Attributes("impersonate", AUTHENTICATION, "userextras", key, name=value)
+            yield Attributes("impersonate", AUTHENTICATION_GROUP, "userextras", key, name=value)
 
 
 def _with_implied_groups(user: str, groups: list[str]) -> tuple[str, ...]:

@@ -11,8 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from kubus.actors.apiserver.resources.registry import REGISTRY
-from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.storage.cache.event import DELETED, CacheEvent
+from kubus.actors.apiserver.storage.cache.entry import DELETED, CacheEvent, Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.addresses import MASTER_ROLES, bus_endpoints
 from kubus.api.config import ClusterConfig
@@ -20,8 +19,8 @@ from kubus.api.machine.joined_nodes import NAMESPACE, PREFIX, JoinedNode, node_f
 from kubus.bus import keys
 from kubus.bus.address import with_server_name
 
-RETRY_S = 5.0  # delay after a key could not be written to disk
-_RECORDS = f"/registry/secrets/{NAMESPACE}/{PREFIX}".encode()
+RETRY_INTERVAL_S = 5.0  # delay after a key could not be written to disk
+_NODE_RECORDS_PREFIX = f"/registry/secrets/{NAMESPACE}/{PREFIX}".encode()
 
 
 class JoinedNodes:
@@ -64,7 +63,7 @@ class JoinedNodes:
         while True:
             await self._has_changed.wait()
             if not await self.settle():
-                await asyncio.sleep(RETRY_S)
+                await asyncio.sleep(RETRY_INTERVAL_S)
 
     async def settle(self) -> bool:
         """Apply pending key changes to disk and return whether that succeeded.
@@ -94,9 +93,9 @@ class JoinedNodes:
         self._apply_record(event.entry, is_gone=event.kind == DELETED)
 
     def _apply_record(self, entry: Entry, *, is_gone: bool = False) -> None:
-        if not entry.key.startswith(_RECORDS):
+        if not entry.key.startswith(_NODE_RECORDS_PREFIX):
             return
-        node = entry.key.removeprefix(_RECORDS).decode()
+        node = entry.key.removeprefix(_NODE_RECORDS_PREFIX).decode()
         known = node_from_secret(entry.content())
         if known is None or node in self._masters:
             return

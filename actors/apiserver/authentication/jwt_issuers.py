@@ -15,10 +15,10 @@ from urllib.parse import urlsplit
 from kubus.actors.apiserver.authentication.config_files import (
     InvalidConfigurationError,
     check_kind,
-    fields_of,
+    expect_fields,
     load_source,
 )
-from kubus.actors.apiserver.authentication.identities import authenticated
+from kubus.actors.apiserver.authentication.identities import authenticated_identity
 from kubus.actors.apiserver.request.call import Identity
 from kubus.api.config import ApiServerConfig, OidcConfig
 
@@ -30,7 +30,7 @@ NO_PREFIX = "-"  # the apiserver.oidc.username_prefix value that disables the pr
 _EMAIL, _VERIFIED = "claims.email", "claims.email_verified"
 _EXTRA_KEY = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?/[-a-z0-9_.%]+").fullmatch
 
-Evaluate = Callable[[Mapping[str, Any]], Any]  # raises InvalidClaimsError
+Evaluator = Callable[[Mapping[str, Any]], Any]  # raises InvalidClaimsError
 
 
 class InvalidClaimsError(Exception):
@@ -43,14 +43,14 @@ class ClaimMapping:
 
     claim: str = ""
     prefix: str = ""
-    evaluate: Evaluate | None = None
+    evaluate: Evaluator | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class ValidationRule:
     """A CEL expression that must be true, with the error message for when it is not."""
 
-    evaluate: Evaluate
+    evaluate: Evaluator
     message: str
 
 
@@ -61,7 +61,7 @@ class Issuer:
     username: ClaimMapping
     groups: ClaimMapping = ClaimMapping()
     uid: ClaimMapping = ClaimMapping()
-    extra: tuple[tuple[str, Evaluate], ...] = ()
+    extra: tuple[tuple[str, Evaluator], ...] = ()
     required: tuple[tuple[str, str], ...] = ()  # (claim, required value)
     claim_checks: tuple[ValidationRule, ...] = ()
     user_checks: tuple[ValidationRule, ...] = ()
@@ -78,7 +78,9 @@ class Issuer:
         for check in self.claim_checks:
             if check.evaluate({"claims": claims}) is not True:
                 raise InvalidClaimsError(check.message)
-        found = authenticated(self._username(claims), self._groups(claims), self._uid(claims), self._extra(claims))
+        found = authenticated_identity(
+            self._username(claims), self._groups(claims), self._uid(claims), self._extra(claims)
+        )
         if self.user_checks:
             user = {
                 "username": found.user, "groups": list(found.groups), "uid": found.uid,
@@ -184,7 +186,7 @@ def compile_authentication(source: Any, name: str) -> Authentication:
     sources = found.get("jwt") or []
     if not isinstance(sources, list) or len(sources) > MAX_ISSUERS:
         raise InvalidConfigurationError(f"{name}: jwt: expected a list of at most {MAX_ISSUERS} issuers")
-    issuers = tuple(_issuer(one, f"{name}: jwt[{i}]") for i, one in enumerate(sources))
+    issuers = tuple(_compile_issuer(one, f"{name}: jwt[{i}]") for i, one in enumerate(sources))
     for what in ("url", "discovery_url"):
         given = [getattr(one, what) for one in issuers if getattr(one, what)]
         if len(set(given)) != len(given):
@@ -195,7 +197,7 @@ def compile_authentication(source: Any, name: str) -> Authentication:
 def _anonymous_paths(source: Any, name: str) -> frozenset[str] | None:
     if source is None:
         return frozenset()
-    found = fields_of(source, f"{name}: anonymous", ("enabled", "conditions"))
+    found = expect_fields(source, f"{name}: anonymous", ("enabled", "conditions"))
     conditions = found.get("conditions") or []
     if not found.get("enabled"):
         if conditions:
@@ -205,22 +207,22 @@ def _anonymous_paths(source: Any, name: str) -> frozenset[str] | None:
         return frozenset()
     if not conditions:
         return None
-    paths = [fields_of(one, f"{name}: anonymous.conditions[{i}]", ("path",)) for i, one in enumerate(conditions)]
+    paths = [expect_fields(one, f"{name}: anonymous.conditions[{i}]", ("path",)) for i, one in enumerate(conditions)]
     if not all(isinstance(one.get("path"), str) and one["path"].startswith("/") for one in paths):
         raise InvalidConfigurationError(f"{name}: anonymous.conditions: each path must begin with /")
     return frozenset(one["path"] for one in paths)
 
 
-def _issuer(source: Any, at: str) -> Issuer:
+def _compile_issuer(source: Any, at: str) -> Issuer:
     known = ("issuer", "claimValidationRules", "claimMappings", "userValidationRules")
-    found = fields_of(source, at, known)
-    issuer = fields_of(
+    found = expect_fields(source, at, known)
+    issuer = expect_fields(
         found.get("issuer"),
         f"{at}.issuer",
         ("url", "discoveryURL", "certificateAuthority", "audiences", "audienceMatchPolicy", "egressSelectorType"),
     )
-    url, discovery = _url(issuer.get("url"), f"{at}.issuer.url"), issuer.get("discoveryURL") or ""
-    if discovery and _url(discovery, f"{at}.issuer.discoveryURL") == url:
+    url, discovery = _validate_https_url(issuer.get("url"), f"{at}.issuer.url"), issuer.get("discoveryURL") or ""
+    if discovery and _validate_https_url(discovery, f"{at}.issuer.discoveryURL") == url:
         raise InvalidConfigurationError(f"{at}.issuer.discoveryURL: must be different from url")
     audiences = issuer.get("audiences")
     if not isinstance(audiences, list) or not audiences or not all(isinstance(one, str) and one for one in audiences):
@@ -230,27 +232,31 @@ def _issuer(source: Any, at: str) -> Issuer:
         raise InvalidConfigurationError(f"{at}.issuer.audienceMatchPolicy: must be MatchAny for several audiences")
     if issuer.get("egressSelectorType"):
         raise InvalidConfigurationError(f"{at}.issuer.egressSelectorType: egress selectors are not supported")
-    rules = [fields_of(one, f"{at}.claimValidationRules[{i}]", ("claim", "requiredValue", "expression", "message"))
+    rules = [expect_fields(one, f"{at}.claimValidationRules[{i}]", ("claim", "requiredValue", "expression", "message"))
              for i, one in enumerate(found.get("claimValidationRules") or ())]  # fmt: skip
-    result = _mappings(found.get("claimMappings"), f"{at}.claimMappings", rules)
+    result = _compile_claim_mappings(found.get("claimMappings"), f"{at}.claimMappings", rules)
     return Issuer(
         url=url,
         audiences=tuple(audiences),
         discovery_url=discovery,
         authority=issuer.get("certificateAuthority") or "",
-        required=tuple(_required(one, at) for one in rules if one.get("claim")),
+        required=tuple(_parse_required_claim(one, at) for one in rules if one.get("claim")),
         claim_checks=tuple(
-            _check(one, f"{at}.claimValidationRules", "claims") for one in rules if not one.get("claim")
+            _compile_validation_rule(one, f"{at}.claimValidationRules", "claims")
+            for one in rules
+            if not one.get("claim")
         ),
         user_checks=tuple(
-            _check(fields_of(one, f"{at}.userValidationRules", ("expression", "message")), at, "user")
+            _compile_validation_rule(
+                expect_fields(one, f"{at}.userValidationRules", ("expression", "message")), at, "user"
+            )
             for one in found.get("userValidationRules") or ()
         ),
         **result,
     )
 
 
-def _url(value: Any, at: str) -> str:
+def _validate_https_url(value: Any, at: str) -> str:
     parts = urlsplit(value) if isinstance(value, str) else None
     if parts is None or parts.scheme != "https" or not parts.netloc:
         raise InvalidConfigurationError(f"{at}: expected an https URL")
@@ -259,22 +265,24 @@ def _url(value: Any, at: str) -> str:
     return str(value)
 
 
-def _required(rule: Mapping[str, Any], at: str) -> tuple[str, str]:
+def _parse_required_claim(rule: Mapping[str, Any], at: str) -> tuple[str, str]:
     if rule.get("expression") or rule.get("message"):
         raise InvalidConfigurationError(f"{at}.claimValidationRules: claim and expression are mutually exclusive")
     return rule["claim"], rule.get("requiredValue") or ""
 
 
-def _check(rule: Mapping[str, Any], at: str, variable: str) -> ValidationRule:
+def _compile_validation_rule(rule: Mapping[str, Any], at: str, variable: str) -> ValidationRule:
     if rule.get("requiredValue"):
         raise InvalidConfigurationError(f"{at}: requiredValue needs a claim")
     expression = rule.get("expression") or ""
-    return ValidationRule(_program(expression, at, variable, True), rule.get("message") or f"failed rule: {expression}")
+    return ValidationRule(
+        _compile_expression(expression, at, variable, True), rule.get("message") or f"failed rule: {expression}"
+    )
 
 
-def _mappings(source: Any, at: str, rules: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    found = fields_of(source, at, ("username", "groups", "uid", "extra"))
-    username, text = _claim_mapping(found.get("username"), f"{at}.username", True)
+def _compile_claim_mappings(source: Any, at: str, rules: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    found = expect_fields(source, at, ("username", "groups", "uid", "extra"))
+    username, text = _compile_claim_mapping(found.get("username"), f"{at}.username", True)
     if not username.claim and username.evaluate is None:
         raise InvalidConfigurationError(f"{at}.username: claim or expression is required")
     extra, said = _extra(found.get("extra") or (), f"{at}.extra")
@@ -287,48 +295,46 @@ def _mappings(source: Any, at: str, rules: Sequence[Mapping[str, Any]]) -> dict[
         )
     return {
         "username": username,
-        "groups": _claim_mapping(found.get("groups"), f"{at}.groups", True)[0],
-        "uid": _claim_mapping(found.get("uid"), f"{at}.uid", False)[0],
+        "groups": _compile_claim_mapping(found.get("groups"), f"{at}.groups", True)[0],
+        "uid": _compile_claim_mapping(found.get("uid"), f"{at}.uid", False)[0],
         "extra": extra,
     }
 
 
-def _claim_mapping(source: Any, at: str, has_prefix: bool) -> tuple[ClaimMapping, str]:
+def _compile_claim_mapping(source: Any, at: str, has_prefix: bool) -> tuple[ClaimMapping, str]:
     """Compile a claim mapping, and return it with its expression text."""
     if not source:
         return ClaimMapping(), ""
-    found = fields_of(source, at, ("claim", "expression", *(("prefix",) if has_prefix else ())))
+    found = expect_fields(source, at, ("claim", "expression", *(("prefix",) if has_prefix else ())))
     claim, expression = found.get("claim") or "", found.get("expression") or ""
     if claim and expression:
         raise InvalidConfigurationError(f"{at}: claim and expression are mutually exclusive")
     if expression:
         if found.get("prefix") is not None:
             raise InvalidConfigurationError(f"{at}.prefix: must not be given with an expression")
-        return ClaimMapping(evaluate=_program(expression, at, "claims", False)), expression
+        return ClaimMapping(evaluate=_compile_expression(expression, at, "claims", False)), expression
     if has_prefix and claim and found.get("prefix") is None:
         raise InvalidConfigurationError(f"{at}.prefix: is required with a claim; it may be empty")
     return ClaimMapping(claim, found.get("prefix") or ""), ""
 
 
-def _extra(sources: Any, at: str) -> tuple[tuple[tuple[str, Evaluate], ...], list[str]]:
-    result: dict[str, Evaluate] = {}
+def _extra(sources: Any, at: str) -> tuple[tuple[tuple[str, Evaluator], ...], list[str]]:
+    result: dict[str, Evaluator] = {}
     said: list[str] = []
     for i, one in enumerate(sources):
-        found = fields_of(one, f"{at}[{i}]", ("key", "valueExpression"))
+        found = expect_fields(one, f"{at}[{i}]", ("key", "valueExpression"))
         key, expression = found.get("key") or "", found.get("valueExpression") or ""
         if not _EXTRA_KEY(key) or key in result:
-            raise InvalidConfigurationError(
-                f"{at}[{i}].key: expected a domain, a slash and a name in lower case, each key once"
-            )
+            raise InvalidConfigurationError(f"{at}[{i}].key: must be a unique, lowercase key of the form DOMAIN/NAME")
         domain = key.partition("/")[0]
         if domain in ("k8s.io", "kubernetes.io") or domain.endswith((".k8s.io", ".kubernetes.io")):
             raise InvalidConfigurationError(f"{at}[{i}].key: k8s.io, kubernetes.io and their subdomains are reserved")
-        result[key] = _program(expression, f"{at}[{i}].valueExpression", "claims", False)
+        result[key] = _compile_expression(expression, f"{at}[{i}].valueExpression", "claims", False)
         said.append(expression)
     return tuple(result.items()), said
 
 
-def _program(expression: str, at: str, variable: str, is_condition: bool) -> Evaluate:
+def _compile_expression(expression: str, at: str, variable: str, is_condition: bool) -> Evaluator:
     """Compile a CEL expression over one variable to a function. Raises InvalidConfigurationError if it is invalid."""
     from kubus.cel.environment import dynamic_environment  # imported lazily, because it loads CEL
     from kubus.cel.errors import CelError, CompileError

@@ -11,13 +11,13 @@ from typing import Any
 
 import jwt
 
-from kubus.actors.apiserver.authentication.identities import authenticated
+from kubus.actors.apiserver.authentication.identities import authenticated_identity
 from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens
 from kubus.actors.apiserver.request.call import Identity
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 
 ISSUER = "kubernetes/serviceaccount"
-CLAIM = "kubernetes.io/serviceaccount/"
+CLAIM_PREFIX = "kubernetes.io/serviceaccount/"
 MAX_TOKEN_BYTES = 16 << 10
 _SECRETS, _ACCOUNTS = b"/registry/secrets/", b"/registry/serviceaccounts/"
 
@@ -34,8 +34,8 @@ class LegacyTokens:
             return None
         try:
             claims = self._tokens.keys.claims_of(token, issuer=ISSUER)
-            namespace, secret = claims[CLAIM + "namespace"], claims[CLAIM + "secret.name"]
-            name, uid = claims[CLAIM + "service-account.name"], claims[CLAIM + "service-account.uid"]
+            namespace, secret = claims[CLAIM_PREFIX + "namespace"], claims[CLAIM_PREFIX + "secret.name"]
+            name, uid = claims[CLAIM_PREFIX + "service-account.name"], claims[CLAIM_PREFIX + "service-account.uid"]
         except (jwt.PyJWTError, KeyError):
             return None
         if not self._secret_has_token(f"{namespace}/{secret}", token) or not self._account_exists(
@@ -43,7 +43,7 @@ class LegacyTokens:
         ):
             return None
         groups = ("system:serviceaccounts", f"system:serviceaccounts:{namespace}")
-        return authenticated(f"system:serviceaccount:{namespace}:{name}", groups, uid)
+        return authenticated_identity(f"system:serviceaccount:{namespace}:{name}", groups, uid)
 
     def _secret_has_token(self, name: str, token: str) -> bool:
         stored = self._find(self._secrets, _SECRETS + name.encode())

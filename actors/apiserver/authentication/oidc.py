@@ -22,14 +22,16 @@ from kubus.runtime.clock import Clock
 
 FETCH_TIMEOUT_S = 10.0
 MAX_DOCUMENT_BYTES = 1 << 20  # for a discovery document or a key set
-RETRY_S = 10.0  # retry interval until the first successful fetch
-KEYS_PERIOD_S = 5.0  # minimum interval between fetches, so that anonymous clients cannot flood the provider
+RETRY_INTERVAL_S = 10.0  # retry interval until the first successful fetch
+MIN_KEY_REFRESH_INTERVAL_S = (
+    5.0  # minimum interval between fetches, so that anonymous clients cannot flood the provider
+)
 MAX_TOKEN_BYTES = 16 << 10
 LEEWAY_S = 10
 CACHE_TTL_S = 10.0  # how long a verified token is cached, as in Kubernetes
 CACHE_SIZE = 2048
 _HEADERS = [("Accept", "application/json"), ("User-Agent", "kube-apiserver")]
-_WELL_KNOWN = "/.well-known/openid-configuration"
+_DISCOVERY_PATH = "/.well-known/openid-configuration"
 
 Fetch = Callable[[str], Awaitable[dict[str, Any]]]  # raises ProviderError
 
@@ -56,7 +58,7 @@ class OidcTokens:
         while not self._keys:
             await self.refresh()
             if not self._keys:
-                await asyncio.sleep(RETRY_S)
+                await asyncio.sleep(RETRY_INTERVAL_S)
 
     def authenticate(self, token: str) -> Identity | None:
         """Return the token's identity, or None if it cannot be verified with the cached keys."""
@@ -86,11 +88,11 @@ class OidcTokens:
         """Fetch the provider's keys, unless they were fetched within the last KEYS_PERIOD_S."""
         async with self._fetching:
             now = self._clock.monotonic()
-            if now - self._fetched < KEYS_PERIOD_S:
+            if now - self._fetched < MIN_KEY_REFRESH_INTERVAL_S:
                 return
             self._fetched = now
             try:
-                url = self._issuer.discovery_url or self._issuer.url.rstrip("/") + _WELL_KNOWN
+                url = self._issuer.discovery_url or self._issuer.url.rstrip("/") + _DISCOVERY_PATH
                 document = await self._fetch(url)
                 if document.get("issuer") != self._issuer.url:
                     raise ProviderError(f"the discovery document is for issuer {document.get('issuer')!r}")
@@ -162,10 +164,10 @@ def _signing_keys(document: dict[str, Any]) -> dict[str | None, jwt.PyJWK]:
     return found
 
 
-def https_fetch(ca_file: str, authority: str = "") -> Fetch:
+def create_https_fetcher(ca_file: str, authority: str = "") -> Fetch:
     """Return an HTTPS fetch function that trusts the CAs in `ca_file`, in the PEM text `authority`, or of the system.
 
-    Raises OSError if the file is unreadable, and BadBundle if it contains no certificate.
+    Raises OSError if the file is unreadable, and InvalidCaBundleError if it contains no certificate.
     """
     trust, client = TlsSettings(Path(ca_file).read_bytes() if ca_file else authority.encode()), Client()
     tls_context(trust)
@@ -179,12 +181,12 @@ def https_fetch(ca_file: str, authority: str = "") -> Fetch:
             raise ProviderError(f'Get "{url}": {error}') from error
         if reply.status != 200:
             raise ProviderError(f"{url} returned status {reply.status}")
-        return _document(url, reply.body)
+        return _parse_json_document(url, reply.body)
 
     return fetch
 
 
-def _document(url: str, body: bytes) -> dict[str, Any]:
+def _parse_json_document(url: str, body: bytes) -> dict[str, Any]:
     try:
         document = orjson.loads(body)
     except orjson.JSONDecodeError as error:

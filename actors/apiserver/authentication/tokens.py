@@ -17,7 +17,7 @@ from typing import Any
 
 import jwt
 
-from kubus.actors.apiserver.authentication.identities import authenticated
+from kubus.actors.apiserver.authentication.identities import authenticated_identity
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
@@ -27,7 +27,7 @@ from kubus.runtime.clock import Clock
 
 MIN_LIFETIME_S = 600  # Kubernetes' minimum
 MAX_LIFETIME_S = 1 << 32
-VERIFIED_TOKENS = 4096  # cache size; about 1 KB each
+VERIFIED_TOKEN_CACHE_SIZE = 4096  # cache size; about 1 KB each
 MAX_TOKEN_BYTES = 16 << 10  # longer tokens are rejected
 LEEWAY_S = 10  # allowed clock skew for the not-before time
 EXTENDED_LIFETIME_S = 3607  # the lifetime that identifies a Pod's default token
@@ -128,11 +128,11 @@ class ServiceAccountTokens:
             if known is None:
                 return None
             self._verified[token] = known
-            if len(self._verified) > VERIFIED_TOKENS:
+            if len(self._verified) > VERIFIED_TOKEN_CACHE_SIZE:
                 self._verified.popitem(last=False)
         is_good = known.expires > self._clock.wall()
         for key, uid in known.bound:
-            is_good = is_good and self._exists(key, uid)
+            is_good = is_good and self._bound_object_exists(key, uid)
         if not is_good:
             self._verified.pop(token, None)
             return None
@@ -165,14 +165,14 @@ class ServiceAccountTokens:
         except (jwt.PyJWTError, KeyError, TypeError, AttributeError, ValueError):
             return None
 
-    def _exists(self, key: bytes, uid: str) -> bool:
+    def _bound_object_exists(self, key: bytes, uid: str) -> bool:
         cache = self._cache.find(key)
         entry = cache.entries.get(key) if cache is not None else None
         if entry is None:
             return False
         known = self._uids.get(key)
         if known is None or known[0] is not entry:
-            if len(self._uids) > VERIFIED_TOKENS:
+            if len(self._uids) > VERIFIED_TOKEN_CACHE_SIZE:
                 self._uids.clear()
             known = self._uids[key] = (entry, *_uid_and_expiry(entry.content()["metadata"]))
         return known[1] == uid and known[2] > self._clock.wall()
@@ -223,7 +223,7 @@ class StaticTokens:
                 if len(row) < 3 or not row[0] or not row[1]:
                     raise ValueError(f"{path}, line {number}: expected token,user,uid[,groups]")
                 groups = tuple(g for g in (row[3].split(",") if len(row) > 3 else ()) if g)
-                self._identities[row[0]] = authenticated(row[1], groups, row[2])
+                self._identities[row[0]] = authenticated_identity(row[1], groups, row[2])
 
     def authenticate(self, token: str) -> Identity | None:
         found = None

@@ -7,14 +7,14 @@ import hashlib
 import ssl
 from typing import Any
 
-from kubus.actors.apiserver.authentication.identities import authenticated
+from kubus.actors.apiserver.authentication.identities import authenticated_identity
 from kubus.actors.apiserver.request.call import Identity
 
 BACKDATE_S = 300  # the cluster's certificates are valid from this long before they are issued
 CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
 
 
-def identity(certificate: dict[str, Any] | None, der: bytes | None = None) -> Identity | None:
+def identity_from_certificate(certificate: dict[str, Any] | None, der: bytes | None = None) -> Identity | None:
     """Return the identity in a verified peer certificate (in the format of `ssl.SSLSocket.getpeercert`), or None.
 
     If the DER encoding is given, its SHA-256 digest becomes the credential ID.
@@ -31,9 +31,9 @@ def identity(certificate: dict[str, Any] | None, der: bytes | None = None) -> Id
     if not user:
         return None
     extra = {CREDENTIAL_ID: [f"X509SHA256={hashlib.sha256(der).hexdigest()}"]} if der else {}
-    return authenticated(user, groups, "", extra)
+    return authenticated_identity(user, groups, "", extra)
 
 
-def issued_s(certificate: dict[str, Any] | None) -> float:
+def issue_time_s(certificate: dict[str, Any] | None) -> float:
     """Return when a verified peer certificate was issued, in seconds since the epoch; 0 without one."""
     return ssl.cert_time_to_seconds(certificate["notBefore"]) + BACKDATE_S if certificate else 0.0

@@ -18,7 +18,7 @@ import yaml
 from kubus.actors.apiserver.authentication.config_files import (
     InvalidConfigurationError,
     check_kind,
-    fields_of,
+    expect_fields,
     load_source,
 )
 from kubus.actors.apiserver.request.deadlines import parse_duration_s
@@ -30,7 +30,7 @@ NODE, RBAC, WEBHOOK = "Node", "RBAC", "Webhook"
 MAX_CONDITIONS = 64
 MAX_TIMEOUT_S = 30.0
 AUTHORIZED_TTL_S, UNAUTHORIZED_TTL_S = 300.0, 30.0  # default cache lifetimes of webhook decisions
-_NAME = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*").fullmatch
+_NAME_PATTERN = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*").fullmatch
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,18 +64,18 @@ class Webhook:
     conditions: tuple[Condition, ...] = ()
 
 
-Step = str | Webhook  # NODE, RBAC, or a webhook
-DEFAULT = (NODE, RBAC)
+AuthorizerStep = str | Webhook  # NODE, RBAC, or a webhook
+DEFAULT_AUTHORIZERS = (NODE, RBAC)
 
 
-def load_authorizers(config: ApiServerConfig, data_dir: Path) -> tuple[Step, ...]:
+def load_authorizers(config: ApiServerConfig, data_dir: Path) -> tuple[AuthorizerStep, ...]:
     """Return the authorizers of a cluster config. Raises InvalidConfigurationError if the configuration is invalid."""
     if config.authorization is None:
-        return DEFAULT
+        return DEFAULT_AUTHORIZERS
     return compile_authorizers(*load_source(config.authorization, data_dir, "authorization"), data_dir)
 
 
-def compile_authorizers(source: Any, name: str, data_dir: Path) -> tuple[Step, ...]:
+def compile_authorizers(source: Any, name: str, data_dir: Path) -> tuple[AuthorizerStep, ...]:
     """Compile an AuthorizationConfiguration.
 
     Raises InvalidConfigurationError, with `name` in the message, if it is invalid.
@@ -84,38 +84,38 @@ def compile_authorizers(source: Any, name: str, data_dir: Path) -> tuple[Step, .
     sources = found.get("authorizers")
     if not isinstance(sources, list) or not sources:
         raise InvalidConfigurationError(f"{name}: authorizers: at least one authorization mode must be defined")
-    steps: list[Step] = []
+    steps: list[AuthorizerStep] = []
     names: set[str] = set()
     for i, one in enumerate(sources):
         at = f"{name}: authorizers[{i}]"
-        fields = fields_of(one, at, ("type", "name", "webhook"))
+        fields = expect_fields(one, at, ("type", "name", "webhook"))
         kind, own = fields.get("type"), fields.get("name") or ""
         if kind not in (NODE, RBAC, WEBHOOK):
             raise InvalidConfigurationError(f"{at}.type: {kind!r} is not one of {NODE}, {RBAC}, {WEBHOOK}")
         if kind in steps:
             raise InvalidConfigurationError(f"{at}.type: {kind} is listed more than once")
-        if not _NAME(own) or own in names:
+        if not _NAME_PATTERN(own) or own in names:
             raise InvalidConfigurationError(f"{at}.name: must be a unique DNS name")
         names.add(own)
         if (kind == WEBHOOK) != bool(fields.get("webhook")):
             raise InvalidConfigurationError(f"{at}.webhook: is required for type Webhook and forbidden for other types")
-        steps.append(_webhook(fields["webhook"], own, f"{at}.webhook", data_dir) if kind == WEBHOOK else kind)
+        steps.append(_compile_webhook(fields["webhook"], own, f"{at}.webhook", data_dir) if kind == WEBHOOK else kind)
     return tuple(steps)
 
 
-def _webhook(source: Any, name: str, at: str, data_dir: Path) -> Webhook:
+def _compile_webhook(source: Any, name: str, at: str, data_dir: Path) -> Webhook:
     known = (
         "authorizedTTL", "unauthorizedTTL", "timeout", "subjectAccessReviewVersion", "failurePolicy",
         "matchConditionSubjectAccessReviewVersion", "connectionInfo", "matchConditions", "cacheAuthorizedRequests",
         "cacheUnauthorizedRequests",
     )  # fmt: skip
-    found = fields_of(source, at, known)
+    found = expect_fields(source, at, known)
     if found.get("subjectAccessReviewVersion") != "v1":
         raise InvalidConfigurationError(f"{at}.subjectAccessReviewVersion: expected v1")
     policy = found.get("failurePolicy")
     if policy not in ("NoOpinion", "Deny"):
         raise InvalidConfigurationError(f"{at}.failurePolicy: {policy!r} is not one of NoOpinion, Deny")
-    timeout = _seconds(found.get("timeout"), 0.0, f"{at}.timeout")
+    timeout = _parse_duration(found.get("timeout"), 0.0, f"{at}.timeout")
     if not 0 < timeout <= MAX_TIMEOUT_S:
         raise InvalidConfigurationError(f"{at}.timeout: is required and must be at most 30s")
     conditions = found.get("matchConditions") or []
@@ -125,20 +125,22 @@ def _webhook(source: Any, name: str, at: str, data_dir: Path) -> Webhook:
         raise InvalidConfigurationError(
             f"{at}.matchConditionSubjectAccessReviewVersion: is required with matchConditions: v1"
         )
-    authorized = _seconds(found.get("authorizedTTL"), AUTHORIZED_TTL_S, f"{at}.authorizedTTL")
-    unauthorized = _seconds(found.get("unauthorizedTTL"), UNAUTHORIZED_TTL_S, f"{at}.unauthorizedTTL")
+    authorized = _parse_duration(found.get("authorizedTTL"), AUTHORIZED_TTL_S, f"{at}.authorizedTTL")
+    unauthorized = _parse_duration(found.get("unauthorizedTTL"), UNAUTHORIZED_TTL_S, f"{at}.unauthorizedTTL")
     return Webhook(
         name=name,
-        endpoint=_endpoint(found.get("connectionInfo"), f"{at}.connectionInfo", data_dir),
+        endpoint=_load_endpoint(found.get("connectionInfo"), f"{at}.connectionInfo", data_dir),
         timeout_s=timeout,
         denies_on_failure=policy == "Deny",
         authorized_ttl_s=authorized if found.get("cacheAuthorizedRequests", True) else 0.0,
         unauthorized_ttl_s=unauthorized if found.get("cacheUnauthorizedRequests", True) else 0.0,
-        conditions=tuple(_condition(one, f"{at}.matchConditions[{i}]") for i, one in enumerate(conditions)),
+        conditions=tuple(
+            _compile_match_condition(one, f"{at}.matchConditions[{i}]") for i, one in enumerate(conditions)
+        ),
     )
 
 
-def _seconds(value: Any, default: float, at: str) -> float:
+def _parse_duration(value: Any, default: float, at: str) -> float:
     if value is None:
         return default
     seconds = parse_duration_s(value) if isinstance(value, str) else None
@@ -147,11 +149,11 @@ def _seconds(value: Any, default: float, at: str) -> float:
     return seconds
 
 
-def _condition(source: Any, at: str) -> Condition:
+def _compile_match_condition(source: Any, at: str) -> Condition:
     from kubus.cel.environment import dynamic_environment  # imported lazily, because it loads CEL
     from kubus.cel.errors import CelError, CompileError
 
-    expression = fields_of(source, at, ("expression",)).get("expression") or ""
+    expression = expect_fields(source, at, ("expression",)).get("expression") or ""
     try:
         program = dynamic_environment("request").compile(expression)
     except CompileError as error:
@@ -159,7 +161,7 @@ def _condition(source: Any, at: str) -> Condition:
     if program.result_type() not in ("BOOL", "DYN"):
         raise InvalidConfigurationError(f"{at}.expression: must evaluate to bool")
 
-    def holds(request: Mapping[str, Any]) -> bool:
+    def matches(request: Mapping[str, Any]) -> bool:
         try:
             value = program.evaluate({"request": request})
         except CelError as error:
@@ -168,11 +170,11 @@ def _condition(source: Any, at: str) -> Condition:
             raise MatchConditionError(f"{expression!r} did not evaluate to bool")
         return value
 
-    return holds
+    return matches
 
 
-def _endpoint(source: Any, at: str, data_dir: Path) -> Endpoint:
-    found = fields_of(source, at, ("type", "kubeConfigFile"))
+def _load_endpoint(source: Any, at: str, data_dir: Path) -> Endpoint:
+    found = expect_fields(source, at, ("type", "kubeConfigFile"))
     if found.get("type") != "KubeConfigFile":
         raise InvalidConfigurationError(f"{at}.type: expected KubeConfigFile")
     path = data_dir / (found.get("kubeConfigFile") or "")
@@ -195,7 +197,7 @@ def _kubeconfig_endpoint(source: Any, name: str, beside: Path) -> Endpoint:
     if urlsplit(url).scheme not in ("https", "http"):
         raise InvalidConfigurationError(f"{name}: clusters: server: expected a URL")
 
-    def text(of: Mapping[str, Any], key: str) -> str:
+    def read_pem(of: Mapping[str, Any], key: str) -> str:
         try:
             if data := of.get(f"{key}-data"):
                 return base64.b64decode(data, validate=True).decode()
@@ -205,12 +207,12 @@ def _kubeconfig_endpoint(source: Any, name: str, beside: Path) -> Endpoint:
 
     token = user.get("token") or ""
     if not token and user.get("tokenFile"):
-        token = text({"token": user["tokenFile"]}, "token").strip()
+        token = read_pem({"token": user["tokenFile"]}, "token").strip()
     return Endpoint(
         url=url,
-        authority=text(cluster, "certificate-authority"),
-        certificate=text(user, "client-certificate"),
-        key=text(user, "client-key"),
+        authority=read_pem(cluster, "certificate-authority"),
+        certificate=read_pem(user, "client-certificate"),
+        key=read_pem(user, "client-key"),
         token=token,
         server_name=cluster.get("tls-server-name") or "",
         is_insecure=bool(cluster.get("insecure-skip-tls-verify")),

@@ -7,14 +7,14 @@ CEL `authorizer` variable.
 
 from collections.abc import Sequence
 
-from kubus.actors.apiserver.authorization.authorization_config import DEFAULT, NODE, RBAC
+from kubus.actors.apiserver.authorization.authorization_config import DEFAULT_AUTHORIZERS, NODE, RBAC
 from kubus.actors.apiserver.authorization.node_authorizer import NodeAuthorizer
 from kubus.actors.apiserver.authorization.rbac import Rbac
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.authorization.webhook_authorizer import Decision, WebhookAuthorizer
 from kubus.actors.apiserver.request.call import Identity
 from kubus.actors.apiserver.request.request_info import RequestInfo
-from kubus.actors.apiserver.storage.cache.selection import pinned_name
+from kubus.actors.apiserver.storage.cache.selection import required_name
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api import errors
 
@@ -22,7 +22,7 @@ from kubus.api import errors
 class Authorizer:
     """A chain of authorizers. `steps` lists NODE, RBAC and webhooks in order."""
 
-    def __init__(self, cache: WatchCache, steps: Sequence[str | WebhookAuthorizer] = DEFAULT) -> None:
+    def __init__(self, cache: WatchCache, steps: Sequence[str | WebhookAuthorizer] = DEFAULT_AUTHORIZERS) -> None:
         self.rbac = Rbac(cache)
         self.node = NodeAuthorizer(cache)
         self.steps = tuple(steps)
@@ -95,7 +95,7 @@ def attributes(info: RequestInfo) -> Attributes:
             info.verb, info.group, info.resource, info.subresource, info.namespace, info.name, version=info.version
         )
     selector = info.query.get("fieldSelector", "")
-    name = pinned_name(selector)
+    name = required_name(selector)
     return Attributes(
         info.verb, info.group, info.resource, info.subresource, info.namespace, name, field_selector=selector,
         version=info.version,

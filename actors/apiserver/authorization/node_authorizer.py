@@ -8,19 +8,19 @@ process that simulates several nodes is exempt from that. The NodeRestriction pl
 from kubus.actors.apiserver.authorization.pod_graph import PodGraph
 from kubus.actors.apiserver.authorization.rules import Attributes, compile_rules
 from kubus.actors.apiserver.request.call import Identity
-from kubus.actors.apiserver.storage.cache.selection import pinned_value
+from kubus.actors.apiserver.storage.cache.selection import required_field_value
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 
-READ = ["get", "list", "watch"]
+READ_VERBS = ["get", "list", "watch"]
 
 # Permissions that every kubelet has on all objects of a resource.
 _RULES = compile_rules(
     [
-        {"verbs": READ, "apiGroups": [""], "resources": ["services"]},
-        {"verbs": READ, "apiGroups": ["storage.k8s.io"], "resources": ["csidrivers"]},
-        {"verbs": READ, "apiGroups": ["node.k8s.io"], "resources": ["runtimeclasses"]},
-        {"verbs": READ, "apiGroups": ["discovery.k8s.io"], "resources": ["endpointslices"]},
-        {"verbs": READ, "apiGroups": ["certificates.k8s.io"], "resources": ["clustertrustbundles"]},
+        {"verbs": READ_VERBS, "apiGroups": [""], "resources": ["services"]},
+        {"verbs": READ_VERBS, "apiGroups": ["storage.k8s.io"], "resources": ["csidrivers"]},
+        {"verbs": READ_VERBS, "apiGroups": ["node.k8s.io"], "resources": ["runtimeclasses"]},
+        {"verbs": READ_VERBS, "apiGroups": ["discovery.k8s.io"], "resources": ["endpointslices"]},
+        {"verbs": READ_VERBS, "apiGroups": ["certificates.k8s.io"], "resources": ["clustertrustbundles"]},
         {"verbs": ["create"], "apiGroups": [""], "resources": ["nodes", "pods"]},
         {"verbs": ["create", "update", "patch"], "apiGroups": ["", "events.k8s.io"], "resources": ["events"]},
         {"verbs": ["create"], "apiGroups": ["authentication.k8s.io"], "resources": ["tokenreviews"]},
@@ -33,18 +33,18 @@ _RULES = compile_rules(
          "resources": ["certificatesigningrequests"]},
     ]
 )  # fmt: skip
-_READ = frozenset(READ)
+_READ = frozenset(READ_VERBS)
 _OWN_NODE_VERBS = frozenset({"get", "update", "patch"})  # no delete, because recreating the Node would drop its taints
 _OWN_VERBS = frozenset({"get", "update", "patch", "delete"})
 _LEASE_VERBS = frozenset({"get", "create", "update", "patch", "delete"})
 _LEASE_NAMESPACE = "kube-node-lease"
 _REFERENCED_BY_PODS = frozenset({"secrets", "configmaps", "persistentvolumeclaims"})
 _STATUS_WRITES = frozenset({"get", "update", "patch"})
-_VOLUMES = b"/registry/persistentvolumes/"
-_CLAIMS = b"/registry/persistentvolumeclaims/"
+_PV_PREFIX = b"/registry/persistentvolumes/"
+_PVC_PREFIX = b"/registry/persistentvolumeclaims/"
 _NODE_SECRETS = ("nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef")
-_SLICES = b"/registry/resource.k8s.io/resourceslices/"
-_ATTACHMENTS = b"/registry/storage.k8s.io/volumeattachments/"
+_RESOURCE_SLICES_PREFIX = b"/registry/resource.k8s.io/resourceslices/"
+_VOLUME_ATTACHMENTS_PREFIX = b"/registry/storage.k8s.io/volumeattachments/"
 
 
 class NodeAuthorizer:
@@ -59,7 +59,7 @@ class NodeAuthorizer:
         if any(rule.allows(attrs) for rule in _RULES):
             return True
         if attrs.group:
-            return self._allows_in_group(identity, attrs)
+            return self._allows_in_named_group(identity, attrs)
         if attrs.resource == "nodes":
             return self._allows_node(identity, attrs)
         if attrs.resource == "pods":
@@ -67,13 +67,13 @@ class NodeAuthorizer:
         if attrs.resource in _REFERENCED_BY_PODS:
             return self._allows_referenced(identity, attrs)
         if attrs.resource == "persistentvolumes":
-            return attrs.verb == "get" and not attrs.subresource and self._is_claimed(identity, attrs.name)
+            return attrs.verb == "get" and not attrs.subresource and self._is_volume_used_by_node(identity, attrs.name)
         if attrs.resource == "serviceaccounts":
             wanted = attrs.verb == "get" if not attrs.subresource else attrs.subresource == "token"
             return wanted and self._is_referenced(identity, attrs)
         return False
 
-    def _allows_in_group(self, identity: Identity, attrs: Attributes) -> bool:
+    def _allows_in_named_group(self, identity: Identity, attrs: Attributes) -> bool:
         if attrs.group == "coordination.k8s.io" and attrs.resource == "leases":
             return self._allows_lease(identity, attrs)
         if attrs.group == "storage.k8s.io" and not attrs.subresource:
@@ -92,8 +92,8 @@ class NodeAuthorizer:
         if attrs.subresource:
             return False
         if attrs.verb in _OWN_VERBS:
-            return (self._find(_SLICES, attrs.name).get("spec") or {}).get("nodeName") in identity.nodes
-        return attrs.verb == "create" or pinned_value(attrs.field_selector, "spec.nodeName") in identity.nodes
+            return (self._find(_RESOURCE_SLICES_PREFIX, attrs.name).get("spec") or {}).get("nodeName") in identity.nodes
+        return attrs.verb == "create" or required_field_value(attrs.field_selector, "spec.nodeName") in identity.nodes
 
     def _allows_node(self, identity: Identity, attrs: Attributes) -> bool:
         if attrs.subresource:
@@ -110,9 +110,9 @@ class NodeAuthorizer:
     def _allows_pod(self, identity: Identity, attrs: Attributes) -> bool:
         """Allow reading, deleting, evicting and updating the status of the Pods on the kubelet's node."""
         if attrs.verb in ("list", "watch") and not attrs.subresource:
-            return pinned_value(attrs.field_selector, "spec.nodeName") in identity.nodes or _simulates_many_nodes(
-                identity
-            )
+            return required_field_value(
+                attrs.field_selector, "spec.nodeName"
+            ) in identity.nodes or _simulates_many_nodes(identity)
         allowed = (
             (not attrs.subresource and attrs.verb in ("get", "delete"))
             or (attrs.subresource == "status" and attrs.verb in _STATUS_WRITES)
@@ -130,14 +130,14 @@ class NodeAuthorizer:
             return False
         if self._is_referenced(identity, attrs):
             return True
-        return attrs.resource == "secrets" and attrs.verb == "get" and self._is_for_volume(identity, attrs)
+        return attrs.resource == "secrets" and attrs.verb == "get" and self._is_volume_secret(identity, attrs)
 
-    def _is_for_volume(self, identity: Identity, attrs: Attributes) -> bool:
+    def _is_volume_secret(self, identity: Identity, attrs: Attributes) -> bool:
         """Return whether a CSI driver needs the Secret to mount a PersistentVolume of one of the node's Pods."""
         wanted = {"namespace": attrs.namespace, "name": attrs.name}
         for claim in self.graph.named(identity.nodes, "persistentvolumeclaims"):
-            found = self._find(_CLAIMS, "/".join(claim)).get("spec") or {}
-            volume = self._find(_VOLUMES, found.get("volumeName") or "").get("spec") or {}
+            found = self._find(_PVC_PREFIX, "/".join(claim)).get("spec") or {}
+            volume = self._find(_PV_PREFIX, found.get("volumeName") or "").get("spec") or {}
             bound = volume.get("claimRef") or {}
             source = volume.get("csi") or {}
             if (bound.get("namespace"), bound.get("name")) == claim and wanted in map(source.get, _NODE_SECRETS):
@@ -147,14 +147,14 @@ class NodeAuthorizer:
     def _is_referenced(self, identity: Identity, attrs: Attributes) -> bool:
         return self.graph.is_referenced(identity.nodes, attrs.resource, attrs.namespace, attrs.name)
 
-    def _is_claimed(self, identity: Identity, volume: str) -> bool:
+    def _is_volume_used_by_node(self, identity: Identity, volume: str) -> bool:
         """Return whether a PersistentVolume is bound to a claim that one of the node's Pods references."""
-        claim = (self._find(_VOLUMES, volume).get("spec") or {}).get("claimRef") or {}
+        claim = (self._find(_PV_PREFIX, volume).get("spec") or {}).get("claimRef") or {}
         namespace, name = claim.get("namespace", ""), claim.get("name", "")
         return bool(name) and self.graph.is_referenced(identity.nodes, "persistentvolumeclaims", namespace, name)
 
     def _is_attached(self, identity: Identity, attachment: str) -> bool:
-        return (self._find(_ATTACHMENTS, attachment).get("spec") or {}).get("nodeName") in identity.nodes
+        return (self._find(_VOLUME_ATTACHMENTS_PREFIX, attachment).get("spec") or {}).get("nodeName") in identity.nodes
 
     def _find(self, prefix: bytes, name: str) -> dict:
         cache = self._cache.find(prefix + name.encode())

@@ -9,11 +9,10 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.storage.cache.event import DELETED
+from kubus.actors.apiserver.storage.cache.entry import DELETED, Entry
 from kubus.actors.apiserver.storage.cache.resource_cache import ResourceCache
 
-MIRROR = "kubernetes.io/config.mirror"
+MIRROR_POD_ANNOTATION = "kubernetes.io/config.mirror"
 
 ObjectRef = tuple[str, str, str]  # plural, namespace, name
 
@@ -39,14 +38,19 @@ class PodGraph:
         """Return whether a Pod on one of these nodes references an object."""
         self._refresh()
         wanted = (plural, namespace, name)
-        return any(wanted in self._named_by(node) for node in nodes)
+        return any(wanted in self._references_for_node(node) for node in nodes)
 
     def named(self, nodes: Iterable[str], plural: str) -> set[tuple[str, str]]:
         """Return (namespace, name) for all objects of a resource that Pods on these nodes reference."""
         self._refresh()
-        return {(namespace, name) for node in nodes for kind, namespace, name in self._named_by(node) if kind == plural}
+        return {
+            (namespace, name)
+            for node in nodes
+            for kind, namespace, name in self._references_for_node(node)
+            if kind == plural
+        }
 
-    def _named_by(self, node: str) -> Counter[ObjectRef]:
+    def _references_for_node(self, node: str) -> Counter[ObjectRef]:
         named = self._named.get(node)
         if named is None:
             bound = self._bound.get(node)
@@ -54,7 +58,7 @@ class PodGraph:
                 return Counter()
             named = self._named[node] = Counter()
             for key in bound:
-                self._add_names(named, self._pods.entries[key])
+                self._add_references(named, self._pods.entries[key])
         return named
 
     def _refresh(self) -> None:
@@ -81,11 +85,11 @@ class PodGraph:
         self._bound.setdefault(node, set()).add(entry.key)
         named = self._named.get(node)
         if named is not None:
-            self._add_names(named, entry)
+            self._add_references(named, entry)
 
-    def _add_names(self, named: Counter[ObjectRef], entry: Entry) -> None:
+    def _add_references(self, named: Counter[ObjectRef], entry: Entry) -> None:
         pod = entry.content()
-        if MIRROR in (pod["metadata"].get("annotations") or {}):
+        if MIRROR_POD_ANNOTATION in (pod["metadata"].get("annotations") or {}):
             return
         namespace = pod["metadata"].get("namespace", "")
         names = tuple({(plural, namespace, name) for plural, name in referenced_objects(pod)})

@@ -44,7 +44,7 @@ class Rbac:
 
     def why_allowed(self, identity: Identity, attrs: Attributes) -> str | None:
         """Return a description of the binding that allows a request, or None if none does."""
-        for rules, grant in self._rules_of(identity, attrs.namespace):
+        for rules, grant in self._iter_granted_rules(identity, attrs.namespace):
             for rule in rules:
                 if rule.allows(attrs):
                     if attrs.is_resource and not rule.names:
@@ -56,20 +56,20 @@ class Rbac:
 
     def rules_of(self, identity: Identity, namespace: str) -> list[Rule]:
         """Return all rules that apply to a user in a namespace, including cluster-wide rules."""
-        return [rule for rules, _ in self._rules_of(identity, namespace) for rule in rules]
+        return [rule for rules, _ in self._iter_granted_rules(identity, namespace) for rule in rules]
 
     def role_rules(self, reference: dict[str, Any], namespace: str) -> tuple[Rule, ...] | None:
         """Return the rules of a roleRef, or None if the role does not exist."""
         self._refresh()
-        return self._rules_at(reference, namespace)
+        return self._resolve_role_ref(reference, namespace)
 
-    def _rules_of(self, identity: Identity, namespace: str) -> Iterator[tuple[tuple[Rule, ...], Grant]]:
+    def _iter_granted_rules(self, identity: Identity, namespace: str) -> Iterator[tuple[tuple[Rule, ...], Grant]]:
         self._refresh()
         for grant in self._cluster_bindings.of(identity, ""):
-            yield self._rules_at(grant.reference, "") or (), grant
+            yield self._resolve_role_ref(grant.reference, "") or (), grant
         if namespace:
             for grant in self._bindings.of(identity, namespace):
-                yield self._rules_at(grant.reference, namespace) or (), grant
+                yield self._resolve_role_ref(grant.reference, namespace) or (), grant
 
     def _refresh(self) -> None:
         """Apply the changes to roles and bindings since the last check."""
@@ -93,9 +93,9 @@ class Rbac:
                 self._compiled.pop(key, None)
             else:
                 role = entry.content()
-                self._compiled[key] = _aggregation(role), compile_rules(role.get("rules"))
+                self._compiled[key] = _aggregation_rule(role), compile_rules(role.get("rules"))
 
-    def _rules_at(self, reference: dict[str, Any], namespace: str) -> tuple[Rule, ...] | None:
+    def _resolve_role_ref(self, reference: dict[str, Any], namespace: str) -> tuple[Rule, ...] | None:
         name = reference.get("name", "")
         if reference.get("kind") == "ClusterRole":
             key = self._cluster_roles.prefix + name.encode()
@@ -105,10 +105,10 @@ class Rbac:
             return None
         rules = self._effective.get(key)
         if rules is None:
-            rules = self._effective[key] = tuple(self._with_aggregated(key, set()))
+            rules = self._effective[key] = tuple(self._iter_aggregated_rules(key, set()))
         return rules
 
-    def _with_aggregated(self, key: bytes, seen: set[bytes]) -> Iterator[Rule]:
+    def _iter_aggregated_rules(self, key: bytes, seen: set[bytes]) -> Iterator[Rule]:
         """Yield a role's rules and those of every ClusterRole that it aggregates, visiting each role once."""
         seen.add(key)
         aggregation, rules = self._compiled[key]
@@ -119,7 +119,7 @@ class Rbac:
         for other, entry in self._cluster_roles.entries.items():
             labels = entry.traits(self._cluster_roles.fields)[0]
             if other not in seen and any(selector.matches(labels) for selector in wanted):
-                yield from self._with_aggregated(other, seen)
+                yield from self._iter_aggregated_rules(other, seen)
 
 
 def _cache_key(identity: Identity, attrs: "Attributes | RequestInfo") -> tuple:
@@ -129,5 +129,5 @@ def _cache_key(identity: Identity, attrs: "Attributes | RequestInfo") -> tuple:
     )  # fmt: skip
 
 
-def _aggregation(role: dict[str, Any]) -> dict[str, Any]:
+def _aggregation_rule(role: dict[str, Any]) -> dict[str, Any]:
     return role.get("aggregationRule") or {}

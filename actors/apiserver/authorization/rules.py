@@ -71,12 +71,14 @@ def uncovered_permissions(
     """
     held, missing = tuple(held), list[dict[str, Any]]()
     for rule in wanted:
-        if any(_covers_whole(one, rule) for one in held):
+        if any(_covers_entire_rule(one, rule) for one in held):
             continue
         if _permission_count(rule) > MAX_PERMISSIONS:
             missing.append(rule.source)
         else:
-            missing += [one.source for one in _expand(rule) if not any(_covers(h, one) for h in held)]
+            missing += [
+                one.source for one in _expand_to_permissions(rule) if not any(_covers_permission(h, one) for h in held)
+            ]
         if len(missing) >= most:
             break
     return missing[:most]
@@ -100,7 +102,7 @@ def _permission_count(rule: Rule) -> int:
     return len(rule.verbs) * (len(rule.paths) + len(rule.groups) * len(rule.resources) * max(1, len(rule.names)))
 
 
-def _covers_whole(held: Rule, rule: Rule) -> bool:
+def _covers_entire_rule(held: Rule, rule: Rule) -> bool:
     """Return whether `held` alone covers every permission of `rule`."""
     return (
         not held.names
@@ -111,7 +113,7 @@ def _covers_whole(held: Rule, rule: Rule) -> bool:
     )
 
 
-def _expand(rule: Rule) -> Iterable[Rule]:
+def _expand_to_permissions(rule: Rule) -> Iterable[Rule]:
     """Yield one rule for each combination of verb, group, resource and name in a rule."""
     source = rule.source
     for verb in _unique_values(source, "verbs"):
@@ -131,7 +133,7 @@ def _unique_values(source: dict[str, Any], part: str) -> Iterable[str]:
     return dict.fromkeys(source.get(part) or ())
 
 
-def _covers(held: Rule, one: Rule) -> bool:
+def _covers_permission(held: Rule, one: Rule) -> bool:
     """Return whether `held` covers a single-permission rule."""
     if "*" not in held.verbs and not one.verbs <= held.verbs:
         return False

@@ -24,7 +24,7 @@ from kubus.runtime.clock import Clock
 MAX_RESPONSE_BYTES = 1 << 20
 CACHE_SIZE = 10_240  # cached decisions per webhook, as in Kubernetes
 MAX_CACHED_BYTES = 10_000  # larger reviews are not cached, as in Kubernetes
-REQUEST_S = 30.0  # upper bound for the configured timeout
+REQUEST_TIMEOUT_S = 30.0  # upper bound for the configured timeout
 RETRY_AFTER_S = (
     0.5,
     0.75,
@@ -33,7 +33,7 @@ RETRY_AFTER_S = (
 )  # backoff after a connection reset or an overloaded webhook
 _HEADERS = [("Content-Type", "application/json"), ("Accept", "application/json"), ("User-Agent", "kube-apiserver")]
 
-Post = Callable[[bytes], Awaitable[bytes]]  # raises WebhookError
+PostReview = Callable[[bytes], Awaitable[bytes]]  # raises WebhookError
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class RetryableWebhookError(WebhookError):
 
 
 class WebhookAuthorizer:
-    def __init__(self, webhook: Webhook, post: Post, clock: Clock, log: Any) -> None:
+    def __init__(self, webhook: Webhook, post: PostReview, clock: Clock, log: Any) -> None:
         self._webhook = webhook
         self._post = post
         self._clock = clock
@@ -149,8 +149,8 @@ def parse_decision(response: bytes) -> Decision:
     return Decision(True if allowed else False if denied else None, str(reason))
 
 
-def https_post(endpoint: Endpoint) -> Post:
-    """Return a function that posts a review to the endpoint. Raises ssl.SSLError or BadBundle for invalid
+def create_review_poster(endpoint: Endpoint) -> PostReview:
+    """Return a function that posts a review to the endpoint. Raises ssl.SSLError or InvalidCaBundleError for invalid
     certificates.
     """
     trust = TlsSettings(
@@ -166,7 +166,7 @@ def https_post(endpoint: Endpoint) -> Post:
 
     async def post(body: bytes) -> bytes:
         try:
-            reply = await client.ask(Request("POST", url, headers, trust, body, MAX_RESPONSE_BYTES), REQUEST_S)
+            reply = await client.ask(Request("POST", url, headers, trust, body, MAX_RESPONSE_BYTES), REQUEST_TIMEOUT_S)
         except RequestFailedError as error:
             kind = RetryableWebhookError if error.was_reset else WebhookError
             raise kind(f'Post "{url}": {error}') from error

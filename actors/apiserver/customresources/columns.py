@@ -10,21 +10,21 @@ from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLU
 from kubus.actors.apiserver.resources.columns.durations import format_time_since
 from kubus.actors.apiserver.resources.resource import Column
 
-TYPES = ("integer", "number", "string", "boolean", "date")
-FORMATS = ("int32", "int64", "float", "double", "byte", "date", "date-time", "password")
+COLUMN_TYPES = ("integer", "number", "string", "boolean", "date")
+COLUMN_FORMATS = ("int32", "int64", "float", "double", "byte", "date", "date-time", "password")
 
 
-def columns_of(version: dict[str, Any]) -> tuple[Column, ...]:
+def printer_columns(version: dict[str, Any]) -> tuple[Column, ...]:
     """Return the Name column and the version's printer columns, or Name and Age if it defines none."""
     own = version.get("additionalPrinterColumns") or []
-    return (NAME_COLUMN, *(_column(source) for source in own)) if own else (NAME_COLUMN, AGE_COLUMN)
+    return (NAME_COLUMN, *(_build_column(source) for source in own)) if own else (NAME_COLUMN, AGE_COLUMN)
 
 
-def _column(source: dict[str, Any]) -> Column:
+def _build_column(source: dict[str, Any]) -> Column:
     kind = source["type"]
     return Column(
         source["name"],
-        _cell(source["jsonPath"], kind),
+        _cell_renderer(source["jsonPath"], kind),
         type=kind,
         format=source.get("format", ""),
         description=source.get("description", ""),
@@ -32,17 +32,17 @@ def _column(source: dict[str, Any]) -> Column:
     )
 
 
-def _cell(path: str, kind: str) -> Callable[[dict[str, Any], float], Any]:
+def _cell_renderer(path: str, kind: str) -> Callable[[dict[str, Any], float], Any]:
     find: Callable[[Any], list[Any]] | None = None
 
-    def cell(obj: dict[str, Any], now: float) -> Any:
+    def render_cell(obj: dict[str, Any], now: float) -> Any:
         nonlocal find
         if find is None:
             find = compile_path(path)
         found = find(obj)
         return _cell_value(found, kind, now) if found else None
 
-    return cell
+    return render_cell
 
 
 def _cell_value(found: list[Any], kind: str, now: float) -> Any:
@@ -56,10 +56,10 @@ def _cell_value(found: list[Any], kind: str, now: float) -> Any:
         return first if type(first) is bool else None
     if kind == "date":
         return format_time_since(first, now) if type(first) is str else "<unknown>"
-    return ",".join(_text(one) for one in found)
+    return ",".join(_format_text(one) for one in found)
 
 
-def _text(value: Any) -> str:
+def _format_text(value: Any) -> str:
     if type(value) is str:
         return value
     return "" if value is None else orjson.dumps(value).decode()

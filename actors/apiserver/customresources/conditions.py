@@ -12,9 +12,9 @@ from kubus.api.meta import get_condition, set_condition
 
 NAMES_ACCEPTED, ESTABLISHED, TERMINATING = "NamesAccepted", "Established", "Terminating"
 APPROVED = "KubernetesAPIApprovalPolicyConformant"
-APPROVAL = "api-approved.kubernetes.io"
+APPROVAL_ANNOTATION = "api-approved.kubernetes.io"
 MISSING, INVALID = "MissingAnnotation", "InvalidAnnotation"
-APPROVAL_HELP = "https://github.com/kubernetes/enhancements/pull/1111"
+APPROVAL_HELP_URL = "https://github.com/kubernetes/enhancements/pull/1111"
 
 Condition = dict[str, Any]
 Names = dict[str, Any]
@@ -29,7 +29,7 @@ def is_deleting(definition: dict[str, Any]) -> bool:
     return bool(definition["metadata"].get("deletionTimestamp"))
 
 
-def status_of(definition: dict[str, Any], others: Iterable[dict[str, Any]], now: str) -> dict[str, Any]:
+def desired_status(definition: dict[str, Any], others: Iterable[dict[str, Any]], now: str) -> dict[str, Any]:
     """Return the desired status of a CRD. It equals the current status if no update is needed."""
     status = definition.get("status") or {}
     accepted, conflict = _accepted_names(definition, others)
@@ -44,7 +44,7 @@ def status_of(definition: dict[str, Any], others: Iterable[dict[str, Any]], now:
         if not is_established(definition):
             message = "not all names are accepted"
             found = set_condition(found, ESTABLISHED, "False", "NotAccepted", message, now)
-    found = _with_approval(definition, found, now)
+    found = _with_approval_condition(definition, found, now)
     stored = list(status.get("storedVersions") or ())
     for version in definition["spec"]["versions"]:
         if version.get("storage") and version["name"] not in stored:
@@ -52,44 +52,48 @@ def status_of(definition: dict[str, Any], others: Iterable[dict[str, Any]], now:
     return {**status, "acceptedNames": accepted, "conditions": found, "storedVersions": stored}
 
 
-def _with_approval(definition: dict[str, Any], found: list[Condition], now: str) -> list[Condition]:
+def _with_approval_condition(definition: dict[str, Any], found: list[Condition], now: str) -> list[Condition]:
     """Set the API approval condition for a CRD in a protected group, and remove it for any other CRD."""
-    if not is_protected(definition["spec"]["group"]):
+    if not is_protected_group(definition["spec"]["group"]):
         return [one for one in found if one["type"] != APPROVED]
-    annotation = (definition["metadata"].get("annotations") or {}).get(APPROVAL, "")
-    return set_condition(found, APPROVED, *approval_of(annotation), now)
+    annotation = (definition["metadata"].get("annotations") or {}).get(APPROVAL_ANNOTATION, "")
+    return set_condition(found, APPROVED, *approval_condition(annotation), now)
 
 
-def approval_of(annotation: str) -> tuple[str, str, str]:
+def approval_condition(annotation: str) -> tuple[str, str, str]:
     """Return the (status, reason, message) of the approval condition for an api-approved annotation value."""
-    needed = f'protected groups must have approval annotation "{APPROVAL}"'
+    needed = f'protected groups must have approval annotation "{APPROVAL_ANNOTATION}"'
     if not annotation:
-        return "False", MISSING, f"{needed}, see {APPROVAL_HELP}"
+        return "False", MISSING, f"{needed}, see {APPROVAL_HELP_URL}"
     if annotation.startswith("unapproved"):
         return "False", "UnapprovedAnnotation", f'not approved: "{annotation}"'
     parts = urlsplit(annotation)
     if parts.scheme and parts.netloc:
         return "True", "ApprovedAnnotation", f"approved in {annotation}"
-    return "False", INVALID, f'{needed} with either a URL or a reason starting with "unapproved", see {APPROVAL_HELP}'
+    return (
+        "False",
+        INVALID,
+        f'{needed} with either a URL or a reason starting with "unapproved", see {APPROVAL_HELP_URL}',
+    )
 
 
-def is_protected(group: str) -> bool:
+def is_protected_group(group: str) -> bool:
     """Return whether the group is reserved for APIs that the Kubernetes project has approved."""
     return group.endswith((".k8s.io", ".kubernetes.io")) or group in ("k8s.io", "kubernetes.io")
 
 
-def terminating(found: list[Condition], now: str) -> list[Condition]:
+def with_deletion_pending(found: list[Condition], now: str) -> list[Condition]:
     """Return the conditions of a CRD that has been marked for deletion."""
     message = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon"
     return set_condition(found, TERMINATING, "True", "InstanceDeletionPending", message, now)
 
 
-def deleting_objects(found: list[Condition], now: str) -> list[Condition]:
+def with_deletion_in_progress(found: list[Condition], now: str) -> list[Condition]:
     message = "CustomResource deletion is in progress"
     return set_condition(found, TERMINATING, "True", "InstanceDeletionInProgress", message, now)
 
 
-def objects_deleted(found: list[Condition], now: str) -> list[Condition]:
+def with_deletion_completed(found: list[Condition], now: str) -> list[Condition]:
     message = "removed all instances"
     return set_condition(found, TERMINATING, "False", "InstanceDeletionCompleted", message, now)
 

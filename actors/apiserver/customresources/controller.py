@@ -10,8 +10,8 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.customresources import conditions
-from kubus.actors.apiserver.customresources.definition import CLEANUP_FINALIZER, definition_resource
-from kubus.actors.apiserver.customresources.resources import resources_of, storage_prefix, storage_version
+from kubus.actors.apiserver.customresources.definition import CLEANUP_FINALIZER, crd_resource
+from kubus.actors.apiserver.customresources.resources import build_resources, storage_prefix, storage_version
 from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.request.call import ApiCall
 from kubus.actors.apiserver.request.request_info import RequestInfo
@@ -32,12 +32,12 @@ DELETION_POLL_S = 1.0  # interval between checks for objects whose finalizers bl
 Object = dict[str, Any]
 
 
-class DefinitionController:
+class CrdController:
     def __init__(self, server: Server, served: ServedResources) -> None:
         self._server = server
         self._served = served
         self._queue = WorkQueue(server.clock)
-        self._resource = definition_resource()
+        self._resource = crd_resource()
         served.on_change = self._changed
 
     async def run(self) -> None:
@@ -66,7 +66,7 @@ class DefinitionController:
             return
         now = now_rfc3339(self._server.clock)
         others = self._served.definitions_of(definition["spec"]["group"])
-        if conditions.status_of(definition, others, now) != definition.get("status"):
+        if conditions.desired_status(definition, others, now) != definition.get("status"):
             await self._write_status(name, now)
 
     def _changed(self, name: str) -> None:
@@ -74,17 +74,17 @@ class DefinitionController:
         self._queue.add(name)
         group = name.partition(".")[2]
         for other in self._served.definitions_of(group):
-            if not _names_accepted(other):
+            if not _has_accepted_names(other):
                 self._queue.add(other["metadata"]["name"])
 
     async def _write_status(self, name: str, now: str) -> None:
-        async def change(current: Object, entry: Entry) -> Write:
+        async def apply_status(current: Object, entry: Entry) -> Write:
             if conditions.is_deleting(current):
                 return Write(current)
-            status = conditions.status_of(current, self._served.definitions_of(current["spec"]["group"]), now)
+            status = conditions.desired_status(current, self._served.definitions_of(current["spec"]["group"]), now)
             return Write({**current, "status": status})
 
-        await self._update(name, change)
+        await self._update(name, apply_status)
 
     async def _remove_objects(self, definition: Object) -> None:
         """Delete all objects of a CRD, and remove its cleanup finalizer once none is left."""
@@ -92,37 +92,37 @@ class DefinitionController:
         now = now_rfc3339(self._server.clock)
         if conditions.is_established(definition):
 
-            async def begin(current: Object, entry: Entry) -> Write:
-                found = conditions.deleting_objects(current["status"].get("conditions") or [], now)
+            async def mark_in_progress(current: Object, entry: Entry) -> Write:
+                found = conditions.with_deletion_in_progress(current["status"].get("conditions") or [], now)
                 return Write({**current, "status": {**current["status"], "conditions": found}})
 
-            await self._update(name, begin)
+            await self._update(name, mark_in_progress)
             if not await self._delete_remaining(definition):
                 self._queue.add_after(name, DELETION_POLL_S)
                 return
 
-        async def end(current: Object, entry: Entry) -> Write:
+        async def remove_finalizer(current: Object, entry: Entry) -> Write:
             metadata, status = current["metadata"], current.setdefault("status", {})
             metadata["finalizers"] = [one for one in metadata.get("finalizers") or () if one != CLEANUP_FINALIZER]
             if not metadata["finalizers"]:
                 del metadata["finalizers"]
-            status["conditions"] = conditions.objects_deleted(status.get("conditions") or [], now)
+            status["conditions"] = conditions.with_deletion_completed(status.get("conditions") or [], now)
             return Write(None if can_be_removed(self._resource, current) else current)
 
-        await self._update(name, end)
+        await self._update(name, remove_finalizer)
 
     async def _delete_remaining(self, definition: Object) -> bool:
         """Delete the objects that are not yet terminating, and return whether none is left."""
         cache = self._server.cache.add(storage_prefix(definition))
         if any(not entry.decode()["metadata"].get("deletionTimestamp") for entry in cache.entries.values()):
-            resource = self._resource_of(definition)
+            resource = self._storage_version_resource(definition)
             info = RequestInfo(f"/apis/{resource.api_version}/{resource.plural}", "deletecollection", {}, True)
             info.group, info.version, info.resource = resource.group, resource.version, resource.plural
             await delete_collection(self._server, ApiCall(APISERVER_USER, "DELETE", info.path), info, resource)
             await self._server.barrier.fresh()
         return not cache.entries
 
-    def _resource_of(self, definition: Object) -> Resource:
+    def _storage_version_resource(self, definition: Object) -> Resource:
         """Return the Resource of the storage version, even if that version is not served.
 
         Deleting through it needs no conversion webhook, which is often removed first when an application is
@@ -138,7 +138,7 @@ class DefinitionController:
         # without a schema, objects are neither pruned nor defaulted
         without_schema = Entry(b"", orjson.dumps(served), 0)
         return next(
-            one for one in resources_of(served, without_schema, stored, convert) if one.api_version == api_version
+            one for one in build_resources(served, without_schema, stored, convert) if one.api_version == api_version
         )
 
     async def _update(self, name: str, change: Any) -> None:
@@ -150,7 +150,7 @@ class DefinitionController:
                 raise
 
 
-def _names_accepted(definition: Object) -> bool:
+def _has_accepted_names(definition: Object) -> bool:
     for condition in (definition.get("status") or {}).get("conditions") or ():
         if condition["type"] == conditions.NAMES_ACCEPTED:
             return condition["status"] == "True"

@@ -72,7 +72,7 @@ class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
             return
         metadata["finalizers"] = list(dict.fromkeys([*(metadata.get("finalizers") or ()), CLEANUP_FINALIZER]))
         status = obj.setdefault("status", {})
-        status["conditions"] = conditions.terminating(status.get("conditions") or [], now)
+        status["conditions"] = conditions.with_deletion_pending(status.get("conditions") or [], now)
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj["spec"]
@@ -110,7 +110,7 @@ def _validate_versions(spec: dict[str, Any]) -> list[Cause]:
     digest = hashlib.sha256(body).digest()
     if digest in _VALID_SPECS:
         return []
-    if has_loop_budget() and _takes_long(body):
+    if has_loop_budget() and _is_expensive_to_validate(body):
         raise LoopBudgetExceededError()
     causes = version_checks.validate_versions(spec)
     if not causes:
@@ -120,8 +120,8 @@ def _validate_versions(spec: dict[str, Any]) -> list[Cause]:
     return causes
 
 
-def _takes_long(body: bytes) -> bool:
-    return len(body) > QUICK_BYTES or body.count(structural.RULES.encode()) > QUICK_RULES
+def _is_expensive_to_validate(body: bytes) -> bool:
+    return len(body) > QUICK_BYTES or body.count(structural.VALIDATIONS_KEYWORD.encode()) > QUICK_RULES
 
 
 def _validate_group(spec: dict[str, Any], metadata: dict[str, Any]) -> list[Cause]:
@@ -133,11 +133,11 @@ def _validate_group(spec: dict[str, Any], metadata: dict[str, Any]) -> list[Caus
         return field.to_causes("spec.group", group, wrong)
     if "." not in group:
         return [field.invalid("spec.group", group, "should be a domain with at least one dot")]
-    if not conditions.is_protected(group):
+    if not conditions.is_protected_group(group):
         return []
-    annotation = (metadata.get("annotations") or {}).get(conditions.APPROVAL, "")
-    _, reason, why = conditions.approval_of(annotation)
-    where = f"metadata.annotations[{conditions.APPROVAL}]"
+    annotation = (metadata.get("annotations") or {}).get(conditions.APPROVAL_ANNOTATION, "")
+    _, reason, why = conditions.approval_condition(annotation)
+    where = f"metadata.annotations[{conditions.APPROVAL_ANNOTATION}]"
     if reason == conditions.MISSING:
         return [field.required(where, why)]
     return [field.invalid(where, annotation, why)] if reason == conditions.INVALID else []
@@ -241,7 +241,7 @@ def _validate_stored_versions(obj: dict[str, Any]) -> list[Cause]:
     return causes
 
 
-def definition_resource() -> Resource:
+def crd_resource() -> Resource:
     """Return the Resource for CustomResourceDefinitions."""
     return define_resource(
         GROUP_VERSION,

@@ -1,7 +1,7 @@
 """The subset of Kubernetes JSONPath that CRDs use.
 
 Examples: `.spec.replicas`, `.metadata.labels['a.b']`, `.spec.hosts[*].name`,
-`.status.conditions[?(@.type=="Ready")].status`. `field_steps` parses simple paths, for the scale subresource,
+`.status.conditions[?(@.type=="Ready")].status`. `parse_simple_path` parses simple paths, for the scale subresource,
 selectable fields and fieldPath. `compile_path` supports the whole subset, for printer columns.
 """
 
@@ -11,7 +11,7 @@ from typing import Any
 
 MAX_PATH_CHARS = 1024
 
-_STEP = re.compile(
+_STEP_PATTERN = re.compile(
     r"""\.(?P<name>(?:[^.\[\]\\]|\\.)+)
       | \[\s*'(?P<single>(?:[^'\\]|\\.)*)'\s*\]
       | \[\s*"(?P<double>(?:[^"\\]|\\.)*)"\s*\]
@@ -25,7 +25,7 @@ _STEP = re.compile(
 )  # fmt: skip
 
 Step = Callable[[Iterable[Any]], Iterable[Any]]
-_COMPARE: dict[str, Callable[[Any, Any], bool]] = {
+_COMPARISON_OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
     "==": lambda a, b: a == b,
     "!=": lambda a, b: a != b,
     "<": lambda a, b: a < b,
@@ -39,14 +39,14 @@ class JsonPathError(ValueError):
     """A JSONPath expression is malformed or uses unsupported syntax."""
 
 
-def field_steps(path: str) -> list[str]:
+def parse_simple_path(path: str) -> list[str]:
     """Return the field names of a simple path, which has no indexes, filters or wildcards."""
-    return [_name(found) for found in _matches(path)]
+    return [_field_name(found) for found in _tokenize_path(path)]
 
 
 def compile_path(path: str) -> Callable[[Any], list[Any]]:
     """Return a function that finds all values that match the path. Raises JsonPathError if the path is invalid."""
-    steps = [_step(found) for found in _matches(path)]
+    steps = [_compile_step(found) for found in _tokenize_path(path)]
 
     def find(value: Any) -> list[Any]:
         found: Iterable[Any] = [value]
@@ -57,12 +57,12 @@ def compile_path(path: str) -> Callable[[Any], list[Any]]:
     return find
 
 
-def _matches(path: str) -> list[re.Match[str]]:
+def _tokenize_path(path: str) -> list[re.Match[str]]:
     if not path.startswith((".", "[")) or len(path) > MAX_PATH_CHARS:
         raise JsonPathError(f"must begin with a dot and have at most {MAX_PATH_CHARS} characters")
     found, position = [], 0
     while position < len(path):
-        match = _STEP.match(path, position)
+        match = _STEP_PATTERN.match(path, position)
         if match is None or match.group("deep"):
             raise JsonPathError(f"unsupported syntax at {path[position : position + 20]!r}")
         found.append(match)
@@ -70,7 +70,7 @@ def _matches(path: str) -> list[re.Match[str]]:
     return found
 
 
-def _name(found: re.Match[str]) -> str:
+def _field_name(found: re.Match[str]) -> str:
     for group in ("name", "single", "double"):
         if found.group(group) is not None:
             name = re.sub(r"\\(.)", r"\1", found.group(group))
@@ -79,17 +79,17 @@ def _name(found: re.Match[str]) -> str:
     raise JsonPathError(f"only simple field names are supported, not {found.group()!r}")
 
 
-def _step(found: re.Match[str]) -> Step:
+def _compile_step(found: re.Match[str]) -> Step:
     if found.group("all") or found.group("name") == "*":
         return _all_children
     if found.group("index") is not None:
-        return _at(int(found.group("index")))
+        return _compile_index_step(int(found.group("index")))
     if found.group("slice") is not None:
         parts = [int(part) if part else None for part in found.group("slice").split(":")]
         return lambda values: (part for value in values if type(value) is list for part in value[slice(*parts)])
     if found.group("path") is not None:
-        return _filter(found)
-    name = _name(found)
+        return _compile_filter(found)
+    name = _field_name(found)
     return lambda values: (value[name] for value in values if type(value) is dict and name in value)
 
 
@@ -101,31 +101,31 @@ def _all_children(values: Iterable[Any]) -> Iterable[Any]:
             yield from value.values()
 
 
-def _at(index: int) -> Step:
-    def step(values: Iterable[Any]) -> Iterable[Any]:
+def _compile_index_step(index: int) -> Step:
+    def select_index(values: Iterable[Any]) -> Iterable[Any]:
         return (value[index] for value in values if type(value) is list and -len(value) <= index < len(value))
 
-    return step
+    return select_index
 
 
-def _filter(found: re.Match[str]) -> Step:
+def _compile_filter(found: re.Match[str]) -> Step:
     path = found.group("path")
     read = compile_path(path) if path else (lambda value: [value])
     operator = found.group("operator")
     if not operator:
         return lambda values: (part for part in _all_children(values) if read(part))
-    wanted, compare = _literal(found.group("value")), _COMPARE[operator]
+    wanted, compare = _parse_literal(found.group("value")), _COMPARISON_OPERATORS[operator]
 
-    def passes(part: Any) -> bool:
+    def matches_filter(part: Any) -> bool:
         try:
             return any(compare(value, wanted) for value in read(part))
         except TypeError:
             return False
 
-    return lambda values: (part for part in _all_children(values) if passes(part))
+    return lambda values: (part for part in _all_children(values) if matches_filter(part))
 
 
-def _literal(text: str) -> Any:
+def _parse_literal(text: str) -> Any:
     if text[:1] in "\"'":
         return text[1:-1]
     if text in ("true", "false"):

@@ -4,8 +4,8 @@ from functools import partial
 from typing import Any
 
 from kubus.actors.apiserver.customresources import conditions
-from kubus.actors.apiserver.customresources.columns import columns_of
-from kubus.actors.apiserver.customresources.jsonpath import field_steps
+from kubus.actors.apiserver.customresources.columns import printer_columns
+from kubus.actors.apiserver.customresources.jsonpath import parse_simple_path
 from kubus.actors.apiserver.customresources.scale import CustomScale
 from kubus.actors.apiserver.customresources.schema.shape import PRESERVE_ALL, CustomShape
 from kubus.actors.apiserver.customresources.strategy import CustomStrategy
@@ -37,30 +37,34 @@ def without_schemas(definition: Object) -> Object:
     spec, metadata = definition["spec"], definition["metadata"]
     versions = [{key: value for key, value in version.items() if key != "schema"} for version in spec["versions"]]
     kept = {key: value for key, value in metadata.items() if key not in ("managedFields", "annotations")}
-    if annotation := (metadata.get("annotations") or {}).get(conditions.APPROVAL):
-        kept["annotations"] = {conditions.APPROVAL: annotation}
+    if annotation := (metadata.get("annotations") or {}).get(conditions.APPROVAL_ANNOTATION):
+        kept["annotations"] = {conditions.APPROVAL_ANNOTATION: annotation}
     return {**definition, "metadata": kept, "spec": {**spec, "versions": versions}}
 
 
-def schema_in(entry: Entry, version: str) -> Object:
+def read_version_schema(entry: Entry, version: str) -> Object:
     """Read the schema of one version from a stored CRD."""
     found = next(one for one in entry.decode()["spec"]["versions"] if one["name"] == version)
     return (found.get("schema") or {}).get("openAPIV3Schema") or PRESERVE_ALL
 
 
-def resources_of(definition: Object, entry: Entry, stored: StoredCache, convert: ConvertMany | None) -> list[Resource]:
+def build_resources(
+    definition: Object, entry: Entry, stored: StoredCache, convert: ConvertMany | None
+) -> list[Resource]:
     """Return the Resources of an established CRD in version priority order. Schemas are read lazily from `entry`."""
     conversion = Conversion(storage_version(definition), convert)
     served = sorted(
         (v for v in definition["spec"]["versions"] if v.get("served")), key=lambda v: version_sort_key(v["name"])
     )
     return [
-        _resource(definition, version, CustomShape(partial(schema_in, entry, version["name"])), conversion, stored)
+        _build_resource(
+            definition, version, CustomShape(partial(read_version_schema, entry, version["name"])), conversion, stored
+        )
         for version in served
     ]
 
 
-def _resource(
+def _build_resource(
     definition: Object, version: Object, shape: CustomShape, conversion: Conversion, stored: StoredCache
 ) -> Resource:
     spec = definition["spec"]
@@ -68,7 +72,7 @@ def _resource(
     api_version = f"{spec['group']}/{version['name']}"
     given = version.get("subresources") or {}
     scale = CustomScale(given["scale"]) if given.get("scale") else None
-    fields = _selectable(version.get("selectableFields") or ())
+    fields = _selectable_field_readers(version.get("selectableFields") or ())
     subresources: list[Subresource] = []
     if "status" in given:
         subresources.append(status_subresource(api_version, accepted["kind"]))
@@ -84,24 +88,24 @@ def _resource(
         list_kind=accepted.get("listKind") or f"{accepted['kind']}List",
         short_names=tuple(accepted.get("shortNames") or ()),
         categories=tuple(accepted.get("categories") or ()),
-        verbs=_verbs(definition),
+        verbs=_supported_verbs(definition),
         subresources={part.name: part for part in subresources},
         strategy=CustomStrategy(shape, "status" in given),
-        columns=columns_of(version),
+        columns=printer_columns(version),
         selectable_fields=fields,
         custom=Version(api_version, shape, conversion, stored, fields, scale),
-        warning=_deprecation(definition, version),
+        warning=_deprecation_warning(definition, version),
     )
 
 
-def _verbs(definition: Object) -> tuple[str, ...]:
+def _supported_verbs(definition: Object) -> tuple[str, ...]:
     """Return the supported verbs. A terminating CRD does not allow `create`."""
     if conditions.is_deleting(definition):
         return tuple(verb for verb in STANDARD_VERBS if verb != "create")
     return STANDARD_VERBS
 
 
-def _deprecation(definition: Object, version: Object) -> str:
+def _deprecation_warning(definition: Object, version: Object) -> str:
     if not version.get("deprecated"):
         return ""
     api_version = f"{definition['spec']['group']}/{version['name']}"
@@ -109,12 +113,12 @@ def _deprecation(definition: Object, version: Object) -> str:
     return version.get("deprecationWarning") or default
 
 
-def _selectable(given: Any) -> dict[str, FieldReader]:
+def _selectable_field_readers(given: Any) -> dict[str, FieldReader]:
     """Return a reader for each selectable field, keyed by its path without the leading dot."""
-    return {one["jsonPath"].lstrip("."): _reader(field_steps(one["jsonPath"])) for one in given}
+    return {one["jsonPath"].lstrip("."): _field_reader(parse_simple_path(one["jsonPath"])) for one in given}
 
 
-def _reader(steps: list[str]) -> FieldReader:
+def _field_reader(steps: list[str]) -> FieldReader:
     def read(obj: Object) -> str:
         value: Any = obj
         for step in steps:

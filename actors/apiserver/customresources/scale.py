@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.customresources.jsonpath import field_steps
+from kubus.actors.apiserver.customresources.jsonpath import parse_simple_path
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors
 
@@ -11,25 +11,25 @@ _SCALE_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimes
 
 class CustomScale:
     def __init__(self, source: dict[str, Any]) -> None:
-        self._spec = field_steps(source["specReplicasPath"])
-        self._status = field_steps(source["statusReplicasPath"])
-        self._selector = field_steps(source["labelSelectorPath"]) if source.get("labelSelectorPath") else []
+        self._spec = parse_simple_path(source["specReplicasPath"])
+        self._status = parse_simple_path(source["statusReplicasPath"])
+        self._selector = parse_simple_path(source["labelSelectorPath"]) if source.get("labelSelectorPath") else []
 
     def to_scale(self, obj: dict[str, Any]) -> dict[str, Any]:
         """Return the autoscaling/v1 Scale of an object. Raises ApiError if the spec replicas field is missing."""
-        replicas = _read(obj, self._spec)
+        replicas = _get_nested_field(obj, self._spec)
         if replicas is None:
             where = "." + ".".join(self._spec)
             raise errors.internal(f"the spec replicas field {where!r} does not exist".replace("'", '"'))
-        status: dict[str, Any] = {"replicas": _number(_read(obj, self._status))}
-        selector = _read(obj, self._selector) if self._selector else None
+        status: dict[str, Any] = {"replicas": _int_or_zero(_get_nested_field(obj, self._status))}
+        selector = _get_nested_field(obj, self._selector) if self._selector else None
         if selector:
             status["selector"] = selector
         return {
             "kind": "Scale",
             "apiVersion": "autoscaling/v1",
             "metadata": {name: obj["metadata"][name] for name in _SCALE_METADATA if name in obj["metadata"]},
-            "spec": {"replicas": _number(replicas)},
+            "spec": {"replicas": _int_or_zero(replicas)},
             "status": status,
         }
 
@@ -52,11 +52,11 @@ class CustomScale:
         return obj
 
 
-def _read(obj: Any, steps: list[str]) -> Any:
+def _get_nested_field(obj: Any, steps: list[str]) -> Any:
     for step in steps:
         obj = obj.get(step) if type(obj) is dict else None
     return obj
 
 
-def _number(value: Any) -> int:
+def _int_or_zero(value: Any) -> int:
     return value if type(value) is int else 0

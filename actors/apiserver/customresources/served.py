@@ -11,16 +11,15 @@ from typing import Any, NamedTuple
 import orjson
 
 from kubus.actors.apiserver.customresources import conditions
-from kubus.actors.apiserver.customresources.definition import definition_resource
-from kubus.actors.apiserver.customresources.resources import resources_of, storage_prefix, without_schemas
+from kubus.actors.apiserver.customresources.definition import crd_resource
+from kubus.actors.apiserver.customresources.resources import build_resources, storage_prefix, without_schemas
 from kubus.actors.apiserver.customresources.versions import ConvertMany, Version
 from kubus.actors.apiserver.request.offload import Steps
 from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
 from kubus.actors.apiserver.resources.registry import METRICS_GROUP
 from kubus.actors.apiserver.resources.resource import Registry, Resource
 from kubus.actors.apiserver.resources.schema import SCHEMAS
-from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.storage.cache.event import DELETED, CacheEvent
+from kubus.actors.apiserver.storage.cache.entry import DELETED, CacheEvent, Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 
 Object = dict[str, Any]
@@ -47,7 +46,7 @@ class ServedResources(Registry):
         self._by_version: dict[tuple[str, str], list[Resource]] = {}
         self._replaced_rows: dict[tuple[str, str], list[Resource]] = {}  # resources that an APIService took over
         self._indexed = -1
-        cache.observe(definition_resource(), self._replaced, self._changed, self._preload)
+        cache.observe(crd_resource(), self._on_cache_reloaded, self._changed, self._preload)
 
     def definitions_of(self, group: str) -> list[Object]:
         """Return the CRDs of a group, without their schemas."""
@@ -88,7 +87,7 @@ class ServedResources(Registry):
             self._read_ahead[entry.key] = _Definition.of(entry)
             yield
 
-    def _replaced(self, entries: list[Entry]) -> None:
+    def _on_cache_reloaded(self, entries: list[Entry]) -> None:
         """Rebuild the registry after the watch cache was loaded or reloaded."""
         read, self._read_ahead = self._read_ahead, {}
         names = set()
@@ -110,16 +109,16 @@ class ServedResources(Registry):
         self._definitions[name] = definition
         self._by_group.setdefault(definition["spec"]["group"], {})[name] = definition
         if identity != self._identities.get(name, b""):
-            self._remove_rows(name)
+            self._remove_resources(name)
             if identity:
-                self._add_rows(known)
+                self._add_resources(known)
                 self._identities[name] = identity
         self.on_change(name)
         return name
 
     def _unregister(self, name: str) -> None:
         definition = self._definitions.pop(name, None)
-        self._remove_rows(name)
+        self._remove_resources(name)
         if definition is not None:
             group = self._by_group[definition["spec"]["group"]]
             del group[name]
@@ -128,10 +127,10 @@ class ServedResources(Registry):
             self._cache.discard(storage_prefix(definition))
         self.on_change(name)
 
-    def _add_rows(self, known: "_Definition") -> None:
+    def _add_resources(self, known: "_Definition") -> None:
         definition = known.definition
         stored = self._cache.add(storage_prefix(definition))
-        rows = resources_of(definition, known.entry, stored, self.converter_of(definition))
+        rows = build_resources(definition, known.entry, stored, self.converter_of(definition))
         for row in rows:
             if self.lookup(row.group, row.version, row.plural) is None:  # never shadow a built-in resource
                 self.add(row)
@@ -140,7 +139,7 @@ class ServedResources(Registry):
                 MERGE_TYPES.discard(row.api_version, row.kind)
         self._rows[definition["metadata"]["name"]] = rows
 
-    def _remove_rows(self, name: str) -> None:
+    def _remove_resources(self, name: str) -> None:
         self._identities.pop(name, None)
         for row in self._rows.pop(name, ()):
             if self.lookup(row.group, row.version, row.plural) is row:
@@ -161,12 +160,14 @@ class _Definition(NamedTuple):
     @classmethod
     def of(cls, entry: Entry) -> "_Definition":
         definition = entry.content()
-        identity = _identity(definition) if conditions.is_established(definition) else b""
+        identity = _serving_digest(definition) if conditions.is_established(definition) else b""
         return cls(entry, without_schemas(definition), identity)
 
 
-def _identity(definition: Object) -> bytes:
-    """Return a digest of the fields that a CRD's Resources depend on. They and their watches last until it changes."""
+def _serving_digest(definition: Object) -> bytes:
+    """Return a digest of the CRD fields that determine how its resources are served. When the digest changes, the
+    resources are rebuilt and their watches are closed.
+    """
     accepted = definition["status"]["acceptedNames"]
     deleting = conditions.is_deleting(definition)
     parts = [definition["metadata"]["uid"], definition["spec"], accepted, deleting]

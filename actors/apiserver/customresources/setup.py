@@ -10,14 +10,14 @@ from kubus.actors.apiserver.aggregator import authentication_info
 from kubus.actors.apiserver.aggregator.aggregator import Aggregator
 from kubus.actors.apiserver.aggregator.availability import AvailabilityController
 from kubus.actors.apiserver.aggregator.remote import FrontProxy
-from kubus.actors.apiserver.customresources.controller import DefinitionController
-from kubus.actors.apiserver.customresources.definition import definition_resource
+from kubus.actors.apiserver.customresources.controller import CrdController
+from kubus.actors.apiserver.customresources.definition import crd_resource
 from kubus.actors.apiserver.customresources.schema import structural
 from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.customresources.webhook import ConversionWebhooks
 from kubus.actors.apiserver.request.server import Server
 
-RULES = f'"{structural.RULES}"'.encode()  # occurs in a stored CRD that has CEL rules
+VALIDATIONS_MARKER = f'"{structural.VALIDATIONS_KEYWORD}"'.encode()  # occurs in a stored CRD that has CEL rules
 
 Write = Callable[[str, str, dict[str, Any]], Awaitable[tuple[int, str]]]
 
@@ -32,14 +32,16 @@ class ApiExtensions:
         assert isinstance(server.registry, ServedResources), "custom resources require a ServedResources registry"
         self._webhooks = ConversionWebhooks(server)
         server.registry.converter_of = self._webhooks.converter_of
-        self.controller = DefinitionController(server, server.registry)
+        self.controller = CrdController(server, server.registry)
         self._policies = server.cache.at(POLICIES)
-        self._definitions = server.cache.of(definition_resource())
+        self._definitions = server.cache.of(crd_resource())
         proxy = FrontProxy(pki) if pki is not None and FrontProxy(pki).certificate.exists() else None
         self.aggregator = Aggregator(server.registry, server.cache, proxy)
         server.aggregator = server.discovery.others = self.aggregator
         self.availability = AvailabilityController(server, server.registry, self.aggregator)
-        self._own = [] if proxy is None or pki is None else authentication_info.objects(pki / "ca.crt", proxy)
+        self._own = (
+            [] if proxy is None or pki is None else authentication_info.authentication_objects(pki / "ca.crt", proxy)
+        )
 
     async def ensure(self, write: Write) -> None:
         """Create or update the objects that extension API servers need to authenticate requests from this server.
@@ -60,7 +62,7 @@ class ApiExtensions:
     async def try_expressions(self) -> None:
         """Run the CEL self-check at startup if any policy or CRD uses CEL. Otherwise CEL is not loaded."""
         definitions = list(self._definitions.entries.values())
-        if self._policies.entries or any(RULES in entry.body for entry in definitions):
+        if self._policies.entries or any(VALIDATIONS_MARKER in entry.body for entry in definitions):
             from kubus.cel import self_check
 
             await asyncio.to_thread(self_check.run_self_check)

@@ -57,14 +57,14 @@ class VersionedStore(Store):
             entry, stays = await super().update(resource, namespace, name, change, dry_run=dry_run)
             return await self._wait_until_served(resource, entry), stays
 
-        async def converted(_: dict[str, Any], entry: Entry) -> Write:
+        async def change_in_request_version(_: dict[str, Any], entry: Entry) -> Write:
             view = await custom.view(entry)
             write = await change(await offload_if_large(len(view.body), view.decode), view)
             if write.obj is None:
                 return write
             return replace(write, obj=await custom.to_stored(write.obj))
 
-        entry, stays = await super().update(resource, namespace, name, converted, dry_run=dry_run)
+        entry, stays = await super().update(resource, namespace, name, change_in_request_version, dry_run=dry_run)
         return await custom.view(entry), stays
 
     async def _wait_until_served(self, resource: Resource, entry: Entry) -> Entry:

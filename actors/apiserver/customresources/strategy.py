@@ -8,7 +8,7 @@ from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubreso
 from kubus.actors.apiserver.resources.validation.metadata import finalizer_warnings
 from kubus.api.errors import Cause
 
-_NO_SPEC = frozenset({"metadata", "apiVersion", "kind"})
+_NON_SPEC_FIELDS = frozenset({"metadata", "apiVersion", "kind"})
 
 
 class CustomStrategy(StatusSubresourceStrategy):
@@ -42,7 +42,7 @@ class CustomStrategy(StatusSubresourceStrategy):
 
     def generation_tracked_fields(self, obj: dict[str, Any]) -> Any:
         """Return the fields that affect the generation: all except metadata and a status that is a subresource."""
-        left_out = _NO_SPEC | {"status"} if self._has_status else _NO_SPEC
+        left_out = _NON_SPEC_FIELDS | {"status"} if self._has_status else _NON_SPEC_FIELDS
         return {name: part for name, part in obj.items() if name not in left_out}
 
     def prepare_for_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
@@ -52,13 +52,13 @@ class CustomStrategy(StatusSubresourceStrategy):
             obj.pop("status", None)
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
-        return self._causes(obj, UNSET)
+        return self._validate_schema_and_rules(obj, UNSET)
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        return self._causes(obj, old)
+        return self._validate_schema_and_rules(obj, old)
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        return self._causes(obj, old)
+        return self._validate_schema_and_rules(obj, old)
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
         return finalizer_warnings(obj["metadata"])
@@ -66,7 +66,7 @@ class CustomStrategy(StatusSubresourceStrategy):
     def update_warnings(self, obj: dict[str, Any], old: dict[str, Any]) -> list[str]:
         return finalizer_warnings(obj["metadata"], old["metadata"])
 
-    def _causes(self, obj: dict[str, Any], old: Any) -> list[Cause]:
+    def _validate_schema_and_rules(self, obj: dict[str, Any], old: Any) -> list[Cause]:
         """Validate an object against the schema. CEL rules run only if the schema validation passes."""
         shape = self._shape
         causes: list[Cause] = []

@@ -1,14 +1,56 @@
-"""Validate the versions of a CRD: names, schemas, printer columns, selectable fields and subresources."""
+"""Validate the versions of a CRD: names, schemas, defaults, printer columns, selectable fields and subresources."""
 
 from typing import Any
 
+import orjson
+
 from kubus.actors.apiserver.customresources import columns
-from kubus.actors.apiserver.customresources.jsonpath import JsonPathError, compile_path, field_steps
-from kubus.actors.apiserver.customresources.schema import default_checks, keywords, structural
+from kubus.actors.apiserver.customresources.jsonpath import JsonPathError, compile_path, parse_simple_path
+from kubus.actors.apiserver.customresources.schema import keywords, structural
 from kubus.actors.apiserver.customresources.schema.structural_schema import StructuralSchema
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
+
+
+def validate_defaults(schema: StructuralSchema, path: str) -> list[Cause]:
+    """Validate that each default value in a schema satisfies its own schema and has no unknown fields."""
+    causes: list[Cause] = []
+    if schema.root and schema.default_bytes:
+        causes.append(field.forbidden(f"{path}.default", "must be unset at the root"))
+    _validate_defaults_recursively(schema, path, causes)
+    return causes
+
+
+def _validate_defaults_recursively(schema: StructuralSchema, path: str, causes: list[Cause]) -> None:
+    if schema.default_bytes and not schema.root:
+        _validate_default_value(schema, path, causes)
+    for name, inner in schema.properties.items():
+        if schema.root and name == "metadata":
+            continue
+        _validate_defaults_recursively(inner, f"{path}.properties[{name}]", causes)
+    if isinstance(schema.additional, StructuralSchema):
+        _validate_defaults_recursively(schema.additional, f"{path}.additionalProperties", causes)
+    if schema.items is not None:
+        _validate_defaults_recursively(schema.items, f"{path}.items", causes)
+
+
+def _validate_default_value(schema: StructuralSchema, path: str, causes: list[Cause]) -> None:
+    where, value = f"{path}.default", orjson.loads(schema.default_bytes)
+    if value is None and not schema.nullable:
+        causes.append(field.invalid(where, None, "must not be null"))
+        return
+    unknown: list[str] = []
+    schema.prune(value, "", unknown)
+    if unknown:
+        detail = "must not have unknown fields"
+        causes.append(field.invalid(where, orjson.loads(schema.default_bytes), detail))
+        return
+    schema.default(value)
+    found: list[Cause] = []
+    schema.validate(value, where, found)
+    causes += found
+
 
 MAX_SELECTABLE_FIELDS = 8  # upstream limit; a selector reads each field from every object
 
@@ -53,7 +95,7 @@ def validate_schema(schema: dict[str, Any], path: str, has_status: bool = False)
     if causes:
         return causes
     structural_schema = StructuralSchema(schema, root=True)
-    causes = default_checks.validate_defaults(structural_schema, path)
+    causes = validate_defaults(structural_schema, path)
     if structural.has_rules(schema):
         # Imported lazily because it loads CEL.
         from kubus.actors.apiserver.customresources.schema import rule_checks
@@ -99,7 +141,7 @@ def _validate_subresources(subresources: dict[str, Any], where: str) -> list[Cau
                 causes.append(field.required(f"{where}.scale.{name}"))
             continue
         try:
-            field_steps(path)
+            parse_simple_path(path)
         except JsonPathError:
             causes.append(field.invalid(f"{where}.scale.{name}", path, "should be a simple json path"))
             continue
@@ -116,9 +158,9 @@ def _validate_columns(given: list[dict[str, Any]], where: str) -> list[Cause]:
         at = f"{where}[{i}]"
         if not column.get("name"):
             causes.append(field.required(f"{at}.name"))
-        causes += field.required_one_of(f"{at}.type", column.get("type"), columns.TYPES)
+        causes += field.required_one_of(f"{at}.type", column.get("type"), columns.COLUMN_TYPES)
         if column.get("format"):
-            causes += field.one_of(f"{at}.format", column["format"], columns.FORMATS)
+            causes += field.one_of(f"{at}.format", column["format"], columns.COLUMN_FORMATS)
         path = column.get("jsonPath", "")
         if not path:
             causes.append(field.required(f"{at}.jsonPath"))
@@ -141,7 +183,7 @@ def _validate_selectable_fields(given: list[dict[str, Any]], schema: dict[str, A
             causes.append(field.required(at))
             continue
         try:
-            steps = field_steps(path)
+            steps = parse_simple_path(path)
         except JsonPathError as error:
             causes.append(field.invalid(at, path, f"is an invalid path: {error}"))
             continue

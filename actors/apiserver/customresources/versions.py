@@ -17,9 +17,16 @@ from kubus.actors.apiserver.customresources.scale import CustomScale
 from kubus.actors.apiserver.customresources.schema.shape import CustomShape
 from kubus.actors.apiserver.request.offload import LARGE_OBJECT_BYTES, offload_if_large
 from kubus.actors.apiserver.resources.selectable import FieldReader
-from kubus.actors.apiserver.storage.cache.entry import Entry, Fields, stamp_bytes
-from kubus.actors.apiserver.storage.cache.event import ADDED, DELETED, OVERFLOW_LINE, CacheEvent
-from kubus.actors.apiserver.storage.cache.stored_cache import Follower, StoredCache
+from kubus.actors.apiserver.storage.cache.entry import (
+    ADDED,
+    DELETED,
+    OVERFLOW_LINE,
+    CacheEvent,
+    Entry,
+    Fields,
+    with_resource_version,
+)
+from kubus.actors.apiserver.storage.cache.stored_cache import DerivedCache, StoredCache
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.api.errors import ApiError
 from kubus.bus import BusError
@@ -88,20 +95,20 @@ class Version:
         """
         if self._cache is None:
             if self._views is None:
-                self._views = asyncio.ensure_future(self._initial_views())
+                self._views = asyncio.ensure_future(self._convert_existing_objects())
             views = await asyncio.shield(self._views)
             if self._cache is None:
                 self._create_cache(views)
             self._views = None
         await self.cache.settled()
 
-    async def _initial_views(self) -> Views:
+    async def _convert_existing_objects(self) -> Views:
         """Convert the existing objects. Skip compiling the schema if there are none, as for most CRDs."""
         if self._stored.entries or self._stored.window():
-            await self._get_ready()
+            await self._ensure_schema_compiled()
         return await self._convert_all() if self._conversion.convert is None else {}
 
-    async def _get_ready(self) -> None:
+    async def _ensure_schema_compiled(self) -> None:
         if not self.shape.is_ready(is_write=False):
             await self.shape.get_ready(is_write=False)
 
@@ -158,7 +165,7 @@ class Version:
         if not changed:
             # Entries cache selectable field values, so a version with selectable fields needs its own Entry.
             return Entry(entry.key, entry.body, entry.revision) if self._fields else entry
-        return Entry(entry.key, stamp_bytes(encode_stored(obj), entry.revision), entry.revision)
+        return Entry(entry.key, with_resource_version(encode_stored(obj), entry.revision), entry.revision)
 
     async def view(self, entry: Entry) -> Entry:
         """Convert an entry to this version. Raises ApiError if the conversion webhook fails."""
@@ -166,7 +173,7 @@ class Version:
 
     async def views(self, entries: Sequence[Entry]) -> list[Entry]:
         """Convert entries to this version, keeping their order. Raises ApiError if the conversion webhook fails."""
-        await self._get_ready()
+        await self._ensure_schema_compiled()
         shown = [await offload_if_large(len(entry.body), self.try_convert, entry) for entry in entries]
         waiting = [i for i, one in enumerate(shown) if one is None]
         for first in range(0, len(waiting), MAX_CONVERTED):
@@ -187,7 +194,7 @@ class Version:
         return (await self._conversion.convert([obj], wanted))[0]
 
 
-class VersionCache(Follower):
+class VersionCache(DerivedCache):
     """A watch cache of converted objects that follows the cache of stored objects event by event.
 
     Lists, watches and selectors use it like any other cache. `_waiting` holds the unapplied events, oldest first.
@@ -262,7 +269,7 @@ class VersionCache(Follower):
     def _adopt(self, events: list[CacheEvent], memo: Views) -> None:
         """Convert and copy the window of recent events. Keep none if any cannot be converted immediately."""
 
-        def shown(entry: Entry | None) -> Entry | None:
+        def convert_cached(entry: Entry | None) -> Entry | None:
             if entry is None:
                 return None
             if entry not in memo:
@@ -271,7 +278,7 @@ class VersionCache(Follower):
 
         made = []
         for event in events:
-            entry, previous = shown(event.entry), shown(event.previous)
+            entry, previous = convert_cached(event.entry), convert_cached(event.previous)
             if entry is None or (previous is None) != (event.previous is None):
                 self.horizon = self._stored.changed_revision
                 return

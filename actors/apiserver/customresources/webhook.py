@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from kubus.actors.apiserver.admission.webhooks.client import WebhookClient
 
 TIMEOUT_S = 30  # the upstream timeout for conversion
-_IMMUTABLE = ("name", "namespace", "uid")
-_MAY_CHANGE = ("labels", "annotations")
+_IMMUTABLE_METADATA = ("name", "namespace", "uid")
+_MUTABLE_METADATA = ("labels", "annotations")
 
 Object = dict[str, Any]
 
@@ -61,10 +61,10 @@ class ConversionWebhooks:
                 WebhookClient,  # imported lazily because it loads an HTTP client
             )
 
-            def locate(service: ServiceReference) -> tuple[str, int]:
+            def resolve_service(service: ServiceReference) -> tuple[str, int]:
                 return find_address(self._parts.cache, service, self._parts.random)
 
-            self._client = WebhookClient(locate)
+            self._client = WebhookClient(resolve_service)
         return await self._client.call(endpoint, body, TIMEOUT_S)
 
     async def close(self) -> None:
@@ -100,12 +100,12 @@ class Converter:
     def _parse_response(self, body: bytes, uid: str, objects: list[Object], api_version: str) -> list[Object]:
         """Validate a webhook response and return its objects, with their protected metadata restored."""
         try:
-            response = _object(_object(orjson.loads(body)).get("response"))
+            response = _dict_or_empty(_dict_or_empty(orjson.loads(body)).get("response"))
         except orjson.JSONDecodeError as error:
             raise self._error(objects[0], f"invalid response: {error}") from error
         if response.get("uid") != uid:
             raise self._error(objects[0], f'expected response.uid="{uid}", got "{response.get("uid", "")}"')
-        result = _object(response.get("result"))
+        result = _dict_or_empty(response.get("result"))
         if result.get("status") != "Success":
             raise self._error(objects[0], result.get("message") or "response.result.status must be Success")
         converted = response.get("convertedObjects")
@@ -122,10 +122,10 @@ class Converter:
             if new.get(name) != wanted:
                 raise self._error(old, f"returned object has {name} {new.get(name)!r}, expected {wanted!r}")
         metadata, given = dict(old["metadata"]), new["metadata"]
-        for name in _IMMUTABLE:
+        for name in _IMMUTABLE_METADATA:
             if given.get(name) != metadata.get(name):
                 raise self._error(old, f"returned object with metadata.{name} changed: {given.get(name)!r}")
-        for name in _MAY_CHANGE:
+        for name in _MUTABLE_METADATA:
             if given.get(name):
                 metadata[name] = given[name]
             else:
@@ -137,5 +137,5 @@ class Converter:
         return errors.internal(f"conversion webhook for {group}/{version}, Kind={obj['kind']} failed: {why}")
 
 
-def _object(value: Any) -> Object:
+def _dict_or_empty(value: Any) -> Object:
     return value if isinstance(value, dict) else {}

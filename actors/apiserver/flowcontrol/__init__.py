@@ -2,6 +2,6 @@
 
 `schemas` classifies requests into flows and priority levels, `seats` enforces each level's concurrency limit, and
 `queues` orders requests within a level. `fairness` combines them without I/O. `gate` adds configuration from the watch
-cache, waiting and 429 responses. `defaults` defines the default objects, and `ensurer` maintains them. `inflight`
-limits the total number of requests, and `memory` limits their size.
+cache, waiting and 429 responses. `defaults` defines the default objects, and `ensurer` maintains them. `limits` bounds
+the total number and the memory of requests in flight.
 """

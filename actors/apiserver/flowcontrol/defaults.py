@@ -6,34 +6,34 @@ deleted. The others are suggested. They are created once, and updated while they
 
 from typing import Any
 
-AUTOUPDATE = "apf.kubernetes.io/autoupdate-spec"
+AUTOUPDATE_ANNOTATION = "apf.kubernetes.io/autoupdate-spec"
 API_VERSION = "flowcontrol.apiserver.k8s.io/v1"
 
 Object = dict[str, Any]
 
-_EVERYTHING: list[Object] = [
+_ALL_RESOURCES: list[Object] = [
     {"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "clusterScope": True, "namespaces": ["*"]}
 ]
-_EVERY_PATH: list[Object] = [{"verbs": ["*"], "nonResourceURLs": ["*"]}]
+_ALL_PATHS: list[Object] = [{"verbs": ["*"], "nonResourceURLs": ["*"]}]
 
 
-def _level(name: str, spec: Object) -> Object:
-    annotations = {AUTOUPDATE: "true"}
+def _priority_level(name: str, spec: Object) -> Object:
+    annotations = {AUTOUPDATE_ANNOTATION: "true"}
     metadata = {"name": name, "annotations": annotations}
     return {"kind": "PriorityLevelConfiguration", "apiVersion": API_VERSION, "metadata": metadata, "spec": spec}
 
 
-def _limited(name: str, shares: int, lendable: int, queuing: tuple[int, int, int] | None) -> Object:
+def _limited_priority_level(name: str, shares: int, lendable: int, queuing: tuple[int, int, int] | None) -> Object:
     """Return a Limited priority level. `queuing` is (queues, hand size, queue length limit), or None to reject."""
     response: Object = {"type": "Reject"}
     if queuing is not None:
         queues, hand, length = queuing
         response = {"type": "Queue", "queuing": {"queues": queues, "handSize": hand, "queueLengthLimit": length}}
     limited = {"nominalConcurrencyShares": shares, "lendablePercent": lendable, "limitResponse": response}
-    return _level(name, {"type": "Limited", "limited": limited})
+    return _priority_level(name, {"type": "Limited", "limited": limited})
 
 
-def _schema(name: str, precedence: int, level: str, rules: list[Object], by: str = "ByUser") -> Object:
+def _flow_schema(name: str, precedence: int, level: str, rules: list[Object], by: str = "ByUser") -> Object:
     spec: Object = {
         "priorityLevelConfiguration": {"name": level},
         "matchingPrecedence": precedence,
@@ -41,11 +41,13 @@ def _schema(name: str, precedence: int, level: str, rules: list[Object], by: str
     }
     if by:
         spec["distinguisherMethod"] = {"type": by}
-    metadata = {"name": name, "annotations": {AUTOUPDATE: "true"}}
+    metadata = {"name": name, "annotations": {AUTOUPDATE_ANNOTATION: "true"}}
     return {"kind": "FlowSchema", "apiVersion": API_VERSION, "metadata": metadata, "spec": spec}
 
 
-def _rule(subjects: list[Object], resources: list[Object] | None = None, paths: list[Object] | None = None) -> Object:
+def _policy_rule(
+    subjects: list[Object], resources: list[Object] | None = None, paths: list[Object] | None = None
+) -> Object:
     rule: Object = {"subjects": subjects}
     if resources:
         rule["resourceRules"] = resources
@@ -54,90 +56,104 @@ def _rule(subjects: list[Object], resources: list[Object] | None = None, paths: 
     return rule
 
 
-def _all(*subjects: Object) -> list[Object]:
-    return [_rule(list(subjects), _EVERYTHING, _EVERY_PATH)]
+def _match_all_rules(*subjects: Object) -> list[Object]:
+    return [_policy_rule(list(subjects), _ALL_RESOURCES, _ALL_PATHS)]
 
 
-def _on(verbs: list[str], group: str, resources: list[str], *, cluster: bool = False) -> Object:
+def _resource_rule(verbs: list[str], group: str, resources: list[str], *, cluster: bool = False) -> Object:
     rule: Object = {"verbs": verbs, "apiGroups": [group], "resources": resources, "namespaces": ["*"]}
     if cluster:
         rule["clusterScope"] = True
     return rule
 
 
-def _user(name: str) -> Object:
+def _user_subject(name: str) -> Object:
     return {"kind": "User", "user": {"name": name}}
 
 
-def _group(name: str) -> Object:
+def _group_subject(name: str) -> Object:
     return {"kind": "Group", "group": {"name": name}}
 
 
-def _account(name: str) -> Object:
+def _service_account_subject(name: str) -> Object:
     return {"kind": "ServiceAccount", "serviceAccount": {"namespace": "kube-system", "name": name}}
 
 
-_ANYBODY = (_group("system:unauthenticated"), _group("system:authenticated"))
-_CONTROLLERS, _SCHEDULER = _user("system:kube-controller-manager"), _user("system:kube-scheduler")
-_ELECT = ["get", "create", "update"]
-_LEASES = _on(_ELECT, "coordination.k8s.io", ["leases"])
+_ALL_USERS = (_group_subject("system:unauthenticated"), _group_subject("system:authenticated"))
+_CONTROLLERS, _SCHEDULER = _user_subject("system:kube-controller-manager"), _user_subject("system:kube-scheduler")
+_LEADER_ELECTION_VERBS = ["get", "create", "update"]
+_LEASES = _resource_rule(_LEADER_ELECTION_VERBS, "coordination.k8s.io", ["leases"])
 _PROBE_PATHS = [{"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}]
 
 MANDATORY_LEVELS: tuple[Object, ...] = (
-    _level("exempt", {"type": "Exempt", "exempt": {"nominalConcurrencyShares": 0, "lendablePercent": 0}}),
-    _limited("catch-all", 5, 0, None),
+    _priority_level("exempt", {"type": "Exempt", "exempt": {"nominalConcurrencyShares": 0, "lendablePercent": 0}}),
+    _limited_priority_level("catch-all", 5, 0, None),
 )
 MANDATORY_SCHEMAS: tuple[Object, ...] = (
-    _schema("exempt", 1, "exempt", _all(_group("system:masters")), by=""),
-    _schema("catch-all", 10_000, "catch-all", _all(*_ANYBODY)),
+    _flow_schema("exempt", 1, "exempt", _match_all_rules(_group_subject("system:masters")), by=""),
+    _flow_schema("catch-all", 10_000, "catch-all", _match_all_rules(*_ALL_USERS)),
 )
 SUGGESTED_LEVELS: tuple[Object, ...] = (
-    _limited("system", 30, 33, (64, 6, 50)),
-    _limited("node-high", 40, 25, (64, 6, 50)),
-    _limited("leader-election", 10, 0, (16, 4, 50)),
-    _limited("workload-high", 40, 50, (128, 6, 50)),
-    _limited("workload-low", 100, 90, (128, 6, 50)),
-    _limited("global-default", 20, 50, (128, 6, 50)),
+    _limited_priority_level("system", 30, 33, (64, 6, 50)),
+    _limited_priority_level("node-high", 40, 25, (64, 6, 50)),
+    _limited_priority_level("leader-election", 10, 0, (16, 4, 50)),
+    _limited_priority_level("workload-high", 40, 50, (128, 6, 50)),
+    _limited_priority_level("workload-low", 100, 90, (128, 6, 50)),
+    _limited_priority_level("global-default", 20, 50, (128, 6, 50)),
 )
 SUGGESTED_SCHEMAS: tuple[Object, ...] = (
-    _schema("probes", 2, "exempt", [_rule(list(_ANYBODY), None, _PROBE_PATHS)], by=""),
-    _schema("system-leader-election", 100, "leader-election", [_rule([_CONTROLLERS, _SCHEDULER], [_LEASES])]),
-    _schema(
+    _flow_schema("probes", 2, "exempt", [_policy_rule(list(_ALL_USERS), None, _PROBE_PATHS)], by=""),
+    _flow_schema(
+        "system-leader-election", 100, "leader-election", [_policy_rule([_CONTROLLERS, _SCHEDULER], [_LEASES])]
+    ),
+    _flow_schema(
         "endpoint-controller",
         150,
         "workload-high",
         [
-            _rule(
-                [_CONTROLLERS, _account("endpoint-controller"), _account("endpointslicemirroring-controller")],
-                [_on(_ELECT, "", ["endpoints"])],
+            _policy_rule(
+                [
+                    _CONTROLLERS,
+                    _service_account_subject("endpoint-controller"),
+                    _service_account_subject("endpointslicemirroring-controller"),
+                ],
+                [_resource_rule(_LEADER_ELECTION_VERBS, "", ["endpoints"])],
             )
         ],
     ),
-    _schema("workload-leader-election", 200, "leader-election", [_rule([_account("*")], [_LEASES])]),
-    _schema(
+    _flow_schema(
+        "workload-leader-election", 200, "leader-election", [_policy_rule([_service_account_subject("*")], [_LEASES])]
+    ),
+    _flow_schema(
         "system-node-high",
         400,
         "node-high",
         [
-            _rule(
-                [_group("system:nodes")],
+            _policy_rule(
+                [_group_subject("system:nodes")],
                 [
-                    _on(["*"], "", ["nodes", "nodes/status"], cluster=True),
-                    _on(["*"], "coordination.k8s.io", ["leases"]),
+                    _resource_rule(["*"], "", ["nodes", "nodes/status"], cluster=True),
+                    _resource_rule(["*"], "coordination.k8s.io", ["leases"]),
                 ],
             )
         ],
     ),
-    _schema("system-nodes", 500, "system", _all(_group("system:nodes"))),
-    _schema("kube-controller-manager", 800, "workload-high", _all(_CONTROLLERS), by="ByNamespace"),
-    _schema("kube-scheduler", 800, "workload-high", _all(_SCHEDULER), by="ByNamespace"),
-    _schema("kube-system-service-accounts", 900, "workload-high", _all(_account("*")), by="ByNamespace"),
-    _schema("service-accounts", 9000, "workload-low", _all(_group("system:serviceaccounts"))),
-    _schema("global-default", 9900, "global-default", _all(*_ANYBODY)),
+    _flow_schema("system-nodes", 500, "system", _match_all_rules(_group_subject("system:nodes"))),
+    _flow_schema("kube-controller-manager", 800, "workload-high", _match_all_rules(_CONTROLLERS), by="ByNamespace"),
+    _flow_schema("kube-scheduler", 800, "workload-high", _match_all_rules(_SCHEDULER), by="ByNamespace"),
+    _flow_schema(
+        "kube-system-service-accounts",
+        900,
+        "workload-high",
+        _match_all_rules(_service_account_subject("*")),
+        by="ByNamespace",
+    ),
+    _flow_schema("service-accounts", 9000, "workload-low", _match_all_rules(_group_subject("system:serviceaccounts"))),
+    _flow_schema("global-default", 9900, "global-default", _match_all_rules(*_ALL_USERS)),
 )
 
 
-def objects() -> list[Object]:
+def default_objects() -> list[Object]:
     """Return all default objects, priority levels first."""
     return [*MANDATORY_LEVELS, *SUGGESTED_LEVELS, *MANDATORY_SCHEMAS, *SUGGESTED_SCHEMAS]
 

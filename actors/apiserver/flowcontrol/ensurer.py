@@ -14,12 +14,12 @@ from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.meta import get_condition, now_rfc3339
 from kubus.runtime.clock import Clock
 
-PERIOD_S = 60.0  # resync interval, as in Kubernetes
-POLL_S = 1.0  # interval between checks for changed objects
+RESYNC_INTERVAL_S = 60.0  # resync interval, as in Kubernetes
+POLL_INTERVAL_S = 1.0  # interval between checks for changed objects
 DANGLING = "Dangling"
 
 Object = dict[str, Any]
-Send = Callable[[str, str, Object], Coroutine[Any, Any, int]]  # (method, path, body) -> status code
+SendRequest = Callable[[str, str, Object], Coroutine[Any, Any, int]]  # (method, path, body) -> status code
 PATHS = {
     "FlowSchema": "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas",
     "PriorityLevelConfiguration": "/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations",
@@ -30,13 +30,13 @@ def required_writes(present: dict[tuple[str, str], Object]) -> list[tuple[str, s
     """Return the (method, path, body) of each required write, given the existing objects by kind and name."""
     writes = []
     is_new = not any(not defaults.is_mandatory(obj) for obj in present.values())
-    for obj in defaults.objects():
+    for obj in defaults.default_objects():
         name = obj["metadata"]["name"]
         found = present.get((obj["kind"], name))
         if found is None:
             if is_new or defaults.is_mandatory(obj):
                 writes.append(("POST", PATHS[obj["kind"]], obj))
-        elif _may_update(found, obj) and _differs(found["spec"], obj["spec"]):
+        elif _may_update(found, obj) and _has_different_spec(found["spec"], obj["spec"]):
             writes.append(("PUT", f"{PATHS[obj['kind']]}/{name}", {**found, "spec": obj["spec"]}))
     return writes
 
@@ -64,7 +64,7 @@ def desired_status(schema: Object, levels: set[str], now: str) -> Object | None:
 
 
 class ConfigEnsurer:
-    def __init__(self, cache: WatchCache, clock: Clock, send: Send) -> None:
+    def __init__(self, cache: WatchCache, clock: Clock, send: SendRequest) -> None:
         self._caches = {
             "FlowSchema": cache.at(SCHEMAS_PREFIX),
             "PriorityLevelConfiguration": cache.at(LEVELS_PREFIX),
@@ -80,15 +80,15 @@ class ConfigEnsurer:
             now = self._clock.monotonic()
             revisions = tuple(cache.changed_revision for cache in self._caches.values())
             if revisions != seen or now >= due:
-                seen, due = revisions, now + PERIOD_S
+                seen, due = revisions, now + RESYNC_INTERVAL_S
                 await self.reconcile()
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     async def reconcile(self) -> None:
         """Create or update the default objects and statuses. Failed writes are retried in the next round."""
-        for method, path, body in required_writes(self._present()):
+        for method, path, body in required_writes(self._existing_objects()):
             await self._send(method, path, body)
-        present = self._present()
+        present = self._existing_objects()
         levels = {name for kind, name in present if kind == "PriorityLevelConfiguration"}
         levels |= {obj["metadata"]["name"] for obj in defaults.MANDATORY_LEVELS}
         for (kind, name), obj in present.items():
@@ -97,7 +97,7 @@ class ConfigEnsurer:
                 if updated is not None:
                     await self._send("PUT", f"{PATHS[kind]}/{name}/status", updated)
 
-    def _present(self) -> dict[tuple[str, str], Object]:
+    def _existing_objects(self) -> dict[tuple[str, str], Object]:
         found = {}
         for kind, cache in self._caches.items():
             for entry in cache.entries.values():
@@ -109,11 +109,13 @@ class ConfigEnsurer:
 def _may_update(found: Object, wanted: Object) -> bool:
     if defaults.is_mandatory(wanted):
         return True
-    return (found["metadata"].get("annotations") or {}).get(defaults.AUTOUPDATE) == "true"
+    return (found["metadata"].get("annotations") or {}).get(defaults.AUTOUPDATE_ANNOTATION) == "true"
 
 
-def _differs(found: Any, wanted: Any) -> bool:
+def _has_different_spec(found: Any, wanted: Any) -> bool:
     """Return whether a stored spec differs from the desired one, ignoring fields that defaulting added."""
     if isinstance(wanted, dict):
-        return not isinstance(found, dict) or any(_differs(found.get(key), value) for key, value in wanted.items())
+        return not isinstance(found, dict) or any(
+            _has_different_spec(found.get(key), value) for key, value in wanted.items()
+        )
     return found != wanted

@@ -11,12 +11,12 @@ from typing import Any
 from kubus.actors.apiserver.flowcontrol import defaults
 from kubus.actors.apiserver.flowcontrol.queues import FairQueues, QueuedRequest
 from kubus.actors.apiserver.flowcontrol.schemas import Classifier, Schema
-from kubus.actors.apiserver.flowcontrol.seats import PriorityLevel, Seats
+from kubus.actors.apiserver.flowcontrol.seats import PriorityLevel, SeatPool
 from kubus.actors.apiserver.request.call import Identity
 from kubus.actors.apiserver.request.request_info import RequestInfo
 
 CONCURRENCY_LIMIT, QUEUE_FULL, TIME_OUT = "concurrency-limit", "queue-full", "time-out"
-FALLBACK = "catch-all"
+FALLBACK_LEVEL = "catch-all"
 _NO_REQUESTS: tuple[QueuedRequest, ...] = ()
 
 
@@ -24,9 +24,9 @@ class RequestRejectedError(Exception):
     """No seat is free and the request cannot be queued. `args[0]` is the reason."""
 
 
-class Fairness:
+class FairnessDispatcher:
     def __init__(self, seats: int) -> None:
-        self.seats = Seats(seats)
+        self.seats = SeatPool(seats)
         self._queues: dict[str, FairQueues] = {}
         self._schemas: dict[str, Schema] = {}
         self.waiting = 0
@@ -45,7 +45,7 @@ class Fairness:
             for obj in (*defaults.MANDATORY_LEVELS, *levels)
         }
         self.seats.configure(specs)
-        self._queues = {name: FairQueues(_queuing(spec)) for name, (_, spec) in specs.items()}
+        self._queues = {name: FairQueues(_queuing_config(spec)) for name, (_, spec) in specs.items()}
         self._compile((*defaults.MANDATORY_SCHEMAS, *schemas))
         seated = [
             request for request in sorted(waiting, key=lambda request: request.arrived) if not self._requeue(request)
@@ -57,16 +57,16 @@ class Fairness:
         schema = self.classifier.schema_of(identity, info)
         level = self.seats.levels[schema.level]
         request = QueuedRequest(schema, level, 1 if width <= 1 else max(1, min(width, level.nominal)), now)
-        if not level.waiting and self._may_take(level, request.width) and self.seats.take(level, request.width):
+        if not level.waiting and self._can_bypass_queue(level, request.width) and self.seats.take(level, request.width):
             request.seated = True
             schema.dispatched += 1
             return request
         queues = self._queues[schema.level]
         if queues.rejects:
-            raise self._rejected(schema, CONCURRENCY_LIMIT)
+            raise self._record_rejection(schema, CONCURRENCY_LIMIT)
         request.flow = (schema.name, schema.flow(identity, info))
         if not queues.join(request):
-            raise self._rejected(schema, QUEUE_FULL)
+            raise self._record_rejection(schema, QUEUE_FULL)
         level.waiting += 1
         self.waiting += 1
         return request
@@ -83,7 +83,7 @@ class Fairness:
         self._queues[request.level.name].abandon(request)
         request.level.waiting -= 1
         self.waiting -= 1
-        self._rejected(request.schema, TIME_OUT)
+        self._record_rejection(request.schema, TIME_OUT)
 
     def _compile(self, objects: Iterable[Mapping[str, Any]]) -> None:
         """Compile the FlowSchemas, ignoring those whose priority level does not exist."""
@@ -93,7 +93,7 @@ class Fairness:
             if schema.name in known:
                 schema.dispatched, schema.rejected = known[schema.name].dispatched, known[schema.name].rejected
         usable = [schema for schema in self._schemas.values() if schema.level in self._queues]
-        self.classifier = Classifier(usable, self._schemas[FALLBACK])
+        self.classifier = Classifier(usable, self._schemas[FALLBACK_LEVEL])
 
     def _seat_waiting(self, now: float) -> list[QueuedRequest]:
         seated: list[QueuedRequest] = []
@@ -119,14 +119,14 @@ class Fairness:
         is_owed = False
         for level in levels:
             request = self._queues[level.name].next()
-            assert request is not None, "a waiting request is in a queue"
+            assert request is not None, "a waiting request must be in a queue"
             is_own = level.in_use + request.width <= level.nominal
             if (is_own or not is_owed) and self.seats.take(level, request.width):
                 return request
             is_owed = is_owed or is_own
         return None
 
-    def _may_take(self, level: PriorityLevel, width: int) -> bool:
+    def _can_bypass_queue(self, level: PriorityLevel, width: int) -> bool:
         """Return whether a level may bypass waiting requests. It may not borrow while others wait for their own
         seats.
         """
@@ -141,7 +141,7 @@ class Fairness:
         request.level.waiting -= 1
         self.waiting -= 1
         request.queue = None
-        request.level = self.seats.levels.get(request.level.name) or self.seats.levels[FALLBACK]
+        request.level = self.seats.levels.get(request.level.name) or self.seats.levels[FALLBACK_LEVEL]
         queues = self._queues.get(request.level.name)
         if queues is not None and not queues.rejects and queues.join(request):
             request.level.waiting += 1
@@ -151,10 +151,10 @@ class Fairness:
         request.seated = True
         return False
 
-    def _rejected(self, schema: Schema, reason: str) -> RequestRejectedError:
+    def _record_rejection(self, schema: Schema, reason: str) -> RequestRejectedError:
         schema.rejected[reason] = schema.rejected.get(reason, 0) + 1
         return RequestRejectedError(reason)
 
 
-def _queuing(spec: Mapping[str, Any]) -> Mapping[str, Any] | None:
+def _queuing_config(spec: Mapping[str, Any]) -> Mapping[str, Any] | None:
     return ((spec.get("limited") or {}).get("limitResponse") or {}).get("queuing")

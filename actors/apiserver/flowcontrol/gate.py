@@ -11,7 +11,7 @@ from typing import Any
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from kubus.actors.apiserver.flowcontrol.fairness import Fairness, RequestRejectedError
+from kubus.actors.apiserver.flowcontrol.fairness import FairnessDispatcher, RequestRejectedError
 from kubus.actors.apiserver.flowcontrol.queues import QueuedRequest
 from kubus.actors.apiserver.flowcontrol.schemas import Schema
 from kubus.actors.apiserver.request.call import ApiCall
@@ -40,7 +40,7 @@ class Gate:
         self._configured = (-1, -1)
         self._heads: dict[str, bytes] = {}
         self._waiting: dict[QueuedRequest, asyncio.Future[None]] = {}
-        self.fairness = Fairness(seats)
+        self.fairness = FairnessDispatcher(seats)
         self.waited_s: dict[str, float] = {}  # total queue time of dispatched requests, by priority level
 
     def enter(self, call: ApiCall, info: RequestInfo) -> QueuedRequest:
@@ -51,7 +51,7 @@ class Gate:
         try:
             request = self.fairness.enter(call.identity, info, width, self._clock.monotonic())
         except RequestRejectedError as rejected:
-            raise _too_many(rejected.args[0]) from rejected
+            raise _too_many_requests_error(rejected.args[0]) from rejected
         call.response_headers += self._heads[request.schema.name]
         return request
 
@@ -65,7 +65,7 @@ class Gate:
         except TimeoutError:
             if not request.seated:
                 self.fairness.abandon(request)
-                raise _too_many("time-out") from None
+                raise _too_many_requests_error("time-out") from None
         except asyncio.CancelledError:
             if request.seated:
                 self.leave(request)
@@ -185,6 +185,6 @@ _LEVEL_GAUGES = (
 )
 
 
-def _too_many(reason: str) -> errors.ApiError:
+def _too_many_requests_error(reason: str) -> errors.ApiError:
     message = f"too many requests, please try again later ({reason})"
     return errors.too_many_requests(message, RETRY_AFTER_S)

@@ -15,7 +15,7 @@ from typing import Any
 
 ESTIMATED_SERVICE_S = 0.003  # assumed request duration until it is known, as in Kubernetes
 HAND_CACHE_SIZE = 4096  # number of flows whose hand is cached
-DEALT_BYTES = 16  # hash size; more than the 60 bits that validation allows a hand to use
+HAND_HASH_BYTES = 16  # hash size; more than the 60 bits that validation allows a hand to use
 
 
 class QueuedRequest:
@@ -71,7 +71,7 @@ class FairQueues:
 
     def join(self, request: QueuedRequest) -> bool:
         """Enqueue a request. Return False if its queue is full."""
-        queue = min((self._queue(i) for i in self._hand(request.flow)), key=lambda one: one.work)
+        queue = min((self._queue(i) for i in self._hand_for_flow(request.flow)), key=lambda one: one.work)
         if len(queue.turns) >= self._length_limit:
             return False
         if not queue.turns:
@@ -91,7 +91,7 @@ class FairQueues:
     def serve(self, request: QueuedRequest) -> None:
         """Dequeue the request that `next` returned, and charge its queue."""
         queue = request.queue
-        assert queue is not None, "only waiting requests are served"
+        assert queue is not None, "only a queued request can be dispatched"
         assert queue.turns[0] is request, "requests are served in arrival order"
         self._virtual = max(self._virtual, queue.finish)
         queue.turns.popleft()
@@ -102,7 +102,7 @@ class FairQueues:
     def abandon(self, request: QueuedRequest) -> None:
         """Remove a waiting request from its queue."""
         queue = request.queue
-        assert queue is not None, "only waiting requests are abandoned"
+        assert queue is not None, "only a queued request can be removed"
         queue.turns.remove(request)
         self._left(queue, request)
         request.queue = None
@@ -119,7 +119,7 @@ class FairQueues:
     def _queue(self, index: int) -> Queue:
         return self._queues.get(index) or self._queues.setdefault(index, Queue())
 
-    def _hand(self, flow: tuple[str, str]) -> tuple[int, ...]:
+    def _hand_for_flow(self, flow: tuple[str, str]) -> tuple[int, ...]:
         hand = self._hands.get(flow)
         if hand is None:
             if len(self._hands) >= HAND_CACHE_SIZE:
@@ -130,7 +130,7 @@ class FairQueues:
 
 def deal_hand(flow: tuple[str, str], deck: int, hand_size: int) -> tuple[int, ...]:
     """Return a flow's hand: `hand_size` distinct queue indexes below `deck`, chosen deterministically."""
-    digest = hashlib.blake2b("\0".join(flow).encode(), digest_size=DEALT_BYTES).digest()
+    digest = hashlib.blake2b("\0".join(flow).encode(), digest_size=HAND_HASH_BYTES).digest()
     number = int.from_bytes(digest, "big")
     dealt: list[int] = []
     for i in range(min(hand_size, deck)):

@@ -33,7 +33,7 @@ class PriorityLevel:
         return self.in_use / self.nominal if self.nominal else math.inf
 
 
-class Seats:
+class SeatPool:
     def __init__(self, total: int) -> None:
         self.total = total
         self.levels: dict[str, PriorityLevel] = {}
@@ -45,7 +45,7 @@ class Seats:
 
         A deleted level keeps only the seats of its running requests.
         """
-        shares = {name: _shares(spec) for name, (_, spec) in specs.items()}
+        shares = {name: _concurrency_shares(spec) for name, (_, spec) in specs.items()}
         whole = sum(shares.values()) or 1
         for name in self.levels.keys() - specs.keys():
             self._set_limits(self.levels[name], 0, 0, 0)
@@ -94,6 +94,6 @@ class Seats:
         level.nominal, level.sure, level.ceiling = nominal, sure, ceiling
 
 
-def _shares(spec: Mapping[str, Any]) -> int:
+def _concurrency_shares(spec: Mapping[str, Any]) -> int:
     part = spec.get("limited") or spec.get("exempt") or {}
     return part.get("nominalConcurrencyShares") or 0

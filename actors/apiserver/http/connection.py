@@ -17,10 +17,15 @@ from typing import Protocol
 import httptools
 
 from kubus.actors.apiserver.authentication import x509
-from kubus.actors.apiserver.flowcontrol.memory import Release
-from kubus.actors.apiserver.http.framing import CONTINUE, MALFORMED, STATUS_LINES, TOO_LARGE_HEAD
+from kubus.actors.apiserver.flowcontrol.limits import Release
 from kubus.actors.apiserver.http.request import Request
-from kubus.actors.apiserver.http.response_writer import ResponseWriter
+from kubus.actors.apiserver.http.response_writer import (
+    BAD_REQUEST_RESPONSE,
+    CONTINUE_RESPONSE,
+    HEADERS_TOO_LARGE_RESPONSE,
+    STATUS_LINES,
+    ResponseWriter,
+)
 from kubus.actors.apiserver.http.tls_transport import TlsTransport
 from kubus.actors.apiserver.request.call import MAX_BODY_BYTES, Identity
 from kubus.actors.apiserver.verbs.connect.upgraded_connection import UpgradedConnection
@@ -30,13 +35,13 @@ UNAUTHORIZED_BODY_BYTES = (
     64 << 10
 )  # body bytes buffered before authorization, which bounds the cost of anonymous clients
 MAX_PIPELINED = 16  # waiting requests before the connection is aborted; reading pauses much earlier
-PAUSE_PIPELINED = 2  # waiting requests before reading pauses; one may directly follow the previous response
-ARRIVAL_S = 60.0  # timeout for receiving a complete request
-RESERVE_S = 45.0  # part of ARRIVAL_S to wait for memory for a long body before responding with 429
-IDLE_S = 120.0  # timeout for a connection without requests
+PIPELINE_PAUSE_THRESHOLD = 2  # waiting requests before reading pauses; one may directly follow the previous response
+REQUEST_READ_TIMEOUT_S = 60.0  # timeout for receiving a complete request
+MEMORY_WAIT_TIMEOUT_S = 45.0  # part of ARRIVAL_S to wait for memory for a long body before responding with 429
+IDLE_TIMEOUT_S = 120.0  # timeout for a connection without requests
 
 
-class Front(Protocol):
+class RequestDispatcher(Protocol):
     """The interface through which a connection handles its requests."""
 
     async def serve(self, connection: "Connection", request: Request) -> None:
@@ -55,7 +60,7 @@ class Front(Protocol):
 class Connection(ResponseWriter):
     def __init__(
         self,
-        front: Front,
+        front: RequestDispatcher,
         connections: "set[Connection]",
         tasks: "set[asyncio.Task[None]]",
         on_authenticated: Callable[[asyncio.Transport], None] = lambda transport: None,
@@ -100,8 +105,8 @@ class Connection(ResponseWriter):
         tls = transport.get_extra_info("ssl_object")
         if tls is not None:
             certificate = tls.getpeercert()
-            self.identity = x509.identity(certificate, tls.getpeercert(binary_form=True))
-            self.certified_s = x509.issued_s(certificate)
+            self.identity = x509.identity_from_certificate(certificate, tls.getpeercert(binary_form=True))
+            self.certified_s = x509.issue_time_s(certificate)
             if self.identity is not None:
                 self.mark_authenticated()
 
@@ -143,7 +148,7 @@ class Connection(ResponseWriter):
         except httptools.HttpParserUpgrade as upgrade:
             self._buffer_early_data(data[upgrade.args[0] :])
         except httptools.HttpParserError:
-            self._reject(MALFORMED)
+            self._reject(BAD_REQUEST_RESPONSE)
         else:
             if self._request is not None:
                 self._limit_unparsed(len(data), has_progressed=self._head_bytes + self._body_bytes != parsed_bytes)
@@ -176,7 +181,7 @@ class Connection(ResponseWriter):
         """Return whether the connection has been idle, or receiving one request, for too long."""
         if self._current is not None:
             return False
-        return now - self.since > (ARRIVAL_S if self._request is not None else IDLE_S)
+        return now - self.since > (REQUEST_READ_TIMEOUT_S if self._request is not None else IDLE_TIMEOUT_S)
 
     def _reject(self, response: bytes) -> None:
         """Write an error response for an invalid request and close the connection."""
@@ -197,7 +202,7 @@ class Connection(ResponseWriter):
 
     def on_url(self, url: bytes) -> None:
         request = self._request
-        assert request is not None, "a request has begun"
+        assert request is not None, "the parser must call on_message_begin first"
         request.url += url
         self._head_bytes += len(url)
         if self._head_bytes > MAX_HEAD_BYTES:
@@ -264,7 +269,7 @@ class Connection(ResponseWriter):
             self._begin(request)
         else:
             self._waiting.append(request)
-            if len(self._waiting) >= PAUSE_PIPELINED and not self._paused:
+            if len(self._waiting) >= PIPELINE_PAUSE_THRESHOLD and not self._paused:
                 self._paused = True
                 self._transport.pause_reading()
             if len(self._waiting) > MAX_PIPELINED:
@@ -279,7 +284,7 @@ class Connection(ResponseWriter):
 
     async def _read_if_admitted(self, request: Request) -> None:
         try:
-            is_admitted = await self._front.admits(self, request) and await self._reserve(request)
+            is_admitted = await self._front.admits(self, request) and await self._reserve_body_memory(request)
         except Exception as error:  # noqa: BLE001 - an internal error closes only this connection
             self._transport.abort()
             self._front.failed(error)
@@ -290,21 +295,21 @@ class Connection(ResponseWriter):
         elif is_admitted:
             self._is_authorized = True
             if self._expects_continue and self._current is None:
-                self._transport.write(CONTINUE)
+                self._transport.write(CONTINUE_RESPONSE)
             self._resume_reading()
         else:
             self._body, self._request = [], None
             request.keep_alive = False
             self._enqueue(request)
 
-    async def _reserve(self, request: Request) -> bool:
+    async def _reserve_body_memory(self, request: Request) -> bool:
         """Reserve memory for the rest of a body. Return False if none becomes available in time."""
         announced_bytes = request.announced_bytes
         size_bytes = MAX_BODY_BYTES if announced_bytes is None else min(announced_bytes, MAX_BODY_BYTES)
         if size_bytes <= UNAUTHORIZED_BODY_BYTES or self._request is not request:
             return True
         try:
-            async with asyncio.timeout(RESERVE_S):
+            async with asyncio.timeout(MEMORY_WAIT_TIMEOUT_S):
                 release = await self._front.reserve(request, size_bytes)
         except TimeoutError:
             request.is_shed = self._request is request
@@ -326,7 +331,7 @@ class Connection(ResponseWriter):
 
     def _reject_large_head(self) -> None:
         self._request = None
-        self._reject(TOO_LARGE_HEAD)
+        self._reject(HEADERS_TOO_LARGE_RESPONSE)
 
     # Handling requests
 

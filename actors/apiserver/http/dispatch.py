@@ -5,17 +5,16 @@ used, and without either the request is anonymous. An invalid token gets 401 eve
 """
 
 import asyncio
+import zlib
+from collections.abc import AsyncIterator
 from itertools import count
 from typing import Any
 
-from kubus.actors.apiserver.authentication.bearer import BearerTokens
+from kubus.actors.apiserver.authentication.bearer import BearerTokens, extract_token
 from kubus.actors.apiserver.authentication.impersonation import impersonate
 from kubus.actors.apiserver.authentication.joined_nodes import JoinedNodes
-from kubus.actors.apiserver.authentication.websocket_token import extract_token
 from kubus.actors.apiserver.authorization.authorizer import Authorizer
-from kubus.actors.apiserver.flowcontrol.inflight import RETRY_AFTER_S
-from kubus.actors.apiserver.flowcontrol.memory import Release
-from kubus.actors.apiserver.http import compression
+from kubus.actors.apiserver.flowcontrol.limits import RETRY_AFTER_S, Release
 from kubus.actors.apiserver.http.connection import Connection
 from kubus.actors.apiserver.http.request import Request
 from kubus.actors.apiserver.request.call import (
@@ -33,11 +32,58 @@ from kubus.actors.apiserver.resources.prepare import new_uid
 from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError
 from kubus.api import errors
 
+MIN_GZIP_BYTES = 128 << 10  # larger responses are compressed, as in Kubernetes
+GZIP_LEVEL = 1
+_GZIP_FORMAT = 16 + zlib.MAX_WBITS
+GZIP_HEADERS = b"content-encoding: gzip\r\nvary: accept-encoding\r\n"
+
+
+def should_compress(request: Request, response: ApiResponse) -> bool:
+    """Return whether a response is large and not yet encoded, and the client accepts gzip.
+
+    The gzip level is 1, as in Kubernetes, because higher levels cost several times more CPU for little gain.
+    Compression runs in a thread. A long list is compressed in chunks, so it is never fully in memory.
+    """
+    return (
+        response.size_bytes > MIN_GZIP_BYTES
+        and request.method != "HEAD"
+        and _accepts_gzip(request)
+        and not any(name.lower() == "content-encoding" for name in response.headers)
+    )
+
+
+_ZERO_WEIGHTS = (b"q=0", b"q=0.", b"q=0.0", b"q=0.00", b"q=0.000")  # all spellings of a zero quality value
+
+
+def _accepts_gzip(request: Request) -> bool:
+    for name, value in request.others:
+        if name == b"accept-encoding":
+            for choice in value.lower().split(b","):
+                coding, _, weight = choice.partition(b";")
+                if coding.strip() == b"gzip" and weight.replace(b" ", b"") not in _ZERO_WEIGHTS:
+                    return True
+    return False
+
+
+async def compress(response: ApiResponse) -> ApiResponse:
+    """Return a copy of a response with its body compressed."""
+    body = await asyncio.to_thread(zlib.compress, response.body, GZIP_LEVEL, _GZIP_FORMAT)
+    return ApiResponse(response.status, body, response.content_type, response.headers, response.warnings)
+
+
+async def compress_chunks(response: LargeResponse) -> AsyncIterator[bytes]:
+    """Yield the compressed body of a long response in chunks, some of which may be empty."""
+    compressor = zlib.compressobj(GZIP_LEVEL, zlib.DEFLATED, _GZIP_FORMAT)
+    for piece in response.pieces():
+        yield await asyncio.to_thread(compressor.compress, piece)
+    yield compressor.flush()
+
+
 MAX_AUDIT_ID_CHARS = 64  # a longer client-supplied Audit-ID is ignored, so that it cannot fill the log
 MAX_WARNINGS = 20  # Warning headers per response; more could exceed the client's header limit
 
 
-class HttpFront:
+class HttpDispatcher:
     def __init__(
         self,
         handler: Handler,
@@ -81,10 +127,10 @@ class HttpFront:
             head = b"audit-id: %b\r\n%b%b" % (
                 call.audit_id.encode("latin-1"),
                 call.response_headers,
-                _headers(response),
+                _encode_response_headers(response),
             )
-            if response.size_bytes > compression.GZIP_FROM_BYTES and compression.should_compress(request, response):
-                await self._write_compressed(connection, response, head + compression.HEAD)
+            if response.size_bytes > MIN_GZIP_BYTES and should_compress(request, response):
+                await self._write_compressed(connection, response, head + GZIP_HEADERS)
             elif isinstance(response, LargeResponse) and request.method != "HEAD":
                 await connection.write_large_response(response, head)
             else:
@@ -94,7 +140,7 @@ class HttpFront:
         else:
             head = b"audit-id: %b\r\n%b%b" % (
                 call.audit_id.encode("latin-1"),
-                _headers(response),
+                _encode_response_headers(response),
                 call.response_headers,
             )
             await self._stream(connection, response, head)
@@ -143,7 +189,7 @@ class HttpFront:
         Raises ApiError for the certificate of a removed node.
         """
         if authorization != connection.authorization:
-            connection.authorization, connection.token = authorization, _token(authorization)
+            connection.authorization, connection.token = authorization, _parse_bearer_token(authorization)
         if connection.token is None:
             return self._certificate_identity(connection)
         return self._bearer.authenticate(connection.token)
@@ -165,12 +211,12 @@ class HttpFront:
     async def _write_compressed(self, connection: Connection, response: ApiResponse, head: bytes) -> None:
         """Write a gzip-compressed response. A long response is streamed, because its compressed length is unknown."""
         if not isinstance(response, LargeResponse):
-            connection.write_response(await compression.compress(response), head, is_head=False)
+            connection.write_response(await compress(response), head, is_head=False)
             return
         whole = False
         try:
             connection.begin_stream(response.status, response.content_type, head)
-            async for piece in compression.compress_chunks(response):
+            async for piece in compress_chunks(response):
                 await connection.write_chunk(piece)
                 if connection.is_lost:
                     return
@@ -181,7 +227,7 @@ class HttpFront:
     async def _upgrade(self, connection: Connection, response: UpgradeResponse) -> None:
         """Hand the connection to the upgraded protocol, and close it when that finishes."""
         try:
-            await response.run(connection.take_over(_headers(response)))
+            await response.run(connection.take_over(_encode_response_headers(response)))
         except ConnectionClosedError:
             return
         except asyncio.CancelledError:
@@ -243,21 +289,21 @@ def _upgrade_header(request: Request) -> str:
     return next((value.decode("latin-1").strip() for name, value in request.others if name == b"upgrade"), "")
 
 
-def _headers(response: ApiResponse | StreamResponse) -> bytes:
+def _encode_response_headers(response: ApiResponse | StreamResponse) -> bytes:
     warnings = response.warnings if isinstance(response, ApiResponse) else None
     if not response.headers and not warnings:
         return b""
     lines = [f"{name.lower()}: {value}\r\n".encode("latin-1") for name, value in response.headers.items()]
-    lines += [b"warning: " + _warning(text) + b"\r\n" for text in (warnings or ())[:MAX_WARNINGS]]
+    lines += [b"warning: " + _format_warning_header(text) + b"\r\n" for text in (warnings or ())[:MAX_WARNINGS]]
     return b"".join(lines)
 
 
-def _token(authorization: bytes) -> str | None:
+def _parse_bearer_token(authorization: bytes) -> str | None:
     """Return the bearer token in an Authorization header, or None if the header has another scheme or is empty."""
     return authorization[7:].strip().decode("latin-1") if authorization[:7].lower() == b"bearer " else None
 
 
-def _warning(text: str) -> bytes:
+def _format_warning_header(text: str) -> bytes:
     """Return a Warning header value with code 299, which kubectl prints."""
     quoted = text.replace("\\", "\\\\").replace('"', '\\"')
     printable = "".join(c if c.isprintable() else " " for c in quoted)

@@ -4,12 +4,42 @@ Chunked writes wait while the client reads too slowly. A client that stops readi
 """
 
 import asyncio
+from functools import lru_cache
+from http import HTTPStatus
 from typing import cast
 
-from kubus.actors.apiserver.http.framing import CLOSE, COMMON, STATUS_LINES, chunk, chunk_for_many
 from kubus.actors.apiserver.request.call import ApiResponse, LargeResponse
 
-STALLED_READER_S = 60.0  # how long a client may leave the send buffer full
+
+class _StatusLines(dict[int, bytes]):
+    """Status lines by code. A line for a non-standard code from a proxied server is generated on demand."""
+
+    def __missing__(self, status: int) -> bytes:
+        return b"HTTP/1.1 %d Unknown\r\n" % status
+
+
+STATUS_LINES = _StatusLines(
+    {status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode() for status in HTTPStatus}
+)
+CONTINUE_RESPONSE = b"HTTP/1.1 100 Continue\r\n\r\n"
+BAD_REQUEST_RESPONSE = b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
+HEADERS_TOO_LARGE_RESPONSE = (
+    b"HTTP/1.1 431 Request Header Fields Too Large\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
+)
+COMMON_HEADERS = b"cache-control: no-cache, private\r\n"
+CONNECTION_CLOSE_HEADER = b"connection: close\r\n"
+
+
+def encode_chunk(data: bytes) -> bytes:
+    return b"%x\r\n%b\r\n" % (len(data), data)
+
+
+encode_chunk_cached = lru_cache(maxsize=1)(
+    encode_chunk
+)  # cached, because the same event goes to many watchers in a row
+
+
+STALLED_READER_TIMEOUT_S = 60.0  # how long a client may leave the send buffer full
 SPLIT_BYTES = 32 << 10  # larger bodies are written separately from the headers, to avoid a copy
 
 
@@ -69,11 +99,11 @@ class ResponseWriter(asyncio.Protocol):
                 b"%b%bcontent-type: %b\r\n%b%b%b\r\n"
                 % (
                     STATUS_LINES[status],
-                    COMMON,
+                    COMMON_HEADERS,
                     content_type.encode("latin-1"),
                     b"transfer-encoding: chunked\r\n" if self._chunked else b"",
                     headers,
-                    CLOSE if self.closing else b"",
+                    CONNECTION_CLOSE_HEADER if self.closing else b"",
                 )
             )
 
@@ -81,13 +111,13 @@ class ResponseWriter(asyncio.Protocol):
         """Write a stream chunk without waiting. Return False if writing is paused or the connection is closed."""
         if self._drained is not None or self._transport.is_closing():
             return False
-        self._transport.write(chunk_for_many(data) if self._chunked else data)
+        self._transport.write(encode_chunk_cached(data) if self._chunked else data)
         return True
 
     async def write_chunk(self, data: bytes) -> None:
         """Write a stream chunk, waiting for buffer space first."""
         if await self._wait_writable() and data:
-            self._transport.write(chunk(data) if self._chunked else data)
+            self._transport.write(encode_chunk(data) if self._chunked else data)
 
     def end_stream(self, *, whole: bool) -> None:
         """End a stream. If it is not `whole`, close the connection so that the client detects the truncation."""
@@ -102,11 +132,11 @@ class ResponseWriter(asyncio.Protocol):
     def _response_head(self, response: ApiResponse, headers: bytes) -> bytes:
         return b"%b%bcontent-type: %b\r\ncontent-length: %d\r\n%b%b\r\n" % (
             STATUS_LINES[response.status],
-            b"" if b"cache-control:" in headers else COMMON,
+            b"" if b"cache-control:" in headers else COMMON_HEADERS,
             response.content_type.encode("latin-1"),
             response.size_bytes,
             headers,
-            CLOSE if self.closing else b"",
+            CONNECTION_CLOSE_HEADER if self.closing else b"",
         )
 
     async def _wait_writable(self) -> bool:
@@ -114,7 +144,7 @@ class ResponseWriter(asyncio.Protocol):
         drained = self._drained
         if drained is not None:
             try:
-                async with asyncio.timeout(STALLED_READER_S):
+                async with asyncio.timeout(STALLED_READER_TIMEOUT_S):
                     await drained
             except TimeoutError:
                 self._transport.abort()

@@ -6,7 +6,7 @@ import socket
 from pathlib import Path
 
 from kubus.actors.apiserver.http.connection import Connection
-from kubus.actors.apiserver.http.dispatch import HttpFront
+from kubus.actors.apiserver.http.dispatch import HttpDispatcher
 from kubus.actors.apiserver.http.tls_transport import TlsTransport
 from kubus.api.machine.network import IP_FREEBIND
 from kubus.runtime.actor import CannotServe
@@ -17,11 +17,13 @@ BACKLOG = 4096  # connections that wait to be accepted
 # Connections whose client has not authenticated yet. At the limit, the source address with the most such connections
 # loses its oldest. The limit is high because all clients of a cluster reconnect at once when an API server restarts.
 MAX_UNAUTHENTICATED = 2048
-ACCEPTS = 32  # connections accepted per event loop iteration
-FULL = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})  # accept() errors for exhausted resources
-FULL_PAUSE_S = 1.0  # how long to stop accepting after such an error
-SWEEP_S = 15.0  # interval between checks for timed-out connections
-DRAIN_S = 5.0  # how long running requests may take at shutdown
+MAX_ACCEPTS_PER_ITERATION = 32  # connections accepted per event loop iteration
+RESOURCE_EXHAUSTED_ERRNOS = frozenset(
+    {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
+)  # accept() errors for exhausted resources
+ACCEPT_BACKOFF_S = 1.0  # how long to stop accepting after such an error
+SWEEP_INTERVAL_S = 15.0  # interval between checks for timed-out connections
+DRAIN_TIMEOUT_S = 5.0  # how long running requests may take at shutdown
 
 
 class ListenError(CannotServe):
@@ -57,7 +59,7 @@ def server_tls(certificate: Path, key: Path, authority: Path) -> ReloadingContex
 
 
 class HttpsServer:
-    def __init__(self, front: HttpFront, listener: socket.socket, tls: ReloadingContext) -> None:
+    def __init__(self, front: HttpDispatcher, listener: socket.socket, tls: ReloadingContext) -> None:
         self._front = front
         self._listener = listener
         self._tls = tls
@@ -79,7 +81,7 @@ class HttpsServer:
         """Periodically close connections that are idle or slow to send a request, until cancelled."""
         loop = asyncio.get_running_loop()
         while True:
-            await asyncio.sleep(SWEEP_S)
+            await asyncio.sleep(SWEEP_INTERVAL_S)
             now = loop.time()
             for connection in [one for one in self._connections if one.is_overdue(now)]:
                 connection.abort()
@@ -94,19 +96,19 @@ class HttpsServer:
             connection.shut_down()
         tasks = list(self._tasks)
         if tasks:
-            await asyncio.wait(tasks, timeout=DRAIN_S)
+            await asyncio.wait(tasks, timeout=DRAIN_TIMEOUT_S)
         for connection in list(self._connections):
             connection.abort()
 
     def _accept(self) -> None:
         self._tls.refresh()
-        for _ in range(ACCEPTS):
+        for _ in range(MAX_ACCEPTS_PER_ITERATION):
             try:
                 accepted, address = self._listener.accept()
             except BlockingIOError:
                 return
             except OSError as error:
-                if error.errno in FULL:
+                if error.errno in RESOURCE_EXHAUSTED_ERRNOS:
                     self._pause()
                     return
                 continue  # the client disconnected before accept()
@@ -124,8 +126,8 @@ class HttpsServer:
 
     def _pause(self) -> None:
         self._loop.remove_reader(self._listener.fileno())
-        self._loop.call_later(FULL_PAUSE_S, self._resume)
+        self._loop.call_later(ACCEPT_BACKOFF_S, self._resume_accepting)
 
-    def _resume(self) -> None:
+    def _resume_accepting(self) -> None:
         if self._is_open:
             self.start()

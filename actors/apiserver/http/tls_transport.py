@@ -17,16 +17,16 @@ from typing import Any
 
 RECEIVE_BYTES = 64 << 10  # read per connection and event loop iteration
 RECORD_BYTES = 16 << 10  # maximum TLS record size; more data is likely only after a full record
-HANDSHAKE_S = 10.0
-CLOSE_S = 30.0  # timeout for the client to read the remaining data and close its side
-HIGH_BYTES = 64 << 10  # unsent bytes above which the protocol is paused
-LOW_BYTES = 16 << 10  # unsent bytes at which it is resumed
+HANDSHAKE_TIMEOUT_S = 10.0
+CLOSE_TIMEOUT_S = 30.0  # timeout for the client to read the remaining data and close its side
+HIGH_WATER_BYTES = 64 << 10  # unsent bytes above which the protocol is paused
+LOW_WATER_BYTES = 16 << 10  # unsent bytes at which it is resumed
 
 # Shared by all connections, because received data is copied immediately. It fits a whole record, so OpenSSL never holds
 # decrypted data that the event loop would not signal.
-_RECEIVED = memoryview(bytearray(RECEIVE_BYTES))
+_RECEIVE_BUFFER = memoryview(bytearray(RECEIVE_BYTES))
 
-NotYet = (ssl.SSLWantReadError, ssl.SSLWantWriteError)
+WOULD_BLOCK_ERRORS = (ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
 class TlsTransport(asyncio.Transport):
@@ -76,7 +76,7 @@ class TlsTransport(asyncio.Transport):
         self._is_closing = False
         self._is_closed = False
         self.reads_on = False  # deliver pending input to the protocol even after a write fails
-        self._timer = self._loop.call_later(HANDSHAKE_S, self.abort)
+        self._timer = self._loop.call_later(HANDSHAKE_TIMEOUT_S, self.abort)
         self._loop.add_reader(self._descriptor, self._handshake)
 
     # The asyncio.Transport interface
@@ -92,10 +92,10 @@ class TlsTransport(asyncio.Transport):
                 self._send_records(memoryview(data))
             elif (sent := self._socket.send(data)) < len(data):  # the client negotiated smaller records
                 self._send_records(memoryview(data)[sent:])
-        except NotYet:
+        except WOULD_BLOCK_ERRORS:
             self._buffer(memoryview(data))
         except OSError as error:
-            self._end_writing(error)
+            self._on_write_error(error)
 
     def is_closing(self) -> bool:
         return self._is_closing
@@ -104,7 +104,7 @@ class TlsTransport(asyncio.Transport):
         """Close the connection after sending the buffered data."""
         if not self._is_closing:
             self._is_closing = True
-            self._timer = self._loop.call_later(CLOSE_S, self.abort)
+            self._timer = self._loop.call_later(CLOSE_TIMEOUT_S, self.abort)
             self._loop.remove_reader(self._descriptor)
             if not self._unsent:
                 self._shutdown_tls()
@@ -133,7 +133,7 @@ class TlsTransport(asyncio.Transport):
         try:
             self._socket.do_handshake()
         except ssl.SSLWantReadError:
-            self._stop_waiting()
+            self._remove_writer()
             return
         except ssl.SSLWantWriteError:
             self._wait_writable(self._handshake)
@@ -142,31 +142,31 @@ class TlsTransport(asyncio.Transport):
             self.abort()
             return
         self._timer.cancel()
-        self._stop_waiting()
+        self._remove_writer()
         self._loop.add_reader(self._descriptor, self._readable)
         self._protocol = self._make_protocol()
         self._protocol.connection_made(self)
 
     def _readable(self) -> None:
         protocol, connection = self._protocol, self._socket
-        assert protocol is not None, "the handshake is over"
+        assert protocol is not None, "the TLS handshake must be complete"
         for _ in range(RECEIVE_BYTES // RECORD_BYTES):
             try:
-                size = connection.recv_into(_RECEIVED, RECEIVE_BYTES)
+                size = connection.recv_into(_RECEIVE_BUFFER, RECEIVE_BYTES)
             except ssl.SSLWantReadError:
                 return
             except OSError as error:  # includes SSLWantWriteError, which means that the client is not reading
                 self._end(error)
                 return
             if not size:
-                self._end_of_input()
+                self._on_eof()
                 return
-            protocol.data_received(bytes(_RECEIVED[:size]))
+            protocol.data_received(bytes(_RECEIVE_BUFFER[:size]))
             if size < RECORD_BYTES or self._is_paused or self._is_closing:
                 return
 
-    def _end_of_input(self) -> None:
-        assert self._protocol is not None, "the handshake is over"
+    def _on_eof(self) -> None:
+        assert self._protocol is not None, "the TLS handshake must be complete"
         self._loop.remove_reader(self._descriptor)
         self._is_paused = True
         if not self._protocol.eof_received():
@@ -180,7 +180,7 @@ class TlsTransport(asyncio.Transport):
         self._unsent_bytes += len(data)
         if not self._is_waiting:
             self._wait_writable(self._writable)
-        if self._unsent_bytes > HIGH_BYTES and not self._is_write_paused and self._protocol is not None:
+        if self._unsent_bytes > HIGH_WATER_BYTES and not self._is_write_paused and self._protocol is not None:
             self._is_write_paused = True
             self._protocol.pause_writing()
 
@@ -191,7 +191,7 @@ class TlsTransport(asyncio.Transport):
         try:
             while rest:
                 rest = rest[connection.send(rest) :]
-        except NotYet:
+        except WOULD_BLOCK_ERRORS:
             self._buffer(rest)
         finally:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
@@ -206,14 +206,14 @@ class TlsTransport(asyncio.Transport):
                     unsent.popleft()
                 else:
                     unsent[0] = unsent[0][sent:]
-        except NotYet:
+        except WOULD_BLOCK_ERRORS:
             pass
         except OSError as error:
-            self._end_writing(error)
+            self._on_write_error(error)
             return
         if not unsent:
-            self._stop_waiting()
-        if self._is_write_paused and self._unsent_bytes <= LOW_BYTES and self._protocol is not None:
+            self._remove_writer()
+        if self._is_write_paused and self._unsent_bytes <= LOW_WATER_BYTES and self._protocol is not None:
             self._is_write_paused = False
             self._protocol.resume_writing()
         if self._is_closing and not unsent:
@@ -223,20 +223,20 @@ class TlsTransport(asyncio.Transport):
         self._is_waiting = True
         self._loop.add_writer(self._descriptor, then)
 
-    def _stop_waiting(self) -> None:
+    def _remove_writer(self) -> None:
         if self._is_waiting:
             self._is_waiting = False
             self._loop.remove_writer(self._descriptor)
 
     # Closing
 
-    def _end_writing(self, error: OSError) -> None:
+    def _on_write_error(self, error: OSError) -> None:
         """Close after a write error, first delivering the pending input if `reads_on` is set."""
         if self.reads_on and self._protocol is not None and not self._is_closing:
             self._is_closing = True
             try:
-                while size := self._socket.recv_into(_RECEIVED, RECEIVE_BYTES):
-                    self._protocol.data_received(bytes(_RECEIVED[:size]))
+                while size := self._socket.recv_into(_RECEIVE_BUFFER, RECEIVE_BYTES):
+                    self._protocol.data_received(bytes(_RECEIVE_BUFFER[:size]))
             except OSError:
                 pass  # no more input
         self._end(error)
@@ -260,7 +260,7 @@ class TlsTransport(asyncio.Transport):
     def _linger(self) -> None:
         """Discard incoming data without decrypting it, because TLS is already shut down."""
         try:
-            if not self._socket.recv_into(_RECEIVED, RECEIVE_BYTES):
+            if not self._socket.recv_into(_RECEIVE_BUFFER, RECEIVE_BYTES):
                 self.abort()
         except BlockingIOError:
             return

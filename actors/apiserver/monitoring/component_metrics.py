@@ -16,7 +16,7 @@ from kubus.actors.apiserver.resources.discovery.discovery import version_info
 from kubus.actors.apiserver.resources.resource import Resource
 
 ApiServices = Callable[[], Mapping[str, Mapping[str, Any]]]
-_BUILD = {
+_BUILD_INFO_LABELS = {
     "build_date": "buildDate", "compiler": "compiler", "git_commit": "gitCommit", "git_tree_state": "gitTreeState",
     "git_version": "gitVersion", "go_version": "goVersion", "major": "major", "minor": "minor", "platform": "platform",
 }  # fmt: skip
@@ -26,9 +26,9 @@ class BuildInfo(Collector):
     def collect(self) -> Iterator[Metric]:
         info = version_info()
         build = GaugeMetricFamily(
-            "kubernetes_build_info", "Build information, in the labels; always 1.", labels=list(_BUILD)
+            "kubernetes_build_info", "Build information, in the labels; always 1.", labels=list(_BUILD_INFO_LABELS)
         )
-        build.add_metric([str(info[name]) for name in _BUILD.values()], 1)
+        build.add_metric([str(info[name]) for name in _BUILD_INFO_LABELS.values()], 1)
         yield build
 
 
@@ -71,17 +71,17 @@ class ApiServiceAvailability(Collector):
 def render_slis(checks: dict[str, str]) -> bytes:
     """Return the body of /metrics/slis. `checks` maps each health check to its error message, or "" if it passes."""
     registry = CollectorRegistry()
-    registry.register(_Health(checks))
+    registry.register(_HealthCheckCollector(checks))
     return generate_latest(registry)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class _Health(Collector):
+class _HealthCheckCollector(Collector):
     checks: dict[str, str]
 
     def collect(self) -> Iterator[Metric]:
         found = GaugeMetricFamily("kubernetes_healthcheck", "1 if the health check passes.", labels=["name", "type"])
-        for path in sorted(health.PATHS):
+        for path in sorted(health.HEALTH_PATHS):
             for name, problem in health.checks_for_path(path, self.checks).items():
                 found.add_metric([name, path[1:]], 0 if problem else 1)
         yield found

@@ -21,12 +21,12 @@ from kubus.runtime.messages import HealthRequest
 TIMEOUT_S = 2.0  # checks run concurrently; a slower component is unhealthy
 SERVING = "serving"
 OK = ""
-_LEASES = {"controller-manager": "kube-controller-manager", "scheduler": "kube-scheduler"}
+_LEASE_NAME_BY_ROLE = {"controller-manager": "kube-controller-manager", "scheduler": "kube-scheduler"}
 
 Check = tuple[str, str]  # (name, error message or "" if healthy)
 
 
-class BusComponents:
+class BusComponentHealthChecker:
     def __init__(
         self, client: Client, directory: Directory, name: str, state: StateClient, cache: WatchCache, clock: Clock
     ) -> None:
@@ -40,7 +40,7 @@ class BusComponents:
     async def checks(self) -> list[Check]:
         """Return the name and error message of each component, sorted by name."""
         members = self._directory.of_role("state")
-        asked: list[Awaitable[Check]] = [self._check_leader_elected(role) for role in _LEASES]
+        asked: list[Awaitable[Check]] = [self._check_leader_elected(role) for role in _LEASE_NAME_BY_ROLE]
         asked += [self._check_member(f"etcd-{number}", name) for number, name in enumerate(members)]
         if not members:
             asked.append(self._check_etcd())
@@ -49,12 +49,12 @@ class BusComponents:
     async def _check_leader_elected(self, role: str) -> Check:
         own = f"{role}@{self._node}"
         if own not in self._directory.names:
-            return role, self._lease_error(_LEASES[role])
+            return role, self._lease_error(_LEASE_NAME_BY_ROLE[role])
         try:
             endpoint = self._directory.control(own)
             health = await self._client.request(endpoint, HealthRequest(), timeout_s=TIMEOUT_S)
         except BusError as error:
-            return role, self._lease_error(_LEASES[role], own) and f"{own}: {error}"
+            return role, self._lease_error(_LEASE_NAME_BY_ROLE[role], own) and f"{own}: {error}"
         return role, OK if health.state == SERVING else f"{own} is {health.state} {health.detail}".rstrip()
 
     def _lease_error(self, name: str, apart_from: str = "") -> str:

@@ -14,19 +14,19 @@ from urllib.parse import parse_qsl
 from kubus.actors.apiserver.request.call import TEXT, ApiResponse
 from kubus.api import errors
 
-PATHS = frozenset({"/healthz", "/livez", "/readyz"})
-LIVENESS = ("ping", "informer-sync")  # an unreachable datastore or a shutdown is no reason for a restart
+HEALTH_PATHS = frozenset({"/healthz", "/livez", "/readyz"})
+LIVENESS_CHECKS = ("ping", "informer-sync")  # an unreachable datastore or a shutdown is no reason for a restart
 
 
-def is_health(path: str) -> bool:
-    return path in PATHS or path.startswith(("/healthz/", "/livez/", "/readyz/"))
+def is_health_path(path: str) -> bool:
+    return path in HEALTH_PATHS or path.startswith(("/healthz/", "/livez/", "/readyz/"))
 
 
 def checks_for_path(path: str, checks: dict[str, str]) -> dict[str, str]:
     """Return the checks that apply to a health endpoint."""
     if path != "/livez":
         return checks
-    return {check: problem for check, problem in checks.items() if check in LIVENESS}
+    return {check: problem for check, problem in checks.items() if check in LIVENESS_CHECKS}
 
 
 def respond(path: str, query: str, checks: dict[str, str]) -> ApiResponse:

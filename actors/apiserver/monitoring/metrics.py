@@ -12,10 +12,10 @@ from prometheus_client import CollectorRegistry
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from kubus.actors.apiserver.flowcontrol.inflight import InFlight
+from kubus.actors.apiserver.flowcontrol.limits import InFlightLimiter
 from kubus.actors.apiserver.monitoring.component_metrics import DeprecatedRequests
 from kubus.actors.apiserver.request.request_info import RequestInfo
-from kubus.actors.apiserver.storage.cache.watch_cache import ROOT, WatchCache
+from kubus.actors.apiserver.storage.cache.watch_cache import REGISTRY_PREFIX, WatchCache
 
 MAX_SERIES = 5_000  # enough for all verbs of a few hundred resources; further series are merged
 LABELS = ["verb", "dry_run", "group", "version", "resource", "subresource", "scope", "component"]
@@ -30,7 +30,7 @@ _VERBS = {
     "get": "GET", "list": "LIST", "watch": "WATCH", "create": "POST", "update": "PUT", "patch": "PATCH",
     "delete": "DELETE", "deletecollection": "DELETECOLLECTION", "head": "GET", "post": "POST", "put": "PUT",
 }  # fmt: skip
-_CONNECTS = frozenset({"exec", "attach", "portforward", "proxy", "log"})
+_CONNECT_SUBRESOURCES = frozenset({"exec", "attach", "portforward", "proxy", "log"})
 
 Key = tuple[str, ...]
 
@@ -59,11 +59,11 @@ class RequestMetrics(Collector):
 
     def count(self, info: RequestInfo | None, code: int, seconds: float, size_bytes: int | None) -> None:
         """Count a response. For a stream, `size_bytes` is None and neither size nor duration is recorded."""
-        key = _key(info, code)
+        key = _series_key(info, code)
         series = self._series.get(key)
         if series is None:
             if len(self._series) >= MAX_SERIES:
-                key = _key(None, code)
+                key = _series_key(None, code)
             series = self._series.setdefault(key, Series())
         series.codes[code] = series.codes.get(code, 0) + 1
         if size_bytes is None:
@@ -85,12 +85,12 @@ class RequestMetrics(Collector):
             for code, count in series.codes.items():
                 total.add_metric([*labels, str(code)], count)
             if any(series.time_buckets):
-                duration.add_metric(labels, _cumulated(DURATION_BOUNDS_S, series.time_buckets), series.seconds)
+                duration.add_metric(labels, _cumulative_buckets(DURATION_BOUNDS_S, series.time_buckets), series.seconds)
             if series.bytes:
-                sizes.add_metric(labels, _cumulated(SIZE_BOUNDS_BYTES, series.size_buckets), series.bytes)
+                sizes.add_metric(labels, _cumulative_buckets(SIZE_BOUNDS_BYTES, series.size_buckets), series.bytes)
         yield total
         yield duration
-        yield self._service_levels()
+        yield self._sli_duration_metric()
         yield sizes
         terminated = CounterMetricFamily(
             "apiserver_request_terminations", "Requests ended to protect the server.", labels=["component", "code"]
@@ -105,7 +105,7 @@ class RequestMetrics(Collector):
         attempts.add_metric(["success"], sum(sum(series.codes.values()) for series in self._series.values()))
         yield attempts
 
-    def _service_levels(self) -> Metric:
+    def _sli_duration_metric(self) -> Metric:
         """Return the request durations with the name and buckets of the upstream SLI metric."""
         found = HistogramMetricFamily(
             "apiserver_request_sli_duration_seconds", "Response latency for service level indicators.",
@@ -119,27 +119,27 @@ class RequestMetrics(Collector):
             sums[verb, *others] = [a + b for a, b in zip(before, buckets, strict=True)], seconds + series.seconds
         for key, (buckets, seconds) in sums.items():
             if any(buckets):
-                found.add_metric([*key, COMPONENT], _cumulated(SERVICE_LEVEL_BOUNDS_S, buckets), seconds)
+                found.add_metric([*key, COMPONENT], _cumulative_buckets(SERVICE_LEVEL_BOUNDS_S, buckets), seconds)
         return found
 
 
-def _key(info: RequestInfo | None, code: int) -> Key:
+def _series_key(info: RequestInfo | None, code: int) -> Key:
     if info is None or not info.is_resource or code == 404:
         verb = "" if info is None else _VERBS.get(info.verb, "OTHER")
         return (verb, "", "", "", "", "", "")
     if not info.series:
-        info.series = _key_of(info)
+        info.series = _request_labels(info)
     return info.series
 
 
-def _key_of(info: RequestInfo) -> Key:
-    verb = "CONNECT" if info.subresource in _CONNECTS else _VERBS.get(info.verb, "OTHER")
+def _request_labels(info: RequestInfo) -> Key:
+    verb = "CONNECT" if info.subresource in _CONNECT_SUBRESOURCES else _VERBS.get(info.verb, "OTHER")
     scope = "resource" if info.name or info.verb == "create" else "namespace" if info.namespace else "cluster"
     dry_run = "All" if "dryRun" in info.query else ""
     return (verb, dry_run, info.group, info.version, info.resource, info.subresource, scope)
 
 
-def _cumulated(bounds: tuple[float, ...], counts: list[int]) -> list[tuple[str, float]]:
+def _cumulative_buckets(bounds: tuple[float, ...], counts: list[int]) -> list[tuple[str, float]]:
     buckets, total = [], 0
     for bound, count in zip((*(str(float(bound)) for bound in bounds), "+Inf"), counts, strict=True):
         total += count
@@ -152,7 +152,7 @@ class ServerGauges(Collector):
     """A collector for the current number of objects, watches, requests and connections."""
 
     cache: WatchCache
-    in_flight: InFlight
+    in_flight: InFlightLimiter
     connections: Callable[[], int]
 
     def collect(self) -> Iterator[Metric]:
@@ -184,5 +184,5 @@ class ServerGauges(Collector):
 
 def _resource_name(prefix: bytes) -> str:
     """Convert a storage prefix such as /registry/apps/deployments/ to `deployments.apps`."""
-    group, _, plural = prefix[len(ROOT) : -1].decode().rpartition("/")
+    group, _, plural = prefix[len(REGISTRY_PREFIX) : -1].decode().rpartition("/")
     return f"{plural}.{group}" if group else plural

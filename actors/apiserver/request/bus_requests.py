@@ -11,7 +11,7 @@ import orjson
 
 from kubus.actors.apiserver.authentication.bus_identity import BusIdentities
 from kubus.actors.apiserver.messages import STATUS, ApiChunk, ApiReply, ApiRequest, ApiStreamRequest
-from kubus.actors.apiserver.monitoring.health import is_health
+from kubus.actors.apiserver.monitoring.health import is_health_path
 from kubus.actors.apiserver.request.call import TEXT, ApiCall, ApiResponse, StreamResponse, error_response
 from kubus.actors.apiserver.request.handler import Handler
 from kubus.actors.apiserver.request.request_info import parse
@@ -70,7 +70,7 @@ class BusRequestHandler:
 
     def _reject_if_stopping(self, path: str) -> None:
         """Reject new requests during shutdown, with an error that lets the caller safely retry on another server."""
-        if self._handler.stopping and not is_health(path):
+        if self._handler.stopping and not is_health_path(path):
             raise Overloaded("the API server is stopping", {"retry_after_ms": STOPPING_RETRY_MS})
 
     def _call(self, context: Context, method: str, path: str, query: str) -> ApiCall:

@@ -14,8 +14,7 @@ from typing import Any
 
 from kubus.actors.apiserver.authorization.authorizer import attributes
 from kubus.actors.apiserver.flowcontrol.gate import Gate
-from kubus.actors.apiserver.flowcontrol.inflight import InFlight
-from kubus.actors.apiserver.flowcontrol.memory import estimate
+from kubus.actors.apiserver.flowcontrol.limits import InFlightLimiter, estimate_write_memory
 from kubus.actors.apiserver.monitoring.audit.auditor import Auditor
 from kubus.actors.apiserver.monitoring.metrics import RequestMetrics
 from kubus.actors.apiserver.request import nonresource
@@ -73,7 +72,7 @@ class Handler:
         self.auditor: Auditor | None = None
         self.deadlines = RequestDeadlines(server.clock)
         self._is_ready = is_ready
-        self.in_flight = InFlight()
+        self.in_flight = InFlightLimiter()
         self.memory = server.memory
         config = server.config.apiserver
         seats = max(1, config.max_requests_inflight // config.processes)
@@ -298,10 +297,10 @@ class Handler:
             or info.verb == "deletecollection"
         ):
             return verb(server, call, info, resource)  # deletecollection waits for each of its objects
-        needed_bytes = estimate(call.body, call.content_type)
+        needed_bytes = estimate_write_memory(call.body, call.content_type)
         if info.name and not resource.is_virtual:
             stored = server.cache.at(resource.storage_prefix).entries.get(resource.key(info.namespace, info.name))
-            needed_bytes += estimate(stored.body) if stored is not None else 0
+            needed_bytes += estimate_write_memory(stored.body) if stored is not None else 0
         return self.memory.limited(call.identity.user, needed_bytes, partial(verb, server, call, info, resource))
 
     async def _handle_nonresource(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:

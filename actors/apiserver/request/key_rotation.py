@@ -33,7 +33,7 @@ from kubus.actors.apiserver.messages import (
 )
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.apiserver.storage.consistent_read import ConsistentRead
-from kubus.actors.apiserver.storage.encryption.client import EncryptedState
+from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
 from kubus.actors.apiserver.storage.encryption.keyring import Keyring
 from kubus.actors.apiserver.storage.encryption.reencryption import key_usage, rewrite
 from kubus.actors.state.messages import COMPACTED, Range
@@ -59,7 +59,7 @@ ADMIN_LEASE_KEY = f"/registry/coordination.k8s.io/leases/{ADMIN_LEASE_NAMESPACE}
 
 class KeyRotationHandler:
     def __init__(
-        self, pki: Path, keyring: Keyring, state: EncryptedState, cache: WatchCache, tokens: ServiceAccountTokens
+        self, pki: Path, keyring: Keyring, state: EncryptingStateClient, cache: WatchCache, tokens: ServiceAccountTokens
     ) -> None:
         self._pki = pki
         self._keyring = keyring

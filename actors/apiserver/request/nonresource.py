@@ -26,7 +26,7 @@ from kubus.api import errors
 if TYPE_CHECKING:
     from kubus.actors.apiserver.aggregator.remote import ExtensionServer
 
-PUBLIC_PATHS = health.PATHS | {"/version", "/version/"}  # always open to anonymous clients
+PUBLIC_PATHS = health.HEALTH_PATHS | {"/version", "/version/"}  # always open to anonymous clients
 METRICS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 OPENAPI_V2_TYPE = "application/json"
 OPENAPI_CACHE_MAX_AGE_S = 365 * 86_400  # cache lifetime of an OpenAPI document that is requested by hash
@@ -40,7 +40,7 @@ async def respond(server: Server, call: ApiCall, info: RequestInfo, checks: Heal
     if info.verb not in ("get", "head"):
         raise errors.method_not_allowed()
     path = info.path.rstrip("/") or "/"
-    if health.is_health(path):
+    if health.is_health_path(path):
         return health.respond(path, call.query, checks())
     if path == "/version":
         return _indented_json(version_info())
@@ -174,5 +174,13 @@ def _list_root_paths(server: Server) -> list[str]:
         paths += [f"/apis/{version['groupVersion']}" for version in group["versions"]]
     return sorted(
         paths
-        + [*health.PATHS, "/metrics", "/metrics/slis", "/openapi/v2", "/openapi/v3", "/openid/v1/jwks", "/version"]
+        + [
+            *health.HEALTH_PATHS,
+            "/metrics",
+            "/metrics/slis",
+            "/openapi/v2",
+            "/openapi/v3",
+            "/openid/v1/jwks",
+            "/version",
+        ]
     )

@@ -14,7 +14,7 @@ from kubus.actors.apiserver.authentication.bootstrap_tokens import BootstrapToke
 from kubus.actors.apiserver.authentication.legacy_tokens import LegacyTokens
 from kubus.actors.apiserver.authentication.oidc import OidcTokens
 from kubus.actors.apiserver.authentication.tokens import ServiceAccountTokens, StaticTokens
-from kubus.actors.apiserver.flowcontrol.memory import RequestMemory
+from kubus.actors.apiserver.flowcontrol.limits import RequestMemory
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.discovery.discovery import Discovery
 from kubus.actors.apiserver.resources.discovery.openapi import OpenApiDocuments

@@ -6,7 +6,7 @@ Resources are listed in discovery order, and groups in the order in which kubect
 from dataclasses import replace
 
 from kubus.actors.apiserver.aggregator.api_service import api_service_resource
-from kubus.actors.apiserver.customresources.definition import definition_resource
+from kubus.actors.apiserver.customresources.definition import crd_resource
 from kubus.actors.apiserver.resources.columns import access as access_columns
 from kubus.actors.apiserver.resources.columns import cluster as cluster_columns
 from kubus.actors.apiserver.resources.columns import network as network_columns
@@ -300,7 +300,7 @@ NODE_RESOURCES: tuple[Resource, ...] = (
         strategy=RuntimeClassStrategy(), columns=access_columns.RUNTIME_CLASS_COLUMNS),
 )  # fmt: skip
 
-API_EXTENSIONS = (definition_resource(),)
+API_EXTENSIONS = (crd_resource(),)
 API_REGISTRATION = (api_service_resource(),)
 
 METRICS_GROUP = "metrics.k8s.io"

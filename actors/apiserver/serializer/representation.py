@@ -14,7 +14,7 @@ from kubus.actors.apiserver.request.call import ApiResponse, LargeResponse
 from kubus.actors.apiserver.resources.columns.table import to_table
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.serializer.negotiation import METADATA, METADATA_LIST, OBJECT, TABLE, NegotiatedFormat
-from kubus.actors.apiserver.storage.cache.event import BOOKMARK, encode_event
+from kubus.actors.apiserver.storage.cache.entry import BOOKMARK, encode_event
 from kubus.api import errors
 from kubus.runtime.clock import Clock
 

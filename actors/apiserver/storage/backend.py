@@ -1,5 +1,6 @@
-"""Selects the storage backend, which is either the cluster's state actors or an external etcd cluster."""
+"""Selects the storage backend (the cluster's state actors or an external etcd cluster) and checks its readiness."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from pathlib import Path
@@ -7,7 +8,54 @@ from typing import Any
 
 from kubus.actors.apiserver.storage.client import BusStateClient, StateClient
 from kubus.api.config import ClusterConfig
+from kubus.bus import BusError
 from kubus.runtime.actor import Actor, CannotServe
+from kubus.runtime.background import spawn
+
+# A probe needs no disk access and usually takes milliseconds. Together with the load balancer's interval, this allows
+# failover within a second. During an election, the check briefly fails on all API servers.
+UNRESPONSIVE_AFTER_S = 0.35
+PROBE_INTERVAL_S = 0.15
+PROBE_TIMEOUT_S = 1.0  # probe timeout, after which a new probe may use a new connection
+UNRESPONSIVE_MESSAGE = "the datastore is not responding"
+
+
+class DatastoreHealthCheck:
+    """The readiness check for whether the datastore leader responds to this API server.
+
+    Watches and reads can keep working while the leader is unreachable, for example after a one-way partition. Each
+    readiness check starts a background probe if one is due and returns the last result without waiting. No probes are
+    sent unless readiness is checked. Load balancers use the result to skip this API server.
+    """
+
+    def __init__(self, state: StateClient) -> None:
+        self._state = state
+        self._loop = asyncio.get_running_loop()
+        self._probe_task: asyncio.Task[None] | None = None
+        self._probed_at = self._loop.time() - PROBE_INTERVAL_S
+        self._error = ""
+
+    def wrong(self) -> str:
+        """Return the last known error, or "" if the datastore is healthy. Starts a new probe if one is due."""
+        waited_s = self._loop.time() - self._probed_at
+        if self._probe_task is None or self._probe_task.done():
+            if waited_s >= PROBE_INTERVAL_S:
+                self._probed_at = self._loop.time()
+                self._probe_task = spawn(self._probe(), "datastore probe")
+        elif waited_s >= UNRESPONSIVE_AFTER_S:
+            self._error = UNRESPONSIVE_MESSAGE
+        return self._error
+
+    async def _probe(self) -> None:
+        try:
+            async with asyncio.timeout(PROBE_TIMEOUT_S):
+                await self._state.answers()
+        except TimeoutError:
+            self._error = UNRESPONSIVE_MESSAGE
+        except BusError as error:
+            self._error = f"{UNRESPONSIVE_MESSAGE}: {error.message}"
+        else:
+            self._error = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,25 +67,25 @@ class Backend:
 
 def open_backend(actor: Actor, config: ClusterConfig) -> Backend:
     """Return the configured storage backend. Raises CannotServe if its settings are invalid."""
-    return _etcd(actor, config) if config.state.backend == "etcd" else _state_actors(actor)
+    return _open_etcd_backend(actor, config) if config.state.backend == "etcd" else _open_state_actor_backend(actor)
 
 
-def _state_actors(actor: Actor) -> Backend:
+def _open_state_actor_backend(actor: Actor) -> Backend:
     directory = actor.setup.directory
     own = f"state@{actor.setup.node}"  # tried first, and serves the watch
     members = sorted(directory.of_role("state"), key=lambda name: name != own)
     return Backend(BusStateClient(actor.client, {name: directory.work(name) for name in members}))
 
 
-def _etcd(actor: Actor, config: ClusterConfig) -> Backend:
+def _open_etcd_backend(actor: Actor, config: ClusterConfig) -> Backend:
     # Imported lazily, because gRPC must not be loaded before the fork and most clusters do not need it.
     from kubus.actors.apiserver.storage.etcd.client import EtcdStateClient
-    from kubus.actors.apiserver.storage.etcd.compaction import Compaction
-    from kubus.actors.apiserver.storage.etcd.peers import InvalidEndpointError, Peers
+    from kubus.actors.apiserver.storage.etcd.compaction import Compactor
+    from kubus.actors.apiserver.storage.etcd.peers import InvalidEndpointError, MemberConnections
 
     try:
-        peers = Peers(config.state.endpoints, config.state.tls, Path(actor.setup.data_dir))
+        peers = MemberConnections(config.state.endpoints, config.state.tls, Path(actor.setup.data_dir))
     except InvalidEndpointError as error:
         raise CannotServe(str(error)) from error
     state = EtcdStateClient(peers)
-    return Backend(state, Compaction(state, config.state.compact_every_s, actor.log).run(), state.close)
+    return Backend(state, Compactor(state, config.state.compact_every_s, actor.log).run(), state.close)

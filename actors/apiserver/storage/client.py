@@ -49,16 +49,16 @@ from kubus.runtime.background import spawn
 READ_TIMEOUT_S = 10.0
 WRITE_TIMEOUT_S = 20.0  # long, because a disk can stall for seconds and a timeout leaves the outcome unknown
 WATCH_TIMEOUT_S = 10.0  # for the first batch of a watch, which the state actor sends immediately
-ATTEMPT_S = 1.0  # timeout per member before trying another; doubles, and is longer than an election
-PAUSE_S = 0.01  # initial backoff, so that a group without a leader is not flooded; doubles
-MAX_PAUSE_S = 0.1
-SLOW_S = 0.1  # wait before querying the other members for the leader; most responses take milliseconds
+ATTEMPT_TIMEOUT_S = 1.0  # timeout per member before trying another; doubles, and is longer than an election
+INITIAL_BACKOFF_S = 0.01  # initial backoff, so that a group without a leader is not flooded; doubles
+MAX_BACKOFF_S = 0.1
+SLOW_RESPONSE_S = 0.1  # wait before querying the other members for the leader; most responses take milliseconds
 LEADER_POLL_S = 0.05  # interval and timeout of those leader queries
 NO_LEASE = 0  # a lease ID for health checks, because only the leader responds to lease queries
-STALLED_S = 0.5  # how long a watch may lag behind a known revision without progress
-FAILED_S = 0.3  # how long an unresponsive member is avoided; longer than an election
+WATCH_STALL_TIMEOUT_S = 0.5  # how long a watch may lag behind a known revision without progress
+FAILED_MEMBER_COOLDOWN_S = 0.3  # how long an unresponsive member is avoided; longer than an election
 RESPONSE_ITERATIONS = 2  # event loop iterations that a response needs to reach its caller
-CONNECT_S = 0.2  # connection timeout; short, so that a dead member costs less time than an election
+CONNECT_TIMEOUT_S = 0.2  # connection timeout; short, so that a dead member costs less time than an election
 
 
 class StateClient(Protocol):
@@ -116,34 +116,34 @@ class BusStateClient:
 
     @asynccontextmanager
     async def watch(self, request: WatchRequest) -> AsyncIterator[AsyncIterator[WatchBatch]]:
-        name = await self._nearest()
+        name = await self._choose_watch_member()
         async with self._client.stream(self._endpoints[name], request, timeout_s=WATCH_TIMEOUT_S) as batches:
             progress = WatchProgress(batches, request.start_revision - 1)
             if len(self._names) == 1:
                 yield progress.batches()
                 return
-            keeper = spawn(self._end_when_stalled(name, progress), f"progress of the watch at {name}")
+            keeper = spawn(self._close_watch_if_stalled(name, progress), f"stall check for the watch on {name}")
             try:
                 yield progress.batches()
             finally:
                 keeper.cancel()
 
-    async def _nearest(self) -> str:
+    async def _choose_watch_member(self) -> str:
         """Return the first reachable member, trying the one whose watch last stalled after the others."""
         names = sorted(self._names, key=lambda name: name == self._stalled)
         for name in names[:-1]:
-            if await self._client.reaches(self._endpoints[name], CONNECT_S):
+            if await self._client.reaches(self._endpoints[name], CONNECT_TIMEOUT_S):
                 return name
         return names[-1]
 
-    async def _end_when_stalled(self, name: str, progress: "WatchProgress") -> None:
+    async def _close_watch_if_stalled(self, name: str, progress: "WatchProgress") -> None:
         """Close a watch that lags behind a known revision, because its member is hung or partitioned."""
         loop = asyncio.get_running_loop()
         while True:
-            await asyncio.sleep(STALLED_S / 2)
+            await asyncio.sleep(WATCH_STALL_TIMEOUT_S / 2)
             if progress.revision >= self._revision:
                 progress.heard_at = loop.time()
-            elif loop.time() - progress.heard_at > STALLED_S:
+            elif loop.time() - progress.heard_at > WATCH_STALL_TIMEOUT_S:
                 self._stalled = name
                 progress.records.give_up(f"the watch at {name} is behind revision {self._revision}")
                 return
@@ -154,7 +154,7 @@ class BusStateClient:
             return False
         taken = functools.partial(self._on_reply, on_reply)
         endpoint = self._endpoints[self._target]
-        return self._client.tell(endpoint, TxnsRequest(txns), taken, timeout_s=ATTEMPT_S, message_id=message_id)
+        return self._client.tell(endpoint, TxnsRequest(txns), taken, timeout_s=ATTEMPT_TIMEOUT_S, message_id=message_id)
 
     def _on_reply(self, on_reply: OnReply, reply: TxnsReply | None, error: BusError | None) -> None:
         if reply is not None:
@@ -165,7 +165,7 @@ class BusStateClient:
         """Send a batch to the leader in a single attempt. After a failure, the batcher retries each transaction."""
         target = self._target
         try:
-            reply = await self._attempt(target, TxnsRequest(txns), message_id, ATTEMPT_S)
+            reply = await self._attempt(target, TxnsRequest(txns), message_id, ATTEMPT_TIMEOUT_S)
         except (Unavailable, DeadlineExceeded):
             self._switch_member(target)
             raise
@@ -185,11 +185,13 @@ class BusStateClient:
     async def _request(
         self, request: Request, timeout_s: float, repeat: Request | None = None, message_id: str = ""
     ) -> Any:
-        """Send a request, retrying until it times out. `repeat` replaces it once a member may have received it."""
+        """Send a request to the datastore, retrying until it times out. Once a member may have received the request,
+        retries send `repeat` instead.
+        """
         loop = asyncio.get_running_loop()
         end_s = loop.time() + timeout_s
         message_id = message_id or new_id()
-        attempt_s, pause_s = ATTEMPT_S, PAUSE_S
+        attempt_s, pause_s = ATTEMPT_TIMEOUT_S, INITIAL_BACKOFF_S
         while True:
             target = self._target
             left_s = end_s - loop.time()
@@ -211,7 +213,7 @@ class BusStateClient:
                     self._revision = max(self._revision, reply.revision)
                 return reply
             await asyncio.sleep(pause_s)
-            pause_s = min(pause_s * 2, MAX_PAUSE_S)
+            pause_s = min(pause_s * 2, MAX_BACKOFF_S)
 
     def _attempt(self, target: str, request: Request, message_id: str, timeout_s: float) -> Awaitable[Any]:
         endpoint = self._endpoints[target]
@@ -223,11 +225,11 @@ class BusStateClient:
         self, target: str, endpoint: str, request: Request, message_id: str, timeout_s: float
     ) -> Any:
         """Send a request to one member of a group, and give up early if another member becomes the leader."""
-        if not await self._client.reaches(endpoint, min(CONNECT_S, timeout_s)):
+        if not await self._client.reaches(endpoint, min(CONNECT_TIMEOUT_S, timeout_s)):
             raise Unavailable(f"{target} cannot be reached")
         asking = self._client.request(endpoint, request, timeout_s=timeout_s, message_id=message_id)
         task = asyncio.get_running_loop().create_task(asking)
-        pause_s = SLOW_S
+        pause_s = SLOW_RESPONSE_S
         try:
             while not (await asyncio.wait((task,), timeout=pause_s))[0]:
                 leader = await self._find_leader(target)
@@ -266,7 +268,7 @@ class BusStateClient:
     def _follow_leader_hint(self, asked: str, error: RemoteError) -> None:
         """Switch to the leader named in a NOT_LEADER error, or to the next member if it is unknown or just failed."""
         leader = (error.detail or {}).get("leader", "")
-        if leader in self._endpoints and leader != asked and not self._has_just_failed(leader):
+        if leader in self._endpoints and leader != asked and not self._has_failed_recently(leader):
             self._target = leader
         elif self._target == asked:
             self._target = self._next(asked)
@@ -275,10 +277,13 @@ class BusStateClient:
         """Return the member after this one, preferring those that have not just failed."""
         start = self._names.index(name) + 1
         others = self._names[start:] + self._names[:start]
-        return next((each for each in others if not self._has_just_failed(each)), others[0])
+        return next((each for each in others if not self._has_failed_recently(each)), others[0])
 
-    def _has_just_failed(self, name: str) -> bool:
-        return asyncio.get_running_loop().time() - self._failed_at.get(name, -FAILED_S) < FAILED_S
+    def _has_failed_recently(self, name: str) -> bool:
+        return (
+            asyncio.get_running_loop().time() - self._failed_at.get(name, -FAILED_MEMBER_COOLDOWN_S)
+            < FAILED_MEMBER_COOLDOWN_S
+        )
 
 
 class WatchProgress:

@@ -1,9 +1,16 @@
-"""Allocations and quota charges that are written in the same transaction as an object."""
+"""Allocations and quota charges that are written in the same transaction as an object.
 
-from collections.abc import Sequence
+A Service with hundreds of node ports has too many allocations for one transaction. The excess is allocated before the
+Service is written, and rolled back if that write fails. Excess releases happen after the write. A crash or an unknown
+outcome in between can leave allocations without an owner, which `allocation.node_port_repair` fixes.
+"""
+
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from kubus.actors.apiserver.storage.cache.entry import Entry
+from kubus.actors.apiserver.storage.client import StateClient
+from kubus.actors.state.messages import Compare, DeleteRange, Put, Range, RangeResult, Txn
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,3 +47,35 @@ class QuotaChangedError(Exception):
         super().__init__(b", ".join(entry.key for entry in entries).decode())
         self.entries = entries
         self.gone = gone
+
+
+MAX_ALLOCATIONS_PER_TXN = 100  # a transaction has at most 128 operations, including quota charges
+
+
+async def allocate_in_batches(state: StateClient, allocations: Sequence[Allocation]) -> None:
+    """Create all of the allocations or none, without their owner. Raises AlreadyAllocatedError or BusError."""
+    for start in range(0, len(allocations), MAX_ALLOCATIONS_PER_TXN):
+        some = allocations[start : start + MAX_ALLOCATIONS_PER_TXN]
+        free = [Compare(allocation.key, "mod", "=", 0) for allocation in some]
+        txn = Txn(
+            free,
+            [Put(allocation.key, allocation.value) for allocation in some],
+            [Range(allocation.key) for allocation in some],
+        )
+        result = (await state.txn(txn)).result
+        if not result.succeeded:
+            await release_in_batches(state, [allocation.key for allocation in allocations[:start]])
+            found = zip(some, result.responses, strict=True)
+            raise AlreadyAllocatedError(
+                [allocation.key for allocation, one in found if isinstance(one, RangeResult) and one.kvs]
+            )
+
+
+async def release_in_batches(state: StateClient, keys: Sequence[bytes]) -> None:
+    """Delete allocations that are no longer needed. Raises BusError."""
+    for some in _split_into_batches(keys):
+        await state.txn(Txn([], [DeleteRange(key) for key in some]))
+
+
+def _split_into_batches(keys: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
+    return (keys[start : start + MAX_ALLOCATIONS_PER_TXN] for start in range(0, len(keys), MAX_ALLOCATIONS_PER_TXN))

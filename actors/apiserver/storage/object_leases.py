@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from kubus.actors.apiserver.storage.client import StateClient
 from kubus.runtime.clock import Clock
 
-SHARED_S = 60.0  # how long a lease is reused for new writes
+LEASE_REUSE_S = 60.0  # how long a lease is reused for new writes
 
 
 class ObjectLeases:
@@ -29,8 +29,8 @@ class ObjectLeases:
         lease, until_s = self._leases.get(prefix, (0, 0.0))
         if now_s < until_s:
             return lease
-        lease = await self._state.lease_grant(self._lifetimes_s[prefix] + int(SHARED_S))
-        self._leases[prefix] = lease, now_s + SHARED_S
+        lease = await self._state.lease_grant(self._lifetimes_s[prefix] + int(LEASE_REUSE_S))
+        self._leases[prefix] = lease, now_s + LEASE_REUSE_S
         return lease
 
     def forget(self, prefix: bytes) -> None:

@@ -28,12 +28,14 @@ from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.apiserver.storage.client import StateClient
 from kubus.actors.apiserver.storage.extra_writes import (
+    MAX_ALLOCATIONS_PER_TXN,
     Allocation,
     AlreadyAllocatedError,
     QuotaChangedError,
     QuotaCharge,
+    allocate_in_batches,
+    release_in_batches,
 )
-from kubus.actors.apiserver.storage.many_allocations import MAX_IN_TXN, allocate, release
 from kubus.actors.apiserver.storage.object_leases import ObjectLeases
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.actors.state.messages import (
@@ -53,13 +55,15 @@ from kubus.api import errors
 from kubus.bus import RemoteError
 
 MAX_ATTEMPTS = 64  # conflicts per update; more mean that the object is updated continuously
-SEEN_S = 1.0  # maximum wait for the watch cache, which may be briefly disconnected
+CACHE_SYNC_TIMEOUT_S = 1.0  # maximum wait for the watch cache, which may be briefly disconnected
 
 # Namespaced resources that affect other requests, and frequently written cluster-scoped ones that do not.
-_DECIDING = frozenset(
+_REQUEST_AFFECTING_RESOURCES = frozenset(
     {"limitranges", "poddisruptionbudgets", "resourcequotas", "rolebindings", "roles", "serviceaccounts"}
 )
-_BUSY = frozenset({"certificatesigningrequests", "csinodes", "nodes", "persistentvolumes", "volumeattachments"})
+_FREQUENTLY_WRITTEN_RESOURCES = frozenset(
+    {"certificatesigningrequests", "csinodes", "nodes", "persistentvolumes", "volumeattachments"}
+)
 
 
 @dataclass(slots=True)
@@ -103,11 +107,11 @@ class Store:
         Raises ApiError (AlreadyExists), AlreadyAllocatedError, QuotaChangedError or BusError.
         """
         allocations = list(allocations)
-        if len(allocations) > MAX_IN_TXN:
-            return self._put_with_many(resource, namespace, name, obj, allocations, charges, size_bytes)
+        if len(allocations) > MAX_ALLOCATIONS_PER_TXN:
+            return self._create_with_many_allocations(resource, namespace, name, obj, allocations, charges, size_bytes)
         return self._put_new(resource, namespace, name, obj, allocations, charges, size_bytes)
 
-    async def _put_with_many(
+    async def _create_with_many_allocations(
         self,
         resource: Resource,
         namespace: str,
@@ -117,12 +121,14 @@ class Store:
         charges: Sequence[QuotaCharge],
         size_bytes: int,
     ) -> Entry:
-        before = allocations[MAX_IN_TXN:]
-        await allocate(self._state, before)
+        before = allocations[MAX_ALLOCATIONS_PER_TXN:]
+        await allocate_in_batches(self._state, before)
         try:
-            return await self._put_new(resource, namespace, name, obj, allocations[:MAX_IN_TXN], charges, size_bytes)
+            return await self._put_new(
+                resource, namespace, name, obj, allocations[:MAX_ALLOCATIONS_PER_TXN], charges, size_bytes
+            )
         except (errors.ApiError, AlreadyAllocatedError, QuotaChangedError):
-            await release(self._state, [allocation.key for allocation in before])
+            await release_in_batches(self._state, [allocation.key for allocation in before])
             raise
 
     async def _put_new(
@@ -141,25 +147,25 @@ class Store:
         put = Put(key, value, await self._lease(resource) if limited else 0)
         txn = Txn([Compare(key, "mod", "=", 0)], [put], [Range(key)])
         if allocations or charges:
-            txn.compare.extend(_compares(allocations, charges))
-            txn.success.extend(_puts(allocations, charges))
-            txn.failure.extend(_ranges(allocations, charges))
+            txn.compare.extend(_extra_compares(allocations, charges))
+            txn.success.extend(_extra_puts(allocations, charges))
+            txn.failure.extend(_conflict_reads(allocations, charges))
         reply = await (self._txn(resource, txn, put.lease) if limited else self._state.txn(txn))
         if reply.result.succeeded:
             if _affects_other_requests(resource):
                 await self._wait_for_cache(reply.revision)
             return self._written(key, value, reply.revision)
-        existing = _found(reply.result)
+        existing = _entry_from_failed_txn(reply.result)
         if existing is None:
             raise _conflict_error(reply.result, allocations, charges)
         if existing.value == value:
-            return _entry(existing)
+            return _entry_from_kv(existing)
         raise errors.already_exists(resource.group_resource, name)
 
     async def read(self, key: bytes) -> Entry | None:
         """Return the latest version of an object from the datastore, bypassing the cache."""
         reply = await self._state.range(Range(key))
-        return _entry(reply.result.kvs[0]) if reply.result.kvs else None
+        return _entry_from_kv(reply.result.kvs[0]) if reply.result.kvs else None
 
     async def update(
         self, resource: Resource, namespace: str, name: str, change: Change, *, dry_run: bool = False
@@ -195,10 +201,12 @@ class Store:
                 entry, newest = await self.read(key), True
                 continue
             allocations, releases = list(write.allocations), list(write.releases)
-            if len(allocations) + len(releases) > MAX_IN_TXN:
-                done, entry = await self._swap_with_many(resource, result, value, write, allocations, releases)
+            if len(allocations) + len(releases) > MAX_ALLOCATIONS_PER_TXN:
+                done, entry = await self._swap_with_many_allocations(
+                    resource, result, value, write, allocations, releases
+                )
             else:
-                done, entry = await self._swap(resource, result, value, write)
+                done, entry = await self._compare_and_swap(resource, result, value, write)
             if done is not None:
                 return done, value is not None
             newest = True
@@ -214,7 +222,7 @@ class Store:
         succeeded.
         """
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(SEEN_S):
+            async with asyncio.timeout(CACHE_SYNC_TIMEOUT_S):
                 await self._cache.wait_for(revision)
 
     async def _lease(self, resource: Resource) -> int:
@@ -233,7 +241,7 @@ class Store:
                 f"the storage lease for {resource.plural} no longer exists; try again", retry_after_s=1
             ) from error
 
-    async def _swap_with_many(
+    async def _swap_with_many_allocations(
         self,
         resource: Resource,
         old: Entry,
@@ -242,20 +250,22 @@ class Store:
         allocations: list[Allocation],
         releases: list[bytes],
     ) -> tuple[Entry | None, Entry | None]:
-        """Do the same as `_swap`, using several transactions for the allocations and releases."""
-        within, before = allocations[:MAX_IN_TXN], allocations[MAX_IN_TXN:]
-        room = MAX_IN_TXN - len(within)
+        """Replace or delete an entry whose allocations and releases need several transactions. See
+        `_compare_and_swap`.
+        """
+        within, before = allocations[:MAX_ALLOCATIONS_PER_TXN], allocations[MAX_ALLOCATIONS_PER_TXN:]
+        room = MAX_ALLOCATIONS_PER_TXN - len(within)
         fewer, after = replace(wanted, allocations=within, releases=releases[:room]), releases[room:]
-        await allocate(self._state, before)
+        await allocate_in_batches(self._state, before)
         try:
-            done, newest = await self._swap(resource, old, value, fewer)
+            done, newest = await self._compare_and_swap(resource, old, value, fewer)
         except (errors.ApiError, AlreadyAllocatedError, QuotaChangedError):
-            await release(self._state, [allocation.key for allocation in before])
+            await release_in_batches(self._state, [allocation.key for allocation in before])
             raise
-        await release(self._state, [allocation.key for allocation in before] if done is None else after)
+        await release_in_batches(self._state, [allocation.key for allocation in before] if done is None else after)
         return done, newest
 
-    async def _swap(
+    async def _compare_and_swap(
         self, resource: Resource, old: Entry, value: bytes | None, wanted: Write
     ) -> tuple[Entry | None, Entry | None]:
         """Replace or delete an entry. Return (result, None), or (None, latest version) after a conflict.
@@ -266,29 +276,33 @@ class Store:
         key, allocations, charges = old.key, list(wanted.allocations), wanted.charges
         lease = await self._lease(resource) if value is not None else 0
         write: list[Operation] = [DeleteRange(key) if value is None else Put(key, value, lease)]
-        write += _puts(allocations, charges)
+        write += _extra_puts(allocations, charges)
         write += [DeleteRange(release) for release in wanted.releases]
         txn = Txn(
-            [Compare(key, "mod", "=", old.revision), *_compares(allocations, charges)],
+            [Compare(key, "mod", "=", old.revision), *_extra_compares(allocations, charges)],
             write,
-            [Range(key), *_ranges(allocations, charges)],
+            [Range(key), *_conflict_reads(allocations, charges)],
         )
         reply = await self._txn(resource, txn, lease)
         if reply.result.succeeded:
             if _affects_other_requests(resource):
                 await self._wait_for_cache(reply.revision)
             return (old if value is None else self._written(key, value, reply.revision)), None
-        existing = _found(reply.result)
+        existing = _entry_from_failed_txn(reply.result)
         if existing is None:
             return None, None
         if existing.mod_revision == old.revision:
             raise _conflict_error(reply.result, allocations, charges)
-        return None, _entry(existing)
+        return None, _entry_from_kv(existing)
 
 
 def _affects_other_requests(resource: Resource) -> bool:
     """Return whether objects of this resource affect how the API server handles other requests."""
-    return resource.plural in _DECIDING if resource.namespaced else resource.plural not in _BUSY
+    return (
+        resource.plural in _REQUEST_AFFECTING_RESOURCES
+        if resource.namespaced
+        else resource.plural not in _FREQUENTLY_WRITTEN_RESOURCES
+    )
 
 
 async def _encode_write(old: Entry, wanted: Write) -> tuple[bytes | None, Entry]:
@@ -300,27 +314,27 @@ async def _encode_write(old: Entry, wanted: Write) -> tuple[bytes | None, Entry]
     return None if wanted.obj is None else value, Entry.of_stored(old.key, value, old.revision)
 
 
-def _puts(allocations: list[Allocation], charges: Sequence[QuotaCharge]) -> list[Operation]:
+def _extra_puts(allocations: list[Allocation], charges: Sequence[QuotaCharge]) -> list[Operation]:
     return [
         *(Put(allocation.key, allocation.value) for allocation in allocations),
         *(Put(charge.key, charge.value) for charge in charges),
     ]
 
 
-def _compares(allocations: list[Allocation], charges: Sequence[QuotaCharge]) -> list[Compare]:
+def _extra_compares(allocations: list[Allocation], charges: Sequence[QuotaCharge]) -> list[Compare]:
     free = [Compare(allocation.key, "mod", "=", 0) for allocation in allocations]
     return free + [Compare(charge.key, "mod", "=", charge.revision) for charge in charges]
 
 
-def _ranges(allocations: list[Allocation], charges: Sequence[QuotaCharge]) -> list[Operation]:
+def _conflict_reads(allocations: list[Allocation], charges: Sequence[QuotaCharge]) -> list[Operation]:
     """Return the reads for a transaction's failure branch that reveal which comparison failed."""
     return [*(Range(allocation.key) for allocation in allocations), *(Range(charge.key) for charge in charges)]
 
 
-def _found(result: TxnResult) -> KeyValue | None:
+def _entry_from_failed_txn(result: TxnResult) -> KeyValue | None:
     """Return the object that a transaction's failure branch read, or None if it does not exist."""
     response = result.responses[0]
-    assert isinstance(response, RangeResult), "the failure branch is ranges"
+    assert isinstance(response, RangeResult), "a failed transaction must return only range results"
     return response.kvs[0] if response.kvs else None
 
 
@@ -330,14 +344,14 @@ def _conflict_error(
     """Return the error for a transaction that failed on an allocation or a quota charge."""
     found: list[KeyValue | None] = []
     for response in result.responses[1:]:
-        assert isinstance(response, RangeResult), "the failure branch is ranges"
+        assert isinstance(response, RangeResult), "a failed transaction must return only range results"
         found.append(response.kvs[0] if response.kvs else None)
     taken = [allocation.key for allocation, kv in zip(allocations, found, strict=False) if kv is not None]
     if taken or not charges:
         return AlreadyAllocatedError(taken)
     newest = found[len(allocations) :]
-    return QuotaChangedError([_entry(kv) for kv in newest if kv is not None], gone=None in newest)
+    return QuotaChangedError([_entry_from_kv(kv) for kv in newest if kv is not None], gone=None in newest)
 
 
-def _entry(kv: KeyValue) -> Entry:
+def _entry_from_kv(kv: KeyValue) -> Entry:
     return Entry.of_stored(kv.key, kv.value, kv.mod_revision)

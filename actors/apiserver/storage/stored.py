@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 
-EMPTY = b'"resourceVersion":""'
+EMPTY_RESOURCE_VERSION = b'"resourceVersion":""'
 _EMPTY_METADATA = {"resourceVersion": ""}  # first, so that the placeholder is in front
 
 
@@ -21,9 +21,9 @@ def encode_stored(obj: dict[str, Any]) -> bytes:
     return orjson.dumps(head | obj | {"metadata": metadata})
 
 
-def stamp(stored: bytes, revision: int) -> bytes:
+def insert_resource_version(stored: bytes, revision: int) -> bytes:
     """Return stored bytes with the revision inserted as their resourceVersion."""
-    return stored.replace(EMPTY, b'"resourceVersion":"%d"' % revision, 1)
+    return stored.replace(EMPTY_RESOURCE_VERSION, b'"resourceVersion":"%d"' % revision, 1)
 
 
 def encode(obj: dict[str, Any]) -> bytes:

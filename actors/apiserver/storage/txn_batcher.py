@@ -21,17 +21,17 @@ MAX_BYTES = 2 << 20  # total value size per message, so that one batch does not 
 
 NO_REPLY = (ProtocolViolation.code, "the datastore returned neither a reply nor an error", None, "")
 
-SendTogether = Callable[[list[Txn], str], Awaitable[TxnsReply]]
+SendBatch = Callable[[list[Txn], str], Awaitable[TxnsReply]]
 OnReply = Callable[[TxnsReply | None, BusError | None], None]
-SendNow = Callable[[list[Txn], str, OnReply], bool]  # False: nothing was sent
-SendAlone = Callable[[Txn, str, bool, int], Awaitable[TxnReply]]  # (txn, ID, may have been applied, known revision)
+SendBatchNow = Callable[[list[Txn], str, OnReply], bool]  # False: nothing was sent
+SendSingleTxn = Callable[[Txn, str, bool, int], Awaitable[TxnReply]]  # (txn, ID, may have been applied, known revision)
 
 
 class TxnBatcher:
     """A batcher of transactions. It tries `send_now`, which needs no task, before it falls back to `send_together`."""
 
     def __init__(
-        self, send_together: SendTogether, send_alone: SendAlone, send_now: SendNow = lambda *message: False
+        self, send_together: SendBatch, send_alone: SendSingleTxn, send_now: SendBatchNow = lambda *message: False
     ) -> None:
         self._send_now = send_now
         self._send_together = send_together

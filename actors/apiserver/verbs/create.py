@@ -25,7 +25,7 @@ from kubus.actors.apiserver.resources.validation.validation import validate
 from kubus.actors.apiserver.storage.allocation.allocator import Allocator, allocator_for
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.extra_writes import AlreadyAllocatedError, QuotaCharge
-from kubus.actors.apiserver.storage.stored import EMPTY, encode_stored
+from kubus.actors.apiserver.storage.stored import EMPTY_RESOURCE_VERSION, encode_stored
 from kubus.actors.apiserver.verbs.write_requests import (
     create_options,
     field_manager_for_request,
@@ -189,7 +189,7 @@ async def _store_slow_path(
 def _with_resource_version(entry: Entry, version: str) -> Entry:
     """Return a dry-run result with the resourceVersion that the client sent, if any."""
     replacement = b'"resourceVersion":%b,' % orjson.dumps(version) if version else b""
-    return Entry(entry.key, entry.body.replace(EMPTY + b",", replacement, 1), 0)
+    return Entry(entry.key, entry.body.replace(EMPTY_RESOURCE_VERSION + b",", replacement, 1), 0)
 
 
 async def _dry_run_create(

@@ -11,7 +11,7 @@ from typing import Any
 
 from kubus.actors.apiserver.admission.attributes import DELETE, AdmissionAttributes
 from kubus.actors.apiserver.admission.chain import admit_delete
-from kubus.actors.apiserver.flowcontrol.memory import estimate
+from kubus.actors.apiserver.flowcontrol.limits import estimate_write_memory
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
 from kubus.actors.apiserver.request.integers import parse_int_param
 from kubus.actors.apiserver.request.offload import offload_if_large
@@ -64,7 +64,7 @@ async def delete_collection(server: Server, call: ApiCall, info: RequestInfo, re
                 delete_object, server, delete_attributes(server, call, resource, namespace, name, options), options
             )
             try:
-                await server.memory.limited(call.identity.user, estimate(entry.body), deletion)
+                await server.memory.limited(call.identity.user, estimate_write_memory(entry.body), deletion)
             except errors.ApiError as error:
                 if error.reason != "NotFound":  # already deleted by another client
                     raise

@@ -10,7 +10,7 @@ from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.serializer.negotiation import negotiate
-from kubus.actors.apiserver.storage.cache.selection import pinned_name
+from kubus.actors.apiserver.storage.cache.selection import required_name
 from kubus.actors.apiserver.verbs.create import check_namespace
 from kubus.actors.apiserver.verbs.write_requests import read_object
 from kubus.api import errors
@@ -69,7 +69,7 @@ def _evaluate_access(server: Server, identity: Identity, obj: dict[str, Any]) ->
             plural,
             resource.get("subresource", "") or below,
             resource.get("namespace", ""),
-            resource.get("name", "") or pinned_name(_field_selector(resource)),
+            resource.get("name", "") or required_name(_field_selector(resource)),
             field_selector=_field_selector(resource),
             version=resource.get("version", ""),
         )

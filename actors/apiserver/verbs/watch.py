@@ -23,8 +23,8 @@ from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation.field import forbidden, not_supported
 from kubus.actors.apiserver.serializer.negotiation import negotiate
 from kubus.actors.apiserver.serializer.representation import Representation
-from kubus.actors.apiserver.storage.cache.channel import Channel
-from kubus.actors.apiserver.storage.cache.event import ERROR, encode_event
+from kubus.actors.apiserver.storage.cache.channel import WatchChannel
+from kubus.actors.apiserver.storage.cache.entry import ERROR, encode_event
 from kubus.actors.apiserver.storage.cache.selection import parse
 from kubus.actors.apiserver.storage.cache.watcher import Watcher
 from kubus.actors.apiserver.verbs.list import NOT_OLDER_THAN, VERSION_MATCH_PARAM, storage_prefix
@@ -83,7 +83,9 @@ class _InitialObjects:
 
     error = b""
 
-    def __init__(self, server: Server, resource: Resource, channel: Channel, closed_by: Representation | None) -> None:
+    def __init__(
+        self, server: Server, resource: Resource, channel: WatchChannel, closed_by: Representation | None
+    ) -> None:
         self._channel = channel
         server.cache.check_readable(channel.prefix)
         self._entries = list(server.cache.of(resource).within(channel.prefix))
@@ -100,7 +102,7 @@ class _InitialObjects:
 class _MissedChanges:
     """The initial events of a watch that resumes from a revision."""
 
-    def __init__(self, server: Server, resource: Resource, channel: Channel, revision: int) -> None:
+    def __init__(self, server: Server, resource: Resource, channel: WatchChannel, revision: int) -> None:
         events = server.cache.of(resource).since(revision)
         self.error = b""
         self._lines: list[bytes] = []

@@ -6,7 +6,7 @@ A server that starts on a copy does as after any restart: it looks through them,
 from typing import Any
 
 from kubus.actors.apiserver.storage.cache.reflector import ROOT_END
-from kubus.actors.apiserver.storage.cache.watch_cache import ROOT
+from kubus.actors.apiserver.storage.cache.watch_cache import REGISTRY_PREFIX
 from kubus.actors.state.messages import MAX_TXN_OPERATIONS, Put, Range, Txn
 from tests.actors.apiserver.states import FaultyState
 
@@ -23,5 +23,5 @@ async def copy_into(state: FaultyState, network: dict[str, Any]) -> None:
 async def remember(state: FaultyState, network: dict[str, Any]) -> None:
     """Keep what a server has made in a store that was empty."""
     if repr(network) not in _made:
-        found = await state.range(Range(ROOT, ROOT_END))
+        found = await state.range(Range(REGISTRY_PREFIX, ROOT_END))
         _made[repr(network)] = [Put(kv.key, kv.value) for kv in found.result.kvs]

@@ -11,7 +11,7 @@ from typing import Any, Protocol
 
 from kubus.actors.apiserver.storage.client import BusStateClient, StateClient
 from kubus.actors.apiserver.storage.etcd.client import EtcdStateClient
-from kubus.actors.apiserver.storage.etcd.peers import Peers
+from kubus.actors.apiserver.storage.etcd.peers import MemberConnections
 from kubus.actors.state import errors
 from kubus.actors.state import messages as m
 from kubus.actors.state.messages import Range, RangeReply, RevisionReply, Txn, TxnReply, WatchBatch, WatchRequest
@@ -122,7 +122,7 @@ class EtcdState(EtcdStateClient):
     """A real etcd over gRPC."""
 
     def __init__(self, endpoints: list[str]):
-        super().__init__(Peers(endpoints, None, Path()))
+        super().__init__(MemberConnections(endpoints, None, Path()))
 
     async def revoke(self, lease: int) -> None:
         from kubus.api.etcd.proto import rpc_pb2

@@ -16,7 +16,7 @@ import structlog
 from kubus.actors.apiserver.messages import KeyringRequest, KeyUsageRequest
 from kubus.actors.apiserver.request.key_rotation import KeyRotationHandler
 from kubus.actors.apiserver.resources.registry import REGISTRY
-from kubus.actors.apiserver.storage.encryption.client import EncryptedState
+from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
 from kubus.actors.apiserver.storage.encryption.keyring import Keyring
 from kubus.actors.state.messages import Put, Range, Txn
 from kubus.api.client import ApiClient
@@ -92,7 +92,7 @@ class Server:
 async def server_in(data_dir: Path) -> AsyncIterator[Server]:
     directory = pki.ensure_pki(data_dir, ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])})).directory
     keyring = Keyring(directory, None, REGISTRY, ManualClock(), structlog.get_logger())
-    async with states.opened() as beneath, serving(state := EncryptedState(beneath, keyring)) as api:
+    async with states.opened() as beneath, serving(state := EncryptingStateClient(beneath, keyring)) as api:
         yield Server(
             api, KeyRotationHandler(directory, keyring, state, api.cache, api.server.tokens), beneath, directory
         )

@@ -10,7 +10,7 @@ from typing import Any
 from cryptography.x509.oid import NameOID
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
-from kubus.actors.apiserver.authorization.pod_graph import MIRROR, referenced_objects
+from kubus.actors.apiserver.authorization.pod_graph import MIRROR_POD_ANNOTATION, referenced_objects
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.resources.kinds.access.certificates import parse_request
 from kubus.api import errors
@@ -138,8 +138,8 @@ def admit_token(attrs: AdmissionAttributes, request: Object) -> None:
 
 def _check_new_pod(attrs: AdmissionAttributes, pod: Object) -> None:
     spec, node = pod["spec"], requesting_node_name(attrs)
-    if MIRROR not in (pod["metadata"].get("annotations") or {}):
-        reason = f'pod does not have "{MIRROR}" annotation, node "{node}" can only create mirror pods'
+    if MIRROR_POD_ANNOTATION not in (pod["metadata"].get("annotations") or {}):
+        reason = f'pod does not have "{MIRROR_POD_ANNOTATION}" annotation, node "{node}" can only create mirror pods'
         raise _forbidden(attrs, reason)
     if spec.get("nodeName") not in attrs.identity.nodes:
         raise _forbidden(attrs, f'node "{node}" can only create pods with spec.nodeName set to itself')

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
-from kubus.actors.apiserver.admission.plugins.node_restriction import MIRROR
+from kubus.actors.apiserver.authorization.pod_graph import MIRROR_POD_ANNOTATION
 from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.resources.prepare import generate_name
 
@@ -28,7 +28,7 @@ Object = dict[str, Any]
 
 async def admit(attrs: AdmissionAttributes, pod: Object) -> None:
     spec = pod.setdefault("spec", {})
-    if MIRROR in (pod["metadata"].get("annotations") or {}):
+    if MIRROR_POD_ANNOTATION in (pod["metadata"].get("annotations") or {}):
         return
     name = spec.get("serviceAccountName") or spec.get("serviceAccount") or DEFAULT_ACCOUNT_NAME
     spec["serviceAccountName"] = spec["serviceAccount"] = name

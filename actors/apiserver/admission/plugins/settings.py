@@ -18,7 +18,7 @@ from kubus.actors.apiserver.admission.pod_security.levels import (
 from kubus.actors.apiserver.authentication.config_files import (
     InvalidConfigurationError,
     check_kind,
-    fields_of,
+    expect_fields,
     load_source,
 )
 from kubus.api import names
@@ -63,7 +63,7 @@ def parse_admission_config(source: Any, name: str, data_dir: Path) -> PodSecurit
     pod_security = PodSecurity()
     for i, one in enumerate(_expect_list(found.get("plugins"), f"{name}: plugins")):
         at = f"{name}: plugins[{i}]"
-        fields = fields_of(one, at, ("name", "path", "configuration"))
+        fields = expect_fields(one, at, ("name", "path", "configuration"))
         if fields.get("name") != POD_SECURITY:
             raise InvalidConfigurationError(
                 f"{at}.name: {fields.get('name')!r} cannot be configured; only {POD_SECURITY} can"
@@ -79,14 +79,14 @@ def _parse_pod_security_config(source: Any, at: str) -> PodSecurity:
     known = ("defaults", "exemptions")
     found = check_kind(source, at, "PodSecurityConfiguration", POD_SECURITY_VERSIONS, known)
     modes = tuple(field for mode in MODES for field in (mode, f"{mode}-version"))
-    defaults = fields_of(found.get("defaults"), f"{at}: defaults", modes)
+    defaults = expect_fields(found.get("defaults"), f"{at}: defaults", modes)
     policy, label_errors = parse_policy_labels(
         {LABEL_PREFIX + mode: value for mode, value in defaults.items() if value}
     )
     if label_errors:
         label, value, reason = label_errors[0]
         raise InvalidConfigurationError(f"{at}: defaults.{label.removeprefix(LABEL_PREFIX)}: {value!r} {reason}")
-    exempt = fields_of(found.get("exemptions"), f"{at}: exemptions", ("usernames", "runtimeClasses", "namespaces"))
+    exempt = expect_fields(found.get("exemptions"), f"{at}: exemptions", ("usernames", "runtimeClasses", "namespaces"))
     return PodSecurity(
         policy,
         _parse_name_list(exempt.get("namespaces"), f"{at}: exemptions.namespaces", names.dns_label),

@@ -9,7 +9,7 @@ from random import Random
 from typing import Any
 
 from kubus.actors.apiserver.admission.webhooks.configuration import ServiceReference
-from kubus.actors.apiserver.http.client.destinations import destination
+from kubus.actors.apiserver.http.client.destinations import allowed_destination_ip
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.kubelet.messages import SIMULATED
 
@@ -55,7 +55,7 @@ def _ready_endpoints(cache: WatchCache, reference: ServiceReference, port_name: 
                 and (endpoint.get("conditions") or {}).get("ready") is not False
                 and _is_on_real_node(cache, endpoint)
             ):
-                addresses = map(destination, endpoint.get("addresses") or ())
+                addresses = map(allowed_destination_ip, endpoint.get("addresses") or ())
                 yield from ((address, port) for address in addresses if address is not None)
 
 

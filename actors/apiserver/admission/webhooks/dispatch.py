@@ -25,7 +25,7 @@ from kubus.actors.apiserver.admission.webhooks.review import (
 )
 from kubus.actors.apiserver.admission.webhooks.rules import Match
 from kubus.actors.apiserver.admission.webhooks.views import ObjectView, view_for_resource
-from kubus.actors.apiserver.monitoring.audit.event import PATCH_NOTE
+from kubus.actors.apiserver.monitoring.audit.event import PATCH_ANNOTATION_PREFIX
 from kubus.actors.apiserver.request.dependencies import Dependencies
 from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, apply_patch_for_kind
 from kubus.actors.apiserver.serializer.decode import IGNORE
@@ -54,7 +54,7 @@ class AuditAnnotations:
         self._record(_MUTATION_KEY_PREFIX, {"mutated": mutated})
 
     def record_patch(self, patch: list[Any]) -> None:
-        self._record(PATCH_NOTE, {"patch": patch, "patchType": "JSONPatch"})
+        self._record(PATCH_ANNOTATION_PREFIX, {"patch": patch, "patchType": "JSONPatch"})
 
     def record_failed_open(self) -> None:
         self._annotations[f"{_FAILED_OPEN_KEY_PREFIX}/{self._key_suffix}"] = self._hook.name

@@ -35,7 +35,7 @@ def type_name(value: Any) -> str:
     return "array" if kind is list else "null"
 
 
-def wrong_type(value: Any, wanted: str, path: str) -> Cause:
+def wrong_type_cause(value: Any, wanted: str, path: str) -> Cause:
     found = type_name(value)
     message = f'Invalid value: "{found}": {path or "<nil>"} in body must be of type {wanted}: "{found}"'
     return Cause("FieldValueTypeInvalid", message, path or "<nil>")
@@ -45,7 +45,7 @@ def invalid(value: Any, path: str, detail: str) -> Cause:
     return field.invalid(path or "<nil>", value, f"{path} in body {detail}")
 
 
-def checks_of(schema: dict[str, Any]) -> tuple[Check, ...]:
+def compile_value_checks(schema: dict[str, Any]) -> tuple[Check, ...]:
     """Return the checks for the keywords of a schema, excluding nested schemas."""
     found: list[Check] = []
     for names, make in _CHECK_FACTORIES:
@@ -54,13 +54,13 @@ def checks_of(schema: dict[str, Any]) -> tuple[Check, ...]:
     return tuple(found)
 
 
-def _number(value: float) -> str:
+def _format_number(value: float) -> str:
     return str(int(value)) if float(value).is_integer() else repr(float(value))
 
 
-def _maximum(schema: dict[str, Any]) -> Check:
+def _compile_maximum(schema: dict[str, Any]) -> Check:
     limit, exclusive = schema["maximum"], bool(schema.get("exclusiveMaximum"))
-    detail = f"should be less than {'' if exclusive else 'or equal to '}{_number(limit)}"
+    detail = f"should be less than {'' if exclusive else 'or equal to '}{_format_number(limit)}"
 
     def check(value: Any, path: str) -> Cause | None:
         if type(value) not in (int, float) or (value < limit if exclusive else value <= limit):
@@ -70,9 +70,9 @@ def _maximum(schema: dict[str, Any]) -> Check:
     return check
 
 
-def _minimum(schema: dict[str, Any]) -> Check:
+def _compile_minimum(schema: dict[str, Any]) -> Check:
     limit, exclusive = schema["minimum"], bool(schema.get("exclusiveMinimum"))
-    detail = f"should be greater than {'' if exclusive else 'or equal to '}{_number(limit)}"
+    detail = f"should be greater than {'' if exclusive else 'or equal to '}{_format_number(limit)}"
 
     def check(value: Any, path: str) -> Cause | None:
         if type(value) not in (int, float) or (value > limit if exclusive else value >= limit):
@@ -82,18 +82,18 @@ def _minimum(schema: dict[str, Any]) -> Check:
     return check
 
 
-def _multiple_of(schema: dict[str, Any]) -> Check:
+def _compile_multiple_of(schema: dict[str, Any]) -> Check:
     factor = schema["multipleOf"]
 
     def check(value: Any, path: str) -> Cause | None:
         if type(value) not in (int, float) or not factor or abs(value / factor - round(value / factor)) < 1e-9:
             return None
-        return invalid(value, path, f"should be a multiple of {_number(factor)}")
+        return invalid(value, path, f"should be a multiple of {_format_number(factor)}")
 
     return check
 
 
-def _max_length(schema: dict[str, Any]) -> Check:
+def _compile_max_length(schema: dict[str, Any]) -> Check:
     limit = schema["maxLength"]
 
     def check(value: Any, path: str) -> Cause | None:
@@ -102,7 +102,7 @@ def _max_length(schema: dict[str, Any]) -> Check:
     return check
 
 
-def _min_length(schema: dict[str, Any]) -> Check:
+def _compile_min_length(schema: dict[str, Any]) -> Check:
     limit = schema["minLength"]
 
     def check(value: Any, path: str) -> Cause | None:
@@ -113,7 +113,7 @@ def _min_length(schema: dict[str, Any]) -> Check:
     return check
 
 
-def _pattern(schema: dict[str, Any]) -> Check:
+def _compile_pattern_check(schema: dict[str, Any]) -> Check:
     text = schema["pattern"]
     search = compile_pattern(text).search
 
@@ -125,7 +125,7 @@ def _pattern(schema: dict[str, Any]) -> Check:
     return check
 
 
-def _format(schema: dict[str, Any]) -> Check:
+def _compile_format(schema: dict[str, Any]) -> Check:
     name = schema["format"]
     if name in _INTEGER_RANGES:
         low, high = _INTEGER_RANGES[name]
@@ -136,7 +136,7 @@ def _format(schema: dict[str, Any]) -> Check:
             return invalid(value, path, f"must be of type integer with format {name}")
 
         return check_range
-    if name not in formats.KNOWN:
+    if name not in formats.KNOWN_FORMATS:
         return lambda value, path: None
 
     def check(value: Any, path: str) -> Cause | None:
@@ -149,7 +149,7 @@ def _format(schema: dict[str, Any]) -> Check:
     return check
 
 
-def _enum(schema: dict[str, Any]) -> Check:
+def _compile_enum(schema: dict[str, Any]) -> Check:
     allowed = schema["enum"]
     texts = [one if type(one) is str else orjson.dumps(one).decode() for one in allowed]
     exact = {(type(one), one) for one in allowed if type(one) in (str, int, bool)}
@@ -165,7 +165,7 @@ def _enum(schema: dict[str, Any]) -> Check:
     return check
 
 
-def _max_items(schema: dict[str, Any]) -> Check:
+def _compile_max_items(schema: dict[str, Any]) -> Check:
     limit = schema["maxItems"]
 
     def check(value: Any, path: str) -> Cause | None:
@@ -174,7 +174,7 @@ def _max_items(schema: dict[str, Any]) -> Check:
     return check
 
 
-def _min_items(schema: dict[str, Any]) -> Check:
+def _compile_min_items(schema: dict[str, Any]) -> Check:
     limit = schema["minItems"]
 
     def check(value: Any, path: str) -> Cause | None:
@@ -185,7 +185,7 @@ def _min_items(schema: dict[str, Any]) -> Check:
     return check
 
 
-def _max_properties(schema: dict[str, Any]) -> Check:
+def _compile_max_properties(schema: dict[str, Any]) -> Check:
     limit = schema["maxProperties"]
 
     def check(value: Any, path: str) -> Cause | None:
@@ -194,7 +194,7 @@ def _max_properties(schema: dict[str, Any]) -> Check:
     return check
 
 
-def _min_properties(schema: dict[str, Any]) -> Check:
+def _compile_min_properties(schema: dict[str, Any]) -> Check:
     limit = schema["minProperties"]
 
     def check(value: Any, path: str) -> Cause | None:
@@ -206,16 +206,16 @@ def _min_properties(schema: dict[str, Any]) -> Check:
 
 
 _CHECK_FACTORIES: tuple[tuple[tuple[str, ...], Callable[[dict[str, Any]], Check]], ...] = (
-    (("maximum",), _maximum),
-    (("minimum",), _minimum),
-    (("multipleOf",), _multiple_of),
-    (("maxLength",), _max_length),
-    (("minLength",), _min_length),
-    (("pattern",), _pattern),
-    (("format",), _format),
-    (("enum",), _enum),
-    (("maxItems",), _max_items),
-    (("minItems",), _min_items),
-    (("maxProperties",), _max_properties),
-    (("minProperties",), _min_properties),
+    (("maximum",), _compile_maximum),
+    (("minimum",), _compile_minimum),
+    (("multipleOf",), _compile_multiple_of),
+    (("maxLength",), _compile_max_length),
+    (("minLength",), _compile_min_length),
+    (("pattern",), _compile_pattern_check),
+    (("format",), _compile_format),
+    (("enum",), _compile_enum),
+    (("maxItems",), _compile_max_items),
+    (("minItems",), _compile_min_items),
+    (("maxProperties",), _compile_max_properties),
+    (("minProperties",), _compile_min_properties),
 )

@@ -18,19 +18,19 @@ from kubus.cel.declared import ANYTHING, Declared
 from kubus.cel.environment import DURATION, TIMESTAMP
 from kubus.cel.values import MapList, SetList
 
-Convert = Callable[[Any], Any]
+ValueConverter = Callable[[Any], Any]
 
 _SCALARS = {
     "integer": Declared(declared.INT, smallest_bytes=1),
     "number": Declared(declared.DOUBLE, smallest_bytes=1),
     "boolean": Declared(declared.BOOL, smallest_bytes=len("true")),
 }
-_FORMATTED = {  # with the maximum and minimum length of the quoted string
+_TYPES_BY_FORMAT = {  # with the maximum and minimum length of the quoted string
     "date": Declared(declared.TIMESTAMP, len('"2006-01-02"'), len('"2006-01-02"')),
     "date-time": Declared(declared.TIMESTAMP, 32, len('"2006-01-02T15:04:05"')),
     "duration": Declared(declared.DURATION, 32, len('"0"')),
 }
-_BYTES_OF_CHARACTER = 4  # UTF-8 maximum; converts maxLength to a bound in bytes
+_MAX_BYTES_PER_CHARACTER = 4  # UTF-8 maximum; converts maxLength to a bound in bytes
 _TYPE_META = {
     "apiVersion": declared.ANY_STRING,
     "kind": declared.ANY_STRING,
@@ -52,7 +52,7 @@ def _declared_type(schema: StructuralSchema) -> Declared | None:
     source = schema.source
     if source.get(structural.INT_OR_STRING):
         longest = source.get("maxLength")
-        return ANYTHING if longest is None else Declared(declared.DYN, max(longest, 0) * _BYTES_OF_CHARACTER)
+        return ANYTHING if longest is None else Declared(declared.DYN, max(longest, 0) * _MAX_BYTES_PER_CHARACTER)
     if schema.wanted == "string":
         return _declare_string(source)
     if schema.wanted in _SCALARS:
@@ -86,13 +86,13 @@ def _declare_object(schema: StructuralSchema) -> Declared:
 
 def _declare_string(source: Any) -> Declared:
     kind, longest = source.get("format", ""), source.get("maxLength")
-    if kind in _FORMATTED:
-        return _FORMATTED[kind]
+    if kind in _TYPES_BY_FORMAT:
+        return _TYPES_BY_FORMAT[kind]
     if kind == "byte":
         most = declared.ANY_STRING.max_size if longest is None else max(longest, 0)
         return Declared(declared.BYTES, most, declared.ANY_STRING.smallest_bytes)
     if longest is not None:
-        most = max(longest, 0) * _BYTES_OF_CHARACTER
+        most = max(longest, 0) * _MAX_BYTES_PER_CHARACTER
     elif source.get("enum"):
         most = max((len(one.encode()) for one in source["enum"] if isinstance(one, str)), default=0)
     else:
@@ -100,49 +100,49 @@ def _declare_string(source: Any) -> Declared:
     return Declared(declared.STRING, most, declared.ANY_STRING.smallest_bytes)
 
 
-def converter(schema: StructuralSchema) -> Convert | None:
+def converter(schema: StructuralSchema) -> ValueConverter | None:
     """Return a function that converts values of the schema to CEL values, or None if no conversion is needed."""
     if schema.wanted == "string":
-        return _CONVERT_STRING.get(schema.source.get("format", ""))
+        return _CONVERTERS_BY_FORMAT.get(schema.source.get("format", ""))
     if schema.wanted == "number":
         return lambda value: float(value) if type(value) is int else value
     if schema.wanted == "array" and schema.items is not None:
         return _list_converter(schema, converter(schema.items))
     if isinstance(schema.additional, StructuralSchema):
         inner = converter(schema.additional)
-        return None if inner is None else lambda value: _each_value(value, inner)
+        return None if inner is None else lambda value: _convert_map_values(value, inner)
     if schema.properties:
         return _object_converter(schema)
     return None
 
 
-def _list_converter(schema: StructuralSchema, item: Convert | None) -> Convert | None:
+def _list_converter(schema: StructuralSchema, item: ValueConverter | None) -> ValueConverter | None:
     """Return a converter for lists. Set and map lists become unordered, and map keys use the escaped names."""
-    made: Convert | None = None
+    to_map_list: ValueConverter | None = None
     if schema.list_type == "set":
-        made = _as_set
+        to_map_list = _to_set_list
     elif schema.list_type == "map":
         keys = tuple(declared.escape(key) or key for key in schema.list_keys)
 
-        def made(value: Any) -> Any:
-            return MapList(value, lambda part: _identity(part, keys)) if isinstance(value, list) else value
+        def to_map_list(value: Any) -> Any:
+            return MapList(value, lambda part: _map_list_key(part, keys)) if isinstance(value, list) else value
 
     if item is None:
-        return made
-    if made is None:
-        return lambda value: _each(value, item)
-    return lambda value: made(_each(value, item))
+        return to_map_list
+    if to_map_list is None:
+        return lambda value: _convert_items(value, item)
+    return lambda value: to_map_list(_convert_items(value, item))
 
 
-def _as_set(value: Any) -> Any:
+def _to_set_list(value: Any) -> Any:
     return SetList(value) if isinstance(value, list) else value
 
 
-def _identity(part: Any, keys: tuple[str, ...]) -> Any:
+def _map_list_key(part: Any, keys: tuple[str, ...]) -> Any:
     return tuple(str(part.get(key)) for key in keys) if type(part) is dict else ()
 
 
-def _object_converter(schema: StructuralSchema) -> Convert | None:
+def _object_converter(schema: StructuralSchema) -> ValueConverter | None:
     """Return a converter that escapes property names, converts values and drops nullable properties that are null."""
     renamed = {name: declared.escape(name) for name in schema.properties if declared.escape(name) not in ("", name)}
     inner = {name: change for name, one in schema.properties.items() if (change := converter(one)) is not None}
@@ -164,46 +164,46 @@ def _object_converter(schema: StructuralSchema) -> Convert | None:
     return convert
 
 
-def _each(value: Any, convert: Convert) -> Any:
+def _convert_items(value: Any, convert: ValueConverter) -> Any:
     return [None if part is None else convert(part) for part in value] if type(value) is list else value
 
 
-def _each_value(value: Any, convert: Convert) -> Any:
+def _convert_map_values(value: Any, convert: ValueConverter) -> Any:
     if type(value) is not dict:
         return value
     return {name: None if part is None else convert(part) for name, part in value.items()}
 
 
-def _date(value: Any) -> Any:
+def _date_to_timestamp(value: Any) -> Any:
     day = datetime.datetime.strptime(value, "%Y-%m-%d").replace(tzinfo=datetime.UTC)
     return TIMESTAMP(seconds=int(day.timestamp()))
 
 
-def _date_time(value: Any) -> Any:
+def _date_time_to_timestamp(value: Any) -> Any:
     made = TIMESTAMP()
     made.FromDatetime(formats.parse_date_time(value))
     return made
 
 
-def _duration(value: Any) -> Any:
+def _to_cel_duration(value: Any) -> Any:
     return DURATION(seconds=(ns := formats.duration_ns(value)) // 10**9, nanos=ns % 10**9)
 
 
-def _tolerant(convert: Convert) -> Convert:
+def _ignore_malformed(convert: ValueConverter) -> ValueConverter:
     """Wrap a converter so that it returns malformed strings unchanged. Validation reports or ratchets them."""
 
-    def converted(value: Any) -> Any:
+    def convert_or_keep(value: Any) -> Any:
         try:
             return convert(value)
         except (ValueError, TypeError):
             return value
 
-    return converted
+    return convert_or_keep
 
 
-_CONVERT_STRING: dict[str, Convert] = {
-    "date": _tolerant(_date),
-    "date-time": _tolerant(_date_time),
-    "duration": _tolerant(_duration),
-    "byte": _tolerant(base64.b64decode),
+_CONVERTERS_BY_FORMAT: dict[str, ValueConverter] = {
+    "date": _ignore_malformed(_date_to_timestamp),
+    "date-time": _ignore_malformed(_date_time_to_timestamp),
+    "duration": _ignore_malformed(_to_cel_duration),
+    "byte": _ignore_malformed(base64.b64decode),
 }

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.customresources.schema.checks import wrong_type
+from kubus.actors.apiserver.customresources.schema.checks import wrong_type_cause
 from kubus.actors.apiserver.resources import schema
 from kubus.actors.apiserver.resources.schema.shapes import DecodeReport, Struct, TypeMismatchError
 from kubus.actors.apiserver.resources.validation import field
@@ -36,10 +36,10 @@ def prune_metadata(value: dict[str, Any], prefix: str, unknown: list[str]) -> No
 
 def validate_embedded(value: dict[str, Any], prefix: str, causes: list[Cause]) -> None:
     """Append errors in the apiVersion, kind and metadata of an embedded object to `causes`."""
-    for name, check in (("apiVersion", _version_messages), ("kind", _kind_messages)):
+    for name, check in (("apiVersion", _api_version_errors), ("kind", _kind_errors)):
         given = value.get(name)
         if given is not None and type(given) is not str:
-            causes.append(wrong_type(given, "string", prefix + name))
+            causes.append(wrong_type_cause(given, "string", prefix + name))
         elif not given:
             causes.append(field.required(prefix + name, "must not be empty"))
         else:
@@ -53,11 +53,11 @@ def validate_embedded(value: dict[str, Any], prefix: str, causes: list[Cause]) -
     causes += _validate_object_meta(metadata, f"{prefix}metadata")
 
 
-def _version_messages(text: str) -> list[str]:
+def _api_version_errors(text: str) -> list[str]:
     return [] if text.count("/") <= 1 else [f"unexpected GroupVersion string: {text}"]
 
 
-def _kind_messages(kind: str) -> list[str]:
+def _kind_errors(kind: str) -> list[str]:
     wrong = names.dns_label_1035(kind.lower())
     return [f"may have mixed case, but should otherwise match: {','.join(wrong)}"] if wrong else []
 

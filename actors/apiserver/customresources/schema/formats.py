@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
-LONGEST_CHECKED = 4096  # in characters; longer strings are invalid in every format except base64
+MAX_CHECKED_LENGTH = 4096  # in characters; longer strings are invalid in every format except base64
 
 _HOSTNAME = re.compile(
     r"(?=.{1,255}\Z)[0-9A-Za-z](?:[0-9A-Za-z-]{0,61}[0-9A-Za-z])?(?:\.[0-9A-Za-z-]{1,63})*\.?"
@@ -18,8 +18,10 @@ _DATE_TIME = re.compile(r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:[Zz
 _DURATION_PART = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)")
 _UNITS = "ns|nanos?|us|micros?|ms|millis?|s|secs?|seconds?|m|mins?|minutes?|h|hrs?|hours?|d|days?|w|wks?|weeks?"
 _WORD_DURATION = re.compile(rf"\d+\s*(?:{_UNITS})").fullmatch
-_TWO = "[0-9A-Fa-f]{2}"
-_MAC = re.compile(rf"(?:{_TWO}[:-]){{5}}{_TWO}|(?:{_TWO}[:-]){{7}}{_TWO}|(?:{_TWO}{_TWO}\.){{2}}{_TWO}{_TWO}").fullmatch
+_HEX_PAIR = "[0-9A-Fa-f]{2}"
+_MAC = re.compile(
+    rf"(?:{_HEX_PAIR}[:-]){{5}}{_HEX_PAIR}|(?:{_HEX_PAIR}[:-]){{7}}{_HEX_PAIR}|(?:{_HEX_PAIR}{_HEX_PAIR}\.){{2}}{_HEX_PAIR}{_HEX_PAIR}"
+).fullmatch
 _NANOSECONDS = {
     "ns": 1, "us": 1_000, "µs": 1_000, "μs": 1_000, "ms": 1_000_000, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9,
 }  # fmt: skip
@@ -68,7 +70,7 @@ def _is_date_time(text: str) -> bool:
     return True
 
 
-def _is_address(version: int) -> Callable[[str], bool]:
+def _ip_address_check(version: int) -> Callable[[str], bool]:
     return lambda text: ipaddress.ip_address(text).version == version and "%" not in text
 
 
@@ -76,7 +78,7 @@ def _is_cidr(text: str) -> bool:
     return "/" in text and bool(ipaddress.ip_interface(text))
 
 
-def _is_uuid(version: int | None) -> Callable[[str], bool]:
+def _uuid_check(version: int | None) -> Callable[[str], bool]:
     def check(text: str) -> bool:
         if len(text) not in (32, 36):
             return False
@@ -96,7 +98,7 @@ def _is_uri(text: str) -> bool:
     return bool(parts.scheme or text.startswith("/")) and not any(c.isspace() for c in text)
 
 
-def _matches(pattern: str) -> Callable[[str], bool]:
+def _regex_check(pattern: str) -> Callable[[str], bool]:
     found = re.compile(pattern, re.ASCII).fullmatch
     return lambda text: found(text) is not None
 
@@ -119,37 +121,37 @@ def _is_credit_card(text: str) -> bool:
 
 
 _CHECKS: dict[str, Callable[[str], bool]] = {
-    "bsonobjectid": _matches(r"[0-9a-fA-F]{24}"),
+    "bsonobjectid": _regex_check(r"[0-9a-fA-F]{24}"),
     "uri": _is_uri,
     "email": lambda text: _EMAIL(text) is not None,
     "hostname": lambda text: _HOSTNAME(text) is not None,
-    "ipv4": _is_address(4),
-    "ipv6": _is_address(6),
+    "ipv4": _ip_address_check(4),
+    "ipv6": _ip_address_check(6),
     "cidr": _is_cidr,
     "mac": lambda text: _MAC(text) is not None,
-    "uuid": _is_uuid(None),
-    "uuid3": _is_uuid(3),
-    "uuid4": _is_uuid(4),
-    "uuid5": _is_uuid(5),
+    "uuid": _uuid_check(None),
+    "uuid3": _uuid_check(3),
+    "uuid4": _uuid_check(4),
+    "uuid5": _uuid_check(5),
     "isbn": _is_isbn,
     "isbn10": lambda text: len(text.replace("-", "").replace(" ", "")) == 10 and _is_isbn(text),
     "isbn13": lambda text: len(text.replace("-", "").replace(" ", "")) == 13 and _is_isbn(text),
     "creditcard": _is_credit_card,
-    "ssn": _matches(r"\d{3}[- ]?\d{2}[- ]?\d{4}"),
-    "hexcolor": _matches(r"#?(?:[0-9a-fA-F]{3}|[0-9a-fA-F]{6})"),
-    "rgbcolor": _matches(r"rgb\(\s*\d{1,3}\s*,\s*\d{1,3}\s*,\s*\d{1,3}\s*\)"),
+    "ssn": _regex_check(r"\d{3}[- ]?\d{2}[- ]?\d{4}"),
+    "hexcolor": _regex_check(r"#?(?:[0-9a-fA-F]{3}|[0-9a-fA-F]{6})"),
+    "rgbcolor": _regex_check(r"rgb\(\s*\d{1,3}\s*,\s*\d{1,3}\s*,\s*\d{1,3}\s*\)"),
     "byte": _is_base64,
     "date": _is_date,
     "duration": _is_duration,
     "date-time": _is_date_time,
     "datetime": _is_date_time,
 }
-KNOWN = frozenset(_CHECKS)
+KNOWN_FORMATS = frozenset(_CHECKS)
 
 
 def has_format(text: str, name: str) -> bool:
     """Return whether the string is valid in the format `name`, which must be in KNOWN."""
-    if len(text) > LONGEST_CHECKED and name != "byte":
+    if len(text) > MAX_CHECKED_LENGTH and name != "byte":
         return False
     try:
         return _CHECKS[name](text)

@@ -5,15 +5,15 @@ schema validation of apiextensions-apiserver.
 """
 
 from kubus.actors.apiserver.customresources.schema.structural import (
-    EMBEDDED,
+    EMBEDDED_RESOURCE,
     LIST_KEYS,
     LIST_TYPE,
     MAP_TYPE,
     MAX_NESTING,
-    PRESERVE,
+    PRESERVE_UNKNOWN_FIELDS,
     Schema,
-    children,
-    junctions,
+    child_schemas,
+    junctor_schemas,
 )
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
@@ -21,7 +21,7 @@ from kubus.api.errors import Cause
 TYPES = ("array", "boolean", "integer", "number", "object", "string")
 LIST_TYPES, MAP_TYPES = ("atomic", "set", "map"), ("atomic", "granular")
 
-_UNSUPPORTED = ("id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref", "$schema")
+_UNSUPPORTED_KEYWORDS = ("id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref", "$schema")
 _META = ("metadata", "kind", "apiVersion")
 
 
@@ -32,7 +32,7 @@ def validate_keywords(schema: Schema, path: str, has_status: bool = False) -> li
         _check_root(schema, path, causes)
     if schema.get("nullable"):
         causes.append(field.forbidden(f"{path}.nullable", "nullable cannot be true at the root"))
-    _check(schema, path, causes, 0)
+    _check_keywords_recursively(schema, path, causes, 0)
     for name in _META:
         inner = (schema.get("properties") or {}).get(name)
         if inner is not None:
@@ -46,7 +46,7 @@ _ALLOWED_AT_ROOT = {
     "maxLength": "MaxLength", "minLength": "MinLength", "pattern": "Pattern", "maxItems": "MaxItems",
     "minItems": "MinItems", "uniqueItems": "UniqueItems", "multipleOf": "MultipleOf", "required": "Required",
     "items": "Items", "properties": "Properties", "externalDocs": "ExternalDocs", "example": "Example",
-    PRESERVE: "XPreserveUnknownFields", "x-kubernetes-validations": "XValidations",
+    PRESERVE_UNKNOWN_FIELDS: "XPreserveUnknownFields", "x-kubernetes-validations": "XValidations",
 }  # fmt: skip
 
 
@@ -58,18 +58,20 @@ def _check_root(schema: Schema, path: str, causes: list[Cause]) -> None:
         causes.append(field.invalid(path, "", detail))
 
 
-def _check(schema: Schema, path: str, causes: list[Cause], depth: int, is_in_meta: bool = False) -> None:
+def _check_keywords_recursively(
+    schema: Schema, path: str, causes: list[Cause], depth: int, is_in_meta: bool = False
+) -> None:
     if depth > MAX_NESTING:  # `structural` reports this error
         return
     _check_type(schema, path, causes)
     _check_unsupported(schema, path, causes)
-    if is_in_meta and schema.get(EMBEDDED):
-        causes.append(field.forbidden(f"{path}.{EMBEDDED}", "must not be used inside of resource meta"))
-    _check_map(schema, path, causes)
-    _check_list(schema, path, causes)
-    for inner, where in (*children(schema, path), *junctions(schema, path)):
-        is_meta = (depth == 0 or bool(schema.get(EMBEDDED))) and where.removeprefix(path) in _META_STEPS
-        _check(inner, where, causes, depth + 1, is_in_meta or is_meta)
+    if is_in_meta and schema.get(EMBEDDED_RESOURCE):
+        causes.append(field.forbidden(f"{path}.{EMBEDDED_RESOURCE}", "must not be used inside of resource meta"))
+    _check_map_type(schema, path, causes)
+    _check_list_type(schema, path, causes)
+    for inner, where in (*child_schemas(schema, path), *junctor_schemas(schema, path)):
+        is_meta = (depth == 0 or bool(schema.get(EMBEDDED_RESOURCE))) and where.removeprefix(path) in _META_STEPS
+        _check_keywords_recursively(inner, where, causes, depth + 1, is_in_meta or is_meta)
 
 
 _META_STEPS = frozenset(f".properties[{name}]" for name in _META)
@@ -78,7 +80,7 @@ _META_STEPS = frozenset(f".properties[{name}]" for name in _META)
 def _forbid_defaults(schema: Schema, path: str, detail: str, causes: list[Cause]) -> None:
     if schema.get("default") is not None:
         causes.append(field.forbidden(f"{path}.default", detail))
-    for inner, where in children(schema, path):
+    for inner, where in child_schemas(schema, path):
         _forbid_defaults(inner, where, detail, causes)
 
 
@@ -91,7 +93,7 @@ def _check_type(schema: Schema, path: str, causes: list[Cause]) -> None:
 
 
 def _check_unsupported(schema: Schema, path: str, causes: list[Cause]) -> None:
-    for name in _UNSUPPORTED:
+    for name in _UNSUPPORTED_KEYWORDS:
         if schema.get(name):
             causes.append(field.forbidden(f"{path}.{name}", f"{name} is not supported"))
     if isinstance(schema.get("items"), list):
@@ -105,11 +107,11 @@ def _check_unsupported(schema: Schema, path: str, causes: list[Cause]) -> None:
     elif schema.get("properties") and extra is not None and extra is not True:
         detail = "additionalProperties and properties are mutual exclusive"
         causes.append(field.forbidden(f"{path}.additionalProperties", detail))
-    if schema.get(PRESERVE) is False:
-        causes.append(field.invalid(f"{path}.{PRESERVE}", False, "must be true or undefined"))
+    if schema.get(PRESERVE_UNKNOWN_FIELDS) is False:
+        causes.append(field.invalid(f"{path}.{PRESERVE_UNKNOWN_FIELDS}", False, "must be true or undefined"))
 
 
-def _check_map(schema: Schema, path: str, causes: list[Cause]) -> None:
+def _check_map_type(schema: Schema, path: str, causes: list[Cause]) -> None:
     if (map_type := schema.get(MAP_TYPE)) is None:
         return
     _require_type(schema, "object", MAP_TYPE, path, causes)
@@ -124,7 +126,7 @@ def _require_type(schema: Schema, wanted: str, by: str, path: str, causes: list[
     return kind == wanted
 
 
-def _check_list(schema: Schema, path: str, causes: list[Cause]) -> None:
+def _check_list_type(schema: Schema, path: str, causes: list[Cause]) -> None:
     list_type, keys = schema.get(LIST_TYPE), schema.get(LIST_KEYS) or []
     if keys and list_type != "map":
         where, detail = f"{path}.{LIST_TYPE}", f"must be map if {LIST_KEYS} is non-empty"
@@ -141,10 +143,10 @@ def _check_list(schema: Schema, path: str, causes: list[Cause]) -> None:
     if items.get("nullable"):
         causes.append(field.forbidden(f"{path}.items.nullable", f"cannot be nullable when {LIST_TYPE} is {list_type}"))
     if list_type == "set" and is_list:
-        _check_set(items, path, causes)
+        _check_set_items(items, path, causes)
 
 
-def _check_set(items: Schema, path: str, causes: list[Cause]) -> None:
+def _check_set_items(items: Schema, path: str, causes: list[Cause]) -> None:
     detail = f"must be atomic as item of a list with {LIST_TYPE}=set"
     if items.get("type") == "array" and items.get(LIST_TYPE, "atomic") != "atomic":
         causes.append(field.invalid(f"{path}.items.{LIST_TYPE}", items[LIST_TYPE], detail))
@@ -170,12 +172,12 @@ def _check_keyed_list(schema: Schema, keys: list[str], path: str, causes: list[C
             detail = "entries must all be names of item properties"
             causes.append(field.invalid(f"{path}.{LIST_KEYS}", keys, detail))
         else:
-            _check_key(key, properties[key], items, path, causes)
+            _check_list_map_key(key, properties[key], items, path, causes)
     if len(set(keys)) != len(keys):
         causes.append(field.invalid(f"{path}.{LIST_KEYS}", keys, "must not contain duplicate entries"))
 
 
-def _check_key(key: str, schema: Schema, items: Schema, path: str, causes: list[Cause]) -> None:
+def _check_list_map_key(key: str, schema: Schema, items: Schema, path: str, causes: list[Cause]) -> None:
     where, this = f"{path}.items.properties[{key}]", f"this property is in {LIST_KEYS}, so it"
     if schema.get("type") in ("array", "object"):
         detail = f"must be a scalar type if parent array's {LIST_TYPE} is map"

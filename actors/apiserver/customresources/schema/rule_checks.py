@@ -8,7 +8,7 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.customresources.jsonpath import JsonPathError, field_steps
+from kubus.actors.apiserver.customresources.jsonpath import JsonPathError, parse_simple_path
 from kubus.actors.apiserver.customresources.schema import structural
 from kubus.actors.apiserver.customresources.schema.declare import declare
 from kubus.actors.apiserver.customresources.schema.rules import (
@@ -16,7 +16,7 @@ from kubus.actors.apiserver.customresources.schema.rules import (
     OLD_SELF_LIST,
     SELF,
     RuleEvaluation,
-    scope_of,
+    compile_rule_scope,
     with_optional_old_self,
 )
 from kubus.actors.apiserver.customresources.schema.structural_schema import UNSET, StructuralSchema
@@ -46,7 +46,7 @@ class _Findings:
 def validate_rules(schema: StructuralSchema, path: str) -> list[Cause]:
     """Validate the CEL rules of the schema at the field path `path`."""
     found = _Findings()
-    _visit(schema, path, 1, "", found)
+    _validate_rules_recursively(schema, path, 1, "", found)
     total = min(MAX, sum(one for _, one in found.costs))
     if total > SCHEMA_COST_LIMIT:
         for where, one in found.costs:
@@ -61,7 +61,7 @@ def validate_rules(schema: StructuralSchema, path: str) -> list[Cause]:
 def validate_defaults_against_rules(schema: StructuralSchema, path: str) -> list[Cause]:
     """Evaluate the CEL rules, which must already be valid, on the schema's default values."""
     run = RuleEvaluation()
-    if schema.default_bytes and not schema.root and (scope := scope_of(schema)) is not None:
+    if schema.default_bytes and not schema.root and (scope := compile_rule_scope(schema)) is not None:
         value = orjson.loads(schema.default_bytes)
         schema.default(value)
         scope.run(value, f"{path}.default", UNSET, run)
@@ -73,31 +73,35 @@ def validate_defaults_against_rules(schema: StructuralSchema, path: str) -> list
     return causes + (validate_defaults_against_rules(schema.items, f"{path}.items") if schema.items is not None else [])
 
 
-def _visit(schema: StructuralSchema, path: str, times: int | None, uncorrelatable: str, found: _Findings) -> None:
+def _validate_rules_recursively(
+    schema: StructuralSchema, path: str, times: int | None, uncorrelatable: str, found: _Findings
+) -> None:
     """Validate the rules of a schema and of its nested schemas.
 
     `times` is the maximum number of values that the schema applies to, or None if only the request size limits it.
     `uncorrelatable` is the path of an enclosing list or atomic map in which old values cannot be matched to new ones.
     """
-    rules = schema.source.get(structural.RULES) or ()
+    rules = schema.source.get(structural.VALIDATIONS_KEYWORD) or ()
     if rules:
-        _check_all(schema, list(rules), path, times, uncorrelatable, found)
+        _check_schema_rules(schema, list(rules), path, times, uncorrelatable, found)
     lost = uncorrelatable or (path if schema.map_type == "atomic" else "")
     for name, inner in schema.properties.items():
-        _visit(inner, f"{path}.properties[{name}]", times, lost, found)
+        _validate_rules_recursively(inner, f"{path}.properties[{name}]", times, lost, found)
     if isinstance(schema.additional, StructuralSchema):
-        within = _times(times, schema.source.get("maxProperties"))
-        _visit(schema.additional, f"{path}.additionalProperties", within, uncorrelatable, found)
+        within = _multiply_cardinality(times, schema.source.get("maxProperties"))
+        _validate_rules_recursively(schema.additional, f"{path}.additionalProperties", within, uncorrelatable, found)
     if schema.items is not None:
         lost = uncorrelatable or ("" if schema.list_type == "map" else path)
-        _visit(schema.items, f"{path}.items", _times(times, schema.source.get("maxItems")), lost, found)
+        _validate_rules_recursively(
+            schema.items, f"{path}.items", _multiply_cardinality(times, schema.source.get("maxItems")), lost, found
+        )
 
 
-def _times(times: int | None, most: int | None) -> int | None:
+def _multiply_cardinality(times: int | None, most: int | None) -> int | None:
     return None if times is None or most is None else times * most
 
 
-def _check_all(
+def _check_schema_rules(
     schema: StructuralSchema, rules: list[Any], path: str, times: int | None, uncorrelatable: str, found: _Findings
 ) -> None:
     if schema.list_type and schema.wanted == "":
@@ -113,12 +117,12 @@ def _check_all(
     }
     environments = {which: typecheck.checking_environment(sizes, found.environments) for which, sizes in known.items()}
     for i, rule in enumerate(rules):
-        where, which = f"{path}.{structural.RULES}[{i}]", bool(rule.get("optionalOldSelf"))
-        _check_form(rule, where, schema, found.causes)
+        where, which = f"{path}.{structural.VALIDATIONS_KEYWORD}[{i}]", bool(rule.get("optionalOldSelf"))
+        _check_rule_fields(rule, where, schema, found.causes)
         _check_rule(rule, where, environments[which], known[which], times, uncorrelatable, found)
 
 
-def _check_form(rule: dict[str, Any], where: str, schema: StructuralSchema, causes: list[Cause]) -> None:
+def _check_rule_fields(rule: dict[str, Any], where: str, schema: StructuralSchema, causes: list[Cause]) -> None:
     message = rule.get("message", "")
     if not (rule.get("rule") or "").strip():
         causes.append(causes_.required(f"{where}.rule", "rule is not specified"))
@@ -136,17 +140,17 @@ def _check_form(rule: dict[str, Any], where: str, schema: StructuralSchema, caus
     if rule.get("reason"):
         causes += causes_.one_of(f"{where}.reason", rule["reason"], REASONS)
     if path := rule.get("fieldPath"):
-        causes += _validate_path(path, f"{where}.fieldPath", schema)
+        causes += _validate_field_path(path, f"{where}.fieldPath", schema)
 
 
 def _has_newlines(text: str) -> bool:
     return "\n" in text or "\r" in text
 
 
-def _validate_path(path: str, where: str, schema: StructuralSchema) -> list[Cause]:
+def _validate_field_path(path: str, where: str, schema: StructuralSchema) -> list[Cause]:
     """Validate that a rule's fieldPath refers to a field of the schema."""
     try:
-        steps = field_steps(path)
+        steps = parse_simple_path(path)
     except JsonPathError as error:
         return [causes_.invalid(where, path, f"fieldPath must be a valid path: {error}")]
     for step in steps:

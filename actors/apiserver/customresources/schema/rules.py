@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from kubus.actors.apiserver.customresources.schema import structural
-from kubus.actors.apiserver.customresources.schema.declare import Convert, converter
+from kubus.actors.apiserver.customresources.schema.declare import ValueConverter, converter
 from kubus.actors.apiserver.customresources.schema.structural_schema import UNSET, StructuralSchema, json_equal
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
@@ -84,10 +84,12 @@ class RuleScope:
         self.schema = schema
         self.rules = rules
         self.kind = schema.wanted if schema.types else ""
-        self._convert: Convert | None = converter(schema) if rules else None
-        self.fields = {name: one for name, inner in schema.properties.items() if (one := scope_of(inner)) is not None}
-        self.values = scope_of(schema.additional) if isinstance(schema.additional, StructuralSchema) else None
-        self.items = scope_of(schema.items) if schema.items is not None else None
+        self._convert: ValueConverter | None = converter(schema) if rules else None
+        self.fields = {
+            name: one for name, inner in schema.properties.items() if (one := compile_rule_scope(inner)) is not None
+        }
+        self.values = compile_rule_scope(schema.additional) if isinstance(schema.additional, StructuralSchema) else None
+        self.items = compile_rule_scope(schema.items) if schema.items is not None else None
         self._has_transitions: bool
         below = [one for one in (*self.fields.values(), self.values, self.items) if one is not None]
         self._has_transitions = any(rule.uses_old for rule in rules) or any(one._has_transitions for one in below)
@@ -108,9 +110,9 @@ class RuleScope:
         if is_same and not self._has_transitions:
             return
         if self.rules:
-            self._run_own(value, path, old, run, is_same)
+            self._run_local_rules(value, path, old, run, is_same)
         if type(value) is dict:
-            self._run_members(value, path, old, run, is_same)
+            self._run_on_members(value, path, old, run, is_same)
         elif type(value) is list and self.items is not None:
             keyed = self.schema.list_type == "map" and type(old) is list
             before = self.schema.by_keys(old) if keyed else {}
@@ -118,7 +120,7 @@ class RuleScope:
                 past = before.get(self.schema.keys_of(part), UNSET) if before else UNSET
                 self.items.run(part, f"{path}[{i}]", past, run, is_same)
 
-    def _run_members(self, value: dict[str, Any], path: str, old: Any, run: "RuleEvaluation", is_same: bool) -> None:
+    def _run_on_members(self, value: dict[str, Any], path: str, old: Any, run: "RuleEvaluation", is_same: bool) -> None:
         before = old if type(old) is dict and self.schema.map_type != "atomic" else {}
         prefix = path + "." if path else ""
         for name, part in value.items():
@@ -128,7 +130,7 @@ class RuleScope:
             elif self.values is not None and name not in self.schema.properties:
                 self.values.run(part, f"{path}[{name}]", before.get(name, UNSET), run, is_same)
 
-    def _run_own(self, value: Any, path: str, old: Any, run: "RuleEvaluation", is_same: bool) -> None:
+    def _run_local_rules(self, value: Any, path: str, old: Any, run: "RuleEvaluation", is_same: bool) -> None:
         has_old = old is not UNSET and old is not None
         convert = self._convert
         seen = value if convert is None else convert(value)
@@ -177,7 +179,7 @@ class RuleEvaluation:
             self._stop(subject.error(f"'{error}': {detail}: {rule.label}"))
             return
         except CelError as error:
-            self.causes.append(subject.error(_failure(error, rule)))
+            self.causes.append(subject.error(_evaluation_error_message(error, rule)))
             return
         if passed is not True:
             self._report_failure(rule, variables, subject)
@@ -193,7 +195,7 @@ class RuleEvaluation:
             detail = "no further validation rules will be run due to call cost exceeds limit for messageExpression"
             self._stop(field.invalid(where, subject.kind, f"{detail}: {field.format_value(rule.message_source)}"))
             return
-        self.causes.append(_cause(rule, where, subject.value, message))
+        self.causes.append(_failure_cause(rule, where, subject.value, message))
 
     def _message(self, rule: Rule, variables: dict[str, Any]) -> str:
         """Return the result of messageExpression, or the static message if that result is unusable.
@@ -217,7 +219,7 @@ class RuleEvaluation:
         self.causes.append(cause)
 
 
-def _failure(error: CelError, rule: Rule) -> str:
+def _evaluation_error_message(error: CelError, rule: Rule) -> str:
     if str(error).startswith("no such overload"):
         wrong = "call arguments did not match a supported operator, function or macro signature for rule"
         return f"'{error}': {wrong}: {rule.label}"
@@ -230,7 +232,7 @@ def _join_path(path: str, more: str) -> str:
     return more.removeprefix(".") if path == "<nil>" else path + (more if more.startswith("[") else "." + more[1:])
 
 
-def _cause(rule: Rule, path: str, value: Any, detail: str) -> Cause:
+def _failure_cause(rule: Rule, path: str, value: Any, detail: str) -> Cause:
     make = _REASONS.get(rule.reason)
     if make is not None:
         return make(path, value, detail)
@@ -239,9 +241,9 @@ def _cause(rule: Rule, path: str, value: Any, detail: str) -> Cause:
     return field.invalid(path, value, detail)
 
 
-def scope_of(schema: StructuralSchema) -> RuleScope | None:
+def compile_rule_scope(schema: StructuralSchema) -> RuleScope | None:
     """Compile the rules of a schema and its nested schemas. Return None if there are none. Raises CompileError."""
     if not structural.has_rules(schema.source):
         return None
-    own = tuple(compile_rule(source) for source in schema.source.get(structural.RULES) or ())
+    own = tuple(compile_rule(source) for source in schema.source.get(structural.VALIDATIONS_KEYWORD) or ())
     return RuleScope(schema, own)

@@ -49,10 +49,10 @@ class CustomShape:
         if not structural.has_rules(self.structural):
             return None
         from kubus.actors.apiserver.customresources.schema.rules import (
-            scope_of,  # imported lazily because it loads CEL
+            compile_rule_scope,  # imported lazily because it loads CEL
         )
 
-        return scope_of(self.schema)
+        return compile_rule_scope(self.schema)
 
     def is_ready(self, is_write: bool) -> bool:
         """Return whether everything that a read or write request needs is compiled."""

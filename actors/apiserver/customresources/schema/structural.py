@@ -20,17 +20,18 @@ JSON_SCHEMA_PROPS = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JS
 JUNCTORS = ("allOf", "anyOf", "oneOf")
 
 INT_OR_STRING = "x-kubernetes-int-or-string"
-PRESERVE = "x-kubernetes-preserve-unknown-fields"
-EMBEDDED = "x-kubernetes-embedded-resource"
+PRESERVE_UNKNOWN_FIELDS = "x-kubernetes-preserve-unknown-fields"
+EMBEDDED_RESOURCE = "x-kubernetes-embedded-resource"
 LIST_TYPE, LIST_KEYS, MAP_TYPE = "x-kubernetes-list-type", "x-kubernetes-list-map-keys", "x-kubernetes-map-type"
-RULES = "x-kubernetes-validations"
+VALIDATIONS_KEYWORD = "x-kubernetes-validations"
 
 _ROOT, _FIELD, _ITEM = "at the root", "for specified object fields", "for specified array items"
 _EMPTY, _FALSE, _UNDEFINED = "must be empty", "must be false", "must be undefined"
-_ONLY_OUTSIDE = {  # keywords that are forbidden inside junctors
+_FORBIDDEN_IN_JUNCTORS = {  # keywords that are forbidden inside junctors
     "type": _EMPTY, "additionalProperties": _UNDEFINED, "default": _UNDEFINED, "title": _EMPTY, "description": _EMPTY,
-    "nullable": _FALSE, PRESERVE: _FALSE, EMBEDDED: _FALSE, INT_OR_STRING: _FALSE, LIST_KEYS: _EMPTY,
-    LIST_TYPE: _UNDEFINED, MAP_TYPE: _UNDEFINED, RULES: _EMPTY,
+    "nullable": _FALSE, PRESERVE_UNKNOWN_FIELDS: _FALSE, EMBEDDED_RESOURCE: _FALSE,
+    INT_OR_STRING: _FALSE, LIST_KEYS: _EMPTY,
+    LIST_TYPE: _UNDEFINED, MAP_TYPE: _UNDEFINED, VALIDATIONS_KEYWORD: _EMPTY,
 }  # fmt: skip
 _INTEGER_OR_STRING = [{"type": "integer"}, {"type": "string"}]  # the only types allowed in a junctor, in this order
 _METADATA_KEYWORDS = frozenset({"type", "description", "title", "properties", "default"})
@@ -43,11 +44,11 @@ Schema = dict[str, Any]
 def validate_structural(schema: Schema, path: str) -> list[Cause]:
     """Return all violations of the structural schema rules."""
     causes: list[Cause] = []
-    _check(schema, path, _ROOT, causes, 0)
+    _check_structure(schema, path, _ROOT, causes, 0)
     return causes
 
 
-def children(schema: Schema, path: str) -> Iterator[tuple[Schema, str]]:
+def child_schemas(schema: Schema, path: str) -> Iterator[tuple[Schema, str]]:
     """Yield the schemas of an object's properties, a map's values and a list's items, with their paths."""
     for name, inner in (schema.get("properties") or {}).items():
         yield inner, f"{path}.properties[{name}]"
@@ -57,7 +58,7 @@ def children(schema: Schema, path: str) -> Iterator[tuple[Schema, str]]:
         yield schema["items"], f"{path}.items"
 
 
-def junctions(schema: Schema, path: str) -> Iterator[tuple[Schema, str]]:
+def junctor_schemas(schema: Schema, path: str) -> Iterator[tuple[Schema, str]]:
     """Yield the schemas in a schema's junctors, with their paths."""
     for junctor in JUNCTORS:
         for i, inner in enumerate(schema.get(junctor) or ()):
@@ -68,9 +69,9 @@ def junctions(schema: Schema, path: str) -> Iterator[tuple[Schema, str]]:
 
 def has_rules(schema: Any) -> bool:
     """Return whether a schema or any nested schema has CEL rules."""
-    if schema.get(RULES):
+    if schema.get(VALIDATIONS_KEYWORD):
         return True
-    return any(has_rules(inner) for inner, _ in children(schema, ""))
+    return any(has_rules(inner) for inner, _ in child_schemas(schema, ""))
 
 
 def normalize_nested_schemas(schema: Schema) -> None:
@@ -110,7 +111,7 @@ def _schema_type_error(inner: Any) -> str:
     return "must be a schema without nulls and unknown fields"
 
 
-def _is_readable(schema: Schema, path: str, causes: list[Cause], depth: int) -> bool:
+def _check_depth_and_nesting(schema: Schema, path: str, causes: list[Cause], depth: int) -> bool:
     """Append a cause and return False if the schema is too deep or has invalid `items` or `additionalProperties`."""
     if depth > MAX_NESTING:
         causes.append(field.forbidden(path, f"schemas may not nest deeper than {MAX_NESTING} levels"))
@@ -122,28 +123,28 @@ def _is_readable(schema: Schema, path: str, causes: list[Cause], depth: int) -> 
     return True
 
 
-def _check(schema: Schema, path: str, place: str, causes: list[Cause], depth: int) -> None:
+def _check_structure(schema: Schema, path: str, place: str, causes: list[Cause], depth: int) -> None:
     """Validate a schema outside junctors, recursively. `place` describes its location in error messages."""
-    if not _is_readable(schema, path, causes, depth):
+    if not _check_depth_and_nesting(schema, path, causes, depth):
         return
     _check_type(schema, path, place, causes)
     _check_combinations(schema, path, place, causes)
-    if place == _ROOT or schema.get(EMBEDDED):
+    if place == _ROOT or schema.get(EMBEDDED_RESOURCE):
         _check_object_fields(schema, path, place, causes)
     _check_pattern(schema, path, causes)
-    _check_junctions(schema, path, causes, depth, _typed_junctions(schema))
-    for inner, where in junctions(schema, path):
-        _check_complete(inner, schema, path, where, causes, depth)
-    for inner, where in children(schema, path):
-        _check(inner, where, _ITEM if where.endswith(".items") else _FIELD, causes, depth + 1)
+    _check_junctors(schema, path, causes, depth, _junctors_allowing_type(schema))
+    for inner, where in junctor_schemas(schema, path):
+        _check_junctor_fields_defined(inner, schema, path, where, causes, depth)
+    for inner, where in child_schemas(schema, path):
+        _check_structure(inner, where, _ITEM if where.endswith(".items") else _FIELD, causes, depth + 1)
 
 
 def _check_type(schema: Schema, path: str, place: str, causes: list[Cause]) -> None:
     kind, where = schema.get("type") or "", f"{path}.type"
-    if schema.get(EMBEDDED) and kind != "object":
-        detail = f"must be object if {EMBEDDED} is true"
+    if schema.get(EMBEDDED_RESOURCE) and kind != "object":
+        detail = f"must be object if {EMBEDDED_RESOURCE} is true"
         causes.append(field.invalid(where, kind, detail) if kind else field.required(where, detail))
-    elif not kind and not schema.get(INT_OR_STRING) and not schema.get(PRESERVE):
+    elif not kind and not schema.get(INT_OR_STRING) and not schema.get(PRESERVE_UNKNOWN_FIELDS):
         causes.append(field.required(where, f"must not be empty {place}"))
     if place == _ROOT and kind not in ("", "object"):
         causes.append(field.invalid(where, kind, "must be object at the root"))
@@ -157,15 +158,15 @@ def _check_combinations(schema: Schema, path: str, place: str, causes: list[Caus
     if place == _ROOT and extra is not None:
         causes.append(field.forbidden(f"{path}.additionalProperties", "must not be used at the root"))
     if schema.get(INT_OR_STRING):
-        for name in (PRESERVE, EMBEDDED):
+        for name in (PRESERVE_UNKNOWN_FIELDS, EMBEDDED_RESOURCE):
             if schema.get(name):
                 causes.append(field.invalid(f"{path}.{name}", True, f"must be false if {INT_OR_STRING} is true"))
-    if schema.get(EMBEDDED):
+    if schema.get(EMBEDDED_RESOURCE):
         if extra is not None:
-            detail = f"must not be used if {EMBEDDED} is set"
+            detail = f"must not be used if {EMBEDDED_RESOURCE} is set"
             causes.append(field.forbidden(f"{path}.additionalProperties", detail))
-        if not schema.get(PRESERVE) and not schema.get("properties"):
-            detail = f"must not be empty if {EMBEDDED} is true without {PRESERVE}"
+        if not schema.get(PRESERVE_UNKNOWN_FIELDS) and not schema.get("properties"):
+            detail = f"must not be empty if {EMBEDDED_RESOURCE} is true without {PRESERVE_UNKNOWN_FIELDS}"
             causes.append(field.required(f"{path}.properties", detail))
 
 
@@ -194,7 +195,7 @@ def _check_pattern(schema: Schema, path: str, causes: list[Cause]) -> None:
             causes.append(field.invalid(f"{path}.pattern", pattern, detail))
 
 
-def _typed_junctions(schema: Schema) -> tuple[str, ...]:
+def _junctors_allowing_type(schema: Schema) -> tuple[str, ...]:
     """Return the junctor paths that may specify a type, which only the two int-or-string patterns allow."""
     if schema.get("anyOf") == _INTEGER_OR_STRING:
         return (".anyOf[0]", ".anyOf[1]")
@@ -203,38 +204,42 @@ def _typed_junctions(schema: Schema) -> tuple[str, ...]:
     return ()
 
 
-def _check_junctions(schema: Schema, path: str, causes: list[Cause], depth: int, typed: tuple[str, ...]) -> None:
-    for inner, where in junctions(schema, path):
+def _check_junctors(schema: Schema, path: str, causes: list[Cause], depth: int, typed: tuple[str, ...]) -> None:
+    for inner, where in junctor_schemas(schema, path):
         if where.removeprefix(path) in typed:
             continue
         within = tuple(one.removeprefix(where.removeprefix(path)) for one in typed)
-        _check_inside(inner, where, causes, depth + 1, within)
+        _check_inside_junctor(inner, where, causes, depth + 1, within)
 
 
-def _check_inside(schema: Schema, path: str, causes: list[Cause], depth: int, typed: tuple[str, ...] = ()) -> None:
+def _check_inside_junctor(
+    schema: Schema, path: str, causes: list[Cause], depth: int, typed: tuple[str, ...] = ()
+) -> None:
     """Validate a schema inside a junctor. It may constrain values but must not define their structure."""
-    if not _is_readable(schema, path, causes, depth):
+    if not _check_depth_and_nesting(schema, path, causes, depth):
         return
-    for name, must in _ONLY_OUTSIDE.items():
+    for name, must in _FORBIDDEN_IN_JUNCTORS.items():
         if schema.get(name) or (must == _UNDEFINED and schema.get(name) is not None):
             causes.append(field.forbidden(f"{path}.{name}", f"{must} to be structural"))
     if "metadata" in (schema.get("properties") or {}):
         detail = "must not be specified in a nested context"
         causes.append(field.forbidden(f"{path}.properties[metadata]", detail))
     _check_pattern(schema, path, causes)
-    _check_junctions(schema, path, causes, depth, typed)
-    for inner, where in children(schema, path):
+    _check_junctors(schema, path, causes, depth, typed)
+    for inner, where in child_schemas(schema, path):
         if not where.endswith(".additionalProperties"):  # already rejected as a whole
-            _check_inside(inner, where, causes, depth + 1)
+            _check_inside_junctor(inner, where, causes, depth + 1)
 
 
-def _check_complete(inner: Schema, outside: Schema, path: str, where: str, causes: list[Cause], depth: int) -> None:
+def _check_junctor_fields_defined(
+    inner: Schema, outside: Schema, path: str, where: str, causes: list[Cause], depth: int
+) -> None:
     """Report properties and items that the junctor at `where` mentions but the enclosing schema does not define."""
     if depth > MAX_NESTING:
         return
-    for part, place in junctions(inner, where):
-        _check_complete(part, outside, path, place, causes, depth + 1)
-    for part, place in children(inner, where):
+    for part, place in junctor_schemas(inner, where):
+        _check_junctor_fields_defined(part, outside, path, place, causes, depth + 1)
+    for part, place in child_schemas(inner, where):
         step = place.removeprefix(where)
         if step == ".items":
             known = outside.get("items")
@@ -243,6 +248,6 @@ def _check_complete(inner: Schema, outside: Schema, path: str, where: str, cause
         else:
             continue
         if isinstance(known, dict):
-            _check_complete(part, known, path + step, place, causes, depth + 1)
+            _check_junctor_fields_defined(part, known, path + step, place, causes, depth + 1)
         else:
             causes.append(field.required(path + step, f"because it is defined in {place}"))

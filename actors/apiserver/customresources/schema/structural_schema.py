@@ -14,7 +14,7 @@ from typing import Any
 import orjson
 
 from kubus.actors.apiserver.customresources.schema import structural
-from kubus.actors.apiserver.customresources.schema.checks import checks_of, wrong_type
+from kubus.actors.apiserver.customresources.schema.checks import compile_value_checks, wrong_type_cause
 from kubus.actors.apiserver.customresources.schema.embedded import prune_metadata, validate_embedded
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
@@ -60,8 +60,8 @@ class StructuralSchema:
         if source.get(structural.INT_OR_STRING) and not kind:
             self.types, self.wanted = (int, str), "integer,string"
         self.nullable = bool(source.get("nullable"))
-        self.preserve = inside or bool(source.get(structural.PRESERVE))
-        self.embedded = bool(source.get(structural.EMBEDDED))
+        self.preserve = inside or bool(source.get(structural.PRESERVE_UNKNOWN_FIELDS))
+        self.embedded = bool(source.get(structural.EMBEDDED_RESOURCE))
         self.required: tuple[str, ...] = tuple(source.get("required") or ())
         self.list_type: str = source.get(structural.LIST_TYPE) or "atomic"
         self.list_keys: tuple[str, ...] = tuple(source.get(structural.LIST_KEYS) or ())
@@ -75,12 +75,14 @@ class StructuralSchema:
             StructuralSchema(extra, inside) if isinstance(extra, dict) else bool(extra)
         )
         self.items = StructuralSchema(items, inside) if isinstance(items, dict) else None
-        self.checks = checks_of(dict(source))
-        self.junctions = _Junctions(source) if any(source.get(one) for one in (*structural.JUNCTORS, "not")) else None
+        self.checks = compile_value_checks(dict(source))
+        self.junctions = (
+            _LogicalJunctors(source) if any(source.get(one) for one in (*structural.JUNCTORS, "not")) else None
+        )
         self.defaulted = tuple(name for name, one in self.properties.items() if one.default_bytes)
         self.fits: Callable[[Any], bool] = self._compile()
 
-    def _has_parts(self) -> bool:
+    def _has_child_schemas(self) -> bool:
         return bool(self.properties or self.required or self.additional or self.items)
 
     def has_type(self, value: Any) -> bool:
@@ -97,10 +99,10 @@ class StructuralSchema:
             return
         if value is None:
             if not self.nullable and self.types:
-                causes.append(wrong_type(value, self.wanted, path))
+                causes.append(wrong_type_cause(value, self.wanted, path))
             return
         if not self.has_type(value):
-            causes.append(wrong_type(value, self.wanted, path))
+            causes.append(wrong_type_cause(value, self.wanted, path))
             return
         for check in self.checks:
             if cause := check(value, path):
@@ -159,7 +161,7 @@ class StructuralSchema:
         if type(part) is not dict:
             return b""
         defaults = self.items.properties if self.items is not None else {}
-        return orjson.dumps([part.get(key, _default_of(defaults.get(key))) for key in self.list_keys])
+        return orjson.dumps([part.get(key, _decode_default(defaults.get(key))) for key in self.list_keys])
 
     def by_keys(self, items: list[Any]) -> dict[bytes, Any]:
         return {self.keys_of(part): part for part in items}
@@ -224,12 +226,12 @@ class StructuralSchema:
     # --- fast path
 
     def _compile(self) -> Callable[[Any], bool]:
-        own = self._compile_own()
+        own = self._compile_non_null_check()
         if self.nullable:
             return lambda value: value is None or own(value)
         return own
 
-    def _compile_own(self) -> Callable[[Any], bool]:
+    def _compile_non_null_check(self) -> Callable[[Any], bool]:
         if self.wanted == "object" and not self.embedded:
             return self._compile_object()
         if self.wanted == "array":
@@ -240,7 +242,7 @@ class StructuralSchema:
             return lambda value: type(value) is kind
         if self.embedded:
             return lambda value: False  # embedded metadata always takes the slow path
-        if not kinds and not checks and junctions is None and not self._has_parts():
+        if not kinds and not checks and junctions is None and not self._has_child_schemas():
             return lambda value: True  # any value is preserved
 
         def fits(value: Any) -> bool:
@@ -302,7 +304,7 @@ class StructuralSchema:
         return fits
 
 
-class _Junctions:
+class _LogicalJunctors:
     """The compiled allOf, anyOf, oneOf and not keywords of one schema."""
 
     __slots__ = ("all_of", "any_of", "not_", "one_of")
@@ -342,5 +344,5 @@ def _junction_error(path: str, detail: str) -> Cause:
     return field.invalid(path or "<nil>", "", f'"{path}" {detail}')
 
 
-def _default_of(schema: StructuralSchema | None) -> Any:
+def _decode_default(schema: StructuralSchema | None) -> Any:
     return orjson.loads(schema.default_bytes) if schema is not None and schema.default_bytes else None

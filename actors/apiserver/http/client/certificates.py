@@ -16,7 +16,7 @@ from cryptography.utils import CryptographyDeprecationWarning
 from cryptography.x509 import verification
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-_SERVING = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
+_SERVER_AUTH_USAGES = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
 _BEGIN, _END = b"-----BEGIN CERTIFICATE-----", b"-----END CERTIFICATE-----"
 
 Certificates = Sequence[x509.Certificate]
@@ -34,7 +34,7 @@ class _KeyUsageError(ValueError):
     """A certificate's extended key usage does not allow server authentication."""
 
 
-def read_bundle(pem: bytes) -> list[x509.Certificate]:
+def parse_ca_bundle(pem: bytes) -> list[x509.Certificate]:
     """Return the certificates in a PEM bundle, skipping anything else.
 
     Raises InvalidCaBundleError if there are none.
@@ -62,10 +62,10 @@ def verify_chain(shown: Sequence[bytes], roots: Certificates, host: str, now: da
         leaf, *others = [x509.load_der_x509_certificate(one) for one in shown]
     except ValueError as error:
         raise CertificateVerificationError(f"tls: failed to parse certificate from server: {error}") from error
-    subject = _subject(host)
+    subject = _verification_subject(host)
     try:
         if subject is None:
-            raise verification.VerificationError("not a name that a certificate can be for")
+            raise verification.VerificationError("not a valid DNS name or IP address")
         _verify(leaf, others, roots, subject, now)
     except (verification.VerificationError, ValueError) as error:
         reason = _failure_reason(leaf, others, roots, host, now)
@@ -76,13 +76,13 @@ def _verify(
     leaf: x509.Certificate, others: Certificates, roots: Certificates, subject: verification.Subject,
     now: datetime.datetime,
 ) -> None:  # fmt: skip
-    store = verification.Store([*roots, *_signed_by_old_roots([leaf, *others], roots)])
+    store = verification.Store([*roots, *_signed_by_v1_roots([leaf, *others], roots)])
     policy = verification.PolicyBuilder().store(store).time(now)
     policy = policy.extension_policies(ca_policy=_CA_POLICY, ee_policy=_SERVER_POLICY)
     policy.build_server_verifier(subject).verify(leaf, list(others))
 
 
-def _signed_by_old_roots(shown: Certificates, roots: Certificates) -> Iterable[x509.Certificate]:
+def _signed_by_v1_roots(shown: Certificates, roots: Certificates) -> Iterable[x509.Certificate]:
     """Yield the certificates signed by an X.509 v1 root, which has no extensions that mark it as a CA."""
     for root in roots:
         if root.version is not x509.Version.v1:
@@ -109,10 +109,10 @@ def _failure_reason(
             f"certificate has expired or is not yet valid: current time {_format_time(now)} is before "
             + _format_time(leaf.not_valid_before_utc)
         )
-    names, addresses = _names(leaf)
+    names, addresses = _subject_alt_names(leaf)
     if not names and not addresses and leaf.subject.get_attributes_for_oid(NameOID.COMMON_NAME):
         return "certificate relies on legacy Common Name field, use SANs instead"
-    own = _subject((names or addresses or [""])[0].replace("*", "any"))
+    own = _verification_subject((names or addresses or [""])[0].replace("*", "any"))
     try:
         if own is None:
             return f"certificate is not valid for any names, but wanted to match {host}"
@@ -130,7 +130,7 @@ def _failure_reason(
     return f"certificate is valid for {', '.join(names)}, not {host}"
 
 
-def _names(leaf: x509.Certificate) -> tuple[list[str], list[str]]:
+def _subject_alt_names(leaf: x509.Certificate) -> tuple[list[str], list[str]]:
     """Return the DNS names and IP addresses in a certificate's subjectAltName."""
     try:
         found = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -139,7 +139,7 @@ def _names(leaf: x509.Certificate) -> tuple[list[str], list[str]]:
     return found.get_values_for_type(x509.DNSName), [str(one) for one in found.get_values_for_type(x509.IPAddress)]
 
 
-def _subject(host: str) -> verification.Subject | None:
+def _verification_subject(host: str) -> verification.Subject | None:
     try:
         if _is_address(host):
             return verification.IPAddress(ipaddress.ip_address(host))
@@ -166,13 +166,13 @@ def _format_time(moment: datetime.datetime) -> str:
 def _check_server_usage(
     policy: verification.Policy, one: x509.Certificate, usage: x509.ExtendedKeyUsage | None
 ) -> None:
-    if usage is not None and not _SERVING & set(usage):
+    if usage is not None and not _SERVER_AUTH_USAGES & set(usage):
         raise _KeyUsageError
 
 
 def _check_cert_sign(policy: verification.Policy, one: x509.Certificate, usage: x509.KeyUsage | None) -> None:
     if usage is not None and not usage.key_cert_sign:
-        raise ValueError("not for certificates")
+        raise ValueError("the key usage does not allow signing certificates")
 
 
 _ANY = verification.Criticality.AGNOSTIC

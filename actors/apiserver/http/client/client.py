@@ -15,12 +15,12 @@ from kubus.actors.apiserver.http.client.trust import TlsSettings, tls_context
 from kubus.actors.apiserver.verbs.connect.exchange import HeaderList, HttpExchange, encode_request_head
 from kubus.actors.apiserver.verbs.connect.pipe import Pipe, PipeError, TcpPipe, TlsPipe
 
-IDLE_S = 90.0  # idle connection timeout, as in Go
-IDLE_PER_PEER = 25  # idle connections kept per server, as in client-go
-PORTS = {"http": 80, "https": 443}
+IDLE_TIMEOUT_S = 90.0  # idle connection timeout, as in Go
+MAX_IDLE_PER_PEER = 25  # idle connections kept per server, as in client-go
+DEFAULT_PORTS = {"http": 80, "https": 443}
 _URL_SAFE_CHARS = "%/?&=+$,:;@!*'()[]"  # not escaped, because the path or query may already be encoded
 
-Locate = Callable[[], tuple[str, int]]  # raises NoAddress
+AddressResolver = Callable[[], tuple[str, int]]  # raises NoEndpointError
 
 
 class RequestFailedError(Exception):
@@ -51,7 +51,7 @@ class Request:
     trust: TlsSettings
     body: bytes = b""
     max_response_bytes: int = 1 << 20
-    locate: Locate | None = None
+    locate: AddressResolver | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,8 +73,8 @@ class Client:
     async def ask(self, request: Request, timeout_s: float) -> Reply:
         """Send a request and return the response.
 
-        Raises RequestFailedError if the request fails, NoAddress from `locate`, and BadBundle or ssl.SSLError for
-        invalid TLS settings.
+        Raises RequestFailedError if the request fails, NoEndpointError from `locate`, and InvalidCaBundleError or
+        ssl.SSLError for invalid TLS settings.
         """
         try:
             peer, head = _peer_and_head(request)
@@ -111,7 +111,7 @@ class Client:
                 if connection.was_idle and not exchange.has_begun:
                     raise _StaleConnectionError from error
                 raise
-            reply = Reply(exchange.status, exchange.headers, await _body(exchange, request.max_response_bytes))
+            reply = Reply(exchange.status, exchange.headers, await _read_body(exchange, request.max_response_bytes))
             is_kept = exchange.is_reusable
         finally:
             if is_kept:
@@ -122,16 +122,16 @@ class Client:
 
     def _add_to_pool(self, peer: Peer, connection: "_Connection") -> None:
         kept = self._idle.setdefault(peer, [])
-        if len(kept) >= IDLE_PER_PEER:
+        if len(kept) >= MAX_IDLE_PER_PEER:
             kept[0].close()
 
-        def forget() -> None:
+        def remove_from_pool() -> None:
             kept.remove(connection)
             if not kept and self._idle.get(peer) is kept:
                 del self._idle[peer]
 
         kept.append(connection)
-        connection.rest(forget)
+        connection.rest(remove_from_pool)
 
 
 def _peer_and_head(request: Request) -> tuple[Peer, bytes]:
@@ -139,7 +139,7 @@ def _peer_and_head(request: Request) -> tuple[Peer, bytes]:
     parts = urlsplit(request.url)
     if not parts.hostname:
         raise ValueError("no Host in request URL")
-    peer = Peer(parts.scheme, parts.hostname, parts.port or PORTS[parts.scheme], request.trust)
+    peer = Peer(parts.scheme, parts.hostname, parts.port or DEFAULT_PORTS[parts.scheme], request.trust)
     path = quote(parts.path or "/", safe=_URL_SAFE_CHARS)
     target = f"{path}?{quote(parts.query, safe=_URL_SAFE_CHARS)}" if parts.query else path
     host = parts.netloc.rpartition("@")[2]
@@ -162,8 +162,8 @@ class _Connection:
         self.was_idle = False
 
     @staticmethod
-    async def open(peer: Peer, locate: Locate | None) -> "_Connection":
-        """Connect to a peer. Raises PipeError, NoAddress, BadBundle or ssl.SSLError."""
+    async def open(peer: Peer, locate: AddressResolver | None) -> "_Connection":
+        """Connect to a peer. Raises PipeError, NoEndpointError, InvalidCaBundleError or ssl.SSLError."""
         tls = tls_context(peer.trust) if peer.scheme == "https" else None
         below = await TcpPipe.open(*(locate() if locate is not None else (peer.host, peer.port)))
         if tls is None:
@@ -194,7 +194,7 @@ class _Connection:
         self._forget = forget
         self._ahead = asyncio.ensure_future(self._pipe.read())
         self._ahead.add_done_callback(self._on_idle_read)
-        self._timer = asyncio.get_running_loop().call_later(IDLE_S, self.close)
+        self._timer = asyncio.get_running_loop().call_later(IDLE_TIMEOUT_S, self.close)
 
     def taken(self) -> "_Connection":
         """Remove the connection from the pool and return it for another request."""
@@ -217,7 +217,7 @@ class _Connection:
             self.close()
 
 
-async def _body(exchange: HttpExchange, most_bytes: int) -> bytes:
+async def _read_body(exchange: HttpExchange, most_bytes: int) -> bytes:
     parts, size = [], 0
     async with contextlib.aclosing(exchange.body()) as pieces:
         async for piece in pieces:

@@ -12,7 +12,7 @@ from kubus.api import names
 _BROADCAST = ipaddress.IPv4Address("255.255.255.255")
 
 
-def destination(text: str) -> str | None:
+def allowed_destination_ip(text: str) -> str | None:
     """Return an IP address in canonical form, or None if it is invalid or not allowed."""
     ip = names.parsed_address(text)
     if isinstance(ip, ipaddress.IPv6Address) and ip.ipv4_mapped is not None:

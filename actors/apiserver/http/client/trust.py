@@ -14,7 +14,7 @@ from pathlib import Path
 from kubus.actors.apiserver.http.client.certificates import (
     Certificates,
     InvalidCaBundleError,
-    read_bundle,
+    parse_ca_bundle,
     verify_chain,
 )
 
@@ -49,7 +49,7 @@ class TlsContext:
         invalid.
         """
         self._trust = trust
-        self._roots: Certificates = () if trust.is_insecure else _roots(trust.bundle)
+        self._roots: Certificates = () if trust.is_insecure else _root_certificates(trust.bundle)
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self.context.check_hostname = False
         self.context.verify_mode = ssl.CERT_NONE  # verified by `verify_chain` instead
@@ -61,7 +61,7 @@ class TlsContext:
         return self._trust.server_name or host
 
     def check(self, connection: ssl.SSLObject, host: str) -> None:
-        """Verify that the server's certificate is valid for `host`. Raises Untrusted if it is not."""
+        """Raise CertificateVerificationError unless the server's certificate is valid for `host`."""
         if not self._trust.is_insecure:
             verify_chain(_peer_cert_chain(connection), self._roots, host, datetime.datetime.now(datetime.UTC))
 
@@ -75,15 +75,15 @@ def tls_context(trust: TlsSettings) -> TlsContext:
     return TlsContext(trust)
 
 
-def _roots(bundle: bytes) -> Certificates:
-    return read_bundle(bundle) if bundle else _system_roots()
+def _root_certificates(bundle: bytes) -> Certificates:
+    return parse_ca_bundle(bundle) if bundle else _system_roots()
 
 
 @functools.cache
 def _system_roots() -> Certificates:
     for path in (ssl.get_default_verify_paths().cafile, *SYSTEM_BUNDLES):
         try:
-            return read_bundle(Path(path or "").read_bytes())
+            return parse_ca_bundle(Path(path or "").read_bytes())
         except (OSError, InvalidCaBundleError):
             continue
     return ()  # no server is trusted

@@ -3,7 +3,7 @@
 import posixpath
 from urllib.parse import quote, unquote, urlsplit
 
-_PLAIN = "/$&+,:;=@"  # not escaped in a path, in addition to letters, digits and -._~
+_PATH_SAFE_CHARS = "/$&+,:;=@"  # not escaped in a path, in addition to letters, digits and -._~
 
 
 def normalize_url(url: str) -> str:
@@ -14,4 +14,4 @@ def normalize_url(url: str) -> str:
 
 def normalize_path(path: str) -> str:
     """Return an absolute, percent-encoded path without empty, `.` or `..` segments."""
-    return quote(posixpath.normpath("/" + path.lstrip("/")), safe=_PLAIN)
+    return quote(posixpath.normpath("/" + path.lstrip("/")), safe=_PATH_SAFE_CHARS)

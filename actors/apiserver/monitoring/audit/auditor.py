@@ -17,7 +17,7 @@ from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.resources.prepare import new_uid
 from kubus.runtime.clock import Clock
 
-Decide = Callable[[ApiCall, RequestInfo], tuple[bool, str]]
+AuthorizeFunction = Callable[[ApiCall, RequestInfo], tuple[bool, str]]
 
 
 class AuditTrail:
@@ -46,7 +46,7 @@ class AuditTrail:
         body = response.body
         event.add_status(self._event, response.status, body)
         if response.status == 201 and not self._info.name and "objectRef" in self._event:
-            name = event.name_of_created(body)
+            name = event.created_object_name(body)
             if name:
                 self._event["objectRef"]["name"] = name
         event.add_objects(self._event, self._rule, self._call, body, response.content_type.startswith(JSON))
@@ -63,7 +63,7 @@ class AuditTrail:
 
 
 class Auditor:
-    def __init__(self, policy: Policy, writer: LineWriter, clock: Clock, decide: Decide) -> None:
+    def __init__(self, policy: Policy, writer: LineWriter, clock: Clock, decide: AuthorizeFunction) -> None:
         self._policy = policy
         self._writer = writer
         self.clock = clock

@@ -11,8 +11,8 @@ from kubus.actors.apiserver.serializer.body import MalformedBodyError, parse_jso
 from kubus.api.meta import rfc3339_micro
 
 MAX_OBJECT_BYTES = 1 << 20  # a larger request or response object is omitted, and the event is marked as truncated
-TRUNCATED = "audit.k8s.io/truncated"
-PATCH_NOTE = "patch.webhook.admission.k8s.io"  # prefix of annotations that contain body data
+TRUNCATED_ANNOTATION = "audit.k8s.io/truncated"
+PATCH_ANNOTATION_PREFIX = "patch.webhook.admission.k8s.io"  # prefix of annotations that contain body data
 
 
 def new_event(audit_id: str, rule: Rule, call: ApiCall, info: RequestInfo, received_s: float) -> dict[str, Any]:
@@ -35,12 +35,12 @@ def new_event(audit_id: str, rule: Rule, call: ApiCall, info: RequestInfo, recei
     if call.user_agent:
         event["userAgent"] = call.user_agent
     if info.is_resource:
-        event["objectRef"] = _reference(info)
+        event["objectRef"] = _object_reference(info)
     event["requestReceivedTimestamp"] = rfc3339_micro(received_s)
     return event
 
 
-def _reference(info: RequestInfo) -> dict[str, str]:
+def _object_reference(info: RequestInfo) -> dict[str, str]:
     reference = {
         "resource": info.resource,
         "namespace": info.namespace,
@@ -55,9 +55,9 @@ def _reference(info: RequestInfo) -> dict[str, str]:
 def add_objects(event: dict[str, Any], rule: Rule, call: ApiCall, body: bytes, is_json: bool) -> None:
     """Add the request and response objects that the rule's level includes. `body` is the response body."""
     if rule.level >= Level.REQUEST and call.body:
-        _put(event, "requestObject", call.body, _is_yaml(call.content_type), rule)
+        _attach_body(event, "requestObject", call.body, _is_yaml(call.content_type), rule)
     if rule.level >= Level.REQUEST_RESPONSE and body and is_json:
-        _put(event, "responseObject", body, False, rule)
+        _attach_body(event, "responseObject", body, False, rule)
 
 
 def add_status(event: dict[str, Any], code: int, body: bytes) -> None:
@@ -83,11 +83,11 @@ def add_annotations(event: dict[str, Any], rule: Rule, source: dict[str, str]) -
     """Add the audit annotations from admission, without overwriting existing keys."""
     annotations = event.setdefault("annotations", {})
     for key, text in source.items():
-        if rule.level >= Level.REQUEST or not key.startswith(PATCH_NOTE):
+        if rule.level >= Level.REQUEST or not key.startswith(PATCH_ANNOTATION_PREFIX):
             annotations.setdefault(key, text)
 
 
-def name_of_created(body: bytes) -> str:
+def created_object_name(body: bytes) -> str:
     """Return the name of a created object from the response body, because the request path does not include it."""
     try:
         return str(orjson.loads(body)["metadata"]["name"])
@@ -100,9 +100,9 @@ def encode(event: dict[str, Any]) -> bytes:
     return orjson.dumps(event, option=orjson.OPT_APPEND_NEWLINE)
 
 
-def _put(event: dict[str, Any], key: str, body: bytes, is_yaml: bool, rule: Rule) -> None:
+def _attach_body(event: dict[str, Any], key: str, body: bytes, is_yaml: bool, rule: Rule) -> None:
     if len(body) > MAX_OBJECT_BYTES:
-        event.setdefault("annotations", {})[TRUNCATED] = "true"
+        event.setdefault("annotations", {})[TRUNCATED_ANNOTATION] = "true"
         return
     body = body.strip()
     try:

@@ -12,10 +12,10 @@ from typing import Any
 
 from kubus.runtime.clock import Clock
 
-FLUSH_S = 0.5
-MAX_WAITING_BYTES = 64 << 20
+FLUSH_INTERVAL_S = 0.5
+MAX_BUFFERED_BYTES = 64 << 20
 DAY_S = 86_400
-MODE = 0o600  # the log contains user activity and possibly request bodies
+FILE_MODE = 0o600  # the log contains user activity and possibly request bodies
 
 
 class RotatingFile:
@@ -37,7 +37,7 @@ class RotatingFile:
             size = 0
         if self._max_bytes and size and size + len(lines) > self._max_bytes:
             self._rotate()
-        descriptor = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, MODE)
+        descriptor = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, FILE_MODE)
         with os.fdopen(descriptor, "ab") as file:
             file.write(lines)
 
@@ -76,7 +76,7 @@ class LineWriter:
         self.dropped = 0
 
     def append(self, line: bytes) -> None:
-        if self._waiting_bytes + len(line) > MAX_WAITING_BYTES:
+        if self._waiting_bytes + len(line) > MAX_BUFFERED_BYTES:
             self.dropped += 1
             return
         self._lines.append(line)
@@ -85,7 +85,7 @@ class LineWriter:
     async def run(self) -> None:
         """Flush the buffer every FLUSH_S until cancelled."""
         while True:
-            await asyncio.sleep(FLUSH_S)
+            await asyncio.sleep(FLUSH_INTERVAL_S)
             if self._lines:
                 await asyncio.to_thread(self.flush)
 
@@ -100,4 +100,4 @@ class LineWriter:
             self.written += len(lines)
         except OSError as error:
             self.dropped += len(lines)
-            self._log.error("audit events are lost", count=len(lines), error=str(error))
+            self._log.error("failed to write the audit log; events were dropped", count=len(lines), error=str(error))

@@ -140,7 +140,7 @@ def compile_policy(source: Any, name: str) -> Policy:
         raise InvalidAuditPolicyError(f"{name}: expected apiVersion audit.k8s.io/v1, not {source.get('apiVersion')!r}")
     rules = source.get("rules")
     if not isinstance(rules, list) or not rules:
-        raise InvalidAuditPolicyError(f"{name}: rules: at least one is needed")
+        raise InvalidAuditPolicyError(f"{name}: rules: at least one rule is required")
     _check_stages(source, name, "omitStages")
     for i, rule in enumerate(rules):
         _check_rule(rule, name, f"rules[{i}]")
@@ -158,7 +158,7 @@ def load_policy(config: AuditConfig, data_dir: Path) -> Policy:
     path = data_dir / config.policy_file
     try:
         if path.stat().st_size > MAX_POLICY_BYTES:
-            raise InvalidAuditPolicyError(f"{path}: a policy has at most {MAX_POLICY_BYTES} bytes")
+            raise InvalidAuditPolicyError(f"{path}: the audit policy exceeds {MAX_POLICY_BYTES} bytes")
         return compile_policy(yaml.safe_load(path.read_bytes()), str(path))
     except OSError as error:
         raise InvalidAuditPolicyError(f"the audit policy {path} cannot be read: {error.strerror}") from error
@@ -175,7 +175,7 @@ def _check_rule(rule: Any, name: str, at: str) -> None:
         if not _is_string_list(rule.get(key)):
             raise InvalidAuditPolicyError(f"{name}: {at}.{key}: expected a list of strings")
     if rule.get("nonResourceURLs") and (rule.get("resources") or rule.get("namespaces")):
-        raise InvalidAuditPolicyError(f"{name}: {at}: a rule is about resources or about nonResourceURLs, not both")
+        raise InvalidAuditPolicyError(f"{name}: {at}: a rule may specify resources or nonResourceURLs, not both")
     for i, one in enumerate(rule.get("resources") or ()):
         if (
             not isinstance(one, dict)

@@ -6,14 +6,14 @@ Until the default ServiceCIDR exists, as during the first startup, the ranges in
 import ipaddress
 from typing import Any
 
-from kubus.actors.apiserver.storage.allocation.ip_addresses import family_of
-from kubus.actors.apiserver.storage.allocation.ranges import RangeAllocator, cluster_ips
+from kubus.actors.apiserver.storage.allocation.ip_addresses import ip_family
+from kubus.actors.apiserver.storage.allocation.ranges import RangeAllocator, cluster_ip_range
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.config import ClusterConfig
 from kubus.api.meta import get_condition
 
-PREFIX = b"/registry/networking.k8s.io/servicecidrs/"
-DEFAULT = "kubernetes"
+SERVICE_CIDRS_PREFIX = b"/registry/networking.k8s.io/servicecidrs/"
+DEFAULT_SERVICE_CIDR = "kubernetes"
 READY = "Ready"
 
 Object = dict[str, Any]
@@ -25,26 +25,26 @@ def is_usable(service_cidr: Object) -> bool:
         return False
     ready = get_condition((service_cidr.get("status") or {}).get("conditions") or [], READY)
     if ready is None:
-        return service_cidr["metadata"]["name"] == DEFAULT
+        return service_cidr["metadata"]["name"] == DEFAULT_SERVICE_CIDR
     return ready.get("status") == "True"
 
 
 def service_cidrs(cache: WatchCache) -> list[Object]:
     """Return all ServiceCIDRs, the default one first."""
-    found = [entry.decode() for entry in cache.at(PREFIX).entries.values()]
-    return sorted(found, key=lambda obj: (obj["metadata"]["name"] != DEFAULT, obj["metadata"]["name"]))
+    found = [entry.decode() for entry in cache.at(SERVICE_CIDRS_PREFIX).entries.values()]
+    return sorted(found, key=lambda obj: (obj["metadata"]["name"] != DEFAULT_SERVICE_CIDR, obj["metadata"]["name"]))
 
 
 def address_ranges(cache: WatchCache, config: ClusterConfig) -> dict[str, list[RangeAllocator]]:
     """Return the address ranges by IP family, in the order in which they are tried."""
     found = service_cidrs(cache)
     own = config.network.service_cidrs
-    if not any(obj["metadata"]["name"] == DEFAULT for obj in found):
-        return {family_of(cidr): [cluster_ips(cidr, own[0])] for cidr in own}
+    if not any(obj["metadata"]["name"] == DEFAULT_SERVICE_CIDR for obj in found):
+        return {ip_family(cidr): [cluster_ip_range(cidr, own[0])] for cidr in own}
     usable = [cidr for obj in found if is_usable(obj) for cidr in obj["spec"].get("cidrs") or ()]
     return {
-        family: [cluster_ips(cidr, own[0]) for cidr in dict.fromkeys(usable) if family_of(cidr) == family]
-        for family in map(family_of, own)
+        family: [cluster_ip_range(cidr, own[0]) for cidr in dict.fromkeys(usable) if ip_family(cidr) == family]
+        for family in map(ip_family, own)
     }
 
 

@@ -11,8 +11,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from kubus.actors.apiserver.request.offload import run_in_thread
-from kubus.actors.apiserver.storage.allocation.ranges import NODE_PORTS, RANGES, TAKEN_PAGE, RangeAllocator
-from kubus.actors.apiserver.storage.allocation.service_events import Send, ServiceEvents, ServiceWarning
+from kubus.actors.apiserver.storage.allocation.ranges import (
+    ALLOCATION_PAGE_SIZE,
+    NODE_PORTS_PREFIX,
+    RANGES_PREFIX,
+    RangeAllocator,
+)
+from kubus.actors.apiserver.storage.allocation.service_events import SendRequest, ServiceEventRecorder, ServiceWarning
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.actors.apiserver.storage.client import StateClient
@@ -21,11 +26,11 @@ from kubus.bus import BusError
 from kubus.runtime.clock import Clock
 
 SERVICES_PREFIX = b"/registry/services/"
-ADDRESS_CLAIMS = RANGES + b"clusterips/"  # obsolete; IPAddress objects replace these keys
+OBSOLETE_CLUSTER_IP_PREFIX = RANGES_PREFIX + b"clusterips/"  # obsolete; IPAddress objects replace these keys
 
-PERIOD_S = 180.0  # repair interval, as in Kubernetes
-RETRY_S = 5.0  # delay after a datastore error
-LEAKED_ROUNDS = 3  # rounds that an allocation must be unused before it is deleted, as in Kubernetes
+REPAIR_INTERVAL_S = 180.0  # repair interval, as in Kubernetes
+RETRY_INTERVAL_S = 5.0  # delay after a datastore error
+ROUNDS_BEFORE_RELEASE = 3  # rounds that an allocation must be unused before it is deleted, as in Kubernetes
 
 Object = dict[str, Any]
 
@@ -40,7 +45,7 @@ class ServiceWithPorts:
     ports: tuple[int, ...]
 
 
-def ports_of(service: Object) -> tuple[int, ...]:
+def service_node_ports(service: Object) -> tuple[int, ...]:
     """Return a Service's node ports, sorted and without duplicates."""
     spec = service.get("spec") or {}
     found = {port["nodePort"] for port in spec.get("ports") or () if port.get("nodePort")}
@@ -49,7 +54,7 @@ def ports_of(service: Object) -> tuple[int, ...]:
     return tuple(sorted(found))
 
 
-def repairs(
+def plan_repairs(
     services: Sequence[ServiceWithPorts], allocations: Mapping[bytes, KeyValue], places: RangeAllocator
 ) -> Iterator[Txn | ServiceWarning]:
     """Yield transactions that fix missing or wrong allocations, and the problems to report as Events."""
@@ -87,7 +92,7 @@ def _allocate_txn(held: ServiceWithPorts, key: bytes, revision: int) -> Txn:
     return Txn(seen, [Put(key, held.key)])
 
 
-def leaked(
+def find_leaked_allocations(
     services: Sequence[ServiceWithPorts], allocations: Mapping[bytes, KeyValue], places: RangeAllocator
 ) -> dict[bytes, KeyValue]:
     """Return the allocations of ports that no Service uses."""
@@ -95,7 +100,7 @@ def leaked(
     return {key: allocation for key, allocation in allocations.items() if key not in used}
 
 
-def release(allocation: KeyValue, owner_revision: int) -> Txn:
+def release_txn(allocation: KeyValue, owner_revision: int) -> Txn:
     """Return a transaction that deletes an allocation if its owner is still at `owner_revision` (0: absent)."""
     seen = [Compare(allocation.key, "mod", "=", allocation.mod_revision)]
     if allocation.value:
@@ -107,51 +112,55 @@ def _services_with_node_ports(entries: list[tuple[bytes, Entry]]) -> list[Servic
     """Return the Services that have node ports."""
     services = ((key, entry, entry.decode()) for key, entry in entries)
     return [
-        ServiceWithPorts(key, entry.revision, obj, ports) for key, entry, obj in services if (ports := ports_of(obj))
+        ServiceWithPorts(key, entry.revision, obj, ports)
+        for key, entry, obj in services
+        if (ports := service_node_ports(obj))
     ]
 
 
 class NodePortRepair:
     def __init__(
-        self, state: StateClient, cache: WatchCache, clock: Clock, places: RangeAllocator, send: Send, log: Any
+        self, state: StateClient, cache: WatchCache, clock: Clock, places: RangeAllocator, send: SendRequest, log: Any
     ) -> None:
         self._log = log
         self._state = state
         self._services = cache.at(SERVICES_PREFIX)
         self._places = places
-        self._events = ServiceEvents(clock, send, "portallocator-repair-controller")
+        self._events = ServiceEventRecorder(clock, send, "portallocator-repair-controller")
         self._missing: dict[bytes, tuple[int, int]] = {}  # unused allocation key -> (revision, rounds seen)
         self._is_clean = False
 
     async def run(self) -> None:
         """Repair immediately and then every PERIOD_S, until cancelled."""
         while True:
-            pause = PERIOD_S
+            pause = REPAIR_INTERVAL_S
             try:
                 await self.reconcile()
             except BusError as error:
-                self._log.warning("node port repair failed", error=str(error), retry_s=RETRY_S)
-                pause = RETRY_S
+                self._log.warning("node port repair failed", error=str(error), retry_s=RETRY_INTERVAL_S)
+                pause = RETRY_INTERVAL_S
             await asyncio.sleep(pause)
 
     async def reconcile(self) -> None:
         """Run one repair round. Raises BusError if the datastore fails."""
         if not self._is_clean:
-            await self._state.txn(Txn([], [DeleteRange(ADDRESS_CLAIMS, ADDRESS_CLAIMS[:-1] + b"0")]))
+            await self._state.txn(
+                Txn([], [DeleteRange(OBSOLETE_CLUSTER_IP_PREFIX, OBSOLETE_CLUSTER_IP_PREFIX[:-1] + b"0")])
+            )
             self._is_clean = True
-        allocations = {kv.key: kv async for kv in self._allocations()}
+        allocations = {kv.key: kv async for kv in self._read_allocations()}
         services = await run_in_thread(_services_with_node_ports, sorted(self._services.entries.items()))
-        for found in repairs(services, allocations, self._places):
+        for found in plan_repairs(services, allocations, self._places):
             if isinstance(found, Txn):
                 await self._state.txn(found)
             else:
                 await self._events.tell(found)
-        await self._release(leaked(services, allocations, self._places))
+        await self._release(find_leaked_allocations(services, allocations, self._places))
 
-    async def _allocations(self) -> AsyncIterator[KeyValue]:
-        key = NODE_PORTS
+    async def _read_allocations(self) -> AsyncIterator[KeyValue]:
+        key = NODE_PORTS_PREFIX
         while True:
-            reply = await self._state.range(Range(key, NODE_PORTS[:-1] + b"0", limit=TAKEN_PAGE))
+            reply = await self._state.range(Range(key, NODE_PORTS_PREFIX[:-1] + b"0", limit=ALLOCATION_PAGE_SIZE))
             for kv in reply.result.kvs:
                 yield kv
             if not reply.result.more:
@@ -164,9 +173,9 @@ class NodePortRepair:
         for key, allocation in found.items():
             revision, looks = self._missing.get(key, (allocation.mod_revision, 0))
             looks = looks + 1 if revision == allocation.mod_revision else 1
-            if looks < LEAKED_ROUNDS:
+            if looks < ROUNDS_BEFORE_RELEASE:
                 missing[key] = (allocation.mod_revision, looks)
                 continue
             owner = self._services.entries.get(allocation.value)
-            await self._state.txn(release(allocation, owner.revision if owner is not None else 0))
+            await self._state.txn(release_txn(allocation, owner.revision if owner is not None else 0))
         self._missing = missing

@@ -9,16 +9,16 @@ import ipaddress
 import random
 from collections.abc import Callable, Collection
 
-from kubus.actors.apiserver.storage.allocation.ip_addresses import PREFIX
+from kubus.actors.apiserver.storage.allocation.ip_addresses import IP_ADDRESSES_PREFIX
 from kubus.actors.apiserver.storage.client import StateClient
 from kubus.actors.state.messages import Range
 
-RANDOM_TRIES = 6  # before the allocated keys are read; succeeds 98 % of the time in a half-full range
-RANGES = b"/registry/ranges/"
-NODE_PORTS = RANGES + b"nodeports/"
-TAKEN_PAGE = 10_000
-ADDRESS_BAND = (16, 16, 256)  # static band: a sixteenth of the range, from 16 to 256 addresses
-NODE_PORT_BAND = (32, 16, 128)  # static band: a thirty-second of the range, from 16 to 128 ports
+MAX_RANDOM_ATTEMPTS = 6  # before the allocated keys are read; succeeds 98 % of the time in a half-full range
+RANGES_PREFIX = b"/registry/ranges/"
+NODE_PORTS_PREFIX = RANGES_PREFIX + b"nodeports/"
+ALLOCATION_PAGE_SIZE = 10_000
+ADDRESS_STATIC_BAND = (16, 16, 256)  # static band: a sixteenth of the range, from 16 to 256 addresses
+NODE_PORT_STATIC_BAND = (32, 16, 128)  # static band: a thirty-second of the range, from 16 to 128 ports
 
 
 class RangeAllocator:
@@ -53,17 +53,17 @@ class RangeAllocator:
         self, state: StateClient, refused: set[bytes], choose: random.Random, own: Collection[int] = ()
     ) -> int | None:
         """Return a value that is probably free and is not in `own`, or None if the range is full."""
-        if sum(key.startswith(self.prefix) for key in refused) < RANDOM_TRIES:
-            for _ in range(RANDOM_TRIES):
+        if sum(key.startswith(self.prefix) for key in refused) < MAX_RANDOM_ATTEMPTS:
+            for _ in range(MAX_RANDOM_ATTEMPTS):
                 place = choose.randint(self.dynamic, self.last)
                 if place not in self.reserved and place not in own and self.key(place) not in refused:
                     return place
         taken = await self._taken(state) | refused | {self.key(place) for place in own}
-        return self._untaken(self.dynamic, self.last, taken, choose) or self._untaken(
+        return self._pick_unallocated(self.dynamic, self.last, taken, choose) or self._pick_unallocated(
             self.first, self.dynamic - 1, taken, choose
         )
 
-    def _untaken(self, first: int, last: int, taken: set[bytes], choose: random.Random) -> int | None:
+    def _pick_unallocated(self, first: int, last: int, taken: set[bytes], choose: random.Random) -> int | None:
         size = last - first + 1
         start = choose.randrange(size) if size > 0 else 0
         for offset in range(size):
@@ -76,14 +76,14 @@ class RangeAllocator:
         taken: set[bytes] = set()
         key = self.prefix
         while True:
-            reply = await state.range(Range(key, self.prefix[:-1] + b"0", limit=TAKEN_PAGE, keys_only=True))
+            reply = await state.range(Range(key, self.prefix[:-1] + b"0", limit=ALLOCATION_PAGE_SIZE, keys_only=True))
             taken.update(kv.key for kv in reply.result.kvs)
             if not reply.result.more:
                 return taken
             key = reply.result.kvs[-1].key + b"\0"
 
 
-def cluster_ips(cidr: str, own: str) -> RangeAllocator:
+def cluster_ip_range(cidr: str, own: str) -> RangeAllocator:
     """Return the range of cluster IPs in a CIDR, excluding its network and broadcast addresses.
 
     The first address of the primary Service CIDR `own` is reserved for the `kubernetes` Service.
@@ -94,18 +94,25 @@ def cluster_ips(cidr: str, own: str) -> RangeAllocator:
     kind = type(network.network_address)
     reserved = frozenset({int(ipaddress.ip_network(own, strict=False).network_address) + 1})
     return RangeAllocator(
-        PREFIX, first, last, lambda place: str(kind(place)), reserved, _band(last - first + 1, ADDRESS_BAND)
+        IP_ADDRESSES_PREFIX,
+        first,
+        last,
+        lambda place: str(kind(place)),
+        reserved,
+        _static_band_size(last - first + 1, ADDRESS_STATIC_BAND),
     )
 
 
-def node_ports(span: str) -> RangeAllocator:
+def node_port_range(span: str) -> RangeAllocator:
     """Return the range of node ports for a span such as 30000-32767."""
     first, _, last = span.partition("-")
     start, end = int(first), int(last or first)
-    return RangeAllocator(NODE_PORTS, start, end, str, band=_band(end - start + 1, NODE_PORT_BAND))
+    return RangeAllocator(
+        NODE_PORTS_PREFIX, start, end, str, band=_static_band_size(end - start + 1, NODE_PORT_STATIC_BAND)
+    )
 
 
-def _band(size: int, rule: tuple[int, int, int]) -> int:
+def _static_band_size(size: int, rule: tuple[int, int, int]) -> int:
     """Return the size of a range's static band, or 0 if the range is no larger than the minimum band."""
     part, least, most = rule
     return min(max(least, size // part), most) if size > least else 0

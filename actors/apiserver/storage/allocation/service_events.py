@@ -10,14 +10,14 @@ from kubus.runtime.clock import Clock
 MAX_REMEMBERED_EVENTS = 1000  # Events remembered for deduplication
 
 Object = dict[str, Any]
-Send = Callable[[str, str, Object], Coroutine[Any, Any, int]]  # (method, path, body) -> status code
+SendRequest = Callable[[str, str, Object], Coroutine[Any, Any, int]]  # (method, path, body) -> status code
 ServiceWarning = tuple[Object, str, str]  # (the Service, reason, message)
 
 
-class ServiceEvents:
+class ServiceEventRecorder:
     """A recorder of Service Events. `component` is the source of the Events."""
 
-    def __init__(self, clock: Clock, send: Send, component: str) -> None:
+    def __init__(self, clock: Clock, send: SendRequest, component: str) -> None:
         self._clock = clock
         self._send = send
         self._component = component

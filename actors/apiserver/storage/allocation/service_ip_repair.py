@@ -14,20 +14,19 @@ from typing import Any
 from kubus.actors.apiserver.request.offload import run_in_thread
 from kubus.actors.apiserver.resources.bootstrap.service_network import FINALIZER
 from kubus.actors.apiserver.storage.allocation import ip_addresses, networks
-from kubus.actors.apiserver.storage.allocation.service_events import Send, ServiceEvents, ServiceWarning
-from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.storage.cache.event import CacheEvent
+from kubus.actors.apiserver.storage.allocation.service_events import SendRequest, ServiceEventRecorder, ServiceWarning
+from kubus.actors.apiserver.storage.cache.entry import CacheEvent, Entry
 from kubus.actors.apiserver.storage.cache.resource_cache import ResourceCache
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 from kubus.api.meta import get_condition, now_rfc3339, parse_time
 from kubus.runtime.clock import Clock
 
 SERVICES_PREFIX = b"/registry/services/"
-CIDRS = "/apis/networking.k8s.io/v1/servicecidrs"
-ADDRESSES = "/apis/networking.k8s.io/v1/ipaddresses"
+SERVICE_CIDRS_PATH = "/apis/networking.k8s.io/v1/servicecidrs"
+IP_ADDRESSES_PATH = "/apis/networking.k8s.io/v1/ipaddresses"
 
-PERIOD_S = 180.0  # interval between full checks, as in Kubernetes
-POLL_S = 0.5  # interval between checks for changed objects
+FULL_CHECK_INTERVAL_S = 180.0  # interval between full checks, as in Kubernetes
+POLL_INTERVAL_S = 0.5  # interval between checks for changed objects
 # A deleted ServiceCIDR stays this long, so that every API server stops allocating from it. Kubernetes waits 10 s, but
 # here the caches lag only by the latency of the datastore watch.
 DELETION_GRACE_S = 2.0
@@ -42,30 +41,30 @@ Object = dict[str, Any]
 Write = tuple[str, str, Object]
 
 
-def cidr_writes(cidrs: list[Object], addresses: Iterable[Object], now_s: float, now: str) -> Iterator[Write]:
+def plan_cidr_updates(cidrs: list[Object], addresses: Iterable[Object], now_s: float, now: str) -> Iterator[Write]:
     """Yield the required updates of ServiceCIDR finalizers and conditions."""
     managed = None  # IPAddress names; computed lazily, because there may be many and they are rarely needed
     for obj in cidrs:
         metadata = obj["metadata"]
-        path, finalizers = f"{CIDRS}/{metadata['name']}", metadata.get("finalizers") or []
+        path, finalizers = f"{SERVICE_CIDRS_PATH}/{metadata['name']}", metadata.get("finalizers") or []
         deleted = metadata.get("deletionTimestamp")
         if deleted is None:
             if FINALIZER not in finalizers:
                 yield "PUT", path, {**obj, "metadata": {**metadata, "finalizers": [*finalizers, FINALIZER]}}
-            elif (ready := _with_ready(obj, "True", "", READY_MESSAGE, now)) is not None:
+            elif (ready := _with_ready_condition(obj, "True", "", READY_MESSAGE, now)) is not None:
                 yield "PUT", f"{path}/status", ready
         elif FINALIZER in finalizers:
             if managed is None:
                 managed = [one["metadata"]["name"] for one in addresses if ip_addresses.is_managed(one)]
-            if _leaves_addresses(obj, cidrs, managed):
-                if (blocked := _with_ready(obj, "False", "Terminating", BLOCKED_MESSAGE, now)) is not None:
+            if _would_orphan_addresses(obj, cidrs, managed):
+                if (blocked := _with_ready_condition(obj, "False", "Terminating", BLOCKED_MESSAGE, now)) is not None:
                     yield "PUT", f"{path}/status", blocked
             elif now_s - parse_time(deleted) >= DELETION_GRACE_S:
                 rest = [one for one in finalizers if one != FINALIZER]
                 yield "PUT", path, {**obj, "metadata": {**metadata, "finalizers": rest}}
 
 
-def _with_ready(obj: Object, status: str, reason: str, message: str, now: str) -> Object | None:
+def _with_ready_condition(obj: Object, status: str, reason: str, message: str, now: str) -> Object | None:
     """Return the ServiceCIDR with this Ready condition, or None if it already has that status."""
     conditions = (obj.get("status") or {}).get("conditions") or []
     known = get_condition(conditions, networks.READY)
@@ -78,36 +77,36 @@ def _with_ready(obj: Object, status: str, reason: str, message: str, now: str) -
     return {**obj, "status": {"conditions": [*others, ready]}}
 
 
-def _leaves_addresses(obj: Object, cidrs: list[Object], managed: list[str]) -> bool:
+def _would_orphan_addresses(obj: Object, cidrs: list[Object], managed: list[str]) -> bool:
     """Return whether deleting this ServiceCIDR would leave an address outside every ServiceCIDR."""
     return any(networks.cidrs_containing(cidrs, address) == [obj] for address in managed)
 
 
-def address_writes(
+def plan_address_repairs(
     services: list[Object], addresses: dict[str, Object], cidrs: list[Object], now_s: float
 ) -> tuple[list[Write], list[ServiceWarning]]:
     """Return the writes that repair IPAddresses, and the problems to report as Events."""
-    by_name = {_name(service): service for service in services}
+    by_name = {_namespace_and_name(service): service for service in services}
     writes: list[Write] = []
     troubles: list[ServiceWarning] = []
     for service in services:
-        for address in _addresses_of(service):
-            family = ip_addresses.family_of(address)
+        for address in _service_cluster_ips(service):
+            family = ip_addresses.ip_family(address)
             found = addresses.get(address)
-            wanted = ip_addresses.ip_address(address, service)
+            wanted = ip_addresses.build_ip_address(address, service)
             if not networks.cidrs_containing(cidrs, address):
                 what = f"Cluster IP [{family}]: {address} is not within any configured Service CIDR"
                 troubles.append((service, "ClusterIPOutOfRange", f"{what}; please recreate service"))
             elif found is None:
-                writes.append(("POST", ADDRESSES, wanted))
+                writes.append(("POST", IP_ADDRESSES_PATH, wanted))
                 what = f"Cluster IP [{family}]: {address} is not allocated; repairing"
                 troubles.append((service, "ClusterIPNotAllocated", what))
             elif _is_used_by_other_service(found, service, address, by_name):
                 what = f"Cluster IP [{family}]: {address} was assigned to multiple services; please recreate service"
                 troubles.append((service, "ClusterIPAlreadyAllocated", what))
-            elif ip_addresses.service_of(found) != _name(service) or not _has_labels(found, wanted):
-                writes += [_deletion(found), ("POST", ADDRESSES, wanted)]
-    writes += [_deletion(obj) for obj in addresses.values() if _is_leaked(obj, by_name, now_s)]
+            elif ip_addresses.parent_service(found) != _namespace_and_name(service) or not _has_labels(found, wanted):
+                writes += [_delete_request(found), ("POST", IP_ADDRESSES_PATH, wanted)]
+    writes += [_delete_request(obj) for obj in addresses.values() if _is_leaked(obj, by_name, now_s)]
     return writes, troubles
 
 
@@ -115,10 +114,10 @@ def _is_used_by_other_service(
     found: Object, service: Object, address: str, by_name: dict[tuple[str, str], Object]
 ) -> bool:
     """Return whether the IPAddress belongs to another Service that also uses the address."""
-    owner = ip_addresses.service_of(found)
-    if owner is None or owner == _name(service):
+    owner = ip_addresses.parent_service(found)
+    if owner is None or owner == _namespace_and_name(service):
         return False
-    return owner in by_name and address in _addresses_of(by_name[owner])
+    return owner in by_name and address in _service_cluster_ips(by_name[owner])
 
 
 def _has_labels(found: Object, wanted: Object) -> bool:
@@ -129,23 +128,23 @@ def _is_leaked(obj: Object, by_name: dict[tuple[str, str], Object], now_s: float
     """Return whether a managed IPAddress is not used by its parent Service."""
     if not ip_addresses.is_managed(obj):
         return False
-    owner, name = ip_addresses.service_of(obj), obj["metadata"]["name"]
+    owner, name = ip_addresses.parent_service(obj), obj["metadata"]["name"]
     if owner is not None and owner in by_name:
-        return name not in _addresses_of(by_name[owner])
+        return name not in _service_cluster_ips(by_name[owner])
     return owner is None or now_s - parse_time(obj["metadata"]["creationTimestamp"]) > LEAKED_AFTER_S
 
 
-def _deletion(obj: Object) -> Write:
+def _delete_request(obj: Object) -> Write:
     """Return a delete request with a UID precondition, so that a newer object of the same name is not deleted."""
     options = {"kind": "DeleteOptions", "apiVersion": "v1", "preconditions": {"uid": obj["metadata"]["uid"]}}
-    return "DELETE", f"{ADDRESSES}/{obj['metadata']['name']}", options
+    return "DELETE", f"{IP_ADDRESSES_PATH}/{obj['metadata']['name']}", options
 
 
-def _name(service: Object) -> tuple[str, str]:
+def _namespace_and_name(service: Object) -> tuple[str, str]:
     return service["metadata"]["namespace"], service["metadata"]["name"]
 
 
-def _addresses_of(service: Object) -> list[str]:
+def _service_cluster_ips(service: Object) -> list[str]:
     spec = service.get("spec") or {}
     if spec.get("type") == "ExternalName":
         return []
@@ -153,14 +152,14 @@ def _addresses_of(service: Object) -> list[str]:
 
 
 class ServiceIPRepair:
-    def __init__(self, cache: WatchCache, clock: Clock, send: Send) -> None:
-        self._cidrs = cache.at(networks.PREFIX)
-        self._addresses = cache.at(ip_addresses.PREFIX)
+    def __init__(self, cache: WatchCache, clock: Clock, send: SendRequest) -> None:
+        self._cidrs = cache.at(networks.SERVICE_CIDRS_PREFIX)
+        self._addresses = cache.at(ip_addresses.IP_ADDRESSES_PREFIX)
         self._services = cache.at(SERVICES_PREFIX)
         self._cache = cache
         self._clock = clock
         self._send = send
-        self._events = ServiceEvents(clock, send, "ipallocator-repair-controller")
+        self._events = ServiceEventRecorder(clock, send, "ipallocator-repair-controller")
 
     async def run(self) -> None:
         """Reconcile changed objects, and periodically all objects, until cancelled."""
@@ -171,10 +170,10 @@ class ServiceIPRepair:
             changes = self._changes(seen) if newest != seen else []
             seen = newest
             if changes is None or now >= due:
-                due = now + (PERIOD_S if await self.reconcile() else DELETION_GRACE_S)
+                due = now + (FULL_CHECK_INTERVAL_S if await self.reconcile() else DELETION_GRACE_S)
             elif changes:
                 due = min(due, now + await self.reconcile_changes(changes))
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     def _revisions(self) -> tuple[int, int, int]:
         return self._cidrs.changed_revision, self._addresses.changed_revision, self._services.changed_revision
@@ -191,17 +190,17 @@ class ServiceIPRepair:
         """Repair the objects related to these changes, and return the seconds until a full check is due."""
         services, addresses = related_objects(changes, self._services, self._addresses)
         cidrs = networks.service_cidrs(self._cache)
-        writes, troubles = address_writes(list(services.values()), addresses, cidrs, self._clock.wall())
+        writes, troubles = plan_address_repairs(list(services.values()), addresses, cidrs, self._clock.wall())
         await self._apply(writes, troubles)
         if writes:
             return DELETION_GRACE_S
-        return PERIOD_S if all(_has_owner(obj, services) for obj in addresses.values()) else LEAKED_AFTER_S
+        return FULL_CHECK_INTERVAL_S if all(_has_owner(obj, services) for obj in addresses.values()) else LEAKED_AFTER_S
 
     async def reconcile(self) -> bool:
         """Check and repair all objects, and return whether nothing was left to do. Failed writes are retried later."""
         cidrs, wall, now = networks.service_cidrs(self._cache), self._clock.wall(), now_rfc3339(self._clock)
         entries = list(self._services.entries.values()), list(self._addresses.entries.values())
-        writes, troubles = await run_in_thread(_all_writes, *entries, cidrs, wall, now)
+        writes, troubles = await run_in_thread(_plan_full_repair, *entries, cidrs, wall, now)
         await self._apply(writes, troubles)
         return not writes and not any(obj["metadata"].get("deletionTimestamp") for obj in cidrs)
 
@@ -212,17 +211,17 @@ class ServiceIPRepair:
             await self._events.tell(trouble)
 
 
-def _all_writes(
+def _plan_full_repair(
     services: list[Entry], addresses: list[Entry], cidrs: list[Object], now_s: float, now: str
 ) -> tuple[list[Write], list[ServiceWarning]]:
     known = {obj["metadata"]["name"]: obj for obj in (entry.decode() for entry in addresses)}
-    writes, troubles = address_writes([entry.decode() for entry in services], known, cidrs, now_s)
-    return writes + list(cidr_writes(cidrs, known.values(), now_s, now)), troubles
+    writes, troubles = plan_address_repairs([entry.decode() for entry in services], known, cidrs, now_s)
+    return writes + list(plan_cidr_updates(cidrs, known.values(), now_s, now)), troubles
 
 
 def _has_owner(address: Object, services: dict[tuple[str, str], Object]) -> bool:
     """Return whether an IPAddress cannot be a leak, because it is unmanaged or its Service exists."""
-    return not ip_addresses.is_managed(address) or ip_addresses.service_of(address) in services
+    return not ip_addresses.is_managed(address) or ip_addresses.parent_service(address) in services
 
 
 def related_objects(
@@ -232,9 +231,9 @@ def related_objects(
     involved, of_addresses = dict[tuple[str, str], Object](), dict[str, Object]()
     waiting: list[bytes] = []
     for event in changes:
-        waiting += [event.entry.key, *_linked(event.entry.key, event.entry.decode())]
+        waiting += [event.entry.key, *_linked_keys(event.entry.key, event.entry.decode())]
         if event.previous is not None:
-            waiting += _linked(event.entry.key, event.previous.decode())
+            waiting += _linked_keys(event.entry.key, event.previous.decode())
     seen: set[bytes] = set()
     while waiting:
         key = waiting.pop()
@@ -243,17 +242,17 @@ def related_objects(
             continue
         seen.add(key)
         obj = entry.decode()
-        waiting += _linked(key, obj)
+        waiting += _linked_keys(key, obj)
         if key.startswith(SERVICES_PREFIX):
-            involved[_name(obj)] = obj
+            involved[_namespace_and_name(obj)] = obj
         else:
             of_addresses[obj["metadata"]["name"]] = obj
     return involved, of_addresses
 
 
-def _linked(key: bytes, obj: Object) -> list[bytes]:
+def _linked_keys(key: bytes, obj: Object) -> list[bytes]:
     """Return the storage keys of a Service's IPAddresses, or of an IPAddress's Service."""
     if key.startswith(SERVICES_PREFIX):
-        return [ip_addresses.key_of(address) for address in _addresses_of(obj)]
-    owner = ip_addresses.service_of(obj)
+        return [ip_addresses.ip_address_key(address) for address in _service_cluster_ips(obj)]
+    owner = ip_addresses.parent_service(obj)
     return [SERVICES_PREFIX + "/".join(owner).encode()] if owner is not None else []

@@ -8,9 +8,9 @@ from typing import Any
 
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.storage.allocation import networks
-from kubus.actors.apiserver.storage.allocation.ip_addresses import PREFIX as CLUSTER_IPS
-from kubus.actors.apiserver.storage.allocation.ip_addresses import family_of, key_of, stored_ip_address
-from kubus.actors.apiserver.storage.allocation.ranges import NODE_PORTS, RangeAllocator, node_ports
+from kubus.actors.apiserver.storage.allocation.ip_addresses import IP_ADDRESSES_PREFIX as CLUSTER_IPS
+from kubus.actors.apiserver.storage.allocation.ip_addresses import ip_address_key, ip_family, stored_ip_address
+from kubus.actors.apiserver.storage.allocation.ranges import NODE_PORTS_PREFIX, RangeAllocator, node_port_range
 from kubus.actors.apiserver.storage.extra_writes import Allocation
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.api import errors
@@ -19,7 +19,7 @@ from kubus.api.meta import now_rfc3339
 
 HEADLESS = "None"
 EXTERNAL_NAME = "ExternalName"
-_WITH_NODE_PORTS = frozenset({"NodePort", "LoadBalancer"})
+_TYPES_WITH_NODE_PORTS = frozenset({"NodePort", "LoadBalancer"})
 
 
 def service_allocations(service: dict[str, Any]) -> list[bytes]:
@@ -29,7 +29,9 @@ def service_allocations(service: dict[str, Any]) -> list[bytes]:
     ports = {str(port["nodePort"]) for port in spec.get("ports") or () if port.get("nodePort")}
     if spec.get("healthCheckNodePort"):
         ports.add(str(spec["healthCheckNodePort"]))
-    return [key_of(ip) for ip in ips if _is_address(ip)] + [NODE_PORTS + port.encode() for port in sorted(ports)]
+    return [ip_address_key(ip) for ip in ips if _is_ip_address(ip)] + [
+        NODE_PORTS_PREFIX + port.encode() for port in sorted(ports)
+    ]
 
 
 class ServiceAllocator:
@@ -38,7 +40,7 @@ class ServiceAllocator:
     def __init__(self, server: Server) -> None:
         self._server = server
         self._networks = networks.address_ranges(server.cache, server.config)
-        self._ports = node_ports(server.config.network.node_ports)
+        self._ports = node_port_range(server.config.network.node_ports)
         self._refused: set[bytes] = set()
         self._given: set[bytes] = set()  # dynamically chosen keys; a conflict on these is retried, not reported
 
@@ -63,9 +65,9 @@ class ServiceAllocator:
             await self._assign_node_ports(obj, spec, held)
         if spec.get("type") == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local":
             await self._assign_health_check_port(obj, spec, held)
-        return [self._allocation(obj, key) for key in service_allocations(obj) if key not in held]
+        return [self._build_allocation(obj, key) for key in service_allocations(obj) if key not in held]
 
-    def _allocation(self, obj: dict[str, Any], key: bytes) -> Allocation:
+    def _build_allocation(self, obj: dict[str, Any], key: bytes) -> Allocation:
         if not key.startswith(CLUSTER_IPS):
             metadata = obj["metadata"]
             return Allocation(key, f"/registry/services/{metadata['namespace']}/{metadata['name']}".encode())
@@ -75,26 +77,26 @@ class ServiceAllocator:
     def _clear_conflicts(self, spec: dict[str, Any]) -> None:
         """Clear the dynamically chosen values that turned out to be taken."""
         lost = self._given & self._refused
-        ips = ["" if _is_address(ip) and key_of(ip) in lost else ip for ip in spec.get("clusterIPs") or ()]
+        ips = ["" if _is_ip_address(ip) and ip_address_key(ip) in lost else ip for ip in spec.get("clusterIPs") or ()]
         if "" in ips:
             spec["clusterIP"], spec["clusterIPs"] = ips[0], ips
         for port in spec.get("ports") or ():
-            if NODE_PORTS + str(port.get("nodePort")).encode() in lost:
+            if NODE_PORTS_PREFIX + str(port.get("nodePort")).encode() in lost:
                 del port["nodePort"]
-        if NODE_PORTS + str(spec.get("healthCheckNodePort")).encode() in lost:
+        if NODE_PORTS_PREFIX + str(spec.get("healthCheckNodePort")).encode() in lost:
             del spec["healthCheckNodePort"]
 
     async def _assign_ips(self, obj: dict[str, Any], spec: dict[str, Any], held: set[bytes]) -> None:
         """Assign a cluster IP for each IP family that does not have one yet."""
         ips = list(spec.get("clusterIPs") or [spec.get("clusterIP") or ""])
-        families = spec.get("ipFamilies") or [family_of(ips[0])]
+        families = spec.get("ipFamilies") or [ip_family(ips[0])]
         ips += [""] * (len(families) - len(ips))
         for ip in filter(None, ips):
             self._check_ip(obj, ip, held)
-        ips = [ip or await self._free_ip(obj, family) for ip, family in zip(ips, families, strict=True)]
+        ips = [ip or await self._find_free_ip(obj, family) for ip, family in zip(ips, families, strict=True)]
         spec["clusterIP"], spec["clusterIPs"] = ips[0], ips
 
-    async def _free_ip(self, obj: dict[str, Any], family: str) -> str:
+    async def _find_free_ip(self, obj: dict[str, Any], family: str) -> str:
         """Return a free address from the first range that has one. Raises ApiError if all are full."""
         for places in self._networks.get(family, ()):
             place = await places.free(self._server.state, self._refused, self._server.random)
@@ -104,17 +106,17 @@ class ServiceAllocator:
         raise errors.internal(f"failed to allocate for {obj['metadata']['name']} spec.clusterIPs: range is full")
 
     def _check_ip(self, obj: dict[str, Any], wanted: str, held: set[bytes]) -> None:
-        if not _is_address(wanted):
-            raise _invalid(obj, "spec.clusterIPs[0]", [wanted], "must be a valid IP address")
-        place, key = int(ipaddress.ip_address(wanted)), key_of(wanted)
+        if not _is_ip_address(wanted):
+            raise _invalid_field_error(obj, "spec.clusterIPs[0]", [wanted], "must be a valid IP address")
+        place, key = int(ipaddress.ip_address(wanted)), ip_address_key(wanted)
         if key in held:
             return
-        if not any(places.holds(place) for places in self._networks.get(family_of(wanted), ())):
+        if not any(places.holds(place) for places in self._networks.get(ip_family(wanted), ())):
             reason = f"failed to allocate IP {wanted}: the provided network does not match the current range"
-            raise _invalid(obj, "spec.clusterIPs", [wanted], reason)
+            raise _invalid_field_error(obj, "spec.clusterIPs", [wanted], reason)
         if key in self._refused:
             reason = f"failed to allocate IP {wanted}: provided IP is already allocated"
-            raise _invalid(obj, "spec.clusterIPs", [wanted], reason)
+            raise _invalid_field_error(obj, "spec.clusterIPs", [wanted], reason)
 
     async def _assign_node_ports(self, obj: dict[str, Any], spec: dict[str, Any], held: set[bytes]) -> None:
         """Assign node ports. A requested port may be shared by several protocols, but a dynamic one is unique."""
@@ -143,9 +145,9 @@ class ServiceAllocator:
         if not self._ports.holds(wanted):
             span = self._server.config.network.node_ports
             reason = f"provided port is not in the valid range. The range of valid ports is {span}"
-            raise _invalid(obj, path, wanted, reason)
+            raise _invalid_field_error(obj, path, wanted, reason)
         if key in self._refused:
-            raise _invalid(obj, path, wanted, "provided port is already allocated")
+            raise _invalid_field_error(obj, path, wanted, "provided port is already allocated")
 
     async def _free(self, obj: dict[str, Any], places: RangeAllocator, path: str, own: set[int] | None = None) -> int:
         place = await places.free(self._server.state, self._refused, self._server.random, own or ())
@@ -155,7 +157,7 @@ class ServiceAllocator:
         return place
 
 
-def _is_address(text: str) -> bool:
+def _is_ip_address(text: str) -> bool:
     try:
         ipaddress.ip_address(text)
     except ValueError:
@@ -179,7 +181,7 @@ def _preserve_allocations(spec: dict[str, Any], before: dict[str, Any]) -> None:
         for name in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"):
             if name in before:
                 spec[name] = before[name]
-    if not (_needs_node_ports(spec) and before.get("type") in _WITH_NODE_PORTS):
+    if not (_needs_node_ports(spec) and before.get("type") in _TYPES_WITH_NODE_PORTS):
         return
     had = {
         (port.get("protocol"), port["port"]): port["nodePort"]
@@ -199,14 +201,14 @@ def _drop_unsupported_fields(spec: dict[str, Any]) -> None:
     if spec.get("type") == EXTERNAL_NAME:
         for name in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"):
             spec.pop(name, None)
-    if spec.get("type") not in _WITH_NODE_PORTS:
+    if spec.get("type") not in _TYPES_WITH_NODE_PORTS:
         for port in spec.get("ports") or ():
             port.pop("nodePort", None)
     if spec.get("clusterIP") == HEADLESS:
         spec["clusterIPs"] = [HEADLESS]
 
 
-def _invalid(obj: dict[str, Any], path: str, value: Any, reason: str) -> errors.ApiError:
+def _invalid_field_error(obj: dict[str, Any], path: str, value: Any, reason: str) -> errors.ApiError:
     cause = Cause("FieldValueInvalid", f"Invalid value: {_format_value(value)}: {reason}", path)
     return errors.invalid("Service", obj["metadata"]["name"], [cause])
 

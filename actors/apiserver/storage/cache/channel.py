@@ -11,8 +11,7 @@ remains for requests. Watchers marked `unhurried`, such as metadata caches, are 
 import asyncio
 from collections.abc import Callable, Iterable
 
-from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.storage.cache.event import ADDED, DELETED, MODIFIED, CacheEvent, encode_event
+from kubus.actors.apiserver.storage.cache.entry import ADDED, DELETED, MODIFIED, CacheEvent, Entry, encode_event
 from kubus.actors.apiserver.storage.cache.selection import Selection
 from kubus.actors.apiserver.storage.cache.watcher import Watcher
 
@@ -21,10 +20,10 @@ DELAY_PER_WATCHER_S = 200e-6  # delay per watcher; several times the cost of enc
 MAX_DELAY_S = 0.02  # maximum delivery delay
 WATCHERS_PER_ITERATION = 32  # watchers served per event loop iteration, which takes about 1 ms
 
-Represent = Callable[[bytes], bytes]  # converts an object's bytes to the channel's representation
+ObjectRenderer = Callable[[bytes], bytes]  # converts an object's bytes to the channel's representation
 
 
-class Channel:
+class WatchChannel:
     """A group of identical watches on the keys under `prefix`. If `represent` is None, objects are sent as stored."""
 
     __slots__ = (
@@ -37,7 +36,7 @@ class Channel:
         identity: tuple,
         prefix: bytes,
         selection: Selection,
-        represent: Represent | None,
+        represent: ObjectRenderer | None,
         *,
         unhurried: bool = False,
     ) -> None:
@@ -63,7 +62,7 @@ class Channel:
             if kind is None:
                 continue
             data = event.line_as(kind)
-            found.append(data if self.represent is None else self._represented(kind, data))
+            found.append(data if self.represent is None else self._render_event(kind, data))
         return found
 
     def line_of_existing(self, entry: Entry) -> bytes:
@@ -99,7 +98,7 @@ class Channel:
     def _deliver_all(self, overflow_line: bytes) -> None:
         """Start delivering the pending events, to a few watchers per event loop iteration."""
         self._begin()
-        self._deliver_some(overflow_line)
+        self._deliver_next_batch(overflow_line)
 
     def _begin(self) -> None:
         if self._timer is not None:
@@ -109,12 +108,12 @@ class Channel:
         self._data = held[0] if len(held) == 1 else b"".join(held)
         self._rest = list(self.watchers)
 
-    def _deliver_some(self, overflow_line: bytes) -> None:
+    def _deliver_next_batch(self, overflow_line: bytes) -> None:
         if not self._rest:
             return  # already flushed
         self._deliver(WATCHERS_PER_ITERATION, overflow_line)
         if self._rest:
-            asyncio.get_running_loop().call_soon(self._deliver_some, overflow_line)
+            asyncio.get_running_loop().call_soon(self._deliver_next_batch, overflow_line)
         elif self._held:
             self._deliver_when_due(overflow_line)
 
@@ -150,7 +149,7 @@ class Channel:
             return MODIFIED if after else DELETED
         return ADDED if after else None
 
-    def _represented(self, kind: str, data: bytes) -> bytes:
+    def _render_event(self, kind: str, data: bytes) -> bytes:
         assert self.represent is not None
         start = len(encode_event(kind, b"")) - 2
         return encode_event(kind, self.represent(data[start:-2]))

@@ -1,7 +1,8 @@
-"""The cached form of a stored object.
+"""The cached form of a stored object, and the watch events that describe its changes.
 
 An entry holds JSON with the resourceVersion filled in, so gets, lists and watches can send it without re-encoding.
-Labels and selectable fields are extracted once, when a selector first needs them.
+Labels and selectable fields are extracted once, when a selector first needs them. Each event is encoded as a line of
+JSON once for all watchers.
 """
 
 from collections.abc import Callable, Mapping
@@ -12,34 +13,34 @@ import orjson
 
 from kubus.api import errors
 
-OBJECT = b'{"kind":"'  # prefix of every stored object
-UNREADABLE = b"unreadable: "  # prefix of a placeholder for an unreadable value, followed by the reason
-_VERSION_MARK = b'"resourceVersion":"'
+JSON_OBJECT_PREFIX = b'{"kind":"'  # prefix of every stored object
+UNREADABLE_PREFIX = b"unreadable: "  # prefix of a placeholder for an unreadable value, followed by the reason
+_VERSION_MARKER = b'"resourceVersion":"'
 MANAGED_FIELDS = b'"managedFields":'
-SMALL_BYTES = 4096  # objects up to this size are faster to decode completely
-EMPTY_STAMP_PREFIX = 400  # the resourceVersion is always within this many bytes of the start
+SMALL_OBJECT_BYTES = 4096  # objects up to this size are faster to decode completely
+VERSION_SEARCH_LIMIT_BYTES = 400  # the resourceVersion is always within this many bytes of the start
 
 Fields = Mapping[str, Callable[[dict], str]]
 
-_RAW = msgspec.json.Decoder(dict[str, msgspec.Raw])
+_RAW_FIELDS_DECODER = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
-def is_stampable(value: bytes) -> bool:
-    return value.startswith(OBJECT) and value.find(_VERSION_MARK, 0, EMPTY_STAMP_PREFIX) > 0
+def has_stored_format(value: bytes) -> bool:
+    return value.startswith(JSON_OBJECT_PREFIX) and value.find(_VERSION_MARKER, 0, VERSION_SEARCH_LIMIT_BYTES) > 0
 
 
-def unreadable(key: bytes, reason: str) -> errors.ApiError:
+def unreadable_object_error(key: bytes, reason: str) -> errors.ApiError:
     """Return the upstream error for an object that exists but cannot be decrypted or decoded."""
     return errors.internal(f'unable to transform key "{key.decode(errors="replace")}": {reason}')
 
 
 def unreadable_value(reason: str) -> bytes:
-    return UNREADABLE + reason.encode()
+    return UNREADABLE_PREFIX + reason.encode()
 
 
-def stamp_bytes(body: bytes, revision: int) -> bytes:
+def with_resource_version(body: bytes, revision: int) -> bytes:
     """Return an object's bytes with the resourceVersion set to `revision`."""
-    start = body.index(_VERSION_MARK, 0, EMPTY_STAMP_PREFIX) + len(_VERSION_MARK)
+    start = body.index(_VERSION_MARKER, 0, VERSION_SEARCH_LIMIT_BYTES) + len(_VERSION_MARKER)
     if body[start] == 0x22:  # a closing quote, so the value is empty
         return b"%b%d%b" % (body[:start], revision, body[start:])
     return b"%b%d%b" % (body[:start], revision, body[body.index(b'"', start) :])
@@ -60,11 +61,15 @@ class Entry(msgspec.Struct, gc=False, eq=False):
     def of_stored(cls, key: bytes, value: bytes, revision: int) -> "Entry":
         """Create an entry from a stored value. Raises ApiError if the value is unreadable."""
         try:
-            return cls(key, stamp_bytes(value, revision), revision)
+            return cls(key, with_resource_version(value, revision), revision)
         except ValueError:
-            is_told = value.startswith(UNREADABLE)
-            reason = value[len(UNREADABLE) :].decode() if is_told else "the stored value is not in the expected format"
-            raise unreadable(key, reason) from None
+            is_told = value.startswith(UNREADABLE_PREFIX)
+            reason = (
+                value[len(UNREADABLE_PREFIX) :].decode()
+                if is_told
+                else "the stored value is not in the expected format"
+            )
+            raise unreadable_object_error(key, reason) from None
 
     def decode(self) -> dict[str, Any]:
         """Return a newly decoded copy of the object, which the caller may modify."""
@@ -74,16 +79,16 @@ class Entry(msgspec.Struct, gc=False, eq=False):
         """Decode the object for reading. The managedFields of a large object are skipped, because they may dominate
         it.
         """
-        if len(self.body) <= SMALL_BYTES or MANAGED_FIELDS not in self.body:
+        if len(self.body) <= SMALL_OBJECT_BYTES or MANAGED_FIELDS not in self.body:
             return orjson.loads(self.body)
-        parts = _RAW.decode(self.body)
-        metadata = _RAW.decode(parts.pop("metadata"))
+        parts = _RAW_FIELDS_DECODER.decode(self.body)
+        metadata = _RAW_FIELDS_DECODER.decode(parts.pop("metadata"))
         metadata.pop("managedFields", None)
-        return {**_loaded(parts), "metadata": _loaded(metadata)}
+        return {**_decode_raw_fields(parts), "metadata": _decode_raw_fields(metadata)}
 
     def at(self, revision: int) -> "Entry":
         """Return the same object at a later revision, for its DELETED event."""
-        later = Entry(self.key, stamp_bytes(self.body, revision), revision)
+        later = Entry(self.key, with_resource_version(self.body, revision), revision)
         later._traits = self._traits
         return later
 
@@ -96,5 +101,54 @@ class Entry(msgspec.Struct, gc=False, eq=False):
         return self._traits
 
 
-def _loaded(parts: dict[str, msgspec.Raw]) -> dict[str, Any]:
+def _decode_raw_fields(parts: dict[str, msgspec.Raw]) -> dict[str, Any]:
     return {name: orjson.loads(memoryview(part)) for name, part in parts.items()}
+
+
+ADDED = "ADDED"
+MODIFIED = "MODIFIED"
+DELETED = "DELETED"
+BOOKMARK = "BOOKMARK"
+ERROR = "ERROR"
+
+_LINE_PREFIX = {kind: b'{"type":"%b","object":' % kind.encode() for kind in (ADDED, MODIFIED, DELETED, BOOKMARK, ERROR)}
+_LINE_SUFFIX = b"}\n"
+_OVERFLOW_STATUS = orjson.dumps(errors.gone("the watch fell too far behind and was closed").status())
+OVERFLOW_LINE = b"%b%b%b" % (
+    _LINE_PREFIX[ERROR],
+    _OVERFLOW_STATUS,
+    _LINE_SUFFIX,
+)  # the last line sent to a watcher that is too slow
+
+
+def encode_event(kind: str, obj: bytes) -> bytes:
+    """Return the watch stream line for an event type and an encoded object."""
+    return b"%b%b%b" % (_LINE_PREFIX[kind], obj, _LINE_SUFFIX)
+
+
+class CacheEvent(msgspec.Struct, gc=False, eq=False):
+    """A change to one key. For a deletion, `entry` is the last state with the revision of the deletion."""
+
+    kind: str
+    entry: Entry
+    previous: Entry | None
+    _line: bytes | None = None
+
+    @property
+    def revision(self) -> int:
+        return self.entry.revision
+
+    def line(self) -> bytes:
+        """Return the event's line for a watch without selectors."""
+        if self._line is None:
+            self._line = encode_event(self.kind, self.entry.body)
+        return self._line
+
+    def line_as(self, kind: str) -> bytes:
+        """Return the event's line with another type, for an object that started or stopped matching a selector."""
+        if kind == self.kind:
+            return self.line()
+        if kind == DELETED:
+            assert self.previous is not None, "an object that stops matching a selector must have a previous version"
+            return encode_event(DELETED, with_resource_version(self.previous.body, self.revision))
+        return encode_event(kind, self.entry.body)

@@ -10,7 +10,7 @@ import asyncio
 from typing import Any
 
 from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.storage.cache.watch_cache import ROOT, WatchCache
+from kubus.actors.apiserver.storage.cache.watch_cache import REGISTRY_PREFIX, WatchCache
 from kubus.actors.apiserver.storage.client import StateClient
 from kubus.actors.apiserver.storage.encryption.client import RELOAD_REQUIRED
 from kubus.actors.apiserver.storage.encryption.selection import UNSTORED
@@ -18,12 +18,12 @@ from kubus.actors.state.messages import COMPACTED, FUTURE_REVISION, Range, Watch
 from kubus.api.errors import ApiError
 from kubus.bus import BusError, RemoteError
 
-PAGE_KEYS = 500  # keys per snapshot page; a few MB for typical objects
-PROGRESS_MS = 5_000  # interval of progress notifications on an idle watch
+SNAPSHOT_PAGE_SIZE = 500  # keys per snapshot page; a few MB for typical objects
+PROGRESS_INTERVAL_MS = 5_000  # interval of progress notifications on an idle watch
 HISTORY_REVISIONS = 2_000  # replayed at startup; takes about 30 ms and covers minutes in a quiet cluster
-RETRY_FIRST_S = 0.05
-RETRY_MAX_S = 2.0
-EVERYTHING = b"\0"
+INITIAL_BACKOFF_S = 0.05
+MAX_BACKOFF_S = 2.0
+ALL_KEYS = b"\0"
 MAX_LOGGED_UNREADABLE = 3  # unreadable objects to log; they usually share one cause
 ROOT_END = b"/registry0"  # the first key after all that begin with /registry/
 
@@ -48,36 +48,38 @@ class Reflector:
             self._cache.replace(entries, revision, unreadable)
             self._log.info("watch cache loaded", objects=len(entries), revision=revision)
             for problem in list(unreadable.values())[:MAX_LOGGED_UNREADABLE]:
-                self._log.error("an object cannot be read", error=problem.message, others=len(unreadable) - 1)
+                self._log.error(
+                    "failed to decrypt or decode a stored object", error=problem.message, others=len(unreadable) - 1
+                )
             return
 
     async def run(self) -> None:
         """Watch the datastore until cancelled, reconnecting after every error."""
-        delay_s = RETRY_FIRST_S
+        delay_s = INITIAL_BACKOFF_S
         while True:
             try:
                 if not self._cache.loaded:
                     await self.load()
                 await self._follow()
-                delay_s = RETRY_FIRST_S
+                delay_s = INITIAL_BACKOFF_S
             except BusError as error:
                 if isinstance(error, RemoteError) and error.kind in (COMPACTED, FUTURE_REVISION, RELOAD_REQUIRED):
                     self._log.warning("datastore watch cannot resume; reloading the cache", error=error.message)
                     self._cache.loaded = False
                     continue
                 if self.connected:
-                    delay_s = RETRY_FIRST_S
+                    delay_s = INITIAL_BACKOFF_S
                 self._log.warning("datastore watch failed", error=str(error), retry_s=delay_s)
             self.connected = False
             await asyncio.sleep(delay_s)
-            delay_s = min(2 * delay_s, RETRY_MAX_S)
+            delay_s = min(2 * delay_s, MAX_BACKOFF_S)
 
     async def _follow(self) -> None:
         request = WatchRequest(
-            key=EVERYTHING,
-            range_end=EVERYTHING,
+            key=ALL_KEYS,
+            range_end=ALL_KEYS,
             start_revision=self._cache.revision + 1,
-            progress_ms=PROGRESS_MS,
+            progress_ms=PROGRESS_INTERVAL_MS,
         )
         async with self._state.watch(request) as batches:
             async for batch in batches:
@@ -95,9 +97,9 @@ class Reflector:
         """Return all objects, the errors of unreadable objects, and the snapshot revision."""
         entries: list[Entry] = []
         unreadable: dict[bytes, ApiError] = {}
-        key, revision = ROOT, await self._start()
+        key, revision = REGISTRY_PREFIX, await self._start()
         while True:
-            reply = await self._state.range(Range(key, ROOT_END, limit=PAGE_KEYS, revision=revision))
+            reply = await self._state.range(Range(key, ROOT_END, limit=SNAPSHOT_PAGE_SIZE, revision=revision))
             for kv in reply.result.kvs:
                 if kv.key.startswith(UNSTORED):
                     continue

@@ -11,9 +11,16 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from sortedcontainers import SortedDict
 
-from kubus.actors.apiserver.storage.cache.channel import Channel, Represent
-from kubus.actors.apiserver.storage.cache.entry import Entry, Fields
-from kubus.actors.apiserver.storage.cache.event import ADDED, DELETED, MODIFIED, OVERFLOW_LINE, CacheEvent
+from kubus.actors.apiserver.storage.cache.channel import ObjectRenderer, WatchChannel
+from kubus.actors.apiserver.storage.cache.entry import (
+    ADDED,
+    DELETED,
+    MODIFIED,
+    OVERFLOW_LINE,
+    CacheEvent,
+    Entry,
+    Fields,
+)
 from kubus.actors.apiserver.storage.cache.selection import Selection
 from kubus.actors.apiserver.storage.cache.watcher import Watcher
 
@@ -22,7 +29,7 @@ WINDOW_BYTES = 16 << 20  # maximum total size of those events
 WINDOW_S = 300.0  # maximum age of an event, matching the etcd compaction interval in Kubernetes
 NAME_FIELD = "metadata.name"
 TRIGGER_FIELDS = ("spec.nodeName", NAME_FIELD)  # watches that select one value of these fields are indexed by it
-_NO_CHANNELS: dict[tuple, Channel] = {}
+_NO_CHANNELS: dict[tuple, WatchChannel] = {}
 
 changed_revision_of = operator.attrgetter("changed_revision")  # a fast accessor for checks that run on every request
 
@@ -41,9 +48,9 @@ class ResourceCache:
         self._ages: deque[tuple[float, int]] = deque()  # (time, latest revision at that time)
         self._pending: list[CacheEvent] = []
         self._expected: dict[bytes, list[asyncio.Future[None]]] = {}
-        self._channels: dict[tuple, Channel] = {}
-        self._broad: dict[tuple, Channel] = {}  # channels that check every event
-        self._pinned: dict[str, dict[str, dict[tuple, Channel]]] = {}  # field -> value -> channels
+        self._channels: dict[tuple, WatchChannel] = {}
+        self._broad: dict[tuple, WatchChannel] = {}  # channels that check every event
+        self._pinned: dict[str, dict[str, dict[tuple, WatchChannel]]] = {}  # field -> value -> channels
 
     def replace(self, entries: Iterable[Entry], revision: int) -> None:
         """Replace the contents with a snapshot at `revision`."""
@@ -88,7 +95,7 @@ class ResourceCache:
         for channel in list(self._broad.values()):
             channel.push(events, overflow_line)
         if self._pinned:
-            self._publish_pinned(events, overflow_line)
+            self._publish_to_indexed_channels(events, overflow_line)
 
     def within(self, prefix: bytes, after: bytes = b"") -> Iterator[Entry]:
         """Iterate over the entries under a prefix, starting at the key `after`. Do not await while iterating."""
@@ -149,7 +156,7 @@ class ResourceCache:
         while ages and ages[0][0] <= now - WINDOW_S:
             _, revision = ages.popleft()
             while self._window and self._window[0].revision <= revision:
-                self._forget_first()
+                self._drop_oldest_event()
 
     def adopt(self, events: Iterable[CacheEvent]) -> None:
         """Add earlier events to the window of a rebuilt cache, so that watches can resume from before the rebuild."""
@@ -168,16 +175,16 @@ class ResourceCache:
         prefix: bytes,
         selection: Selection,
         form: str,
-        represent: Represent | None,
+        represent: ObjectRenderer | None,
         *,
         unhurried: bool = False,
-    ) -> Channel:
+    ) -> WatchChannel:
         """Return the shared channel for a prefix, selection and representation. `form` names the representation."""
         identity = (prefix, selection.text, form, unhurried)
         found = self._channels.get(identity)
-        return found or Channel(identity, prefix, selection, represent, unhurried=unhurried)
+        return found or WatchChannel(identity, prefix, selection, represent, unhurried=unhurried)
 
-    def join(self, channel: Channel, watcher: Watcher) -> None:
+    def join(self, channel: WatchChannel, watcher: Watcher) -> None:
         """Subscribe a watcher to future events, first flushing those that are pending for the other watchers."""
         channel.flush(OVERFLOW_LINE)
         if channel.identity not in self._channels:
@@ -185,13 +192,13 @@ class ResourceCache:
             self._index_for(channel)[channel.identity] = channel
         channel.watchers.add(watcher)
 
-    def leave(self, channel: Channel, watcher: Watcher) -> None:
+    def leave(self, channel: WatchChannel, watcher: Watcher) -> None:
         channel.watchers.discard(watcher)
         if channel.watchers or self._channels.get(channel.identity) is not channel:
             return
         del self._channels[channel.identity]
         self._index_for(channel).pop(channel.identity, None)
-        pin = self._pin(channel)
+        pin = self._trigger_field_and_value(channel)
         if pin is not None and not self._pinned[pin[0]].get(pin[1], True):
             del self._pinned[pin[0]][pin[1]]
             if not self._pinned[pin[0]]:
@@ -209,17 +216,17 @@ class ResourceCache:
     def watcher_count(self) -> int:
         return sum(len(channel.watchers) for channel in self._channels.values())
 
-    def _pin(self, channel: Channel) -> tuple[str, str] | None:
+    def _trigger_field_and_value(self, channel: WatchChannel) -> tuple[str, str] | None:
         pins = channel.selection.pins
         return next(((field, pins[field]) for field in TRIGGER_FIELDS if field in pins and field in self.fields), None)
 
-    def _index_for(self, channel: Channel) -> dict[tuple, Channel]:
-        pin = self._pin(channel)
+    def _index_for(self, channel: WatchChannel) -> dict[tuple, WatchChannel]:
+        pin = self._trigger_field_and_value(channel)
         return self._broad if pin is None else self._pinned.setdefault(pin[0], {}).setdefault(pin[1], {})
 
-    def _publish_pinned(self, events: list[CacheEvent], overflow_line: bytes) -> None:
+    def _publish_to_indexed_channels(self, events: list[CacheEvent], overflow_line: bytes) -> None:
         """Deliver each event to the channels indexed by its old or new value of a trigger field."""
-        wanted: dict[tuple, tuple[Channel, list[CacheEvent]]] = {}
+        wanted: dict[tuple, tuple[WatchChannel, list[CacheEvent]]] = {}
         for field, of_value in self._pinned.items():
             for event in events:
                 for value in self._values(event, field):
@@ -241,9 +248,9 @@ class ResourceCache:
         self.changed_revision = event.revision
         self._pending.append(event)
         while len(self._window) > WINDOW_EVENTS or self._window_bytes > WINDOW_BYTES:
-            self._forget_first()
+            self._drop_oldest_event()
 
-    def _forget_first(self) -> None:
+    def _drop_oldest_event(self) -> None:
         old = self._window.popleft()
         self._window_bytes -= len(old.entry.body)
         self.horizon = old.revision

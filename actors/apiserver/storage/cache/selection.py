@@ -40,7 +40,7 @@ class Selection:
         return self._labels.is_empty or self._labels.matches(labels)
 
 
-EVERYTHING = Selection("", selectors.EVERYTHING, (), {})
+MATCH_ALL = Selection("", selectors.EVERYTHING, (), {})
 
 
 def parse(resource: Resource, query: Mapping[str, str], source: Fields) -> Selection:
@@ -50,7 +50,7 @@ def parse(resource: Resource, query: Mapping[str, str], source: Fields) -> Selec
     """
     label_text, field_text = query.get("labelSelector", ""), query.get("fieldSelector", "")
     if not label_text and not field_text:
-        return EVERYTHING
+        return MATCH_ALL
     try:
         labels = selectors.parse_label_selector(label_text)
         fields = selectors.parse_field_selector(field_text)
@@ -58,11 +58,11 @@ def parse(resource: Resource, query: Mapping[str, str], source: Fields) -> Selec
         raise errors.bad_request(str(error)) from error
     for required in fields:
         if required.field not in resource.selectable_fields and required.field not in COMMON_FIELDS:
-            raise errors.bad_request(_unknown_field(resource, required.field))
+            raise errors.bad_request(_unknown_field_message(resource, required.field))
     return Selection(f"{label_text}\n{field_text}", labels, fields, source)
 
 
-def _unknown_field(resource: Resource, field: str) -> str:
+def _unknown_field_message(resource: Resource, field: str) -> str:
     """Return the error message for an unsupported field selector."""
     if resource.selectable_fields or resource.custom is not None:
         return f"field label not supported: {field}"
@@ -70,12 +70,12 @@ def _unknown_field(resource: Resource, field: str) -> str:
     return f'"{field}" is not a known field selector: only {known}'
 
 
-def pinned_name(field_text: str) -> str:
+def required_name(field_text: str) -> str:
     """Return the object name that a field selector requires, for authorization, or "" if there is none."""
-    return pinned_value(field_text, "metadata.name")
+    return required_field_value(field_text, "metadata.name")
 
 
-def pinned_value(field_text: str, field: str) -> str:
+def required_field_value(field_text: str, field: str) -> str:
     """Return the value that a field selector requires for a field, or "" if it has none or is invalid."""
     if field not in field_text:
         return ""

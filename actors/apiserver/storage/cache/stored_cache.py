@@ -2,12 +2,11 @@
 
 from collections.abc import Iterable
 
-from kubus.actors.apiserver.storage.cache.entry import Entry, Fields
-from kubus.actors.apiserver.storage.cache.event import CacheEvent
+from kubus.actors.apiserver.storage.cache.entry import CacheEvent, Entry, Fields
 from kubus.actors.apiserver.storage.cache.resource_cache import ResourceCache
 
 
-class Follower(ResourceCache):
+class DerivedCache(ResourceCache):
     """A cache that is derived from a StoredCache."""
 
     def follow(self, events: Iterable[CacheEvent]) -> None:
@@ -22,7 +21,7 @@ class Follower(ResourceCache):
 class StoredCache(ResourceCache):
     def __init__(self, prefix: bytes, fields: Fields) -> None:
         super().__init__(prefix, fields)
-        self.followers: list[Follower] = []
+        self.followers: list[DerivedCache] = []
 
     def publish(self, overflow_line: bytes) -> None:
         events = self.pending()

@@ -13,15 +13,14 @@ import orjson
 
 from kubus.actors.apiserver.request.offload import Steps, run_steps_async
 from kubus.actors.apiserver.resources.resource import Registry, Resource
-from kubus.actors.apiserver.storage.cache.entry import Entry, Fields
-from kubus.actors.apiserver.storage.cache.event import ERROR, OVERFLOW_LINE, CacheEvent, encode_event
+from kubus.actors.apiserver.storage.cache.entry import ERROR, OVERFLOW_LINE, CacheEvent, Entry, Fields, encode_event
 from kubus.actors.apiserver.storage.cache.resource_cache import ResourceCache
 from kubus.actors.apiserver.storage.cache.stored_cache import StoredCache
 from kubus.actors.state.messages import Event, KeyValue
 from kubus.api import errors
 
-ROOT = b"/registry/"
-MAX_EXPECTED = 1024  # writes of this process that are remembered until their watch events arrive
+REGISTRY_PREFIX = b"/registry/"
+MAX_PENDING_OWN_WRITES = 1024  # writes of this process that are remembered until their watch events arrive
 
 _COMMON_FIELDS = {
     "metadata.name": lambda obj: obj["metadata"]["name"],
@@ -29,7 +28,7 @@ _COMMON_FIELDS = {
 }
 
 
-def expired_line(message: str) -> bytes:
+def expired_event_line(message: str) -> bytes:
     """Return the ERROR event (410 Expired) for a watch whose revision is no longer available."""
     return encode_event(ERROR, orjson.dumps(errors.gone(message).status()))
 
@@ -117,8 +116,8 @@ class WatchCache:
 
     def find(self, key: bytes) -> ResourceCache | None:
         """Return the cache that a key belongs to, or None if its resource is not served."""
-        end = key.find(b"/", len(ROOT)) + 1
-        if not end or not key.startswith(ROOT):
+        end = key.find(b"/", len(REGISTRY_PREFIX)) + 1
+        if not end or not key.startswith(REGISTRY_PREFIX):
             return None
         cache = self._caches.get(key[:end])
         if cache is None:
@@ -154,7 +153,7 @@ class WatchCache:
         for prefix, cache in self._caches.items():
             cache.replace(by_cache[prefix], revision)
             for watcher in cache.watchers():
-                watcher.close(expired_line("the watch cache was reloaded"))
+                watcher.close(expired_event_line("the watch cache was reloaded"))
         self.loaded = True
         self._first_load.set()
         self.revision = 0
@@ -202,7 +201,7 @@ class WatchCache:
     def expect(self, entry: Entry) -> None:
         """Remember an entry that this process wrote, so that it can be reused when its watch event arrives."""
         if entry.revision > self.revision:
-            if len(self._own) >= MAX_EXPECTED:
+            if len(self._own) >= MAX_PENDING_OWN_WRITES:
                 self._own.clear()
             self._own[entry.key] = entry
 

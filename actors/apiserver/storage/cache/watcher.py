@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable
 
 MAX_BUFFER_BYTES = 8 << 20  # a watcher that lags more is closed; a new list is cheaper by then
-TAKEN_BYTES = 256 << 10  # approximate limit per `take`, which copies data that watchers otherwise share
+READ_CHUNK_BYTES = 256 << 10  # approximate limit per `take`, which copies data that watchers otherwise share
 
 
 class Watcher:
@@ -59,18 +59,18 @@ class Watcher:
         if not buffer:
             words, self.final_line = self.final_line, b""
             return words
-        if self._size > TAKEN_BYTES and len(buffer) > 1:
-            return self._take_some()
+        if self._size > READ_CHUNK_BYTES and len(buffer) > 1:
+            return self._take_chunk()
         data = buffer[0] if len(buffer) == 1 else b"".join(buffer)
         buffer.clear()
         self._size = 0
         return data
 
-    def _take_some(self) -> bytes:
+    def _take_chunk(self) -> bytes:
         count = size = 0
         for one in self._buffer:
             count, size = count + 1, size + len(one)
-            if size >= TAKEN_BYTES:
+            if size >= READ_CHUNK_BYTES:
                 break
         data = b"".join(self._buffer[:count])
         del self._buffer[:count]

@@ -18,10 +18,10 @@ from kubus.actors.apiserver.authentication.config_files import InvalidConfigurat
 from kubus.actors.apiserver.storage.encryption import configuration
 from kubus.actors.apiserver.storage.encryption.configuration import Key, Provider
 
-ENCRYPTED = b"k8s:enc:"  # prefix of all encrypted values
+ENCRYPTED_PREFIX = b"k8s:enc:"  # prefix of all encrypted values
 NONCE_BYTES = 12  # for AES-GCM
 BLOCK_BYTES = 16  # for AES
-TOO_SHORT = "the stored data was shorter than the required size"
+TOO_SHORT_MESSAGE = "the stored data was shorter than the required size"
 AUTHENTICATION_FAILED = "cipher: message authentication failed"
 
 
@@ -32,13 +32,13 @@ class TransformError(Exception):
 class DekSeedRequiredError(Exception):
     """A value can be decrypted only after `source` has fetched the KMS seed that `stored` references."""
 
-    def __init__(self, source: "Fetcher", stored: Any) -> None:
+    def __init__(self, source: "SeedFetcher", stored: Any) -> None:
         super().__init__()
         self.source = source
         self.stored = stored
 
 
-class Fetcher(Protocol):
+class SeedFetcher(Protocol):
     async def fetch(self, stored: Any) -> None: ...
 
 
@@ -55,7 +55,7 @@ class Cipher(Protocol):
         """Return whether data with this cipher's prefix is encrypted with the current key."""
 
 
-class Plain:
+class IdentityCipher:
     """The identity provider, which stores plaintext."""
 
     prefix = b""
@@ -64,22 +64,22 @@ class Plain:
         return value
 
     def open(self, key: bytes, data: bytes) -> bytes:
-        if data.startswith(ENCRYPTED):
+        if data.startswith(ENCRYPTED_PREFIX):
             raise TransformError("identity transformer tried to read encrypted data")
         return data
 
     def is_current(self, data: bytes) -> bool:
-        return not data.startswith(ENCRYPTED)
+        return not data.startswith(ENCRYPTED_PREFIX)
 
 
-class _Keyed:
+class _StaticKeyCipher:
     """A cipher with one static key, which its prefix identifies."""
 
     def is_current(self, data: bytes) -> bool:
         return True
 
 
-class AesGcm(_Keyed):
+class AesGcm(_StaticKeyCipher):
     def __init__(self, prefix: bytes, secret: bytes) -> None:
         self.prefix = prefix
         self._cipher = AESGCM(secret)
@@ -90,14 +90,14 @@ class AesGcm(_Keyed):
 
     def open(self, key: bytes, data: bytes) -> bytes:
         if len(data) < NONCE_BYTES:
-            raise TransformError(TOO_SHORT)
+            raise TransformError(TOO_SHORT_MESSAGE)
         try:
             return self._cipher.decrypt(data[:NONCE_BYTES], data[NONCE_BYTES:], key)
         except InvalidTag:
             raise TransformError(AUTHENTICATION_FAILED) from None
 
 
-class AesCbc(_Keyed):
+class AesCbc(_StaticKeyCipher):
     def __init__(self, prefix: bytes, secret: bytes) -> None:
         self.prefix = prefix
         self._algorithm = algorithms.AES(secret)
@@ -110,7 +110,7 @@ class AesCbc(_Keyed):
 
     def open(self, key: bytes, data: bytes) -> bytes:
         if len(data) < BLOCK_BYTES:
-            raise TransformError(TOO_SHORT)
+            raise TransformError(TOO_SHORT_MESSAGE)
         if len(data) % BLOCK_BYTES:
             raise TransformError("the stored data is not a multiple of the block size")
         decryptor = BlockCipher(self._algorithm, modes.CBC(data[:BLOCK_BYTES])).decryptor()
@@ -121,7 +121,7 @@ class AesCbc(_Keyed):
             raise TransformError("invalid padding on input") from None
 
 
-class Secretbox(_Keyed):
+class Secretbox(_StaticKeyCipher):
     """The secretbox provider (XSalsa20 and Poly1305). It needs PyNaCl, because `cryptography` lacks this cipher."""
 
     def __init__(self, prefix: bytes, secret: bytes) -> None:
@@ -153,12 +153,12 @@ _CIPHERS: dict[str, Callable[[bytes, bytes], Cipher]] = {
 }
 
 
-def ciphers_of(provider: Provider) -> list[Cipher]:
+def ciphers_for_provider(provider: Provider) -> list[Cipher]:
     """Return one cipher for each key of a provider. Raises InvalidConfigurationError."""
     if provider.kind == configuration.IDENTITY:
-        return [Plain()]
-    return [_CIPHERS[provider.kind](_prefix(provider.kind, key), key.secret) for key in provider.keys]
+        return [IdentityCipher()]
+    return [_CIPHERS[provider.kind](_value_prefix(provider.kind, key), key.secret) for key in provider.keys]
 
 
-def _prefix(kind: str, key: Key) -> bytes:
-    return b"%b%b:v1:%b:" % (ENCRYPTED, kind.encode(), key.name.encode())
+def _value_prefix(kind: str, key: Key) -> bytes:
+    return b"%b%b:v1:%b:" % (ENCRYPTED_PREFIX, kind.encode(), key.name.encode())

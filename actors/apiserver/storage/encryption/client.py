@@ -12,11 +12,11 @@ import msgspec
 import orjson
 
 from kubus.actors.apiserver.serializer.protobuf import wire
-from kubus.actors.apiserver.storage.cache.entry import is_stampable, unreadable, unreadable_value
+from kubus.actors.apiserver.storage.cache.entry import has_stored_format, unreadable_object_error, unreadable_value
 from kubus.actors.apiserver.storage.client import StateClient
-from kubus.actors.apiserver.storage.encryption.ciphers import ENCRYPTED, DekSeedRequiredError, TransformError
+from kubus.actors.apiserver.storage.encryption.ciphers import ENCRYPTED_PREFIX, DekSeedRequiredError, TransformError
 from kubus.actors.apiserver.storage.encryption.keyring import Keyring
-from kubus.actors.apiserver.storage.encryption.selection import Chain
+from kubus.actors.apiserver.storage.encryption.selection import CipherChain
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.actors.state.messages import (
     Event,
@@ -37,10 +37,10 @@ from kubus.api.errors import ApiError
 from kubus.bus import RemoteError
 
 RELOAD_REQUIRED = "read_anew"  # error kind that ends a watch to force a reload
-SECRETS = (b"/registry/secrets/",)
+SECRETS_PREFIXES = (b"/registry/secrets/",)
 
 
-class EncryptedState:
+class EncryptingStateClient:
     """A `StateClient` that adds encryption at rest to another one."""
 
     def __init__(self, state: StateClient, keyring: Keyring) -> None:
@@ -58,7 +58,9 @@ class EncryptedState:
         return reply
 
     def txn(self, txn: Txn) -> Awaitable[TxnReply]:
-        starts = self._keyring.selection.starts or SECRETS  # so that `drain` covers the time before the first key
+        starts = (
+            self._keyring.selection.starts or SECRETS_PREFIXES
+        )  # so that `drain` covers the time before the first key
         for operation in txn.success:
             if operation.key.startswith(starts):  # type: ignore[union-attr]  # transactions are never nested
                 return self._txn(txn)
@@ -101,7 +103,7 @@ class EncryptedState:
     def _may_be_encrypted(self, kvs: Iterable[KeyValue]) -> bool:
         """Return whether any of these values may need decryption. This runs for every read, so it must be cheap."""
         starts = self._keyring.selection.starts
-        return any(kv.key.startswith(starts) or kv.value.startswith(ENCRYPTED) for kv in kvs)
+        return any(kv.key.startswith(starts) or kv.value.startswith(ENCRYPTED_PREFIX) for kv in kvs)
 
     async def _txn(self, txn: Txn) -> TxnReply:
         """Run a transaction on encrypted resources. Nothing is written if encryption fails."""
@@ -127,7 +129,7 @@ class EncryptedState:
         try:
             return msgspec.structs.replace(put, value=chain.seal(put.key, put.value))
         except TransformError as error:
-            raise unreadable(put.key, str(error)) from error
+            raise unreadable_object_error(put.key, str(error)) from error
 
     async def _result(self, result: Result) -> Result:
         if not isinstance(result, RangeResult):
@@ -147,7 +149,7 @@ class EncryptedState:
         return kv if value is kv.value else msgspec.structs.replace(kv, value=value)
 
 
-async def decrypt_value(chain: Chain, key: bytes, data: bytes) -> bytes:
+async def decrypt_value(chain: CipherChain, key: bytes, data: bytes) -> bytes:
     """Decrypt stored data, fetching its seed from the KMS plugin if needed. Raises TransformError."""
     while True:
         try:
@@ -161,7 +163,7 @@ def to_stored_format(value: bytes) -> bytes:
 
     Raises TransformError if the value is not an API object.
     """
-    if is_stampable(value):
+    if has_stored_format(value):
         return value
     try:
         return encode_stored(wire.decode(value) if value.startswith(wire.MAGIC) else orjson.loads(value))

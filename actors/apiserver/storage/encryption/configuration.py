@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from kubus.actors.apiserver.authentication.config_files import InvalidConfigurationError, check_kind, fields_of
+from kubus.actors.apiserver.authentication.config_files import InvalidConfigurationError, check_kind, expect_fields
 from kubus.actors.apiserver.request.deadlines import parse_duration_s
 from kubus.actors.apiserver.resources.validation.field import invalid, required
 from kubus.api.errors import Cause
@@ -21,8 +21,8 @@ AESCBC, AESGCM, SECRETBOX, KMS, IDENTITY = "aescbc", "aesgcm", "secretbox", "kms
 PROVIDERS = (KMS, AESGCM, AESCBC, SECRETBOX, IDENTITY)
 KEY_BYTES = {AESCBC: (16, 24, 32), AESGCM: (16, 24, 32), SECRETBOX: (32,)}
 KMS_TIMEOUT_S = 3.0  # per call; the Kubernetes default
-ALL = "*.*"
-NOT_STORED = ("apiserveripinfo", "serviceipallocations", "servicenodeportallocations")
+ALL_RESOURCES = "*.*"
+NON_REST_RESOURCES = ("apiserveripinfo", "serviceipallocations", "servicenodeportallocations")
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,25 +81,25 @@ def parse_rules(source: Any, name: str) -> tuple[Rule, ...]:
     Raises InvalidConfigurationError, with `name` in the message, if it is invalid.
     """
     found = check_kind(source, name, KIND, API_VERSIONS, ("resources",))
-    sources = _list(found.get("resources"), f"{name}: resources")
+    sources = _expect_list(found.get("resources"), f"{name}: resources")
     causes: list[Cause] = [] if sources else [required("resources", "at least one resources is required")]
     rules, kms_names = [], set[str]()
     for i, one in enumerate(sources):
-        fields = fields_of(one, f"{name}: resources[{i}]", ("resources", "providers"))
-        resources = _list(fields.get("resources"), f"{name}: resources[{i}].resources")
+        fields = expect_fields(one, f"{name}: resources[{i}]", ("resources", "providers"))
+        resources = _expect_list(fields.get("resources"), f"{name}: resources[{i}].resources")
         causes += _validate_resources(resources, f"resources[{i}].resources")
         at = f"resources[{i}].providers"
-        given = _list(fields.get("providers"), f"{name}: {at}")
+        given = _expect_list(fields.get("providers"), f"{name}: {at}")
         if not given:
             causes.append(required(at, f"at least one {at} is required"))
-        providers = [_provider(each, name, f"{at}[{j}]", causes, kms_names) for j, each in enumerate(given)]
+        providers = [_parse_provider(each, name, f"{at}[{j}]", causes, kms_names) for j, each in enumerate(given)]
         rules.append(Rule(tuple(map(str, resources)), tuple(one for one in providers if one is not None)))
     if causes:
         raise InvalidConfigurationError(f"{name}: " + ", ".join(f"{cause.field}: {cause.message}" for cause in causes))
     return tuple(rules)
 
 
-def _list(value: Any, at: str) -> Sequence[Any]:
+def _expect_list(value: Any, at: str) -> Sequence[Any]:
     if value is not None and not isinstance(value, list):
         raise InvalidConfigurationError(f"{at}: expected a list")
     return value or []
@@ -108,7 +108,7 @@ def _list(value: Any, at: str) -> Sequence[Any]:
 def _validate_resources(resources: Sequence[Any], at: str) -> list[Cause]:
     if not resources:
         return [required(at, f"at least one {at} is required")]
-    causes = _overlaps(list(map(str, resources)), at)
+    causes = _find_overlapping_resources(list(map(str, resources)), at)
     for i, one in enumerate(map(str, resources)):
         if problem := _resource_error(one):
             causes.append(invalid(f"{at}[{i}]", one, problem))
@@ -121,7 +121,7 @@ def _resource_error(name: str) -> str:
         return "resource name should not contain capital letters"
     if name == "*":
         return "use '*.' to encrypt all the resources from core API group or *.* to encrypt all resources"
-    if name in NOT_STORED:
+    if name in NON_REST_RESOURCES:
         return "resources which do not have REST API/s cannot be encrypted"
     if group == "events.k8s.io":
         return (
@@ -135,14 +135,14 @@ def _resource_error(name: str) -> str:
     return ""
 
 
-def _overlaps(resources: list[str], at: str) -> list[Cause]:
+def _find_overlapping_resources(resources: list[str], at: str) -> list[Cause]:
     """Return errors for resources that one list names twice, directly or through a wildcard."""
     causes = []
     if len(set(resources)) < len(resources):
         causes.append(invalid(at, resources, "the same resource cannot be specified multiple times"))
     groups = [one.partition(".")[2] for one in set(resources)]
     wild = {one.partition(".")[2] for one in resources if one.startswith("*.")}
-    if len(groups) > 1 and (ALL in resources or any(groups.count(group) > 1 for group in wild)):
+    if len(groups) > 1 and (ALL_RESOURCES in resources or any(groups.count(group) > 1 for group in wild)):
         detail = (
             "using overlapping resources such as 'secrets' and '*.' in the same resource list is not allowed as they "
             "will be masked"
@@ -151,9 +151,9 @@ def _overlaps(resources: list[str], at: str) -> list[Cause]:
     return causes
 
 
-def _provider(source: Any, name: str, at: str, causes: list[Cause], kms_names: set[str]) -> Provider | None:
+def _parse_provider(source: Any, name: str, at: str, causes: list[Cause], kms_names: set[str]) -> Provider | None:
     """Parse one provider, and append its validation errors to `causes`."""
-    fields = fields_of(source, f"{name}: {at}", PROVIDERS)
+    fields = expect_fields(source, f"{name}: {at}", PROVIDERS)
     kinds = [kind for kind in PROVIDERS if fields.get(kind) is not None]
     if len(kinds) != 1:
         one_too_many = "more than one provider specified in a single element, should split into different list elements"
@@ -162,19 +162,19 @@ def _provider(source: Any, name: str, at: str, causes: list[Cause], kms_names: s
         return None
     kind = kinds[0]
     if kind == KMS:
-        return _kms(fields[kind], name, f"{at}.kms", causes, kms_names)
-    own = fields_of(fields[kind], f"{name}: {at}.{kind}", () if kind == IDENTITY else ("keys",))
+        return _parse_kms_provider(fields[kind], name, f"{at}.kms", causes, kms_names)
+    own = expect_fields(fields[kind], f"{name}: {at}.{kind}", () if kind == IDENTITY else ("keys",))
     if kind == IDENTITY:
         return Provider(kind)
-    given = _list(own.get("keys"), f"{name}: {at}.{kind}.keys")
+    given = _expect_list(own.get("keys"), f"{name}: {at}.{kind}.keys")
     if not given:
         causes.append(required(f"{at}.{kind}.keys", "at least one keys is required"))
-    keys = [_key(each, name, f"{at}.{kind}.keys[{i}]", KEY_BYTES[kind], causes) for i, each in enumerate(given)]
+    keys = [_parse_key(each, name, f"{at}.{kind}.keys[{i}]", KEY_BYTES[kind], causes) for i, each in enumerate(given)]
     return Provider(kind, tuple(keys))
 
 
-def _key(source: Any, name: str, at: str, sizes: Sequence[int], causes: list[Cause]) -> Key:
-    fields = fields_of(source, f"{name}: {at}", ("name", "secret"))
+def _parse_key(source: Any, name: str, at: str, sizes: Sequence[int], causes: list[Cause]) -> Key:
+    fields = expect_fields(source, f"{name}: {at}", ("name", "secret"))
     own, text = str(fields.get("name") or ""), str(fields.get("secret") or "")
     if not own:
         causes.append(required(f"{at}.name", "name is a mandatory field for a key"))
@@ -193,8 +193,8 @@ def _key(source: Any, name: str, at: str, sizes: Sequence[int], causes: list[Cau
     return Key(own, secret)
 
 
-def _kms(source: Any, name: str, at: str, causes: list[Cause], names: set[str]) -> Provider:
-    fields = fields_of(source, f"{name}: {at}", ("apiVersion", "name", "endpoint", "timeout", "cachesize"))
+def _parse_kms_provider(source: Any, name: str, at: str, causes: list[Cause], names: set[str]) -> Provider:
+    fields = expect_fields(source, f"{name}: {at}", ("apiVersion", "name", "endpoint", "timeout", "cachesize"))
     own, endpoint = str(fields.get("name") or ""), str(fields.get("endpoint") or "")
     version = fields.get("apiVersion") or "v1"  # Kubernetes' default
     timeout_s = parse_duration_s(str(fields["timeout"])) if "timeout" in fields else KMS_TIMEOUT_S

@@ -13,23 +13,23 @@ from typing import Any
 from kubus.actors.apiserver.authentication.config_files import InvalidConfigurationError
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.encryption import configuration
-from kubus.actors.apiserver.storage.encryption.ciphers import Cipher, Plain, ciphers_of
+from kubus.actors.apiserver.storage.encryption.ciphers import Cipher, IdentityCipher, ciphers_for_provider
 from kubus.actors.apiserver.storage.encryption.configuration import Provider, Rule
-from kubus.actors.apiserver.storage.encryption.selection import Selection
+from kubus.actors.apiserver.storage.encryption.selection import CipherSelector
 from kubus.runtime.clock import Clock
 from kubus.runtime.system.files import Fingerprint, file_fingerprint
 
-OWN_FILE = "encryption.yaml"  # in DATA/pki
-POLL_S = 2.0  # interval between checks for changed files; Kubernetes uses a minute
+MANAGED_CONFIG_FILE = "encryption.yaml"  # in DATA/pki
+POLL_INTERVAL_S = 2.0  # interval between checks for changed files; Kubernetes uses a minute
 HEALTHY_POLL_S, UNHEALTHY_POLL_S = 60.0, 5.0  # intervals between status checks of healthy and unhealthy KMS plugins
 
 
 class Keyring:
     def __init__(self, pki: Path, named: Path | None, registry: Iterable[Resource], clock: Clock, log: Any) -> None:
         """`named` is the encryption_provider_config file from the cluster config. Raises InvalidConfigurationError."""
-        self.file = named or pki / OWN_FILE
+        self.file = named or pki / MANAGED_CONFIG_FILE
         self.generation = 0  # incremented whenever unreadable values may have become readable
-        self._own_file, self._named = pki / OWN_FILE, named
+        self._own_file, self._named = pki / MANAGED_CONFIG_FILE, named
         self._core = [resource for resource in registry if not resource.group]
         self._clock = clock
         self._log = log
@@ -41,7 +41,7 @@ class Keyring:
         """Reload changed files and poll the KMS plugins until cancelled."""
         asked_at = -HEALTHY_POLL_S
         while True:
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
             self.reload()
             pause_s = UNHEALTHY_POLL_S if any(plugin.fault for plugin in self._plugins.values()) else HEALTHY_POLL_S
             if self._plugins and self._clock.monotonic() - asked_at >= pause_s:
@@ -90,21 +90,23 @@ class Keyring:
     def _file_marks(self) -> Sequence[Fingerprint]:
         return [file_fingerprint(path) for path in (self._own_file, self._named) if path is not None]
 
-    def _load(self) -> Selection:
+    def _load(self) -> CipherSelector:
         rules: tuple[Rule, ...] = configuration.read(self._own_file) if self._own_file.exists() else ()
         own: list[Cipher] = []
         if self._named is not None:
             providers = {provider: None for rule in rules for provider in rule.providers}
             own = [cipher for provider in providers for cipher in self._ciphers_of(provider)]
             rules = configuration.read(self._named)
-        return Selection(rules, self._core, self._ciphers_of, [one for one in own if not isinstance(one, Plain)])
+        return CipherSelector(
+            rules, self._core, self._ciphers_of, [one for one in own if not isinstance(one, IdentityCipher)]
+        )
 
     def _ciphers_of(self, provider: Provider) -> Sequence[Cipher]:
         if provider.kind != configuration.KMS:
-            return ciphers_of(provider)
+            return ciphers_for_provider(provider)
         if provider not in self._plugins:
             # Imported lazily, because gRPC must not be loaded before the fork and most clusters do not need it.
-            from kubus.actors.apiserver.storage.encryption.kms import Kms
+            from kubus.actors.apiserver.storage.encryption.kms import KmsCipher
 
-            self._plugins[provider] = Kms(provider, self._clock)
+            self._plugins[provider] = KmsCipher(provider, self._clock)
         return [self._plugins[provider]]

@@ -23,9 +23,9 @@ from grpc import aio
 
 from kubus.actors.apiserver.storage.encryption.ciphers import (
     AUTHENTICATION_FAILED,
-    ENCRYPTED,
+    ENCRYPTED_PREFIX,
     NONCE_BYTES,
-    TOO_SHORT,
+    TOO_SHORT_MESSAGE,
     DekSeedRequiredError,
     TransformError,
 )
@@ -37,9 +37,9 @@ SEED_BYTES = 32
 INFO_BYTES = 32  # random bytes stored with each value to derive its key
 MAX_SOURCE_BYTES = 1024  # for an encrypted seed and for a key ID, as in Kubernetes
 MAX_ANNOTATION_BYTES = 32 << 10
-FRESH_S = 180.0  # how long a seed may encrypt after the last healthy status, as in Kubernetes
+HEALTHY_STATUS_TTL_S = 180.0  # how long a seed may encrypt after the last healthy status, as in Kubernetes
 MAX_SEEDS = 4096  # cached seeds; each API server start since the last re-encryption adds one
-_OPTIONS = [
+_GRPC_OPTIONS = [
     ("grpc.enable_http_proxy", 0),
     ("grpc.initial_reconnect_backoff_ms", 50),
     ("grpc.min_reconnect_backoff_ms", 50),
@@ -49,21 +49,21 @@ _OPTIONS = [
 SERVICE = "/v2.KeyManagementService/"
 
 
-class Kms:
+class KmsCipher:
     """A cipher backed by one KMS plugin."""
 
     def __init__(self, provider: Provider, clock: Clock) -> None:
         self.name = provider.name
-        self.prefix = b"%bkms:v2:%b:" % (ENCRYPTED, provider.name.encode())
-        self.fault = "its status has not been checked yet"  # the plugin's last error, or "" if healthy
+        self.prefix = b"%bkms:v2:%b:" % (ENCRYPTED_PREFIX, provider.name.encode())
+        self.fault = "the plugin's status has not been checked yet"  # the plugin's last error, or "" if healthy
         self._clock = clock
         self._timeout_s = provider.timeout_s
         path = provider.socket
         target = f"unix-abstract:{path[2:]}" if path.startswith("/@") else f"unix:{path}"
-        self._channel = aio.insecure_channel(target, options=_OPTIONS)
+        self._channel = aio.insecure_channel(target, options=_GRPC_OPTIONS)
         self._own: pb.EncryptedObject | None = None  # template with the encrypted seed for new values
         self._own_seed = b""
-        self._healthy_at = -FRESH_S
+        self._healthy_at = -HEALTHY_STATUS_TTL_S
         self._key_id = ""
         self._seeds: dict[tuple[bytes, str], tuple[int, bytes]] = {}
 
@@ -82,19 +82,19 @@ class Kms:
             self.fault, self._healthy_at = "", self._clock.monotonic()
 
     def seal(self, key: bytes, value: bytes) -> bytes:
-        if self._own is None or self._clock.monotonic() - self._healthy_at > FRESH_S:
+        if self._own is None or self._clock.monotonic() - self._healthy_at > HEALTHY_STATUS_TTL_S:
             raise TransformError(
                 f"the KMS provider {self.name} cannot encrypt: {self.fault or 'its last healthy status is too old'}"
             )
         info, nonce = os.urandom(INFO_BYTES), os.urandom(NONCE_BYTES)
-        data = info + nonce + AESGCM(_derived(self._own_seed, info)).encrypt(nonce, value, key)
+        data = info + nonce + AESGCM(_derive_key(self._own_seed, info)).encrypt(nonce, value, key)
         result = pb.EncryptedObject()
         result.CopyFrom(self._own)
         result.encryptedData = data
         return result.SerializeToString()
 
     def open(self, key: bytes, data: bytes) -> bytes:
-        stored = _parsed(data)
+        stored = _parse_encrypted_object(data)
         known = self._seeds.get((stored.encryptedDEKSource, stored.keyID))
         if known is None:
             raise DekSeedRequiredError(self, stored)
@@ -102,17 +102,17 @@ class Kms:
         sealed = stored.encryptedData
         if kind == pb.HKDF_SHA256_XNONCE_AES_GCM_SEED:
             if len(sealed) < INFO_BYTES:
-                raise TransformError(TOO_SHORT)
-            seed, sealed = _derived(seed, sealed[:INFO_BYTES]), sealed[INFO_BYTES:]
+                raise TransformError(TOO_SHORT_MESSAGE)
+            seed, sealed = _derive_key(seed, sealed[:INFO_BYTES]), sealed[INFO_BYTES:]
         if len(sealed) < NONCE_BYTES:
-            raise TransformError(TOO_SHORT)
+            raise TransformError(TOO_SHORT_MESSAGE)
         try:
             return AESGCM(seed).decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], key)
         except (InvalidTag, ValueError):
             raise TransformError(AUTHENTICATION_FAILED) from None
 
     def is_current(self, data: bytes) -> bool:
-        return _parsed(data).keyID == self._key_id
+        return _parse_encrypted_object(data).keyID == self._key_id
 
     async def fetch(self, stored: Any) -> None:
         """Decrypt a stored value's seed with the plugin and cache it. Raises TransformError."""
@@ -142,7 +142,7 @@ class Kms:
             annotations=dict(response.annotations),
             encryptedDEKSourceType=pb.HKDF_SHA256_XNONCE_AES_GCM_SEED,
         )
-        _check(result)
+        _validate_encrypted_object(result)
         self._cache_seed(result, seed)
         self._own, self._own_seed = result, seed
 
@@ -162,7 +162,7 @@ class Kms:
             raise TransformError(f"KMS provider {self.name}: {what}") from error
 
 
-def _derived(seed: bytes, info: bytes) -> bytes:
+def _derive_key(seed: bytes, info: bytes) -> bytes:
     return HKDFExpand(SHA256(), 32, info).derive(seed)
 
 
@@ -178,16 +178,16 @@ def _status_error(status: Any) -> str:
     return ", ".join(faults)
 
 
-def _parsed(data: bytes) -> Any:
+def _parse_encrypted_object(data: bytes) -> Any:
     try:
         stored = pb.EncryptedObject.FromString(data)
     except DecodeError as error:
         raise TransformError(f"the stored data is not an EncryptedObject: {error}") from error
-    _check(stored)
+    _validate_encrypted_object(stored)
     return stored
 
 
-def _check(stored: Any) -> None:
+def _validate_encrypted_object(stored: Any) -> None:
     """Raise TransformError if an EncryptedObject violates the limits that Kubernetes enforces."""
     annotations: Mapping[str, bytes] = stored.annotations
     if not 0 < len(stored.keyID.encode()) <= MAX_SOURCE_BYTES:

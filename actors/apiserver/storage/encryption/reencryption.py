@@ -8,24 +8,24 @@ import asyncio
 
 from kubus.actors.apiserver.messages import KeyUsageReply, RewriteReply
 from kubus.actors.apiserver.storage.client import StateClient
-from kubus.actors.apiserver.storage.encryption.ciphers import ENCRYPTED, TransformError
+from kubus.actors.apiserver.storage.encryption.ciphers import ENCRYPTED_PREFIX, TransformError
 from kubus.actors.apiserver.storage.encryption.client import decrypt_value
-from kubus.actors.apiserver.storage.encryption.selection import ROOT, Selection
+from kubus.actors.apiserver.storage.encryption.selection import REGISTRY_PREFIX, CipherSelector
 from kubus.actors.state.messages import REQUEST_TOO_LARGE, Compare, KeyValue, Put, Range, RangeReply, Txn
 from kubus.bus import RemoteError
 
-PAGE_KEYS = 200  # objects per page, written concurrently; takes a few hundred ms
+PAGE_SIZE = 200  # objects per page, written concurrently; takes a few hundred ms
 MAX_PREFIX_BYTES = 256  # a damaged value may lack the colons that end its prefix
 
 
-async def rewrite(state: StateClient, selection: Selection, start: bytes) -> RewriteReply:
+async def rewrite(state: StateClient, selection: CipherSelector, start: bytes) -> RewriteReply:
     """Re-encrypt one page, starting at the key `start`. `state` is the unencrypted client. Raises BusError."""
     spans = selection.spans()
     for first, end in spans:
         if start >= end:
             continue
-        reply = await _page(state, max(start, first), end)
-        done = await asyncio.gather(*(_rewrite_one(state, selection, kv) for kv in reply.result.kvs))
+        reply = await _read_page(state, max(start, first), end)
+        done = await asyncio.gather(*(_reencrypt_value(state, selection, kv) for kv in reply.result.kvs))
         following = b"" if end == spans[-1][1] else end
         if reply.result.more:
             following = reply.result.kvs[-1].key + b"\0"
@@ -35,15 +35,15 @@ async def rewrite(state: StateClient, selection: Selection, start: bytes) -> Rew
 
 async def key_usage(state: StateClient, start: bytes) -> KeyUsageReply:
     """Return the encryption keys of a page from the storage key `start` on. Raises BusError."""
-    found = (await _page(state, max(start, ROOT), ROOT[:-1] + b"0")).result
-    prefixes = {b":".join(kv.value.split(b":", 5)[:5]) for kv in found.kvs if kv.value.startswith(ENCRYPTED)}
+    found = (await _read_page(state, max(start, REGISTRY_PREFIX), REGISTRY_PREFIX[:-1] + b"0")).result
+    prefixes = {b":".join(kv.value.split(b":", 5)[:5]) for kv in found.kvs if kv.value.startswith(ENCRYPTED_PREFIX)}
     following = found.kvs[-1].key + b"\0" if found.more else b""
     return KeyUsageReply(following, sorted(prefix[:MAX_PREFIX_BYTES].decode(errors="replace") for prefix in prefixes))
 
 
-async def _page(state: StateClient, start: bytes, end: bytes) -> RangeReply:
+async def _read_page(state: StateClient, start: bytes, end: bytes) -> RangeReply:
     """Read a page, with fewer objects if they are too large for one response."""
-    limit = PAGE_KEYS
+    limit = PAGE_SIZE
     while True:
         try:
             return await state.range(Range(start, end, limit=limit))
@@ -53,7 +53,7 @@ async def _page(state: StateClient, start: bytes, end: bytes) -> RangeReply:
             limit //= 2
 
 
-async def _rewrite_one(state: StateClient, selection: Selection, kv: KeyValue) -> bool | None:
+async def _reencrypt_value(state: StateClient, selection: CipherSelector, kv: KeyValue) -> bool | None:
     """Re-encrypt one value and return whether it was rewritten, or None if it cannot be decrypted."""
     chain = selection.of(kv.key)
     try:

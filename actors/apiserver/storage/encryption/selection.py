@@ -3,14 +3,14 @@
 from collections.abc import Callable, Iterable, Sequence
 
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.storage.encryption.ciphers import ENCRYPTED, Cipher, Plain, TransformError
-from kubus.actors.apiserver.storage.encryption.configuration import ALL, Provider, Rule
+from kubus.actors.apiserver.storage.encryption.ciphers import ENCRYPTED_PREFIX, Cipher, IdentityCipher, TransformError
+from kubus.actors.apiserver.storage.encryption.configuration import ALL_RESOURCES, Provider, Rule
 
-ROOT = b"/registry/"
+REGISTRY_PREFIX = b"/registry/"
 UNSTORED = b"/registry/ranges/"  # allocation keys, which are not API objects
 
 
-class Chain:
+class CipherChain:
     """The ciphers of a resource, in order."""
 
     def __init__(self, ciphers: Sequence[Cipher]) -> None:
@@ -35,27 +35,31 @@ class Chain:
                     return cipher.open(key, data[len(cipher.prefix) :])
                 except TransformError as error:  # another provider may have a key of the same name
                     reason = str(error) if cipher.prefix else reason
-        raise TransformError(f"{reason}: {_written_with(data)}" if reason else _missing(data))
+        raise TransformError(
+            f"{reason}: {_describe_encryption_key(data)}" if reason else _no_matching_key_message(data)
+        )
 
     def is_current(self, data: bytes) -> bool:
         """Return whether stored data is encrypted with the current key."""
         return data.startswith(self._first.prefix) and self._first.is_current(data[len(self._first.prefix) :])
 
 
-def _missing(data: bytes) -> str:
-    if not data.startswith(ENCRYPTED):
+def _no_matching_key_message(data: bytes) -> str:
+    if not data.startswith(ENCRYPTED_PREFIX):
         return "no matching prefix found: the value is plaintext, but no identity provider is configured"
-    return f"no matching key was found: {_written_with(data)}"
+    return f"no matching key was found: {_describe_encryption_key(data)}"
 
 
-def _written_with(data: bytes) -> str:
+def _describe_encryption_key(data: bytes) -> str:
     """Describe the provider and key that encrypted a value."""
     kind, version, name = [part.decode(errors="replace") for part in (data.split(b":", 5) + [b""] * 5)[2:5]]
     return f'it was written by the provider {kind} ({version}) with the key "{name}"'
 
 
-class Selection:
-    """The cipher chains by storage key. The `own` ciphers, of the cluster's own keys, can always decrypt."""
+class CipherSelector:
+    """Maps storage keys to cipher chains. `own` holds the ciphers for the keys that Kubus manages, which are always
+    available for decryption.
+    """
 
     def __init__(
         self,
@@ -70,17 +74,17 @@ class Selection:
             its = [cipher for provider in rule.providers for cipher in ciphers_of(provider)]
             for name in rule.resources:
                 # otherwise an earlier wildcard applies
-                if ALL not in ciphers and f"*.{name.partition('.')[2]}" not in ciphers:
+                if ALL_RESOURCES not in ciphers and f"*.{name.partition('.')[2]}" not in ciphers:
                     ciphers.setdefault(name, []).extend(its)
-        self._chains = {name: Chain([*its, *own]) for name, its in ciphers.items()}
-        self.plain = Chain([Plain(), *own])  # for resources without a rule
-        self._by_prefix: dict[bytes, Chain | None] = {UNSTORED: None}
+        self._chains = {name: CipherChain([*its, *own]) for name, its in ciphers.items()}
+        self.plain = CipherChain([IdentityCipher(), *own])  # for resources without a rule
+        self._by_prefix: dict[bytes, CipherChain | None] = {UNSTORED: None}
         # Prefixes of the keys that may be encrypted, for a check that is faster than `of`.
-        self.starts = tuple(sorted({_start_of(name) for name in ciphers}))
+        self.starts = tuple(sorted({_storage_prefix(name) for name in ciphers}))
 
-    def of(self, key: bytes) -> Chain | None:
+    def of(self, key: bytes) -> CipherChain | None:
         """Return the chain for a storage key, or None if its resource has no rule."""
-        prefix = key[: key.find(b"/", len(ROOT)) + 1]
+        prefix = key[: key.find(b"/", len(REGISTRY_PREFIX)) + 1]
         if prefix not in self._core:  # /registry/GROUP/PLURAL/
             prefix = key[: key.find(b"/", len(prefix)) + 1]
         try:
@@ -89,24 +93,24 @@ class Selection:
             found = self._by_prefix[prefix] = self._find(prefix)
             return found
 
-    def named(self, resource: str) -> Chain | None:
+    def named(self, resource: str) -> CipherChain | None:
         """Return the chain for a resource name such as `secrets` or `deployments.apps`."""
         group = resource.partition(".")[2]
-        return self._chains.get(resource) or self._chains.get(f"*.{group}") or self._chains.get(ALL)
+        return self._chains.get(resource) or self._chains.get(f"*.{group}") or self._chains.get(ALL_RESOURCES)
 
     def spans(self) -> list[tuple[bytes, bytes]]:
         """Return the key ranges of all resources that have an encryption rule."""
         return [(start, start[:-1] + b"0") for start in self.starts]
 
-    def _find(self, prefix: bytes) -> Chain | None:
-        if not prefix.startswith(ROOT):
+    def _find(self, prefix: bytes) -> CipherChain | None:
+        if not prefix.startswith(REGISTRY_PREFIX):
             return None
-        group, _, plural = prefix[len(ROOT) : -1].decode(errors="replace").rpartition("/")
+        group, _, plural = prefix[len(REGISTRY_PREFIX) : -1].decode(errors="replace").rpartition("/")
         return self.named(f"{plural}.{group}" if group else plural)
 
 
-def _start_of(name: str) -> bytes:
+def _storage_prefix(name: str) -> bytes:
     plural, _, group = name.partition(".")
     if plural == "*":
-        return ROOT
+        return REGISTRY_PREFIX
     return f"/registry/{group}/{plural}/".encode() if group else f"/registry/{plural}/".encode()

@@ -16,8 +16,13 @@ from grpc.aio import AioRpcError
 
 from kubus.actors.apiserver.storage.client import READ_TIMEOUT_S, WRITE_TIMEOUT_S
 from kubus.actors.apiserver.storage.etcd import translate
-from kubus.actors.apiserver.storage.etcd.outcome import permanent_error, read_error, unknown_outcome_error, was_not_done
-from kubus.actors.apiserver.storage.etcd.peers import Peer, Peers
+from kubus.actors.apiserver.storage.etcd.peers import MemberConnection, MemberConnections
+from kubus.actors.apiserver.storage.etcd.translate import (
+    permanent_error,
+    read_error,
+    unknown_outcome_error,
+    was_not_applied,
+)
 from kubus.actors.apiserver.storage.etcd.watch import EtcdWatch
 from kubus.actors.state.messages import (
     COMPACTED,
@@ -32,16 +37,16 @@ from kubus.actors.state.messages import (
 from kubus.api.etcd.proto import rpc_pb2
 from kubus.bus import RemoteError, Unavailable
 
-ATTEMPT_S = 2.0  # read timeout per member
-PAUSE_S = 0.02  # initial backoff; doubles
-MAX_PAUSE_S = 0.5
-NOTHING = b"\0"  # a key that never exists
+ATTEMPT_TIMEOUT_S = 2.0  # read timeout per member
+INITIAL_BACKOFF_S = 0.02  # initial backoff; doubles
+MAX_BACKOFF_S = 0.5
+REVISION_PROBE_KEY = b"\0"  # a key that never exists
 
 
 class EtcdStateClient:
     """The `StateClient` of an etcd cluster."""
 
-    def __init__(self, peers: Peers) -> None:
+    def __init__(self, peers: MemberConnections) -> None:
         self._peers = peers
         self._compact_revision = 0  # the latest known
         self._revision = 0  # the latest revision seen in any response
@@ -60,7 +65,7 @@ class EtcdStateClient:
         return TxnReply(response.header.revision, translate.txn_from_etcd(response))
 
     async def revision(self) -> RevisionReply:
-        response = await self._read("Range", rpc_pb2.RangeRequest(key=NOTHING, count_only=True))
+        response = await self._read("Range", rpc_pb2.RangeRequest(key=REVISION_PROBE_KEY, count_only=True))
         return RevisionReply(response.header.revision, self._compact_revision)
 
     async def compact(self, revision: int) -> RevisionReply:
@@ -98,7 +103,7 @@ class EtcdStateClient:
 
     async def _compacted(self, wanted: int, refusal: RemoteError) -> RemoteError:
         """Return a COMPACTED error that includes etcd's compact revision, which is found by opening a watch."""
-        request = WatchRequest(NOTHING, start_revision=wanted)
+        request = WatchRequest(REVISION_PROBE_KEY, start_revision=wanted)
         try:
             async with asyncio.timeout(READ_TIMEOUT_S), self.watch(request) as batches:
                 async for _ in batches:
@@ -111,12 +116,12 @@ class EtcdStateClient:
 
     async def _read(self, method: str, request: Any) -> Any:
         """Send a request, retrying after any connection error or timeout."""
-        return await self._request(method, request, READ_TIMEOUT_S, ATTEMPT_S, lambda error: True, read_error)
+        return await self._request(method, request, READ_TIMEOUT_S, ATTEMPT_TIMEOUT_S, lambda error: True, read_error)
 
     async def _write(self, method: str, request: Any) -> Any:
         """Send a request, retrying only if it was certainly not applied."""
         return await self._request(
-            method, request, WRITE_TIMEOUT_S, WRITE_TIMEOUT_S, was_not_done, unknown_outcome_error
+            method, request, WRITE_TIMEOUT_S, WRITE_TIMEOUT_S, was_not_applied, unknown_outcome_error
         )
 
     async def _request(
@@ -130,15 +135,15 @@ class EtcdStateClient:
     ) -> Any:
         loop = asyncio.get_running_loop()
         end_s = loop.time() + timeout_s
-        pause_s = PAUSE_S
+        pause_s = INITIAL_BACKOFF_S
         while True:
             try:
-                peer: Peer = await self._peers.ready()
+                peer: MemberConnection = await self._peers.ready()
             except Unavailable:
                 if loop.time() + pause_s >= end_s:
                     raise
             else:
-                left_s = max(PAUSE_S, end_s - loop.time())
+                left_s = max(INITIAL_BACKOFF_S, end_s - loop.time())
                 try:
                     response = await peer.call(method)(request, timeout=min(attempt_s, left_s))
                 except AioRpcError as error:
@@ -151,4 +156,4 @@ class EtcdStateClient:
                     self._revision = max(self._revision, response.header.revision)
                     return response
             await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, MAX_PAUSE_S)
+            pause_s = min(2 * pause_s, MAX_BACKOFF_S)

@@ -11,10 +11,10 @@ from kubus.actors.apiserver.storage.etcd.client import EtcdStateClient
 from kubus.actors.state.messages import COMPACTED, Compare, Put, Range, RangeResult, Txn
 from kubus.bus import BusError, RemoteError
 
-KEY = b"compact_rev_key"  # the same key as kube-apiserver uses, so that both can share an etcd cluster
+COMPACT_REVISION_KEY = b"compact_rev_key"  # the same key as kube-apiserver uses, so that both can share an etcd cluster
 
 
-class Compaction:
+class Compactor:
     def __init__(self, state: EtcdStateClient, every_s: float, log: Any) -> None:
         self._state = state
         self._every_s = every_s
@@ -28,19 +28,21 @@ class Compaction:
             try:
                 compacted = await self.step()
             except BusError as error:
-                self._log.warning("history was not compacted", reason=str(error))
+                self._log.warning("failed to compact etcd history", reason=str(error))
             else:
                 if compacted:
                     self._log.info("history compacted", revision=compacted)
 
     async def step(self) -> int:
         """Compact if this API server is first in this period, and return the revision or 0. Raises BusError."""
-        mine = Put(KEY, b"%d" % self._revision)
-        reply = await self._state.txn(Txn([Compare(KEY, "version", "=", self._period)], [mine], [Range(KEY)]))
+        mine = Put(COMPACT_REVISION_KEY, b"%d" % self._revision)
+        reply = await self._state.txn(
+            Txn([Compare(COMPACT_REVISION_KEY, "version", "=", self._period)], [mine], [Range(COMPACT_REVISION_KEY)])
+        )
         last, self._revision = self._revision, reply.revision
         if not reply.result.succeeded:
             found = reply.result.responses[0]
-            assert isinstance(found, RangeResult), "the failure branch is a range"
+            assert isinstance(found, RangeResult), "a failed transaction must return a range result"
             self._period = found.kvs[0].version if found.kvs else 0
             return 0
         self._period += 1

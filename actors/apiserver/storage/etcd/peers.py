@@ -19,11 +19,11 @@ from kubus.api.etcd.rpc import SERVICES, methods_of
 from kubus.bus import Unavailable
 from kubus.runtime.system.files import Fingerprint, file_fingerprint
 
-CONNECT_S = 1.0  # connection timeout per member
+CONNECT_TIMEOUT_S = 1.0  # connection timeout per member
 KEEPALIVE_MS = 10_000  # ping interval on an idle connection
 KEEPALIVE_TIMEOUT_MS = 5_000  # the connection is closed if a ping takes longer
 
-_OPTIONS = [
+_GRPC_OPTIONS = [
     ("grpc.max_receive_message_length", -1),
     ("grpc.max_send_message_length", -1),
     ("grpc.keepalive_time_ms", KEEPALIVE_MS),
@@ -41,19 +41,21 @@ class InvalidEndpointError(Exception):
     """An etcd endpoint is invalid, or a TLS file cannot be read."""
 
 
-class Peer:
+class MemberConnection:
     """The connection to one etcd member."""
 
     def __init__(self, endpoint: str, credentials: grpc.ChannelCredentials | None):
         self.endpoint = endpoint
         address = urlsplit(endpoint)
         if address.scheme not in ("http", "https") or not address.hostname or not address.port:
-            raise InvalidEndpointError(f"{endpoint}: an endpoint is http://HOST:PORT or https://HOST:PORT")
+            raise InvalidEndpointError(
+                f"invalid etcd endpoint {endpoint}: expected http://HOST:PORT or https://HOST:PORT"
+            )
         if address.scheme == "https":
             secure = credentials or grpc.ssl_channel_credentials()
-            self._channel = aio.secure_channel(address.netloc, secure, options=_OPTIONS)
+            self._channel = aio.secure_channel(address.netloc, secure, options=_GRPC_OPTIONS)
         else:
-            self._channel = aio.insecure_channel(address.netloc, options=_OPTIONS)
+            self._channel = aio.insecure_channel(address.netloc, options=_GRPC_OPTIONS)
         self._calls: dict[str, Callable[..., Any]] = {}
         for service in SERVICES:
             for method in methods_of(service):
@@ -88,7 +90,7 @@ class Peer:
         await self._channel.close()
 
 
-class Peers:
+class MemberConnections:
     """The connections to all configured etcd members."""
 
     def __init__(self, endpoints: Sequence[str], tls: EtcdTlsConfig | None, directory: Path):
@@ -98,19 +100,19 @@ class Peers:
         self._peers = self._create_peers()
         self._preferred = 0
 
-    async def ready(self) -> Peer:
+    async def ready(self) -> MemberConnection:
         """Return a connected member. Raises Unavailable if none is reachable."""
         first = self._preferred
         for step in range(len(self._peers)):
             place = (first + step) % len(self._peers)
-            if await self._peers[place].is_ready(CONNECT_S):
+            if await self._peers[place].is_ready(CONNECT_TIMEOUT_S):
                 self._preferred = place
                 return self._peers[place]
         if await self._reload_credentials():
             return await self.ready()
         raise Unavailable(f"no member of etcd can be reached: {', '.join(self._endpoints)}")
 
-    def failed(self, peer: Peer) -> None:
+    def failed(self, peer: MemberConnection) -> None:
         """Switch to the next member, unless another request has already switched."""
         if self._peers[self._preferred] is peer:
             self._preferred = (self._preferred + 1) % len(self._peers)
@@ -133,9 +135,9 @@ class Peers:
             await peer.close()
         return True
 
-    def _create_peers(self) -> list[Peer]:
-        credentials = _credentials(self._tls, self._directory) if self._tls is not None else None
-        return [Peer(endpoint, credentials) for endpoint in self._endpoints]
+    def _create_peers(self) -> list[MemberConnection]:
+        credentials = _load_credentials(self._tls, self._directory) if self._tls is not None else None
+        return [MemberConnection(endpoint, credentials) for endpoint in self._endpoints]
 
     def _file_marks(self) -> list[Fingerprint]:
         tls = self._tls
@@ -146,7 +148,7 @@ class Peers:
         )
 
 
-def _credentials(tls: EtcdTlsConfig, directory: Path) -> grpc.ChannelCredentials:
+def _load_credentials(tls: EtcdTlsConfig, directory: Path) -> grpc.ChannelCredentials:
     try:
         authority = (directory / tls.ca).read_bytes() if tls.ca else None
         pair = [(directory / name).read_bytes() if name else None for name in (tls.key, tls.cert)]

@@ -1,8 +1,16 @@
-"""Converts state store requests to etcd's Protobuf messages, and etcd's responses back."""
+"""Converts datastore requests to etcd's Protobuf messages, and etcd's responses and errors back.
+
+An etcd error is permanent, is retryable, or leaves the outcome of a write unknown.
+"""
 
 from collections.abc import Sequence
 
+from grpc import StatusCode
+from grpc.aio import AioRpcError
+
 from kubus.actors.state.messages import (
+    INVALID,
+    REQUEST_TOO_LARGE,
     Compare,
     DeleteRange,
     DeleteRangeResult,
@@ -17,7 +25,60 @@ from kubus.actors.state.messages import (
     Txn,
     TxnResult,
 )
+from kubus.api.etcd.faults import KIND_OF, NO_LEADER, NOT_LEADER, TOO_MANY_REQUESTS
 from kubus.api.etcd.proto import kv_pb2, rpc_pb2
+from kubus.bus import BusError, DeadlineExceeded, RemoteError, Unavailable
+
+# Errors that etcd returns before proposing a request, which therefore was not and will not be applied.
+NOT_APPLIED_MESSAGES = frozenset(
+    {
+        NO_LEADER[1],
+        NOT_LEADER[1],
+        TOO_MANY_REQUESTS[1],
+        "etcdserver: not capable",
+        "etcdserver: rpc not supported for learner",
+    }
+)
+_PERMANENT_ERRORS = frozenset(
+    {
+        StatusCode.INVALID_ARGUMENT,
+        StatusCode.FAILED_PRECONDITION,
+        StatusCode.OUT_OF_RANGE,
+        StatusCode.NOT_FOUND,
+        StatusCode.PERMISSION_DENIED,
+        StatusCode.UNAUTHENTICATED,
+        StatusCode.UNIMPLEMENTED,
+        StatusCode.DATA_LOSS,
+    }
+)
+
+
+def permanent_error(error: AioRpcError) -> RemoteError | None:
+    """Return a RemoteError for a permanent etcd error, or None for a connection error or a retryable one."""
+    text = error.details() or ""
+    if error.code() is StatusCode.RESOURCE_EXHAUSTED and "larger than max" in text:  # rejected by gRPC
+        return RemoteError(text, kind=REQUEST_TOO_LARGE)
+    if text in KIND_OF:
+        return RemoteError(text, kind=KIND_OF[text])
+    if text not in NOT_APPLIED_MESSAGES and error.code() in _PERMANENT_ERRORS:
+        return RemoteError(text, kind=INVALID)
+    return None
+
+
+def was_not_applied(error: AioRpcError) -> bool:
+    return (error.details() or "") in NOT_APPLIED_MESSAGES
+
+
+def read_error(error: AioRpcError) -> BusError:
+    """Return the error for a read that got no response."""
+    text = f"etcd: {error.details() or error.code().name}"
+    return DeadlineExceeded(text) if error.code() is StatusCode.DEADLINE_EXCEEDED else Unavailable(text)
+
+
+def unknown_outcome_error(error: AioRpcError) -> BusError:
+    """Return the error for a write whose outcome is unknown."""
+    return DeadlineExceeded(f"etcd: {error.details() or error.code().name}; the write may have been applied")
+
 
 _SORT_TARGETS = {
     "key": rpc_pb2.RangeRequest.KEY,
@@ -26,7 +87,7 @@ _SORT_TARGETS = {
     "mod": rpc_pb2.RangeRequest.MOD,
     "value": rpc_pb2.RangeRequest.VALUE,
 }
-_COMPARES = {
+_COMPARE_TARGETS = {
     "version": (rpc_pb2.Compare.VERSION, "version"),
     "create": (rpc_pb2.Compare.CREATE, "create_revision"),
     "mod": (rpc_pb2.Compare.MOD, "mod_revision"),
@@ -57,14 +118,14 @@ def range_to_etcd(wanted: Range) -> rpc_pb2.RangeRequest:
 
 def txn_to_etcd(txn: Txn) -> rpc_pb2.TxnRequest:
     return rpc_pb2.TxnRequest(
-        compare=map(_compare_to, txn.compare),
-        success=map(_operation_to, txn.success),
-        failure=map(_operation_to, txn.failure),
+        compare=map(_compare_to_etcd, txn.compare),
+        success=map(_operation_to_etcd, txn.success),
+        failure=map(_operation_to_etcd, txn.failure),
     )
 
 
-def _compare_to(compare: Compare) -> rpc_pb2.Compare:
-    target, field = _COMPARES[compare.target]
+def _compare_to_etcd(compare: Compare) -> rpc_pb2.Compare:
+    target, field = _COMPARE_TARGETS[compare.target]
     result = rpc_pb2.Compare(
         key=compare.key, target=target, result=_COMPARE_RESULTS[compare.result], range_end=compare.range_end
     )
@@ -72,7 +133,7 @@ def _compare_to(compare: Compare) -> rpc_pb2.Compare:
     return result
 
 
-def _operation_to(operation: Operation) -> rpc_pb2.RequestOp:
+def _operation_to_etcd(operation: Operation) -> rpc_pb2.RequestOp:
     match operation:
         case Range():
             return rpc_pb2.RequestOp(request_range=range_to_etcd(operation))
@@ -103,14 +164,14 @@ def range_from_etcd(response: rpc_pb2.RangeResponse) -> RangeResult:
 
 
 def txn_from_etcd(response: rpc_pb2.TxnResponse) -> TxnResult:
-    return TxnResult(response.succeeded, _results_of(response.responses))
+    return TxnResult(response.succeeded, _results_from_etcd(response.responses))
 
 
-def _results_of(responses: Sequence[rpc_pb2.ResponseOp]) -> list[Result]:
-    return [_result_of(response) for response in responses]
+def _results_from_etcd(responses: Sequence[rpc_pb2.ResponseOp]) -> list[Result]:
+    return [_result_from_etcd(response) for response in responses]
 
 
-def _result_of(response: rpc_pb2.ResponseOp) -> Result:
+def _result_from_etcd(response: rpc_pb2.ResponseOp) -> Result:
     match response.WhichOneof("response"):
         case "response_put":
             put = response.response_put

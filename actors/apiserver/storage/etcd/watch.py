@@ -14,27 +14,27 @@ from grpc import aio
 from grpc.aio import AioRpcError
 
 from kubus.actors.apiserver.storage.etcd import translate
-from kubus.actors.apiserver.storage.etcd.outcome import permanent_error
-from kubus.actors.apiserver.storage.etcd.peers import Peer
+from kubus.actors.apiserver.storage.etcd.peers import MemberConnection
+from kubus.actors.apiserver.storage.etcd.translate import permanent_error
 from kubus.actors.state.messages import COMPACTED, FUTURE_REVISION, Event, WatchBatch, WatchRequest
 from kubus.api.etcd.proto import rpc_pb2
 from kubus.bus import RemoteError, StreamLost, Unavailable
 
-OPEN_S = 10.0  # timeout for creating the watch
+OPEN_TIMEOUT_S = 10.0  # timeout for creating the watch
 PROGRESS_TIMEOUT_S = 5.0  # timeout for a progress request
-STALLED_S = 1.0  # how long a watch of all keys may lag behind a known revision
-POLL_S = 0.5  # interval between checks for that lag
+STALL_TIMEOUT_S = 1.0  # how long a watch of all keys may lag behind a known revision
+POLL_INTERVAL_S = 0.5  # interval between checks for that lag
 PROGRESS_INTERVAL_S = 5.0  # default interval of progress requests
-EVERYTHING = b"\0"
+ALL_KEYS = b"\0"
 REQUIRE_LEADER = (("hasleader", "true"),)  # close the watch if the member has no leader
 
 
 class EtcdWatch:
-    def __init__(self, peer: Peer, request: WatchRequest, newest: Callable[[], int]) -> None:
+    def __init__(self, peer: MemberConnection, request: WatchRequest, newest: Callable[[], int]) -> None:
         """`newest` returns the latest revision that is known to exist."""
         self._request = request
         self._newest = newest
-        self._is_of_everything = request.key == request.range_end == EVERYTHING
+        self._is_of_everything = request.key == request.range_end == ALL_KEYS
         self._call: Any = peer.call("Watch")(metadata=REQUIRE_LEADER)
         self._reading: asyncio.Task[Any] | None = None
         self._seen = 0  # all events up to this revision have been yielded
@@ -58,7 +58,7 @@ class EtcdWatch:
         except (AioRpcError, asyncio.InvalidStateError) as error:
             self.is_lost = True
             raise Unavailable(f"etcd: the watch cannot be opened: {error!r}") from error
-        response = await self._next(OPEN_S)
+        response = await self._next(OPEN_TIMEOUT_S)
         if response is None:
             self.is_lost = True
             raise Unavailable("etcd: no response to a watch request")
@@ -66,7 +66,7 @@ class EtcdWatch:
         if response.canceled:
             raise self._cancel_error(response)
         if start > revision + 1:
-            raise RemoteError(f"the watch is to start at {start}, and etcd is at {revision}", kind=FUTURE_REVISION)
+            raise RemoteError(f"cannot watch from revision {start}: etcd is only at {revision}", kind=FUTURE_REVISION)
         self._seen = min(start - 1, revision) if start else revision
 
     async def batches(self) -> AsyncIterator[WatchBatch]:
@@ -99,12 +99,12 @@ class EtcdWatch:
         end_s = stalled_s = loop.time()
         end_s += limit_s
         while (left_s := end_s - loop.time()) > 0:
-            if (response := await self._next(min(left_s, POLL_S))) is not None:
+            if (response := await self._next(min(left_s, POLL_INTERVAL_S))) is not None:
                 return response
             if not self._is_of_everything or self._seen >= self._newest():
                 stalled_s = loop.time()
-            elif loop.time() - stalled_s > STALLED_S:
-                raise self._lost(f"it is stalled at revision {self._seen} of {self._newest()}")
+            elif loop.time() - stalled_s > STALL_TIMEOUT_S:
+                raise self._lost(f"stalled at revision {self._seen} of {self._newest()}")
         return None
 
     async def _request_progress(self) -> rpc_pb2.WatchResponse:
@@ -114,7 +114,7 @@ class EtcdWatch:
             raise self._lost(repr(error)) from error
         response = await self._next(PROGRESS_TIMEOUT_S)
         if response is None:
-            raise self._lost("no response in time")
+            raise self._lost("progress request timed out")
         return response
 
     async def _next(self, limit_s: float) -> rpc_pb2.WatchResponse | None:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any
 
-from kubus.actors.apiserver.http.client.destinations import destination
+from kubus.actors.apiserver.http.client.destinations import allowed_destination_ip
 from kubus.actors.apiserver.request.integers import parse_port
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
@@ -164,7 +164,7 @@ def _parse_port_number(text: str) -> int:
 
 def _validate_proxy_address(address: str) -> str:
     """Return the address in canonical form. Raises ApiError for loopback, link-local and similar addresses."""
-    found = destination(address)
+    found = allowed_destination_ip(address)
     if found is None:
         raise errors.bad_request(f"address not allowed: {address}")
     return found

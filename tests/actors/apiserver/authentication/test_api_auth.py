@@ -373,12 +373,12 @@ def test_custom_actor_gets_its_configured_identity():
 
 def test_a_client_certificate_names_user_and_groups():
     certificate = {"subject": ((("organizationName", "dev"),), (("commonName", "jane"),))}
-    assert x509.identity(certificate) == Identity("jane", ("dev", AUTHENTICATED))
-    assert x509.identity({"subject": ((("organizationName", "dev"),),)}) is None
+    assert x509.identity_from_certificate(certificate) == Identity("jane", ("dev", AUTHENTICATED))
+    assert x509.identity_from_certificate({"subject": ((("organizationName", "dev"),),)}) is None
     kubelet = {"subject": ((("commonName", "system:node:w1"),), (("organizationName", "system:nodes"),))}
-    found = x509.identity(kubelet, b"der")
+    found = x509.identity_from_certificate(kubelet, b"der")
     assert found.nodes == {"w1"} and found.extra[x509.CREDENTIAL_ID][0].startswith("X509SHA256=")
-    assert x509.identity(None) is None
+    assert x509.identity_from_certificate(None) is None
 
 
 def test_a_static_token_names_user_and_groups(tmp_path):

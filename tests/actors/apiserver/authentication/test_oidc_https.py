@@ -10,9 +10,14 @@ import structlog
 from aiohttp import web
 
 from kubus.actors.apiserver.authentication.jwt_issuers import issuer_from_oidc
-from kubus.actors.apiserver.authentication.oidc import OidcTokens, ProviderError, https_fetch
+from kubus.actors.apiserver.authentication.oidc import OidcTokens, ProviderError, create_https_fetcher
 from kubus.actors.apiserver.authorization.authorization_config import Endpoint
-from kubus.actors.apiserver.authorization.webhook_authorizer import Decision, WebhookError, https_post, parse_decision
+from kubus.actors.apiserver.authorization.webhook_authorizer import (
+    Decision,
+    WebhookError,
+    create_review_poster,
+    parse_decision,
+)
 from kubus.api.config import ApiServerConfig, ClusterConfig, NodeConfig, OidcConfig
 from kubus.cluster.keys.pki import ensure_pki
 from kubus.runtime.clock import SystemClock
@@ -56,7 +61,7 @@ def test_keys_are_fetched_and_tokens_verified(pki):
             answers["/keys"] = {"keys": [{**key, "kid": "one", "use": "sig"}]}
             config = OidcConfig(issuer_url=url, client_id="kubus", ca_file=str(pki.ca_crt))
             tokens = OidcTokens(
-                issuer_from_oidc(config), https_fetch(config.ca_file), SystemClock(), structlog.get_logger()
+                issuer_from_oidc(config), create_https_fetcher(config.ca_file), SystemClock(), structlog.get_logger()
             )
             await tokens.run()
             claims = {"iss": url, "aud": "kubus", "sub": "jane", "exp": 4_000_000_000}
@@ -75,7 +80,7 @@ def test_invalid_provider_response_raises_provider_error(pki):
             "/away": web.Response(status=302, headers={"Location": "/list"}),
         }
         async with provider(pki, answers) as url:
-            trusted, stranger = https_fetch(str(pki.ca_crt)), https_fetch("")
+            trusted, stranger = create_https_fetcher(str(pki.ca_crt)), create_https_fetcher("")
             for path in answers:
                 with pytest.raises(ProviderError):
                     await trusted(url + path)
@@ -95,10 +100,10 @@ def test_authorization_webhook_is_called_over_https(pki):
         async with provider(pki, answers) as url:
             authority = pki.ca_crt.read_text()
             own = pki.crt("admin").read_text(), pki.key("admin").read_text()
-            post = https_post(Endpoint(f"{url}/authorize", authority, *own))
+            post = create_review_poster(Endpoint(f"{url}/authorize", authority, *own))
             assert parse_decision(await post(b"{}")) == Decision(True)
             for endpoint in (Endpoint(f"{url}/gone", authority), Endpoint(f"{url}/authorize")):
                 with pytest.raises(WebhookError):
-                    await https_post(endpoint)(b"{}")
+                    await create_review_poster(endpoint)(b"{}")
 
     asyncio.run(check())

@@ -8,8 +8,14 @@ import pytest
 import structlog
 
 from kubus.actors.apiserver.authentication.config_files import InvalidConfigurationError
-from kubus.actors.apiserver.authentication.identities import authenticated
-from kubus.actors.apiserver.authorization.authorization_config import DEFAULT, NODE, RBAC, Webhook, compile_authorizers
+from kubus.actors.apiserver.authentication.identities import authenticated_identity
+from kubus.actors.apiserver.authorization.authorization_config import (
+    DEFAULT_AUTHORIZERS,
+    NODE,
+    RBAC,
+    Webhook,
+    compile_authorizers,
+)
 from kubus.actors.apiserver.authorization.authorizer import Authorizer
 from kubus.actors.apiserver.authorization.webhook_authorizer import (
     Decision,
@@ -27,7 +33,7 @@ contexts: [{name: x, context: {cluster: c, user: u}}]
 current-context: x
 """
 PODS = "/api/v1/namespaces/default/pods"
-JANE = authenticated("jane", ["dev"])
+JANE = authenticated_identity("jane", ["dev"])
 
 
 @pytest.fixture
@@ -60,7 +66,7 @@ def test_a_valid_authorization_configuration_is_read(beside: Path):
         "matchConditions": [{"expression": "has(request.resourceAttributes)"}],
     }  # fmt: skip
     first, node, rbac = compile_authorizers(configuration(hook(**more), OF_NODES, OF_ROLES), "x", beside)
-    assert (node, rbac) == DEFAULT and isinstance(first, Webhook)
+    assert (node, rbac) == DEFAULT_AUTHORIZERS and isinstance(first, Webhook)
     assert (first.timeout_s, first.authorized_ttl_s, first.unauthorized_ttl_s) == (3.0, 60.0, 30.0)
     assert (first.endpoint.url, first.endpoint.token) == ("https://hook.example/authorize", "secret")
 
@@ -153,10 +159,12 @@ def test_a_webhook_decides_before_roles(beside: Path):
                 "fieldSelector": {"rawSelector": "spec.nodeName=w1"},
             },
         }  # fmt: skip
-        status, answer = await api.get(PODS, identity=authenticated("eve"))
+        status, answer = await api.get(PODS, identity=authenticated_identity("eve"))
         assert (status, answer["message"].endswith('in the namespace "default": no')) == (403, True)
-        assert (await api.get(PODS, identity=authenticated("bob")))[0] == 403
-        assert (await api.get("/apis", identity=authenticated("bob")))[0] == 200, "RBAC lets everybody discover"
+        assert (await api.get(PODS, identity=authenticated_identity("bob")))[0] == 403
+        assert (await api.get("/apis", identity=authenticated_identity("bob")))[0] == 200, (
+            "RBAC lets everybody discover"
+        )
         assert found.asked[-1]["nonResourceAttributes"] == {"path": "/apis", "verb": "get"}
         count = len(found.asked)
         assert (await api.get(PODS))[0] == 200 and len(found.asked) == count, "system:masters are not asked for"
@@ -168,7 +176,7 @@ def test_decisions_are_cached_for_their_ttl(beside: Path):
     @with_api()
     async def check(api: Any) -> None:
         found = with_hook(api, beside, authorizedTTL="1m", cacheUnauthorizedRequests=False)
-        for identity, times in ((JANE, 1), (authenticated("bob"), 2)):
+        for identity, times in ((JANE, 1), (authenticated_identity("bob"), 2)):
             found.asked.clear()
             await api.get(PODS, identity=identity)
             await api.get(PODS, identity=identity)
@@ -187,8 +195,8 @@ def test_failed_webhook_call_follows_the_failure_policy(policy: str, status: int
     async def check(api: Any) -> None:
         found = with_hook(api, beside, failurePolicy=policy)
         found.is_down = True
-        assert (await api.get("/apis", identity=authenticated("bob")))[0] == status
-        status_of_pods, answer = await api.get(PODS, identity=authenticated("bob"))
+        assert (await api.get("/apis", identity=authenticated_identity("bob")))[0] == status
+        status_of_pods, answer = await api.get(PODS, identity=authenticated_identity("bob"))
         assert (status_of_pods, answer["message"]) == (500, "Internal error occurred: down")
         review = {"spec": {"user": "bob", "resourceAttributes": {"verb": "get", "resource": "pods"}}}
         said = (await api.must("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", review))["status"]
@@ -231,7 +239,7 @@ def test_false_match_condition_overrides_errors_in_others(beside: Path):
             api, beside, failurePolicy="Deny", matchConditions=conditions,
             matchConditionSubjectAccessReviewVersion="v1",
         )  # fmt: skip
-        assert (await api.get("/apis", identity=authenticated("bob")))[0] == 200
+        assert (await api.get("/apis", identity=authenticated_identity("bob")))[0] == 200
         assert (await api.get("/api/v1/nodes", identity=JANE))[0] == 403, "an empty namespace is one to compare with"
         assert (await api.get("/apis", identity=JANE))[0] == 500
         assert found.asked == []

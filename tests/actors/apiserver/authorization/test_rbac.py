@@ -5,7 +5,7 @@ import random
 import orjson
 import pytest
 
-from kubus.actors.apiserver.authentication.identities import authenticated
+from kubus.actors.apiserver.authentication.identities import authenticated_identity
 from kubus.actors.apiserver.authorization.rbac import GROUP, PREFIX, Rbac
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.resources.registry import REGISTRY
@@ -15,7 +15,7 @@ from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
 ROLES = {"roles": "Role", "clusterroles": "ClusterRole"}
 BINDINGS = {"rolebindings": "Role", "clusterrolebindings": "ClusterRole"}
 NAMESPACES = ("a", "b")
-PEOPLE = [authenticated(name, ["dev"]) for name in ("jane", "joe", "system:serviceaccount:a:robot")]
+PEOPLE = [authenticated_identity(name, ["dev"]) for name in ("jane", "joe", "system:serviceaccount:a:robot")]
 
 
 class World:

@@ -40,7 +40,7 @@ def established(number: int) -> dict[str, Any]:
     strategy.default(obj)
     obj["metadata"] |= {"uid": f"00000000-0000-4000-8000-{number:012x}", "creationTimestamp": NOW, "generation": 1}
     obj["status"] = strategy.initial_status(obj)
-    obj["status"] = conditions.status_of(obj, [], NOW)
+    obj["status"] = conditions.desired_status(obj, [], NOW)
     return obj
 
 

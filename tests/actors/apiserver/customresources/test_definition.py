@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from kubus.actors.apiserver.customresources import conditions
-from kubus.actors.apiserver.customresources.jsonpath import JsonPathError, compile_path, field_steps
+from kubus.actors.apiserver.customresources.jsonpath import JsonPathError, compile_path, parse_simple_path
 from kubus.actors.apiserver.resources.discovery.priorities import version_sort_key
 from kubus.actors.apiserver.resources.prepare import prepare_for_create
 from kubus.actors.apiserver.resources.registry import REGISTRY
@@ -281,14 +281,14 @@ def test_crd_status_is_deterministic():
     one, other = definition(names={"shortNames": ["ct"]}), definition("others", "Other", names={"shortNames": ["ct"]})
     for number, made in enumerate((one, other)):
         prepare_for_create(RESOURCE, made, f"u{number}", NOW)  # type: ignore[arg-type]
-    one["status"] = conditions.status_of(one, [one, other], NOW)
+    one["status"] = conditions.desired_status(one, [one, other], NOW)
     assert conditions.is_established(one)
-    assert conditions.status_of(one, [one, other], "2027-01-01T00:00:00Z") == one["status"]
-    other["status"] = conditions.status_of(other, [one, other], NOW)
+    assert conditions.desired_status(one, [one, other], "2027-01-01T00:00:00Z") == one["status"]
+    other["status"] = conditions.desired_status(other, [one, other], NOW)
     assert not conditions.is_established(other)
     assert other["status"]["acceptedNames"]["plural"] == "others"
     assert "shortNames" not in other["status"]["acceptedNames"]
-    freed = conditions.status_of(other, [other], NOW)
+    freed = conditions.desired_status(other, [other], NOW)
     assert freed["acceptedNames"]["shortNames"] == ["ct"]
 
 
@@ -296,8 +296,8 @@ def test_last_of_several_name_conflicts_is_reported():
     one, other = definition(names={"shortNames": ["ct"]}), definition("others", names={"shortNames": ["ct"]})
     for number, made in enumerate((one, other)):
         prepare_for_create(RESOURCE, made, f"u{number}", NOW)  # type: ignore[arg-type]
-    one["status"] = conditions.status_of(one, [one, other], NOW)
-    found = conditions.status_of(other, [one, other], NOW)["conditions"][0]
+    one["status"] = conditions.desired_status(one, [one, other], NOW)
+    found = conditions.desired_status(other, [one, other], NOW)["conditions"][0]
     assert (found["type"], found["reason"]) == ("NamesAccepted", "ListKindConflict")
 
 
@@ -305,7 +305,7 @@ def test_api_approval_annotation_sets_the_condition():
     def said(annotation: str) -> tuple[str, str] | None:
         made = definition(group="x.k8s.io")
         made["metadata"] |= {"uid": "u", "annotations": {"api-approved.kubernetes.io": annotation}}
-        status = conditions.status_of(made, [], NOW)
+        status = conditions.desired_status(made, [], NOW)
         found = [one for one in status["conditions"] if one["type"] == conditions.APPROVED]
         return (found[0]["status"], found[0]["reason"]) if found else None
 
@@ -317,7 +317,7 @@ def test_api_approval_annotation_sets_the_condition():
     assert "with either a URL or a reason" in str(causes(made))
     plain = definition()
     plain["metadata"]["uid"] = "u"
-    assert all(one["type"] != conditions.APPROVED for one in conditions.status_of(plain, [], NOW)["conditions"])
+    assert all(one["type"] != conditions.APPROVED for one in conditions.desired_status(plain, [], NOW)["conditions"])
 
 
 def test_versions_in_kubernetes_order():
@@ -333,9 +333,9 @@ def test_json_paths_find_values():
     assert compile_path(".status.conditions[*].type")(ready) == ["A", "Ready"]
     assert compile_path(".status.conditions[-1].type")(ready) == ["Ready"]
     assert compile_path(r".metadata.labels.a\.b")({"metadata": {"labels": {"a.b": 3}}}) == [3]
-    assert field_steps(".metadata.labels['a.b']") == ["metadata", "labels", "a.b"]
+    assert parse_simple_path(".metadata.labels['a.b']") == ["metadata", "labels", "a.b"]
     for bad in ("spec", ".a..b", ".a[", ".a[?(", ""):
         with pytest.raises(JsonPathError):
             compile_path(bad)
     with pytest.raises(JsonPathError):
-        field_steps(".a[0]")
+        parse_simple_path(".a[0]")

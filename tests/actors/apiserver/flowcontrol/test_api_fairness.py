@@ -79,7 +79,7 @@ async def test_deleted_mandatory_objects_are_recreated_but_suggested_ones_are_no
     await api.server.barrier.fresh()
     await upkept(api)
     assert (await api.must("GET", path))["spec"]["limited"]["nominalConcurrencyShares"] == 30
-    await api.patch(path, {**changed, "metadata": {"annotations": {defaults.AUTOUPDATE: "false"}}})
+    await api.patch(path, {**changed, "metadata": {"annotations": {defaults.AUTOUPDATE_ANNOTATION: "false"}}})
     await api.server.barrier.fresh()
     await upkept(api)
     assert (await api.must("GET", path))["spec"]["limited"]["nominalConcurrencyShares"] == 77
@@ -88,7 +88,7 @@ async def test_deleted_mandatory_objects_are_recreated_but_suggested_ones_are_no
 
 
 def test_ensurer_writes_nothing_if_objects_are_correct():
-    present = {(obj["kind"], obj["metadata"]["name"]): obj for obj in defaults.objects()}
+    present = {(obj["kind"], obj["metadata"]["name"]): obj for obj in defaults.default_objects()}
     assert required_writes(present) == []
 
 

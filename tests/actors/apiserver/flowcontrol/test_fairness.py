@@ -6,7 +6,7 @@ import random
 import pytest
 
 from kubus.actors.apiserver.flowcontrol import defaults
-from kubus.actors.apiserver.flowcontrol.fairness import Fairness, RequestRejectedError
+from kubus.actors.apiserver.flowcontrol.fairness import FairnessDispatcher, RequestRejectedError
 from kubus.actors.apiserver.flowcontrol.queues import deal_hand
 from kubus.actors.apiserver.request.call import ANONYMOUS, AUTHENTICATED, SYSTEM_MASTERS_GROUP, Identity
 from kubus.actors.apiserver.request.request_info import parse
@@ -27,8 +27,8 @@ def user(name: str) -> Identity:
     return Identity(name, (AUTHENTICATED,))
 
 
-def started(seats: int = 600) -> Fairness:
-    fairness = Fairness(seats)
+def started(seats: int = 600) -> FairnessDispatcher:
+    fairness = FairnessDispatcher(seats)
     fairness.configure(
         [*defaults.MANDATORY_SCHEMAS, *defaults.SUGGESTED_SCHEMAS],
         [*defaults.MANDATORY_LEVELS, *defaults.SUGGESTED_LEVELS],
@@ -82,8 +82,8 @@ def test_system_masters_requests_are_never_queued():
     assert fairness.seats.levels["exempt"].in_use == 0
 
 
-def two_levels(**more) -> Fairness:
-    fairness = Fairness(20)
+def two_levels(**more) -> FairnessDispatcher:
+    fairness = FairnessDispatcher(20)
     fairness.configure(
         [schema("a", "low", ["ann", "bob", "eve"]), schema("z", "high", ["zoe"])],
         [level("exempt", 0), level("catch-all", 0), level("low", 10, **more), level("high", 10, lendable=50, queues=4)],
@@ -154,7 +154,7 @@ def test_seat_count_is_conserved():
 
 def test_a_greedy_client_does_not_starve_others():
     """One keeps twenty times as many requests open as each of the others: all get the same share of a full level."""
-    fairness = Fairness(10)
+    fairness = FairnessDispatcher(10)
     names = ["greedy", *(f"modest-{i}" for i in range(4))]
     fairness.configure([schema("all", "level", names)], [level("catch-all", 0), level("level", 10, queues=64)])
     wants = collections.Counter({name: 5 for name in names}) + collections.Counter(greedy=60)
@@ -185,7 +185,7 @@ def test_a_greedy_client_does_not_starve_others():
 
 def test_a_wide_request_gets_its_seats_while_others_borrow():
     """A borrower that comes again and again takes nothing from a level that waits for its own."""
-    fairness = Fairness(20)
+    fairness = FairnessDispatcher(20)
     fairness.configure(
         [schema("a", "low", ["ann"]), schema("z", "high", ["zoe"])],
         [level("catch-all", 0), level("low", 10, lendable=90, queues=8), level("high", 10, lendable=90, queues=8)],
@@ -205,7 +205,7 @@ def test_a_wide_request_gets_its_seats_while_others_borrow():
 
 
 def test_request_that_cannot_get_seats_does_not_block_other_levels():
-    fairness = Fairness(10)
+    fairness = FairnessDispatcher(10)
     fairness.configure(
         [schema("a", "jail", ["ann"]), schema("z", "free", ["zoe"])],
         [
@@ -220,7 +220,7 @@ def test_request_that_cannot_get_seats_does_not_block_other_levels():
 
 
 def test_full_queue_rejects_and_abandoned_request_is_never_seated():
-    fairness = Fairness(1)
+    fairness = FairnessDispatcher(1)
     fairness.configure([schema("a", "level", ["ann"])], [level("catch-all", 0), level("level", 1, queues=1)])
     first = fairness.enter(user("ann"), PODS, 1, 0.0)
     waiting = [fairness.enter(user("ann"), PODS, 1, 0.0) for _ in range(20)]

@@ -6,8 +6,13 @@ import tracemalloc
 import orjson
 import pytest
 
-from kubus.actors.apiserver.flowcontrol import memory
-from kubus.actors.apiserver.flowcontrol.memory import EXEMPT_BYTES, MEDIUM_BYTES, Budget, estimate
+from kubus.actors.apiserver.flowcontrol import limits
+from kubus.actors.apiserver.flowcontrol.limits import (
+    EXEMPT_BYTES,
+    MAX_MEDIUM_WRITE_BYTES,
+    MemoryBudget,
+    estimate_write_memory,
+)
 from tests.actors.apiserver.api_harness import ADMIN, Api, config_map, pod, with_account, with_api
 
 PODS = "/api/v1/namespaces/default/pods"
@@ -26,7 +31,7 @@ async def until(condition) -> None:
 
 def test_users_take_turns_and_one_user_cannot_take_the_whole_budget():
     async def main():
-        budget, order = Budget(100), []
+        budget, order = MemoryBudget(100), []
 
         async def work(user: str) -> None:
             release = await budget.reserve(user, 50)
@@ -48,7 +53,7 @@ def test_users_take_turns_and_one_user_cannot_take_the_whole_budget():
 @pytest.mark.parametrize("is_granted_first", [False, True])
 def test_a_cancelled_reservation_holds_nothing(is_granted_first):
     async def main():
-        budget = Budget(100)
+        budget = MemoryBudget(100)
         release = await budget.reserve("a", 50)
         waiting = asyncio.create_task(budget.reserve("a", 50))
         await until(lambda: budget.waiting)
@@ -61,12 +66,17 @@ def test_a_cancelled_reservation_holds_nothing(is_granted_first):
 
 
 def test_estimates_follow_the_number_of_values():
-    assert estimate(orjson.dumps(large_pod(100))) <= EXEMPT_BYTES
-    assert EXEMPT_BYTES < estimate(orjson.dumps({"data": {"key": "x" * (1 << 20)}})) <= MEDIUM_BYTES
-    assert estimate(orjson.dumps(large_pod(20_000))) > MEDIUM_BYTES
-    assert estimate(b"a: &a [1]\nb: [*a, *a]", "application/yaml") > MEDIUM_BYTES
-    assert estimate(b'[{"op":"copy","from":"/a","path":"/b"}]', "application/json-patch+json") > MEDIUM_BYTES
-    assert estimate(b'{"args":["cd /a && rm *-old"]}', "application/apply-patch+yaml") == 0
+    assert estimate_write_memory(orjson.dumps(large_pod(100))) <= EXEMPT_BYTES
+    assert (
+        EXEMPT_BYTES < estimate_write_memory(orjson.dumps({"data": {"key": "x" * (1 << 20)}})) <= MAX_MEDIUM_WRITE_BYTES
+    )
+    assert estimate_write_memory(orjson.dumps(large_pod(20_000))) > MAX_MEDIUM_WRITE_BYTES
+    assert estimate_write_memory(b"a: &a [1]\nb: [*a, *a]", "application/yaml") > MAX_MEDIUM_WRITE_BYTES
+    assert (
+        estimate_write_memory(b'[{"op":"copy","from":"/a","path":"/b"}]', "application/json-patch+json")
+        > MAX_MEDIUM_WRITE_BYTES
+    )
+    assert estimate_write_memory(b'{"args":["cd /a && rm *-old"]}', "application/apply-patch+yaml") == 0
 
 
 @with_api()
@@ -102,7 +112,7 @@ async def test_every_write_of_a_large_object_waits_and_small_requests_do_not(api
 async def test_concurrent_large_requests_take_little_more_memory_than_one(api: Api):
     await with_account(api)
     body = orjson.dumps(large_pod())
-    api.server.memory.medium_writes = memory.Budget(2 * estimate(body))
+    api.server.memory.medium_writes = limits.MemoryBudget(2 * estimate_write_memory(body))
 
     async def peak_bytes(count: int) -> int:
         async def dry_run() -> int:

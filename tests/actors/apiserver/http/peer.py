@@ -5,7 +5,7 @@ import asyncio
 import structlog
 
 from kubus.actors.apiserver.http.connection import Connection
-from kubus.actors.apiserver.http.dispatch import HttpFront
+from kubus.actors.apiserver.http.dispatch import HttpDispatcher
 from tests.actors.apiserver.api_harness import ADMIN, LIMIT_S, Api
 
 CMS = "/api/v1/namespaces/default/configmaps"
@@ -47,7 +47,7 @@ class Peer:
     """A client's end of an imagined connection to an API."""
 
     def __init__(self, api: Api) -> None:
-        front = HttpFront(api.handler, api.server.authorizer, api.server.bearer, structlog.get_logger())
+        front = HttpDispatcher(api.handler, api.server.authorizer, api.server.bearer, structlog.get_logger())
         self.transport = Transport()
         self.tasks: set = set()
         self.connection = Connection(front, set(), self.tasks)

@@ -6,7 +6,7 @@ import zlib
 import orjson
 import pytest
 
-from kubus.actors.apiserver.http import compression
+from kubus.actors.apiserver.http import dispatch
 from kubus.actors.apiserver.serializer import representation
 from tests.actors.apiserver.api_harness import config_map, with_api
 from tests.actors.apiserver.http.peer import CMS, Peer
@@ -16,7 +16,7 @@ NAMES = [f"cm-{number}" for number in range(9)]
 
 @pytest.fixture(autouse=True)
 def small_bounds(monkeypatch):
-    monkeypatch.setattr(compression, "GZIP_FROM_BYTES", 1000)
+    monkeypatch.setattr(dispatch, "MIN_GZIP_BYTES", 1000)
     monkeypatch.setattr(representation, "CHUNK_BYTES", 500)
 
 

@@ -6,7 +6,7 @@ import weakref
 
 import pytest
 
-from kubus.actors.apiserver.flowcontrol.memory import Budget
+from kubus.actors.apiserver.flowcontrol.limits import MemoryBudget
 from kubus.actors.apiserver.http import connection as http_connection
 from kubus.actors.apiserver.request.call import MAX_BODY_BYTES
 from tests.actors.apiserver.api_harness import ADMIN, LIMIT_S, config_map, serving
@@ -270,10 +270,10 @@ async def test_shutdown_waits_for_the_current_response(api, peer):
 @over_http
 async def test_an_idle_connection_becomes_overdue(api, peer):
     now = peer.connection.since
-    assert not peer.connection.is_overdue(now + http_connection.IDLE_S - 1)
-    assert peer.connection.is_overdue(now + http_connection.IDLE_S + 1)
+    assert not peer.connection.is_overdue(now + http_connection.IDLE_TIMEOUT_S - 1)
+    assert peer.connection.is_overdue(now + http_connection.IDLE_TIMEOUT_S + 1)
     peer.send("GET /healthz HTTP/1.1\nHost:")
-    assert peer.connection.is_overdue(peer.connection.since + http_connection.ARRIVAL_S + 1)
+    assert peer.connection.is_overdue(peer.connection.since + http_connection.REQUEST_READ_TIMEOUT_S + 1)
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -314,7 +314,7 @@ async def until(condition) -> None:
 
 @over_http
 async def test_a_long_body_is_read_only_when_memory_is_available(api, peer):
-    budget = api.server.memory.bodies = Budget(8 * http_connection.UNAUTHORIZED_BODY_BYTES)
+    budget = api.server.memory.bodies = MemoryBudget(8 * http_connection.UNAUTHORIZED_BODY_BYTES)
     second, third = Peer(api), Peer(api)
     rest = start_long_request(peer, "first")
     start_long_request(second, "second")
@@ -333,7 +333,7 @@ async def test_a_long_body_is_read_only_when_memory_is_available(api, peer):
 async def test_a_long_body_that_waits_too_long_for_memory_gets_429(api, peer):
     await api.server.memory.bodies.reserve(ADMIN.user, 1 << 40)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(http_connection, "RESERVE_S", 0.01)
+        patch.setattr(http_connection, "MEMORY_WAIT_TIMEOUT_S", 0.01)
         start_long_request(peer, "late")
         answer = await peer.receive(b"\r\n\r\n")
     assert answer.startswith(b"HTTP/1.1 429") and b"\r\nretry-after: 1\r\n" in answer

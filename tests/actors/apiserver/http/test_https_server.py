@@ -10,7 +10,7 @@ import pytest
 import structlog
 
 from kubus.actors.apiserver.http import server as https_server
-from kubus.actors.apiserver.http.dispatch import HttpFront
+from kubus.actors.apiserver.http.dispatch import HttpDispatcher
 from kubus.actors.apiserver.http.server import HttpsServer, ListenError, listen, server_tls
 from kubus.actors.kubelet.server.server import tls_of as kubelets_tls_of
 from kubus.api.config import ClusterConfig
@@ -51,7 +51,7 @@ def over_https(pki, test) -> None:
     async def main():
         async with serving() as api, asyncio.timeout(20):
             log = structlog.get_logger()
-            front = HttpFront(api.handler, api.server.authorizer, api.server.bearer, log, Removed())  # type: ignore[arg-type]
+            front = HttpDispatcher(api.handler, api.server.authorizer, api.server.bearer, log, Removed())  # type: ignore[arg-type]
             listener = Listener()
             context = server_tls(pki / "apiserver.crt", pki / "apiserver.key", pki / "ca.crt")
             server = HttpsServer(front, listener, context)  # type: ignore[arg-type]
@@ -104,7 +104,7 @@ def test_certificate_of_a_removed_node_is_rejected(pki):
 
 
 def test_accepting_pauses_when_file_descriptors_run_out(pki, monkeypatch):
-    monkeypatch.setattr(https_server, "FULL_PAUSE_S", 0.05)
+    monkeypatch.setattr(https_server, "ACCEPT_BACKOFF_S", 0.05)
 
     async def test(server, listener):
         listener.failures = [OSError(errno.EMFILE, "Too many open files"), OSError(errno.ENFILE, "Too many open files")]
@@ -126,7 +126,7 @@ def test_disconnect_before_accept_does_not_affect_other_clients(pki):
 
 
 def test_shutdown_closes_idle_connections(pki, monkeypatch):
-    monkeypatch.setattr(https_server, "FULL_PAUSE_S", 0.01)
+    monkeypatch.setattr(https_server, "ACCEPT_BACKOFF_S", 0.01)
 
     async def test(server, listener):
         reader, writer = await connected(pki, server)

@@ -293,7 +293,7 @@ def test_bytes_that_fail_tls_end_a_connection(pki):
 
 
 def test_failed_or_missing_handshake_creates_no_protocol(pki, monkeypatch):
-    monkeypatch.setattr(tls_transport, "HANDSHAKE_S", 0.2)
+    monkeypatch.setattr(tls_transport, "HANDSHAKE_TIMEOUT_S", 0.2)
 
     async def test():
         with door(pki) as opened:
@@ -311,7 +311,7 @@ def test_failed_or_missing_handshake_creates_no_protocol(pki, monkeypatch):
 
 
 def test_peer_that_does_not_close_its_side_is_aborted(pki, monkeypatch):
-    monkeypatch.setattr(tls_transport, "CLOSE_S", 0.1)
+    monkeypatch.setattr(tls_transport, "CLOSE_TIMEOUT_S", 0.1)
 
     async def test():
         with door(pki) as opened:

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from kubus.actors.apiserver.monitoring.components import BusComponents
+from kubus.actors.apiserver.monitoring.components import BusComponentHealthChecker
 from kubus.actors.state.messages import StatusReply
 from kubus.api.meta import rfc3339_micro
 from kubus.bus import Directory, Unavailable
@@ -31,9 +31,11 @@ def member(leader: str = "state@m1", alarms: tuple[str, ...] = ()) -> StatusRepl
     return StatusReply("state@m1", leader, 1, 0, 0, 0, 2, list(alarms))
 
 
-def asked(api, tmp_path, actors=ACTORS, **answers) -> BusComponents:
+def asked(api, tmp_path, actors=ACTORS, **answers) -> BusComponentHealthChecker:
     told = {"state": member(), "scheduler": Health("serving"), "controller_manager": Health("serving")} | answers
-    return BusComponents(Answers(**told), Directory(tmp_path, actors), "apiserver@m1", api.state, api.cache, api.clock)
+    return BusComponentHealthChecker(
+        Answers(**told), Directory(tmp_path, actors), "apiserver@m1", api.state, api.cache, api.clock
+    )
 
 
 async def hold_lease(api, name: str, age_s: float, holder: str = "scheduler@m2") -> None:

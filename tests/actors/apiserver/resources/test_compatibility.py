@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from kubus.actors.apiserver.aggregator.api_service import AUTOMANAGED
+from kubus.actors.apiserver.aggregator.api_service import AUTOMANAGED_LABEL
 from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.request.call import AUTHENTICATED, Identity
 from kubus.actors.apiserver.resources.bootstrap.system_objects import recreate_deleted_objects
@@ -175,7 +175,7 @@ def test_metrics_api_service_of_earlier_release_is_removed():
     async def main() -> None:
         async with serving() as api:
             old = metrics_server()
-            old["metadata"]["labels"] = {AUTOMANAGED: "onstart"}
+            old["metadata"]["labels"] = {AUTOMANAGED_LABEL: "onstart"}
             await api.must("POST", API_SERVICES, old)
             await api.extensions.availability.round()
             await api.server.barrier.fresh()

@@ -14,7 +14,7 @@ from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS
 from kubus.actors.apiserver.resources.schema.shapes import LeafShape, ListOf, MapOf, Shape, Struct
 from kubus.actors.apiserver.resources.validation.validation import validate
 from kubus.actors.apiserver.serializer.decode import decode
-from kubus.actors.apiserver.storage.stored import encode_stored, stamp
+from kubus.actors.apiserver.storage.stored import encode_stored, insert_resource_version
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.objects import MINIMAL, NOW, UID, created
 
@@ -76,7 +76,7 @@ def test_random_create_succeeds_or_raises_api_error(sent):
     except ApiError as error:
         assert error.code in (400, 422), error.message
         return
-    stored = orjson.loads(stamp(encode_stored(made), 7))
+    stored = orjson.loads(insert_resource_version(encode_stored(made), 7))
     again, warnings = decode(resource, orjson.dumps(stored), "application/json", "Strict")
     assert (again, warnings) == (stored, []), "what is stored is in stored form"
     to_table(resource, [stored], 0.0)

@@ -6,22 +6,22 @@ import pytest
 
 from kubus.actors.apiserver.resources.bootstrap.system_objects import send_loopback_request
 from kubus.actors.apiserver.storage.allocation import networks
-from kubus.actors.apiserver.storage.allocation.ip_addresses import ip_address
+from kubus.actors.apiserver.storage.allocation.ip_addresses import build_ip_address
 from kubus.actors.apiserver.storage.allocation.node_port_repair import (
     NodePortRepair,
     ServiceWithPorts,
-    leaked,
-    ports_of,
-    repairs,
+    find_leaked_allocations,
+    plan_repairs,
+    service_node_ports,
 )
-from kubus.actors.apiserver.storage.allocation.ranges import NODE_PORTS, cluster_ips, node_ports
+from kubus.actors.apiserver.storage.allocation.ranges import NODE_PORTS_PREFIX, cluster_ip_range, node_port_range
 from kubus.actors.apiserver.storage.allocation.service_ip_repair import (
     BLOCKED_MESSAGE,
     DELETION_GRACE_S,
-    PERIOD_S,
+    FULL_CHECK_INTERVAL_S,
     ServiceIPRepair,
-    address_writes,
-    cidr_writes,
+    plan_address_repairs,
+    plan_cidr_updates,
 )
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.state.messages import DeleteRange, KeyValue, Put, Range, Txn
@@ -59,13 +59,13 @@ async def named(api) -> dict[str, str]:
 
 
 def test_static_band_is_not_allocated_dynamically():
-    large, own = cluster_ips("10.96.0.0/16", "10.96.0.0/16"), cluster_ips("10.0.0.0/24", "10.96.0.0/16")
+    large, own = cluster_ip_range("10.96.0.0/16", "10.96.0.0/16"), cluster_ip_range("10.0.0.0/24", "10.96.0.0/16")
     assert (large.name(large.dynamic), own.name(own.dynamic)) == ("10.96.1.1", "10.0.0.17")
-    small = cluster_ips("10.96.0.0/28", "10.96.0.0/16")
+    small = cluster_ip_range("10.96.0.0/28", "10.96.0.0/16")
     assert small.dynamic == small.first
-    ports = node_ports("30000-32767")
+    ports = node_port_range("30000-32767")
     assert (ports.dynamic, ports.last) == (30086, 32767)
-    assert node_ports("30000-30003").dynamic == 30000
+    assert node_port_range("30000-30003").dynamic == 30000
 
 
 @with_api()
@@ -132,9 +132,9 @@ async def test_missing_ip_address_is_recreated_and_leaked_one_is_deleted(api):
     before = await named(api)
     for address in before:
         await api.must("DELETE", f"{ADDRESSES}/{address}")
-    leaked = ip_address("10.96.0.33", {"metadata": {"namespace": "default", "name": "nobody"}})
+    leaked = build_ip_address("10.96.0.33", {"metadata": {"namespace": "default", "name": "nobody"}})
     await api.must("POST", ADDRESSES, leaked)
-    wrong = ip_address("10.96.0.34", {"metadata": {"namespace": "default", "name": "a"}})
+    wrong = build_ip_address("10.96.0.34", {"metadata": {"namespace": "default", "name": "a"}})
     await api.must("POST", ADDRESSES, wrong)
     upkeep = await looked_after(api)
     assert (await named(api)) == {**before, "10.96.0.33": "nobody"}
@@ -160,10 +160,10 @@ def cidr(name: str, *cidrs: str, **metadata) -> dict:
 
 def test_duplicate_cluster_ip_is_reported_as_an_event():
     one, two, far = stored("a", "10.0.0.5"), stored("b", "10.0.0.5"), stored("c", "192.0.2.1")
-    address = ip_address("10.0.0.5", one)
+    address = build_ip_address("10.0.0.5", one)
     address["metadata"] |= {"uid": "x", "creationTimestamp": NOW}
     cidrs = [cidr("kubernetes", "10.0.0.0/24")]
-    writes, troubles = address_writes([one, two, far], {"10.0.0.5": address}, cidrs, 0.0)
+    writes, troubles = plan_address_repairs([one, two, far], {"10.0.0.5": address}, cidrs, 0.0)
     assert writes == []
     assert [(service["metadata"]["name"], reason) for service, reason, _ in troubles] == [
         ("b", "ClusterIPAlreadyAllocated"),
@@ -175,12 +175,12 @@ def test_service_cidr_contained_in_another_can_be_deleted():
     finalizers = ["networking.k8s.io/service-cidr-finalizer"]
     going = cidr("small", "10.0.0.0/28", deletionTimestamp="2026-05-01T12:00:00Z", finalizers=finalizers)
     whole = cidr("kubernetes", "10.0.0.0/24", finalizers=finalizers)
-    address = ip_address("10.0.0.5", stored("a", "10.0.0.5"))
+    address = build_ip_address("10.0.0.5", stored("a", "10.0.0.5"))
     [(method, path, _)] = [
-        write for write in cidr_writes([going, whole], [address], 2e9, NOW) if write[1].endswith("small")
+        write for write in plan_cidr_updates([going, whole], [address], 2e9, NOW) if write[1].endswith("small")
     ]
     assert (method, path) == ("PUT", f"{CIDRS}/small")
-    [(_, path, body)] = cidr_writes([going], [address], 2e9, NOW)
+    [(_, path, body)] = plan_cidr_updates([going], [address], 2e9, NOW)
     assert (path, body["status"]["conditions"][0]["status"]) == (f"{CIDRS}/small/status", "False")
 
 
@@ -247,7 +247,7 @@ def test_invalid_ip_families_are_rejected(spec, field, said):
     run()
 
 
-PORTS = node_ports("30000-30010")
+PORTS = node_port_range("30000-30010")
 
 
 def held(name: str, *ports: int, revision: int = 7) -> ServiceWithPorts:
@@ -261,13 +261,13 @@ def claim(port: int, owner: bytes, revision: int = 3) -> KeyValue:
 
 def test_node_ports_of_a_service_are_collected():
     spec = {"ports": [{"nodePort": 30002}, {"nodePort": 30001}, {"nodePort": 30002}, {}], "healthCheckNodePort": 30009}
-    assert ports_of({"spec": spec}) == (30001, 30002, 30009)
+    assert service_node_ports({"spec": spec}) == (30001, 30002, 30009)
 
 
 def test_inconsistent_node_port_allocations_are_detected():
     one, two, far = held("a", 30001), held("b", 30001, 30002), held("c", 8080)
     claims = {PORTS.key(30001): claim(30001, one.key)}
-    found = list(repairs([one, two, far], claims, PORTS))
+    found = list(plan_repairs([one, two, far], claims, PORTS))
     told = [(one[0]["metadata"]["name"], one[1]) for one in found if not isinstance(one, Txn)]
     assert told == [("b", "PortAlreadyAllocated"), ("b", "PortNotAllocated"), ("c", "PortOutOfRange")]
     [txn] = [one for one in found if isinstance(one, Txn)]
@@ -277,11 +277,13 @@ def test_inconsistent_node_port_allocations_are_detected():
 
 def test_allocation_of_a_service_without_the_port_is_taken_over():
     one = held("a", 30001)
-    [txn] = repairs([one, held("b", 30002)], {PORTS.key(30001): claim(30001, held("b").key), 
+    [txn] = plan_repairs([one, held("b", 30002)], {PORTS.key(30001): claim(30001, held("b").key), 
         PORTS.key(30002): claim(30002, held("b").key)}, PORTS)  # fmt: skip
     assert isinstance(txn, Txn) and txn.success == [Put(PORTS.key(30001), one.key)]
     assert list(
-        leaked([one], {PORTS.key(30001): claim(30001, one.key), PORTS.key(30003): claim(30003, b"x")}, PORTS)
+        find_leaked_allocations(
+            [one], {PORTS.key(30001): claim(30001, one.key), PORTS.key(30003): claim(30003, b"x")}, PORTS
+        )
     ) == [PORTS.key(30003)]
 
 
@@ -294,27 +296,31 @@ async def keys_under(api, prefix: bytes) -> dict[bytes, bytes]:
 async def test_allocations_of_an_earlier_version_are_repaired(api):
     made = await api.must("POST", SERVICES, service("a", type="NodePort"))
     port = str(made["spec"]["ports"][0]["nodePort"]).encode()
-    lost, leaking, old = NODE_PORTS + port, NODE_PORTS + b"30001", b"/registry/ranges/clusterips/10.96.0.9"
+    lost, leaking, old = (
+        NODE_PORTS_PREFIX + port,
+        NODE_PORTS_PREFIX + b"30001",
+        b"/registry/ranges/clusterips/10.96.0.9",
+    )
     await api.server.state.txn(Txn([], [DeleteRange(lost), Put(leaking, b"gone"), Put(old, b"a")]))
     await api.server.barrier.fresh()
 
     async def send(method: str, path: str, body: dict) -> int:
         return (await send_loopback_request(api.handler, method, path, body))[0]
 
-    upkeep = NodePortRepair(api.server.state, api.cache, api.clock, node_ports("30000-32767"), send, api.log)
+    upkeep = NodePortRepair(api.server.state, api.cache, api.clock, node_port_range("30000-32767"), send, api.log)
     await upkeep.reconcile()
     owner = b"/registry/services/default/a"
-    assert await keys_under(api, NODE_PORTS) == {port: owner, b"30001": b"gone"}
+    assert await keys_under(api, NODE_PORTS_PREFIX) == {port: owner, b"30001": b"gone"}
     assert await keys_under(api, b"/registry/ranges/clusterips/") == {}
     await upkeep.reconcile()
     await upkeep.reconcile()
-    assert await keys_under(api, NODE_PORTS) == {port: owner}
+    assert await keys_under(api, NODE_PORTS_PREFIX) == {port: owner}
     events = (await api.must("GET", "/api/v1/namespaces/default/events"))["items"]
     assert [(one["reason"], one["message"]) for one in events] == [
         ("PortNotAllocated", f"Port {port.decode()} is not allocated; repairing now")
     ]
     await api.must("DELETE", f"{SERVICES}/a")
-    assert await keys_under(api, NODE_PORTS) == {}
+    assert await keys_under(api, NODE_PORTS_PREFIX) == {}
 
 
 @with_api()
@@ -324,25 +330,25 @@ async def test_service_can_have_hundreds_of_node_ports(api):
     made = await api.must("POST", SERVICES, service("a", type="NodePort", ports=ports))
     owner = b"/registry/services/default/a"
     chosen = {str(port["nodePort"]).encode(): owner for port in made["spec"]["ports"]}
-    assert len(chosen) == 300 and await keys_under(api, NODE_PORTS) == chosen
+    assert len(chosen) == 300 and await keys_under(api, NODE_PORTS_PREFIX) == chosen
 
     free = [port for port in range(30_000, 32_768) if str(port).encode() not in chosen][:299]
     wanted = [*free, made["spec"]["ports"][0]["nodePort"]]
     both = [{**port, "nodePort": number} for port, number in zip(ports, wanted, strict=True)]
     status, answer = await api.post(SERVICES, service("b", type="NodePort", ports=both))
     assert status == 422 and "provided port is already allocated" in answer["message"]
-    assert await keys_under(api, NODE_PORTS) == chosen, "what was claimed for it is given back"
+    assert await keys_under(api, NODE_PORTS_PREFIX) == chosen, "what was claimed for it is given back"
 
     made["spec"]["ports"] = made["spec"]["ports"][:2]
     del made["metadata"]["resourceVersion"]
     await api.must("PUT", f"{SERVICES}/a", made)
     kept = {str(port["nodePort"]).encode() for port in made["spec"]["ports"]}
-    assert (await keys_under(api, NODE_PORTS)).keys() == kept
+    assert (await keys_under(api, NODE_PORTS_PREFIX)).keys() == kept
     made["spec"]["ports"] = [{"name": f"q{number}", "port": number} for number in range(1, 301)]
     await api.must("PUT", f"{SERVICES}/a", made)
-    assert len(await keys_under(api, NODE_PORTS)) == 300
+    assert len(await keys_under(api, NODE_PORTS_PREFIX)) == 300
     await api.must("DELETE", f"{SERVICES}/a")
-    assert await keys_under(api, NODE_PORTS) == {}
+    assert await keys_under(api, NODE_PORTS_PREFIX) == {}
 
 
 @with_api(service_cidr="10.96.0.0/16")
@@ -360,6 +366,6 @@ async def test_new_service_does_not_trigger_a_check_of_others(api):
         await api.server.barrier.fresh()
         with counted(Entry, "decode") as decoded:
             changes = upkeep._changes(seen)
-            assert changes is not None and await upkeep.reconcile_changes(changes) == PERIOD_S
+            assert changes is not None and await upkeep.reconcile_changes(changes) == FULL_CHECK_INTERVAL_S
         costs.append(len(decoded))
     assert costs[0] == costs[1] < 10

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.storage.object_leases import SHARED_S
+from kubus.actors.apiserver.storage.object_leases import LEASE_REUSE_S
 from tests.actors.apiserver.api_harness import Api, config_map, with_api
 
 EVENTS = "/api/v1/namespaces/default/events"
@@ -21,9 +21,9 @@ async def lease_of(api: Api, name: str, plural: str = "events") -> int:
 async def test_events_share_a_lease(api):
     await api.must("POST", EVENTS, event("a"))
     await api.must("POST", EVENTS, event("b"))
-    assert api.state.granted == {await lease_of(api, "a"): 3600 + int(SHARED_S)}
+    assert api.state.granted == {await lease_of(api, "a"): 3600 + int(LEASE_REUSE_S)}
     assert await lease_of(api, "b") == await lease_of(api, "a")
-    api.clock.advance(SHARED_S)
+    api.clock.advance(LEASE_REUSE_S)
     await api.must("POST", EVENTS, event("c"))
     assert await lease_of(api, "c") not in (0, await lease_of(api, "a"))
 
@@ -38,7 +38,7 @@ async def test_other_resources_get_no_lease(api):
 async def test_write_resets_the_ttl(api):
     await api.must("POST", EVENTS, event("a"))
     first = await lease_of(api, "a")
-    api.clock.advance(SHARED_S)
+    api.clock.advance(LEASE_REUSE_S)
     status, _ = await api.patch(f"{EVENTS}/a", {"count": 2})
     assert status == 200 and await lease_of(api, "a") not in (0, first)
 

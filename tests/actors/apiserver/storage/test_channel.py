@@ -6,13 +6,12 @@ from kubus.actors.apiserver.storage.cache.channel import (
     MAX_DELAY_S,
     RATE_LIMITED_WATCHERS,
     WATCHERS_PER_ITERATION,
-    Channel,
+    WatchChannel,
 )
-from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.storage.cache.event import ADDED, OVERFLOW_LINE, CacheEvent
+from kubus.actors.apiserver.storage.cache.entry import ADDED, OVERFLOW_LINE, CacheEvent, Entry
 from kubus.actors.apiserver.storage.cache.resource_cache import WINDOW_S, ResourceCache
-from kubus.actors.apiserver.storage.cache.selection import EVERYTHING
-from kubus.actors.apiserver.storage.cache.watcher import TAKEN_BYTES, Watcher
+from kubus.actors.apiserver.storage.cache.selection import MATCH_ALL
+from kubus.actors.apiserver.storage.cache.watcher import READ_CHUNK_BYTES, Watcher
 from kubus.runtime import virtual_time
 
 PREFIX = b"/registry/configmaps/"
@@ -28,7 +27,7 @@ def seen(watcher: Watcher) -> list[int]:
     return [int(line.split(b'"resourceVersion":"')[1].split(b'"')[0]) for line in watcher.take().splitlines()]
 
 
-def joined(cache: ResourceCache, channel: Channel, count: int) -> list[Watcher]:
+def joined(cache: ResourceCache, channel: WatchChannel, count: int) -> list[Watcher]:
     watchers = [Watcher(lambda closed: None) for _ in range(count)]
     for watcher in watchers:
         cache.join(channel, watcher)
@@ -38,7 +37,7 @@ def joined(cache: ResourceCache, channel: Channel, count: int) -> list[Watcher]:
 def test_few_watchers_receive_events_immediately():
     async def scenario():
         cache = ResourceCache(PREFIX, {})
-        channel = cache.channel(PREFIX, EVERYTHING, "json", None)
+        channel = cache.channel(PREFIX, MATCH_ALL, "json", None)
         (watcher,) = joined(cache, channel, 1)
         for number in range(1, 4):
             channel.push([event(number)], OVERFLOW_LINE)
@@ -50,7 +49,7 @@ def test_few_watchers_receive_events_immediately():
 def test_many_watchers_receive_the_first_event_immediately_and_the_rest_batched():
     async def scenario():
         cache = ResourceCache(PREFIX, {})
-        channel = cache.channel(PREFIX, EVERYTHING, "json", None)
+        channel = cache.channel(PREFIX, MATCH_ALL, "json", None)
         watchers = joined(cache, channel, RATE_LIMITED_WATCHERS)
         for number in range(1, 6):
             channel.push([event(number)], OVERFLOW_LINE)
@@ -64,7 +63,7 @@ def test_many_watchers_receive_the_first_event_immediately_and_the_rest_batched(
 def test_new_watcher_does_not_receive_earlier_pending_events():
     async def scenario():
         cache = ResourceCache(PREFIX, {})
-        channel = cache.channel(PREFIX, EVERYTHING, "json", None)
+        channel = cache.channel(PREFIX, MATCH_ALL, "json", None)
         watchers = joined(cache, channel, RATE_LIMITED_WATCHERS)
         channel.push([event(1)], OVERFLOW_LINE)
         channel.push([event(2)], OVERFLOW_LINE)
@@ -78,7 +77,7 @@ def test_new_watcher_does_not_receive_earlier_pending_events():
 def test_bookmark_never_overtakes_pending_events():
     async def scenario():
         cache = ResourceCache(PREFIX, {})
-        channel = cache.channel(PREFIX, EVERYTHING, "json", None)
+        channel = cache.channel(PREFIX, MATCH_ALL, "json", None)
         watchers = joined(cache, channel, RATE_LIMITED_WATCHERS)
         channel.push([event(1)], OVERFLOW_LINE)
         channel.push([event(2)], OVERFLOW_LINE)
@@ -94,7 +93,7 @@ MANY = 2 * WATCHERS_PER_ITERATION + 1  # watchers, told in three turns
 def test_delivery_to_many_watchers_yields_to_the_event_loop():
     async def scenario():
         cache = ResourceCache(PREFIX, {})
-        channel = cache.channel(PREFIX, EVERYTHING, "json", None)
+        channel = cache.channel(PREFIX, MATCH_ALL, "json", None)
         watchers = joined(cache, channel, MANY)
         told = []
         channel.push([event(1)], OVERFLOW_LINE)
@@ -109,7 +108,7 @@ def test_delivery_to_many_watchers_yields_to_the_event_loop():
 def test_events_during_a_delivery_follow_it_in_order():
     async def scenario():
         cache = ResourceCache(PREFIX, {})
-        channel = cache.channel(PREFIX, EVERYTHING, "json", None)
+        channel = cache.channel(PREFIX, MATCH_ALL, "json", None)
         watchers = joined(cache, channel, MANY)
         channel.push([event(1)], OVERFLOW_LINE)
         channel.push([event(2)], OVERFLOW_LINE)
@@ -126,7 +125,7 @@ def test_events_during_a_delivery_follow_it_in_order():
 def test_join_or_flush_during_a_delivery_loses_and_duplicates_nothing():
     async def scenario():
         cache = ResourceCache(PREFIX, {})
-        channel = cache.channel(PREFIX, EVERYTHING, "json", None)
+        channel = cache.channel(PREFIX, MATCH_ALL, "json", None)
         watchers = joined(cache, channel, MANY)
         channel.push([event(1)], OVERFLOW_LINE)
         channel.push([event(2)], OVERFLOW_LINE)
@@ -147,7 +146,7 @@ def test_join_or_flush_during_a_delivery_loses_and_duplicates_nothing():
 def test_watcher_leaving_during_a_delivery_does_not_block_others():
     async def scenario():
         cache = ResourceCache(PREFIX, {})
-        channel = cache.channel(PREFIX, EVERYTHING, "json", None)
+        channel = cache.channel(PREFIX, MATCH_ALL, "json", None)
         watchers = joined(cache, channel, MANY)
         channel.push([event(1)], OVERFLOW_LINE)
         for watcher in watchers[:-2]:
@@ -163,8 +162,8 @@ def test_watcher_leaving_during_a_delivery_does_not_block_others():
 def test_unhurried_watchers_receive_the_first_event_immediately_and_the_rest_batched():
     async def scenario():
         cache = ResourceCache(PREFIX, {})
-        channel = cache.channel(PREFIX, EVERYTHING, "json", None, unhurried=True)
-        hurried = cache.channel(PREFIX, EVERYTHING, "json", None)
+        channel = cache.channel(PREFIX, MATCH_ALL, "json", None, unhurried=True)
+        hurried = cache.channel(PREFIX, MATCH_ALL, "json", None)
         assert channel is not hurried
         (watcher,), (other,) = joined(cache, channel, 1), joined(cache, hurried, 1)
         for number in range(1, 4):
@@ -185,7 +184,7 @@ def test_lagging_reader_receives_its_buffer_in_parts():
     for data in pushed:
         watcher.push(data)
     parts = list(iter(watcher.take, b""))
-    assert b"".join(parts) == b"".join(pushed) and max(map(len, parts)) < TAKEN_BYTES + 20_000
+    assert b"".join(parts) == b"".join(pushed) and max(map(len, parts)) < READ_CHUNK_BYTES + 20_000
 
 
 def test_events_stay_in_the_window_for_some_minutes():

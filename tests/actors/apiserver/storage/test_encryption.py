@@ -13,9 +13,9 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from kubus.actors.apiserver.authentication.config_files import InvalidConfigurationError
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.serializer.protobuf.encode import encode as protobuf
-from kubus.actors.apiserver.storage.encryption.client import EncryptedState
+from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
 from kubus.actors.apiserver.storage.encryption.configuration import parse_rules
-from kubus.actors.apiserver.storage.encryption.keyring import OWN_FILE, Keyring
+from kubus.actors.apiserver.storage.encryption.keyring import MANAGED_CONFIG_FILE, Keyring
 from kubus.actors.apiserver.storage.encryption.reencryption import rewrite
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.actors.state.messages import Put, Txn
@@ -36,7 +36,7 @@ def keyring(folder, *providers: dict, resources: tuple[str, ...] = ("secrets",))
 
 
 def write(folder, *providers: dict, resources: tuple[str, ...] = ("secrets",)) -> None:
-    (folder / OWN_FILE).write_text(yaml.safe_dump(configuration(*providers, resources=resources)))
+    (folder / MANAGED_CONFIG_FILE).write_text(yaml.safe_dump(configuration(*providers, resources=resources)))
 
 
 AESCBC, AESGCM = {"aescbc": {"keys": [key("cbc")]}}, {"aesgcm": {"keys": [key("gcm", 16)]}}
@@ -56,7 +56,7 @@ async def test_secrets_are_stored_encrypted_and_read_as_they_were(tmp_path, prov
     if provider is SECRETBOX:
         pytest.importorskip("nacl")
     ((kind, its),) = provider.items()
-    async with states.opened() as beneath, serving(EncryptedState(beneath, keyring(tmp_path, provider))) as api:
+    async with states.opened() as beneath, serving(EncryptingStateClient(beneath, keyring(tmp_path, provider))) as api:
         await api.must("POST", SECRETS, SECRET)
         raw = await stored(beneath)
         assert raw.startswith(f"k8s:enc:{kind}:v1:{its['keys'][0]['name']}:".encode())
@@ -75,11 +75,11 @@ async def test_secrets_are_stored_encrypted_and_read_as_they_were(tmp_path, prov
 async def test_missing_key_is_named_and_affects_no_other_object(tmp_path):
     keys = keyring(tmp_path, AESGCM, IDENTITY)
     async with states.opened() as beneath:
-        async with serving(EncryptedState(beneath, keys)) as api:
+        async with serving(EncryptingStateClient(beneath, keys)) as api:
             await api.must("POST", SECRETS, SECRET)
         write(tmp_path, {"aesgcm": {"keys": [key("other")]}}, IDENTITY)
         assert keys.reload() == ""
-        async with serving(EncryptedState(beneath, keys)) as api:
+        async with serving(EncryptingStateClient(beneath, keys)) as api:
             missing = 'it was written by the provider aesgcm (v1) with the key "gcm"'
             (example,) = examples("keys.md", "Missing encryption key")
             said = " ".join(example.replace("/registry/secrets/shop/password", KEY.decode()).split())
@@ -106,7 +106,7 @@ async def test_missing_key_is_named_and_affects_no_other_object(tmp_path):
 @in_loop
 async def test_unreadable_external_write_ends_watches_with_an_error(tmp_path):
     keys = keyring(tmp_path, AESGCM, IDENTITY)
-    async with states.opened() as beneath, serving(EncryptedState(beneath, keys)) as api:
+    async with states.opened() as beneath, serving(EncryptingStateClient(beneath, keys)) as api:
         await api.must("POST", SECRETS, SECRET)
         watch = await api.watch(f"{SECRETS}?watch=1")
         assert await watch.names(1) == [("ADDED", "one")]
@@ -122,7 +122,7 @@ async def test_unreadable_external_write_ends_watches_with_an_error(tmp_path):
 
 @in_loop
 async def test_value_moved_to_another_storage_key_is_detected(tmp_path):
-    async with states.opened() as beneath, serving(EncryptedState(beneath, keyring(tmp_path, AESGCM))) as api:
+    async with states.opened() as beneath, serving(EncryptingStateClient(beneath, keyring(tmp_path, AESGCM))) as api:
         await api.must("POST", SECRETS, SECRET)
         await beneath.txn(Txn([], [Put(KEY + b"-copy", await stored(beneath))]))
         await api.server.barrier.fresh()
@@ -133,7 +133,7 @@ async def test_value_moved_to_another_storage_key_is_detected(tmp_path):
 @in_loop
 async def test_rewriting_stores_everything_with_the_first_key_and_can_be_repeated(tmp_path):
     keys = keyring(tmp_path, IDENTITY)
-    async with states.opened() as beneath, serving(EncryptedState(beneath, keys)) as api:
+    async with states.opened() as beneath, serving(EncryptingStateClient(beneath, keys)) as api:
         for number in range(450):
             await api.must("POST", SECRETS, SECRET | {"metadata": {"name": f"s{number}"}})
         assert (await stored(beneath, b"/registry/secrets/default/s7")).startswith(b'{"kind"')
@@ -164,7 +164,7 @@ async def test_objects_that_kubernetes_stored_are_read(tmp_path):
             sealing = Cipher(algorithms.AES(bytes([3]) * 32), modes.CBC(start)).encryptor()
             data = start + sealing.update(value + bytes([pad]) * pad) + sealing.finalize()
             await beneath.txn(Txn([], [Put(b"/registry/secrets/default/" + name, b"k8s:enc:aescbc:v1:cbc:" + data)]))
-        async with serving(EncryptedState(beneath, keys)) as api:
+        async with serving(EncryptingStateClient(beneath, keys)) as api:
             assert [item["data"] for item in (await api.must("GET", SECRETS))["items"]] == [{"a": "YQ=="}] * 2
 
 
@@ -225,8 +225,8 @@ def test_invalid_configuration_is_rejected_with_upstream_messages(change, words)
 def test_invalid_file_change_keeps_the_previous_keys(tmp_path):
     keys = keyring(tmp_path, AESGCM)
     before = keys.selection
-    (tmp_path / OWN_FILE).write_text("kind: [")
-    assert keys.reload() == f"{tmp_path / OWN_FILE}, line 1: not YAML"
+    (tmp_path / MANAGED_CONFIG_FILE).write_text("kind: [")
+    assert keys.reload() == f"{tmp_path / MANAGED_CONFIG_FILE}, line 1: not YAML"
     assert keys.selection is before
 
 

@@ -1,6 +1,6 @@
 """Tests for decoding cache entries."""
 
-from kubus.actors.apiserver.storage.cache.entry import SMALL_BYTES, Entry
+from kubus.actors.apiserver.storage.cache.entry import SMALL_OBJECT_BYTES, Entry
 from kubus.actors.apiserver.storage.stored import encode_stored
 
 
@@ -12,7 +12,7 @@ def stored(fields: int) -> Entry:
 
 
 def test_the_content_of_a_large_object_is_all_but_its_managed_fields():
-    entry = stored(SMALL_BYTES)
+    entry = stored(SMALL_OBJECT_BYTES)
     wanted = entry.decode()
     del wanted["metadata"]["managedFields"]
     assert entry.content() == wanted and wanted["metadata"]["resourceVersion"] == "7"

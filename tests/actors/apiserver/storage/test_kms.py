@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 
 from kubus.actors.apiserver.resources.registry import REGISTRY
-from kubus.actors.apiserver.storage.encryption.client import EncryptedState
-from kubus.actors.apiserver.storage.encryption.keyring import OWN_FILE, Keyring
-from kubus.actors.apiserver.storage.encryption.kms import FRESH_S
+from kubus.actors.apiserver.storage.encryption.client import EncryptingStateClient
+from kubus.actors.apiserver.storage.encryption.keyring import MANAGED_CONFIG_FILE, Keyring
+from kubus.actors.apiserver.storage.encryption.kms import HEALTHY_STATUS_TTL_S
 from kubus.actors.apiserver.storage.encryption.proto import kms_pb2 as pb
 from kubus.actors.apiserver.storage.encryption.reencryption import rewrite
 from kubus.runtime.clock import ManualClock
@@ -71,7 +71,7 @@ async def listening(plugin: Plugin, socket):
 
 def keyring(folder, clock: ManualClock) -> Keyring:
     kms = {"kms": {"apiVersion": "v2", "name": "ours", "endpoint": f"unix://{folder}/kms.sock", "timeout": "2s"}}
-    (folder / OWN_FILE).write_text(yaml.safe_dump(configuration(kms, {"identity": {}})))
+    (folder / MANAGED_CONFIG_FILE).write_text(yaml.safe_dump(configuration(kms, {"identity": {}})))
     return Keyring(folder, None, REGISTRY, clock, structlog.get_logger())
 
 
@@ -81,7 +81,7 @@ async def test_plugin_is_called_per_seed_and_not_per_secret(tmp_path):
     async with states.opened() as beneath, listening(plugin, tmp_path / "kms.sock"):
         keys = keyring(tmp_path, clock)
         await keys.check_plugins()
-        async with serving(EncryptedState(beneath, keys)) as api:
+        async with serving(EncryptingStateClient(beneath, keys)) as api:
             for name in ("one", "two", "three"):
                 await api.must("POST", SECRETS, SECRET | {"metadata": {"name": name}})
             assert len((await api.must("GET", SECRETS))["items"]) == 3
@@ -91,7 +91,7 @@ async def test_plugin_is_called_per_seed_and_not_per_secret(tmp_path):
 
         later = keyring(tmp_path, clock)  # an API server that has not written them
         await later.check_plugins()
-        async with serving(EncryptedState(beneath, later)) as api:
+        async with serving(EncryptingStateClient(beneath, later)) as api:
             assert len((await api.must("GET", SECRETS))["items"]) == 3
         assert plugin.asked == ["encrypt", "encrypt", "decrypt with first"]
 
@@ -110,20 +110,20 @@ async def test_unavailable_plugin_fails_writes_and_reports_read_errors(tmp_path)
         async with listening(plugin, tmp_path / "kms.sock"):
             keys = keyring(tmp_path, clock)
             await keys.check_plugins()
-            async with serving(EncryptedState(beneath, keys)) as api:
+            async with serving(EncryptingStateClient(beneath, keys)) as api:
                 await api.must("POST", SECRETS, SECRET)
                 plugin.healthz = "no money"
                 await keys.check_plugins()
                 assert keys.faults() == {"kms-provider-0": "got unexpected healthz status: no money"}
                 await api.must("POST", SECRETS, SECRET | {"metadata": {"name": "two"}})
-                clock.advance(FRESH_S + 1)
+                clock.advance(HEALTHY_STATUS_TTL_S + 1)
                 status, answer = await api.post(SECRETS, SECRET | {"metadata": {"name": "three"}})
                 assert (status, "cannot encrypt: got unexpected healthz status" in answer["message"]) == (500, True)
                 assert (await api.get(f"{SECRETS}/one"))[0] == 200
             await keys.close()
         keys = keyring(tmp_path, clock)
         await keys.check_plugins()
-        async with serving(EncryptedState(beneath, keys)) as api:
+        async with serving(EncryptingStateClient(beneath, keys)) as api:
             assert "failed to decrypt DEK" in (await api.get(SECRETS))[1]["message"]
             plugin.healthz = "ok"
             async with listening(plugin, tmp_path / "kms.sock"):

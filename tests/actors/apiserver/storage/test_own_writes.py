@@ -63,7 +63,7 @@ def test_write_whose_event_arrived_first_is_not_remembered(monkeypatch):
         cache.apply(told(b"mine", 11), 11)
         cache.expect(written(b"mine", 11))
         assert not cache._own
-        monkeypatch.setattr(watch_cache, "MAX_EXPECTED", 2)
+        monkeypatch.setattr(watch_cache, "MAX_PENDING_OWN_WRITES", 2)
         for revision in range(12, 20):  # of which the state never tells
             entry = written(b"lost", revision)
             entry.key += b"%d" % revision

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from kubus.actors.apiserver.storage import client as storage_client
+from kubus.actors.apiserver.storage.backend import UNRESPONSIVE_MESSAGE, DatastoreHealthCheck
 from kubus.actors.apiserver.storage.client import BusStateClient, WatchProgress
-from kubus.actors.apiserver.storage.state_health import UNRESPONSIVE, StateHealth
 from kubus.actors.state import errors
 from kubus.actors.state import messages as m
 from kubus.bus import Client, Server, StreamLost
@@ -120,7 +120,7 @@ def test_a_leader_that_serves_its_peers_and_not_its_clients_is_noticed(play):
 
     async def test(group, state):
         loop = asyncio.get_running_loop()
-        reach = StateHealth(state)
+        reach = DatastoreHealthCheck(state)
 
         async def until(wanted):
             async with asyncio.timeout(10):
@@ -130,7 +130,7 @@ def test_a_leader_that_serves_its_peers_and_not_its_clients_is_noticed(play):
         await state.answers()
         group["state@m1"].hangs = True
         begin = loop.time()
-        await until(UNRESPONSIVE)
+        await until(UNRESPONSIVE_MESSAGE)
         assert loop.time() - begin < 1.0
         group["state@m1"].hangs = False
         await until("")
@@ -139,7 +139,7 @@ def test_a_leader_that_serves_its_peers_and_not_its_clients_is_noticed(play):
 
 
 def test_lagging_watch_is_closed_and_moves_to_another_member(play, monkeypatch):
-    monkeypatch.setattr(storage_client, "CONNECT_S", 5.0)
+    monkeypatch.setattr(storage_client, "CONNECT_TIMEOUT_S", 5.0)
 
     async def test(group, state):
         group.leader = "state@m2"

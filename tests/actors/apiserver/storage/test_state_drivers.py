@@ -14,8 +14,8 @@ from kubus.actors.apiserver.storage.client import BusStateClient
 from kubus.actors.apiserver.storage.etcd import client as etcd_client
 from kubus.actors.apiserver.storage.etcd import watch as watching
 from kubus.actors.apiserver.storage.etcd.client import EtcdStateClient
-from kubus.actors.apiserver.storage.etcd.compaction import KEY, Compaction
-from kubus.actors.apiserver.storage.etcd.peers import InvalidEndpointError, Peers
+from kubus.actors.apiserver.storage.etcd.compaction import COMPACT_REVISION_KEY, Compactor
+from kubus.actors.apiserver.storage.etcd.peers import InvalidEndpointError, MemberConnections
 from kubus.actors.state.messages import (
     COMPACTED,
     DUPLICATE_KEY,
@@ -76,7 +76,7 @@ async def _bus_client(endpoint):
 
 @contextlib.asynccontextmanager
 async def _etcd_client(endpoints):
-    client = EtcdStateClient(Peers(endpoints, None, Path()))
+    client = EtcdStateClient(MemberConnections(endpoints, None, Path()))
     yield client
     await client.close()
 
@@ -250,7 +250,7 @@ async def _compact(state, driver, revision):
 
 def test_api_servers_share_the_compaction_of_an_etcd(etcd):
     async def test(state):
-        mine, others = Compaction(state, 1, None), Compaction(state, 1, None)
+        mine, others = Compactor(state, 1, None), Compactor(state, 1, None)
         assert await mine.step() == 0  # the first look
         assert await others.step() == 0
         looked = (await state.revision()).revision
@@ -261,8 +261,8 @@ def test_api_servers_share_the_compaction_of_an_etcd(etcd):
         done = [await each.step() for each in (mine, others, mine, others)]
         assert sum(1 for revision in done if revision) >= 1
         last = max(done)
-        assert (await refused(state.range(Range(KEY, revision=last - 1)))).kind == COMPACTED
-        await state.range(Range(KEY, revision=last))
+        assert (await refused(state.range(Range(COMPACT_REVISION_KEY, revision=last - 1)))).kind == COMPACTED
+        await state.range(Range(COMPACT_REVISION_KEY, revision=last))
 
     run(lambda: _etcd_client(etcd.endpoints), test)
 
@@ -271,7 +271,7 @@ def test_invalid_etcd_settings_are_rejected_immediately():
     async def main():
         for endpoint in ("10.0.0.1:2379", "ftp://10.0.0.1:2379", "http://10.0.0.1"):
             with pytest.raises(InvalidEndpointError):
-                Peers([endpoint], None, Path())
+                MemberConnections([endpoint], None, Path())
 
     asyncio.run(main())
 
@@ -285,7 +285,7 @@ def test_tls_certificates_are_presented_and_verified(tmp_path):
 
     @contextlib.asynccontextmanager
     async def client(tls):
-        state = EtcdStateClient(Peers([url], tls, tmp_path / "pki"))
+        state = EtcdStateClient(MemberConnections([url], tls, tmp_path / "pki"))
         yield state
         await state.close()
 
@@ -302,7 +302,7 @@ def test_tls_certificates_are_presented_and_verified(tmp_path):
     finally:
         group.stop()
     with pytest.raises(InvalidEndpointError, match="state.tls"):
-        Peers(["https://h:1"], EtcdTlsConfig(ca="missing"), tmp_path)
+        MemberConnections(["https://h:1"], EtcdTlsConfig(ca="missing"), tmp_path)
 
 
 def test_client_fails_over_from_dead_members(tmp_path):
@@ -340,7 +340,7 @@ def test_a_watch_ends_when_its_member_dies_or_hangs(tmp_path, monkeypatch):
     async def test(state):
         watch = WatchRequest(b"\0", b"\0", progress_ms=100)
         process = etcd.processes[etcd.names[0]]
-        with pytest.raises(StreamLost, match="no response in time"):
+        with pytest.raises(StreamLost, match="progress request timed out"):
             async with state.watch(watch) as batches:
                 await anext(batches)
                 process.send_signal(signal.SIGSTOP)

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from kubus.actors.apiserver.storage import state_health
-from kubus.actors.apiserver.storage.state_health import UNRESPONSIVE, UNRESPONSIVE_AFTER_S, StateHealth
+from kubus.actors.apiserver.storage import backend
+from kubus.actors.apiserver.storage.backend import UNRESPONSIVE_AFTER_S, UNRESPONSIVE_MESSAGE, DatastoreHealthCheck
 from kubus.bus import Unavailable
 
 LIMIT_S = 10.0
@@ -30,34 +30,34 @@ async def until(state_health, wanted):
 
 
 def test_unresponsive_datastore_and_its_recovery_are_detected(monkeypatch):
-    monkeypatch.setattr(state_health, "ATTEMPT_S", 0.5)
+    monkeypatch.setattr(backend, "PROBE_TIMEOUT_S", 0.5)
 
     async def main():
         state = State()
-        found, begin = StateHealth(state), asyncio.get_running_loop().time()
+        found, begin = DatastoreHealthCheck(state), asyncio.get_running_loop().time()
         assert found.wrong() == ""
         state.may_answer.clear()  # before the first question has come to it
-        await until(found, UNRESPONSIVE)
+        await until(found, UNRESPONSIVE_MESSAGE)
         assert asyncio.get_running_loop().time() - begin >= UNRESPONSIVE_AFTER_S
         asked = state.asked
         async with asyncio.timeout(LIMIT_S):
             while state.asked == asked:  # a question that was lost is asked anew
-                assert found.wrong() == UNRESPONSIVE
+                assert found.wrong() == UNRESPONSIVE_MESSAGE
                 await asyncio.sleep(0.005)
         state.may_answer.set()
         await until(found, "")
         state.error = Unavailable("nobody listens")
-        await until(found, f"{UNRESPONSIVE}: nobody")
+        await until(found, f"{UNRESPONSIVE_MESSAGE}: nobody")
 
     asyncio.run(main())
 
 
 def test_no_probe_is_sent_without_readiness_checks(monkeypatch):
-    monkeypatch.setattr(state_health, "PROBE_INTERVAL_S", 60.0)
+    monkeypatch.setattr(backend, "PROBE_INTERVAL_S", 60.0)
 
     async def main():
         state = State()
-        found = StateHealth(state)
+        found = DatastoreHealthCheck(state)
         for _ in range(50):
             found.wrong()
             await asyncio.sleep(0)

@@ -6,7 +6,7 @@ import ssl
 
 import pytest
 
-from kubus.actors.apiserver.storage.etcd.peers import Peers
+from kubus.actors.apiserver.storage.etcd.peers import MemberConnections
 from kubus.actors.state.etcd.grpc_server import GrpcServer
 from kubus.api.addresses import Address
 from kubus.api.config import ClusterConfig, EtcdConfig, EtcdTlsConfig, NodeConfig, StateConfig
@@ -63,7 +63,7 @@ def test_an_api_server_takes_up_new_keys_for_its_etcd(tmp_path):
         front = GrpcServer(dict.fromkeys(SERVICES, Nothing()), lambda: True, pytest.fail)
         port = await front.start(Address("127.0.0.1", 0), keys)
         tls = EtcdTlsConfig(ca="pki/etcd/ca.crt", cert="own.crt", key="pki/etcd/client.key")
-        peers = Peers([f"https://127.0.0.1:{port}"], tls, tmp_path)
+        peers = MemberConnections([f"https://127.0.0.1:{port}"], tls, tmp_path)
         with pytest.raises(Unavailable):
             await peers.ready()
         own.write_bytes((keys / "client.crt").read_bytes())

@@ -8,7 +8,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from kubus.actors.apiserver.http.client.certificates import (
     CertificateVerificationError,
     InvalidCaBundleError,
-    read_bundle,
+    parse_ca_bundle,
     verify_chain,
 )
 from tests.actors.apiserver.http.client.issued import NOW, Issued, issue, issue_version_1
@@ -31,7 +31,7 @@ def usage(**wanted: bool) -> x509.KeyUsage:
 def judge(roots: list[Issued], shown: list[Issued], host: str = HOST) -> str:
     """Return why a server is refused; nothing when it is believed."""
     try:
-        verify_chain([one.der for one in shown], read_bundle(b"\n".join(one.pem for one in roots)), host, NOW)
+        verify_chain([one.der for one in shown], parse_ca_bundle(b"\n".join(one.pem for one in roots)), host, NOW)
     except CertificateVerificationError as error:
         return str(error).removeprefix("tls: failed to verify certificate: x509: ")
     return ""
@@ -109,6 +109,6 @@ def test_version_1_ca_certificate_is_accepted():
 
 def test_ca_bundle_may_contain_other_pem_blocks():
     text = b"# ours\n" + CA.pem + b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\nbye"
-    assert read_bundle(text) == [CA.certificate]
+    assert parse_ca_bundle(text) == [CA.certificate]
     with pytest.raises(InvalidCaBundleError, match="unable to parse bytes as PEM block"):
-        read_bundle(b"hello")
+        parse_ca_bundle(b"hello")

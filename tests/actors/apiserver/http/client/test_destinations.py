@@ -7,7 +7,7 @@ import pytest
 
 from kubus.actors.apiserver.admission.webhooks.addresses import NoEndpointError, find_address
 from kubus.actors.apiserver.admission.webhooks.configuration import ServiceReference
-from kubus.actors.apiserver.http.client.destinations import destination
+from kubus.actors.apiserver.http.client.destinations import allowed_destination_ip
 from kubus.actors.apiserver.verbs.connect import target
 from kubus.actors.apiserver.verbs.connect.target import Target, parse_name
 from kubus.api.errors import ApiError
@@ -22,7 +22,7 @@ OWN = [
 
 @pytest.mark.parametrize("address", OWN)
 def test_loopback_and_link_local_addresses_are_rejected_in_any_form(address):
-    assert destination(address) is None
+    assert allowed_destination_ip(address) is None
 
 
 @pytest.mark.parametrize(
@@ -30,7 +30,7 @@ def test_loopback_and_link_local_addresses_are_rejected_in_any_form(address):
     [("10.1.2.3", "10.1.2.3"), ("fd00::0:1", "fd00::1"), ("::ffff:10.1.2.3", "10.1.2.3"), ("010.0.0.1", "10.0.0.1")],
 )
 def test_allowed_addresses_are_returned_in_canonical_form(address, gone_to):
-    assert destination(address) == gone_to
+    assert allowed_destination_ip(address) == gone_to
 
 
 def slice_of(address: str, kind: str, **endpoint) -> dict:

@@ -4,7 +4,7 @@ import asyncio
 import base64
 import json
 
-from kubus.actors.apiserver.authentication.websocket_token import PREFIX
+from kubus.actors.apiserver.authentication.bearer import TOKEN_PROTOCOL_PREFIX
 from kubus.actors.apiserver.request.call import ANONYMOUS
 from tests.actors.apiserver.api_harness import LIMIT_S, config_map, pod, with_account, with_api
 from tests.actors.apiserver.verbs.connect.imagined import WEBSOCKET, Client, WebSocketClient
@@ -75,14 +75,19 @@ async def test_a_token_comes_with_the_subprotocols(api):
     subject = {"kind": "ServiceAccount", "name": "default", "namespace": "default"}
     binding = {"metadata": {"name": "b"}, "roleRef": role, "subjects": [subject]}
     await api.must("POST", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding)
-    token = PREFIX + base64.urlsafe_b64encode(made["status"]["token"].encode()).decode().rstrip("=")
+    token = TOKEN_PROTOCOL_PREFIX + base64.urlsafe_b64encode(made["status"]["token"].encode()).decode().rstrip("=")
     await api.must("POST", CMS, config_map("a"))
     client = Client(api, ANONYMOUS)
     client.ask("GET", f"{CMS}?watch=true", WEBSOCKET | {"Sec-WebSocket-Protocol": f"{token}, {BASE64}"})
     status, headers, _ = await client.head()
     assert (status, headers["sec-websocket-protocol"]) == (101, BASE64)
     client.lose()
-    for protocols in (token, f"{PREFIX}!, {BASE64}", f"{token}, {token}, {BASE64}", f"{PREFIX}YQ, {BASE64}"):
+    for protocols in (
+        token,
+        f"{TOKEN_PROTOCOL_PREFIX}!, {BASE64}",
+        f"{token}, {token}, {BASE64}",
+        f"{TOKEN_PROTOCOL_PREFIX}YQ, {BASE64}",
+    ):
         client = Client(api, ANONYMOUS)
         client.ask("GET", f"{CMS}?watch=true", WEBSOCKET | {"Sec-WebSocket-Protocol": protocols})
         assert (await client.status())["reason"] == "Unauthorized", protocols

@@ -1,14 +1,12 @@
-"""Limits on the memory of requests in flight. A request that exceeds a limit waits until others have finished.
+"""Limits on the number and the memory of requests in flight.
 
-Priority and fairness counts requests, but requests differ in size by several orders of magnitude. A decoded object with
-defaults and managed fields takes about 600 bytes for each JSON value, so a 2 MB Pod with 60,000 containers takes
-100 MB. Two things are limited:
+API Priority and Fairness counts requests, but requests differ in size by several orders of magnitude. A decoded object
+with defaults and managed fields takes about 600 bytes for each JSON value, so a 2 MB Pod with 60,000 containers takes
+100 MB. A request therefore reserves memory, and waits for other requests to finish if none is available.
 
-- Request bodies. A connection reserves the length of a long body before it reads the body.
-- Decoded objects. A write reserves an estimate for its body and for the stored object before it decodes either.
-
-Reads need no reservation: they send stored bytes, or decode and encode in one step, on the loop or in one of a few
-threads.
+A connection reserves the length of a long body before it reads the body. A write reserves an estimate for its decoded
+body and for the stored object before it decodes either. Reads need no reservation. They send stored bytes, or decode
+and encode in one step, on the event loop or in one of a few threads.
 """
 
 import asyncio
@@ -20,29 +18,75 @@ from typing import TypeVar
 
 import msgspec
 
-BODIES_BYTES = 64 << 20  # of request bodies: about 20 of the largest size
+from kubus.api import errors
+
+MAX_REQUESTS = 8_000  # applies to reads and to writes separately; each takes about 20 KB plus its body
+MAX_STREAMS = 20_000  # watches and logs; each takes a socket and a few KB
+RETRY_AFTER_S = 1
+
+
+class InFlightLimiter:
+    """Limits the total number of running and waiting requests. Excess requests get 429 and are counted in `rejected`.
+
+    The limit also applies to the exempt priority level. Watches and other long-running streams are counted separately.
+    """
+
+    def __init__(self) -> None:
+        self.reads = 0
+        self.writes = 0
+        self.streams = 0
+        self.rejected = 0
+
+    def admit(self, is_read: bool) -> None:
+        if is_read:
+            if self.reads >= MAX_REQUESTS:
+                raise self._reject()
+            self.reads += 1
+        else:
+            if self.writes >= MAX_REQUESTS:
+                raise self._reject()
+            self.writes += 1
+
+    def leave(self, is_read: bool) -> None:
+        if is_read:
+            self.reads -= 1
+        else:
+            self.writes -= 1
+
+    def admit_stream(self) -> None:
+        if self.streams >= MAX_STREAMS:
+            raise self._reject()
+        self.streams += 1
+
+    def _reject(self) -> errors.ApiError:
+        self.rejected += 1
+        return errors.too_many_requests("Too many requests, please try again later.", RETRY_AFTER_S)
+
+
+BODY_BUDGET_BYTES = 64 << 20  # of request bodies: about 20 of the largest size
 EXEMPT_BYTES = 1 << 20  # a write with a smaller estimate never waits; this covers all ordinary objects
-MEDIUM_BYTES = 16 << 20  # estimate up to which a write is medium, such as a 1 MB Secret or a large CRD
-MEDIUM_WRITES_BYTES = 64 << 20  # medium writes have their own budget, so that they never wait for large writes
-LARGE_WRITES_BYTES = 128 << 20
+MAX_MEDIUM_WRITE_BYTES = 16 << 20  # estimate up to which a write is medium, such as a 1 MB Secret or a large CRD
+MEDIUM_WRITE_BUDGET_BYTES = 64 << 20  # medium writes have their own budget, so that they never wait for large writes
+LARGE_WRITE_BUDGET_BYTES = 128 << 20
 
 BYTES_PER_VALUE = 600  # measured with the containers of a Pod, which get the most defaults
-COPIES = 8  # of an object's text that exist during a write: body, decoded, old, new, stored and response
+BODY_COPY_FACTOR = 8  # of an object's text that exist during a write: body, decoded, old, new, stored and response
 UNCOUNTED_BYTES = 4096  # of JSON that is exempt without an estimate, to keep the common path fast
 
 _VALUE_SEPARATORS = b",{[\n"  # one of these precedes each value in JSON and YAML
 _JSON = msgspec.json.Decoder(msgspec.Raw)  # checks the syntax and builds no objects
 _YAML_ALIAS = re.compile(rb"[\s\[{,:]\*[\w-]")
-_COPY = re.compile(rb'"copy"|\\u00[67]')  # the name of the operation, or an escaped letter
+_JSON_PATCH_COPY = re.compile(rb'"copy"|\\u00[67]')  # the name of the operation, or an escaped letter
 
 Release = Callable[[], None]
 T = TypeVar("T")
 
 
-class Budget:
-    """Bytes that users reserve and release. Waiting users take turns, and one user holds at most half of the bytes.
+class MemoryBudget:
+    """A memory budget that API users reserve from. Waiting users are served round-robin.
 
-    A reservation larger than that half is reduced to it, so every request runs eventually.
+    One user holds at most half of the budget. A larger reservation is reduced to that half, so every request runs
+    eventually.
     """
 
     def __init__(self, limit_bytes: int) -> None:
@@ -61,12 +105,12 @@ class Budget:
         size_bytes = min(size_bytes, self._user_limit_bytes)
         granted = asyncio.get_running_loop().create_future()
         self._waiting.setdefault(user, deque()).append((size_bytes, granted))
-        self._grant()
+        self._grant_waiting()
         try:
             await granted
         except asyncio.CancelledError:
             if granted.cancelled():
-                self._grant()
+                self._grant_waiting()
             else:
                 self._release(user, size_bytes)
             raise
@@ -77,9 +121,9 @@ class Budget:
         self._held[user] -= size_bytes
         if not self._held[user]:
             del self._held[user]
-        self._grant()
+        self._grant_waiting()
 
-    def _grant(self) -> None:
+    def _grant_waiting(self) -> None:
         while (user := self._next_user()) is not None:
             queue = self._waiting.pop(user)
             size_bytes, granted = queue.popleft()
@@ -105,16 +149,16 @@ class RequestMemory:
     """The budgets of one API server process."""
 
     def __init__(self) -> None:
-        self.bodies = Budget(BODIES_BYTES)
-        self.medium_writes = Budget(MEDIUM_WRITES_BYTES)
-        self.large_writes = Budget(LARGE_WRITES_BYTES)
+        self.bodies = MemoryBudget(BODY_BUDGET_BYTES)
+        self.medium_writes = MemoryBudget(MEDIUM_WRITE_BUDGET_BYTES)
+        self.large_writes = MemoryBudget(LARGE_WRITE_BUDGET_BYTES)
 
     def limited(self, user: str, estimate_bytes: int, write: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Return the write, which starts once its estimated memory is available."""
-        return write() if estimate_bytes <= EXEMPT_BYTES else self._after_waiting(user, estimate_bytes, write)
+        return write() if estimate_bytes <= EXEMPT_BYTES else self._reserve_and_run(user, estimate_bytes, write)
 
-    async def _after_waiting(self, user: str, estimate_bytes: int, write: Callable[[], Awaitable[T]]) -> T:
-        budget = self.medium_writes if estimate_bytes <= MEDIUM_BYTES else self.large_writes
+    async def _reserve_and_run(self, user: str, estimate_bytes: int, write: Callable[[], Awaitable[T]]) -> T:
+        budget = self.medium_writes if estimate_bytes <= MAX_MEDIUM_WRITE_BYTES else self.large_writes
         release = await budget.reserve(user, estimate_bytes)
         try:
             return await write()
@@ -122,25 +166,28 @@ class RequestMemory:
             release()
 
 
-def estimate(text: bytes, content_type: str = "") -> int:
+def estimate_write_memory(text: bytes, content_type: str = "") -> int:
     """Return how much memory a write needs for a request body or a stored object, without parsing it."""
     if content_type and _may_expand(text, content_type.lower()):
-        return LARGE_WRITES_BYTES
+        return LARGE_WRITE_BUDGET_BYTES
     if len(text) <= UNCOUNTED_BYTES:
         return 0
     values = len(text) - len(text.translate(None, _VALUE_SEPARATORS))
-    return COPIES * len(text) + BYTES_PER_VALUE * values
+    return BODY_COPY_FACTOR * len(text) + BYTES_PER_VALUE * values
 
 
 def _may_expand(body: bytes, content_type: str) -> bool:
     """Return whether a short body can produce a large object, through YAML aliases or JSON Patch copy operations."""
     if "yaml" in content_type:
         return b"&" in body and _YAML_ALIAS.search(body) is not None and not _is_json(body)
-    return "json-patch" in content_type and _COPY.search(body) is not None
+    return "json-patch" in content_type and _JSON_PATCH_COPY.search(body) is not None
 
 
 def _is_json(body: bytes) -> bool:
-    """Clients send JSON for server-side apply, and its strings often contain shell commands with `&` and `*`."""
+    """Return whether a body is JSON rather than YAML.
+
+    Clients send JSON for server-side apply, and its strings often contain `&` and `*`, which look like YAML aliases.
+    """
     try:
         _JSON.decode(body)
     except (msgspec.DecodeError, RecursionError):
