@@ -108,7 +108,7 @@ class UdpServices:
 async def delete_stale_flows(
     answering: EndpointsByFrontend, node_ips: Collection[str], families: Iterable[IpFamily] = (IPV4,)
 ) -> int:
-    """Delete stale flows and return how many distinct ones there were. Raises CommandFailed if `conntrack` fails."""
+    """Delete stale flows and return how many distinct ones there were. Raises CommandError if `conntrack` fails."""
     count = 0
     for family in families:
         listing = await run("conntrack", "-L", "-p", "udp", "-f", family.slices.lower())

@@ -27,7 +27,7 @@ IPV4_ROUTE_TABLE_PATH = Path("/proc/self/net/route")
 
 
 def write_sysctl(name: str, value: str) -> None:
-    """Set a sysctl unless it already has the value. Raises CommandFailed."""
+    """Set a sysctl unless it already has the value. Raises CommandError."""
     path = SYSCTL_ROOT / name
     try:
         if path.read_text().strip() != value:
@@ -81,7 +81,7 @@ async def ensure_address(address: str, instance: str) -> None:
 
 
 async def add_address(address: str, device: str, label: str) -> None:
-    """Add a labelled address to an interface. Raises CommandFailed.
+    """Add a labelled address to an interface. Raises CommandError.
 
     IPv6 has no labels, so a metric is used instead. An IPv6 address is deprecated so that it is not used as a source.
     """

@@ -39,7 +39,7 @@ class RemotePodRoutes:
         self._own_subnet = ""  # the subnet of the VXLAN device's current address
 
     async def ensure(self, wanted: Mapping[str, str], own: str, own_subnet: str) -> None:
-        """Route each subnet in `wanted` to its machine's address. Raises CommandFailed.
+        """Route each subnet in `wanted` to its machine's address. Raises CommandError.
 
         `own` is this machine's address and `own_subnet` is its Pod subnet, if any. A machine without Pods gets a
         derived IPv6 address, so that remote Pods can reply to it.

@@ -46,7 +46,7 @@ class FaultInjector:
     async def inject(self, fault: Fault, prove: Prove) -> None:
         """Inject a fault, pass the evidence of its effect to `prove`, and return once it is reverted.
 
-        Raises NoEffectError, BusError or CommandFailed.
+        Raises NoEffectError, BusError or CommandError.
         """
         match fault:
             case Kill(actor):

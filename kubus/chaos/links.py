@@ -67,7 +67,7 @@ def node_of(name: str, networks: NodeNetworks) -> NodeNetwork:
 
 @asynccontextmanager
 async def changed(made: Sequence[Change]) -> AsyncIterator[None]:
-    """Apply the changes, and revert them on exit. Raises CommandFailed."""
+    """Apply the changes, and revert them on exit. Raises CommandError."""
     undo = "; ".join(["read _", *(shlex.join(change.undo) for change in reversed(made))])
     pipe, nowhere = asyncio.subprocess.PIPE, asyncio.subprocess.DEVNULL
     guard = await asyncio.create_subprocess_exec(

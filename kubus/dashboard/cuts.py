@@ -38,7 +38,7 @@ class Cuts:
             self._board.put("cable", gone, None)
 
     async def cut(self, node: str) -> None:
-        """Drop all packets to and from a node. Raises NodeNotPartitionableError or CommandFailed."""
+        """Drop all packets to and from a node. Raises NodeNotPartitionableError or CommandError."""
         async with self._lock:
             if node in self._partitions:
                 return
@@ -53,7 +53,7 @@ class Cuts:
             self.show()
 
     async def join(self, node: str) -> None:
-        """Remove a node's partition. Raises CommandFailed if another program has already removed it."""
+        """Remove a node's partition. Raises CommandError if another program has already removed it."""
         async with self._lock:
             if (held := self._partitions.pop(node, None)) is None:
                 return
@@ -67,7 +67,7 @@ class Cuts:
                 self.show()
 
     async def close(self) -> None:
-        """Remove all partitions. Raises CommandFailed."""
+        """Remove all partitions. Raises CommandError."""
         for node in list(self._partitions):
             await self.join(node)
 

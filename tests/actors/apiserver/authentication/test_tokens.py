@@ -304,7 +304,7 @@ async def test_tokens_stay_valid_after_signing_key_rotation(api):
     assert {jwt.get_unverified_header(token)["kid"] for token in made} == {
         key["kid"] for key in tokens.key_set()["keys"]
     }
-    with pytest.raises(ValueError, match="not among those"):
+    with pytest.raises(ValueError, match="missing from the file"):
         tokens.reload_keys(private[0], public_key_pem(keys[1]))
     tokens.reload_keys(private[1], public_key_pem(keys[1]))
     assert [tokens.authenticate(token) is not None for token in made] == [False, True]
