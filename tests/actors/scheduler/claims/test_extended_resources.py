@@ -26,7 +26,7 @@ class World:
         self.core.node_changed(None, node("driver"), 0.0)
         self.core.node_changed(None, node("plugin", resources={GPU: "1"}), 0.0)
         self.core.node_changed(None, node("none", resources={GPU: "0"}), 0.0)
-        self.core.device_claims.allocator.pools.changed("s", a_slice(device("a"), device("b"), pool="driver"))
+        self.core.device_claims.allocator.pools.on_slice_changed("s", a_slice(device("a"), device("b"), pool="driver"))
         self.core.device_class_changed("gpu", device_class(extendedResourceName=GPU, **spec), 0.0)
 
     def decide(self, name: str = "", resource: str = GPU, count: str = "1", **more: Any) -> Any:
@@ -74,7 +74,7 @@ def test_preemption_frees_device_plugin_resources() -> None:
     found = world.decide("high", count="3", priority=2)
     assert (found.nominated, found.victims) == (None, ())
     world.core.pod_changed("default/high", found.pod, None, 0.0)
-    world.core.device_claims.allocator.pools.changed("s", None)
+    world.core.device_claims.allocator.pools.on_slice_changed("s", None)
     found = world.decide("higher", priority=3)
     assert (found.nominated, [one.name for one in found.victims]) == ("plugin", ["low"])
 
@@ -102,7 +102,7 @@ def test_claim_created_by_another_client_does_not_fail_scheduling() -> None:
     world = World()
     asked = {"name": "a", "firstAvailable": [{"name": "b", **wanted()}]}
     made = as_stored({**before.made, "spec": {"devices": {"requests": [asked]}}})
-    world.core.device_claim_changed(before.devices[0].key, made, 0.0)
+    world.core.on_resource_claim_changed(before.devices[0].key, made, 0.0)
     assert world.decide("p").idle == (before.devices[0].key,)
 
 
@@ -115,17 +115,17 @@ def test_existing_claim_is_reused_or_deleted() -> None:
     before = World().decide("p", count="2")
     ((key, allocation),) = before.devices
     world = World()
-    world.core.device_claim_changed(key, as_stored(before.made, allocation=allocation), 0.0)
+    world.core.on_resource_claim_changed(key, as_stored(before.made, allocation=allocation), 0.0)
     bound = world.decide("p", count="2")
     assert (bound.node, bound.devices, bound.made, bound.note) == ("driver", ((key, None),), None, before.note)
 
     world = World()
-    world.core.device_claim_changed(key, as_stored(before.made), 0.0)
+    world.core.on_resource_claim_changed(key, as_stored(before.made), 0.0)
     bound = world.decide("p", count="2")
     assert (bound.made, bound.devices[0].key, bound.devices[0].allocation) == (None, key, allocation)
 
     world = World()
-    world.core.device_claim_changed(key, as_stored(before.made, allocation=allocation), 0.0)
+    world.core.on_resource_claim_changed(key, as_stored(before.made, allocation=allocation), 0.0)
     world.core.pod_changed("default/full", None, pod("full", cpu="4", on="driver"), 0.0)
     assert world.decide("p", count="2", cpu="1").idle == (key,)
 
@@ -138,7 +138,7 @@ def test_init_containers_reuse_devices_of_later_containers() -> None:
     first, second = container("first", 3), container("second", 4)
     stays = container("stays", 1, restartPolicy="Always")
     asks = pod("p", initContainers=[first, stays, second], containers=[container("main", 2)])
-    requests, mappings = ExtendedResources(asks, {GPU: "gpu"}, None, World().core.arrays).requests({GPU})
+    requests, mappings = ExtendedResources(asks, {GPU: "gpu"}, None, World().core.arrays).build_device_requests({GPU})
     assert [(one["name"], one["exactly"]["count"]) for one in requests] == [
         ("container-1-request-1", 1),
         ("container-2-request-1", 2),
@@ -156,10 +156,10 @@ def test_newest_device_class_provides_resource() -> None:
     for name, since in (("b", "2026-01-02"), ("c", "2026-01-02"), ("a", "2026-01-01")):
         made = device_class(name, extendedResourceName=GPU)
         made["metadata"]["creationTimestamp"] = since
-        classes.changed(name, made)
+        classes.on_class_changed(name, made)
     assert classes.class_for_resource(GPU) == "b"
-    classes.changed("b", device_class("b"))
+    classes.on_class_changed("b", device_class("b"))
     assert classes.class_for_resource(GPU) == "c"
-    classes.changed("c", None)
-    classes.changed("a", None)
+    classes.on_class_changed("c", None)
+    classes.on_class_changed("a", None)
     assert classes.class_for_resource(GPU) is None and len(classes) == 1
