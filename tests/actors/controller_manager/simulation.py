@@ -130,13 +130,13 @@ class Recorded:
 
 
 class SimulatedMachines:
-    """What makes nodes, and their kubelets: a Node that has a machine is Ready."""
+    """A fake machine provisioner with its kubelets. A Node that has a machine is Ready."""
 
     def __init__(self, world: World) -> None:
         self._world = world
         self.running: set[str] = set()
 
-    async def make(self, node: str, name: str, pool: PoolConfig) -> str:
+    async def create(self, node: str, name: str, pool: PoolConfig) -> str:
         self._world.faults.before()
         is_new = node not in self.running  # a repeated request does not repair a node
         self.running.add(node)
