@@ -42,7 +42,7 @@ OBJECTS: dict[str, dict[str, Any]] = {
     ),
     f"/apis/autoscaling/v2{HERE}/horizontalpodautoscalers": _named(
         "HorizontalPodAutoscaler", "autoscaling/v2",
-        spec={"maxReplicas": 3, "scaleTargetRef": {"kind": "Deployment", "name": "f"}},
+        spec={"maxReplicas": 3, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "f"}},
     ),
     "/api/v1/nodes": _named("Node", "v1", spec={"taints": [{"key": "k", "effect": "NoSchedule"}]}),
 }  # fmt: skip

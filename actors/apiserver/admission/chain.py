@@ -12,6 +12,7 @@ from kubus.actors.apiserver.admission.attributes import CREATE, DELETE, UPDATE, 
 from kubus.actors.apiserver.admission.dynamic import DynamicAdmission
 from kubus.actors.apiserver.admission.plugins import (
     certificates,
+    device_admin_access,
     limit_ranger,
     namespace_lifecycle,
     networking,
@@ -43,6 +44,7 @@ _RESOURCES_WITH_PLUGINS = frozenset(
         "namespaces",
         "nodes",
         certificates.RESOURCE,
+        *device_admin_access.RESOURCES,
         networking.INGRESS_RESOURCE,
         *persistent_volumes.PROTECTION_FINALIZERS,
         _PRIORITY_CLASSES,
@@ -89,8 +91,11 @@ async def admit_update(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj:
         await rbac.admit(attrs, obj, old)
     elif attrs.resource.group_resource == certificates.RESOURCE:
         certificates.admit_update(attrs, obj, old)
-    elif attrs.resource.group_resource == "pods" and ALWAYS_PULL_IMAGES in attrs.deps.admission.plugins:
-        await offload_if_large(attrs.size_bytes, pod_runtime.force_image_pulls, obj["spec"], old["spec"])
+    elif attrs.resource.group_resource == "pods":
+        if not attrs.subresource and obj["spec"] != old["spec"]:
+            _restore_admitted_fields(attrs, obj, old)
+        if ALWAYS_PULL_IMAGES in attrs.deps.admission.plugins:
+            await offload_if_large(attrs.size_bytes, pod_runtime.force_image_pulls, obj["spec"], old["spec"])
     if hooks.mutates(attrs):
         await hooks.mutate(attrs, obj, old, None)
     if attrs.identity.nodes:
@@ -114,6 +119,8 @@ async def run_validating_admission(
         await pod_security.check_namespace(attrs, obj, old)
     elif group_resource == _PRIORITY_CLASSES:
         priority.check_single_default_class(attrs, obj, old)
+    elif group_resource in device_admin_access.RESOURCES:
+        await device_admin_access.check(attrs, obj, old)
     elif _denies_external_ips(attrs):
         networking.deny_new_external_ips(attrs, obj, old)
     if hooks.validates(attrs):
@@ -176,3 +183,14 @@ async def _run_mutating_plugins(attrs: AdmissionAttributes, obj: Object) -> None
         persistent_volumes.add_protection_finalizer(group_resource, obj)
     elif group_resource == networking.INGRESS_RESOURCE:
         networking.set_default_ingress_class(attrs, obj)
+
+
+def _restore_admitted_fields(attrs: AdmissionAttributes, pod: Object, old: Object) -> None:
+    """Restore the priority and default tolerations of a Pod if an update, such as `kubectl replace`, omits them."""
+    spec = pod["spec"]
+    for name in ("priority", "preemptionPolicy"):
+        if name in old["spec"]:
+            spec.setdefault(name, old["spec"][name])
+    taints_and_topology.add_default_tolerations(spec, attrs.deps.config.controllers.pod_eviction_toleration_s)
+    if spec == old["spec"]:
+        pod["metadata"]["generation"] = old["metadata"].get("generation", 1)

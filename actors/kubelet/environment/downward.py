@@ -30,6 +30,7 @@ def field_value(pod: pods.Pod, path: str, pod_ips: Sequence[str], host_ips: Sequ
         "metadata.namespace": pods.namespace(pod),
         "metadata.uid": pods.uid(pod),
         "spec.nodeName": pod["spec"].get("nodeName", ""),
+        "spec.host": pod["spec"].get("nodeName", ""),  # the former name, which the API still accepts
         "spec.serviceAccountName": pod["spec"].get("serviceAccountName", ""),
         "status.podIP": pod_ips[0] if pod_ips else "",
         "status.podIPs": ",".join(pod_ips),

@@ -43,8 +43,9 @@ def test_one_event(space: Space, api: Api):
     """New Event resource lifecycle, testing a single event"""
     space.create(NEW, event(space, "one"))
     assert names(space, api) == [{"one"}, {"one"}]
-    assert space.patch(NEW, "one", {"note": "patched"}, kind=STRATEGIC)["note"] == "patched"
-    assert space.get(NEW, "one")["note"] == "patched"
+    series = {**SERIES, "count": 2}
+    assert space.patch(NEW, "one", {"series": series}, kind=STRATEGIC)["series"] == series
+    assert space.get(NEW, "one")["series"] == series
     space.modify(NEW, "one", lambda found: found.update(series=SERIES))
     assert space.get(NEW, "one")["series"] == SERIES
     space.delete(NEW, "one")

@@ -5,4 +5,5 @@ access/, admission/                                    RBAC, reviews, certificat
 cluster, configuration, event                          Namespace, Node, Lease, ConfigMap, Secret, ServiceAccount, Event
 status_strategy                                        the base strategy for kinds with a status subresource
 scale                                                  the scale subresource
+type_rules                                             rules for types that several kinds share
 """

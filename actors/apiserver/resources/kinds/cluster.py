@@ -4,7 +4,10 @@ from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_taints, validate_tolerations
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import DEPRECATED_LABELS
-from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
+from kubus.actors.apiserver.resources.kinds.pods.resource_lists import (
+    round_up,
+    validate_quantity,
+)
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
@@ -15,16 +18,11 @@ from kubus.api.errors import Cause
 
 class RuntimeClassStrategy(Strategy):
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
-        handler = obj.get("handler", "")
-        causes = field.to_causes("handler", handler, names.dns_label(handler)) if handler else []
-        for name, amount in ((obj.get("overhead") or {}).get("podFixed") or {}).items():
-            causes += validate_non_negative_quantity(amount, f"overhead.podFixed[{name}]")
-        scheduling = obj.get("scheduling") or {}
-        for key, value in (scheduling.get("nodeSelector") or {}).items():
-            at = "scheduling.nodeSelector"
-            causes += field.to_causes(at, key, names.qualified_name(key))
-            causes += field.to_causes(at, value, names.label_value(value))
-        return causes + validate_tolerations(scheduling.get("tolerations"), "scheduling.tolerations")
+        causes = field.required_name("handler", obj.get("handler"), names.dns_label)
+        tolerations, at = (obj.get("scheduling") or {}).get("tolerations") or [], "scheduling.tolerations"
+        identities = (frozenset(item for item in one.items() if item[0] != "tolerationSeconds") for one in tolerations)
+        causes += [field.duplicate(f"{at}[{i}]", tolerations[i]) for i in field.duplicate_indexes(identities)]
+        return causes + validate_tolerations(tolerations, at)
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
         chosen = (obj.get("scheduling") or {}).get("nodeSelector") or ()
@@ -48,6 +46,7 @@ class NamespaceStrategy(StatusSubresourceStrategy):
 
     def default(self, obj: dict[str, Any]) -> None:
         """Set the kubernetes.io/metadata.name label, overriding any value from the client."""
+        obj.setdefault("status", {}).setdefault("phase", "Active")
         if name := obj["metadata"].get("name"):
             obj["metadata"]["labels"] = {**(obj["metadata"].get("labels") or {}), NAMESPACE_NAME_LABEL: name}
 
@@ -94,39 +93,40 @@ class NodeStrategy(StatusSubresourceStrategy):
     metadata_with_status = ("annotations", "labels", "managedFields")
 
     def default(self, obj: dict[str, Any]) -> None:
-        spec = obj.setdefault("spec", {})
-        if spec.get("podCIDR") and not spec.get("podCIDRs"):
+        """Make podCIDR the first of podCIDRs. If they disagree, podCIDR wins, because older clients know only it."""
+        spec, status = obj.setdefault("spec", {}), obj.get("status") or {}
+        first = (spec.get("podCIDRs") or [""])[0]
+        if spec.get("podCIDR", first) != first:
             spec["podCIDRs"] = [spec["podCIDR"]]
-        elif spec.get("podCIDRs") and not spec.get("podCIDR"):
-            spec["podCIDR"] = spec["podCIDRs"][0]
-        status = obj.get("status")
-        if status and status.get("capacity"):
-            allocatable = status.setdefault("allocatable", {})
-            for name, amount in status["capacity"].items():
-                allocatable.setdefault(name, amount)
+        elif first:
+            spec["podCIDR"] = first
+        round_up(status, "capacity", "allocatable")
+        if status.get("capacity"):
+            status.setdefault("allocatable", dict(status["capacity"]))
 
     def prepare_for_create(self, obj: dict[str, Any]) -> None:
         obj.setdefault("status", {})
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
-        spec = obj.get("spec") or {}
+        spec = obj["spec"]
         causes = validate_taints(spec.get("taints"), "spec.taints")
         blocks = spec.get("podCIDRs") or []
         for i, block in enumerate(blocks):
             causes += field.to_causes(f"spec.podCIDRs[{i}]", block, names.cidr(block))
-        if blocks and spec.get("podCIDR") != blocks[0]:
-            causes.append(field.invalid("spec.podCIDRs", blocks, "first value must match `podCIDR`"))
-        families = [":" in block for block in blocks]
-        if len(blocks) > 2 or len(set(families)) < len(families):
-            detail = "may specify no more than one CIDR for each IP family"
-            causes.append(field.invalid("spec.podCIDRs", blocks, detail))
+        if len({":" in block for block in blocks}) < len(blocks):
+            causes.append(
+                field.invalid("spec.podCIDRs", blocks, "may specify no more than one CIDR for each IP family")
+            )
         return causes + self._validate_capacity(obj.get("status") or {})
 
     def _validate_capacity(self, status: dict[str, Any]) -> list[Cause]:
         causes = []
         for kind in ("capacity", "allocatable"):
             for name, amount in (status.get(kind) or {}).items():
-                causes += validate_non_negative_quantity(amount, f"status.{kind}[{name}]")
+                causes += validate_quantity(name, amount, f"status.{kind}.{name}")
+        swap = ((status.get("nodeInfo") or {}).get("swap") or {}).get("capacity")
+        if swap is not None and swap <= 0:
+            causes.append(field.invalid("status.nodeInfo.swap.capacity", swap, "must be greater than zero"))
         return causes
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
@@ -136,10 +136,15 @@ class NodeStrategy(StatusSubresourceStrategy):
             if before.get(name) and spec.get(name) != before[name]:
                 detail = f'node updates may not change {shown} except from "" to valid'
                 causes.append(field.forbidden(f"spec.{name}", detail))
+        if spec.get("externalID") != before.get("externalID"):
+            causes.append(field.forbidden("spec.externalID", "may not be updated"))
         return causes
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        return self._validate_capacity(obj.get("status") or {})
+        addresses = obj["status"].get("addresses") or []
+        repeated = field.duplicate_indexes((one.get("type"), one.get("address")) for one in addresses)
+        causes = [field.duplicate(f"status.addresses[{i}]", addresses[i]) for i in repeated]
+        return causes + self._validate_capacity(obj["status"])
 
 
 class LeaseStrategy(Strategy):

@@ -89,11 +89,13 @@ class SecretStrategy(Strategy):
             annotations = obj["metadata"].get("annotations") or {}
             if not annotations.get(_SERVICE_ACCOUNT_ANNOTATION):
                 causes.append(field.required(f"metadata.annotations[{_SERVICE_ACCOUNT_ANNOTATION}]"))
+        if kind == "kubernetes.io/ssh-auth" and not data.get("ssh-privatekey", True):
+            causes.append(field.required("data[ssh-privatekey]"))
         if kind == "kubernetes.io/basic-auth" and not data.keys() & {"username", "password"}:
             causes += [field.required("data[username]"), field.required("data[password]")]
         for key in (".dockercfg", ".dockerconfigjson"):
-            if key in _REQUIRED_KEYS_BY_SECRET_TYPE.get(kind, ()) and key in data and not _is_json(data[key]):
-                causes.append(field.invalid(f"data[{key}]", "<secret contents redacted>", "must be valid JSON"))
+            if key in _REQUIRED_KEYS_BY_SECRET_TYPE.get(kind, ()) and key in data and not _is_json_object(data[key]):
+                causes.append(field.invalid(f"data[{key}]", "<secret contents redacted>", "must be a JSON object"))
         return causes
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
@@ -125,16 +127,21 @@ def tls_pair_error(certificate: bytes, key: bytes) -> str:
     return "" if own.public_bytes(*der) == public.public_bytes(*der) else "tls: private key does not match public key"
 
 
-def _is_json(text: str | None) -> bool:
+def _is_json_object(text: str | None) -> bool:
     try:
-        orjson.loads(base64.b64decode(text or ""))
+        return isinstance(orjson.loads(base64.b64decode(text or "")), dict | None)
     except ValueError:
         return False
-    return True
 
 
 class ServiceAccountStrategy(Strategy):
-    """The strategy for ServiceAccounts, which only adds a deprecation warning."""
+    def prepare_for_create(self, obj: dict[str, Any]) -> None:
+        """Keep only the name of each Secret reference."""
+        if secrets := obj.get("secrets"):
+            obj["secrets"] = [{"name": one["name"]} if "name" in one else {} for one in secrets]
+
+    def prepare_for_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
+        self.prepare_for_create(obj)
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
         annotations = obj["metadata"].get("annotations") or {}

@@ -16,10 +16,11 @@ _CORE_FIELD_NAMES = {  # events.k8s.io/v1 field -> core/v1 field
     "deprecatedSource": "source", "deprecatedFirstTimestamp": "firstTimestamp",
     "deprecatedLastTimestamp": "lastTimestamp", "deprecatedCount": "count",
 }  # fmt: skip
-_IMMUTABLE_FIELDS = (  # excludes `note`, which a conformance test patches
-    "action", "deprecatedCount", "deprecatedFirstTimestamp", "deprecatedLastTimestamp", "deprecatedSource", "eventTime",
-    "reason", "regarding", "related", "reportingController", "reportingInstance", "type",
+_IMMUTABLE_FIELDS = (  # in events.k8s.io/v1, by their core/v1 names
+    "action", "count", "eventTime", "firstTimestamp", "involvedObject", "lastTimestamp", "message", "reason", "related",
+    "reportingComponent", "reportingInstance", "source", "type",
 )  # fmt: skip
+_DEPRECATED_FIELDS = ("count", "firstTimestamp", "lastTimestamp", "source")
 _EVENTS_V1_FIELD_NAMES = {core: new for new, core in _CORE_FIELD_NAMES.items()}
 _ALWAYS_SERIALIZED_FIELDS = {"reportingComponent": "", "reportingInstance": ""}  # Go writes them even when empty
 
@@ -37,56 +38,62 @@ def _from_core_event(event: dict[str, Any]) -> dict[str, Any]:
 CORE_EVENT_CONVERSION = Conversion("", "v1", _to_core_event, _from_core_event)
 
 
-def _validate_namespace(obj: dict[str, Any], regarding: str) -> list[Cause]:
-    namespace, other = obj["metadata"].get("namespace", ""), (obj.get(regarding) or {}).get("namespace", "")
-    if namespace == other or (not other and namespace == "default"):
-        return []
-    return [field.invalid(f"{regarding}.namespace", other, "does not match event.namespace")]
-
-
 class EventStrategy(Strategy):
-    """The strategy for core/v1 Events. Strict validation applies only to Events that set eventTime."""
+    """The strategy for core/v1 Events. Most rules apply only to Events that set eventTime."""
 
     allow_create_on_update = True
-    regarding, controller, note = "involvedObject", "reportingComponent", "message"
+
+    def validate_name(self, name: str, prefix: bool = False) -> list[str]:
+        return names.path_segment(name, prefix)
 
     def default(self, obj: dict[str, Any]) -> None:
         for name, value in _ALWAYS_SERIALIZED_FIELDS.items():
             obj.setdefault(name, value)
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
-        causes = _validate_namespace(obj, self.regarding)
-        if obj.get("eventTime") is None and self.note == "message":
-            return causes
-        return causes + self._validate_strict(obj)
+        return _validate_core_event(obj)
 
-    def _validate_strict(self, obj: dict[str, Any]) -> list[Cause]:
-        causes = [] if obj.get("eventTime") else [field.required("eventTime")]
-        controller = obj.get(self.controller, "")
-        if not controller:
-            causes.append(field.required(self.controller))
-        else:
-            causes += field.to_causes(self.controller, controller, names.qualified_name(controller))
-        for name in ("reportingInstance", "action", "reason"):
-            value = obj.get(name, "")
-            if not value:
-                causes.append(field.required(name))
-            elif len(value) > MAX_FIELD_CHARS:
-                causes.append(field.invalid(name, value, f"can have at most {MAX_FIELD_CHARS} characters"))
-        causes += field.one_of("type", obj.get("type", ""), _EVENT_TYPES)
-        if len(obj.get(self.note, "").encode()) > MAX_NOTE_BYTES:
-            causes.append(field.invalid(self.note, "", f"can have at most {MAX_NOTE_BYTES} bytes"))
+
+class EventsV1Strategy(Strategy):
+    """The strategy for events.k8s.io/v1 Events. As in Kubernetes, errors use the field names of core/v1."""
+
+    allow_create_on_update = True
+
+    def validate(self, obj: dict[str, Any]) -> list[Cause]:
+        causes, series = _validate_core_event(_to_core_event(obj)), obj.get("series")
+        if series is not None and series.get("count", 0) < 2:
+            causes.append(field.invalid("series.count", "", "should be at least 2"))
+        if series is not None and not series.get("lastObservedTime"):
+            causes.append(field.required("series.lastObservedTime"))
         return causes
 
-
-class EventsV1Strategy(EventStrategy):
-    """The strategy for events.k8s.io/v1 Events."""
-
-    regarding, controller, note = "regarding", "reportingController", "note"
-
-    def default(self, obj: dict[str, Any]) -> None:
-        pass
+    def validate_create(self, obj: dict[str, Any]) -> list[Cause]:
+        event = _to_core_event(obj)
+        causes = [field.invalid(name, "", "needs to be unset") for name in _DEPRECATED_FIELDS if event.get(name)]
+        return causes + field.one_of("type", event.get("type", ""), _EVENT_TYPES)
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        """Reject changes to any field other than the series, the note and the metadata."""
-        return [field.immutable(name, obj.get(name)) for name in _IMMUTABLE_FIELDS if obj.get(name) != old.get(name)]
+        """Reject changes to any field other than the series and the metadata."""
+        event, before = _to_core_event(obj), _to_core_event(old)
+        changed = (name for name in _IMMUTABLE_FIELDS if (event.get(name) or None) != (before.get(name) or None))
+        return [field.immutable(name, event.get(name)) for name in changed]
+
+
+def _validate_core_event(event: dict[str, Any]) -> list[Cause]:
+    namespace, other = event["metadata"].get("namespace", ""), (event.get("involvedObject") or {}).get("namespace", "")
+    if event.get("eventTime"):
+        is_allowed = other or namespace in ("default", "kube-system")
+    else:
+        is_allowed = namespace == (other or "default")
+    causes = [] if is_allowed else [field.invalid("involvedObject.namespace", other, "does not match event.namespace")]
+    if not event.get("eventTime"):
+        return causes
+    causes += field.required_name("reportingComponent", event.get("reportingComponent"), names.qualified_name)
+    for name in ("reportingInstance", "action", "reason"):
+        if not event.get(name):
+            causes.append(field.required(name))
+        elif len(event[name].encode()) > MAX_FIELD_CHARS:
+            causes.append(field.invalid(name, "", f"can have at most {MAX_FIELD_CHARS} characters"))
+    if len(event.get("message", "").encode()) > MAX_NOTE_BYTES:
+        causes.append(field.invalid("message", "", f"can have at most {MAX_NOTE_BYTES} characters"))
+    return causes

@@ -31,6 +31,8 @@ _POD_SPEC_PATHS: Mapping[str, Path] = {
 }
 _GATED_FIELDS_BY_RESOURCE: Mapping[str, tuple[Path, ...]] = {
     "statefulsets.apps": (("spec", "updateStrategy", "rollingUpdate", "maxUnavailable"),),  # MaxUnavailableStatefulSet
+    "nodes": (("spec", "configSource"), ("status", "config")),  # DynamicKubeletConfig, which was removed
+    "endpointslices.discovery.k8s.io": (("endpoints", "*", "deprecatedTopology"),),  # writable only in v1beta1
     "leases.coordination.k8s.io": (("spec", "strategy"), ("spec", "preferredHolder")),  # CoordinatedLeaderElection
     "csidrivers.storage.k8s.io": (("spec", "preventPodSchedulingIfMissing"),),  # VolumeLimitScaling
     "resourceslices.resource.k8s.io": (

@@ -9,7 +9,7 @@ from functools import lru_cache
 
 from kubus.api.quantity import EXACT, MAX_EXPONENT, BadQuantity, parse_uncapped
 
-__all__ = ["BadQuantity", "amount", "canonicalize", "is_integer", "is_multiple"]
+__all__ = ["BadQuantity", "amount", "canonicalize", "is_integer"]
 
 _DECIMAL_BY_EXPONENT = {-9: "n", -6: "u", -3: "m", 0: "", 3: "k", 6: "M", 9: "G", 12: "T", 15: "P", 18: "E"}
 _BINARY_SUFFIXES = ("", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")
@@ -41,12 +41,6 @@ def is_integer(text: str) -> bool:
     has.
     """
     return EXACT.remainder(amount(text), Decimal(1)) == 0
-
-
-def is_multiple(text: str, of: Decimal) -> bool:
-    """Return whether a quantity is a positive multiple of `of`."""
-    found = amount(text)
-    return found > 0 and of > 0 and EXACT.remainder(found, of) == 0
 
 
 def _format_binary(amount: Decimal) -> str:

@@ -89,13 +89,12 @@ class LeafShape:
 class Struct:
     """The Shape of an object with declared fields. `name` is the definition name, which ends in the Go type name.
 
-    `omitted` lists the fields that are dropped when empty. After `resolve_fields`, `demanding` lists the fields that
-    contain structs and so may have required fields. `zeros` holds the values for missing scalars that Go always
-    serializes.
+    `omitted` lists the fields that are dropped when empty. After `resolve_fields`,
+    `zeros` holds the values for missing scalars that Go always serializes.
     """
 
     __slots__ = (
-        "_compact", "_resolve", "demanding", "fields", "fits", "go_name", "name", "omitted", "required", "zeros",
+        "_compact", "_resolve", "fields", "fits", "go_name", "name", "omitted", "required", "zeros",
     )  # fmt: skip
 
     fits: Callable[[Any], bool]
@@ -106,7 +105,6 @@ class Struct:
         self.required: tuple[str, ...] = tuple(compact["required"])
         self.omitted: frozenset[str] = frozenset(compact["omitted"])
         self.fields: dict[str, Field] = {}
-        self.demanding: frozenset[str] = frozenset()
         self.zeros: dict[str, Any] = {}
         self._compact: dict | None = compact
         self._resolve = resolve
@@ -120,7 +118,6 @@ class Struct:
         if compact is not None:
             for field, kind in compact["fields"].items():
                 self.fields[field] = Field(self._resolve(kind), kind if isinstance(kind, dict) else {})
-            self.demanding = frozenset(name for name, field in self.fields.items() if _contains_structs(field.shape))
             always = (*self.required, *ALWAYS_SERIALIZED_FIELDS.get(self.name, ()))
             self.zeros = {name: zero for name in always if (zero := self._zero_value(name)) is not None}
             self.fits = _compile_struct_check(self.fields, self.omitted, tuple(self.zeros))
@@ -225,15 +222,6 @@ def _go_type(shape: Shape) -> str:
     if isinstance(shape, Struct):
         return f"v1.{shape.go_name}"
     return "[]..." if isinstance(shape, ListOf) else "map[string]..."
-
-
-def _contains_structs(shape: Shape) -> bool:
-    """Return whether the shape is a Struct, or a list or map of Structs."""
-    if isinstance(shape, ListOf):
-        return isinstance(shape.item, Struct)
-    if isinstance(shape, MapOf):
-        return isinstance(shape.value, Struct)
-    return isinstance(shape, Struct)
 
 
 def _compile_struct_check(

@@ -1,3 +1,3 @@
-"""Validation common to all kinds: `validation` is the entry point, `field` builds errors, `metadata` checks
-ObjectMeta.
+"""Validation common to all kinds: `validation` is the entry point, `walk` applies the rules of each type along the
+schema, `field` builds errors, and `metadata` checks ObjectMeta.
 """

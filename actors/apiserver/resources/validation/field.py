@@ -11,6 +11,7 @@ import orjson
 from kubus.api.errors import Cause
 
 MAX_VALUE_CHARS = 1024  # longer values are truncated in error messages
+Rule = Callable[[Any, str], list[Cause]]  # returns the errors of the value at a path
 
 
 def required(path: str, detail: str = "") -> Cause:
@@ -147,3 +148,26 @@ def validate_unique_items(
 def to_causes(path: str, value: Any, details: Iterable[str]) -> list[Cause]:
     """Return an Invalid cause for each message in `details`, such as the result of a check in `names`."""
     return [invalid(path, value, detail) for detail in details] if details else []
+
+
+def required_name(path: str, value: str | None, check: Callable[[str], Iterable[str]]) -> list[Cause]:
+    """Validate a required string with a check from `names`."""
+    return to_causes(path, value, check(value)) if value else [required(path)]
+
+
+def rule(check: Callable[[Any], Iterable[str]]) -> Rule:
+    """Return a rule that applies a check from `names`."""
+    return lambda value, path: to_causes(path, value, check(value))
+
+
+def enum_rule(*supported: str) -> Rule:
+    return lambda value, path: one_of(path, value, supported)
+
+
+def range_rule(low: int, high: int) -> Rule:
+    return lambda value, path: validate_range(path, value, low, high)
+
+
+def required_rule(*fields: str) -> Rule:
+    """Return a rule for a struct in which the given fields must not be empty."""
+    return lambda value, path: [required(f"{path}.{one}") for one in fields if not value.get(one)]

@@ -44,6 +44,8 @@ def validate_object_meta(resource: Resource, obj: dict[str, Any], old: dict[str,
     """Validate the metadata of an object. If `old` is given, also validate the changes."""
     metadata = obj.get("metadata") or {}
     causes = _validate_name(metadata, resource.strategy.validate_name) if old is None else []
+    if old is not None and (prefix := metadata.get("generateName")) and prefix != old["metadata"].get("generateName"):
+        causes += field.to_causes("metadata.generateName", prefix, names.path_segment(prefix, True))
     causes += _validate_namespace(metadata, resource.namespaced)
     if metadata.get("generation", 0) < 0:
         causes.append(field.invalid("metadata.generation", metadata["generation"], "must be non-negative"))
@@ -52,7 +54,7 @@ def validate_object_meta(resource: Resource, obj: dict[str, Any], old: dict[str,
     if "annotations" in metadata:
         causes += validate_annotations(metadata["annotations"], "metadata.annotations")
     if "ownerReferences" in metadata:
-        causes += validate_owner_references(metadata["ownerReferences"], "metadata.ownerReferences")
+        causes += _validate_changed_owners(metadata["ownerReferences"], old)
     if "finalizers" in metadata:
         causes += validate_finalizers(
             metadata["finalizers"], "metadata.finalizers", resource.strategy.finalizers_are_ours
@@ -107,13 +109,15 @@ def validate_annotations(annotations: dict[str, str] | None, path: str) -> list[
 def validate_owner_references(owners: list[dict] | None, path: str) -> list[Cause]:
     causes: list[Cause] = []
     controllers: list[str] = []
-    for i, owner in enumerate(owners or ()):
-        at = f"{path}[{i}]"
-        for name in ("apiVersion", "kind", "name", "uid"):
+    for owner in owners or ():
+        api_version = owner.get("apiVersion", "")
+        if not api_version.rpartition("/")[2] or api_version.count("/") > 1:
+            causes.append(field.invalid(f"{path}.apiVersion", api_version, "version must not be empty"))
+        for name in ("kind", "name", "uid"):
             if not owner.get(name):
-                causes.append(field.invalid(f"{at}.{name}", owner.get(name, ""), f"{name} must not be empty"))
-        if (owner.get("apiVersion"), owner.get("kind")) in BANNED_OWNERS:
-            causes.append(field.invalid(at, owner["kind"], "is disallowed from being an owner"))
+                causes.append(field.invalid(f"{path}.{name}", "", f"{name} must not be empty"))
+        if (api_version, owner.get("kind")) in BANNED_OWNERS:
+            causes.append(field.invalid(path, owner["kind"], "is disallowed from being an owner"))
         if owner.get("controller"):
             controllers.append(owner.get("name", ""))
     if len(controllers) > 1:
@@ -121,6 +125,14 @@ def validate_owner_references(owners: list[dict] | None, path: str) -> list[Caus
         shown = f'{detail} "true" in references for {controllers[0]} and {controllers[1]}'
         causes.append(field.invalid(path, owners, shown))
     return causes
+
+
+def validate_template_metadata(metadata: dict[str, Any], path: str) -> list[Cause]:
+    """Validate the metadata of a claim template, which may contain only labels and annotations."""
+    causes = validate_annotations(metadata.get("annotations"), f"{path}.annotations")
+    causes += validate_labels(metadata.get("labels"), f"{path}.labels")
+    others = [name for name, value in metadata.items() if name not in ("annotations", "labels") and value is not None]
+    return causes + [field.forbidden(f"{path}.{name}", "cannot be set") for name in others]
 
 
 def validate_finalizers(finalizers: list[str] | None, path: str, are_ours: bool = True) -> list[Cause]:
@@ -165,3 +177,11 @@ def _validate_update(metadata: dict, old: dict) -> list[Cause]:
         detail = "must not be decremented"
         causes.append(field.invalid("metadata.generation", metadata.get("generation"), detail))
     return causes
+
+
+def _validate_changed_owners(owners: list[dict], old: dict[str, Any] | None) -> list[Cause]:
+    causes = validate_owner_references(owners, "metadata.ownerReferences")
+    if not causes or old is None:
+        return causes
+    known = set(validate_owner_references(old["metadata"].get("ownerReferences"), "metadata.ownerReferences"))
+    return [cause for cause in causes if cause not in known]

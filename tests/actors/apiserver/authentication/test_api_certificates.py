@@ -78,9 +78,9 @@ async def test_approval_changes_conditions_only_and_they_stay(api):
     assert status == 422 and "mutually exclusive" in answer["message"]
     status, answer = await api.patch(approval, {"status": {"conditions": []}})
     assert status == 422 and "may not remove" in answer["message"]
-    # A write to the status leaves the approval as it is.
+    # The status subresource can neither add nor remove an approval.
     status, answer = await api.patch(f"{CSRS}/a/status", {"status": {"conditions": [DENIED]}})
-    assert status == 200 and [c["type"] for c in answer["status"]["conditions"]] == ["Approved"]
+    assert status == 422 and "may not add" in answer["message"] and "may not remove" in answer["message"]
     status, answer = await api.patch(f"{CSRS}/a/status", {"status": {"certificate": base64.b64encode(b"x").decode()}})
     assert status == 422 and answer["details"]["causes"][0]["field"] == "status.certificate"
 

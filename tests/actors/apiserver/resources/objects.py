@@ -51,6 +51,7 @@ def created(kind: str, text: str | dict[str, Any] = "") -> dict[str, Any]:
     """Return an object as a create would store it; ApiError when it is refused."""
     row, obj = resource(kind), decoded(kind, text)
     prepare_for_create(row, obj, UID, NOW)
+    row.strategy.set_derived_fields(obj)
     validate(row, obj)
     return obj
 

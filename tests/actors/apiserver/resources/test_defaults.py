@@ -44,7 +44,8 @@ def test_minimal_pod_gets_defaults():
     [
         ("nginx", "Always"), ("nginx:latest", "Always"), ("nginx:1.27", "IfNotPresent"),
         ("registry:5000/nginx", "Always"), ("registry:5000/a/nginx:2", "IfNotPresent"),
-        ("nginx@sha256:" + "0" * 64, "IfNotPresent"), ("nginx:latest@sha256:" + "0" * 64, "Always"), ("", "Always"),
+        ("nginx@sha256:" + "0" * 64, "IfNotPresent"), ("nginx:latest@sha256:" + "0" * 64, "Always"), ("", "IfNotPresent"),
+        ("a b", "IfNotPresent"), ("Nginx", "IfNotPresent"), ("Registry/nginx", "Always"), ("[::1]:5000/a", "Always"),
     ],
 )  # fmt: skip
 def test_pull_policy(image, policy):

@@ -29,13 +29,13 @@ def spec_of(kind: str, text: str, *left_out: str) -> dict:
 def test_jobs():
     obj = created("Job", JOB)
     assert {name: part for name, part in obj["spec"].items() if name != "template"} == {
-        "completions": 1, "parallelism": 1, "backoffLimit": 6, "completionMode": "NonIndexed", "suspend": False,
+        "completions": 1, "parallelism": 1, "backoffLimit": 6, "completionMode": "NonIndexed", "suspend": False, "manualSelector": False,
         "podReplacementPolicy": "TerminatingOrFailed", "selector": {"matchLabels": {"batch.kubernetes.io/controller-uid": UID}},
     }  # fmt: skip
     assert obj["spec"]["template"]["metadata"]["labels"] == {
         "a": "b", "controller-uid": UID, "job-name": "x", "batch.kubernetes.io/controller-uid": UID, "batch.kubernetes.io/job-name": "x",
     }  # fmt: skip
-    assert obj["metadata"]["labels"] == {"a": "b"}
+    assert obj["metadata"]["labels"] == obj["spec"]["template"]["metadata"]["labels"]
 
 
 def test_cron_jobs():
@@ -142,7 +142,7 @@ def test_storage():
         ("StorageClass", "{metadata: {name: x}, provisioner: ''}", "provisioner", "Required value"),
         ("Ingress", "{metadata: {name: x}, spec: {}}", "spec", "null: either `defaultBackend` or `rules` must be specified"),
         ("Ingress", "{metadata: {name: x}, spec: {rules: [{http: {paths: [{path: /, backend: {service: {name: s, port: {number: 1}}}}]}}]}}", "spec.rules[0].http.paths[0].pathType", "pathType must be specified"),
-        ("Ingress", "{metadata: {name: x}, spec: {defaultBackend: {service: {name: s}}}}", "spec.defaultBackend.service.port", "port name or number is required"),
+        ("Ingress", "{metadata: {name: x}, spec: {defaultBackend: {service: {name: s}}}}", "spec.defaultBackend", "port name or number is required"),
         ("NetworkPolicy", "{metadata: {name: x}, spec: {podSelector: {}, ingress: [{from: [{ipBlock: {cidr: x}}]}]}}", "spec.ingress[0].from[0].ipBlock.cidr", "must be a valid CIDR"),
         ("NetworkPolicy", "{metadata: {name: x}, spec: {podSelector: {}, ingress: [{from: [{}]}]}}", "spec.ingress[0].from[0]", "must specify a peer"),
         ("IPAddress", "{metadata: {name: x}, spec: {parentRef: {resource: a, name: b}}}", "metadata.name", "must be a valid IP address"),
@@ -152,7 +152,7 @@ def test_storage():
         ("ServiceCIDR", "{metadata: {name: x}, spec: {}}", "spec.cidrs", "Required value"),
         ("ServiceCIDR", "{metadata: {name: x}, spec: {cidrs: [10.1.1.0/24, 10.1.2.0/24]}}", "spec.cidrs", "no more than one IP for each"),
         ("ServiceCIDR", "{metadata: {name: x}, spec: {cidrs: [10.1.1.1/24]}}", "spec.cidrs[0]", 'must not have bits set beyond the prefix length'),
-        ("LimitRange", "{metadata: {name: x}, spec: {limits: [{type: X}]}}", "spec.limits[0].type", "Unsupported value"),
+        ("LimitRange", "{metadata: {name: x}, spec: {limits: [{type: X}]}}", "spec.limits[0].type", "must be a standard limit type"),
         ("ControllerRevision", "{metadata: {name: x}, revision: 1}", "data", "Required value"),
     ],
 )  # fmt: skip
@@ -183,9 +183,12 @@ class TestUpdates:
     def test_a_claim_may_be_bound_and_grow(self):
         old = created("PersistentVolumeClaim", CLAIM)
         bound = updated("PersistentVolumeClaim", old, spec__volumeName="v")
+        assert "spec" in refusal("PersistentVolumeClaim", bound, spec__resources={"requests": {"storage": "2Gi"}})
+        bound["status"] = {"phase": "Bound", "capacity": {"storage": "1Gi"}}
         grown = updated("PersistentVolumeClaim", bound, spec__resources={"requests": {"storage": "2Gi"}})
         shrunk = refusal("PersistentVolumeClaim", grown, spec__resources={"requests": {"storage": "1Gi"}})
-        assert "can not be less than previous value" in shrunk["spec.resources.requests.storage"]
+        updated("PersistentVolumeClaim", grown, spec__resources={"requests": {"storage": "1500Mi"}})
+        assert "can not be less than status.capacity" in shrunk["spec.resources.requests.storage"]
         assert "spec" in refusal("PersistentVolumeClaim", bound, spec__volumeName="w")
 
     def test_a_storage_class_is_fixed(self):
@@ -204,7 +207,7 @@ class TestUpdates:
         ("PersistentVolume", "{metadata: {name: x}, spec: {capacity: {storage: 1Gi}, claimRef: {namespace: n, name: c}}, status: {phase: Bound}}", ["x", "1Gi", "", "", "Bound", "n/c"]),
         ("StorageClass", "{metadata: {name: x, annotations: {storageclass.kubernetes.io/is-default-class: 'true'}}, provisioner: p}", ["x (default)", "p", "Delete", "Immediate", False]),
         ("Ingress", "{metadata: {name: x}, spec: {ingressClassName: n, rules: [{host: a}, {host: b}, {host: c}, {host: d}], tls: [{}]}}", ["x", "n", "a,b,c + 1 more...", "", "80, 443"]),
-        ("HorizontalPodAutoscaler", "{metadata: {name: x}, spec: {scaleTargetRef: {kind: Deployment, name: d}, minReplicas: 1, maxReplicas: 3, metrics: [{type: Resource, resource: {name: cpu, target: {averageUtilization: 80}}}]}}", ["x", "Deployment/d", "cpu: <unknown>/80%", "1", 3, 0]),
+        ("HorizontalPodAutoscaler", "{metadata: {name: x}, spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: d}, minReplicas: 1, maxReplicas: 3, metrics: [{type: Resource, resource: {name: cpu, target: {averageUtilization: 80}}}]}}", ["x", "Deployment/d", "cpu: <unknown>/80%", "1", 3, 0]),
         ("PodDisruptionBudget", "{metadata: {name: x}, spec: {minAvailable: 1}, status: {disruptionsAllowed: 2}}", ["x", "1", "N/A", 2]),
         ("ResourceQuota", "{metadata: {name: x}, status: {hard: {pods: '5', limits.cpu: '2'}, used: {pods: '1'}}}", ["x", "pods: 1/5", "limits.cpu: 0/2"]),
         ("PodTemplate", "{metadata: {name: x}, template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}}", ["x", "c", "i", "a=b"]),

@@ -110,10 +110,9 @@ def test_a_status_begins_with_its_counts(kind, counts):
     assert obj["status"] == counts
 
 
-@pytest.mark.parametrize("empty", [{}, {"ephemeralContainers": []}])
-def test_a_pod_without_ephemeral_containers_has_no_list_of_them(empty):
+def test_a_pod_without_ephemeral_containers_has_no_list_of_them():
     strategy = resource("Pod").strategy
     old = {"metadata": {"name": "a"}, "spec": {"containers": [{"name": "a"}]}}
-    obj = {"metadata": {"name": "a"}, "spec": empty}
+    obj = {"metadata": {"name": "a"}, "spec": decoded("Pod", spec={"ephemeralContainers": []})["spec"]}
     strategy.prepare_for_subresource_update("ephemeralcontainers", obj, old)
     assert obj["spec"] == old["spec"] and "generation" not in obj["metadata"]

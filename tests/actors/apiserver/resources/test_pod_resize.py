@@ -31,7 +31,6 @@ def test_only_sidecar_init_containers_can_be_resized() -> None:
     assert paths(with_init("2", restartPolicy="Always"), with_init("1", restartPolicy="Always")) == []
 
 
-def test_resize_with_restart_is_rejected_for_restart_policy_never() -> None:
+def test_resize_policy_cannot_change() -> None:
     policy = [{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]
-    after, before = (spec({"cpu": cpu}, resizePolicy=policy) | {"restartPolicy": "Never"} for cpu in ("2", "1"))
-    assert paths(after, before) == ["spec.containers[0].resources"]
+    assert paths(spec({"cpu": "1"}, resizePolicy=policy), spec({"cpu": "1"})) == ["spec"]

@@ -58,7 +58,8 @@ PODS = [  # what is added to the container, to the pod's spec; the field, what i
     ("securityContext: {procMount: Unmasked}", "", f"{CONTAINER}.securityContext.procMount", "`hostUsers` must"),
     ("", "volumes: [{name: v, nfs: {server: a, path: b}}]", "spec.volumes[0].nfs.path", "must be an absolute path"),
     ("", "volumes: [{name: v, projected: {sources: [{secret: {name: a, items: [{key: k, path: p}]}}, "
-     "{serviceAccountToken: {path: p}}]}}]", "spec.volumes[0].projected", "conflicting duplicate paths"),
+     "{configMap: {name: a, items: [{key: k, path: p}]}}]}}]",
+     "spec.volumes[0].projected", "conflicting duplicate paths"),
     ("", "dnsConfig: {searches: ['-a']}", "spec.dnsConfig.searches[0]", "Invalid value"),
     ("", "dnsConfig: {options: [{value: a}]}", "spec.dnsConfig.options[0]", "must not be empty"),
     ("", "topologySpreadConstraints: [{maxSkew: 1, topologyKey: a, whenUnsatisfiable: ScheduleAnyway, minDomains: 1}]",
@@ -98,7 +99,7 @@ JOB = f"template: {{{POD}, restartPolicy: Never}}}}"
 POLICY = (
     "matchConstraints: {resourceRules: [{apiGroups: [''], apiVersions: [v1], resources: [pods], operations: [CREATE]}]}"
 )
-SCALED = "scaleTargetRef: {kind: Deployment, name: a}, maxReplicas: 2"
+SCALED = "scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: a}, maxReplicas: 2"
 SPECS = [  # a kind, its spec; the field, what is said
     ("DaemonSet", f"{WORKLOAD}, updateStrategy: {{rollingUpdate: {{maxSurge: 1, maxUnavailable: 1}}}}",
      "spec.updateStrategy.rollingUpdate.maxSurge", "may not be set when maxUnavailable is non-zero"),
@@ -221,11 +222,8 @@ def test_pvc_data_source_and_data_source_ref_are_synchronized():
     old = created("PersistentVolumeClaim", claim % "dataSource: {kind: PersistentVolumeClaim, name: a}")
     assert old["spec"]["dataSourceRef"] == old["spec"]["dataSource"]
     new = created("PersistentVolumeClaim", claim % "dataSourceRef: {apiGroup: a.b, kind: Thing, name: a}")
-    assert "dataSource" not in new["spec"]
+    assert new["spec"]["dataSource"] == new["spec"]["dataSourceRef"]
     assert "dataSource" not in created("PersistentVolumeClaim", claim % "dataSource: {kind: Thing, name: a}")["spec"]
-    with pytest.raises(ApiError) as shrunk:
-        updated("PersistentVolumeClaim", old, spec__resources={"requests": {"storage": "1Mi"}})
-    assert "field can not be less than previous value" in causes(shrunk.value)["spec.resources.requests.storage"]
 
 
 def test_huge_quantities_do_not_crash_validation():

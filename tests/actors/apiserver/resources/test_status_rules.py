@@ -2,6 +2,9 @@
 
 import pytest
 
+from kubus.actors.apiserver.resources.validation.validation import validate_status
+from kubus.api.errors import ApiError
+from tests.actors.apiserver.resources import objects
 from tests.actors.apiserver.resources.objects import created, loaded, resource, updated
 
 TEMPLATE = "template: {metadata: {labels: {app: x}}, spec: {containers: [{name: c, image: i}]}}"
@@ -13,7 +16,8 @@ MADE = {
     "DaemonSet": WORKLOAD,
     "Job": f"{{metadata: {{name: x}}, spec: {{suspend: true, {ONCE}}}}}",
     "PodDisruptionBudget": "{metadata: {name: x}, spec: {minAvailable: 1}}",
-    "HorizontalPodAutoscaler": "{metadata: {name: x}, spec: {maxReplicas: 1, scaleTargetRef: {kind: D, name: d}}}",
+    "HorizontalPodAutoscaler": "{metadata: {name: x}, spec: {maxReplicas: 1, "
+    "scaleTargetRef: {apiVersion: apps/v1, kind: D, name: d}}}",
     "Pod": "{metadata: {name: x}, spec: {containers: [{name: c, image: i}]}}",
     "Service": "{metadata: {name: x}, spec: {type: LoadBalancer, ports: [{port: 80}]}}",
     "Ingress": "{metadata: {name: x}, spec: {defaultBackend: {service: {name: s, port: {number: 80}}}}}",
@@ -29,8 +33,11 @@ def causes(kind: str, status: dict, before: dict | None = None) -> dict[str, str
     old = created(kind, MADE[kind])
     old["status"] = {**old.get("status", {}), **(before or {})}
     obj = {**loaded(old), "status": {**old["status"], **status}}
-    found = resource(kind).strategy.validate_status_update(obj, old)
-    return {cause.field: cause.message for cause in found}
+    try:
+        validate_status(resource(kind), obj, old)
+    except ApiError as error:
+        return objects.causes(error)
+    return {}
 
 
 @pytest.mark.parametrize(

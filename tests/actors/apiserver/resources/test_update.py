@@ -2,7 +2,6 @@
 
 import pytest
 
-from kubus.actors.apiserver.resources.kinds.pods.pod import bind_pod
 from kubus.actors.apiserver.resources.kinds.scale import apply_scale, format_selector, to_scale
 from kubus.actors.apiserver.resources.prepare import prepare_for_status_update
 from kubus.actors.apiserver.resources.validation.validation import validate_status
@@ -147,26 +146,6 @@ class TestPod:
         assert strategy.is_deleted_immediately(pod)
         assert resource("ConfigMap").strategy.default_grace_period_s(created("ConfigMap")) is None
 
-    def test_binding(self):
-        pod = self.old()
-        bound = bind_pod(pod, {"target": {"kind": "Node", "name": "n"}, "metadata": {"annotations": {"a": "b"}}}, NOW)
-        assert bound["spec"]["nodeName"] == "n"
-        assert bound["metadata"]["annotations"] == {"a": "b"}
-        (condition,) = bound["status"]["conditions"]
-        assert condition == {
-            "type": "PodScheduled",
-            "status": "True",
-            "lastTransitionTime": NOW,
-            "observedGeneration": 1,
-        }
-        assert "nodeName" not in pod["spec"]
-        with pytest.raises(ApiError) as caught:
-            bind_pod(bound, {"target": {"name": "m"}}, NOW)
-        assert (caught.value.code, 'already assigned to node "n"' in caught.value.message) == (409, True)
-        with pytest.raises(ApiError) as caught:
-            bind_pod(pod, {"target": {"kind": "Pod"}}, NOW)
-        assert set(causes(caught.value)) == {"target.kind", "target.name"}
-
 
 class TestImmutability:
     def test_selectors(self):
@@ -219,8 +198,8 @@ class TestService:
 
     def test_node_ports_that_are_left_out_are_kept(self):
         old = self.old("NodePort", 30080)
-        new = updated("Service", old, spec__ports=[{"port": 80, "targetPort": 8080}, {"port": 81, "name": "b"}],
-                      spec__ports__0__name="a")  # fmt: skip
+        old["spec"]["ports"][0]["name"] = "a"
+        new = updated("Service", old, spec__ports=[{"name": "a", "port": 82}, {"name": "b", "port": 80}])
         assert [port.get("nodePort") for port in new["spec"]["ports"]] == [30080, None]
 
     def test_another_type_drops_what_was_the_old_ones(self):

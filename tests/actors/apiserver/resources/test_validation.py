@@ -28,7 +28,7 @@ def pod(spec: str = "", container: str = "", metadata: str = "name: x") -> str:
         (f"name: x, annotations: {{a: {'b' * 262144}}}", "metadata.annotations", "Too long: may not be more than 262144 bytes"),
         ("name: x, finalizers: [plain]", "metadata.finalizers[0]", "neither a standard finalizer name"),
         ("name: x, finalizers: [orphan, foregroundDeletion]", "metadata.finalizers", "cannot be both set"),
-        ("name: x, ownerReferences: [{kind: A, name: b, uid: c}]", "metadata.ownerReferences[0].apiVersion", "must not be empty"),
+        ("name: x, ownerReferences: [{kind: A, name: b, uid: c}]", "metadata.ownerReferences.apiVersion", "must not be empty"),
         ("name: x, ownerReferences: [{apiVersion: v1, kind: A, name: b, uid: c, controller: true}, {apiVersion: v1, kind: A, name: d, uid: e, controller: true}]",
          "metadata.ownerReferences", 'Only one reference can have Controller set to true. Found "true" in references for b and d'),
     ],

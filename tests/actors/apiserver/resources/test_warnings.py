@@ -21,8 +21,6 @@ PODS = [  # of the spec, beside a container; of the container; the warning
     ("volumes: [{name: v, gitRepo: {repository: r}}]", "", "spec.volumes[0].gitRepo: deprecated in v1.11"),
     ("imagePullSecrets: [{name: a}, {name: a}]", "", 'spec.imagePullSecrets[1].name: duplicate name "a"'),
     ("imagePullSecrets: [{name: ''}]", "", 'spec.imagePullSecrets[0].name: invalid empty name ""'),
-    ("terminationGracePeriodSeconds: -1", "",
-     "spec.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1"),
     ("hostAliases: [{ip: 1.2.3.4}, {ip: 1.2.3.4}]", "", 'spec.hostAliases[1].ip: duplicate ip "1.2.3.4"'),
     ("", "resources: {requests: {memory: 1500m}}",
      'spec.containers[0].resources.requests[memory]: fractional byte value "1500m" is invalid, must be an integer'),
@@ -67,7 +65,9 @@ def test_names_and_annotations_of_pods():
         "metadata.name: this is used in the Pod's hostname, which can result in surprising behavior;"
     )
     key = "container.seccomp.security.alpha.kubernetes.io/c"
-    annotated = f"{{metadata: {{name: x, annotations: {{{key}: a}}}}, spec: {{containers: [{{name: c, image: i}}]}}}}"
+    annotated = (
+        f"{{metadata: {{name: x, annotations: {{{key}: unconfined}}}}, spec: {{containers: [{{name: c, image: i}}]}}}}"
+    )
     assert warned("Pod", annotated) == [
         f'metadata.annotations[{key}]: non-functional in v1.27+; use the "seccompProfile" field instead'
     ]
@@ -125,3 +125,12 @@ def test_tls_secret_with_mismatched_key_gets_a_warning():
     assert warned("Secret", secret(b"", key)) == ["tls: failed to find any PEM data in certificate input"]
     assert warned("Secret", secret(certificate, b"x")) == ["tls: failed to find any PEM data in key input"]
     assert loaded(secret(b"a", b"b"))
+
+
+def test_negative_grace_period_is_replaced_in_a_pod_and_gets_a_warning_in_a_template():
+    spec = "spec: {terminationGracePeriodSeconds: -1, containers: [{name: c, image: i}]}"
+    assert created("Pod", "{metadata: {name: x}, " + spec + "}")["spec"]["terminationGracePeriodSeconds"] == 1
+    assert warned("PodTemplate", "{metadata: {name: x}, template: {" + spec + "}}") == [
+        "template.spec.terminationGracePeriodSeconds: must be >= 0; "
+        "negative values are invalid and will be treated as 1"
+    ]

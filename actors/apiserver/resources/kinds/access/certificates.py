@@ -8,6 +8,7 @@ and Denied conditions. The `status` subresource can add the Failed condition and
 import base64
 import binascii
 import re
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -17,6 +18,7 @@ from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubreso
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
+from kubus.api.meta import rfc3339
 
 GROUP = "certificates.k8s.io"
 LEGACY_UNKNOWN_SIGNER = "kubernetes.io/legacy-unknown"
@@ -46,20 +48,22 @@ class CertificateSigningRequestStrategy(StatusSubresourceStrategy):
         obj["spec"] = old["spec"]
 
     def prepare_for_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
-        """Accept the new status but keep the existing Approved and Denied conditions."""
-        status = obj.get("status") or {}
+        """Keep the existing Approved and Denied conditions. Validation rejects a request that adds or removes one."""
         super().prepare_for_status_update(obj, old)
-        frozen = [c for c in _conditions(old) if c.get("type") in _APPROVAL_CONDITION_TYPES]
-        others = [c for c in status.get("conditions") or () if c.get("type") not in _APPROVAL_CONDITION_TYPES]
-        obj["status"] = {**status}
-        _set_conditions(obj["status"], frozen + others)
+        conditions = list(_conditions(obj))
+        for kind in _APPROVAL_CONDITION_TYPES:
+            places = [i for i, condition in enumerate(conditions) if condition.get("type") == kind]
+            stored = _conditions_of_type(old, kind)
+            for i, condition in zip(places, stored, strict=True) if len(places) == len(stored) else ():
+                conditions[i] = condition
+        _set_conditions(obj["status"], conditions, old)
 
     def prepare_for_subresource_update(self, subresource: str, obj: dict[str, Any], old: dict[str, Any]) -> None:
         """Accept only the conditions from a request to the `approval` subresource."""
         conditions = _conditions(obj)
         super().prepare_for_status_update(obj, old)
         obj["status"] = {**(old.get("status") or {})}
-        _set_conditions(obj["status"], conditions)
+        _set_conditions(obj["status"], conditions, old)
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj.get("spec") or {}
@@ -76,21 +80,25 @@ class CertificateSigningRequestStrategy(StatusSubresourceStrategy):
         return causes
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        causes = _validate_conditions(obj)
-        certificate = (obj.get("status") or {}).get("certificate") or ""
-        before = (old.get("status") or {}).get("certificate") or ""
+        causes = self.validate_subresource_update("status", obj, old)
+        for kind in _APPROVAL_CONDITION_TYPES:
+            if len(_conditions_of_type(obj, kind)) > len(_conditions_of_type(old, kind)):
+                causes.append(field.forbidden("status.conditions", f'updates may not add a condition of type "{kind}"'))
+        certificate, before = ((one.get("status") or {}).get("certificate") or "" for one in (obj, old))
         if certificate != before:
             if before:
-                causes.append(field.forbidden("status.certificate", "certificate is immutable once set"))
+                causes.append(
+                    field.forbidden("status.certificate", "updates may not modify existing certificate content")
+                )
             causes += _validate_certificate(certificate)
         return causes
 
     def validate_subresource_update(self, subresource: str, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         causes = _validate_conditions(obj)
         for kind in (APPROVED, DENIED, FAILED):
-            if [c for c in _conditions(old) if c.get("type") == kind] and not _has_condition(obj, kind):
+            if len(_conditions_of_type(obj, kind)) < len(_conditions_of_type(old, kind)):
                 causes.append(
-                    field.forbidden("status.conditions", f"updates may not remove a condition of type {kind}")
+                    field.forbidden("status.conditions", f'updates may not remove a condition of type "{kind}"')
                 )
         return causes
 
@@ -185,12 +193,23 @@ def _conditions(obj: dict[str, Any]) -> list[dict[str, Any]]:
     return (obj.get("status") or {}).get("conditions") or []
 
 
-def _has_condition(obj: dict[str, Any], kind: str) -> bool:
-    return any(c.get("type") == kind for c in _conditions(obj))
+def _set_conditions(status: dict[str, Any], conditions: list[dict[str, Any]], old: dict[str, Any]) -> None:
+    """Store conditions in a status, and add the timestamps that the client omitted."""
+    now = rfc3339(time.time())
+    since = {(one.get("type"), one.get("status")): one.get("lastTransitionTime") for one in _conditions(old)}
+    status["conditions"] = [
+        {
+            **one,
+            "lastUpdateTime": one.get("lastUpdateTime") or now,
+            "lastTransitionTime": one.get("lastTransitionTime")
+            or since.get((one.get("type"), one.get("status")))
+            or now,
+        }
+        for one in conditions
+    ]
+    if not conditions:
+        del status["conditions"]
 
 
-def _set_conditions(status: dict[str, Any], conditions: list[dict[str, Any]]) -> None:
-    if conditions:
-        status["conditions"] = conditions
-    else:
-        status.pop("conditions", None)
+def _conditions_of_type(obj: dict[str, Any], kind: str) -> list[dict[str, Any]]:
+    return [condition for condition in _conditions(obj) if condition.get("type") == kind]

@@ -4,6 +4,7 @@ The objects named `exempt` and `catch-all` are mandatory, and changes to them ar
 """
 
 import math
+import re
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
@@ -18,10 +19,7 @@ DEFAULT_CONCURRENCY_SHARES = 30
 DEFAULT_QUEUES, DEFAULT_HAND_SIZE, DEFAULT_QUEUE_LENGTH = 64, 8, 50
 MAX_QUEUES = 10_000_000
 MAX_HAND_ENTROPY_BITS = 60  # hash bits available for shuffle sharding
-VERBS = frozenset(
-    ("get", "list", "create", "update", "patch", "delete", "deletecollection", "watch", "proxy", "post", "put", "head",
-     "options", "connect", "*")
-)  # fmt: skip
+VERBS = frozenset(("get", "list", "create", "update", "patch", "delete", "deletecollection", "watch", "proxy", "*"))
 
 
 class FlowSchemaStrategy(StatusSubresourceStrategy):
@@ -121,13 +119,22 @@ def _validate_rule(rule: dict[str, Any], at: str) -> list[Cause]:
         if not one.get("namespaces") and not one.get("clusterScope"):
             detail = "resource rules that are not cluster scoped must supply at least one namespace"
             causes.append(field.required(f"{here}.namespaces", detail))
+        elif "*" in (namespaces := one.get("namespaces") or ()):
+            causes += _validate_wildcard_list(one, here, "namespaces")
+        else:
+            for j, namespace in enumerate(namespaces):
+                causes += field.to_causes(f"{here}.namespaces[{j}]", namespace, names.dns_label(namespace))
     for i, one in enumerate(rule.get("nonResourceRules") or ()):
         here = f"{at}.nonResourceRules[{i}]"
         causes += _validate_wildcard_list(one, here, "verbs", VERBS)
         causes += _validate_wildcard_list(one, here, "nonResourceURLs")
         for j, path in enumerate(one.get("nonResourceURLs") or ()):
-            if path != "*" and (not path.startswith("/") or "*" in path.removesuffix("/*")):
-                detail = "must start with slash, and may contain a wildcard only as a trailing /*"
+            if path != "*" and (
+                not path.startswith("/") or re.search(r"[* ]|//", path.removesuffix("*" if path.endswith("/*") else ""))
+            ):
+                detail = (
+                    "must start with a slash, contain no spaces or double slashes, and have * only as a trailing /*"
+                )
                 causes.append(field.invalid(f"{here}.nonResourceURLs[{j}]", path, detail))
     return causes
 
@@ -147,6 +154,9 @@ def _validate_subject(subject: dict[str, Any], at: str) -> list[Cause]:
     else:
         needed = ("namespace", "name") if kind == "ServiceAccount" else ("name",)
         causes += [field.required(f"{at}.{part}.{name}") for name in needed if not given.get(name)]
+        for name, check in (("namespace", names.dns_label), ("name", names.dns_subdomain)):
+            if kind == "ServiceAccount" and (value := given.get(name)) and (name, value) != ("name", "*"):
+                causes += field.to_causes(f"{at}.{part}.{name}", value, check(value))
     return causes
 
 
@@ -213,3 +223,9 @@ def _hand_size_error(hand: int, queues: int) -> str:
     if hand * math.log2(queues) > MAX_HAND_ENTROPY_BITS:
         return f"required entropy bits of deckSize {queues} and handSize {hand} should not be greater than 60"
     return ""
+
+
+def validate_flow_control_conditions(conditions: list[dict[str, Any]], path: str) -> list[Cause]:
+    kinds = [condition.get("type", "") for condition in conditions]
+    causes = [field.required(f"{path}[{i}].type") for i, kind in enumerate(kinds) if not kind]
+    return causes + [field.duplicate(f"{path}[{i}].type", kinds[i]) for i in field.duplicate_indexes(kinds)]

@@ -2,7 +2,6 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
@@ -60,8 +59,6 @@ class ClusterRoleStrategy(RoleStrategy):
                 causes.append(
                     field.required(path, "at least one clusterRoleSelector required if aggregationRule is non-nil")
                 )
-            for i, selector in enumerate(selectors):
-                causes += validate_label_selector(selector, f"{path}[{i}]")
         return causes
 
 

@@ -2,11 +2,16 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.pods.placement import LABEL_OPERATORS, validate_match_expression
+from kubus.actors.apiserver.resources.kinds.pods.placement import (
+    LABEL_OPERATORS,
+    validate_label_requirement,
+    validate_match_expression,
+)
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names
 from kubus.api.errors import Cause
+
+_SERVER_SET_METADATA = ("creationTimestamp", "managedFields", "namespace")
 
 
 class AccessReviewStrategy(Strategy):
@@ -30,6 +35,13 @@ class AccessReviewStrategy(Strategy):
             causes.append(field.invalid("spec.resourceAttributes", None, detail))
         if not self.of_self and not spec.get("user") and not spec.get("groups"):
             causes.append(field.invalid("spec.user", "", "at least one of user or group must be specified"))
+        metadata = {
+            name: value
+            for name, value in obj["metadata"].items()
+            if name not in _SERVER_SET_METADATA and value is not None
+        }
+        if metadata:
+            causes.append(field.invalid("metadata", metadata, "must be empty"))
         if self.of_namespace:
             causes += _validate_local_review(spec, obj["metadata"].get("namespace", ""))
         for name in ("fieldSelector", "labelSelector"):
@@ -66,7 +78,7 @@ def _validate_requirement(term: dict[str, Any], at: str, is_label: bool) -> list
     """Validate a selector requirement. Unknown operators are allowed because a newer client may send them."""
     key, causes = term.get("key", ""), list[Cause]()
     if is_label:
-        causes += field.to_causes(f"{at}.key", key, names.qualified_name(key))
+        causes += validate_label_requirement(term, at)
     elif not key:
         causes.append(field.required(f"{at}.key", "must be specified"))
     return causes + (

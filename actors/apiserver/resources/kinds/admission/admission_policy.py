@@ -4,7 +4,6 @@ import re
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.admission import admission_rules as rules
-from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
@@ -25,6 +24,7 @@ _CEL_RESERVED = frozenset(
 
 Object = dict[str, Any]
 DeclaredVariables = tuple[tuple[str, ...], tuple[str, ...]]  # (top-level CEL variables, names under `variables`)
+_is_field_reference = re.compile(r"(?:[\w.*@$ -]|\[[^][]*])*").fullmatch  # the outline of a JSONPath
 
 
 def default_match_resources(constraints: Object | None) -> None:
@@ -117,11 +117,6 @@ class AdmissionPolicyBindingStrategy(Strategy):
 
 def _validate_common_spec(spec: Object) -> list[Cause]:
     causes = field.one_of("spec.failurePolicy", spec.get("failurePolicy", "Fail"), rules.FAILURE_POLICIES)
-    kind = spec.get("paramKind")
-    if kind is not None:
-        for name in ("apiVersion", "kind"):
-            if not kind.get(name):
-                causes.append(field.required(f"spec.paramKind.{name}"))
     if spec.get("matchConstraints") is None:
         causes.append(field.required("spec.matchConstraints"))
     causes += _validate_match_resources(spec.get("matchConstraints"), "spec.matchConstraints", needs_rules=True)
@@ -148,8 +143,7 @@ def _declared_variables(spec: Object) -> DeclaredVariables:
 def _validate_match_resources(constraints: Object | None, at: str, *, needs_rules: bool) -> list[Cause]:
     if constraints is None:
         return []
-    causes = rules.validate_selectors(constraints, at)
-    causes += field.one_of(f"{at}.matchPolicy", constraints.get("matchPolicy", "Equivalent"), rules.MATCH_POLICIES)
+    causes = field.one_of(f"{at}.matchPolicy", constraints.get("matchPolicy", "Equivalent"), rules.MATCH_POLICIES)
     if needs_rules and not constraints.get("resourceRules"):
         causes.append(field.required(f"{at}.resourceRules"))
     for name in ("resourceRules", "excludeResourceRules"):
@@ -202,7 +196,7 @@ def _validate_validation_rule(validation: Object, at: str, known: DeclaredVariab
         text = validation["messageExpression"]
         where = f"{at}.messageExpression"
         causes += rules.validate_expression(text, where, rules.STRING, *known)
-    if validation.get("reason"):
+    if "reason" in validation:
         causes += field.one_of(f"{at}.reason", validation["reason"], VALIDATION_REASONS)
     return causes
 
@@ -258,8 +252,6 @@ def _validate_param_ref(reference: Object | None, at: str) -> list[Cause]:
         causes.append(field.required(at, "one of name or selector must be specified"))
     elif name:
         causes += field.to_causes(f"{at}.name", name, names.path_segment(name))
-    else:
-        causes += validate_label_selector(selector, f"{at}.selector")
     action = reference.get("parameterNotFoundAction")
     return causes + field.required_one_of(f"{at}.parameterNotFoundAction", action, PARAM_NOT_FOUND_ACTIONS)
 
@@ -273,4 +265,26 @@ def _validate_validation_actions(actions: list[str]) -> list[Cause]:
     if "Deny" in actions and "Warn" in actions:
         detail = "must not contain both Deny and Warn (repeating the same validation failure information in the API "
         causes.append(field.invalid(at, actions, f"{detail}response and headers serves no purpose)"))
+    return causes
+
+
+def validate_param_kind(param_kind: Object, at: str) -> list[Cause]:
+    api_version, kind = param_kind.get("apiVersion", ""), param_kind.get("kind", "")
+    group, _, version = api_version.rpartition("/")
+    wrong = [*(names.dns_subdomain(group) if group else ()), *names.dns_label_1035(version)] if api_version else []
+    causes = field.to_causes(f"{at}.apiVersion", api_version, wrong)
+    return causes + field.to_causes(f"{at}.kind", kind, names.dns_label_1035(kind.lower()) if kind else ())
+
+
+def validate_resource_names(resource_names: list[str], path: str) -> list[Cause]:
+    causes = [field.duplicate(f"{path}[{i}]", resource_names[i]) for i in field.duplicate_indexes(resource_names)]
+    for i, name in enumerate(resource_names):
+        causes += field.to_causes(f"{path}[{i}]", name, names.path_segment(name))
+    return causes
+
+
+def validate_expression_warning(warning: Object, at: str) -> list[Cause]:
+    causes = [field.required(f"{at}.{name}") for name in ("warning", "fieldRef") if not warning.get(name, "").strip()]
+    if not _is_field_reference(reference := warning.get("fieldRef", "").strip()):
+        causes.append(field.invalid(f"{at}.fieldRef", reference, "invalid JSONPath"))
     return causes

@@ -1,9 +1,7 @@
 """Defaulting and validation of the rules, selectors and match conditions that webhooks and policies share."""
 
-from bisect import bisect_left
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
@@ -41,33 +39,33 @@ def validate_rule(rule: dict[str, Any], at: str) -> list[Cause]:
         if len(values) > 1 and "*" in values:
             detail = f"if '*' is present, must not specify other API {wildcard}"
             causes.append(field.invalid(f"{at}.{name}", values, detail))
+    causes += [
+        field.required(f"{at}.apiVersions[{i}]") for i, one in enumerate(rule.get("apiVersions") or ()) if not one
+    ]
     causes += _validate_resources(rule.get("resources") or [], f"{at}.resources")
     return causes + field.one_of(f"{at}.scope", rule.get("scope", "*"), SCOPES)
 
 
 def _validate_resources(resources: list[str], at: str) -> list[Cause]:
+    """Validate that no resource follows a wildcard that already includes it."""
     causes = [] if resources else [field.required(at)]
     if len(resources) > 1 and "*/*" in resources:
         causes.append(field.invalid(at, resources, "if '*/*' is present, must not specify other resources"))
-    ordered = sorted(set(resources))
+    plain = [one for one in resources if one and "/" not in one]
+    if "*" in plain and plain[-1] != "*":
+        causes.append(
+            field.invalid(at, resources, "if '*' is present, must not specify other resources without subresources")
+        )
+    seen: set[str] = set()
     for i, one in enumerate(resources):
+        resource, slash, subresource = one.partition("/")
         if not one:
             causes.append(field.required(f"{at}[{i}]"))
-        elif one.endswith("/*") and one != "*/*" and _overlaps_wildcard(ordered, one):
-            detail = f"if '{one}' is present, must not specify {one[:-1]}x"
-            causes.append(field.invalid(f"{at}[{i}]", one, detail))
+        for wildcard in (f"{resource}/*", f"*/{subresource}") if slash else ():
+            if wildcard in seen:
+                causes.append(field.invalid(f"{at}[{i}]", one, f"if '{wildcard}' is present, must not specify {one}"))
+        seen.add(one)
     return causes
-
-
-def _overlaps_wildcard(ordered: list[str], one: str) -> bool:
-    """Return whether a wildcard such as `pods/*` overlaps with another subresource in the sorted list."""
-    first = bisect_left(ordered, one[:-1])
-    return any(other != one and other.startswith(one[:-1]) for other in ordered[first : first + 2])
-
-
-def validate_selectors(part: dict[str, Any], at: str) -> list[Cause]:
-    causes = validate_label_selector(part.get("namespaceSelector"), f"{at}.namespaceSelector")
-    return causes + validate_label_selector(part.get("objectSelector"), f"{at}.objectSelector")
 
 
 def validate_match_conditions(

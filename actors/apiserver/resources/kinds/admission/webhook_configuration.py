@@ -21,7 +21,7 @@ Object = dict[str, Any]
 
 
 class WebhookConfigurationStrategy(Strategy):
-    allow_unconditional_update = True
+    allow_unconditional_update = False
     finalizers_are_ours = False
 
     def __init__(self, *, mutating: bool) -> None:
@@ -74,7 +74,6 @@ class WebhookConfigurationStrategy(Strategy):
         if self._mutating:
             policy = hook.get("reinvocationPolicy", "Never")
             causes += field.one_of(f"{at}.reinvocationPolicy", policy, rules.REINVOCATION_POLICIES)
-        causes += rules.validate_selectors(hook, at)
         causes += rules.validate_match_conditions(hook.get("matchConditions"), f"{at}.matchConditions")
         causes += _validate_review_versions(hook.get("admissionReviewVersions") or [], f"{at}.admissionReviewVersions")
         return causes + validate_client_config(hook.get("clientConfig") or {}, f"{at}.clientConfig")
@@ -149,7 +148,7 @@ def _validate_service(service: Object, at: str) -> list[Cause]:
     port = service.get("port", HTTPS_PORT)
     causes += field.to_causes(f"{at}.port", port, names.port_number(port))
     path = service.get("path")
-    if path is None or path == "/":
+    if path in (None, "", "/"):
         return causes
     if not path.startswith("/"):
         return [*causes, field.invalid(f"{at}.path", path, "must start with a '/'")]

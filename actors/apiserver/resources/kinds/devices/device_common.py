@@ -7,7 +7,7 @@ from typing import Any
 
 import orjson
 
-from kubus.actors.apiserver.resources.kinds.storage.csi import validate_driver_name
+from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_driver_name
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause

@@ -23,7 +23,7 @@ from kubus.actors.apiserver.resources.kinds.devices.device_common import (
 )
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_node_selector
 from kubus.actors.apiserver.resources.kinds.status_strategy import validate_conditions
-from kubus.actors.apiserver.resources.kinds.storage.csi import validate_driver_name
+from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_driver_name
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api.errors import Cause
 

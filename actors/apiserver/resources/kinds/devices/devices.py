@@ -11,20 +11,13 @@ from kubus.actors.apiserver.resources.kinds.devices.device_common import (
 )
 from kubus.actors.apiserver.resources.kinds.devices.device_slices import validate_slice
 from kubus.actors.apiserver.resources.kinds.devices.device_status import validate_claim_status
+from kubus.actors.apiserver.resources.kinds.pods.resource_lists import is_extended_resource
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.kinds.storage.csi import validate_immutable_fields
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names
 from kubus.api.errors import Cause
 from kubus.api.meta import rfc3339
-
-
-def _is_extended_resource_name(name: str) -> bool:
-    """Return whether the name is a valid extended resource name."""
-    if "/" not in name or "kubernetes.io/" in name or name.startswith("requests."):
-        return False
-    return not names.qualified_name(f"requests.{name}")
 
 
 class DeviceClassStrategy(StatusSubresourceStrategy):
@@ -41,7 +34,7 @@ class DeviceClassStrategy(StatusSubresourceStrategy):
             "spec.config", spec.get("config") or [], MAX_CONFIGURATIONS, validate_configuration
         )
         name = spec.get("extendedResourceName")
-        if name is not None and not _is_extended_resource_name(name):
+        if name is not None and not is_extended_resource(name):
             detail = "must be a valid extended resource name"
             causes.append(field.invalid("spec.extendedResourceName", name, detail))
         return causes

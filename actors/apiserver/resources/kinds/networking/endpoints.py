@@ -15,6 +15,7 @@ MAX_PORTS = 20_000
 _LINK_LOCAL_MULTICAST = {4: ipaddress.ip_network("224.0.0.0/24"), 6: ipaddress.ip_network("ff02::/16")}
 _PROTOCOLS = ("TCP", "UDP", "SCTP")
 _ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")
+MAX_HINTS = 8  # zones or nodes per endpoint
 
 
 def validate_address(address: str, path: str) -> list[Cause]:
@@ -82,7 +83,9 @@ class EndpointSliceStrategy(Strategy):
         obj["metadata"]["generation"] = 1
 
     def prepare_for_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
-        if any(obj.get(name) != old.get(name) for name in ("endpoints", "ports", "addressType")):
+        if any(obj.get(name) != old.get(name) for name in ("endpoints", "ports", "addressType")) or obj["metadata"].get(
+            "labels"
+        ) != old["metadata"].get("labels"):
             obj["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
@@ -111,17 +114,34 @@ class EndpointSliceStrategy(Strategy):
         for i, address in enumerate(addresses[:MAX_ADDRESSES]):
             path = f"{at}.addresses[{i}]"
             if kind == "FQDN":
-                causes += field.to_causes(path, address, names.dns_subdomain(address))
+                causes += field.to_causes(path, address, _fully_qualified_domain(address))
                 continue
             wrong = validate_address(address, path)
             if not wrong and (":" in address) != (kind == "IPv6"):
                 wrong = [field.invalid(path, address, f"must be an {kind} address")]
             causes += wrong
-        if hostname := endpoint.get("hostname"):
-            causes += field.to_causes(f"{at}.hostname", hostname, names.dns_label(hostname))
-        return causes
+        return causes + (_validate_hints(endpoint["hints"], f"{at}.hints") if "hints" in endpoint else [])
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         if obj.get("addressType") != old.get("addressType"):
             return [field.immutable("addressType", obj.get("addressType"))]
         return []
+
+
+def _validate_hints(hints: dict[str, Any], path: str) -> list[Cause]:
+    causes = []
+    for kind, check in (("forZones", names.label_value), ("forNodes", names.dns_subdomain)):
+        values = [hint.get("name", "") for hint in hints.get(kind) or ()]
+        if len(values) > MAX_HINTS:
+            causes.append(field.too_many(f"{path}.{kind}", len(values), MAX_HINTS))
+        for i, value in enumerate(values):
+            causes += field.to_causes(f"{path}.{kind}[{i}].name", value, check(value))
+        causes += [field.duplicate(f"{path}.{kind}[{i}].name", values[i]) for i in field.duplicate_indexes(values)]
+    return causes
+
+
+def _fully_qualified_domain(name: str) -> list[str]:
+    labels = name.removesuffix(".").split(".")
+    if len(labels) < 2:
+        return ["should be a domain with at least two segments separated by dots"]
+    return names.dns_subdomain(".".join(labels)) or [wrong for label in labels for wrong in names.dns_label(label)]

@@ -4,7 +4,6 @@ import ipaddress
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.networking.service import validate_ingress_load_balancer
-from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
 from kubus.actors.apiserver.resources.kinds.pods.probes import validate_port
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.resource import Strategy
@@ -17,6 +16,7 @@ _PROTOCOLS = ("TCP", "UDP", "SCTP")
 _INGRESS_CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 _INVALID_PATH_SEQUENCES = ("//", "/./", "/../", "%2f", "%2F")  # forbidden in Exact and Prefix paths
 _INVALID_PATH_SUFFIXES = ("/..", "/.")
+_MAX_CONTROLLER_CHARS = 250
 
 
 class IngressStrategy(StatusSubresourceStrategy):
@@ -29,15 +29,17 @@ class IngressStrategy(StatusSubresourceStrategy):
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj.get("spec") or {}
         causes = []
-        if not spec.get("rules") and not spec.get("defaultBackend"):
+        if not spec.get("rules") and "defaultBackend" not in spec:
             detail = "either `defaultBackend` or `rules` must be specified"
             causes.append(field.invalid("spec", spec.get("rules"), detail))
-        if spec.get("defaultBackend"):
+        if "defaultBackend" in spec:
             causes += _validate_backend(spec["defaultBackend"], "spec.defaultBackend")
         for i, rule in enumerate(spec.get("rules") or ()):
             at, host = f"spec.rules[{i}]", rule.get("host", "")
             if host:
                 causes += _validate_host(host, f"{at}.host")
+            if "http" in rule and not rule["http"].get("paths"):
+                causes.append(field.required(f"{at}.http.paths"))
             for j, path in enumerate((rule.get("http") or {}).get("paths") or ()):
                 causes += _validate_path(path, f"{at}.http.paths[{j}]")
         for i, tls in enumerate(spec.get("tls") or ()):
@@ -45,8 +47,6 @@ class IngressStrategy(StatusSubresourceStrategy):
                 causes += field.to_causes(
                     f"spec.tls[{i}].hosts[{j}]", host, names.dns_subdomain(host.removeprefix("*."))
                 )
-        if name := spec.get("ingressClassName"):
-            causes += field.to_causes("spec.ingressClassName", name, names.dns_subdomain(name))
         return causes
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
@@ -77,7 +77,7 @@ def _validate_path(path: dict[str, Any], at: str) -> list[Cause]:
     if not kind:
         return [field.required(f"{at}.pathType", "pathType must be specified")]
     causes = field.one_of(f"{at}.pathType", kind, _PATH_TYPES)
-    if kind != "ImplementationSpecific" and not value.startswith("/"):
+    if (value or kind != "ImplementationSpecific") and not value.startswith("/"):
         causes.append(field.invalid(f"{at}.path", value, "must be an absolute path"))
     elif kind != "ImplementationSpecific":
         causes += [
@@ -94,21 +94,28 @@ def _validate_path(path: dict[str, Any], at: str) -> list[Cause]:
 
 
 def _validate_backend(backend: dict[str, Any], at: str) -> list[Cause]:
-    service, other = backend.get("service"), backend.get("resource")
-    if (service is None) == (other is None):
-        if service is None:
-            return [field.required(at, "a service or a resource backend is required")]
-        return [field.invalid(at, backend, "cannot set both resource and service backends")]
+    service, resource = backend.get("service"), backend.get("resource")
+    if service is not None and resource is not None:
+        return [field.invalid(at, "", "cannot set both resource and service backends")]
+    if resource is not None:
+        return _validate_resource_reference(resource, f"{at}.resource")
     if service is None:
-        return []
-    name, where = service.get("name", ""), f"{at}.service.name"
-    causes = field.to_causes(where, name, names.dns_label(name)) if name else [field.required(where)]
-    port = service.get("port") or {}
-    if not port.get("name") and not port.get("number"):
-        return [*causes, field.required(f"{at}.service.port", "port name or number is required")]
-    if port.get("name") and port.get("number"):
-        return [*causes, field.invalid(f"{at}.service.port", port, "cannot set both port name & port number")]
-    return causes + validate_port(port.get("name") or port["number"], f"{at}.service.port")
+        return [field.invalid(at, "", "resource or service backend is required")]
+    causes = field.required_name(f"{at}.service.name", service.get("name"), names.dns_label)
+    name, number = ((service.get("port") or {}).get(part) for part in ("name", "number"))
+    if name and number:
+        return [*causes, field.invalid(at, "", "cannot set both port name & port number")]
+    if not name and not number:
+        return [*causes, field.required(at, "port name or number is required")]
+    return causes + validate_port(name or number or 0, f"{at}.service.port.{'name' if name else 'number'}")
+
+
+def _validate_resource_reference(reference: dict[str, Any], at: str) -> list[Cause]:
+    group = reference.get("apiGroup")
+    causes = [] if group is None else field.to_causes(f"{at}.apiGroup", group, names.dns_subdomain(group))
+    for name in ("kind", "name"):
+        causes += field.required_name(f"{at}.{name}", reference.get(name), names.path_segment)
+    return causes
 
 
 class IngressClassStrategy(Strategy):
@@ -121,6 +128,8 @@ class IngressClassStrategy(Strategy):
         if not controller:
             return [field.required("spec.controller")]
         causes = field.to_causes("spec.controller", controller, names.domain_prefixed_path(controller))
+        if len(controller) > _MAX_CONTROLLER_CHARS:
+            causes.append(field.too_long("spec.controller", _MAX_CONTROLLER_CHARS))
         return causes if parameters is None else causes + _validate_parameters(parameters, "spec.parameters")
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
@@ -129,14 +138,23 @@ class IngressClassStrategy(Strategy):
             return [field.immutable("spec.controller", controller)]
         return []
 
+    def default(self, obj: dict[str, Any]) -> None:
+        if (parameters := obj.setdefault("spec", {}).get("parameters")) is not None:
+            parameters.setdefault("scope", "Cluster")
+
+    def prepare_for_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
+        if obj["spec"] != old.get("spec"):
+            obj["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
+
 
 def _validate_parameters(parameters: dict[str, Any], at: str) -> list[Cause]:
-    causes = [field.required(f"{at}.{name}") for name in ("kind", "name") if not parameters.get(name)]
-    scope, namespace = parameters.get("scope", "Cluster"), parameters.get("namespace")
-    causes += field.one_of(f"{at}.scope", scope, ("Cluster", "Namespace"))
-    if scope == "Namespace" and not namespace:
+    scope, namespace = parameters["scope"], parameters.get("namespace")
+    causes = _validate_resource_reference(parameters, at) + field.one_of(f"{at}.scope", scope, ("Cluster", "Namespace"))
+    if scope == "Namespace" and namespace is None:
         causes.append(field.required(f"{at}.namespace", "`parameters.scope` is set to 'Namespace'"))
-    if scope == "Cluster" and namespace is not None:
+    elif scope == "Namespace":
+        causes += field.required_name(f"{at}.namespace", namespace, names.dns_label)
+    elif scope == "Cluster" and namespace is not None:
         causes.append(field.forbidden(f"{at}.namespace", "`parameters.scope` is set to 'Cluster'"))
     return causes
 
@@ -159,7 +177,7 @@ class NetworkPolicyStrategy(StatusSubresourceStrategy):
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj["spec"]
-        causes = validate_label_selector(spec.get("podSelector"), "spec.podSelector")
+        causes: list[Cause] = []
         if len(spec["policyTypes"]) > 2:
             detail = "may not specify more than two policyTypes"
             return [*causes, field.invalid("spec.policyTypes", spec["policyTypes"], detail)]
@@ -199,8 +217,6 @@ def _validate_peer(peer: dict[str, Any], at: str) -> list[Cause]:
     if block is not None and selects:
         return [field.forbidden(at, "may not specify both ipBlock and another peer")]
     causes: list[Cause] = []
-    for name in selects:
-        causes += validate_label_selector(peer[name], f"{at}.{name}")
     if block is None:
         return causes
     whole = block.get("cidr", "")

@@ -11,7 +11,7 @@ from typing import Any
 from kubus.actors.apiserver.resources.kinds.networking import service_families
 from kubus.actors.apiserver.resources.kinds.networking.endpoints import validate_address
 from kubus.actors.apiserver.resources.kinds.pods.probes import validate_port
-from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy, validate_conditions
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.resources.validation.metadata import validate_labels
 from kubus.api import names
@@ -20,6 +20,7 @@ from kubus.api.errors import Cause
 DEFAULT_IP_MODE = "VIP"
 _IP_MODES = (DEFAULT_IP_MODE, "Proxy")
 _LOAD_BALANCER_INGRESS_PATH = "status.loadBalancer.ingress"
+_SOURCE_RANGES_ANNOTATION = "service.beta.kubernetes.io/load-balancer-source-ranges"
 
 
 def _load_balancer_ingress(obj: dict[str, Any]) -> list[dict[str, Any]]:
@@ -117,18 +118,18 @@ class ServiceStrategy(StatusSubresourceStrategy):
             port.setdefault("protocol", "TCP")
             if port.get("targetPort", 0) in (0, ""):
                 port["targetPort"] = port.get("port", 0)
-        if kind in _TYPES_WITH_NODE_PORTS or (kind == "ClusterIP" and spec.get("externalIPs")):
+        if _is_externally_accessible(spec):
             spec.setdefault("externalTrafficPolicy", "Cluster")
         if kind != "ExternalName":
             spec.setdefault("internalTrafficPolicy", "Cluster")
+        elif spec.get("internalTrafficPolicy") in ("Cluster", "Local"):
+            del spec["internalTrafficPolicy"]
         if kind == "LoadBalancer":
             spec.setdefault("allocateLoadBalancerNodePorts", True)
             set_default_ip_modes(obj)
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        return validate_service_load_balancer(obj) + validate_conditions(
-            obj["status"].get("conditions"), "status.conditions"
-        )
+        return validate_service_load_balancer(obj)
 
     def initial_status(self, obj: dict[str, Any]) -> dict[str, Any]:
         return {"loadBalancer": {}}
@@ -144,8 +145,9 @@ class ServiceStrategy(StatusSubresourceStrategy):
         _sync_cluster_ips(spec, before)
         if needs_cluster_ip(spec) and needs_cluster_ip(before):
             _preserve_cluster_ips(spec, before)
-        if spec["type"] in _TYPES_WITH_NODE_PORTS and before.get("type") in _TYPES_WITH_NODE_PORTS:
-            _preserve_node_ports(spec, before)
+        if spec["type"] != "LoadBalancer" and _load_balancer_ingress(obj):
+            obj["status"] = {**obj["status"], "loadBalancer": {}}
+        _preserve_node_ports(spec, before)
         _drop_type_dependent_fields(spec, before)
         service_families.default_ip_families(spec, before, self._families)
 
@@ -165,13 +167,17 @@ class ServiceStrategy(StatusSubresourceStrategy):
                 causes.append(field.required("spec.externalName"))
         for i, address in enumerate(spec.get("externalIPs") or ()):
             causes += validate_address(address, f"spec.externalIPs[{i}]")
-        return causes + _validate_load_balancer(spec)
+        return (
+            causes
+            + _validate_load_balancer(spec)
+            + _validate_annotations(obj["metadata"].get("annotations") or {}, spec)
+        )
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         spec, before = obj["spec"], old["spec"]
         causes = []
         if spec["type"] == before.get("type") == "LoadBalancer":
-            if (had := before.get("loadBalancerClass")) is not None and spec.get("loadBalancerClass") != had:
+            if spec.get("loadBalancerClass") != before.get("loadBalancerClass"):
                 causes.append(
                     field.invalid("spec.loadBalancerClass", spec.get("loadBalancerClass"), "may not change once set")
                 )
@@ -208,39 +214,36 @@ def _preserve_cluster_ips(spec: dict, before: dict) -> None:
 
 
 def _preserve_node_ports(spec: dict, before: dict) -> None:
-    """Keep the previous node port of each port that the update leaves without one."""
-    had = {(port.get("protocol"), port.get("port")): port.get("nodePort") for port in before.get("ports") or ()}
-    used = {port.get("nodePort") for port in spec.get("ports") or () if port.get("nodePort")}
-    for port in spec.get("ports") or ():
-        kept = had.get((port.get("protocol"), port.get("port")))
-        if kept and not port.get("nodePort") and kept not in used:
-            port["nodePort"] = kept
-    if spec["type"] == "LoadBalancer" and before.get("healthCheckNodePort"):
+    """Keep the node ports that the update leaves unset. A port is identified by its name."""
+    if _allocates_node_ports(spec) and _allocates_node_ports(before):
+        had, used = {port.get("name"): port.get("nodePort") for port in before.get("ports") or ()}, _node_ports(spec)
+        for port in spec.get("ports") or ():
+            if (kept := had.get(port.get("name"))) and not port.get("nodePort") and kept not in used:
+                port["nodePort"] = kept
+    if _needs_health_check(spec) and _needs_health_check(before) and "healthCheckNodePort" in before:
         spec.setdefault("healthCheckNodePort", before["healthCheckNodePort"])
 
 
 def _drop_type_dependent_fields(spec: dict, before: dict) -> None:
-    """Drop the fields that applied only to the previous Service type, unless the update also changed them."""
-    kind, was = spec["type"], before.get("type")
-    is_reached = kind in _TYPES_WITH_NODE_PORTS or spec.get("externalIPs")
-    if not is_reached and spec.get("externalTrafficPolicy") == before.get("externalTrafficPolicy"):
-        spec.pop("externalTrafficPolicy", None)
-    if kind == was:
-        return
-    if kind == "ExternalName":
-        if spec.get("clusterIP") == before.get("clusterIP"):
-            for name in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"):
-                spec.pop(name, None)
-        spec.pop("internalTrafficPolicy", None)
-    if kind not in _TYPES_WITH_NODE_PORTS:
-        had = {port.get("nodePort") for port in before.get("ports") or ()}
+    """Drop the fields that applied before the update but no longer do, unless the update also changed them."""
+    obsolete: list[str] = []
+    if needs_cluster_ip(before) and not needs_cluster_ip(spec):
+        obsolete += ["ipFamilies", "ipFamilyPolicy"]
+        if spec.get("clusterIPs") == before.get("clusterIPs"):
+            obsolete += ["clusterIP", "clusterIPs"]
+    if _is_externally_accessible(before) and not _is_externally_accessible(spec):
+        obsolete.append("externalTrafficPolicy")
+    if _needs_health_check(before) and not _needs_health_check(spec):
+        obsolete.append("healthCheckNodePort")
+    if before.get("type") == "LoadBalancer" != spec["type"]:
+        obsolete += ["allocateLoadBalancerNodePorts", "loadBalancerClass"]
+    for name in obsolete:
+        if spec.get(name) == before.get(name):
+            spec.pop(name, None)
+    loses_node_ports = before.get("type") in _TYPES_WITH_NODE_PORTS and spec["type"] not in _TYPES_WITH_NODE_PORTS
+    if loses_node_ports and _node_ports(spec) <= _node_ports(before):
         for port in spec.get("ports") or ():
-            if port.get("nodePort") in had:
-                port.pop("nodePort", None)
-    if kind != "LoadBalancer":
-        for name in ("allocateLoadBalancerNodePorts", "loadBalancerClass", "healthCheckNodePort"):
-            if spec.get(name) == before.get(name):
-                spec.pop(name, None)
+            port.pop("nodePort", None)
 
 
 def _validate_cluster_ips(spec: dict, families: Sequence[str]) -> list[Cause]:
@@ -279,8 +282,6 @@ def _validate_ports(spec: dict) -> list[Cause]:
         causes += field.to_causes(f"{at}.port", number, names.port_number(number))
         causes += field.required_one_of(f"{at}.protocol", port.get("protocol", ""), _PROTOCOLS)
         causes += validate_port(port.get("targetPort", 0), f"{at}.targetPort")
-        if (protocol := port.get("appProtocol")) is not None:
-            causes += field.to_causes(f"{at}.appProtocol", protocol, names.qualified_name(protocol))
         identity = (port.get("protocol"), number)
         if identity in seen:
             causes.append(field.duplicate(at, {"protocol": identity[0], "port": number}))
@@ -290,16 +291,33 @@ def _validate_ports(spec: dict) -> list[Cause]:
 
 
 def _validate_node_port(spec: dict, port: dict, at: str, seen: set[tuple]) -> list[Cause]:
+    """Validate a node port. The allocator checks its range."""
     number = port.get("nodePort", 0)
     if not number:
         return []
-    if spec["type"] not in _TYPES_WITH_NODE_PORTS:
-        return [field.forbidden(f"{at}.nodePort", f"may not be used when `type` is '{spec['type']}'")]
+    if spec["type"] == "ClusterIP":
+        return [field.forbidden(f"{at}.nodePort", "may not be used when `type` is 'ClusterIP'")]
     identity = (port.get("protocol"), number)
     if identity in seen:
         return [field.duplicate(f"{at}.nodePort", number)]
     seen.add(identity)
-    return field.to_causes(f"{at}.nodePort", number, names.port_number(number))
+    return []
+
+
+def _validate_annotations(annotations: dict[str, str], spec: dict) -> list[Cause]:
+    causes = []
+    mode = annotations.get(_TOPOLOGY_MODE_ANNOTATION)
+    if mode is not None and annotations.get(_TOPOLOGY_HINTS_ANNOTATION, mode) != mode:
+        detail = f"must match annotations[{_TOPOLOGY_HINTS_ANNOTATION}] when both are specified"
+        causes.append(field.invalid(f"metadata.annotations[{_TOPOLOGY_MODE_ANNOTATION}]", mode, detail))
+    ranges, at = annotations.get(_SOURCE_RANGES_ANNOTATION), f"metadata.annotations[{_SOURCE_RANGES_ANNOTATION}]"
+    if ranges is None or spec.get("loadBalancerSourceRanges"):
+        return causes
+    if spec["type"] != "LoadBalancer":
+        causes.append(field.forbidden(at, "may only be used when `type` is 'LoadBalancer'"))
+    for text in ranges.split(",") if ranges.strip() else ():
+        causes += field.to_causes(at, text.strip(), names.cidr(text.strip()))
+    return causes
 
 
 def _validate_load_balancer(spec: dict) -> list[Cause]:
@@ -327,12 +345,12 @@ def _validate_session_affinity(spec: dict) -> list[Cause]:
 def _validate_traffic_policies(spec: dict) -> list[Cause]:
     causes = []
     external, internal = spec.get("externalTrafficPolicy"), spec.get("internalTrafficPolicy")
-    if external and not (spec["type"] in _TYPES_WITH_NODE_PORTS or spec.get("externalIPs")):
+    if external and not _is_externally_accessible(spec):
         detail = "may only be set for externally-accessible services"
         causes.append(field.invalid("spec.externalTrafficPolicy", external, detail))
     elif external:
         causes += field.one_of("spec.externalTrafficPolicy", external, ("Cluster", "Local"))
-    if internal:
+    if internal is not None:
         causes += field.one_of("spec.internalTrafficPolicy", internal, ("Cluster", "Local"))
     check = spec.get("healthCheckNodePort", 0)
     if check and (spec["type"] != "LoadBalancer" or external != "Local"):
@@ -396,3 +414,21 @@ def _address_warnings(text: str, path: str) -> list[str]:
     if str(address) == text:
         return []
     return [f'{path}: IPv6 address "{text}" should be in RFC 5952 canonical format ("{address}")']
+
+
+def _is_externally_accessible(spec: dict) -> bool:
+    kind = spec.get("type")
+    return kind in _TYPES_WITH_NODE_PORTS or (kind == "ClusterIP" and bool(spec.get("externalIPs")))
+
+
+def _allocates_node_ports(spec: dict) -> bool:
+    kind = spec.get("type")
+    return kind == "NodePort" or (kind == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts", True))
+
+
+def _needs_health_check(spec: dict) -> bool:
+    return spec.get("type") == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
+
+
+def _node_ports(spec: dict) -> set[int]:
+    return {port["nodePort"] for port in spec.get("ports") or () if port.get("nodePort")}

@@ -24,9 +24,6 @@ class IPAddressStrategy(Strategy):
         canonical = str(ipaddress.ip_address(name))
         return [] if name == canonical else [f'must be in canonical form ("{canonical}")']
 
-    def prepare_for_create(self, obj: dict[str, Any]) -> None:
-        obj["metadata"]["generation"] = 1
-
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         parent, at = (obj.get("spec") or {}).get("parentRef"), "spec.parentRef"
         if parent is None:

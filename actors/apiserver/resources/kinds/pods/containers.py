@@ -1,9 +1,11 @@
 """Validation for containers: names, images, ports, environment variables, mounts, resources and security contexts."""
 
-from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods import probes, resource_lists, volumes
+from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_file_path, validate_relative_path
+from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
@@ -11,13 +13,21 @@ from kubus.api.errors import Cause
 _PROTOCOLS = ("TCP", "UDP", "SCTP")
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
 _TERMINATION_POLICIES = ("File", "FallbackToLogsOnError")
-_FORBIDDEN_EPHEMERAL_FIELDS = ("ports", "livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "resources")
+_FORBIDDEN_EPHEMERAL_FIELDS = (
+    "ports",
+    "livenessProbe",
+    "readinessProbe",
+    "startupProbe",
+    "lifecycle",
+    "resizePolicy",
+    "restartPolicy",
+    "restartPolicyRules",
+)
 _ENV_VAR_SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
 _ENV_FIELD_PATHS = (
     "metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName", "spec.serviceAccountName", "status.hostIP",
     "status.hostIPs", "status.podIP", "status.podIPs",
 )  # fmt: skip
-_PROC_MOUNTS = ("Default", "Unmasked")
 _RESIZE_POLICIES = ("NotRequired", "RestartContainer")
 _RESOURCE_FIELDS = tuple(
     f"{kind}.{name}" for kind in ("limits", "requests") for name in ("cpu", "memory", "ephemeral-storage")
@@ -30,6 +40,9 @@ _RESTART_ACTIONS = ("Restart", "RestartAllContainers")
 _EXIT_CODE_OPERATORS = ("In", "NotIn")
 _MAX_RESTART_RULES = 20
 _MAX_EXIT_CODES = 255
+MAX_USER_ID = 2**31 - 1  # also for group IDs
+_CPU_DIVISORS = ("1m", "1")
+_BYTE_DIVISORS = ("1", *(f"1{unit}" for unit in "kMGTPE"), *(f"1{unit}i" for unit in "KMGTPE"))
 
 
 def validate_containers(spec: dict[str, Any], path: str) -> list[Cause]:
@@ -51,12 +64,12 @@ def validate_containers(spec: dict[str, Any], path: str) -> list[Cause]:
             if name in seen:
                 causes.append(field.duplicate(f"{at}.name", name))
             seen.add(name)
-            causes += _validate_host_port(container, ports, bool(spec.get("hostNetwork")), at)
+            causes += _validate_host_port(container, ports, kind == "containers" and bool(spec.get("hostNetwork")), at)
             if kind == "initContainers":
                 ports = set()  # init containers run sequentially, so their host ports cannot conflict
                 causes += _validate_init_container(container, at)
             elif kind == "ephemeralContainers":
-                causes += _validate_ephemeral_container(container, at)
+                causes += _validate_ephemeral_container(container, at, spec)
     return causes
 
 
@@ -71,8 +84,6 @@ def _validate_container(
         causes += field.to_causes(f"{path}.name", name, names.dns_label(name))
     if not image:
         causes.append(field.required(f"{path}.image"))
-    elif image != image.strip():
-        causes.append(field.invalid(f"{path}.image", image, "must not have leading or trailing whitespace"))
     policy = container.get("terminationMessagePolicy", "")
     causes += field.required_one_of(f"{path}.terminationMessagePolicy", policy, _TERMINATION_POLICIES)
     causes += field.required_one_of(f"{path}.imagePullPolicy", container.get("imagePullPolicy", ""), _PULL_POLICIES)
@@ -82,6 +93,8 @@ def _validate_container(
     causes += probes.validate_probes_and_hooks(container, path, spec)
     causes += _validate_resize_policy(container.get("resizePolicy"), f"{path}.resizePolicy", spec)
     causes += _validate_security_context(container.get("securityContext"), f"{path}.securityContext")
+    if spec.get("hostUsers") is False and container.get("volumeDevices"):
+        causes.append(field.forbidden(f"{path}.volumeDevices", "when `hostUsers` is false"))
     proc_mount = (container.get("securityContext") or {}).get("procMount")
     if proc_mount == "Unmasked" and spec.get("hostUsers") is not False:
         detail = "`hostUsers` must be false to use `Unmasked`"
@@ -166,16 +179,10 @@ def _validate_env(container: dict[str, Any], mounted: dict[str, dict], path: str
             detail = "must specify one of: `configMapRef` or `secretRef`" if not given else "may not have both"
             causes.append(field.invalid(at, "", detail))
         for kind in given:
-            causes += _validate_reference_name(source[kind], "name", f"{at}.{kind}", names.dns_subdomain)
+            causes += field.required_name(
+                f"{at}.{kind}.name", source[kind].get("name"), partial(names.dns_subdomain, prefix=True)
+            )
     return causes
-
-
-def _validate_reference_name(
-    reference: dict[str, Any], name: str, at: str, check: Callable[[str], list[str]]
-) -> list[Cause]:
-    """Validate a required name field of a reference."""
-    value = reference.get(name, "")
-    return field.to_causes(f"{at}.{name}", value, check(value)) if value else [field.required(f"{at}.{name}")]
 
 
 def _validate_env_source(variable: dict[str, Any], mounted: dict[str, dict], at: str) -> list[Cause]:
@@ -191,14 +198,10 @@ def _validate_env_source(variable: dict[str, Any], mounted: dict[str, dict], at:
     for kind in given:
         reference = source[kind]
         if kind == "fieldRef":
-            causes += volumes.validate_field_path(
-                reference.get("fieldPath", ""), f"{at}.fieldRef.fieldPath", _ENV_FIELD_PATHS
-            )
-        elif kind == "resourceFieldRef":
-            causes += validate_resource_field(reference, f"{at}.{kind}")
+            causes += volumes.validate_field_selector(reference, f"{at}.fieldRef", _ENV_FIELD_PATHS)
         elif kind in ("configMapKeyRef", "secretKeyRef"):
-            causes += _validate_reference_name(reference, "name", f"{at}.{kind}", names.dns_subdomain)
-            causes += _validate_reference_name(reference, "key", f"{at}.{kind}", names.config_key)
+            causes += field.required_name(f"{at}.{kind}.name", reference.get("name"), names.dns_subdomain)
+            causes += field.required_name(f"{at}.{kind}.key", reference.get("key"), names.config_key)
         elif kind == "fileKeyRef":
             causes += _validate_file_key_selector(reference, mounted, f"{at}.{kind}")
     return causes
@@ -213,10 +216,7 @@ def _validate_file_key_selector(reference: dict[str, Any], mounted: dict[str, di
         elif "emptyDir" not in mounted[volume]:
             causes.append(field.invalid(f"{at}.volumeName", volume, "must be a volume of type emptyDir"))
     if path := reference.get("path"):
-        wrong = volumes.validate_relative_path(path, f"{at}.path")
-        if not wrong and path.startswith(".."):
-            wrong = [field.invalid(f"{at}.path", path, "must not start with '..'")]
-        causes += wrong
+        causes += validate_file_path(path, f"{at}.path")
     if key := reference.get("key"):
         causes += field.to_causes(f"{at}.key", key, names.env_name(key))
     return causes
@@ -224,20 +224,37 @@ def _validate_file_key_selector(reference: dict[str, Any], mounted: dict[str, di
 
 def validate_resource_field(reference: dict[str, Any], at: str) -> list[Cause]:
     """Validate a ResourceFieldSelector."""
-    resource = reference.get("resource", "")
+    resource, divisor = reference.get("resource", ""), reference.get("divisor") or "0"
     if not resource:
-        return [field.required(f"{at}.resource")]
-    if resource.startswith(("limits.hugepages-", "requests.hugepages-")):
         return []
-    return field.one_of(f"{at}.resource", resource, _RESOURCE_FIELDS)
+    if not resource.startswith(("limits.hugepages-", "requests.hugepages-")) and resource not in _RESOURCE_FIELDS:
+        return [field.not_supported(f"{at}.resource", resource, _RESOURCE_FIELDS)]
+    name = resource.partition(".")[2]
+    supported = _CPU_DIVISORS if name == "cpu" else _BYTE_DIVISORS
+    if divisor == "0" or quantities.canonicalize(divisor) in supported:
+        return []
+    detail = f"only divisor's values {', '.join(supported)} are supported with the {name} resource"
+    return [field.invalid(f"{at}.divisor", resource, detail)]
+
+
+def validate_group_ids(groups: list[int], path: str) -> list[Cause]:
+    return [
+        cause for i, group in enumerate(groups) for cause in field.validate_range(f"{path}[{i}]", group, 0, MAX_USER_ID)
+    ]
+
+
+def validate_seccomp_profile(profile: dict[str, Any], path: str) -> list[Cause]:
+    return _validate_security_profile(profile, "seccomp", path, validate_relative_path)
+
+
+def validate_apparmor_profile(profile: dict[str, Any], path: str) -> list[Cause]:
+    return _validate_security_profile(profile, "AppArmor", path, _validate_apparmor_name)
 
 
 def _validate_security_context(security: dict[str, Any] | None, path: str) -> list[Cause]:
     if not security:
         return []
-    causes = validate_common_security_context(security, path)
-    if security.get("procMount"):
-        causes += field.one_of(f"{path}.procMount", security["procMount"], _PROC_MOUNTS)
+    causes = []
     if security.get("allowPrivilegeEscalation") is False:
         if security.get("privileged"):
             detail = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true"
@@ -248,31 +265,13 @@ def _validate_security_context(security: dict[str, Any] | None, path: str) -> li
     return causes
 
 
-def validate_common_security_context(security: dict[str, Any], path: str) -> list[Cause]:
-    """Validate the fields that Pod and container security contexts have in common."""
-    causes = []
-    for name in ("runAsUser", "runAsGroup", "fsGroup"):
-        value = security.get(name)
-        if value is not None and not 0 <= value <= 2**31 - 1:
-            causes.append(field.invalid(f"{path}.{name}", value, "must be between 0 and 2147483647, inclusive"))
-    if profile := security.get("seccompProfile"):
-        causes += _validate_security_profile(
-            profile, "seccomp", f"{path}.seccompProfile", volumes.validate_relative_path
-        )
-    if profile := security.get("appArmorProfile"):
-        causes += _validate_security_profile(profile, "AppArmor", f"{path}.appArmorProfile", _validate_apparmor_name)
-    return causes
-
-
-def _validate_security_profile(
-    profile: dict[str, Any], kind: str, path: str, check: Callable[[str, str], list[Cause]]
-) -> list[Cause]:
+def _validate_security_profile(profile: dict[str, Any], kind: str, path: str, check: field.Rule) -> list[Cause]:
     causes = field.required_one_of(f"{path}.type", profile.get("type", ""), _PROFILE_TYPES)
     at, local = f"{path}.localhostProfile", profile.get("localhostProfile")
-    if profile.get("type") == "Localhost" and not local:
+    if profile.get("type") == "Localhost" and local is None:
         causes.append(field.required(at, f"must be set when {kind} type is Localhost"))
     elif profile.get("type") == "Localhost":
-        causes += check(str(local), at)
+        causes += check(local, at)
     elif local is not None:
         causes.append(field.invalid(at, local, f"can only be set when {kind} type is Localhost"))
     return causes
@@ -280,6 +279,8 @@ def _validate_security_profile(
 
 def _validate_apparmor_name(name: str, at: str) -> list[Cause]:
     """Validate an AppArmor profile name, which is a name in the kernel and not a file path."""
+    if not name:
+        return [field.required(at, "must be set when AppArmor type is Localhost")]
     if name.strip() != name:
         return [field.invalid(at, name, "must not be padded with whitespace")]
     return [field.too_long(at, APPARMOR_NAME_MAX)] if len(name.encode()) > APPARMOR_NAME_MAX else []
@@ -291,17 +292,24 @@ def _validate_init_container(container: dict[str, Any], at: str) -> list[Cause]:
         return []
     causes = []
     for name in ("lifecycle", "livenessProbe", "readinessProbe", "startupProbe"):
-        if container.get(name):
+        if name in container:
             detail = "may not be set for init containers without restartPolicy=Always"
             causes.append(field.forbidden(f"{at}.{name}", detail))
+    if any(policy.get("restartPolicy") == "RestartContainer" for policy in container.get("resizePolicy") or ()):
+        detail = "must not be set to 'RestartContainer' for non-sidecar initContainers"
+        causes.append(field.invalid(f"{at}.resizePolicy", container["resizePolicy"], detail))
     return causes
 
 
-def _validate_ephemeral_container(container: dict[str, Any], at: str) -> list[Cause]:
-    causes = []
-    for name in _FORBIDDEN_EPHEMERAL_FIELDS:
-        if container.get(name):
-            causes.append(field.forbidden(f"{at}.{name}", "cannot be set for an Ephemeral Container"))
+def _validate_ephemeral_container(container: dict[str, Any], at: str, spec: dict[str, Any]) -> list[Cause]:
+    forbidden = [name for name in _FORBIDDEN_EPHEMERAL_FIELDS if name in container]
+    forbidden += ["resources"] if container.get("resources") else []
+    for i, mount in enumerate(container.get("volumeMounts") or ()):
+        forbidden += [f"volumeMounts[{i}].{name}" for name in ("subPath", "subPathExpr") if mount.get(name)]
+    causes = [field.forbidden(f"{at}.{name}", "cannot be set for an Ephemeral Container") for name in forbidden]
+    targets = {one.get("name") for kind in ("containers", "initContainers") for one in spec.get(kind) or ()}
+    if (target := container.get("targetContainerName")) and target not in targets:
+        causes.append(field.not_found(f"{at}.targetContainerName", target))
     return causes
 
 

@@ -31,14 +31,20 @@ def validate_scheduling_constraints(spec: dict[str, Any], path: str) -> list[Cau
 
 
 def validate_label_selector(selector: dict[str, Any] | None, path: str) -> list[Cause]:
-    """Validate a LabelSelector."""
     if not selector:
         return []
     causes = validate_labels(selector.get("matchLabels"), f"{path}.matchLabels")
     for i, term in enumerate(selector.get("matchExpressions") or ()):
         at = f"{path}.matchExpressions[{i}]"
-        causes += validate_match_expression(term, at, LABEL_OPERATORS)
-        causes += field.to_causes(f"{at}.key", term.get("key", ""), names.qualified_name(term.get("key", "")))
+        causes += validate_match_expression(term, at, LABEL_OPERATORS) + validate_label_requirement(term, at)
+    return causes
+
+
+def validate_label_requirement(term: dict[str, Any], at: str, *, checks_values: bool = True) -> list[Cause]:
+    """Validate that the key of a selector requirement is a label key, and that its values are label values."""
+    causes = field.to_causes(f"{at}.key", term.get("key", ""), names.qualified_name(term.get("key", "")))
+    for i, value in enumerate(term.get("values") or () if checks_values else ()):
+        causes += field.to_causes(f"{at}.values[{i}]", value, names.label_value(value))
     return causes
 
 
@@ -66,32 +72,38 @@ def validate_node_selector(selector: dict[str, Any], path: str) -> list[Cause]:
     return causes
 
 
-def _validate_node_selector_term(term: dict[str, Any], path: str) -> list[Cause]:
+def _validate_node_selector_term(term: dict[str, Any], path: str, *, checks_values: bool = True) -> list[Cause]:
     causes = []
     for i, expression in enumerate(term.get("matchExpressions") or ()):
         at = f"{path}.matchExpressions[{i}]"
         causes += validate_match_expression(expression, at, _NODE_OPERATORS)
-        key = expression.get("key", "")
-        causes += field.to_causes(f"{at}.key", key, names.qualified_name(key))
+        causes += validate_label_requirement(expression, at, checks_values=checks_values)
     for i, expression in enumerate(term.get("matchFields") or ()):
-        at = f"{path}.matchFields[{i}]"
+        at, operator, values = (
+            f"{path}.matchFields[{i}]",
+            expression.get("operator", ""),
+            expression.get("values") or (),
+        )
+        if operator not in ("In", "NotIn"):
+            causes.append(field.invalid(f"{at}.operator", operator, "not a valid selector operator"))
+        elif len(values) != 1:
+            detail = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector"
+            causes.append(field.required(f"{at}.values", detail))
         if expression.get("key") != "metadata.name":
             causes.append(field.invalid(f"{at}.key", expression.get("key", ""), "not a valid field selector key"))
-        if expression.get("operator") not in ("In", "NotIn"):
-            causes.append(
-                field.invalid(f"{at}.operator", expression.get("operator", ""), "not a valid selector operator")
-            )
+            continue
+        for j, value in enumerate(values):
+            causes += field.to_causes(f"{at}.values[{j}]", value, names.dns_subdomain(value))
     return causes
 
 
 def _validate_node_affinity(affinity: dict[str, Any], path: str) -> list[Cause]:
+    """Validate the preferred terms, whose values do not have to be valid label values."""
     causes = []
-    if _REQUIRED_TERMS in affinity:
-        causes += validate_node_selector(affinity[_REQUIRED_TERMS], f"{path}.{_REQUIRED_TERMS}")
     for i, term in enumerate(affinity.get(_PREFERRED_TERMS) or ()):
         at = f"{path}.{_PREFERRED_TERMS}[{i}]"
         causes += _validate_weight(term, at)
-        causes += _validate_node_selector_term(term.get("preference") or {}, f"{at}.preference")
+        causes += _validate_node_selector_term(term.get("preference") or {}, f"{at}.preference", checks_values=False)
     return causes
 
 
@@ -112,8 +124,7 @@ def _validate_pod_affinity(affinity: dict[str, Any], path: str) -> list[Cause]:
 
 
 def _validate_pod_affinity_term(term: dict[str, Any], at: str) -> list[Cause]:
-    causes = validate_label_selector(term.get("labelSelector"), f"{at}.labelSelector")
-    causes += validate_label_selector(term.get("namespaceSelector"), f"{at}.namespaceSelector")
+    causes = []
     for i, namespace in enumerate(term.get("namespaces") or ()):
         causes += field.to_causes(f"{at}.namespaces[{i}]", namespace, names.dns_label(namespace))
     selector, keys, others = term.get("labelSelector"), term.get("matchLabelKeys"), term.get("mismatchLabelKeys")
@@ -240,7 +251,7 @@ def _validate_spread_selector(constraint: dict[str, Any], at: str) -> list[Cause
     selector, keys = constraint.get("labelSelector"), constraint.get("matchLabelKeys")
     causes = _validate_label_keys(keys, f"{at}.matchLabelKeys", selector)
     causes += _validate_label_keys_not_in_selector(keys, selector, at)
-    return causes + validate_label_selector(selector, f"{at}.labelSelector")
+    return causes
 
 
 def validate_taints(taints: list[dict] | None, path: str) -> list[Cause]:

@@ -1,87 +1,32 @@
-"""The strategy for Pods: defaulting, QoS class, update rules, graceful deletion and binding."""
+"""The strategy for Pods: update rules, resizing, ephemeral containers and graceful deletion."""
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.pods.placement import merge_label_keys, validate_tolerations
+from kubus.actors.apiserver.resources.kinds.pods.placement import merge_label_keys
 from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import (
     DEFAULT_GRACE_PERIOD_S,
-    set_container_defaults,
     set_pod_defaults,
 )
 from kubus.actors.apiserver.resources.kinds.pods.pod_gates import mutable_gated_fields, validate_gated_pod_update
-from kubus.actors.apiserver.resources.kinds.pods.pod_spec import validate_pod_spec
+from kubus.actors.apiserver.resources.kinds.pods.pod_spec import (
+    APPARMOR_PREFIX,
+    MIRROR_ANNOTATION,
+    all_containers,
+    profile_of_annotation,
+    validate_pod_annotations,
+    validate_pod_spec,
+)
+from kubus.actors.apiserver.resources.kinds.pods.pod_status import initial_pod_status, sync_pod_ips, validate_pod_status
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import name_warnings, pod_warnings
+from kubus.actors.apiserver.resources.kinds.pods.resource_lists import are_equal
+from kubus.actors.apiserver.resources.kinds.pods.volumes import validate_volumes_of_pod
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
-from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import errors, names
 from kubus.api.errors import Cause
 from kubus.api.meta import deep_copy
 from kubus.api.objects.qos import qos_class
 
 RESIZABLE_RESOURCES = frozenset({"cpu", "memory"})
-
-
-def validate_resize(spec: dict[str, Any], before: dict[str, Any]) -> list[Cause]:
-    """Validate an update through pods/resize, which can change CPU and memory values but cannot remove them."""
-    causes: list[Cause] = []
-    for kind in ("containers", "initContainers"):
-        for i, (container, old) in enumerate(zip(spec.get(kind) or (), before.get(kind) or (), strict=True)):
-            path = f"spec.{kind}[{i}]"
-            after, was = container.get("resources") or {}, old.get("resources") or {}
-            if after == was:
-                continue
-            if kind == "initContainers" and container.get("restartPolicy") != "Always":
-                causes.append(field.forbidden(f"{path}.resources", "only sidecar init containers can be resized"))
-            for which in ("requests", "limits"):
-                causes += _validate_resized_resources(
-                    after.get(which) or {}, was.get(which) or {}, f"{path}.resources.{which}"
-                )
-            causes += _validate_resize_restart(spec, container, after, was, path)
-    return causes + _validate_pod_level_resize(spec.get("resources") or {}, before.get("resources") or {})
-
-
-def _validate_pod_level_resize(after: dict[str, Any], was: dict[str, Any]) -> list[Cause]:
-    """Validate a resize of Pod-level resources, which follows the same rules as container resources."""
-    if after == was:
-        return []
-    if not was:
-        return [field.forbidden("spec.resources", "pod-level resources cannot be added to an existing pod")]
-    causes = []
-    for which in ("requests", "limits"):
-        causes += _validate_resized_resources(after.get(which) or {}, was.get(which) or {}, f"spec.resources.{which}")
-    return causes
-
-
-def _validate_resized_resources(after: dict[str, Any], was: dict[str, Any], path: str) -> list[Cause]:
-    causes = []
-    for name in sorted(after.keys() | was.keys()):
-        if name not in after:
-            causes.append(field.forbidden(path, f"resource {path.rpartition('.')[2]} cannot be removed"))
-        elif name not in RESIZABLE_RESOURCES and _parse_optional_quantity(after[name]) != _parse_optional_quantity(
-            was.get(name)
-        ):
-            causes.append(field.forbidden(f"{path}[{name}]", "only cpu and memory resources are mutable"))
-    return causes
-
-
-def _validate_resize_restart(
-    spec: dict[str, Any], container: dict[str, Any], after: dict[str, Any], was: dict[str, Any], path: str
-) -> list[Cause]:
-    """Reject a resize that needs a container restart if the Pod's restartPolicy is Never."""
-    if spec.get("restartPolicy") != "Never":
-        return []
-    policies = {item["resourceName"]: item["restartPolicy"] for item in container.get("resizePolicy") or ()}
-    for name in sorted(RESIZABLE_RESOURCES):
-        before, now = ([(part.get(which) or {}).get(name) for which in ("requests", "limits")] for part in (was, after))
-        if policies.get(name) == "RestartContainer" and before != now:
-            return [field.forbidden(f"{path}.resources", "a container of a pod that never restarts can't be resized "
-                                    "with a restart")]  # fmt: skip
-    return []
-
-
-def _parse_optional_quantity(value: Any) -> Any:
-    return None if value is None else quantities.amount(value)
 
 
 _TERMINAL_PHASES = ("Succeeded", "Failed")
@@ -90,6 +35,8 @@ _FORBIDDEN_UPDATE_MESSAGE = (
     "`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),"
     "`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)"
 )
+_RESIZABLE_LISTS = ("containers", "initContainers")
+_ANNOTATIONS_PATH = "metadata.annotations"
 
 
 class PodStrategy(StatusSubresourceStrategy):
@@ -97,15 +44,32 @@ class PodStrategy(StatusSubresourceStrategy):
 
     def default(self, obj: dict[str, Any]) -> None:
         set_pod_defaults(obj)
+        if status := obj.get("status"):
+            sync_pod_ips(status)
 
     def set_derived_fields(self, obj: dict[str, Any]) -> None:
-        merge_label_keys(obj["spec"], obj["metadata"].get("labels") or {})
+        spec, metadata = obj["spec"], obj["metadata"]
+        merge_label_keys(spec, metadata.get("labels") or {})
+        if "annotations" in metadata:
+            _copy_apparmor_annotations(metadata["annotations"], spec)
+        obj["status"] = initial_pod_status(obj)  # admission may have added resources or scheduling gates
 
     def initial_status(self, obj: dict[str, Any]) -> dict[str, Any]:
-        return {"phase": "Pending", "qosClass": qos_class(obj["spec"])}
+        return {"phase": "Pending"}
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
-        return validate_pod_spec(obj["spec"])
+        spec, metadata = obj["spec"], obj["metadata"]
+        causes = validate_pod_spec(spec) + validate_pod_annotations(
+            metadata.get("annotations"), spec, _ANNOTATIONS_PATH
+        )
+        if "volumes" in spec:
+            causes += validate_volumes_of_pod(metadata.get("name", ""), spec["volumes"])
+        for kind in ("containers", "initContainers", "ephemeralContainers"):  # a template may hold a placeholder
+            for i, container in enumerate(spec.get(kind) or ()):
+                if (image := container.get("image", "")) != image.strip():
+                    detail = "must not have leading or trailing whitespace"
+                    causes.append(field.invalid(f"spec.{kind}[{i}].image", image, detail))
+        return causes
 
     def validate_create(self, obj: dict[str, Any]) -> list[Cause]:
         spec, causes = obj["spec"], []
@@ -114,27 +78,15 @@ class PodStrategy(StatusSubresourceStrategy):
         if spec.get("nodeName") and spec.get("schedulingGates"):
             detail = "cannot be set until all schedulingGates have been cleared"
             causes.append(field.forbidden("spec.nodeName", detail))
-        mirror = "kubernetes.io/config.mirror"
-        if mirror in (obj["metadata"].get("annotations") or {}) and not spec.get("nodeName"):
-            detail = "must set spec.nodeName if mirror pod annotation is set"
-            causes.append(field.invalid(f"metadata.annotations[{mirror}]", "", detail))
         return causes
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        spec, before = obj["spec"], old["spec"]
-        if spec == before:
-            return []
-        causes = _validate_deadline_update(spec, before)
-        causes += _validate_tolerations_update(spec.get("tolerations") or [], before.get("tolerations") or [])
-        causes += _validate_container_count(spec, before) + validate_gated_pod_update(spec, before)
-        if not causes and _revert_mutable_fields(spec, before) != before:
-            causes.append(
-                field.forbidden(
-                    "spec",
-                    _FORBIDDEN_UPDATE_MESSAGE + _describe_changed_fields(_revert_mutable_fields(spec, before), before),
-                )
-            )
-        return causes
+        return _validate_annotations_update(obj, old) + _validate_spec_update(obj["spec"], old["spec"])
+
+    def prepare_for_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
+        super().prepare_for_status_update(obj, old)
+        if qos := (old.get("status") or {}).get("qosClass"):
+            obj["status"].setdefault("qosClass", qos)
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
         metadata = obj["metadata"]
@@ -156,30 +108,22 @@ class PodStrategy(StatusSubresourceStrategy):
         return self.default_grace_period_s(obj) == 0
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        status, before = obj["status"], old.get("status") or {}
-        nominated, causes = status.get("nominatedNodeName", ""), []
-        if nominated and nominated != before.get("nominatedNodeName"):
-            causes += field.to_causes("status.nominatedNodeName", nominated, names.dns_subdomain(nominated))
-        for name in ("podIPs", "hostIPs"):
-            addresses = [one.get("ip", "") for one in status.get(name) or ()]
-            if addresses != [one.get("ip", "") for one in before.get(name) or ()]:
-                causes += _validate_ip_list(addresses, f"status.{name}")
-        return causes
+        return _validate_annotations_update(obj, old) + validate_pod_status(obj, old)
 
     def prepare_for_subresource_update(self, subresource: str, obj: dict[str, Any], old: dict[str, Any]) -> None:
-        """Keep only the spec changes that the ephemeralcontainers or resize subresource may make."""
-        given, spec = obj.get("spec") or {}, deep_copy(old["spec"])
+        """Keep only the parts of the new spec that the ephemeralcontainers or resize subresource writes."""
+        given, spec = obj["spec"], deep_copy(old["spec"])
         if subresource == "ephemeralcontainers":
-            spec.pop("ephemeralContainers", None)
-            if containers := given.get("ephemeralContainers"):
-                spec["ephemeralContainers"] = containers
-                for container in containers:
-                    set_container_defaults(container)
+            _restore_field(spec, given, "ephemeralContainers")
         else:
             assert subresource == "resize", subresource
-            for kind in ("containers", "initContainers"):
-                for container, wanted in zip(spec.get(kind) or (), given.get(kind) or (), strict=False):
-                    container["resources"] = wanted.get("resources") or {}
+            for kind in _RESIZABLE_LISTS:
+                if _container_names(spec, kind) != _container_names(given, kind):
+                    _restore_field(spec, given, kind)  # validation rejects this
+                    continue
+                for container, wanted in zip(spec.get(kind) or (), given.get(kind) or (), strict=True):
+                    _restore_field(container, wanted, "resources")
+                    _restore_field(container, wanted, "resizePolicy")
             if spec.get("resources") or given.get("resources"):
                 spec["resources"] = given.get("resources") or {}
         obj["spec"], obj["status"] = spec, old.get("status") or {}
@@ -187,28 +131,21 @@ class PodStrategy(StatusSubresourceStrategy):
             obj["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
     def validate_subresource_update(self, subresource: str, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        causes = validate_pod_spec(obj["spec"])
-        if subresource == "ephemeralcontainers":
-            before, after = (spec.get("ephemeralContainers") or [] for spec in (old["spec"], obj["spec"]))
-            if after[: len(before)] != before:
-                detail = "existing ephemeral containers may not be changed or removed\n"
-                causes.append(field.forbidden("spec.ephemeralContainers", detail))
-        elif resized := validate_resize(obj["spec"], old["spec"]):
-            causes += resized
-        elif qos_class(obj["spec"]) != qos_class(old["spec"]):
-            detail = "Pod QOS Class may not change as a result of resizing"
-            causes.append(field.invalid("spec", qos_class(obj["spec"]), detail))
-        return causes
-
-
-def _validate_ip_list(addresses: list[str], path: str) -> list[Cause]:
-    """Validate podIPs or hostIPs, which may have at most one address per IP family."""
-    causes: list[Cause] = []
-    for i, address in enumerate(addresses):
-        causes += field.to_causes(f"{path}[{i}]", address, names.ip_address(address))
-    if not causes and len({":" in address for address in addresses}) < len(addresses):
-        causes.append(field.invalid(path, addresses, "may specify no more than one IP for each IP family"))
-    return causes
+        is_static = MIRROR_ANNOTATION in (old["metadata"].get("annotations") or {})
+        if subresource == "resize":
+            return (
+                [field.forbidden("", "static pods cannot be resized")]
+                if is_static
+                else validate_resize(obj["spec"], old["spec"])
+            )
+        if is_static:
+            return [field.forbidden("", "static pods do not support ephemeral containers")]
+        current = {one.get("name"): one for one in obj["spec"].get("ephemeralContainers") or ()}
+        if all(current.get(one.get("name")) == one for one in old["spec"].get("ephemeralContainers") or ()):
+            return []
+        return [
+            field.forbidden("spec.ephemeralContainers", "existing ephemeral containers may not be changed or removed\n")
+        ]
 
 
 def _validate_deadline_update(spec: dict, before: dict) -> list[Cause]:
@@ -235,7 +172,7 @@ def _validate_tolerations_update(after: list[dict], before: list[dict]) -> list[
         return [
             field.forbidden("spec.tolerations", "existing toleration can not be modified except its tolerationSeconds")
         ]
-    return validate_tolerations(after, "spec.tolerations")
+    return []
 
 
 def _validate_container_count(spec: dict, before: dict) -> list[Cause]:
@@ -251,8 +188,6 @@ def _revert_mutable_fields(spec: dict, before: dict) -> dict:
     frozen = dict(spec)
     for name in ("activeDeadlineSeconds", "tolerations"):
         _restore_field(frozen, before, name)
-    if before.get("terminationGracePeriodSeconds", 0) < 0 and spec.get("terminationGracePeriodSeconds") == 1:
-        _restore_field(frozen, before, "terminationGracePeriodSeconds")
     for kind in ("containers", "initContainers"):
         if kind in spec and kind in before:
             frozen[kind] = [
@@ -278,48 +213,78 @@ def _describe_changed_fields(after: dict, before: dict) -> str:
     return "; changed: " + ", ".join(f"spec.{name}" for name in changed)
 
 
-def bind_pod(pod: dict[str, Any], binding: dict[str, Any], now: str) -> dict[str, Any]:
-    """Return the Pod bound to the Binding's target Node. Raises ApiError if the Pod cannot be bound.
+def _copy_apparmor_annotations(annotations: dict[str, str], spec: dict[str, Any]) -> None:
+    """Copy each deprecated AppArmor annotation to its container, unless the container already has that profile."""
+    of_pod = (spec.get("securityContext") or {}).get("appArmorProfile")
+    for container in all_containers(spec) if (spec.get("os") or {}).get("name") != "windows" else ():
+        profile = profile_of_annotation(annotations.get(APPARMOR_PREFIX + container.get("name", ""), ""))
+        if profile is not None and profile != of_pod:
+            container.setdefault("securityContext", {}).setdefault("appArmorProfile", profile)
 
-    The Binding's labels and annotations are copied to the Pod, and PodScheduled is set to True at `now`.
-    """
-    name, target = pod["metadata"]["name"], binding.get("target") or {}
+
+def _validate_annotations_update(obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
+    after, before = obj["metadata"].get("annotations") or {}, old["metadata"].get("annotations") or {}
+    return [
+        field.forbidden(f"{_ANNOTATIONS_PATH}[{key}]", "may not be added, changed or removed")
+        for key in sorted({key for key, _ in after.items() ^ before.items()})
+        if key == MIRROR_ANNOTATION or key.startswith(APPARMOR_PREFIX)
+    ]
+
+
+def _validate_spec_update(spec: dict[str, Any], before: dict[str, Any]) -> list[Cause]:
+    if spec == before:
+        return []
+    causes = _validate_deadline_update(spec, before)
+    causes += _validate_tolerations_update(spec.get("tolerations") or [], before.get("tolerations") or [])
+    causes += _validate_container_count(spec, before) + validate_gated_pod_update(spec, before)
+    if causes or are_equal(frozen := _revert_mutable_fields(spec, before), before):
+        return causes
+    return [field.forbidden("spec", _FORBIDDEN_UPDATE_MESSAGE + _describe_changed_fields(frozen, before))]
+
+
+def _container_names(spec: dict[str, Any], kind: str) -> list[str]:
+    return [container.get("name", "") for container in spec.get(kind) or ()]
+
+
+def validate_resize(spec: dict[str, Any], before: dict[str, Any]) -> list[Cause]:
+    """Validate an update through pods/resize, which can change CPU and memory values but cannot remove them."""
+    if (before.get("os") or {}).get("name") == "windows":
+        return [field.forbidden("", "windows pods cannot be resized")]
+    causes: list[Cause] = []
+    for kind in _RESIZABLE_LISTS:
+        if _container_names(spec, kind) != _container_names(before, kind):
+            return [
+                field.forbidden(f"spec.{kind}", f"{kind} may not be added, removed, renamed or reordered on resize")
+            ]
+        for i, (container, old) in enumerate(zip(spec.get(kind) or (), before.get(kind) or (), strict=True)):
+            causes += _validate_container_resize(container, old, kind, f"spec.{kind}[{i}].resources")
+    after, was = spec.get("resources") or {}, before.get("resources") or {}
+    if after and not was:
+        causes.append(field.forbidden("spec.resources", "pod-level resources cannot be added to an existing pod"))
+    else:
+        causes += _validate_resized_resources(after, was, "spec.resources")
+    if not causes and qos_class(spec) != qos_class(before):
+        return [field.invalid("spec", qos_class(spec), "Pod QOS Class may not change as a result of resizing")]
+    return causes
+
+
+def _validate_container_resize(container: dict[str, Any], old: dict[str, Any], kind: str, path: str) -> list[Cause]:
+    after, was = container.get("resources") or {}, old.get("resources") or {}
+    causes = _validate_resized_resources(after, was, path)
+    if container.get("resizePolicy") != old.get("resizePolicy") or after.get("claims") != was.get("claims"):
+        causes.append(field.forbidden("spec", "only cpu and memory resources are mutable"))
+    if kind == "initContainers" and container.get("restartPolicy") != "Always" and not are_equal(after, was):
+        causes.append(field.forbidden(path, "only sidecar init containers can be resized"))
+    return causes
+
+
+def _validate_resized_resources(resources: dict[str, Any], before: dict[str, Any], path: str) -> list[Cause]:
     causes = []
-    if target.get("kind") not in (None, "", "Node"):
-        causes.append(field.not_supported("target.kind", target["kind"], ("Node", "<empty>")))
-    if not target.get("name"):
-        causes.append(field.required("target.name"))
-    if causes:
-        raise errors.invalid("Binding", name, causes)
-    why = ""
-    if pod["metadata"].get("deletionTimestamp"):
-        why = f"pod {name} is being deleted, cannot be assigned to a host"
-    elif pod["spec"].get("nodeName"):
-        why = f'pod {name} is already assigned to node "{pod["spec"]["nodeName"]}"'
-    elif pod["spec"].get("schedulingGates"):
-        why = f"pod {name} has non-empty .spec.schedulingGates"
-    wanted_uid = (binding.get("metadata") or {}).get("uid")
-    if wanted_uid and wanted_uid != pod["metadata"].get("uid"):
-        why = (
-            f"Precondition failed: UID in precondition: {wanted_uid}, UID in object meta: {pod['metadata'].get('uid')}"
-        )
-    if why:
-        raise errors.conflict("pods/binding", name, why)
-    return _apply_binding(pod, binding, now)
-
-
-def _apply_binding(pod: dict[str, Any], binding: dict[str, Any], now: str) -> dict[str, Any]:
-    metadata = dict(pod["metadata"])
-    for kind in ("annotations", "labels"):
-        if added := (binding.get("metadata") or {}).get(kind):
-            metadata[kind] = {**(metadata.get(kind) or {}), **added}
-    status = dict(pod.get("status") or {})
-    conditions = [c for c in status.get("conditions") or () if c.get("type") != "PodScheduled"]
-    scheduled = {"type": "PodScheduled", "status": "True", "lastTransitionTime": now}
-    generation = metadata.get("generation")
-    if generation is not None:
-        scheduled["observedGeneration"] = generation
-    status["conditions"] = [*conditions, scheduled]
-    return {
-        **pod, "metadata": metadata, "spec": {**pod["spec"], "nodeName": binding["target"]["name"]}, "status": status
-    }  # fmt: skip
+    for kind in ("requests", "limits"):
+        after, was = resources.get(kind) or {}, before.get(kind) or {}
+        for name in sorted(after.keys() | was.keys()):
+            if name not in after:
+                causes.append(field.forbidden(f"{path}.{kind}", f"resource {kind} cannot be removed"))
+            elif name not in RESIZABLE_RESOURCES and not are_equal(after[name], was.get(name), is_quantity=True):
+                causes.append(field.forbidden(f"{path}.{kind}[{name}]", "only cpu and memory resources are mutable"))
+    return causes

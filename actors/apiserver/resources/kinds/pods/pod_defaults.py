@@ -4,9 +4,11 @@ Three defaults apply only to Pods: enableServiceLinks, requests copied from limi
 Admission plugins add the default tolerations and the service account.
 """
 
+import re
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.pod_level_resources import default_pod_level_resources
+from kubus.actors.apiserver.resources.kinds.pods.resource_lists import round_up
 
 DEFAULT_GRACE_PERIOD_S = 30
 DEFAULT_FILE_MODE = 0o644
@@ -21,12 +23,22 @@ _VOLUME_DEFAULTS: dict[str, dict[str, Any]] = {
     "azureDisk": {"cachingMode": "ReadWrite", "fsType": "ext4", "readOnly": False, "kind": "Shared"},
     "scaleIO": {"storageMode": "ThinProvisioned", "fsType": "xfs"},
 }
+MAX_IMAGE_NAME_CHARS = 255
+_DOMAIN_LABEL = "[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?"
+_PATH_COMPONENT = "[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
+_is_image_name = re.compile(
+    rf"(?![0-9a-f]{{64}}$)(?:(?:{_DOMAIN_LABEL}(?:\.{_DOMAIN_LABEL})*|\[[0-9a-fA-F:]+])(?::[0-9]+)?/)?"
+    rf"{_PATH_COMPONENT}(?:/{_PATH_COMPONENT})*"
+).fullmatch
 
 
 def set_pod_defaults(obj: dict[str, Any]) -> None:
     """Set the defaults of a Pod's spec, including those that templates do not get."""
     spec = obj.setdefault("spec", {})
     set_pod_spec_defaults(spec)
+    round_up_resources(spec)
+    if spec["terminationGracePeriodSeconds"] < 0:
+        spec["terminationGracePeriodSeconds"] = 1
     spec.setdefault("enableServiceLinks", True)
     for name in _CONTAINER_LISTS[:2]:
         for container in spec.get(name) or ():
@@ -37,10 +49,24 @@ def set_pod_defaults(obj: dict[str, Any]) -> None:
     default_pod_level_resources(spec)
 
 
-def set_template_defaults(template: dict[str, Any] | None) -> None:
+def set_template_defaults(template: dict[str, Any] | None, *, rounds: bool = True) -> None:
     """Set the defaults of a Pod template. A missing template is left for validation to report."""
     if template is not None and "spec" in template:
         set_pod_spec_defaults(template["spec"])
+        if rounds:
+            round_up_resources(template["spec"])
+
+
+def round_up_resources(spec: dict[str, Any]) -> None:
+    """Round all resource quantities in a Pod spec up to a multiple of 1m."""
+    round_up(spec, "overhead")
+    round_up(spec.get("resources"), "limits", "requests")
+    for name in _CONTAINER_LISTS:
+        for container in spec.get(name) or ():
+            round_up(container["resources"], "limits", "requests")
+    for volume in spec.get("volumes") or ():
+        if template := (volume.get("ephemeral") or {}).get("volumeClaimTemplate"):
+            round_up((template.get("spec") or {}).get("resources"), "limits", "requests")
 
 
 def set_pod_spec_defaults(spec: dict[str, Any]) -> None:
@@ -65,7 +91,8 @@ def _sync_deprecated_service_account(spec: dict[str, Any]) -> None:
 
 
 def set_container_defaults(container: dict[str, Any]) -> None:
-    container.setdefault("imagePullPolicy", default_pull_policy(container.get("image", "")))
+    if "imagePullPolicy" not in container:
+        container["imagePullPolicy"] = default_pull_policy(container.get("image", ""))
     container.setdefault("terminationMessagePath", "/dev/termination-log")
     container.setdefault("terminationMessagePolicy", "File")
     container.setdefault("resources", {})
@@ -84,13 +111,12 @@ def set_container_defaults(container: dict[str, Any]) -> None:
 
 
 def default_pull_policy(image: str) -> str:
-    """Return Always for an image with the tag latest or with neither tag nor digest, and IfNotPresent otherwise."""
-    _, _, last = image.rpartition("/")
-    name, _, digest = last.partition("@")
-    _, _, tag = name.partition(":")
-    if not tag and not digest:
-        tag = "latest"
-    return "Always" if tag == "latest" else "IfNotPresent"
+    """Return Always for a valid image with the tag latest or with neither tag nor digest, or else IfNotPresent."""
+    tagged, _, digest = image.partition("@")
+    name = tagged.removesuffix(":latest")
+    if (digest and name == tagged) or len(name) > MAX_IMAGE_NAME_CHARS or ":" in name.rpartition("/")[2]:
+        return "IfNotPresent"
+    return "Always" if _is_image_name(name) else "IfNotPresent"
 
 
 def _set_field_ref_defaults(source: dict[str, Any]) -> None:
@@ -122,10 +148,7 @@ def set_volume_defaults(volume: dict[str, Any]) -> None:
     for name in _VOLUME_TYPES_WITH_FILE_MODE:
         if name in volume:
             volume[name].setdefault("defaultMode", DEFAULT_FILE_MODE)
-    for name, values in _VOLUME_DEFAULTS.items():
-        if name in volume:
-            for key, value in values.items():
-                volume[name].setdefault(key, value)
+    set_volume_source_defaults(volume)
     for source in (volume.get("projected") or {}).get("sources") or ():
         if "serviceAccountToken" in source:
             source["serviceAccountToken"].setdefault("expirationSeconds", DEFAULT_TOKEN_EXPIRATION_S)
@@ -147,3 +170,11 @@ def default_requests_to_limits(resources: dict[str, Any] | None) -> None:
         requests = resources.setdefault("requests", {})
         for name, amount in limits.items():
             requests.setdefault(name, amount)
+
+
+def set_volume_source_defaults(holder: dict[str, Any]) -> None:
+    """Set the defaults that the source of a Pod volume and the source of a PersistentVolume share."""
+    for name, values in _VOLUME_DEFAULTS.items():
+        if name in holder:
+            for key, value in values.items():
+                holder[name].setdefault(key, value)

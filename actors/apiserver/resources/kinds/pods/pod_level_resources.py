@@ -51,13 +51,13 @@ def _validate_container_totals(spec: dict[str, Any], resources: dict[str, Any], 
             detail = f"must be greater than or equal to aggregate container requests of {requested[name]}"
             causes.append(field.invalid(f"{path}.requests[{name}]", str(whole), detail))
     bounds = amounts(resources.get("limits"))
-    for kind in _CONTAINER_LISTS:
-        for i, container in enumerate(spec.get(kind) or ()):
-            for name, own in amounts((container.get("resources") or {}).get("limits")).items():
-                if name in bounds and own.value > bounds[name].value:
-                    at = f"{path.removesuffix('.resources')}.{kind}[{i}].resources.limits[{name}]"
-                    detail = f"must be less than or equal to pod limits of {bounds[name]}"
-                    causes.append(field.invalid(at, str(own), detail))
+    for i, container in enumerate(spec.get("containers") or ()):
+        for name, own in amounts((container.get("resources") or {}).get("limits")).items():
+            if name in bounds and own.value > bounds[name].value:
+                at = f"{path.removesuffix('.resources')}.containers[{i}].resources.limits[{name}]"
+                causes.append(
+                    field.invalid(at, str(own), f"must be less than or equal to pod limits of {bounds[name]}")
+                )
     return causes
 
 

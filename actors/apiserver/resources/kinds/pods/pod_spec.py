@@ -8,6 +8,7 @@ from kubus.actors.apiserver.resources.kinds.pods.operating_systems import valida
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_scheduling_constraints
 from kubus.actors.apiserver.resources.kinds.pods.pod_level_resources import validate_pod_level_resources
 from kubus.actors.apiserver.resources.kinds.pods.volumes import validate_volumes
+from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_relative_path
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.resources.validation.metadata import validate_annotations, validate_labels
 from kubus.api import names
@@ -19,15 +20,19 @@ _MAX_DEADLINE_SECONDS = 2**31 - 1
 _MAX_NAMESERVERS = 3  # the limit of resolv.conf
 _MAX_DNS_SEARCH_PATHS = 32
 _MAX_SEARCH_CHARS = 2048
-_SECURITY_CONTEXT_ENUMS = {
-    "fsGroupChangePolicy": ("Always", "OnRootMismatch"),
-    "supplementalGroupsPolicy": ("Merge", "Strict"),
-    "seLinuxChangePolicy": ("MountOption", "Recursive"),
-}
 
 _SYSCTL_SEGMENT = "[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
 _SYSCTL_NAME = re.compile(rf"({_SYSCTL_SEGMENT}[./])*{_SYSCTL_SEGMENT}")
 _MAX_SYSCTL_NAME = 253  # as for every qualified name
+_MAX_HOSTNAME_CHARS = 64  # the limit of the Linux kernel
+_NETWORK_SYSCTL_PREFIX = "net."
+_IPC_SYSCTL_PREFIXES = ("fs.mqueue.", "kernel.msg", "kernel.sem", "kernel.shm")
+MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
+APPARMOR_PREFIX = "container.apparmor.security.beta.kubernetes.io/"
+_SECCOMP_PREFIXES = ("seccomp.security.alpha.kubernetes.io/pod", "container.seccomp.security.alpha.kubernetes.io/")
+_DELETION_COST_ANNOTATION = "controller.kubernetes.io/pod-deletion-cost"
+_PROFILE_TYPES_BY_ANNOTATION = {"runtime/default": "RuntimeDefault", "unconfined": "Unconfined"}
+_is_deletion_cost = re.compile(r"0|[1-9][0-9]{0,9}|-[0-9]{1,10}").fullmatch
 
 
 def validate_pod_spec(spec: dict[str, Any], path: str = "spec") -> list[Cause]:
@@ -39,7 +44,7 @@ def validate_pod_spec(spec: dict[str, Any], path: str = "spec") -> list[Cause]:
     causes += _validate_dns_config(spec, path)
     causes += validate_scheduling_constraints(spec, path)
     causes += _validate_security_context(spec, path)
-    causes += _validate_names_and_references(spec, path)
+    causes += _validate_hostnames(spec, path)
     causes += _validate_active_deadline(spec, path)
     causes += validate_operating_system(spec, path)
     causes += _validate_scheduling_gates(spec.get("schedulingGates"), f"{path}.schedulingGates")
@@ -83,34 +88,23 @@ def _validate_resource_claims(claims: list[dict] | None, path: str) -> list[Caus
 
 
 def _validate_active_deadline(spec: dict[str, Any], path: str) -> list[Cause]:
-    """Validate activeDeadlineSeconds. A negative grace period is accepted and treated as one second."""
-    deadline = spec.get("activeDeadlineSeconds")
-    return (
-        []
-        if deadline is None
-        else field.validate_range(f"{path}.activeDeadlineSeconds", deadline, 1, _MAX_DEADLINE_SECONDS)
-    )
+    deadline, at = spec.get("activeDeadlineSeconds"), f"{path}.activeDeadlineSeconds"
+    return [] if deadline is None else field.validate_range(at, deadline, 1, _MAX_DEADLINE_SECONDS)
 
 
-def _validate_names_and_references(spec: dict[str, Any], path: str) -> list[Cause]:
-    """Validate the host names, readiness gates and references to other objects in a Pod spec."""
+def _validate_hostnames(spec: dict[str, Any], path: str) -> list[Cause]:
     causes = []
-    for name in ("serviceAccountName", "nodeName", "priorityClassName", "runtimeClassName"):
-        if value := spec.get(name):
-            causes += field.to_causes(f"{path}.{name}", value, names.dns_subdomain(value))
-    for name in ("hostname", "subdomain"):
-        if value := spec.get(name):
-            causes += field.to_causes(f"{path}.{name}", value, names.dns_label(value))
-    if override := spec.get("hostnameOverride"):
-        causes += field.to_causes(f"{path}.hostnameOverride", override, names.dns_subdomain(override))
-        if spec.get("hostNetwork"):
-            causes.append(field.forbidden(f"{path}.hostnameOverride", "may not be set when `hostNetwork` is true"))
-    if not spec.get("schedulerName", "x"):
-        causes.append(field.required(f"{path}.schedulerName"))
-    for i, gate in enumerate(spec.get("readinessGates") or ()):
-        kind = gate.get("conditionType", "")
-        causes += field.to_causes(f"{path}.readinessGates[{i}].conditionType", kind, names.qualified_name(kind))
-    return causes
+    for part in ("hostname", "subdomain"):
+        if label := spec.get(part):
+            causes += field.to_causes(f"{path}.{part}", label, names.dns_label(label))
+    name, at = spec.get("hostnameOverride"), f"{path}.hostnameOverride"
+    if name is None:
+        return causes
+    causes += field.to_causes(at, name, names.dns_subdomain(name))
+    if len(name) > _MAX_HOSTNAME_CHARS:
+        causes.append(field.too_long(at, _MAX_HOSTNAME_CHARS))
+    conflicts = (other for other in ("hostNetwork", "setHostnameAsFQDN") if spec.get(other))
+    return causes + [field.forbidden(at, f"may not be set when `{other}` is true") for other in conflicts]
 
 
 def _validate_dns_config(spec: dict[str, Any], path: str) -> list[Cause]:
@@ -142,20 +136,10 @@ def _validate_dns_config(spec: dict[str, Any], path: str) -> list[Cause]:
 
 
 def _validate_security_context(spec: dict[str, Any], path: str) -> list[Cause]:
-    security, at = spec.get("securityContext") or {}, f"{path}.securityContext"
-    causes = containers.validate_common_security_context(security, at) + _validate_sysctls(
-        security.get("sysctls"), f"{at}.sysctls"
-    )
-    for i, group in enumerate(security.get("supplementalGroups") or ()):
-        if not 0 <= group <= 2**31 - 1:
-            detail = "must be between 0 and 2147483647, inclusive"
-            causes.append(field.invalid(f"{at}.supplementalGroups[{i}]", group, detail))
+    causes = _validate_sysctls(spec, f"{path}.securityContext.sysctls")
     if spec.get("shareProcessNamespace") and spec.get("hostPID"):
         detail = "ShareProcessNamespace and HostPID cannot both be enabled"
         causes.append(field.invalid(f"{path}.shareProcessNamespace", True, detail))
-    for name, supported in _SECURITY_CONTEXT_ENUMS.items():
-        if name in security:
-            causes += field.one_of(f"{at}.{name}", security[name], supported)
     if spec.get("hostUsers") is False:
         for name in ("hostNetwork", "hostPID", "hostIPC"):
             if spec.get(name):
@@ -186,14 +170,15 @@ def validate_template(template: dict[str, Any] | None, path: str) -> list[Cause]
     if spec.get("ephemeralContainers"):
         detail = "ephemeral containers not allowed in pod template"
         causes.append(field.forbidden(f"{path}.spec.ephemeralContainers", detail))
+    causes += validate_pod_annotations(metadata.get("annotations"), spec, f"{path}.metadata.annotations")
     return causes + validate_pod_spec(spec, f"{path}.spec")
 
 
-def _validate_sysctls(sysctls: list[dict[str, Any]] | None, path: str) -> list[Cause]:
+def _validate_sysctls(spec: dict[str, Any], path: str) -> list[Cause]:
     """Validate that sysctl names are well-formed and unique. The kubelet decides which sysctls are allowed."""
     causes: list[Cause] = []
     seen: set[str] = set()
-    for i, item in enumerate(sysctls or ()):
+    for i, item in enumerate((spec.get("securityContext") or {}).get("sysctls") or ()):
         name, at = item.get("name", ""), f"{path}[{i}].name"
         if not name:
             causes.append(field.required(at))
@@ -201,7 +186,45 @@ def _validate_sysctls(sysctls: list[dict[str, Any]] | None, path: str) -> list[C
             pattern = f"^({_SYSCTL_SEGMENT}[\\./])*{_SYSCTL_SEGMENT}$"
             detail = f"must have at most {_MAX_SYSCTL_NAME} characters and match regex {pattern}"
             causes.append(field.invalid(at, name, detail))
-        elif name.replace("/", ".") in seen:
+        elif name in seen:
             causes.append(field.duplicate(at, name))
-        seen.add(name.replace("/", "."))
+        seen.add(name)
+        for shared, prefixes in (("hostNetwork", _NETWORK_SYSCTL_PREFIX), ("hostIPC", _IPC_SYSCTL_PREFIXES)):
+            if spec.get(shared) and name.replace("/", ".").startswith(prefixes):
+                causes.append(field.invalid(at, name, f"may not be specified when '{shared}' is true"))
     return causes
+
+
+def validate_pod_annotations(annotations: dict[str, str] | None, spec: dict[str, Any], path: str) -> list[Cause]:
+    """Validate the annotations that Kubernetes interprets on a Pod or a Pod template."""
+    causes = []
+    for key, value in (annotations or {}).items():
+        at = f"{path}[{key}]"
+        if key == MIRROR_ANNOTATION and not spec.get("nodeName"):
+            causes.append(field.invalid(at, value, "must set spec.nodeName if mirror pod annotation is set"))
+        elif key == _DELETION_COST_ANNOTATION and not (_is_deletion_cost(value) and -(2**31) <= int(value) < 2**31):
+            causes.append(field.invalid(at, value, "must be a 32bit integer"))
+        elif key.startswith(APPARMOR_PREFIX):
+            name = key.removeprefix(APPARMOR_PREFIX)
+            if all(container.get("name") != name for container in all_containers(spec)):
+                causes.append(field.invalid(at, name, "container not found"))
+            if value and profile_of_annotation(value) is None:
+                causes.append(field.invalid(at, value, f'invalid AppArmor profile name: "{value}"'))
+        elif key == _SECCOMP_PREFIXES[0] or key.startswith(_SECCOMP_PREFIXES[1]):
+            if value.startswith("localhost/"):
+                causes += validate_relative_path(value.removeprefix("localhost/"), at)
+            elif value != "docker/default" and value not in _PROFILE_TYPES_BY_ANNOTATION:
+                causes.append(field.invalid(at, value, "must be a valid seccomp profile"))
+    return causes
+
+
+def profile_of_annotation(value: str) -> dict[str, str] | None:
+    """Return the security profile that an AppArmor annotation names, or None if the value is invalid."""
+    if value.startswith("localhost/"):
+        return {"type": "Localhost", "localhostProfile": value.removeprefix("localhost/")}
+    kind = _PROFILE_TYPES_BY_ANNOTATION.get(value)
+    return None if kind is None else {"type": kind}
+
+
+def all_containers(spec: dict[str, Any]) -> list[dict[str, Any]]:
+    return [one for kind in ("containers", "initContainers", "ephemeralContainers") for one in spec.get(kind) or ()]

@@ -1,18 +1,17 @@
-"""Validation for Pod volumes, volume mounts and volume devices."""
+"""Validation for Pod volumes, volume mounts and volume devices. `volume_sources` has the rules of single sources."""
 
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
-from kubus.actors.apiserver.resources.kinds.storage.storage import validate_pvc_spec
+from kubus.actors.apiserver.resources.kinds.storage.volume_sources import (
+    validate_iscsi_interface,
+    validate_path_no_backsteps,
+    validate_relative_path,
+)
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 
-MAX_FILE_MODE = 0o777
-_VALID_FILE_MODES = range(MAX_FILE_MODE + 1)
-_HOST_PATH_TYPES = (
-    "", "DirectoryOrCreate", "Directory", "FileOrCreate", "File", "Socket", "CharDevice", "BlockDevice"
-)  # fmt: skip
 _DOWNWARD_API_FIELDS = (
     "metadata.annotations",
     "metadata.labels",
@@ -20,13 +19,7 @@ _DOWNWARD_API_FIELDS = (
     "metadata.namespace",
     "metadata.uid",
 )
-_REQUIRED_FIELDS_BY_SOURCE = {
-    "hostPath": ("path",), "secret": ("secretName",), "configMap": ("name",), "nfs": ("server", "path"),
-    "persistentVolumeClaim": ("claimName",), "csi": ("driver",), "gcePersistentDisk": ("pdName",),
-    "awsElasticBlockStore": ("volumeID",), "iscsi": ("targetPortal", "iqn"), "ephemeral": ("volumeClaimTemplate",),
-}  # fmt: skip
 _RECURSIVE_READ_ONLY = ("Disabled", "IfPossible", "Enabled")
-_PULL_POLICIES = ("Always", "IfNotPresent", "Never")
 _MOUNT_PROPAGATION_MODES = ("None", "HostToContainer", "Bidirectional")
 
 
@@ -53,127 +46,80 @@ def _validate_source(volume: dict[str, Any], at: str) -> list[Cause]:
     causes = [field.forbidden(f"{at}.{name}", "may not specify more than 1 volume type") for name in sources[1:]]
     name = sources[0]
     source, where = volume[name], f"{at}.{name}"
-    for needed in _REQUIRED_FIELDS_BY_SOURCE.get(name, ()):
-        if not source.get(needed):
-            causes.append(field.required(f"{where}.{needed}"))
-    causes += _validate_file_mode(source, "defaultMode", where)
-    causes += validate_file_items(source.get("items"), f"{where}.items", downward=name == "downwardAPI")
-    if name == "hostPath":
-        causes += field.one_of(f"{where}.type", source.get("type", ""), _HOST_PATH_TYPES)
-        if ".." in source.get("path", "").split("/"):
-            causes.append(field.invalid(f"{where}.path", source["path"], "must not contain '..'"))
-    if name == "emptyDir" and "sizeLimit" in source:
+    if name == "emptyDir" and source.get("sizeLimit") is not None:
         causes += validate_non_negative_quantity(source["sizeLimit"], f"{where}.sizeLimit")
-    if name == "ephemeral" and source.get("volumeClaimTemplate"):
-        causes += validate_pvc_spec(
-            source["volumeClaimTemplate"].get("spec") or {}, f"{where}.volumeClaimTemplate.spec"
-        )
-    if name == "image":
-        causes += _validate_image(source, where, of_pod=at.startswith("spec.volumes"))
-    if name == "projected":
+    elif name == "downwardAPI":
+        causes += _validate_downward_api_files(source, where)
+    elif name == "projected":
         causes += _validate_projected_sources(source.get("sources"), where)
-    if name == "nfs" and not source.get("path", "/").startswith("/"):
-        causes.append(field.invalid(f"{where}.path", source["path"], "must be an absolute path"))
+    elif name == "iscsi":
+        causes += validate_iscsi_interface(volume.get("name", ""), source, f"{at}.name")
     return causes
 
 
-def _validate_image(source: dict[str, Any], where: str, *, of_pod: bool) -> list[Cause]:
-    """Validate an image volume. Only Pods require the reference, because a controller may set it for a template."""
-    causes = []
-    if of_pod and not source.get("reference"):
-        causes.append(field.required(f"{where}.reference"))
-    if "pullPolicy" in source:
-        causes += field.one_of(f"{where}.pullPolicy", source["pullPolicy"], _PULL_POLICIES)
+def validate_volumes_of_pod(pod_name: str, volumes: list[dict]) -> list[Cause]:
+    """Validate what applies to the volumes of a Pod but not to those of a template, which a controller completes."""
+    causes: list[Cause] = []
+    generated = {f"{pod_name}-{volume.get('name', '')}" for volume in volumes if "ephemeral" in volume}
+    for i, volume in enumerate(volumes):
+        at, name = f"spec.volumes[{i}]", volume.get("name", "")
+        if "image" in volume and not volume["image"].get("reference"):
+            causes.append(field.required(f"{at}.image.reference"))
+        if "ephemeral" in volume:
+            claim = f"{pod_name}-{name}"
+            details = (f'PVC name "{claim}": {detail}' for detail in names.dns_subdomain(claim))
+            causes += field.to_causes(f"{at}.name", name, details)
+        if (claim := (volume.get("persistentVolumeClaim") or {}).get("claimName")) in generated:
+            detail = "must not reference a PVC that gets created for an ephemeral volume"
+            causes.append(field.invalid(f"{at}.persistentVolumeClaim.claimName", claim, detail))
     return causes
 
 
 def _validate_projected_sources(sources: list[dict] | None, path: str) -> list[Cause]:
+    """Validate the sources of a projected volume. A token whose path conflicts causes only a warning."""
     causes: list[Cause] = []
     taken: set[str] = set()
     for i, source in enumerate(sources or ()):
         at = f"{path}.sources[{i}]"
-        for more in list(source)[1:]:
-            causes.append(field.forbidden(f"{at}.{more}", "may not specify more than 1 volume type"))
+        if len(source) > 1:
+            causes.append(field.forbidden(at, "may not specify more than 1 volume type per source"))
         for name, part in source.items():
-            where = f"{at}.{name}"
-            if name in ("secret", "configMap") and not part.get("name"):
-                causes.append(field.required(f"{where}.name"))
-            causes += validate_file_items(part.get("items"), f"{where}.items", downward=name == "downwardAPI")
-            if name == "serviceAccountToken":
-                causes += _validate_token_projection(part, where)
-            paths = [item.get("path", "") for item in part.get("items") or ()]
-            paths += [part["path"]] if part.get("path") else []
-            if any(one in taken for one in paths):
-                causes.append(field.invalid(path, part.get("name", ""), "conflicting duplicate paths"))
-            taken.update(paths)
+            if name == "downwardAPI":
+                causes += _validate_downward_api_files(part, f"{at}.{name}")
+            for item in part.get("items") or ():
+                file = item.get("path", "")
+                if file and file in taken:
+                    causes.append(field.invalid(path, part.get("name", file), "conflicting duplicate paths"))
+                taken.add(file)
     return causes
 
 
-def _validate_token_projection(part: dict[str, Any], where: str) -> list[Cause]:
+def _validate_downward_api_files(source: dict[str, Any], path: str) -> list[Cause]:
     causes = []
-    if part.get("expirationSeconds", 3600) < 600:
-        detail = "may not specify a duration less than 10 minutes"
-        causes.append(field.invalid(f"{where}.expirationSeconds", part["expirationSeconds"], detail))
-    if not part.get("path"):
-        causes.append(field.required(f"{where}.path"))
-    return causes + validate_file_path(part.get("path", ""), f"{where}.path")
-
-
-def validate_file_items(items: list[dict] | None, path: str, downward: bool = False) -> list[Cause]:
-    """Validate the file items of a ConfigMap, Secret, downward API or projected volume."""
-    causes = []
-    for i, item in enumerate(items or ()):
-        at = f"{path}[{i}]"
-        if not downward and not item.get("key"):
-            causes.append(field.required(f"{at}.key"))
-        if not item.get("path"):
-            causes.append(field.required(f"{at}.path"))
-        causes += validate_file_path(item.get("path", ""), f"{at}.path")
-        causes += _validate_file_mode(item, "mode", at)
-        if downward and not ("fieldRef" in item) ^ ("resourceFieldRef" in item):
+    for i, item in enumerate(source.get("items") or ()):
+        at = f"{path}.items[{i}]"
+        if ("fieldRef" in item) == ("resourceFieldRef" in item):
             causes.append(field.required(at, "one of fieldRef and resourceFieldRef is required"))
-        elif "resourceFieldRef" in item and not item["resourceFieldRef"].get("containerName"):
+        elif "fieldRef" in item:
+            causes += validate_field_selector(item["fieldRef"], f"{at}.fieldRef", _DOWNWARD_API_FIELDS)
+        elif not item["resourceFieldRef"].get("containerName"):
             causes.append(field.required(f"{at}.resourceFieldRef.containerName"))
-        if "fieldRef" in item:
-            causes += validate_field_path(
-                item["fieldRef"].get("fieldPath", ""), f"{at}.fieldRef.fieldPath", _DOWNWARD_API_FIELDS
-            )
     return causes
 
 
-def validate_field_path(path: str, at: str, supported: tuple[str, ...]) -> list[Cause]:
-    """Validate the fieldPath of a downward API environment variable or file."""
+def validate_field_selector(selector: dict[str, Any], at: str, supported: tuple[str, ...]) -> list[Cause]:
+    """Validate the fieldRef of a downward API environment variable or file."""
+    path, version = selector.get("fieldPath", ""), selector.get("apiVersion", "v1")
     if not path:
-        return [field.required(at)]
-    subscripted = path.startswith(("metadata.labels['", "metadata.annotations['")) and path.endswith("']")
-    return [] if subscripted else field.one_of(at, path, supported)
-
-
-def validate_file_path(path: str, at: str) -> list[Cause]:
-    """Validate the path of a file in a volume. Names that start with ".." are reserved for atomic updates."""
-    if path.startswith("..") and not path.startswith("../") and ".." not in path.split("/"):
-        return [field.invalid(at, path, "must not start with '..'")]
-    return validate_relative_path(path, at)
-
-
-def validate_relative_path(path: str, at: str) -> list[Cause]:
-    if path.startswith("/"):
-        return [field.invalid(at, path, "must be a relative path")]
-    if ".." in path.split("/"):
-        return [field.invalid(at, path, "must not contain '..'")]
-    return []
-
-
-def validate_path_no_backsteps(path: str, at: str) -> list[Cause]:
-    """Validate that an absolute or relative path has no ".." element."""
-    return [field.invalid(at, path, "must not contain '..'")] if ".." in path.split("/") else []
-
-
-def _validate_file_mode(source: dict[str, Any], name: str, where: str) -> list[Cause]:
-    mode = source.get(name)
-    if mode is None or mode in _VALID_FILE_MODES:
-        return []
-    return [field.invalid(f"{where}.{name}", mode, "must be a number between 0 and 0777 (octal), both inclusive")]
+        return [field.required(f"{at}.fieldPath")]
+    if version != "v1":
+        detail = f"error converting fieldPath: unsupported pod version: {version}"
+        return [field.invalid(f"{at}.fieldPath", path, detail)]
+    name, _, subscript = path.partition("['")
+    if name in ("metadata.annotations", "metadata.labels") and subscript.endswith("']"):
+        key = subscript[:-2].lower() if name == "metadata.annotations" else subscript[:-2]
+        return field.to_causes(at, key, names.qualified_name(key))
+    return field.one_of(f"{at}.fieldPath", "spec.nodeName" if path == "spec.host" else path, supported)
 
 
 def validate_mounts(container: dict[str, Any], volumes: dict[str, dict], path: str) -> list[Cause]:
@@ -208,9 +154,9 @@ def _validate_mount_options(mount: dict[str, Any], at: str) -> list[Cause]:
     if mount.get("subPath") and mount.get("subPathExpr"):
         detail = "subPathExpr and subPath are mutually exclusive"
         causes.append(field.invalid(f"{at}.subPathExpr", mount["subPathExpr"], detail))
-    if mount.get("mountPropagation"):
+    if "mountPropagation" in mount:
         causes += field.one_of(f"{at}.mountPropagation", mount["mountPropagation"], _MOUNT_PROPAGATION_MODES)
-    if mount.get("recursiveReadOnly"):
+    if "recursiveReadOnly" in mount:
         causes += _validate_recursive_read_only(mount, f"{at}.recursiveReadOnly")
     return causes
 
@@ -233,6 +179,9 @@ def _validate_volume_devices(
     """Validate the volumeDevices of a container. `mounted` holds its mount paths."""
     causes = []
     taken: set[str] = set()
+    devices = [device.get("name", "") for device in container.get("volumeDevices") or ()]
+    for i in field.duplicate_indexes(devices):
+        causes.append(field.invalid(f"{path}.volumeDevices[{i}].name", devices[i], "must be unique"))
     for i, device in enumerate(container.get("volumeDevices") or ()):
         at, name = f"{path}.volumeDevices[{i}]", device.get("name", "")
         if not name:

@@ -2,10 +2,11 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
+from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
+from kubus.actors.apiserver.resources.kinds.storage.storage import validate_parameters, validate_pv_spec
+from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_driver_name, validate_token_lifetime
 from kubus.actors.apiserver.resources.resource import Strategy
-from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
@@ -14,18 +15,11 @@ Object = dict[str, Any]
 
 _FS_GROUP_POLICIES = ("ReadWriteOnceWithFSType", "File", "None")
 _LIFECYCLE_MODES = ("Persistent", "Ephemeral")
-_MAX_DRIVER_NAME = 63
 _MAX_NODE_ID = 256
 _IMMUTABLE_DRIVER_FIELDS = ("attachRequired", "volumeLifecycleModes")
-
-
-def validate_driver_name(name: str, path: str) -> list[Cause]:
-    """Validate the name of a CSI driver."""
-    if not name:
-        return [field.required(path)]
-    if len(name) > _MAX_DRIVER_NAME:
-        return [field.too_long(path, _MAX_DRIVER_NAME)]
-    return field.to_causes(path, name, names.dns_subdomain(name.lower()))
+_MIN_ALLOCATABLE_UPDATE_PERIOD_S = 10
+_MAX_ERROR_MESSAGE_BYTES = 1024
+_NOT_IN_INLINE_VOLUMES = ("capacity", "claimRef", "nodeAffinity", "storageClassName")
 
 
 def validate_immutable_fields(obj: Object, old: Object, paths: tuple[str, ...], at: str = "") -> list[Cause]:
@@ -46,18 +40,28 @@ class CSIDriverStrategy(Strategy):
 
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj["spec"]
-        causes = validate_driver_name(obj["metadata"].get("name", ""), "metadata.name")
-        causes += field.one_of("spec.fsGroupPolicy", spec["fsGroupPolicy"], _FS_GROUP_POLICIES)
+        causes = field.one_of("spec.fsGroupPolicy", spec["fsGroupPolicy"], _FS_GROUP_POLICIES)
         for mode in spec["volumeLifecycleModes"]:
             causes += field.one_of("spec.volumeLifecycleModes", mode, _LIFECYCLE_MODES)
-        audiences = [item.get("audience", "") for item in spec.get("tokenRequests") or ()]
-        at = "spec.tokenRequests"
+        period = spec.get("nodeAllocatableUpdatePeriodSeconds")
+        if period is not None and period < _MIN_ALLOCATABLE_UPDATE_PERIOD_S:
+            detail = f"must be greater than or equal to {_MIN_ALLOCATABLE_UPDATE_PERIOD_S} seconds"
+            causes.append(field.invalid("spec.nodeAllocatableUpdatePeriodSeconds", period, detail))
+        requests, at = spec.get("tokenRequests") or (), "spec.tokenRequests"
+        for i, request in enumerate(requests):
+            if "expirationSeconds" in request:
+                causes += validate_token_lifetime(request["expirationSeconds"], f"{at}[{i}].expirationSeconds")
+        audiences = [request.get("audience", "") for request in requests]
         return causes + [
             field.duplicate(f"{at}[{i}].audience", audiences[i]) for i in field.duplicate_indexes(audiences)
         ]
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         return validate_immutable_fields(obj["spec"], old["spec"], _IMMUTABLE_DRIVER_FIELDS, "spec.")
+
+    def prepare_for_update(self, obj: Object, old: Object) -> None:
+        if obj["spec"] != old["spec"]:
+            obj["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
 
 class CSINodeStrategy(Strategy):
@@ -78,8 +82,7 @@ class CSINodeStrategy(Strategy):
             elif len(node_id) > _MAX_NODE_ID:
                 causes.append(field.too_long(f"{at}.nodeID", _MAX_NODE_ID))
             causes += field.non_negative(f"{at}.allocatable.count", (driver.get("allocatable") or {}).get("count"))
-            for j, key in enumerate(driver.get("topologyKeys") or ()):
-                causes += field.to_causes(f"{at}.topologyKeys[{j}]", key, names.qualified_name(key))
+            causes += _validate_topology_keys(driver.get("topologyKeys") or [], at)
         return causes
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
@@ -95,14 +98,8 @@ class CSINodeStrategy(Strategy):
 
 class CSIStorageCapacityStrategy(Strategy):
     def validate(self, obj: Object) -> list[Cause]:
-        class_name = obj.get("storageClassName", "")
-        causes = field.to_causes("storageClassName", class_name, names.dns_subdomain(class_name))
-        causes += validate_label_selector(obj.get("nodeTopology"), "nodeTopology")
-        for name in ("capacity", "maximumVolumeSize"):
-            amount = obj.get(name)
-            if amount is not None and quantities.amount(amount) < 0:
-                causes.append(field.invalid(name, amount, "must be greater than or equal to 0"))
-        return causes
+        causes = field.required_name("storageClassName", obj.get("storageClassName"), names.dns_subdomain)
+        return causes + validate_non_negative_quantity(obj.get("capacity") or "0", "capacity")
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         return validate_immutable_fields(obj, old, ("nodeTopology", "storageClassName"))
@@ -120,16 +117,25 @@ class VolumeAttachmentStrategy(StatusSubresourceStrategy):
     def validate(self, obj: Object) -> list[Cause]:
         spec = obj["spec"]
         causes = validate_driver_name(spec.get("attacher", ""), "spec.attacher")
-        node = spec.get("nodeName", "")
-        causes += field.to_causes("spec.nodeName", node, names.dns_subdomain(node))
-        source = spec.get("source") or {}
-        if not source.get("persistentVolumeName") and not source.get("inlineVolumeSpec"):
-            causes.append(
-                field.required("spec.source", "must specify exactly one of inlineVolumeSpec and persistentVolumeName")
-            )
-        elif source.get("persistentVolumeName") and source.get("inlineVolumeSpec"):
-            detail = "must specify exactly one of inlineVolumeSpec and persistentVolumeName"
-            causes.append(field.invalid("spec.source", source, detail))
+        causes += field.required_name("spec.nodeName", spec.get("nodeName"), names.dns_subdomain)
+        name, inline = ((spec.get("source") or {}).get(part) for part in ("persistentVolumeName", "inlineVolumeSpec"))
+        if (name is None) == (inline is None):
+            error = field.required if name is None else field.forbidden
+            return [
+                *causes,
+                error("spec.source", "must specify exactly one of inlineVolumeSpec and persistentVolumeName"),
+            ]
+        if inline is not None:
+            return causes + _validate_inline_volume(inline, "spec.source.inlineVolumeSpec")
+        return causes + field.required_name("spec.source.persistentVolumeName", name, names.dns_subdomain)
+
+    def validate_status_update(self, obj: Object, old: Object) -> list[Cause]:
+        causes = []
+        for name in ("attachError", "detachError"):
+            error = obj["status"].get(name) or {}
+            causes += field.non_negative(f"status.{name}.errorCode", error.get("errorCode"))
+            if len(error.get("message", "").encode()) > _MAX_ERROR_MESSAGE_BYTES:
+                causes.append(field.too_long(f"status.{name}.message", _MAX_ERROR_MESSAGE_BYTES))
         return causes
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
@@ -138,13 +144,32 @@ class VolumeAttachmentStrategy(StatusSubresourceStrategy):
 
 class VolumeAttributesClassStrategy(Strategy):
     def validate(self, obj: Object) -> list[Cause]:
-        causes = validate_driver_name(obj.get("driverName", ""), "driverName")
+        causes = field.required_name("driverName", obj.get("driverName", "").lower(), names.qualified_name)
         if not obj.get("parameters"):
             causes.append(field.required("parameters", "must contain at least one key/value pair"))
-        causes += [
-            field.required("parameters", "keys must not be empty") for key in obj.get("parameters") or () if not key
-        ]
-        return causes
+        return causes + validate_parameters(obj.get("parameters") or {})
 
     def validate_update(self, obj: Object, old: Object) -> list[Cause]:
         return validate_immutable_fields(obj, old, ("driverName", "parameters"))
+
+
+def _validate_topology_keys(keys: list[str], at: str) -> list[Cause]:
+    causes = [field.duplicate(at, keys[i]) for i in field.duplicate_indexes(keys)]
+    for key in keys:
+        causes += field.to_causes(at, key, names.qualified_name(key))
+    return causes
+
+
+def _validate_inline_volume(spec: Object, path: str) -> list[Cause]:
+    context = "in the context of inline volumes"
+    causes = [
+        field.forbidden(f"{path}.{name}", f"may not be specified {context}")
+        for name in _NOT_IN_INLINE_VOLUMES
+        if name in spec
+    ]
+    if "csi" not in spec:
+        causes.append(field.required(f"{path}.csi", f"has to be specified {context}"))
+    for name, only in (("persistentVolumeReclaimPolicy", "Retain"), ("volumeMode", "Filesystem")):
+        if spec.get(name, only) != only:
+            causes.append(field.forbidden(f"{path}.{name}", f"may only be {only} {context}"))
+    return causes + validate_pv_spec(spec, path)

@@ -1,20 +1,27 @@
 """Defaulting and validation for PersistentVolumes, PersistentVolumeClaims and StorageClasses."""
 
+import time
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector, validate_node_selector
+from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import set_volume_source_defaults
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import (
     DEPRECATED_VOLUMES,
     claim_spec_warnings,
     node_selector_warnings,
 )
-from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
+from kubus.actors.apiserver.resources.kinds.pods.resource_lists import (
+    are_equal,
+    round_up,
+    validate_non_negative_quantity,
+)
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
+from kubus.actors.apiserver.resources.kinds.storage.volume_sources import validate_iscsi_interface
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
+from kubus.api.meta import rfc3339
 
 _ACCESS_MODES = ("ReadWriteOnce", "ReadOnlyMany", "ReadWriteMany", "ReadWriteOncePod")
 _VOLUME_MODES = ("Filesystem", "Block")
@@ -26,6 +33,11 @@ _NON_SOURCE_FIELDS = (
 _LEGACY_DATA_SOURCE_KINDS = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
 _MAX_PARAMETERS_BYTES = 256 << 10  # total size of the keys and values in a StorageClass
 _IMMUTABLE_STORAGE_CLASS_FIELDS = ("parameters", "provisioner", "reclaimPolicy", "volumeBindingMode")
+_MAX_PARAMETERS = 512
+_RESIZE_STATES = (
+    "ControllerResizeInProgress", "ControllerResizeInfeasible", "NodeResizeInProgress", "NodeResizeInfeasible",
+    "NodeResizePending",
+)  # fmt: skip
 
 
 def _validate_access_mode(spec: dict[str, Any], at: str = "spec") -> list[Cause]:
@@ -41,25 +53,105 @@ def _validate_access_mode(spec: dict[str, Any], at: str = "spec") -> list[Cause]
 
 
 def normalize_data_sources(spec: dict[str, Any], before: dict[str, Any] | None = None) -> None:
-    """Synchronize dataSource and dataSourceRef in a PVC spec where both can express the source.
+    """Synchronize dataSource and dataSourceRef in a PVC spec.
 
-    A cross-namespace dataSourceRef (CrossNamespaceVolumeDataSource) is dropped unless `before` has a dataSourceRef.
+    On its own, dataSource may name only a PVC or a VolumeSnapshot, and is otherwise dropped. A cross-namespace
+    dataSourceRef (CrossNamespaceVolumeDataSource) is dropped too. Neither is dropped if `before` has a source.
     """
-    if (spec.get("dataSourceRef") or {}).get("namespace") and "dataSourceRef" not in (before or {}):
-        del spec["dataSourceRef"]
+    if not before or not before.keys() & {"dataSource", "dataSourceRef"}:
+        if (spec.get("dataSourceRef") or {}).get("namespace"):
+            del spec["dataSourceRef"]
+        if (
+            "dataSourceRef" not in spec
+            and _group_and_kind(spec.get("dataSource") or {}) not in _LEGACY_DATA_SOURCE_KINDS
+        ):
+            spec.pop("dataSource", None)
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
-    if source is not None and _group_and_kind(source) not in _LEGACY_DATA_SOURCE_KINDS:
-        del spec["dataSource"]
-        source = None
     if source is not None and reference is None:
         spec["dataSourceRef"] = dict(source)
-    elif (
-        source is None
-        and reference
-        and not reference.get("namespace")
-        and _group_and_kind(reference) in _LEGACY_DATA_SOURCE_KINDS
-    ):
+    elif source is None and reference is not None and not reference.get("namespace"):
         spec["dataSource"] = {name: value for name, value in reference.items() if name != "namespace"}
+
+
+def validate_parameters(parameters: dict[str, str]) -> list[Cause]:
+    """Validate the parameters of a StorageClass or a VolumeAttributesClass."""
+    if len(parameters) > _MAX_PARAMETERS:
+        return [field.too_many("parameters", len(parameters), _MAX_PARAMETERS)]
+    causes = [field.invalid("parameters", "", "field can not be empty.")] if "" in parameters else []
+    if sum(len(key.encode()) + len(value.encode()) for key, value in parameters.items()) > _MAX_PARAMETERS_BYTES:
+        causes.append(field.too_long("parameters", _MAX_PARAMETERS_BYTES))
+    return causes
+
+
+def _validate_allowed_topologies(terms: list[dict[str, Any]]) -> list[Cause]:
+    causes: list[Cause] = []
+    seen: set[frozenset] = {frozenset()}  # Kubernetes also reports an empty term as a duplicate
+    for i, term in enumerate(terms):
+        path, requirements = f"allowedTopologies[{i}].matchLabelExpressions", dict[str, frozenset[str]]()
+        for j, expression in enumerate(term.get("matchLabelExpressions") or ()):
+            at, key, values = f"{path}[{j}]", expression.get("key", ""), expression.get("values") or ()
+            causes += field.to_causes(f"{at}.key", key, names.qualified_name(key))
+            causes += [] if values else [field.required(f"{at}.values")]
+            causes += [field.duplicate(f"{at}.values[{k}]", values[k]) for k in field.duplicate_indexes(values)]
+            causes += [field.duplicate(f"{at}.key", key)] if key in requirements else []
+            requirements[key] = frozenset(values)
+        if frozenset(requirements.items()) in seen:
+            causes.append(field.duplicate(path, ""))
+        seen.add(frozenset(requirements.items()))
+    return causes
+
+
+def validate_pv_spec(spec: dict[str, Any], path: str) -> list[Cause]:
+    """Validate what a PersistentVolume and the inline volume of a VolumeAttachment have in common."""
+    causes = _validate_access_mode(spec, path)
+    sources = [name for name in spec if name not in _NON_SOURCE_FIELDS]
+    if not sources:
+        causes.append(field.required(path, "must specify a volume type"))
+    causes += [field.forbidden(f"{path}.{name}", "may not specify more than 1 volume type") for name in sources[1:]]
+    if (name := spec.get("volumeAttributesClassName")) is not None:
+        causes += field.required_name(f"{path}.volumeAttributesClassName", name, names.dns_subdomain)
+        if "csi" not in spec:
+            causes.append(field.required(f"{path}.csi", "has to be specified when using volumeAttributesClassName"))
+    return causes
+
+
+def set_pvc_defaults(claim: dict[str, Any]) -> None:
+    """Set the defaults of a PersistentVolumeClaim or of a StatefulSet's claim template."""
+    spec, status = claim.setdefault("spec", {}), claim.setdefault("status", {})
+    spec.setdefault("volumeMode", "Filesystem")
+    status.setdefault("phase", "Pending")
+    round_up(spec.get("resources"), "limits", "requests")
+    round_up(status, "capacity", "allocatedResources")
+
+
+def _requested_storage(spec: dict[str, Any]) -> str | None:
+    size: str | None = ((spec.get("resources") or {}).get("requests") or {}).get("storage")
+    return size
+
+
+def _revert_mutable_claim_fields(obj: dict[str, Any], old: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return the new and the old spec of a PVC, without the fields that this update may change."""
+    spec, before = dict(obj["spec"]), dict(old["spec"])
+    normalize_data_sources(before, before)
+    mutable = [] if before.get("volumeName") else ["volumeName"]
+    annotated = (old["metadata"].get("annotations") or {}).get(_BETA_CLASS_ANNOTATION)
+    if "storageClassName" not in before and annotated in (None, spec.get("storageClassName")):
+        mutable.append("storageClassName")
+    if (old.get("status") or {}).get("phase") == "Bound":
+        mutable.append("volumeAttributesClassName")
+        resources = spec.get("resources") or {}
+        requests = {**(resources.get("requests") or {}), "storage": _requested_storage(before)}
+        spec["resources"] = {**resources, "requests": requests}
+    for name in mutable:
+        spec.pop(name, None)
+        before.pop(name, None)
+    return spec, before
+
+
+def _validate_claim_resource_name(name: str, path: str) -> list[Cause]:
+    if wrong := names.qualified_name(name):
+        return field.to_causes(path, name, wrong)
+    return field.one_of(path, name, ("storage",)) if "/" not in name or "kubernetes.io/" in name else []
 
 
 def _group_and_kind(source: dict[str, Any]) -> tuple[str, str]:
@@ -73,7 +165,11 @@ def validate_data_source(spec: dict[str, Any], path: str = "spec") -> list[Cause
         if one is None:
             continue
         causes += [field.required(f"{path}.{name}.{part}") for part in ("name", "kind") if not one.get(part)]
-        if not one.get("apiGroup") and one.get("kind") != "PersistentVolumeClaim":
+        if group := one.get("apiGroup"):
+            causes += field.to_causes(f"{path}.{name}.apiGroup", group, names.dns_subdomain(group))
+        if namespace := one.get("namespace"):
+            causes += field.to_causes(f"{path}.{name}.namespace", namespace, names.dns_label(namespace))
+        if not group and one.get("kind") != "PersistentVolumeClaim":
             detail = "must be 'PersistentVolumeClaim' when referencing the default apiGroup"
             causes.append(field.invalid(f"{path}.{name}", one.get("kind", ""), detail))
     if source is None or reference is None:
@@ -86,27 +182,6 @@ def validate_data_source(spec: dict[str, Any], path: str = "spec") -> list[Cause
     return causes
 
 
-def _validate_csi_source(source: dict[str, Any], at: str) -> list[Cause]:
-    driver = source.get("driver", "")
-    causes = (
-        field.to_causes(f"{at}.driver", driver, names.dns_subdomain(driver.lower()))
-        if driver
-        else [field.required(f"{at}.driver")]
-    )
-    return causes if source.get("volumeHandle") else [*causes, field.required(f"{at}.volumeHandle")]
-
-
-def _validate_topology(terms: list[dict] | None, path: str) -> list[Cause]:
-    causes = []
-    for i, term in enumerate(terms or ()):
-        key, values = term.get("key", ""), term.get("values") or ()
-        causes += field.to_causes(f"{path}[{i}].key", key, names.qualified_name(key))
-        if not values:
-            causes.append(field.required(f"{path}[{i}].values"))
-        causes += [field.duplicate(f"{path}[{i}].values[{j}]", values[j]) for j in field.duplicate_indexes(values)]
-    return causes
-
-
 _BETA_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 _DEPRECATED_ANNOTATIONS = {
     _BETA_CLASS_ANNOTATION: 'deprecated since v1.8; use "storageClassName" attribute instead',
@@ -116,7 +191,7 @@ _DEPRECATED_ANNOTATIONS = {
 
 def validate_pvc_spec(spec: dict[str, Any], path: str) -> list[Cause]:
     """Validate the spec of a PersistentVolumeClaim or of a PVC template."""
-    causes = _validate_access_mode(spec, path) + validate_label_selector(spec.get("selector"), f"{path}.selector")
+    causes = _validate_access_mode(spec, path)
     storage, at = ((spec.get("resources") or {}).get("requests") or {}).get("storage"), f"{path}.resources[storage]"
     if storage is None:
         causes.append(field.required(at))
@@ -141,7 +216,7 @@ class PersistentVolumeClaimStrategy(StatusSubresourceStrategy):
         return found + claim_spec_warnings(obj["spec"], "spec")
 
     def default(self, obj: dict[str, Any]) -> None:
-        obj.setdefault("spec", {}).setdefault("volumeMode", "Filesystem")
+        set_pvc_defaults(obj)
 
     def prepare_for_create(self, obj: dict[str, Any]) -> None:
         super().prepare_for_create(obj)
@@ -154,29 +229,37 @@ class PersistentVolumeClaimStrategy(StatusSubresourceStrategy):
     def initial_status(self, obj: dict[str, Any]) -> dict[str, Any]:
         return {"phase": "Pending"}
 
-    def validate(self, obj: dict[str, Any]) -> list[Cause]:
-        return validate_pvc_spec(obj["spec"], "spec")
-
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
-        spec, before = dict(obj["spec"]), dict(old["spec"])
-        normalize_data_sources(before, before)
-        if not before.get("volumeName"):
-            spec.pop("volumeName", None)
-        if before.get("storageClassName") is None:
-            spec.pop("storageClassName", None)
-        wanted, had = spec.pop("resources", {}), before.pop("resources", {})
-        for kept in (spec, before):
-            kept.pop("volumeAttributesClassName", None)
-        if not old["spec"].get("volumeName"):
-            before.pop("volumeName", None)
-        if spec != before:
+        spec, status, causes = obj["spec"], old.get("status") or {}, []
+        annotated, was = ((one["metadata"].get("annotations") or {}).get(_BETA_CLASS_ANNOTATION) for one in (obj, old))
+        is_upgrade = annotated is None and "storageClassName" not in old["spec"] and spec.get("storageClassName") == was
+        if (annotated or "") != (was or "") and not is_upgrade:
+            causes.append(field.immutable(f"metadata.annotations.{_BETA_CLASS_ANNOTATION}", annotated or ""))
+        if not are_equal(*_revert_mutable_claim_fields(obj, old)):
             detail = "spec is immutable after creation except resources.requests and volumeAttributesClassName"
-            return [field.forbidden("spec", f"{detail} for bound claims")]
-        after, was = ((part.get("requests") or {}).get("storage", "0") for part in (wanted, had))
-        if quantities.amount(after) < quantities.amount(was):
-            detail = "field can not be less than previous value"
-            return [field.forbidden("spec.resources.requests.storage", detail)]
-        return []
+            causes.append(field.forbidden("spec", f"{detail} for bound claims"))
+        size, previous = (quantities.amount(_requested_storage(one["spec"]) or "0") for one in (obj, old))
+        # A request may shrink again after a failed expansion, but a volume cannot shrink.
+        if size < previous and size <= quantities.amount((status.get("capacity") or {}).get("storage", "0")):
+            detail = "field can not be less than status.capacity"
+            causes.append(field.forbidden("spec.resources.requests.storage", detail))
+        name = "volumeAttributesClassName"
+        if old["spec"].get(name) and not spec.get(name) and "currentVolumeAttributesClassName" in status:
+            detail = "update to an empty value is forbidden when status.currentVolumeAttributesClassName is not nil"
+            causes.append(field.forbidden(f"spec.{name}", detail))
+        return causes
+
+    def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
+        status, causes = obj["status"], []
+        for part in ("capacity", "allocatedResources"):
+            for name, amount in (status.get(part) or {}).items():
+                causes += validate_non_negative_quantity(amount, f"status.{part}[{name}]")
+        for part in ("allocatedResources", "allocatedResourceStatuses"):
+            for name in status.get(part) or ():
+                causes += _validate_claim_resource_name(name, f"status.{part}")
+        for state in (status.get("allocatedResourceStatuses") or {}).values():
+            causes += field.one_of("status.allocatedResourceStatuses", state, _RESIZE_STATES)
+        return causes
 
 
 class PersistentVolumeStrategy(StatusSubresourceStrategy):
@@ -200,43 +283,46 @@ class PersistentVolumeStrategy(StatusSubresourceStrategy):
         spec = obj.setdefault("spec", {})
         spec.setdefault("persistentVolumeReclaimPolicy", "Retain")
         spec.setdefault("volumeMode", "Filesystem")
-        if "hostPath" in spec:
-            spec["hostPath"].setdefault("type", "")
+        obj.setdefault("status", {}).setdefault("phase", "Pending")
+        set_volume_source_defaults(spec)
+        round_up(spec, "capacity")
 
     def initial_status(self, obj: dict[str, Any]) -> dict[str, Any]:
-        return {"phase": "Pending"}
+        return {"phase": "Pending", "lastPhaseTransitionTime": obj["metadata"]["creationTimestamp"]}
+
+    def prepare_for_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
+        """Record the time of a phase change, unless the client provides one."""
+        super().prepare_for_status_update(obj, old)
+        status, before, name = obj["status"], old.get("status") or {}, "lastPhaseTransitionTime"
+        if status.get(name) in (None, before.get(name)):
+            if status.get("phase") != before.get("phase"):
+                status[name] = rfc3339(time.time())
+            elif before.get(name):
+                status[name] = before[name]
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj["spec"]
-        causes = _validate_access_mode(spec)
-        storage, path = (spec.get("capacity") or {}).get("storage"), "spec.capacity[storage]"
-        causes += (
-            [field.required("spec.capacity")] if storage is None else validate_non_negative_quantity(storage, path)
-        )
+        causes, capacity = validate_pv_spec(spec, "spec"), spec.get("capacity")
+        if not capacity:
+            causes.append(field.required("spec.capacity"))
+        elif capacity.keys() != {"storage"}:
+            causes.append(field.not_supported("spec.capacity", capacity, ("storage",)))
+        elif quantities.amount(capacity["storage"]) <= 0:
+            causes.append(field.invalid("spec.capacity[storage]", capacity["storage"], "must be greater than zero"))
         policy = spec["persistentVolumeReclaimPolicy"]
         causes += field.one_of("spec.persistentVolumeReclaimPolicy", policy, _RECLAIM_POLICIES)
         causes += field.one_of("spec.volumeMode", spec["volumeMode"], _VOLUME_MODES)
-        sources = [name for name in spec if name not in _NON_SOURCE_FIELDS]
-        if not sources:
-            causes.append(field.required("spec", "must specify a volume type"))
-        for name in sources[1:]:
-            causes.append(field.forbidden(f"spec.{name}", "may not specify more than 1 volume type"))
         if "hostPath" in spec and spec["hostPath"].get("path") == "/" and policy == "Recycle":
             detail = "may not be 'recycle' for a hostPath mount of '/'"
             causes.append(field.forbidden("spec.persistentVolumeReclaimPolicy", detail))
-        for part in ("storageClassName", "volumeAttributesClassName"):
-            if name := spec.get(part):
-                causes += field.to_causes(f"spec.{part}", name, names.dns_subdomain(name))
-        if "csi" in spec:
-            causes += _validate_csi_source(spec["csi"], "spec.csi")
-        affinity = (spec.get("nodeAffinity") or {}).get("required")
-        if affinity is not None:
-            causes += validate_node_selector(affinity, "spec.nodeAffinity.required")
-        elif spec.get("nodeAffinity") is not None:
+        if name := spec.get("storageClassName"):
+            causes += field.to_causes("spec.storageClassName", name, names.dns_subdomain(name))
+        if "nodeAffinity" in spec and "required" not in spec["nodeAffinity"]:
             causes.append(field.required("spec.nodeAffinity.required", "must specify required node constraints"))
-        elif "local" in spec:
+        elif "local" in spec and "nodeAffinity" not in spec:
             causes.append(field.required("spec.nodeAffinity", "Local volume requires node affinity"))
-        return causes
+        at = "spec.iscsi.targetPortal"
+        return causes + validate_iscsi_interface(obj["metadata"].get("name", ""), spec.get("iscsi"), at)
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         causes = []
@@ -249,6 +335,11 @@ class PersistentVolumeStrategy(StatusSubresourceStrategy):
         after, before = (
             {name: part for name, part in o["spec"].items() if name not in _NON_SOURCE_FIELDS} for o in (obj, old)
         )
+        if "csi" in after and "csi" in before and "controllerExpandSecretRef" not in before["csi"]:
+            after["csi"] = {name: part for name, part in after["csi"].items() if name != "controllerExpandSecretRef"}
+        if "volumeAttributesClassName" in old["spec"] and "volumeAttributesClassName" not in obj["spec"]:
+            detail = "update from non-nil value to nil is forbidden"
+            causes.append(field.forbidden("spec.volumeAttributesClassName", detail))
         if after != before:
             detail = "spec.persistentvolumesource is immutable after creation"
             causes.append(field.forbidden("spec.persistentvolumesource", detail))
@@ -267,16 +358,8 @@ class StorageClassStrategy(Strategy):
         causes += field.one_of("reclaimPolicy", obj["reclaimPolicy"], ("Delete", "Retain"))
         modes = ("Immediate", "WaitForFirstConsumer")
         causes += field.one_of("volumeBindingMode", obj["volumeBindingMode"], modes)
-        parameters = obj.get("parameters") or {}
-        if "" in parameters:
-            causes.append(field.invalid("parameters", "", "field can not be empty."))
-        if sum(len(key.encode()) + len(value.encode()) for key, value in parameters.items()) > _MAX_PARAMETERS_BYTES:
-            causes.append(field.too_long("parameters", _MAX_PARAMETERS_BYTES))
-        for i, term in enumerate(obj.get("allowedTopologies") or ()):
-            causes += _validate_topology(
-                term.get("matchLabelExpressions"), f"allowedTopologies[{i}].matchLabelExpressions"
-            )
-        return causes
+        causes += validate_parameters(obj.get("parameters") or {})
+        return causes + _validate_allowed_topologies(obj.get("allowedTopologies") or [])
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         return [

@@ -52,6 +52,8 @@ def _metric_to_v1(metric: Object, part: str, names: dict[str, str]) -> Object:
         }
         old = {known[name]: value for name, value in values.items() if name in known}
         old |= {name: inner[name] for name in ("name", "container") if name in inner}
+        if part == "current" and source in ("resource", "containerResource"):
+            old.setdefault("currentAverageValue", "0")
         if "describedObject" in inner:
             old["target"] = inner["describedObject"]
         if "metric" in inner:
@@ -77,6 +79,8 @@ def _metric_to_v2(metric: Object, part: str, names: dict[str, str]) -> Object:
         if "metricName" in old:
             selector = old.get(_V1_SELECTOR_FIELDS.get(source, "selector"))
             inner["metric"] = {"name": old["metricName"], **({"selector": selector} if selector else {})}
+        if "averageUtilization" in values and values.get("averageValue") == "0":
+            del values["averageValue"]  # v1 cannot omit it
         if part == "target":
             values = {"type": next((_TARGET_TYPES[name] for name in _TARGET_TYPES if name in values), ""), **values}
         made[source] = {**inner, part: values}
@@ -112,9 +116,10 @@ def convert_to_v1(obj: Object) -> Object:
     store_in_annotation(BEHAVIOR_ANNOTATION, spec.pop("behavior", None))
     if percent is not None:
         spec["targetCPUUtilizationPercentage"] = percent
-    current, others = _split_cpu_utilization(status.pop("currentMetrics", None) or [], "current")
+    currents = status.pop("currentMetrics", None) or []
+    current, _ = _split_cpu_utilization(currents, "current")
     store_in_annotation(
-        CURRENT_METRICS_ANNOTATION, [_metric_to_v1(metric, "current", _V1_CURRENT_FIELDS) for metric in others]
+        CURRENT_METRICS_ANNOTATION, [_metric_to_v1(metric, "current", _V1_CURRENT_FIELDS) for metric in currents]
     )
     store_in_annotation(CONDITIONS_ANNOTATION, status.pop("conditions", None))
     if current is not None:
@@ -137,7 +142,7 @@ def convert_to_v2(obj: Object) -> Object:
         spec["behavior"] = kept[BEHAVIOR_ANNOTATION]
     currents = _metrics_to_v2(kept[CURRENT_METRICS_ANNOTATION], "current", _V1_CURRENT_FIELDS)
     current = status.pop("currentCPUUtilizationPercentage", None)
-    if current is not None:
+    if current is not None and not currents:  # the annotation, if present, has all current metrics
         now = {"averageUtilization": current}
         currents.insert(0, {"type": "Resource", "resource": {"name": "cpu", "current": now}})
     if currents:

@@ -7,11 +7,12 @@ from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label
 from kubus.actors.apiserver.resources.kinds.pods.pod_defaults import set_template_defaults
 from kubus.actors.apiserver.resources.kinds.pods.pod_spec import validate_template
 from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import name_warnings, template_warnings
+from kubus.actors.apiserver.resources.kinds.pods.resource_lists import are_equal
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.kinds.workloads.job_policies import validate_job_policies
 from kubus.actors.apiserver.resources.kinds.workloads.job_status import COMPLETIONS_SOFT_LIMIT, validate_status
 from kubus.actors.apiserver.resources.validation import field
-from kubus.api import names
+from kubus.api import names, selectors
 from kubus.api.errors import Cause
 from kubus.api.objects.cron import cron_error
 
@@ -30,6 +31,7 @@ _NAME_USAGE_TEXT = "Pod names and hostnames"
 _STATUS_COUNT_FIELDS = ("active", "failed", "ready", "succeeded", "terminating")
 _SCHEDULING_FIELDS = frozenset({"affinity", "nodeSelector", "schedulingGates", "tolerations"})
 _MUTABLE_METADATA = frozenset({"annotations", "labels"})
+_CONTROLLER_UID_LABEL = f"{_JOB_LABEL_PREFIX}controller-uid"
 
 
 class JobStrategy(StatusSubresourceStrategy):
@@ -41,44 +43,54 @@ class JobStrategy(StatusSubresourceStrategy):
         spec.setdefault("backoffLimit", _UNLIMITED_BACKOFF if "backoffLimitPerIndex" in spec else 6)
         spec.setdefault("completionMode", "NonIndexed")
         spec.setdefault("suspend", False)
+        spec.setdefault("manualSelector", False)
+        _set_failure_policy_defaults(spec)
         spec.setdefault("podReplacementPolicy", "Failed" if "podFailurePolicy" in spec else "TerminatingOrFailed")
         spec.setdefault("template", {}).setdefault("spec", {})
         labels = (spec["template"].get("metadata") or {}).get("labels")
         if labels and not obj["metadata"].get("labels"):
-            obj["metadata"]["labels"] = dict(labels)
+            obj["metadata"]["labels"] = labels  # shared, so that a new Job also gets the generated labels
         set_template_defaults(spec.get("template"))
 
     def prepare_for_create(self, obj: dict[str, Any]) -> None:
         super().prepare_for_create(obj)
         spec, metadata = obj["spec"], obj["metadata"]
-        if spec.get("manualSelector"):
-            return
-        uid, name = metadata.get("uid", ""), metadata.get("name", "")
-        labels = spec["template"].setdefault("metadata", {}).setdefault("labels", {})
-        labels |= {"controller-uid": uid, "job-name": name}
-        labels |= {f"{_JOB_LABEL_PREFIX}controller-uid": uid, f"{_JOB_LABEL_PREFIX}job-name": name}
-        selector = spec.setdefault("selector", {})
-        selector["matchLabels"] = {**(selector.get("matchLabels") or {}), f"{_JOB_LABEL_PREFIX}controller-uid": uid}
-        if not metadata.get("labels"):
-            metadata["labels"] = dict(labels)  # as `default` would do at the next write
+        if not spec["manualSelector"]:
+            labels = spec["template"].setdefault("metadata", {}).setdefault("labels", {})
+            generated = _generated_labels(metadata)
+            labels |= generated | labels
+            selector = spec.setdefault("selector", {}).setdefault("matchLabels", {})
+            selector.setdefault(_CONTROLLER_UID_LABEL, generated[_CONTROLLER_UID_LABEL])
+            metadata.setdefault("labels", labels)  # as `default` would do at the next write
+        if "labels" in metadata:
+            metadata["labels"] = dict(metadata["labels"])
 
     def validate_create(self, obj: dict[str, Any]) -> list[Cause]:
-        """Reject a selector that was not generated, unless manualSelector is set."""
+        """Unless manualSelector is set, reject labels and selectors that contradict the generated ones."""
         spec = obj["spec"]
-        own = {f"{_JOB_LABEL_PREFIX}controller-uid": obj["metadata"].get("uid", "")}
-        selector = spec.get("selector") or {}
-        if spec.get("manualSelector") or (selector.get("matchLabels") == own and not selector.get("matchExpressions")):
+        if spec.get("manualSelector"):
             return []
-        return [field.invalid("spec.selector", selector, "`selector` not auto-generated")]
+        generated, labels = (
+            _generated_labels(obj["metadata"]),
+            (spec["template"].get("metadata") or {}).get("labels") or {},
+        )
+        causes = [
+            field.invalid(f"spec.template.metadata.labels[{key}]", labels, f"must be '{value}'")
+            for key, value in generated.items()
+            if labels.get(key) != value
+        ]
+        selector = spec.get("selector") or {}
+        if not validate_label_selector(selector, "") and not selectors.matches(selector, generated):
+            causes.append(field.invalid("spec.selector", selector, "`selector` not auto-generated"))
+        return causes
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj["spec"]
-        causes = validate_job_spec(spec, "spec") + validate_label_selector(spec.get("selector"), "spec.selector")
-        selector = (spec.get("selector") or {}).get("matchLabels") or {}
-        labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or {}
-        if spec.get("selector") is None:
+        causes, selector = validate_job_spec(spec, "spec"), spec.get("selector")
+        labels = (spec["template"].get("metadata") or {}).get("labels") or {}
+        if selector is None:
             causes.append(field.required("spec.selector"))
-        elif not selector.items() <= labels.items():
+        elif not validate_label_selector(selector, "") and not selectors.matches(selector, labels):
             detail = "`selector` does not match template `labels`"
             causes.append(field.invalid("spec.template.metadata.labels", labels, detail))
         return causes + _validate_hostname(obj["metadata"].get("name", ""), spec)
@@ -95,7 +107,11 @@ class JobStrategy(StatusSubresourceStrategy):
         elif spec.get("completions") not in (before.get("completions"), spec.get("parallelism")):
             detail = "can only be modified in tandem with spec.parallelism"
             return [field.invalid("spec.completions", spec.get("completions"), detail)]
-        return [field.immutable(f"spec.{name}", spec.get(name)) for name in fixed if spec.get(name) != before.get(name)]
+        return [
+            field.immutable(f"spec.{name}", spec.get(name))
+            for name in fixed
+            if not are_equal(spec.get(name), before.get(name))
+        ]
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
         return name_warnings(obj["metadata"].get("name", ""), _NAME_USAGE_TEXT) + _spec_warnings(obj["spec"], "spec")
@@ -108,7 +124,9 @@ class JobStrategy(StatusSubresourceStrategy):
         causes = [
             cause for name in _STATUS_COUNT_FIELDS for cause in field.non_negative(f"status.{name}", status.get(name))
         ]
-        return causes + validate_status(obj, old)
+        return (
+            causes + _validate_uncounted_pods(status.get("uncountedTerminatedPods") or {}) + validate_status(obj, old)
+        )
 
 
 def _validate_hostname(name: str, spec: dict[str, Any]) -> list[Cause]:
@@ -186,6 +204,7 @@ class CronJobStrategy(StatusSubresourceStrategy):
         job = spec.setdefault("jobTemplate", {}).setdefault("spec", {})
         job.setdefault("template", {}).setdefault("spec", {})
         set_template_defaults(job["template"])
+        _set_failure_policy_defaults(job)
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj["spec"]
@@ -229,3 +248,27 @@ def time_zone_error(zone: str) -> str:
     except (KeyError, OSError, ValueError):
         return f"unknown time zone {zone}"
     return ""
+
+
+def _generated_labels(metadata: dict[str, Any]) -> dict[str, str]:
+    labels = {"controller-uid": metadata.get("uid", ""), "job-name": metadata.get("name", "")}
+    return labels | {_JOB_LABEL_PREFIX + key: value for key, value in labels.items()}
+
+
+def _set_failure_policy_defaults(spec: dict[str, Any]) -> None:
+    for rule in (spec.get("podFailurePolicy") or {}).get("rules") or ():
+        for pattern in rule.get("onPodConditions") or ():
+            pattern["status"] = pattern.get("status") or "True"
+
+
+def _validate_uncounted_pods(uncounted: dict[str, list[str]]) -> list[Cause]:
+    causes, seen = [], set()
+    for kind in ("succeeded", "failed"):
+        for i, uid in enumerate(uncounted.get(kind) or ()):
+            at = f"status.uncountedTerminatedPods.{kind}[{i}]"
+            if not uid:
+                causes.append(field.invalid(at, uid, "must not be empty"))
+            elif uid in seen:
+                causes.append(field.duplicate(at, uid))
+            seen.add(uid)
+    return causes

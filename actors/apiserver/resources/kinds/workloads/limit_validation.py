@@ -1,51 +1,34 @@
-"""Validation for LimitRange items and the hard limits of a ResourceQuota."""
+"""Validation for the items of a LimitRange."""
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_non_negative_quantity
+from kubus.actors.apiserver.resources.kinds.pods.resource_lists import (
+    are_equal,
+    is_overcommit_allowed,
+    validate_container_resource_name,
+    validate_resource_name,
+)
 from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 
 _LIMIT_TYPES = ("Container", "Pod", "PersistentVolumeClaim")
-_OBJECT_COUNT_RESOURCES = frozenset(
-    {
-        "configmaps", "persistentvolumeclaims", "pods", "replicationcontrollers", "resourcequotas", "secrets",
-        "services", "services.loadbalancers", "services.nodeports",
-    }
-)  # fmt: skip
-_QUANTITY_RESOURCES = frozenset(
-    {"cpu", "memory", "ephemeral-storage", "requests.storage"}
-    | {f"{kind}.{name}" for kind in ("limits", "requests") for name in ("cpu", "memory", "ephemeral-storage")}
-)
-_HUGE_PAGES_PREFIXES = ("hugepages-", "requests.hugepages-", "limits.hugepages-")
 
 LimitRangeItem = dict[str, Any]
-
-
-def validate_quota_limit(name: str, amount: str, at: str) -> list[Cause]:
-    """Validate one entry in spec.hard of a ResourceQuota."""
-    causes = field.to_causes(at, name, names.qualified_name(name))
-    if (
-        not causes
-        and "/" not in name
-        and name not in _OBJECT_COUNT_RESOURCES | _QUANTITY_RESOURCES
-        and not name.startswith(_HUGE_PAGES_PREFIXES)
-    ):
-        causes.append(field.invalid(at, name, "must be a standard resource type or fully qualified"))
-        causes.append(field.invalid(at, name, "must be a standard resource for quota"))
-    causes += validate_non_negative_quantity(amount, at)
-    is_whole = name in _OBJECT_COUNT_RESOURCES or ("/" in name and "kubernetes.io/" not in name)
-    if is_whole and "storageclass.storage.k8s.io" not in name and not quantities.is_integer(amount):
-        causes.append(field.invalid(at, amount, "must be an integer"))
-    return causes
+LIMIT_LISTS = ("max", "min", "default", "defaultRequest", "maxLimitRequestRatio")
 
 
 def validate_limit_range_item(item: LimitRangeItem, at: str) -> list[Cause]:
     """Validate one item of a LimitRange."""
     kind = item.get("type", "")
-    causes = field.required_one_of(f"{at}.type", kind, _LIMIT_TYPES)
+    causes = field.to_causes(f"{at}.type", kind, names.qualified_name(kind))
+    if not causes and "/" not in kind and kind not in _LIMIT_TYPES:
+        causes.append(field.invalid(f"{at}.type", kind, "must be a standard limit type or fully qualified"))
+    validate_name = validate_container_resource_name if kind in ("Container", "Pod") else validate_resource_name
+    for part in LIMIT_LISTS:
+        for name in item.get(part) or ():
+            causes += validate_name(name, f"{at}.{part}[{name}]")
     if kind == "Pod":
         for part in ("default", "defaultRequest"):
             if item.get(part):
@@ -95,6 +78,14 @@ def _validate_min_default_max(item: LimitRangeItem, name: str, at: str) -> list[
     ):
         if one is not None and other is not None and quantities.amount(one) > quantities.amount(other):
             causes.append(field.invalid(f"{at}.{part}[{name}]", value, word))
+    if (
+        default
+        and requested
+        and not is_overcommit_allowed(name)
+        and not are_equal(default, requested, is_quantity=True)
+    ):
+        detail = f"default value {default} must equal to defaultRequest value {requested} in {name}"
+        causes.append(field.invalid(f"{at}.defaultRequest[{name}]", requested, detail))
     return causes
 
 

@@ -2,15 +2,15 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
-from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy, validate_conditions
+from kubus.actors.apiserver.resources.kinds.pods.resource_lists import QUOTA_RESOURCES, round_up
+from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.kinds.workloads.limit_validation import (
+    LIMIT_LISTS,
     validate_limit_range_item,
-    validate_quota_limit,
 )
 from kubus.actors.apiserver.resources.kinds.workloads.scaling_rules import (
     validate_metric,
-    validate_path_segment_name,
+    validate_object_reference,
     validate_rules,
 )
 from kubus.actors.apiserver.resources.kinds.workloads.workloads import validate_int_or_percent
@@ -31,16 +31,11 @@ _RESOURCES_BY_SCOPE = {
     "BestEffort": frozenset({"pods"}),
     "VolumeAttributesClass": frozenset({"persistentvolumeclaims", "requests.storage"}),
 }
-_STANDARD_QUOTA_RESOURCES = _POD_QUOTA_RESOURCES | {
-    "ephemeral-storage", "requests.ephemeral-storage", "limits.ephemeral-storage", "requests.storage", "resourcequotas",
-    "services", "replicationcontrollers", "secrets", "persistentvolumeclaims", "configmaps", "services.nodeports",
-    "services.loadbalancers",
-}  # fmt: skip
 
 
 def validate_quota_scopes(spec: dict[str, Any]) -> list[Cause]:
     """Validate the scopes and scopeSelector of a ResourceQuota."""
-    hard, scopes = sorted(_STANDARD_QUOTA_RESOURCES.intersection(spec.get("hard") or ())), spec.get("scopes") or []
+    hard, scopes = sorted(QUOTA_RESOURCES.intersection(spec.get("hard") or ())), spec.get("scopes") or []
     at = "spec.scopes"
     causes: list[Cause] = []
     unsupported, uncounted = _build_scope_errors(at, scopes)
@@ -62,7 +57,7 @@ def _build_scope_errors(at: str, shown: Any) -> tuple[Cause, Cause]:
 
 
 def _validate_scope_resources(scope: str, hard: list[str], uncounted: Cause) -> list[Cause]:
-    counted = _RESOURCES_BY_SCOPE.get(scope, _STANDARD_QUOTA_RESOURCES)
+    counted = _RESOURCES_BY_SCOPE.get(scope, QUOTA_RESOURCES)
     return [uncounted for name in hard if name not in counted]
 
 
@@ -121,19 +116,18 @@ class PodDisruptionBudgetStrategy(StatusSubresourceStrategy):
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj.get("spec") or {}
-        causes = validate_label_selector(spec.get("selector"), "spec.selector")
+        causes = []
         for name in ("minAvailable", "maxUnavailable"):
             causes += validate_int_or_percent(spec.get(name), f"spec.{name}", 100)
         if spec.get("minAvailable") is not None and spec.get("maxUnavailable") is not None:
             causes.append(field.invalid("spec", spec, "minAvailable and maxUnavailable cannot be both set"))
-        if policy := spec.get("unhealthyPodEvictionPolicy"):
+        if (policy := spec.get("unhealthyPodEvictionPolicy")) is not None:
             causes += field.one_of("spec.unhealthyPodEvictionPolicy", policy, ("IfHealthyBudget", "AlwaysAllow"))
         return causes
 
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         status = obj["status"]
-        causes = [cause for name in self.counts for cause in field.non_negative(f"status.{name}", status[name])]
-        return causes + validate_conditions(status.get("conditions"), "status.conditions")
+        return [cause for name in self.counts for cause in field.non_negative(f"status.{name}", status.get(name))]
 
 
 class PriorityClassStrategy(Strategy):
@@ -172,14 +166,15 @@ class ResourceQuotaStrategy(StatusSubresourceStrategy):
     tracks_generation = False
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
-        causes: list[Cause] = []
-        for name, amount in ((obj.get("spec") or {}).get("hard") or {}).items():
-            causes += validate_quota_limit(name, amount, f"spec.hard[{name}]")
-        return causes + validate_quota_scopes(obj.get("spec") or {})
+        return validate_quota_scopes(obj.get("spec") or {})
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         after, before = (obj.get("spec") or {}).get("scopes"), (old.get("spec") or {}).get("scopes")
         return [] if sorted(after or ()) == sorted(before or ()) else [field.immutable("spec.scopes", after)]
+
+    def default(self, obj: dict[str, Any]) -> None:
+        round_up(obj.get("spec"), "hard")
+        round_up(obj.get("status"), "hard", "used")
 
 
 class LimitRangeStrategy(Strategy):
@@ -188,6 +183,7 @@ class LimitRangeStrategy(Strategy):
     def default(self, obj: dict[str, Any]) -> None:
         """For Container items, default `default` to `max`, and `defaultRequest` to `default` or else to `min`."""
         for item in (obj.get("spec") or {}).get("limits") or ():
+            round_up(item, *LIMIT_LISTS)
             if item.get("type") != "Container":
                 continue
             defaults, requests = item.setdefault("default", {}), item.setdefault("defaultRequest", {})
@@ -196,6 +192,9 @@ class LimitRangeStrategy(Strategy):
             for source in (defaults, item.get("min") or {}):
                 for name, amount in source.items():
                     requests.setdefault(name, amount)
+            for name in ("default", "defaultRequest"):
+                if not item[name]:
+                    del item[name]
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         causes: list[Cause] = []
@@ -239,8 +238,10 @@ class HorizontalPodAutoscalerStrategy(StatusSubresourceStrategy):
         elif most < least:
             causes.append(field.invalid("spec.maxReplicas", most, "must be greater than or equal to `minReplicas`"))
         target = spec.get("scaleTargetRef") or {}
-        for name in ("kind", "name"):
-            causes += validate_path_segment_name(target.get(name, ""), f"spec.scaleTargetRef.{name}")
+        causes += validate_object_reference(target, "spec.scaleTargetRef")
+        version = target.get("apiVersion", "")
+        if not version.rpartition("/")[0] and target.get("kind") != "ReplicationController":
+            causes.append(field.invalid("spec.scaleTargetRef.apiVersion", version, "apiVersion must specify API group"))
         for i, metric in enumerate(spec.get("metrics") or ()):
             causes += validate_metric(metric, f"spec.metrics[{i}]")
         for name, rules in (spec.get("behavior") or {}).items():

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
+from kubus.actors.apiserver.resources.kinds.pods.resource_lists import validate_container_resource_name
 from kubus.actors.apiserver.resources.schema import quantities
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
@@ -49,16 +49,15 @@ def _validate_metric_source(name: str, source: Object, at: str) -> list[Cause]:
     if name in ("resource", "containerResource"):
         if not source.get("name"):
             causes.append(field.required(f"{at}.name", "must specify a resource name"))
-        if name == "containerResource" and not source.get("container"):
-            causes.append(field.required(f"{at}.container", "must specify a container"))
+        elif name == "containerResource":
+            causes += validate_container_resource_name(source["name"], f"{at}.name")
+        if name == "containerResource":
+            causes += field.required_name(f"{at}.container", source.get("container"), names.dns_label)
         return causes + _validate_target(target, f"{at}.target") + _validate_resource_target(target, f"{at}.target")
     metric = (source.get("metric") or {}).get("name", "")
     causes += validate_path_segment_name(metric, f"{at}.metric.name", "must specify a metric name")
-    causes += validate_label_selector((source.get("metric") or {}).get("selector"), f"{at}.metric.selector")
     if name == "object":
-        described = source.get("describedObject") or {}
-        for part in ("kind", "name"):
-            causes += validate_path_segment_name(described.get(part, ""), f"{at}.describedObject.{part}")
+        causes += validate_object_reference(source.get("describedObject") or {}, f"{at}.describedObject")
     causes += _validate_target(target, f"{at}.target")
     value, average = target.get("value"), target.get("averageValue")
     if name == "pods" and average is None:
@@ -132,4 +131,13 @@ def _validate_policy(policy: Object, at: str) -> list[Cause]:
     if policy.get("periodSeconds", 0) > MAX_PERIOD_S:
         detail = f"must be less than or equal to {MAX_PERIOD_S}"
         causes.append(field.invalid(f"{at}.periodSeconds", policy["periodSeconds"], detail))
+    return causes
+
+
+def validate_object_reference(reference: Object, at: str) -> list[Cause]:
+    causes = []
+    for name in ("kind", "name"):
+        causes += field.required_name(f"{at}.{name}", reference.get(name), names.path_segment)
+    if (version := reference.get("apiVersion", "")).count("/") > 1:
+        causes.append(field.invalid(f"{at}.apiVersion", version, f"unexpected GroupVersion string: {version}"))
     return causes

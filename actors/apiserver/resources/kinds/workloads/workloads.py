@@ -1,5 +1,6 @@
 """Strategies for Deployments, ReplicaSets, ReplicationControllers, DaemonSets, StatefulSets and related kinds."""
 
+import re
 from typing import Any
 
 from kubus.actors.apiserver.resources.kinds.pods.placement import validate_label_selector
@@ -10,8 +11,9 @@ from kubus.actors.apiserver.resources.kinds.pods.pod_warnings import (
     name_warnings,
     template_warnings,
 )
+from kubus.actors.apiserver.resources.kinds.pods.resource_lists import are_equal
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
-from kubus.actors.apiserver.resources.kinds.storage.storage import validate_pvc_spec
+from kubus.actors.apiserver.resources.kinds.storage.storage import set_pvc_defaults
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names, selectors
@@ -21,6 +23,7 @@ _NAME_USAGE_TEXT = "Pod names and hostnames"
 _DEFAULT_ROLLING_UPDATE_PERCENT = "25%"
 _SET_BY_STATEFUL_SET = ("hostname", "subdomain")  # the StatefulSet controller sets these on each Pod
 _MAX_PERCENT_DIGITS = 9  # bounds the input, because int() rejects thousands of digits
+_TEMPLATE_GENERATION_ANNOTATION = "deprecated.daemonset.template.generation"
 
 
 def validate_selector(spec: dict[str, Any], kind: str) -> list[Cause]:
@@ -86,7 +89,9 @@ class WorkloadStrategy(StatusSubresourceStrategy):
             spec.setdefault("replicas", 1)
         if self.template_is_value:
             spec.setdefault("template", {}).setdefault("spec", {})
-        set_template_defaults(spec.get("template"))
+        # A Deployment recognizes its ReplicaSet by the template, and an earlier release may have stored it unrounded.
+        is_owned = self.selector_kind == "deployment" and "ownerReferences" in obj["metadata"]
+        set_template_defaults(spec.get("template"), rounds=not is_owned)
         self.set_spec_defaults(spec)
 
     def set_spec_defaults(self, spec: dict[str, Any]) -> None:
@@ -272,6 +277,19 @@ class DaemonSetStrategy(WorkloadStrategy):
             causes.append(field.invalid(f"{path}.rollingUpdate.maxSurge", rolling["maxSurge"], detail))
         return causes
 
+    def prepare_for_create(self, obj: dict[str, Any]) -> None:
+        super().prepare_for_create(obj)
+        _set_template_generation(obj, max(_template_generation(obj), 1))
+
+    def prepare_for_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
+        """Count the changes of the template. A DaemonSet from an earlier release starts counting at its next change."""
+        super().prepare_for_update(obj, old)
+        _set_template_generation(obj, _template_generation(old) + (obj["spec"]["template"] != old["spec"]["template"]))
+
+    def prepare_for_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
+        super().prepare_for_status_update(obj, old)
+        _set_template_generation(obj, _template_generation(old))
+
 
 class StatefulSetStrategy(WorkloadStrategy):
     """The strategy for StatefulSets, whose Pods get stable hostnames and the volumes of volumeClaimTemplates."""
@@ -288,18 +306,18 @@ class StatefulSetStrategy(WorkloadStrategy):
     def set_spec_defaults(self, spec: dict[str, Any]) -> None:
         spec.setdefault("podManagementPolicy", "OrderedReady")
         strategy = spec.setdefault("updateStrategy", {})
-        strategy.setdefault("type", "RollingUpdate")
-        if strategy["type"] == "RollingUpdate":
-            strategy.setdefault("rollingUpdate", {}).setdefault("partition", 0)
+        if "type" not in strategy:
+            strategy["type"] = "RollingUpdate"
+            strategy.setdefault("rollingUpdate", {})
+        if strategy["type"] == "RollingUpdate" and "rollingUpdate" in strategy:
+            strategy["rollingUpdate"].setdefault("partition", 0)
         policy = spec.setdefault("persistentVolumeClaimRetentionPolicy", {})
         policy.setdefault("whenDeleted", "Retain")
         policy.setdefault("whenScaled", "Retain")
         spec.setdefault("revisionHistoryLimit", 10)
         for claim in spec.get("volumeClaimTemplates") or ():
-            claim.setdefault("kind", "PersistentVolumeClaim")
-            claim.setdefault("apiVersion", "v1")
-            claim.setdefault("spec", {}).setdefault("volumeMode", "Filesystem")
-            claim.setdefault("status", {}).setdefault("phase", "Pending")
+            claim |= {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
+            set_pvc_defaults(claim)
 
     def validate_name(self, name: str, prefix: bool = False) -> list[str]:
         return names.dns_label(name, prefix)
@@ -326,8 +344,6 @@ class StatefulSetStrategy(WorkloadStrategy):
         causes += field.non_negative("spec.ordinals.start", (spec.get("ordinals") or {}).get("start"))
         if name := spec.get("serviceName"):
             causes += field.to_causes("spec.serviceName", name, names.dns_label(name))
-        for i, claim in enumerate(spec.get("volumeClaimTemplates") or ()):
-            causes += validate_pvc_spec(claim["spec"], f"spec.volumeClaimTemplates[{i}].spec")
         return causes
 
     @staticmethod
@@ -349,7 +365,7 @@ class StatefulSetStrategy(WorkloadStrategy):
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         fixed = {name for name in {*obj["spec"], *old["spec"]} if name not in self._MUTABLE}
-        if all(obj["spec"].get(name) == old["spec"].get(name) for name in fixed):
+        if all(are_equal(obj["spec"].get(name), old["spec"].get(name)) for name in fixed):
             return []
         *names, last = (f"'{name}'" for name in self._MUTABLE)
         which = f"{', '.join(names)} and {last}"
@@ -375,7 +391,12 @@ class ControllerRevisionStrategy(Strategy):
 
 class PodTemplateStrategy(Strategy):
     def default(self, obj: dict[str, Any]) -> None:
-        set_template_defaults(obj.get("template"))
+        obj.setdefault("template", {}).setdefault("spec", {})
+        set_template_defaults(obj["template"])
+
+    def prepare_for_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
+        if obj["template"] != old.get("template"):
+            obj["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
     def prepare_for_create(self, obj: dict[str, Any]) -> None:
         obj["metadata"]["generation"] = 1
@@ -385,3 +406,17 @@ class PodTemplateStrategy(Strategy):
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
         return template_warnings(obj.get("template"), "template")
+
+
+def _template_generation(daemon_set: dict[str, Any]) -> int:
+    text = (daemon_set["metadata"].get("annotations") or {}).get(_TEMPLATE_GENERATION_ANNOTATION, "")
+    return int(text) if re.fullmatch("[0-9]{1,18}", text) else 0
+
+
+def _set_template_generation(daemon_set: dict[str, Any], generation: int) -> None:
+    if generation:
+        metadata = daemon_set["metadata"]
+        metadata["annotations"] = {
+            **(metadata.get("annotations") or {}),
+            _TEMPLATE_GENERATION_ANNOTATION: str(generation),
+        }

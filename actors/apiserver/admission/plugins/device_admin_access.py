@@ -1,0 +1,39 @@
+"""Restricts admin access to devices, which reaches devices that other Pods use, to namespaces that are labeled for it.
+
+Kubernetes makes this check while it validates ResourceClaims and their templates, so the error is Invalid.
+"""
+
+from typing import Any
+
+from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
+from kubus.actors.apiserver.resources.validation import field
+from kubus.api import errors
+
+CLAIMS, TEMPLATES = "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io"
+RESOURCES = frozenset({CLAIMS, TEMPLATES})
+NAMESPACE_LABEL = "resource.kubernetes.io/admin-access"
+
+Object = dict[str, Any]
+
+
+async def check(attrs: AdmissionAttributes, obj: Object, old: Object | None) -> None:
+    """Raise ApiError if a new spec or a new allocation has admin access, and the namespace does not allow it."""
+    if old is None:
+        spec = obj["spec"]["spec"] if attrs.resource.group_resource == TEMPLATES else obj["spec"]
+        path = "spec.devices.requests"
+        parts = [request.get("exactly") or {} for request in (spec.get("devices") or {}).get("requests") or ()]
+    else:  # the spec is immutable, and so is an allocation once it is set
+        path, parts = "status.allocation.devices.results", [] if _results(old) else _results(obj)
+    index = next((i for i, part in enumerate(parts) if part.get("adminAccess")), None)
+    if index is None:
+        return
+    await attrs.deps.barrier.fresh()  # another API server may have just changed the label
+    if attrs.namespace_labels().get(NAMESPACE_LABEL) != "true":
+        detail = f"admin access to devices requires the `{NAMESPACE_LABEL}: true` label on the containing namespace"
+        cause = field.forbidden(f"{path}[{index}].adminAccess", detail)
+        raise errors.invalid(attrs.resource.kind, attrs.name, [cause], group=attrs.resource.group)
+
+
+def _results(claim: Object) -> list[Object]:
+    allocation = (claim.get("status") or {}).get("allocation") or {}
+    return (allocation.get("devices") or {}).get("results") or []

@@ -1,0 +1,217 @@
+"""Validation rules for volume sources, most of which Pod volumes and PersistentVolumes share.
+
+The schemas already require most fields of a source. These rules add what they do not express.
+"""
+
+import re
+from typing import Any
+
+from kubus.actors.apiserver.resources.validation import field
+from kubus.api import names
+from kubus.api.errors import Cause
+
+MAX_FILE_MODE = 0o777
+MAX_DRIVER_NAME_CHARS = 63
+MAX_UNIT_NUMBER = 255  # of a LUN or a partition
+MAX_ISCSI_INTERFACE_CHARS = 64  # the volume name and the portal form an iSCSI interface name
+MAX_QUOBYTE_TENANT_CHARS = 64
+MIN_TOKEN_LIFETIME_S, MAX_TOKEN_LIFETIME_S = 600, 2**32
+
+_HOST_PATH_TYPES = ("", "DirectoryOrCreate", "Directory", "FileOrCreate", "File", "Socket", "CharDevice", "BlockDevice")
+_ISCSI_NAME_PATTERNS = {
+    "iqn": re.compile(r"iqn\.\d{4}-\d\d\.[A-Za-z0-9.-]+:[^,;*&$|\s]+\Z").match,
+    "eui": re.compile(r"eui.[A-Za-z0-9]{16}").fullmatch,
+    "naa": re.compile(r"naa.[A-Za-z0-9]{32}").fullmatch,
+}
+_is_host_and_port = re.compile(r"(\[[^][]*]|[^][:]*):[^][:]*").fullmatch
+
+Object = dict[str, Any]
+
+
+def validate_driver_name(name: str, path: str) -> list[Cause]:
+    """Validate the name of a CSI or DRA driver."""
+    if len(name) > MAX_DRIVER_NAME_CHARS:
+        return [field.too_long(path, MAX_DRIVER_NAME_CHARS)]
+    return field.required_name(path, name, lambda text: names.dns_subdomain(text.lower()))
+
+
+def validate_file_path(path: str, at: str) -> list[Cause]:
+    """Validate the path of a file in a volume. Names that start with ".." are reserved for atomic updates."""
+    causes = validate_relative_path(path, at)
+    if not causes and path.startswith(".."):
+        return [field.invalid(at, path, "must not start with '..'")]
+    return causes
+
+
+def validate_relative_path(path: str, at: str) -> list[Cause]:
+    if path.startswith("/"):
+        return [field.invalid(at, path, "must be a relative path")]
+    return validate_path_no_backsteps(path, at)
+
+
+def validate_path_no_backsteps(path: str, at: str) -> list[Cause]:
+    """Validate that an absolute or relative path has no ".." element."""
+    return [field.invalid(at, path, "must not contain '..'")] if ".." in path.split("/") else []
+
+
+def validate_token_lifetime(seconds: int, at: str) -> list[Cause]:
+    if seconds < MIN_TOKEN_LIFETIME_S:
+        return [field.invalid(at, seconds, "may not specify a duration less than 10 minutes")]
+    if seconds > MAX_TOKEN_LIFETIME_S:
+        return [field.invalid(at, seconds, "may not specify a duration larger than 2^32 seconds")]
+    return []
+
+
+def validate_iscsi_interface(name: str, source: Object | None, at: str) -> list[Cause]:
+    """Validate the length of the interface name that an iSCSI volume with its own initiator gets."""
+    if source is None or "initiatorName" not in source:
+        return []
+    if len(f"{name}:{source.get('targetPortal', '')}") <= MAX_ISCSI_INTERFACE_CHARS:
+        return []
+    detail = (
+        "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is "
+        "specified."
+    )
+    return [field.invalid(at, name, detail)]
+
+
+def _validate_file_mode(mode: int, at: str) -> list[Cause]:
+    if 0 <= mode <= MAX_FILE_MODE:
+        return []
+    return [field.invalid(at, mode, "must be a number between 0 and 0777 (octal), both inclusive")]
+
+
+def _validate_absolute_path(path: str, at: str) -> list[Cause]:
+    return [] if path.startswith("/") else [field.invalid(at, path, "must be an absolute path")]
+
+
+def _validate_secret_reference(reference: Object, at: str) -> list[Cause]:
+    causes = field.required_name(f"{at}.name", reference.get("name"), names.dns_subdomain)
+    return causes + field.required_name(f"{at}.namespace", reference.get("namespace"), names.dns_label)
+
+
+def _validate_iscsi(source: Object, at: str) -> list[Cause]:
+    causes = field.validate_range(f"{at}.lun", source.get("lun", 0), 0, MAX_UNIT_NUMBER)
+    if (source.get("chapAuthDiscovery") or source.get("chapAuthSession")) and source.get("secretRef") is None:
+        causes.append(field.required(f"{at}.secretRef"))
+    return causes
+
+
+def _validate_iscsi_name(name: str, at: str) -> list[Cause]:
+    matches = _ISCSI_NAME_PATTERNS.get(name[:3])
+    if matches is None:
+        return [field.invalid(at, name, "must be valid format starting with iqn, eui, or naa")]
+    return [] if matches(name) else [field.invalid(at, name, "must be valid format")]
+
+
+def _validate_fibre_channel(source: Object, at: str) -> list[Cause]:
+    targets, lun = source.get("targetWWNs"), source.get("lun")
+    if not targets:
+        detail = "must specify either targetWWNs or wwids, but not both"
+        return [] if source.get("wwids") else [field.required(f"{at}.targetWWNs", detail)]
+    if source.get("wwids"):
+        return [field.invalid(f"{at}.targetWWNs", targets, "targetWWNs and wwids can not be specified simultaneously")]
+    if lun is None:
+        return [field.required(f"{at}.lun", "lun is required if targetWWNs is specified")]
+    return field.validate_range(f"{at}.lun", lun, 0, MAX_UNIT_NUMBER)
+
+
+def _validate_flocker(source: Object, at: str) -> list[Cause]:
+    name, uuid = source.get("datasetName", ""), source.get("datasetUUID")
+    if not name and not uuid:
+        return [field.required(at, "one of datasetName and datasetUUID is required")]
+    if name and uuid:
+        return [field.invalid(at, "resource", "datasetName and datasetUUID can not be specified simultaneously")]
+    return [field.invalid(f"{at}.datasetName", name, "must not contain '/'")] if "/" in name else []
+
+
+def _validate_flex_options(options: dict[str, str], at: str) -> list[Cause]:
+    return [
+        field.invalid(f"{at}[{key}]", key, "kubernetes.io and k8s.io namespaces are reserved")
+        for key in options
+        if f".{key.partition('/')[0].lower()}".endswith((".kubernetes.io", ".k8s.io"))
+    ]
+
+
+def _validate_quobyte_registry(registry: str, at: str) -> list[Cause]:
+    if all(map(_is_host_and_port, registry.split(","))):
+        return []
+    return [field.invalid(at, registry, "must be a host:port pair or multiple pairs separated by commas")]
+
+
+def _validate_quobyte_tenant(tenant: str, at: str) -> list[Cause]:
+    return [field.too_long(at, MAX_QUOBYTE_TENANT_CHARS)] if len(tenant) > MAX_QUOBYTE_TENANT_CHARS else []
+
+
+def _validate_azure_disk(source: Object, at: str) -> list[Cause]:
+    uri, prefix = source.get("diskURI", ""), "/subscriptions/" if source.get("kind") == "Managed" else "https://"
+    return [] if uri.startswith(prefix) else [field.not_supported(f"{at}.diskURI", uri, (f"{prefix}...",))]
+
+
+_NAMED = field.required_rule("name")
+_NAMED_WITH_NAMESPACE = field.required_rule("name", "namespace")
+
+_SHARED_RULES: dict[str, field.Rule] = {  # "{}" stands for the variants in Pods and in PersistentVolumes
+    "CephFS{}VolumeSource": field.required_rule("monitors"),
+    "CSI{}VolumeSource.driver": validate_driver_name,
+    "Flex{}VolumeSource.options": _validate_flex_options,
+    "ISCSI{}VolumeSource": _validate_iscsi,
+    "ISCSI{}VolumeSource.initiatorName": _validate_iscsi_name,
+    "ISCSI{}VolumeSource.iqn": _validate_iscsi_name,
+    "RBD{}VolumeSource": field.required_rule("monitors"),
+    "ScaleIO{}VolumeSource": field.required_rule("volumeName"),
+    "StorageOS{}VolumeSource": field.required_rule("volumeName"),
+    "StorageOS{}VolumeSource.volumeName": field.rule(names.dns_label),
+    "StorageOS{}VolumeSource.volumeNamespace": field.rule(names.dns_label),
+}
+_OTHER_RULES: dict[str, field.Rule] = {
+    "AWSElasticBlockStoreVolumeSource.partition": field.range_rule(0, MAX_UNIT_NUMBER),
+    "AzureDiskVolumeSource": _validate_azure_disk,
+    "AzureDiskVolumeSource.cachingMode": field.enum_rule("None", "ReadOnly", "ReadWrite"),
+    "AzureDiskVolumeSource.kind": field.enum_rule("Dedicated", "Managed", "Shared"),
+    "AzureFilePersistentVolumeSource.secretNamespace": lambda name, at: [] if name else [field.required(at)],
+    "CinderPersistentVolumeSource.secretRef": _NAMED_WITH_NAMESPACE,
+    "CinderVolumeSource.secretRef": _NAMED,
+    "ConfigMapProjection": _NAMED,
+    "ConfigMapVolumeSource": _NAMED,
+    "ConfigMapVolumeSource.defaultMode": _validate_file_mode,
+    "CSIPersistentVolumeSource.controllerExpandSecretRef": _validate_secret_reference,
+    "CSIPersistentVolumeSource.controllerPublishSecretRef": _validate_secret_reference,
+    "CSIPersistentVolumeSource.nodeExpandSecretRef": _validate_secret_reference,
+    "CSIPersistentVolumeSource.nodePublishSecretRef": _validate_secret_reference,
+    "CSIVolumeSource.nodePublishSecretRef": lambda reference, at: field.required_name(
+        f"{at}.name", reference.get("name"), names.dns_subdomain
+    ),
+    "DownwardAPIVolumeFile.mode": _validate_file_mode,
+    "DownwardAPIVolumeFile.path": validate_file_path,
+    "DownwardAPIVolumeSource.defaultMode": _validate_file_mode,
+    "EphemeralVolumeSource": field.required_rule("volumeClaimTemplate"),
+    "FCVolumeSource": _validate_fibre_channel,
+    "FlockerVolumeSource": _validate_flocker,
+    "GCEPersistentDiskVolumeSource.partition": field.range_rule(0, MAX_UNIT_NUMBER),
+    "GitRepoVolumeSource.directory": validate_relative_path,
+    "GlusterfsPersistentVolumeSource.endpointsNamespace": field.rule(names.dns_label),
+    "HostPathVolumeSource.path": validate_path_no_backsteps,
+    "HostPathVolumeSource.type": field.enum_rule(*_HOST_PATH_TYPES),
+    "ImageVolumeSource.pullPolicy": field.enum_rule("Always", "IfNotPresent", "Never"),
+    "ISCSIPersistentVolumeSource.secretRef": _NAMED,
+    "KeyToPath.mode": _validate_file_mode,
+    "KeyToPath.path": validate_file_path,
+    "LocalVolumeSource.path": validate_path_no_backsteps,
+    "NFSVolumeSource.path": _validate_absolute_path,
+    "ProjectedVolumeSource.defaultMode": _validate_file_mode,
+    "QuobyteVolumeSource.registry": _validate_quobyte_registry,
+    "QuobyteVolumeSource.tenant": _validate_quobyte_tenant,
+    "SecretProjection": _NAMED,
+    "SecretVolumeSource": field.required_rule("secretName"),
+    "SecretVolumeSource.defaultMode": _validate_file_mode,
+    "ServiceAccountTokenProjection.expirationSeconds": validate_token_lifetime,
+    "ServiceAccountTokenProjection.path": validate_file_path,
+    "StorageOSPersistentVolumeSource.secretRef": _NAMED_WITH_NAMESPACE,
+    "StorageOSVolumeSource.secretRef": _NAMED,
+}
+RULES = {
+    f"core.{key.format(variant)}": rule
+    for key, rule in (_SHARED_RULES | _OTHER_RULES).items()
+    for variant in ("", "Persistent")
+}

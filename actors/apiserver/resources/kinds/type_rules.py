@@ -1,0 +1,102 @@
+"""Validation rules that belong to a type, and so apply in every kind that contains it. `validation.walk` runs them.
+
+A key is `group.Type` or `group.Type.field`, as in the names of the OpenAPI definitions. The rule of a type runs in
+addition to the rules of its fields. The rule of a field runs if the field is present, and replaces the walk into it.
+"""
+
+from kubus.actors.apiserver.resources.kinds.access.flow_control import validate_flow_control_conditions
+from kubus.actors.apiserver.resources.kinds.admission.admission_policy import (
+    validate_expression_warning,
+    validate_param_kind,
+    validate_resource_names,
+)
+from kubus.actors.apiserver.resources.kinds.pods import containers, operating_systems, placement, resource_lists
+from kubus.actors.apiserver.resources.kinds.status_strategy import validate_conditions
+from kubus.actors.apiserver.resources.kinds.storage import storage, volume_sources
+from kubus.actors.apiserver.resources.validation import field
+from kubus.actors.apiserver.resources.validation.metadata import validate_labels, validate_template_metadata
+from kubus.api import names
+
+_LABEL, _SUBDOMAIN = field.rule(names.dns_label), field.rule(names.dns_subdomain)
+_QUALIFIED = field.rule(names.qualified_name)
+_USER_ID = field.range_rule(0, containers.MAX_USER_ID)
+
+RULES: dict[str, field.Rule] = {
+    **volume_sources.RULES,
+    # Selectors
+    "meta.LabelSelector": placement.validate_label_selector,
+    "core.NodeSelector": placement.validate_node_selector,
+    "node.Scheduling.nodeSelector": validate_labels,
+    # Embedded metadata and specs
+    "core.PersistentVolumeClaimTemplate.metadata": validate_template_metadata,
+    "resource.ResourceClaimTemplateSpec.metadata": validate_template_metadata,
+    "core.PersistentVolumeClaimSpec": storage.validate_pvc_spec,
+    # Conditions
+    "admissionregistration.ValidatingAdmissionPolicyStatus.conditions": validate_conditions,
+    "policy.PodDisruptionBudgetStatus.conditions": validate_conditions,
+    "flowcontrol.FlowSchemaStatus.conditions": validate_flow_control_conditions,
+    "flowcontrol.PriorityLevelConfigurationStatus.conditions": validate_flow_control_conditions,
+    "apiregistration.APIServiceCondition": lambda condition, at: field.one_of(
+        f"{at}.status", condition.get("status", ""), ("False", "True", "Unknown")
+    ),
+    # Resource names and quantities
+    "core.PodSpec.overhead": resource_lists.validate_overhead,
+    "node.Overhead.podFixed": lambda value, _: resource_lists.validate_overhead(value, "overhead"),
+    "core.ResourceQuotaSpec.hard": resource_lists.validate_quota_list,
+    "core.ResourceQuotaStatus.hard": resource_lists.validate_quota_list,
+    "core.ResourceQuotaStatus.used": resource_lists.validate_quota_list,
+    # Pods
+    "core.AppArmorProfile": containers.validate_apparmor_profile,
+    "core.SeccompProfile": containers.validate_seccomp_profile,
+    "core.WindowsSecurityContextOptions": operating_systems.validate_windows_options,
+    "core.ResourceFieldSelector": containers.validate_resource_field,
+    "core.SecurityContext.procMount": field.enum_rule("Default", "Unmasked"),
+    "core.SecurityContext.runAsGroup": _USER_ID,
+    "core.SecurityContext.runAsUser": _USER_ID,
+    "core.PodSecurityContext.fsGroup": _USER_ID,
+    "core.PodSecurityContext.runAsGroup": _USER_ID,
+    "core.PodSecurityContext.runAsUser": _USER_ID,
+    "core.PodSecurityContext.supplementalGroups": containers.validate_group_ids,
+    "core.PodSecurityContext.fsGroupChangePolicy": field.enum_rule("Always", "OnRootMismatch"),
+    "core.PodSecurityContext.supplementalGroupsPolicy": field.enum_rule("Merge", "Strict"),
+    "core.PodSecurityContext.seLinuxChangePolicy": field.enum_rule("Recursive"),  # MountOption needs SELinuxMount
+    "core.PodSpec.nodeName": _SUBDOMAIN,
+    "core.PodSpec.preemptionPolicy": field.enum_rule("Never", "PreemptLowerPriority"),
+    "core.PodSpec.priorityClassName": _SUBDOMAIN,
+    "core.PodSpec.runtimeClassName": _SUBDOMAIN,
+    "core.PodSpec.serviceAccountName": _SUBDOMAIN,
+    "core.PodReadinessGate.conditionType": _QUALIFIED,
+    "core.LinuxContainerUser.gid": _USER_ID,
+    "core.LinuxContainerUser.uid": _USER_ID,
+    "core.LinuxContainerUser.supplementalGroups": containers.validate_group_ids,
+    # Admission policies
+    "admissionregistration.ExpressionWarning": validate_expression_warning,
+    "admissionregistration.NamedRuleWithOperations.resourceNames": validate_resource_names,
+    "admissionregistration.ParamKind": validate_param_kind,
+    # Networking
+    "core.EndpointAddress.hostname": _LABEL,
+    "core.EndpointAddress.nodeName": _SUBDOMAIN,
+    "core.EndpointPort.appProtocol": _QUALIFIED,
+    "core.ServicePort.appProtocol": _QUALIFIED,
+    "discovery.Endpoint.hostname": _LABEL,
+    "discovery.Endpoint.nodeName": _SUBDOMAIN,
+    "discovery.EndpointPort.appProtocol": _QUALIFIED,
+    "networking.IngressSpec.ingressClassName": _SUBDOMAIN,
+    "networking.IngressTLS.secretName": _SUBDOMAIN,
+}
+
+# Kubernetes neither requires nor validates these fields, in spite of their schema or type.
+UNCHECKED_FIELDS = frozenset({
+    "autoscaling.MetricIdentifier.selector",
+    "batch.JobTemplateSpec.metadata",
+    "core.PersistentVolumeClaim.metadata",
+    "core.PersistentVolumeClaim.status",
+    "core.PodTemplateSpec.metadata",
+    "core.Event.involvedObject",
+    "core.NodeSpec.configSource",
+    "core.PreferredSchedulingTerm.preference",
+    "discovery.ForZone.name",
+    "events.Event.series",
+    "resource.Counter.value",
+    "resource.DeviceCapacity.value",
+})  # fmt: skip

@@ -1,0 +1,113 @@
+"""Validate an object in one walk along its schema: the required fields, and the rules that belong to a type.
+
+A rule in `kinds.type_rules` applies wherever its type or field occurs, in any kind. The walk is compiled once for each
+type, and for each field only when an object first contains it.
+"""
+
+from collections.abc import Callable
+from functools import cache
+from typing import Any
+
+from kubus.actors.apiserver.resources import schema
+from kubus.actors.apiserver.resources.kinds.type_rules import RULES, UNCHECKED_FIELDS
+from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.schema.shapes import LeafShape, ListOf, MapOf, Shape, Struct
+from kubus.actors.apiserver.resources.validation import field
+from kubus.api.errors import Cause
+
+Step = Callable[[Any, str, list[Cause]], None]  # appends the errors of the value at a path
+
+_STRING_LEAF_TYPES = ("string", "bytes")
+
+
+def validate_content(resource: Resource, obj: dict[str, Any]) -> list[Cause]:
+    """Validate everything except the metadata and the status."""
+    shape = schema.shape_for_kind(resource.api_version, resource.kind)
+    causes: list[Cause] = []
+    if isinstance(shape, Struct):
+        _compile_struct(shape, True, ("metadata", "status"))(obj, "", causes)
+    return causes
+
+
+def validate_status(resource: Resource, obj: dict[str, Any]) -> list[Cause]:
+    """Validate the status. Kubernetes does not enforce the fields that the schema of a status marks as required."""
+    shape = schema.shape_for_kind(resource.api_version, resource.kind)
+    causes: list[Cause] = []
+    if isinstance(shape, Struct) and (step := _compile(shape.resolve_fields().fields["status"].shape, False)):
+        step(obj.get("status") or {}, "status", causes)
+    return causes
+
+
+def _compile(shape: Shape, enforces_required: bool) -> Step | None:
+    """Return the step for the values of a shape, or None if they contain no structs."""
+    if isinstance(shape, Struct):
+        return _compile_struct(shape, enforces_required, ())
+    is_list = isinstance(shape, ListOf)
+    item = shape.item if isinstance(shape, ListOf) else shape.value if isinstance(shape, MapOf) else None
+    if not isinstance(item, Struct):
+        return None
+    step = _compile_struct(item, enforces_required, ())
+
+    def walk_items(value: Any, path: str, causes: list[Cause]) -> None:
+        for key, part in enumerate(value) if is_list else value.items():
+            step(part, f"{path}[{key}]", causes)
+
+    return walk_items
+
+
+@cache
+def _compile_struct(struct: Struct, enforces_required: bool, skipped: tuple[str, ...]) -> Step:
+    *_, group, _, kind = struct.resolve_fields().name.split(".")
+    type_name = f"{group}.{kind}"
+    rule = RULES.get(type_name)
+    strings, others = _required_fields(struct, type_name) if enforces_required else ((), ())
+    steps: dict[str, Step | None] = dict.fromkeys(skipped)
+
+    def walk_struct(value: dict[str, Any], path: str, causes: list[Cause]) -> None:
+        prefix = path + "." if path else ""
+        for name in strings:
+            if not value.get(name):
+                causes.append(field.required(prefix + name))
+        for name in others:
+            if value.get(name) is None:
+                causes.append(field.required(prefix + name))
+        for name, part in value.items():
+            try:
+                step = steps[name]
+            except KeyError:
+                if name not in struct.fields:
+                    continue
+                step = steps[name] = _compile_field(struct, name, f"{type_name}.{name}", enforces_required)
+            if step is not None and part is not None and (part != "" or name not in strings):
+                step(part, prefix + name, causes)
+        if rule is not None:
+            causes += rule(value, path)
+
+    return walk_struct
+
+
+def _compile_field(struct: Struct, name: str, full_name: str, enforces_required: bool) -> Step | None:
+    if full_name in UNCHECKED_FIELDS:
+        return None
+    rule = RULES.get(full_name)
+    if rule is None:
+        return _compile(struct.fields[name].shape, enforces_required)
+    return lambda value, path, causes: causes.extend(rule(value, path))
+
+
+def _required_fields(struct: Struct, type_name: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the required strings, which must not be empty, and the other fields that must be present.
+
+    Numbers and booleans default to zero and are never missing. Lists are left to the rules, because the schemas mark
+    some lists as required that may be empty.
+    """
+    strings, others = [], []
+    for name in struct.required:
+        if name not in struct.fields or name in struct.zeros or f"{type_name}.{name}" in UNCHECKED_FIELDS:
+            continue
+        shape = struct.fields[name].shape
+        if isinstance(shape, LeafShape) and shape.leaf.name in _STRING_LEAF_TYPES:
+            strings.append(name)
+        elif not isinstance(shape, ListOf):
+            others.append(name)
+    return tuple(strings), tuple(others)
