@@ -31,7 +31,7 @@ class _ServiceController(Controller):
     throttles_slow_keys = True
 
     def register_watches(self) -> None:
-        self.services = self.watch(SERVICES, lambda key, old, new: (key,))
+        self.services = self.watch(SERVICES, self._keys_affected_by_service)
         self.pods = self.watch("pods", self._keys_affected_by_pod)
         self.caches.index(self.services, _BY_SELECTOR, _selector_index_values)
         self.caches.index(self.pods, _BY_LABEL, _label_index_values)
@@ -43,6 +43,9 @@ class _ServiceController(Controller):
         found = self.pods.by_index(_BY_LABEL, term)
         matching = [pod for pod in found if selector.matches(pod["metadata"].get("labels"))]
         return sorted(matching, key=lambda pod: pod["metadata"]["name"])
+
+    def _keys_affected_by_service(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+        return (key,)
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if old is not None and new is not None and _relevant_fields(old) == _relevant_fields(new):
@@ -80,18 +83,23 @@ class EndpointsController(_ServiceController):
     def register_watches(self) -> None:
         super().register_watches()
         self.endpoints = self.watch(legacy.ENDPOINTS, lambda key, old, new: (key,))
+        self._left_behind: dict[str, str] = {}  # UIDs of the Endpoints of deleted Services, by key
+
+    def _keys_affected_by_service(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+        if new is None and (current := self.endpoints.get(key)) is not None:
+            self._left_behind[key] = current["metadata"]["uid"]
+        return (key,)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         service, current = self.services.get(key), self.endpoints.get(key)
-        if service is None:
-            labels = (current or {"metadata": {}})["metadata"].get("labels") or {}
-            ours = current is not None and labels.get(legacy.MANAGED_BY_LABEL) == legacy.MANAGED_BY
-            return (
-                [legacy.delete_endpoints(current)]
-                if current is not None and ours and not is_terminating(current)
-                else []
-            )
-        if not selects_pods(service) or is_terminating(service):
+        if service is None and current is not None and not is_terminating(current):
+            # User-managed Endpoints are deleted with their Service, but may be created before it.
+            metadata = current["metadata"]
+            is_ours = (metadata.get("labels") or {}).get(legacy.MANAGED_BY_LABEL) == legacy.MANAGED_BY
+            if is_ours or self._left_behind.get(key) == metadata["uid"]:
+                return [legacy.delete_endpoints(current)]
+        self._left_behind.pop(key, None)
+        if service is None or not selects_pods(service) or is_terminating(service):
             return []
         return legacy.reconcile(service, self.selected_pods(service), current)
 

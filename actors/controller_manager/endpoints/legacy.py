@@ -1,6 +1,6 @@
 """Maintains the legacy Endpoints object of a Service.
 
-Addresses with the same ports share a subset. Terminating Pods are omitted. The list is truncated at 1,000 addresses,
+Ports with the same addresses share a subset. Terminating Pods are omitted. The list is truncated at 1,000 addresses,
 and the object is then annotated as over capacity.
 """
 
@@ -67,7 +67,6 @@ def delete_endpoints(current: Object) -> Delete:
 def _build_subsets(service: Object, pods: Iterable[Pod]) -> tuple[list[Object], bool]:
     family = (address_families(service) or [IPV4])[0]
     publish_all = bool(service["spec"].get("publishNotReadyAddresses"))
-    groups: dict[Ports, tuple[list[Object], list[Object]]] = {}
     addresses = []
     for pod in pods:
         address = pod_ip_of_family(pod, family) if can_be_endpoint(pod) else None
@@ -76,10 +75,22 @@ def _build_subsets(service: Object, pods: Iterable[Pod]) -> tuple[list[Object], 
         ready = publish_all or is_ready(pod)
         addresses.append((not ready, address, pod))
     addresses.sort(key=lambda found: (found[0], found[1], found[2]["metadata"]["uid"]))
-    for unready, address, pod in addresses[:MAX_ADDRESSES]:
-        group = groups.setdefault(resolve_service_ports(pod, service), ([], []))
-        group[unready].append(_build_endpoint_address(service, pod, address))
-    subsets = [_build_subset(ports, *groups[ports]) for ports in sorted(groups) if ports or is_headless(service)]
+    kept = addresses[:MAX_ADDRESSES]
+    serving: dict[Ports, list[int]] = {}  # for each single port, the positions in `kept` that serve it
+    for position, (_, _, pod) in enumerate(kept):
+        for port in resolve_service_ports(pod, service):
+            serving.setdefault((port,), []).append(position)
+    groups: dict[tuple[int, ...], Ports] = {}
+    for single, positions in sorted(serving.items()):
+        groups[tuple(positions)] = groups.get(tuple(positions), ()) + single
+    if kept and is_headless(service) and not service["spec"].get("ports"):
+        groups[tuple(range(len(kept)))] = ()
+    subsets = []
+    for members, ports in groups.items():
+        by_readiness: tuple[list[Object], list[Object]] = ([], [])
+        for unready, address, pod in (kept[position] for position in members):
+            by_readiness[unready].append(_build_endpoint_address(service, pod, address))
+        subsets.append(_build_subset(ports, *by_readiness))
     return subsets, len(addresses) > MAX_ADDRESSES
 
 

@@ -19,6 +19,7 @@ class OwnerState(enum.Enum):
     KEEPS = "keeps"  # the owner exists
     WAITS = "waits"  # the owner is in foreground deletion and waits for its dependents
     ABSENT = "absent"  # the API server confirmed that the owner does not exist
+    UNRESOLVABLE = "unresolvable"  # the kind is unknown, or is namespaced while the dependent is cluster-scoped
 
 
 def collect(item: GraphNode, owners: Mapping[str, OwnerState], dependents: Sequence[GraphNode]) -> list[Action]:
@@ -30,6 +31,8 @@ def collect(item: GraphNode, owners: Mapping[str, OwnerState], dependents: Seque
     if item.is_deleting or not item.owners:
         return []
     states = [owners[reference["uid"]] for reference in item.owners]
+    if OwnerState.UNRESOLVABLE in states:
+        return []
     if OwnerState.KEEPS in states:
         useless = {uid for uid, state in owners.items() if state is not OwnerState.KEEPS}
         return [_remove_owners_patch(item, useless)] if useless else []

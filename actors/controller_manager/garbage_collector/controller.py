@@ -94,15 +94,16 @@ class GarbageCollector(Controller):
         owner = self.graph.get(uid)
         if owner is not None and owner.is_owner_of(item, reference):
             return (OwnerState.WAITS if owner.is_deleting_dependents else OwnerState.KEEPS), True
+        if owner is not None and owner.namespace not in ("", item.namespace):
+            self._report_invalid_owner(item, reference)
+        type_ = self._kinds.get((reference["apiVersion"].rpartition("/")[0], reference["kind"]))
+        if type_ is not None and type_.namespaced and not item.namespace:
+            return OwnerState.UNRESOLVABLE, True
         if uid in self._absent:
             return OwnerState.ABSENT, True
-        type_ = self._kinds.get((reference["apiVersion"].rpartition("/")[0], reference["kind"]))
         if type_ is None:
             self.log.info("owner reference has an unknown kind", owner=reference["kind"], of=item.name)
-            return OwnerState.KEEPS, False
-        if type_.namespaced and not item.namespace:
-            self._report_invalid_owner(item, reference)
-            return OwnerState.KEEPS, True
+            return OwnerState.UNRESOLVABLE, False
         if await self._is_owner_absent(type_, item, reference):
             return OwnerState.ABSENT, True
         return OwnerState.KEEPS, False
@@ -125,9 +126,13 @@ class GarbageCollector(Controller):
         about = {
             "apiVersion": item.api_version,
             "kind": item.kind,
-            "metadata": {"name": item.name, "uid": item.uid},
+            "metadata": {
+                "name": item.name,
+                "uid": item.uid,
+                **({"namespace": item.namespace} if item.namespace else {}),
+            },
         }
-        what = f"ownerRef {reference['kind']}/{reference['name']} is namespaced and cannot own a cluster-scoped object"
+        what = f'ownerRef {reference["kind"]}/{reference["name"]} does not exist in namespace "{item.namespace}"'
         self._emit(EmitEvent(about, "Warning", "OwnerRefInvalidNamespace", what))
 
     def _emit(self, emit: EmitEvent) -> None:

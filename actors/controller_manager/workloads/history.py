@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, Update
-from kubus.actors.controller_manager.workloads.deployment.revisions import template_hash
+from kubus.actors.controller_manager.objects.pods import is_terminating
+from kubus.actors.controller_manager.workloads.deployment.revisions import are_equivalent, template_hash
 from kubus.api.meta import owner_reference
 
 Object = dict[str, Any]
@@ -42,11 +43,16 @@ def template_of(revision: Object) -> Object:
 
 
 def next_revision(owner: Object, revisions: Sequence[Object], named: Object | None) -> NextRevision:
-    """Return the revision for the owner's template. `named` is any existing object with the name `revision_name`."""
+    """Return the revision for the owner's template. `named` is any existing object with the name `revision_name`.
+
+    Nothing is written for a terminating owner, because the garbage collector would delete each new revision.
+    """
     data = _revision_data(owner)
     known = sorted(revisions, key=_oldest_first_sort_key)
     number = known[-1]["revision"] + 1 if known else 1
-    same = [found for found in known if found.get("data") == data]
+    same = [found for found in known if are_equivalent(found.get("data"), data)]
+    if is_terminating(owner):
+        return NextRevision(same[-1] if same else _new_revision(owner, data, number), [])
     if not same:
         made = _new_revision(owner, data, number)
         return NextRevision(made, [] if named else [Create(CONTROLLER_REVISIONS, made)], collides=named is not None)
@@ -61,11 +67,16 @@ def revision_name(owner: Object) -> str:
     return f"{owner['metadata']['name'][:PREFIX_LIMIT_CHARS]}-{_current_template_hash(owner)}"
 
 
-def prune_revisions(owner: Object, revisions: Iterable[Object], live: Collection[str]) -> list[Action]:
-    """Return deletions for old revisions beyond the history limit. Revisions named in `live` are in use and kept."""
+def prune_revisions(
+    owner: Object, revisions: Iterable[Object], live: Collection[str], counted: int = 0
+) -> list[Action]:
+    """Return deletions for old revisions beyond the history limit.
+
+    Revisions named in `live` are in use and kept. `counted` of them count towards the limit nevertheless.
+    """
     limit = owner["spec"].get("revisionHistoryLimit")
     old = sorted((found for found in revisions if found["metadata"]["name"] not in live), key=_oldest_first_sort_key)
-    gone = old[: max(0, len(old) - (DEFAULT_HISTORY_LIMIT if limit is None else limit))]
+    gone = old[: max(0, len(old) + counted - (DEFAULT_HISTORY_LIMIT if limit is None else limit))]
     return [
         Delete(
             CONTROLLER_REVISIONS, found["metadata"]["namespace"], found["metadata"]["name"], found["metadata"]["uid"]
@@ -88,14 +99,14 @@ def _new_revision(owner: Object, data: Object, number: int) -> Object:
     metadata = owner["metadata"]
     labels = (owner["spec"]["template"].get("metadata") or {}).get("labels") or {}
     annotations = {k: v for k, v in (metadata.get("annotations") or {}).items() if k not in _ANNOTATIONS_NOT_COPIED}
-    digest = _current_template_hash(owner)
+    hash_label = REVISION_LABEL if owner["kind"] == "DaemonSet" else HASH_LABEL
     return {
         "apiVersion": "apps/v1",
         "kind": "ControllerRevision",
         "metadata": {
             "name": revision_name(owner),
             "namespace": metadata["namespace"],
-            "labels": {**labels, HASH_LABEL: digest, REVISION_LABEL: digest},
+            "labels": {**labels, hash_label: _current_template_hash(owner)},
             **({"annotations": annotations} if annotations else {}),
             "ownerReferences": [owner_reference(owner)],
         },

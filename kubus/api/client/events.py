@@ -26,7 +26,7 @@ EVENT_BURST = 100  # burst size of the send rate limit
 MAX_DEFERRAL_S = 3.0  # maximum delay while the process is busy; enough for 30 Pods to become Ready
 FLUSH_S = 1.0  # timeout for sending queued events at shutdown
 MAX_CACHED_EVENTS = 4096  # size of the cache that aggregates repeated events
-BURST = 25  # burst of events per object; after that, one per `REFILL_S`
+BURST = 25  # burst of events per object and type; after that, one per `REFILL_S`
 REFILL_S = 300.0
 MAX_MESSAGE_BYTES = 1024  # the API's limit for an Event's message
 
@@ -136,7 +136,9 @@ class EventRecorder:
     def event(self, obj: Object, kind: str, reason: str, message: str, field_path: str = "") -> None:
         """Emit an Event without blocking. `kind` is Normal or Warning. `field_path` identifies a part of the object."""
         reference = object_reference(obj) | ({"fieldPath": field_path} if field_path else {})
-        if self._broadcaster.is_full or not self._passes_spam_filter(reference.get("uid") or reference.get("name", "")):
+        subject = reference.get("uid") or reference.get("name", "")
+        # Each type has its own limit, so that many Normal Events do not suppress a Warning.
+        if self._broadcaster.is_full or not self._passes_spam_filter(f"{subject} {kind}"):
             self.dropped += 1
             return
         message = message.encode()[:MAX_MESSAGE_BYTES].decode(errors="ignore")
@@ -183,4 +185,4 @@ QUEUE = MAX_QUEUED_EVENTS
 SENT_PER_S = EVENT_QPS
 SENT_AT_ONCE = EVENT_BURST
 GIVE_WAY_S = MAX_DEFERRAL_S
-REMEMBERED = MAX_CACHED_EVENTS
+MAX_CACHED_EVENTS = MAX_CACHED_EVENTS

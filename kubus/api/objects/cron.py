@@ -88,7 +88,9 @@ class Schedule:
         parts = _MACROS.get(text, text if not every else "* * * * *").split()
         spans = [_expand_field(part, *field) for part, field in zip(parts, _FIELD_RANGES, strict=True)]
         self._minutes, self._hours, self._days, self._months, self._weekdays = spans
-        self._any_day = _is_wildcard(parts[2]) or _is_wildcard(parts[4])  # otherwise, either day field may match
+        self._any_day = _is_unrestricted(parts[2]) or _is_unrestricted(
+            parts[4]
+        )  # otherwise, either day field may match
 
     def next_after(self, wall_s: float) -> float | None:
         """Return the first scheduled Unix time after `wall_s`, or None if there is none within five years."""
@@ -139,8 +141,14 @@ class Schedule:
         return datetime(local.year, local.month, day, tzinfo=self._zone).astimezone(UTC)
 
 
-def _is_wildcard(part: str) -> bool:
-    return part.split("/")[0] in ("*", "?")
+def _is_wildcard(span: str) -> bool:
+    return span in ("*", "?")
+
+
+def _is_unrestricted(part: str) -> bool:
+    """Return whether a field has a wildcard among its terms. A wildcard with a step, such as */2, is a restriction."""
+    terms = (term.partition("/") for term in part.split(","))
+    return any(_is_wildcard(span) and int(step or 1) == 1 for span, _, step in terms)
 
 
 def _expand_field(part: str, low: int, high: int, words: Mapping[str, int]) -> frozenset[int]:

@@ -12,7 +12,7 @@ from kubus.actors.controller_manager.objects.pods import condition, is_active, i
 from kubus.actors.controller_manager.workloads.deployment.controller import DeploymentController
 from kubus.actors.controller_manager.workloads.deployment.strategy import max_surge, min_available, replicas_of
 from kubus.actors.controller_manager.workloads.replicaset.controller import ReplicaSetController
-from tests.actors.controller_manager.objects import deployment, plain, reference, replica_set, service, template
+from tests.actors.controller_manager.objects import deployment, plain, pod, reference, replica_set, service, template
 from tests.actors.controller_manager.simulation import Simulation
 
 SEEDS = range(12)
@@ -239,3 +239,40 @@ def test_dependent_of_nonexistent_owner_is_deleted(seed):
         world.put("configmaps", {"metadata": found})
     simulation.run()
     assert sorted(found["metadata"]["name"] for found in world.all("configmaps")) == ["kept", "owner"]
+
+
+def test_cluster_scoped_object_survives_its_namespaced_owner():
+    simulation = Simulation(0, [GarbageCollector])
+    world, roles = simulation.world, "clusterroles.rbac.authorization.k8s.io"
+    owner = world.put("configmaps", {"metadata": {"name": "owner", "namespace": "default"}})
+    world.put(roles, {"metadata": {"name": "role", "ownerReferences": [reference(owner)]}})
+
+    def delete_owner_after_warning():
+        if simulation.recorder.events and world.all("configmaps"):
+            world.remove("configmaps", owner)
+
+    simulation.check = delete_owner_after_warning
+    simulation.run()
+    assert world.all("configmaps") == [] and len(world.all(roles)) == 1
+    assert simulation.recorder.events[0][:2] == ("role", "OwnerRefInvalidNamespace")
+
+
+def test_user_managed_endpoints_wait_for_their_service_and_are_deleted_with_it():
+    simulation = Simulation(0, [EndpointsController])
+    world = simulation.world
+    world.put("endpoints", {"metadata": {"name": "web", "namespace": "default"}})
+    simulation.run()
+    assert len(world.all("endpoints")) == 1
+    world.put("services", plain(service(spec={"selector": None})))
+    simulation.check = lambda: [world.remove("services", each) for each in world.all("services")]
+    simulation.run()
+    assert world.all("endpoints") == []
+
+
+def test_replica_set_does_not_adopt_a_finished_pod():
+    simulation = Simulation(0, [ReplicaSetController])
+    world = simulation.world
+    world.put("pods", plain(pod("done")) | {"status": pod("done", phase="Succeeded")["status"]})
+    world.put("replicasets.apps", plain(replica_set("web", 0)))
+    simulation.run()
+    assert "ownerReferences" not in world.all("pods")[0]["metadata"]

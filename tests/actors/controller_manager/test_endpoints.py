@@ -220,3 +220,11 @@ def test_ready_endpoints_get_routing_hints(distribution, hints):
     assert by_ip.pop("10.244.1.2") is None and list(by_ip.values()) == [hints]
     plain = decide(service(), [pod("ready"), pod("not", ready=False, uid="2", ip="10.244.1.2")], held, nodes)
     assert [entry.get("hints") for entry in entries_of(stored(plain, held))] == [None, None]
+
+
+def test_ports_with_the_same_addresses_share_a_subset():
+    ports = [{"name": name, "port": 80, "targetPort": target} for name, target in (("a", 80), ("b", "named"))]
+    named = {"containers": [{"name": "web", "ports": [{"name": "named", "containerPort": 81}]}]}
+    (create,) = legacy_of(service(ports=ports), [pod("plain"), pod("named", ip="10.244.0.2", spec=named)])
+    subsets = [([each["port"] for each in one["ports"]], len(one["addresses"])) for one in create.obj["subsets"]]
+    assert subsets == [([80], 2), ([81], 1)]

@@ -12,7 +12,12 @@ from kubus.actors.controller_manager.control_loop.relations import (
     index_by_namespace,
 )
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
-from kubus.actors.controller_manager.workloads.cronjob.reconcile import CRON_JOBS, reconcile, scheduled_time_of_job
+from kubus.actors.controller_manager.workloads.cronjob.reconcile import (
+    CRON_JOBS,
+    reconcile,
+    scheduled_time_of_job,
+    seconds_until_next_run,
+)
 from kubus.actors.controller_manager.workloads.job.completion import is_finished
 from kubus.actors.controller_manager.workloads.job.reconcile import JOBS
 
@@ -26,7 +31,7 @@ class CronJobController(Controller):
     workers = 500
 
     def register_watches(self) -> None:
-        self.cron_jobs = self.watch(CRON_JOBS, lambda key, old, new: (key,))
+        self.cron_jobs = self.watch(CRON_JOBS, self._keys_affected_by_cron_job)
         self.jobs = self.watch(JOBS, self._keys_affected_by_job)
         index_by_namespace(self.caches, self.cron_jobs)
         index_by_controller(self.caches, self.jobs)
@@ -42,6 +47,15 @@ class CronJobController(Controller):
         if seen <= to_epoch_seconds((cron_job.get("status") or {}).get("lastScheduleTime")):
             self._seen.pop(key, None)
         return reconcile(cron_job, dependents(self.jobs, cron_job), self.clock.wall(), seen)
+
+    def _keys_affected_by_cron_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+        """After a change of the schedule, wait for its next run. A reconcile would start a run that is in the past."""
+        if old is not None and new is not None and old["metadata"]["uid"] == new["metadata"]["uid"]:
+            is_changed = any(old["spec"].get(name) != new["spec"].get(name) for name in ("schedule", "timeZone"))
+            if is_changed and (wait_s := seconds_until_next_run(new, self.clock.wall())) is not None:
+                self.queue.add_after(key, wait_s)
+                return ()
+        return (key,)
 
     def _keys_affected_by_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         """Return the key of a Job's CronJob if the Job was created, has finished or was deleted."""

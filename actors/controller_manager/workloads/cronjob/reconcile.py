@@ -53,7 +53,8 @@ def reconcile(cron_job: Object, jobs: Sequence[Object], now: float, seen: float 
     latest = max([seen, *(scheduled_time_of_job(cron_job["metadata"]["name"], job, now) for job in jobs)])
     if latest > to_epoch_seconds(status.get("lastScheduleTime")):
         status["lastScheduleTime"] = rfc3339(latest)
-    settled = [*_status_actions(cron_job, jobs, status), *_prune_history(cron_job, jobs)]
+    pruned = _prune_history(cron_job, jobs)
+    settled = [*_status_actions(cron_job, jobs, status, pruned), *_unexpected_job_events(cron_job, jobs), *pruned]
     zone = _time_zone(cron_job)
     if zone is None or cron_error(cron_job["spec"]["schedule"]):
         return [*settled, _invalid_schedule_event(cron_job)]
@@ -63,6 +64,15 @@ def reconcile(cron_job: Object, jobs: Sequence[Object], now: float, seen: float 
     started = _start_due_job(cron_job, active, due, zone)
     again = [RequeueAfter(max(0.0, due.after - now))] if due.after is not None else []
     return [*started, *settled, *again]
+
+
+def seconds_until_next_run(cron_job: Object, now: float) -> float | None:
+    """Return the seconds until the next scheduled time, or None if there is none or the schedule is invalid."""
+    zone, text = _time_zone(cron_job), cron_job["spec"]["schedule"]
+    if zone is None or cron_error(text):
+        return None
+    at = Schedule(text, zone).next_after(now)
+    return None if at is None else at - now
 
 
 def scheduled_time_of_job(cron_job: str, job: Object, now: float) -> float:
@@ -139,8 +149,8 @@ def _compute_status(cron_job: Object, jobs: Sequence[Object], active: Sequence[O
     status = deep_copy(cron_job.get("status") or {})
     status.pop("active", None)
     if active:
-        fields = ("apiVersion", "kind", "namespace", "name", "uid")
-        status["active"] = [{name: object_reference(job)[name] for name in fields} for job in active]
+        noted = {reference.get("uid"): reference for reference in (cron_job.get("status") or {}).get("active") or ()}
+        status["active"] = [noted.get(job["metadata"]["uid"]) or object_reference(job) for job in active]
     ends = [(job.get("status") or {}).get("completionTime") for job in jobs if _has_succeeded(job)]
     known = [end for end in [*ends, status.get("lastSuccessfulTime")] if end]
     if known:
@@ -148,13 +158,33 @@ def _compute_status(cron_job: Object, jobs: Sequence[Object], active: Sequence[O
     return status
 
 
-def _status_actions(cron_job: Object, jobs: Sequence[Object], status: Object) -> list[Action]:
-    """Return the status update if the status changed, followed by Events for newly finished Jobs."""
-    if status == (cron_job.get("status") or {}):
+def _status_actions(cron_job: Object, jobs: Sequence[Object], status: Object, pruned: Sequence[Delete]) -> list[Action]:
+    """Return the status update if the status changed, followed by Events for Jobs that have finished or are missing."""
+    before = cron_job.get("status") or {}
+    if status == before:
         return []
-    ended = [job for job in jobs if is_finished(job) and _is_in_active_list(cron_job, job)]
-    update = Update(CRON_JOBS, {**cron_job, "status": status}, subresource="status")
-    return [update, *(_job_completed_event(cron_job, job) for job in ended)]
+    actions: list[Action] = [Update(CRON_JOBS, {**cron_job, "status": status}, subresource="status")]
+    by_uid = {job["metadata"]["uid"]: job for job in jobs}
+    has_started = status.get("lastScheduleTime") != before.get("lastScheduleTime")
+    has_replaced = has_started and cron_job["spec"].get("concurrencyPolicy") == "Replace"
+    for reference in before.get("active") or ():
+        job = by_uid.get(reference.get("uid"))
+        if job is None and not has_replaced:
+            message = f"Active job went missing: {reference.get('name')}"
+            actions.append(EmitEvent(cron_job, "Normal", "MissingJob", message))
+        elif job is not None and is_finished(job) and all(each.uid != reference["uid"] for each in pruned):
+            actions.append(_job_completed_event(cron_job, job))
+    return actions
+
+
+def _unexpected_job_events(cron_job: Object, jobs: Sequence[Object]) -> list[Action]:
+    """Return warnings about running Jobs that were not scheduled, such as those of `kubectl create job --from`."""
+    message = "Saw a job that the controller did not create or forgot"
+    return [
+        EmitEvent(cron_job, "Warning", "UnexpectedJob", f"{message}: {job['metadata']['name']}")
+        for job in jobs
+        if not is_finished(job) and not _was_created_by_schedule(cron_job, job)
+    ]
 
 
 def _job_completed_event(cron_job: Object, job: Object) -> EmitEvent:
@@ -163,7 +193,7 @@ def _job_completed_event(cron_job: Object, job: Object) -> EmitEvent:
     return EmitEvent(cron_job, "Normal", "SawCompletedJob", about)
 
 
-def _prune_history(cron_job: Object, jobs: Sequence[Object]) -> list[Action]:
+def _prune_history(cron_job: Object, jobs: Sequence[Object]) -> list[Delete]:
     """Return deletions for the oldest finished Jobs beyond the history limits."""
     spec, gone = cron_job["spec"], []
     done = sorted(filter(is_finished, jobs), key=_start_time_sort_key, reverse=True)

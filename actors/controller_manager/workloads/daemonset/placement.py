@@ -24,6 +24,8 @@ _DEFAULT_TOLERATIONS = (
     ("node.kubernetes.io/unschedulable", "NoSchedule"),
 )
 _HOST_NETWORK_TOLERATIONS = ("node.kubernetes.io/network-unavailable", "NoSchedule")
+_TEMPLATE_GENERATION_ANNOTATION = "deprecated.daemonset.template.generation"
+_TEMPLATE_GENERATION_LABEL = "pod-template-generation"
 _NODE_NAME = "metadata.name"
 _REQUIRED_AFFINITY_FIELD = "requiredDuringSchedulingIgnoredDuringExecution"
 
@@ -53,16 +55,22 @@ def node_should_run(daemon_set: Object, node: Object) -> NodeShouldRun:
 def tolerations_of(spec: Object) -> list[Object]:
     """Return the template's tolerations plus those that every DaemonSet Pod gets."""
     more = [*_DEFAULT_TOLERATIONS, *([_HOST_NETWORK_TOLERATIONS] if spec.get("hostNetwork") else ())]
-    own = spec.get("tolerations") or []
-    given = {(one.get("key"), one.get("effect")) for one in own if one.get("operator") == "Exists"}
-    added = [{"key": k, "operator": "Exists", "effect": e} for k, e in more if (k, e) not in given]
-    return own + added
+    added = {(key, effect): {"key": key, "operator": "Exists", "effect": effect} for key, effect in more}
+    # An equal toleration in the template is replaced, which removes its tolerationSeconds.
+    own = [
+        added.get((one.get("key"), one.get("effect")), one) if one.get("operator") == "Exists" else one
+        for one in spec.get("tolerations") or ()
+    ]
+    return own + [one for one in added.values() if one not in own]
 
 
 def new_pod(daemon_set: Object, revision: Object) -> Pod:
     """Return a DaemonSet Pod that is not yet pinned to a Node."""
     pod = pod_from_template(daemon_set, daemon_set["spec"]["template"])
     labels = {**(pod["metadata"].get("labels") or {}), REVISION_LABEL: revision_hash(revision)}
+    generation = (daemon_set["metadata"].get("annotations") or {}).get(_TEMPLATE_GENERATION_ANNOTATION, "")
+    if generation.isascii() and generation.isdecimal() and len(generation) < 20:
+        labels[_TEMPLATE_GENERATION_LABEL] = generation
     pod["metadata"]["labels"] = labels
     pod["spec"]["tolerations"] = tolerations_of(pod["spec"])
     return pod
@@ -77,7 +85,7 @@ def pin_to_node(pod: Pod, node: str) -> Pod:
 
 def revision_hash(revision: Object) -> str:
     """Return the controller-revision-hash label value that Pods of this revision have."""
-    return revision["metadata"]["labels"][REVISION_LABEL]
+    return (revision["metadata"].get("labels") or {}).get(REVISION_LABEL) or revision["metadata"]["name"]
 
 
 def target_node_name(pod: Pod) -> str:

@@ -23,6 +23,7 @@ from kubus.actors.controller_manager.objects.pods import (
     NEVER,
     Pod,
     available_at,
+    is_active,
     is_available,
     is_ready,
     is_terminal,
@@ -38,6 +39,7 @@ from kubus.actors.controller_manager.workloads.daemonset.placement import (
     target_node_name,
 )
 from kubus.actors.controller_manager.workloads.daemonset.rolling_update import (
+    ON_DELETE,
     PodChanges,
     resolve_limits,
     rolling_update,
@@ -48,7 +50,6 @@ from kubus.api.meta import deep_copy
 Object = dict[str, Any]
 
 DAEMON_SETS = "daemonsets.apps"
-ON_DELETE = "OnDelete"
 BURST_REPLICAS = 250  # maximum Pod creations or deletions per reconcile, as in Kubernetes
 _OPTIONAL_STATUS_FIELDS = ("updatedNumberScheduled", "numberAvailable", "numberUnavailable")
 
@@ -66,18 +67,19 @@ class ObservedState:
 
 def reconcile(daemon_set: Object, observed: ObservedState, now: float) -> list[Action]:
     """Return the actions that give each eligible Node its Pod."""
+    if is_terminating(daemon_set):
+        return []
     if observed.next.collides:
         status = daemon_set.get("status") or {}
         more = {**status, "collisionCount": (status.get("collisionCount") or 0) + 1}
         return [Update(DAEMON_SETS, {**daemon_set, "status": more}, subresource="status")]
     step = _PodPlanner(daemon_set, observed, now)
-    actions = list(observed.next.actions)
-    if not is_terminating(daemon_set):
-        actions += step.actions()
-    status = observed_status(daemon_set, step.wanted, step.lasting, step.is_new, now)
+    actions = [*observed.next.actions, *step.actions()]
+    status = observed_status(daemon_set, step.wanted, step.by_node, step.is_new, now)
     if status != (daemon_set.get("status") or {}):
         actions.append(Update(DAEMON_SETS, {**daemon_set, "status": status}, subresource="status"))
-    actions += prune_revisions(daemon_set, observed.revisions, step.live_revisions())
+    live = step.live_revisions()
+    actions += prune_revisions(daemon_set, observed.revisions, live, counted=len(live) - 1)
     waits = [*step.waits, seconds_until_next_available(daemon_set, observed.pods, now)]
     coming = [wait_s for wait_s in waits if wait_s is not None]
     return [*actions, RequeueAfter(min(coming))] if coming else actions
@@ -93,13 +95,14 @@ class _PodPlanner:
         wanted_hash = revision_hash(self._revision)
         labels = {pod["metadata"]["uid"]: pod["metadata"].get("labels") or {} for pod in observed.pods}
         self.is_new = {uid: found.get(REVISION_LABEL) == wanted_hash for uid, found in labels.items()}
-        self._by_node: dict[str, list[Pod]] = {}
+        self.by_node: dict[str, list[Pod]] = {}  # for existing Nodes, oldest Pod first
+        self._stranded: list[Pod] = []  # pinned to a Node that is gone; the Pod garbage collector deletes bound Pods
         for pod in sorted(observed.pods, key=_oldest_first):
-            self._by_node.setdefault(target_node_name(pod), []).append(pod)
-        self.lasting = {
-            node: [pod for pod in pods if not is_terminating(pod) and not is_terminal(pod)]
-            for node, pods in self._by_node.items()
-        }
+            node = target_node_name(pod)
+            if node not in self._eligibility:
+                self._stranded += [] if pod["spec"].get("nodeName") or is_terminating(pod) else [pod]
+            elif not (is_terminal(pod) and is_terminating(pod)):
+                self.by_node.setdefault(node, []).append(pod)
 
     def live_revisions(self) -> set[str]:
         used = {(pod["metadata"].get("labels") or {}).get(REVISION_LABEL) for pod in self._observed.pods}
@@ -107,18 +110,23 @@ class _PodPlanner:
         return names | {self._revision["metadata"]["name"]}
 
     def actions(self) -> list[Action]:
-        changes, allowed = PodChanges(), resolve_limits(self._set, len(self.wanted))
+        changes = PodChanges(delete=list(self._stranded))
+        surges = bool(resolve_limits(self._set, len(self.wanted)).surge)
         events: list[Action] = []
-        for node, pods in self._by_node.items():
-            events += self._delete_unneeded_pods(node, pods, bool(allowed.surge), changes)
-        changes.create_on += sorted(node for node in self.wanted if not self._by_node.get(node))
+        for node, pods in self.by_node.items():
+            events += self._delete_unneeded_pods(node, pods, surges, changes)
+        for node in sorted(self.wanted):  # without a surge, a new Pod waits until the previous one has stopped
+            if not any(is_active(pod) or not surges for pod in self.by_node.get(node, ())):
+                changes.create_on.append(node)
         if (self._set["spec"].get("updateStrategy") or {}).get("type") != ON_DELETE:
             gone = {pod["metadata"]["uid"] for pod in changes.delete}
-            on_wanted = {
-                node: [pod for pod in self.lasting.get(node, ()) if pod["metadata"]["uid"] not in gone]
-                for node in sorted(self.wanted)
+            remaining = {
+                node: [
+                    p for p in self.by_node.get(node, ()) if not is_terminating(p) and p["metadata"]["uid"] not in gone
+                ]
+                for node in sorted(self.wanted | self.by_node.keys())
             }
-            more = rolling_update(self._set, on_wanted, self.is_new, allowed, self._now)
+            more = rolling_update(self._set, remaining, self.wanted, self.is_new, self._now)
             changes.delete += more.delete
             changes.create_on += more.create_on
         return events + self._pod_writes(changes)
@@ -126,7 +134,7 @@ class _PodPlanner:
     def _delete_unneeded_pods(self, node: str, pods: list[Pod], surges: bool, changes: PodChanges) -> list[Action]:
         """Mark a Node's finished and duplicate Pods for deletion, or all its Pods if the Node is no longer eligible."""
         present = [pod for pod in pods if not is_terminating(pod)]
-        if self._eligibility.get(node, NodeShouldRun.NO) is NodeShouldRun.NO:
+        if self._eligibility[node] is NodeShouldRun.NO:
             changes.delete += present
             return []
         events: list[Action] = []
@@ -200,9 +208,12 @@ def sets_with_changed_eligibility(
 def observed_status(
     daemon_set: Object, wanted: set[str], by_node: Mapping[str, Sequence[Pod]], is_new: Mapping[str, bool], now: float
 ) -> Object:
-    """Return the DaemonSet's status. `wanted` names the eligible Nodes, and `by_node` has the Pods on all Nodes."""
+    """Return the DaemonSet's status. `wanted` names the eligible Nodes, and `by_node` has the Pods on all Nodes.
+
+    The oldest Pod represents its Node, even if it is terminating.
+    """
     min_ready_s = daemon_set["spec"].get("minReadySeconds") or 0
-    first = {node: _representative_pod(by_node[node], is_new) for node in wanted if by_node.get(node)}
+    first = {node: by_node[node][0] for node in wanted if by_node.get(node)}
     available = sum(is_ready(pod) and is_available(pod, min_ready_s, now) for pod in first.values())
     counts = {
         "desiredNumberScheduled": len(wanted),
@@ -225,8 +236,3 @@ def seconds_until_next_available(daemon_set: Object, pods: Sequence[Pod], now: f
     min_ready_s = daemon_set["spec"].get("minReadySeconds") or 0
     coming = [time for time in (available_at(pod, min_ready_s) for pod in pods) if now < time < NEVER]
     return min(coming) - now if coming else None
-
-
-def _representative_pod(pods: Sequence[Pod], is_new: Mapping[str, bool]) -> Pod:
-    """Return the Pod that represents a Node in the status, preferring a ready Pod and then an updated one."""
-    return max(pods, key=lambda pod: (is_ready(pod), is_new[pod["metadata"]["uid"]]))

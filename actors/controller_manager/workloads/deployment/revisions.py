@@ -44,6 +44,9 @@ _ANNOTATIONS_NOT_COPIED = frozenset(
     }
 )
 
+# For other fields of a template, such as `labelSelector`, {} does not mean the same as an absent field.
+_EMPTY_IF_UNSET = frozenset({"metadata", "labels", "annotations", "nodeSelector", "resources", "limits", "requests"})
+
 # No vowels or look-alike characters, so that a hash never spells a word.
 _ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 _FNV_OFFSET = 0x811C9DC5
@@ -69,7 +72,21 @@ def template_hash(template: Object, collision_count: int) -> str:
 
 def same_template(left: Object, right: Object) -> bool:
     """Return whether two Pod templates are equal, ignoring the pod-template-hash label."""
-    return left.get("spec") == right.get("spec") and _comparable_metadata(left) == _comparable_metadata(right)
+    return are_equivalent(left.get("spec"), right.get("spec")) and _comparable_metadata(left) == _comparable_metadata(
+        right
+    )
+
+
+def are_equivalent(left: Any, right: Any, field: str = "") -> bool:
+    """Return whether two values are equal, except for how they were written: an unset field may be null or empty."""
+    if left == right:
+        return True
+    if isinstance(left, dict) and isinstance(right, dict):
+        return all(are_equivalent(left.get(name), right.get(name), name) for name in left.keys() | right.keys())
+    if isinstance(left, list) and isinstance(right, list):
+        return len(left) == len(right) and all(map(are_equivalent, left, right))
+    unset: tuple[Any, ...] = (None, [], {}) if field in _EMPTY_IF_UNSET else (None, [])
+    return left in unset and right in unset
 
 
 def _comparable_metadata(template: Object) -> Object:

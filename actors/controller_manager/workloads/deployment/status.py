@@ -25,13 +25,13 @@ def calculate_status(rollout: Rollout, now: float) -> Object:
         "readyReplicas": _sum_status_field(rollout, "readyReplicas"),
         "availableReplicas": available,
         "unavailableReplicas": max(rollout.total_replicas(rollout.all_replica_sets) - available, 0),
-        "terminatingReplicas": _sum_status_field(rollout, "terminatingReplicas"),
     }
     for name, count in counts.items():
         if count:
             status[name] = count
         else:
             status.pop(name, None)
+    status["terminatingReplicas"] = _sum_status_field(rollout, "terminatingReplicas")
     status["observedGeneration"] = rollout.deployment["metadata"].get("generation", 0)
     _set_available_condition(status, available >= min_available(rollout.deployment), now)
     return status

@@ -37,8 +37,6 @@ def max_unavailable(deployment: Object) -> int:
 
 
 def min_available(deployment: Object) -> int:
-    if not is_rolling(deployment):
-        return 0
     return replicas_of(deployment) - max_unavailable(deployment)
 
 

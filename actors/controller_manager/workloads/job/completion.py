@@ -7,11 +7,11 @@ have finished and are counted, it gets the Complete or Failed condition with the
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from kubus.actors.controller_manager.objects.pods import Pod, condition, is_active, max_container_restarts
+from kubus.actors.controller_manager.objects.pods import Pod, condition, is_active, is_terminal
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.counting import FinishedPodCounts
 from kubus.actors.controller_manager.workloads.job.failures import IndexFailures, has_per_index_limit
-from kubus.actors.controller_manager.workloads.job.job_pod import has_failed, is_indexed
+from kubus.actors.controller_manager.workloads.job.job_pod import has_failed, is_indexed, total_restarts
 from kubus.actors.controller_manager.workloads.job.policies import (
     PodFailurePolicyAction,
     match_failure_policy,
@@ -82,7 +82,7 @@ def _restarted_too_often(job: Object, pods: Sequence[Pod], limit: int) -> bool:
     """Return whether container restarts have reached the backoff limit. Applies only to restartPolicy OnFailure."""
     if job["spec"]["template"]["spec"].get("restartPolicy") != "OnFailure":
         return False
-    count = sum(map(max_container_restarts, filter(is_active, pods)))
+    count = sum(total_restarts(pod) for pod in pods if not is_terminal(pod))
     return count > 0 if limit == 0 else count >= limit
 
 

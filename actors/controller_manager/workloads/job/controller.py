@@ -19,11 +19,16 @@ from kubus.actors.controller_manager.objects.pods import (
     is_ready,
     is_terminal,
     is_terminating,
-    max_container_restarts,
     phase,
 )
-from kubus.actors.controller_manager.workloads.job.job_pod import has_tracking_finalizer, remove_tracking_finalizer
+from kubus.actors.controller_manager.workloads.job.completion import is_finished
+from kubus.actors.controller_manager.workloads.job.job_pod import (
+    has_tracking_finalizer,
+    remove_tracking_finalizer,
+    total_restarts,
+)
 from kubus.actors.controller_manager.workloads.job.reconcile import JOBS, is_managed_by_builtin_controller, reconcile
+from kubus.actors.controller_manager.workloads.job.scaling import RecentResults
 from kubus.api.meta import controller_of
 from kubus.api.selectors import from_label_selector
 
@@ -37,18 +42,25 @@ class JobController(Controller):
     throttles_slow_keys = True
 
     def register_watches(self) -> None:
-        self.jobs = self.watch(JOBS, lambda key, old, new: (key,))
+        self.jobs = self.watch(JOBS, self._keys_affected_by_job)
         self.pods = self.watch("pods", self._keys_affected_by_pod)
         index_by_namespace(self.caches, self.jobs)
         index_by_controller(self.caches, self.pods)
         self._relation = OwnerResolver(self.jobs, "batch", "Job", _selector_matches)
+        self._results: dict[str, RecentResults] = {}  # by Job UID
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
         job = self.jobs.get(key)
         if job is None or not is_managed_by_builtin_controller(job):
             return []
         pods = claim_objects(JOBS, job, "pods", owned_and_orphaned(self.pods, job), _selector_predicate(job))
-        return pods.actions + reconcile(job, pods.owned, self.clock.wall(), failure is not None)
+        results = None if is_finished(job) else self._results.setdefault(job["metadata"]["uid"], RecentResults())
+        return pods.actions + reconcile(job, pods.owned, self.clock.wall(), failure is not None, results)
+
+    def _keys_affected_by_job(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
+        if old is not None and (new is None or new["metadata"]["uid"] != old["metadata"]["uid"] or is_finished(new)):
+            self._results.pop(old["metadata"]["uid"], None)
+        return (key,)
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
         if old is None or new is None or _relevant_fields(old) != _relevant_fields(new):
@@ -104,5 +116,5 @@ def _relevant_fields(pod: Pod) -> tuple[Any, ...]:
     """Return the Pod fields that affect its Job. Most Pod updates change none of them."""
     metadata = pod["metadata"]
     owners, finalizers = metadata.get("ownerReferences"), metadata.get("finalizers")
-    state = phase(pod) if is_terminal(pod) else "", max_container_restarts(pod), is_terminating(pod)
+    state = phase(pod) if is_terminal(pod) else "", total_restarts(pod), is_terminating(pod)
     return metadata["uid"], metadata.get("labels"), owners, finalizers, state

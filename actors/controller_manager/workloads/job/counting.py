@@ -67,8 +67,14 @@ class FinishedPodCounts:
         return True
 
 
-def count_finished_pods(job: Object, pods: Sequence[Pod], held: Collection[str]) -> FinishedPodCounts:
-    """Count the Job's finished Pods. `held` has the UIDs of Pods that must keep their finalizer for now."""
+def count_finished_pods(
+    job: Object, pods: Sequence[Pod], held: Collection[str], has_succeeded: bool | None = None
+) -> FinishedPodCounts:
+    """Count the Job's finished Pods. `held` has the UIDs of Pods that must keep their finalizer for now.
+
+    `has_succeeded` is given once the Job's outcome is decided. Its unfinished Pods are then released too, and count as
+    failed if the Job has failed.
+    """
     status = job.get("status") or {}
     tracked = {pod["metadata"]["uid"]: pod for pod in pods if has_tracking_finalizer(pod)}
     before = status.get("uncountedTerminatedPods") or {}
@@ -83,13 +89,15 @@ def count_finished_pods(job: Object, pods: Sequence[Pod], held: Collection[str])
         held=len(tracked),
     )
     known = {*listed["succeeded"], *listed["failed"]}
-    _record_finished(job, [pod for uid, pod in tracked.items() if uid not in held], known, found)
+    _record_finished(job, [pod for uid, pod in tracked.items() if uid not in held], known, found, has_succeeded)
     if is_indexed(job):
         found.succeeded = len(found.indexes)
     return found
 
 
-def _record_finished(job: Object, pods: Sequence[Pod], known: set[str], found: FinishedPodCounts) -> None:
+def _record_finished(
+    job: Object, pods: Sequence[Pod], known: set[str], found: FinishedPodCounts, has_succeeded: bool | None
+) -> None:
     done = []
     for pod in pods:
         uid = pod["metadata"]["uid"]
@@ -98,10 +106,11 @@ def _record_finished(job: Object, pods: Sequence[Pod], known: set[str], found: F
                 done.append(completion_index(pod))
             elif uid not in known:
                 found.add_uncounted_pod(uid, "succeeded")
-        elif not has_failed(job, pod):
+        elif has_failed(job, pod) or has_succeeded is False:
+            if uid not in known and _counts_as_failure(job, pod):
+                found.add_uncounted_pod(uid, "failed")
+        elif has_succeeded is None:
             continue
-        elif uid not in known and _counts_as_failure(job, pod):
-            found.add_uncounted_pod(uid, "failed")
         if len(found.release) < MAX_UNCOUNTED_PODS:
             found.release.append(pod)
     completions = job["spec"].get("completions") or 0

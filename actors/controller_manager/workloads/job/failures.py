@@ -46,7 +46,7 @@ def compute_index_failures(job: Object, pods: Sequence[Pod]) -> IndexFailures:
     completions, limit = job["spec"].get("completions") or 0, job["spec"]["backoffLimitPerIndex"]
     for_good: list[int] = []
     newest: dict[int, Pod] = {}
-    for pod in pods:
+    for pod in filter(has_tracking_finalizer, pods):  # other Pods are counted already, or were deleted as surplus
         index = completion_index(pod)
         if not 0 <= index < completions:
             continue
@@ -61,7 +61,7 @@ def compute_index_failures(job: Object, pods: Sequence[Pod]) -> IndexFailures:
                 for_good.append(index)
     found.failed = IndexSet.parse((job.get("status") or {}).get("failedIndexes"), completions) | for_good
     for index, pod in newest.items():
-        if has_failed(job, pod) and has_tracking_finalizer(pod) and index not in found.failed:
+        if has_failed(job, pod) and index not in found.failed:
             counted, ignored = previous_failure_counts(pod)
             is_ignored = match_failure_policy(job, pod).action is PodFailurePolicyAction.IGNORE
             found.last[index] = pod

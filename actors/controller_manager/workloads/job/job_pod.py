@@ -6,7 +6,7 @@ Each Pod keeps a tracking finalizer until it is counted, so that no result is lo
 from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import Patch
-from kubus.actors.controller_manager.objects.pods import Pod, is_terminating, phase
+from kubus.actors.controller_manager.objects.pods import Pod, condition, is_terminating, phase
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.replicaset.reconcile import pod_from_template
 from kubus.api.meta import parse_time
@@ -19,6 +19,7 @@ FAILURE_COUNT_ANNOTATION = "batch.kubernetes.io/job-index-failure-count"
 IGNORED_FAILURE_COUNT_ANNOTATION = "batch.kubernetes.io/job-index-ignored-failure-count"
 INDEX_ENV_VAR = "JOB_COMPLETION_INDEX"
 UNKNOWN_INDEX = -1
+MAX_PREFIX_CHARS = 58  # a longer generateName is truncated, which would cut off the index
 
 
 def is_indexed(job: Object) -> bool:
@@ -29,18 +30,18 @@ def new_pod(job: Object, index: int | None, failures: tuple[int, int] | None) ->
     """Return a new Pod for the Job. With backoffLimitPerIndex, `failures` is the index's (counted, ignored) count."""
     pod = pod_from_template(job, job["spec"]["template"])
     metadata = pod["metadata"]
-    metadata["finalizers"] = [TRACKING_FINALIZER]
+    metadata["finalizers"] = list(dict.fromkeys([*metadata.get("finalizers", ()), TRACKING_FINALIZER]))
     if index is None:
         return pod
     name, text = job["metadata"]["name"], str(index)
-    metadata["generateName"] = f"{name}-{text}-"
+    metadata["generateName"] = f"{name[: MAX_PREFIX_CHARS - len(text) - 2]}-{text}-"
     metadata["annotations"] = {**(metadata.get("annotations") or {}), INDEX_ANNOTATION: text}
     metadata["labels"] = {**(metadata.get("labels") or {}), INDEX_ANNOTATION: text}
     if failures is not None:
         metadata["annotations"][FAILURE_COUNT_ANNOTATION] = str(failures[0])
         if failures[1]:
             metadata["annotations"][IGNORED_FAILURE_COUNT_ANNOTATION] = str(failures[1])
-    pod["spec"].setdefault("hostname", f"{name}-{text}")
+    pod["spec"]["hostname"] = f"{name}-{text}"
     for field in ("initContainers", "containers"):
         if pod["spec"].get(field):
             pod["spec"][field] = [_with_index_env_var(container) for container in pod["spec"][field]]
@@ -85,19 +86,29 @@ def has_failed(job: Object, pod: Pod) -> bool:
 
 
 def finished_at(pod: Pod) -> float:
-    """Return when the Pod finished, falling back to its deletion time and then its creation time."""
+    """Return when the Pod's last container finished, or else when the Pod became unready, was deleted or created."""
     status = pod.get("status") or {}
-    ends = [
-        to_epoch_seconds(terminated["finishedAt"])
-        for container in status.get("containerStatuses") or ()
-        if (terminated := (container.get("state") or {}).get("terminated")) and terminated.get("finishedAt")
-    ]
-    if ends:
-        return max(ends)
+    sidecars = {
+        each["name"] for each in pod["spec"].get("initContainers") or () if each.get("restartPolicy") == "Always"
+    }
+    containers = [each for each in status.get("initContainerStatuses") or () if each["name"] in sidecars]
+    containers += status.get("containerStatuses") or ()
+    ends = [((each.get("state") or {}).get("terminated") or {}).get("finishedAt") for each in containers]
+    if ends and all(ends):
+        return max(map(to_epoch_seconds, ends))
+    ready = condition(pod, "Ready") or {}
+    if ready.get("status") == "False" and ready.get("lastTransitionTime"):
+        return to_epoch_seconds(ready["lastTransitionTime"])
     metadata = pod["metadata"]
     if metadata.get("deletionTimestamp"):
         return parse_time(metadata["deletionTimestamp"]) - (metadata.get("deletionGracePeriodSeconds") or 0)
     return to_epoch_seconds(metadata.get("creationTimestamp"))
+
+
+def total_restarts(pod: Pod) -> int:
+    status = pod.get("status") or {}
+    containers = [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]
+    return sum(container.get("restartCount", 0) for container in containers)
 
 
 def remove_tracking_finalizer(pod: Pod) -> Patch:

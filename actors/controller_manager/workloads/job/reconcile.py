@@ -37,7 +37,7 @@ from kubus.actors.controller_manager.workloads.job.job_pod import (
     is_indexed,
     remove_tracking_finalizer,
 )
-from kubus.actors.controller_manager.workloads.job.scaling import delete, is_suspended, scale
+from kubus.actors.controller_manager.workloads.job.scaling import RecentResults, delete, is_suspended, scale
 from kubus.api.meta import deep_copy, rfc3339
 
 Object = dict[str, Any]
@@ -50,34 +50,31 @@ def is_managed_by_builtin_controller(job: Object) -> bool:
     return job["spec"].get("managedBy") in (None, "", CONTROLLER_NAME)
 
 
-def reconcile(job: Object, pods: Sequence[Pod], now: float, was_refused: bool = False) -> list[Action]:
+def reconcile(
+    job: Object, pods: Sequence[Pod], now: float, was_refused: bool = False, results: RecentResults | None = None
+) -> list[Action]:
     """Return the actions that advance or finish the Job.
 
-    The first status update waits until the first Pods are observed, unless their creation was rejected.
+    The first status update waits until the first Pods are observed, unless their creation was rejected. `results`
+    is what the controller remembers of the Job's Pods; it is updated here.
     """
     if is_finished(job) or is_terminating(job):
-        tracked = tuple(
-            remove_tracking_finalizer(pod)
-            for pod in pods
-            if has_tracking_finalizer(pod) and (is_terminating(job) or not is_active(pod))
-        )
-        return [Batch(tracked, tolerant=True)] if tracked else []
+        return _release_pods(job, pods)
+    results = results or RecentResults()
+    results.record(job, pods)
     failures = compute_index_failures(job, pods)
-    certain = determine_outcome(
-        job, pods, count_finished_pods(job, pods, failures.uids_keeping_finalizer), failures, now
-    )
-    held = (
-        set() if certain is not None else failures.uids_keeping_finalizer
-    )  # a Job with a decided outcome replaces no Pods
-    counted = count_finished_pods(job, pods, held)
+    counted = count_finished_pods(job, pods, failures.uids_keeping_finalizer)
+    certain = determine_outcome(job, pods, counted, failures, now)
+    if certain is not None:  # a Job with a decided outcome replaces no Pods
+        counted = count_finished_pods(job, pods, (), has_succeeded=certain.condition != FAILURE_TARGET)
     actions, status = _next_status(job, pods, counted, failures, certain, now)
-    scaled = [] if certain is not None else scale(job, pods, counted, failures, now)
+    scaled = [] if certain is not None else scale(job, pods, counted, failures, results, now)
     if scaled and not (pods or actions or was_refused or job.get("status")):
         return scaled
     if status != (job.get("status") or {}):
         actions.insert(0, Update(JOBS, {**job, "status": status}, subresource="status"))
-    if counted.release:
-        actions.append(Batch(tuple(map(remove_tracking_finalizer, counted.release)), tolerant=True))
+    if counted.release:  # a Pod that is deleted while it has the finalizer would count as failed
+        actions.append(Batch(tuple(map(remove_tracking_finalizer, counted.release)), tolerant=certain is None))
     if certain is not None:
         running = tuple(delete(job, pod) for pod in pods if is_active(pod))
         return [*actions, Batch(running, tolerant=True)] if running else actions
@@ -87,6 +84,20 @@ def reconcile(job: Object, pods: Sequence[Pod], now: float, was_refused: bool = 
     waits += [left_s] if left_s is not None else []
     others: list[Action] = [action for action in actions if not isinstance(action, RequeueAfter)]
     return [*others, RequeueAfter(max(0.0, min(waits)))] if waits else others
+
+
+def _release_pods(job: Object, pods: Sequence[Pod]) -> list[Action]:
+    """Remove the finalizers from the Pods of a Job that is finished or terminating."""
+    tracked = [pod for pod in pods if has_tracking_finalizer(pod) and (is_terminating(job) or not is_active(pod))]
+    return [Batch(tuple(map(remove_tracking_finalizer, tracked)), tolerant=True)] if tracked else []
+
+
+def _set_condition(status: Object, type_: str, value: str, reason: str, message: str, now: float) -> None:
+    """Set a condition. The conditions of a Job also have a lastProbeTime."""
+    set_condition(status, type_, value, reason, message, now)
+    for each in status["conditions"]:
+        if each["type"] == type_:
+            each["lastProbeTime"] = each.get("lastTransitionTime")
 
 
 def _next_status(
@@ -106,9 +117,9 @@ def _next_status(
     if not status.get("startTime") and not is_suspended(job):
         status["startTime"] = rfc3339(now)
     if certain is not None:
-        set_condition(status, certain.condition, "True", certain.reason, certain.message, now)
+        _set_condition(status, certain.condition, "True", certain.reason, certain.message, now)
         if is_over:
-            set_condition(status, TERMINAL_CONDITIONS[certain.condition], "True", certain.reason, certain.message, now)
+            _set_condition(status, TERMINAL_CONDITIONS[certain.condition], "True", certain.reason, certain.message, now)
             if certain.condition == FAILURE_TARGET:
                 events.append(EmitEvent(job, "Warning", certain.reason, certain.message))
             else:
@@ -151,8 +162,8 @@ def _suspend_or_resume(job: Object, status: Object, now: float) -> list[Action]:
     if is_suspended(job) == was_suspended:
         return []
     if is_suspended(job):
-        set_condition(status, "Suspended", "True", "JobSuspended", "Job suspended", now)
+        _set_condition(status, "Suspended", "True", "JobSuspended", "Job suspended", now)
         return [EmitEvent(job, "Normal", "Suspended", "Job suspended")]
-    set_condition(status, "Suspended", "False", "JobResumed", "Job resumed", now)
+    _set_condition(status, "Suspended", "False", "JobResumed", "Job resumed", now)
     status["startTime"] = rfc3339(now)
     return [EmitEvent(job, "Normal", "Resumed", "Job resumed")]

@@ -1,5 +1,6 @@
 """Computes how many Pods a Job needs, which Pods to create or delete, and the backoff after failures."""
 
+import heapq
 from collections.abc import Sequence
 from typing import Any
 
@@ -13,7 +14,17 @@ from kubus.actors.controller_manager.control_loop.actions import (
     EmitEvent,
     RequeueAfter,
 )
-from kubus.actors.controller_manager.objects.pods import Pod, is_active, is_ready, is_terminal, is_terminating, phase
+from kubus.actors.controller_manager.objects.pods import (
+    Pod,
+    is_active,
+    is_ready,
+    is_terminal,
+    is_terminating,
+    max_container_restarts,
+    phase,
+    ready_since,
+)
+from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.workloads.job.counting import FinishedPodCounts
 from kubus.actors.controller_manager.workloads.job.failures import IndexFailures, has_per_index_limit
 from kubus.actors.controller_manager.workloads.job.job_pod import (
@@ -31,6 +42,27 @@ Object = dict[str, Any]
 
 MAX_POD_WRITES_PER_RECONCILE = 500  # maximum Pod creations or deletions per reconcile, as in Kubernetes
 INITIAL_BACKOFF_S, MAX_BACKOFF_S = 10.0, 600.0  # same as in Kubernetes
+MAX_BACKOFF_FAILURES = 7  # number of consecutive failures at which the backoff reaches its maximum
+
+
+class RecentResults:
+    """The Pods of a Job that have failed since its last success. They are remembered because they may be deleted."""
+
+    def __init__(self) -> None:
+        self._finished: dict[str, tuple[float, bool]] | None = None  # by UID: the time, and whether the Pod succeeded
+
+    def record(self, job: Object, pods: Sequence[Pod]) -> None:
+        """Add the Pods that have finished. The first call also adds those that an earlier leader has counted."""
+        finished = self._finished or {}
+        for pod in pods if self._finished is None else filter(has_tracking_finalizer, pods):
+            if pod["metadata"]["uid"] not in finished and _has_succeeded_or_failed(job, pod):
+                finished[pod["metadata"]["uid"]] = finished_at(pod), phase(pod) == "Succeeded"
+        self._finished = dict(heapq.nlargest(MAX_BACKOFF_FAILURES, finished.items(), key=lambda item: item[1]))
+
+    def remaining_backoff_s(self, now: float) -> float:
+        results = list((self._finished or {}).values())
+        failures = next((number for number, (_, succeeded) in enumerate(results) if succeeded), len(results))
+        return backoff_s(failures, results[0][0], now) if results else 0.0
 
 
 def is_suspended(job: Object) -> bool:
@@ -50,7 +82,12 @@ def desired_active_pods(job: Object, active: int, counted: FinishedPodCounts) ->
 
 
 def scale(
-    job: Object, pods: Sequence[Pod], counted: FinishedPodCounts, failures: IndexFailures, now: float
+    job: Object,
+    pods: Sequence[Pod],
+    counted: FinishedPodCounts,
+    failures: IndexFailures,
+    results: RecentResults,
+    now: float,
 ) -> list[Action]:
     active = [pod for pod in pods if is_active(pod)]
     wanted = desired_active_pods(job, len(active), counted)
@@ -65,7 +102,7 @@ def scale(
         return []
     if has_per_index_limit(job):
         return _create_pods_with_index_backoff(job, [*active, *ending], missing, counted, failures, now)
-    if wait_s := job_backoff_s(job, pods, now):
+    if wait_s := results.remaining_backoff_s(now):
         return [RequeueAfter(wait_s)]
     if not is_indexed(job):
         return [_create_pods_batch(job, [new_pod(job, None, None) for _ in range(missing)])]
@@ -122,8 +159,11 @@ def _in_deletion_order(pods: Sequence[Pod]) -> list[Pod]:
         key=lambda pod: (
             has_tracking_finalizer(pod),
             bool(pod["spec"].get("nodeName")),
+            phase(pod) == "Running",
             is_ready(pod),
-            -finished_at(pod),
+            -ready_since(pod),
+            -max_container_restarts(pod),
+            -to_epoch_seconds(pod["metadata"].get("creationTimestamp")),
             -completion_index(pod),
             pod["metadata"]["name"],
         ),
@@ -144,13 +184,13 @@ def _create_pods_with_index_backoff(
     """Create Pods for free indexes, applying a separate backoff to each index."""
     pods: list[Pod] = []
     waits: list[float] = []
-    for index in _free_indexes(job, busy, counted, failures, count + len(failures.last)):
+    for index in _free_indexes(job, busy, counted, failures, count):
         last = failures.last.get(index)
         before = failures.counts.get(index, (0, 0))
         wait_s = backoff_s(sum(before), finished_at(last), now) if last is not None else 0.0
         if wait_s:
             waits.append(wait_s)
-        elif len(pods) < count:
+        else:
             pods.append(new_pod(job, index, before))
     actions: list[Action] = [_create_pods_batch(job, pods)] if pods else []
     return [*actions, RequeueAfter(min(waits))] if waits else actions
@@ -166,16 +206,8 @@ def backoff_s(failures: int, last_at: float, now: float) -> float:
     """Return the remaining backoff after `failures` consecutive failures, the last of which was at `last_at`."""
     if not failures:
         return 0.0
-    whole_s = min(INITIAL_BACKOFF_S * 2 ** min(failures - 1, 10), MAX_BACKOFF_S)
+    whole_s = min(INITIAL_BACKOFF_S * 2 ** (min(failures, MAX_BACKOFF_FAILURES) - 1), MAX_BACKOFF_S)
     return max(0.0, last_at + whole_s - now)
-
-
-def job_backoff_s(job: Object, pods: Sequence[Pod], now: float) -> float:
-    """Return the Job's remaining backoff, based on the Pods that have failed since the last success."""
-    ended = [(finished_at(pod), phase(pod) == "Succeeded") for pod in pods if _has_succeeded_or_failed(job, pod)]
-    ended.sort(reverse=True)
-    failures = next((number for number, (_, succeeded) in enumerate(ended) if succeeded), len(ended))
-    return backoff_s(failures, ended[0][0], now) if ended else 0.0
 
 
 def _has_succeeded_or_failed(job: Object, pod: Pod) -> bool:

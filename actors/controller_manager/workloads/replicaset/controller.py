@@ -45,13 +45,17 @@ class ReplicaSetController(Controller):
         if owner is None:
             return []
         selector = self.selector_of(owner)
-        claimed = claim_objects(
-            self.resource,
-            owner,
-            "pods",
-            owned_and_orphaned(self.pods, owner),
-            lambda pod: selector.matches(pod["metadata"].get("labels")),
-        )
+
+        def matches(pod: Pod) -> bool:
+            return selector.matches(pod["metadata"].get("labels"))
+
+        # Finished and terminating Pods are neither adopted nor released.
+        candidates = [
+            pod
+            for pod in owned_and_orphaned(self.pods, owner)
+            if is_active(pod) or (controller_of(pod) and matches(pod))
+        ]
+        claimed = claim_objects(self.resource, owner, "pods", candidates, matches)
         related = self._pods_of_sibling_sets(owner, claimed.owned)
         return claimed.actions + reconcile(self.resource, owner, claimed.owned, related, failure, self.clock.wall())
 

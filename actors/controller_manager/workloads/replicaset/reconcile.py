@@ -54,7 +54,7 @@ def observed_status(owner: dict[str, Any], pods: Sequence[Pod], failure: Failure
         "availableReplicas": sum(available_at(pod, min_ready_s) <= now for pod in active),
     }
     if owner.get("kind") != "ReplicationController":
-        counters["terminatingReplicas"] = sum(is_terminating(pod) and not is_terminal(pod) for pod in pods)
+        status["terminatingReplicas"] = sum(is_terminating(pod) and not is_terminal(pod) for pod in pods)
     for name, count in counters.items():
         _set_counter(status, name, count)
     status["observedGeneration"] = owner["metadata"].get("generation", 0)

@@ -51,13 +51,14 @@ def update_claim_owners(
 ) -> list[Action]:
     """Return patches that set the owner references of an ordinal's PVCs according to the retention policy.
 
-    `leaves` is true if the Pod is being removed because the StatefulSet was scaled down.
+    `leaves` is true if the Pod is being removed because the StatefulSet was scaled down. The policy does not apply to
+    a PVC that has another controller.
     """
     policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
     with_pod = policy.get("whenScaled") == DELETE_POLICY and leaves and pod is not None
     with_set = policy.get("whenDeleted") == DELETE_POLICY and not with_pod
-    owners = [owner_reference(pod, controller=False)] if with_pod and pod is not None else []
-    owners += [owner_reference(stateful_set, controller=False)] if with_set else []
+    owners = [owner_reference(pod)] if with_pod and pod is not None else []
+    owners += [owner_reference(stateful_set)] if with_set else []
     patches: list[Action] = []
     for claim in _existing_claims(stateful_set, ordinal, claim_of):
         present = claim["metadata"].get("ownerReferences") or []
@@ -66,8 +67,9 @@ def update_claim_owners(
             for o in present
             if not _refers_to_stateful_set(o, stateful_set) and not _refers_to_pod(o, pod_name(stateful_set, ordinal))
         ]
-        if {o["uid"] for o in present} != {o["uid"] for o in others + owners}:
-            patches.append(_patch_owner_references(claim, others + owners))
+        wanted = others if any(owner.get("controller") for owner in others) else others + owners
+        if len(wanted) != len(present) or any(owner not in present for owner in wanted):
+            patches.append(_patch_owner_references(claim, wanted))
     return patches
 
 
@@ -87,10 +89,11 @@ def _create(stateful_set: Object, ordinal: int, template: Object, name: str) -> 
         "metadata": {"name": name, "namespace": owner["namespace"], "labels": labels},
         "spec": deep_copy(template["spec"]),
     }
-    if metadata.get("annotations"):
-        made["metadata"]["annotations"] = dict(metadata["annotations"])
+    made["metadata"] |= {
+        field: deep_copy(metadata[field]) for field in ("annotations", "finalizers") if field in metadata
+    }
     if policy.get("whenDeleted") == DELETE_POLICY:
-        made["metadata"]["ownerReferences"] = [owner_reference(stateful_set, controller=False)]
+        made["metadata"]["ownerReferences"] = [owner_reference(stateful_set)]
     about = f"Claim {NAME_PLACEHOLDER} Pod {pod_name(stateful_set, ordinal)} in StatefulSet {owner['name']}"
     return Create(
         CLAIMS,

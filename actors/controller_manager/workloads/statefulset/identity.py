@@ -41,7 +41,6 @@ def new_pod(stateful_set: Object, template: Object, revision: str, ordinal: int)
     """Return a new Pod for an ordinal, built from a revision's template."""
     pod = pod_from_template(stateful_set, template)
     metadata, name = pod["metadata"], pod_name(stateful_set, ordinal)
-    del metadata["generateName"]
     metadata["name"] = name
     metadata["labels"] = {**(metadata.get("labels") or {}), REVISION_LABEL: revision, **_identity_labels(name, ordinal)}
     pod["spec"]["hostname"] = name

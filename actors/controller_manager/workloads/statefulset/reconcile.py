@@ -4,8 +4,8 @@ With OrderedReady (the default), Pods are created from the lowest ordinal up, ea
 They are deleted one at a time from the highest ordinal down. With Parallel, all Pods are handled together. An ordinal
 never has two Pods, because a terminating Pod keeps its name until the kubelet confirms that it has stopped.
 
-A rolling update replaces the highest ordinals first, within maxUnavailable. Ordinals below the partition stay at the
-current revision.
+A rolling update replaces the highest ordinals first, and stops when maxUnavailable of them are not available. Ordinals
+below the partition stay at the current revision.
 """
 
 from collections.abc import Iterator, Sequence
@@ -24,7 +24,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
     RequeueAfter,
     Update,
 )
-from kubus.actors.controller_manager.objects.pods import Pod, is_terminal, is_terminating, phase
+from kubus.actors.controller_manager.objects.pods import Pod, is_active, is_terminal, is_terminating, phase
 from kubus.actors.controller_manager.workloads.deployment.strategy import resolve_int_or_percent
 from kubus.actors.controller_manager.workloads.history import NextRevision, prune_revisions, template_of
 from kubus.actors.controller_manager.workloads.statefulset import claims
@@ -69,11 +69,14 @@ def reconcile(stateful_set: Object, observed: ObservedState, now: float) -> list
     current = by_name.get(status.get("currentRevision") or "", update)
     names = current["metadata"]["name"], update["metadata"]["name"]
     actions = list(observed.next.actions)
-    if not is_terminating(stateful_set):
-        actions += _PodPlanner(stateful_set, observed, current, update, now).actions()
-    wanted = observed_status(stateful_set, observed.pods, *names, now)
+    planner = _PodPlanner(stateful_set, observed, current, update, now)
+    steps, replacements = ([], []) if is_terminating(stateful_set) else planner.plan()
+    actions += steps
+    wanted = observed_status(stateful_set, observed.pods, *names, now, replaced=len(replacements))
     if wanted != status:
         actions.append(Update(STATEFUL_SETS, {**stateful_set, "status": wanted}, subresource="status"))
+    if replacements:  # after the status, because its currentReplicas can decide the revision of the next Pod
+        actions.append(Batch(tuple(replacements)))
     live = {*names, *map(revision_of, observed.pods)}
     actions += prune_revisions(stateful_set, observed.revisions, live)
     wait_s = seconds_until_next_available(stateful_set, observed.pods, now)
@@ -101,18 +104,17 @@ class _PodPlanner:
         self._slots: dict[int, Pod | None] = {ordinal: own.get(ordinal) for ordinal in wanted}
         self._leaving = {o: own[o] for o in sorted((o for o in own if o is not None), reverse=True) if o not in wanted}
 
-    def actions(self) -> list[Action]:
-        """Create missing Pods, then delete surplus Pods, then update outdated Pods."""
+    def plan(self) -> tuple[list[Action], list[Delete]]:
+        """Return the actions that create missing and delete surplus Pods, and the deletions of outdated Pods."""
         steps: list[Action] = []
         for ordinal, pod in self._slots.items():
-            step = list(self._ensure_pod(ordinal, pod))
-            steps += step
+            steps += self._ensure_pod(ordinal, pod)
             if self._in_order and not self._is_healthy(pod):
-                return steps
-        leaving = self._scale_down()
-        if not self._in_order:
-            return _group_into_batches(steps + leaving + self._delete_outdated_pods())
-        return leaving if self._leaving else steps + self._delete_outdated_pods()
+                return steps, []
+        steps += self._scale_down()
+        if self._in_order:
+            return steps, [] if self._leaving else self._delete_outdated_pods()
+        return _group_into_batches(steps), self._delete_outdated_pods()
 
     def _is_healthy(self, pod: Pod | None) -> bool:
         return pod is not None and not is_terminal(pod) and is_running_and_available(self._set, pod, self._now)
@@ -123,19 +125,19 @@ class _PodPlanner:
                 yield from claims.create_missing_claims(self._set, ordinal, self._claim_of)
                 yield self._create(ordinal)
             return
-        if is_terminating(pod):
-            return
         if is_terminal(pod):
-            yield self._recreation_event(pod)
-            yield self._delete(pod)
+            if not is_terminating(pod):
+                yield self._delete(pod)
             return
         if phase(pod) == "Pending":
             yield from claims.create_missing_claims(self._set, ordinal, self._claim_of)
-        yield from claims.update_claim_owners(self._set, ordinal, pod, False, self._claim_of)
-        if labels := missing_labels(pod, ordinal):
+        waits = self._in_order and not self._is_healthy(pod)
+        if phase(pod) == "Pending" or not waits:
+            yield from claims.update_claim_owners(self._set, ordinal, pod, False, self._claim_of)
+        if not waits and (labels := missing_labels(pod, ordinal)):
             metadata = pod["metadata"]
             patch = {"metadata": {"uid": metadata["uid"], "labels": labels}}
-            yield Patch("pods", metadata["namespace"], metadata["name"], patch)
+            yield Patch("pods", metadata["namespace"], metadata["name"], patch, **self._pod_events("update"))
 
     def _scale_down(self) -> list[Action]:
         """Delete the surplus Pod with the highest ordinal, or all surplus Pods with the Parallel policy."""
@@ -157,65 +159,60 @@ class _PodPlanner:
                 break
         return steps
 
-    def _delete_outdated_pods(self) -> list[Action]:
-        """Delete Pods of old revisions, highest ordinal first, within maxUnavailable."""
+    def _delete_outdated_pods(self) -> list[Delete]:
+        """Return deletions for Pods of old revisions, from the highest ordinal down.
+
+        Each Pod that is deleted or unavailable uses up one of maxUnavailable, which defaults to 1. If the field is set,
+        unavailable Pods with lower ordinals also keep available Pods from being deleted.
+        """
         strategy = self._set["spec"].get("updateStrategy") or {}
         if strategy.get("type") == ON_DELETE:
             return []
         rolling = strategy.get("rollingUpdate") or {}
-        limit = resolve_int_or_percent(rolling.get("maxUnavailable") or 1, replicas_of(self._set), round_up=False) or 1
-        lacking = sum(not is_running_and_available(self._set, pod, self._now) for pod in self._slots.values())
-        name = self._update["metadata"]["name"]
-        old = [
-            pod
-            for ordinal, pod in reversed(self._slots.items())
-            if ordinal >= ordinals(self._set).start + (rolling.get("partition") or 0)
-            and pod is not None
-            and not is_terminating(pod)
-            and revision_of(pod) != name
-        ]
-        useless = [pod for pod in old if not is_running_and_available(self._set, pod, self._now)][
-            :limit
-        ]  # already unavailable
-        useful = [pod for pod in old if is_running_and_available(self._set, pod, self._now)][: max(0, limit - lacking)]
-        return [Batch(tuple(map(self._delete, useless + useful)))] if useless or useful else []
+        given = rolling.get("maxUnavailable")
+        budget = resolve_int_or_percent(given or 1, replicas_of(self._set), round_up=False) or 1
+        spare = budget - sum(not self._is_healthy(pod) for pod in self._slots.values()) if given else budget
+        deletions = []
+        for pod in reversed(list(self._slots.values())[rolling.get("partition") or 0 :]):
+            is_available = self._is_healthy(pod)
+            if pod is not None and self._is_outdated(pod) and (spare > 0 or not is_available):
+                deletions.append(self._delete(pod))
+                spare -= is_available
+            elif is_available:
+                continue
+            budget -= 1
+            if not budget:
+                break
+        return deletions
+
+    def _is_outdated(self, pod: Pod) -> bool:
+        return is_active(pod) and revision_of(pod) != self._update["metadata"]["name"]
 
     def _create(self, ordinal: int) -> Create:
-        """Create an ordinal's Pod from the current revision if it is below the partition, else the update revision."""
-        revision = self._current if self._is_below_partition(ordinal) else self._update
+        revision = self._current if self._keeps_current_revision(ordinal) else self._update
         pod = new_pod(self._set, template_of(revision), revision["metadata"]["name"], ordinal)
-        about = f"Pod {NAME_PLACEHOLDER} in StatefulSet {self._set['metadata']['name']}"
-        return Create(
-            "pods",
-            pod,
-            done=EmitEvent(self._set, "Normal", "SuccessfulCreate", f"create {about} successful"),
-            failed=EmitEvent(self._set, "Warning", "FailedCreate", f"create {about} failed error: {ERROR_PLACEHOLDER}"),
-        )
+        return Create("pods", pod, **self._pod_events("create"))
 
-    def _is_below_partition(self, ordinal: int) -> bool:
+    def _keeps_current_revision(self, ordinal: int) -> bool:
+        """Return whether an ordinal is below the partition or, without one, not yet reached by the rolling update."""
         strategy = self._set["spec"].get("updateStrategy") or {}
-        partition = (strategy.get("rollingUpdate") or {}).get("partition") or 0
+        partition = (strategy.get("rollingUpdate") or {}).get("partition")
+        if partition is None:
+            partition = (self._set.get("status") or {}).get("currentReplicas") or 0
         return strategy.get("type") != ON_DELETE and ordinal < ordinals(self._set).start + partition
-
-    def _recreation_event(self, pod: Pod) -> EmitEvent:
-        kind, reason = (
-            ("Warning", "RecreatingFailedPod") if phase(pod) == "Failed" else ("Normal", "RecreatingTerminatedPod")
-        )
-        metadata = self._set["metadata"]
-        which = f"StatefulSet {metadata['namespace']}/{metadata['name']} is recreating {phase(pod).lower()} Pod"
-        return EmitEvent(self._set, kind, reason, f"{which} {pod['metadata']['name']}")
 
     def _delete(self, pod: Pod) -> Delete:
         metadata = pod["metadata"]
-        about = f"Pod {NAME_PLACEHOLDER} in StatefulSet {self._set['metadata']['name']}"
-        return Delete(
-            "pods",
-            metadata["namespace"],
-            metadata["name"],
-            metadata["uid"],
-            done=EmitEvent(self._set, "Normal", "SuccessfulDelete", f"delete {about} successful"),
-            failed=EmitEvent(self._set, "Warning", "FailedDelete", f"delete {about} failed error: {ERROR_PLACEHOLDER}"),
-        )
+        return Delete("pods", metadata["namespace"], metadata["name"], metadata["uid"], **self._pod_events("delete"))
+
+    def _pod_events(self, verb: str) -> dict[str, Any]:
+        """Return the `done` and `failed` Events for a write to a Pod."""
+        about = f"{verb} Pod {NAME_PLACEHOLDER} in StatefulSet {self._set['metadata']['name']}"
+        failure = f"{about} failed error: {ERROR_PLACEHOLDER}"
+        return {
+            "done": EmitEvent(self._set, "Normal", f"Successful{verb.title()}", f"{about} successful"),
+            "failed": EmitEvent(self._set, "Warning", f"Failed{verb.title()}", failure),
+        }
 
 
 def _group_into_batches(steps: list[Action]) -> list[Action]:
@@ -226,5 +223,4 @@ def _group_into_batches(steps: list[Action]) -> list[Action]:
         if isinstance(step, Create | Delete | Patch):
             is_claim = isinstance(step, Create) and step.resource == claims.CLAIMS
             (first if is_claim else rest).append(step)
-    others: list[Action] = [step for step in steps if isinstance(step, EmitEvent | Batch)]
-    return others + [Batch(tuple(writes), slow_start=True, tolerant=True) for writes in (first, rest) if writes]
+    return [Batch(tuple(writes), slow_start=True, tolerant=True) for writes in (first, rest) if writes]

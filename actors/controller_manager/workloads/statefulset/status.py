@@ -39,13 +39,18 @@ def is_running_and_available(stateful_set: Object, pod: Pod | None, now: float) 
     )
 
 
-def observed_status(stateful_set: Object, pods: Iterable[Pod], current: str, update: str, now: float) -> Object:
-    """Return the status for these Pods. `current` and `update` are revision names."""
+def observed_status(
+    stateful_set: Object, pods: Iterable[Pod], current: str, update: str, now: float, replaced: int = 0
+) -> Object:
+    """Return the status for these Pods. `current` and `update` are revision names.
+
+    `replaced` is the number of Pods that are about to be deleted for an update.
+    """
     pods = list(pods)
     lasting = [revision_of(pod) for pod in pods if not is_terminating(pod)]
     counts = {
         "readyReplicas": sum(map(is_running_and_ready, pods)),
-        "currentReplicas": lasting.count(current),
+        "currentReplicas": max(0, lasting.count(current) - replaced),
         "updatedReplicas": lasting.count(update),
     }
     is_done = counts["updatedReplicas"] == counts["readyReplicas"] == len(pods) == replicas_of(stateful_set)

@@ -129,6 +129,36 @@ def test_each_run_starts_once_despite_crashes(seed):
     assert {f"tidy-{minute}" for minute in minutes} <= jobs and len(set(made)) == len(jobs)
 
 
+def test_schedule_change_starts_no_job_for_a_past_time():
+    simulation = Simulation(0, [CronJobController])
+    world, now = simulation.world, simulation.clock.wall()
+    hour = int(now) // 3600
+
+    def daily(hours_ago: int) -> str:
+        return f"0 {(hour - hours_ago) % 24} * * *"
+
+    found = cron_job(daily(6), last=(hour - 6) * 3600)
+    world.put("cronjobs.batch", {**found, "metadata": {"name": "tidy", "namespace": "default"}})
+
+    def edit_once():
+        assert simulation.clock.wall() > now or world.all("jobs.batch") == []
+        if world.all("cronjobs.batch")[0]["spec"]["schedule"] != daily(5):
+            world.edit("cronjobs.batch", "default/tidy", {"spec": {"schedule": daily(5)}})
+
+    simulation.check = edit_once
+    simulation.run_long(20)
+    assert simulation.clock.wall() > now and world.all("jobs.batch") != []
+
+
+def test_missing_and_unexpected_jobs_are_reported():
+    found = cron_job(last=NOON)
+    found["status"]["active"] = [{"name": "deleted", "uid": "deleted"}]
+    by_hand = made_job(found, NOON - 300)
+    del by_hand["metadata"]["annotations"]
+    events = of(EmitEvent, reconcile(found, [by_hand], NOON + 1))
+    assert [event.reason for event in events] == ["MissingJob", "UnexpectedJob"]
+
+
 def test_finished_job_is_deleted_after_ttl():
     done = made_job(cron_job(), NOON, "Complete")
     done["spec"] = {"ttlSecondsAfterFinished": 60}

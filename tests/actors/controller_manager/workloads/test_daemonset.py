@@ -8,6 +8,7 @@ from kubus.actors.controller_manager.workloads.daemonset.placement import (
     NodeShouldRun,
     node_should_run,
     target_node_name,
+    tolerations_of,
 )
 from tests.actors.controller_manager.objects import Object, node, template
 from tests.actors.controller_manager.simulation import Simulation
@@ -99,7 +100,8 @@ def test_each_node_has_one_pod_while_nodes_come_and_go(seed):
     taint = {"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}}
     world.world.edit("nodes", "w1", taint)
     world.run()
-    assert {name: len(pods) for name, pods in world.pods().items()} == dict.fromkeys(["w1", "w2", "w3", "w9"], 1)
+    remaining = ["w0", "w1", "w2", "w3", "w9"]  # the Pod garbage collector deletes the Pod on w0
+    assert {name: len(pods) for name, pods in world.pods().items()} == dict.fromkeys(remaining, 1)
     counts = ("desiredNumberScheduled", "currentNumberScheduled", "numberMisscheduled", "numberAvailable")
     assert [world.status[name] for name in counts] == [3, 3, 1, 3]
 
@@ -136,6 +138,34 @@ def test_broken_update_stalls_at_limit_and_good_update_completes():
     world.world.edit(SETS, "default/agent", {"spec": {"template": template("agent:3")}})
     world.run()
     assert len(world.pods("agent:3")) == 5
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_successive_broken_templates_take_down_one_pod(seed):
+    world = World(seed, daemon_set(0, 1), 3, {})
+    world.run()
+    for image in ("bad:1", "bad:2", "bad:3"):
+        world.fates[image] = "never ready"
+        world.world.edit(SETS, "default/agent", {"spec": {"template": template(image)}})
+        world.run()
+        assert len(world.pods("agent:1")) == 2 and len(world.pods(image)) == 1
+
+
+@pytest.mark.parametrize(("surge", "unavailable"), [(0, 1), (1, 0)])
+def test_update_removes_the_pod_from_a_node_that_is_no_longer_tolerated(surge, unavailable):
+    world = World(0, daemon_set(surge, unavailable, {"tolerations": [{"key": "a", "operator": "Exists"}]}), 2, {})
+    world.world.edit("nodes", "w1", {"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}})
+    world.run()
+    assert sorted(world.pods()) == ["w0", "w1"]
+    world.world.edit(SETS, "default/agent", {"spec": {"template": {"spec": {"tolerations": None}}}})
+    world.run()
+    assert list(world.pods()) == ["w0"]
+
+
+def test_pod_tolerates_an_unready_node_without_a_time_limit():
+    unlimited = {"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute"}
+    tolerations = tolerations_of({"tolerations": [unlimited | {"tolerationSeconds": 30}]})
+    assert [each for each in tolerations if each["key"] == unlimited["key"]] == [unlimited]
 
 
 def test_on_delete_updates_only_deleted_pods():

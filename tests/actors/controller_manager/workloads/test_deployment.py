@@ -321,3 +321,11 @@ def test_proportional_scaling_distributes_rounding_remainder():
         ]
         current = {"a": 7, "b": 3, "c": 3}
         assert sum((current | scaled(after, *parts)).values()) == replicas + 3
+
+
+def test_recreate_deployment_is_available_only_with_all_replicas():
+    found = deployment(replicas=2, recreate=True)
+    for available, expected in ((1, "False"), (2, "True")):
+        status = status_of(decide(found, rs_of(found, "web-a", 2, status={"availableReplicas": available})))
+        assert condition({"status": status}, "Available")["status"] == expected
+        assert status["terminatingReplicas"] == 0

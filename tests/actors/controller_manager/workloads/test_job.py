@@ -236,3 +236,57 @@ def test_externally_managed_job_is_ignored():
     world = World(7, job(managedBy="example.com/queue"), {})
     world.run()
     assert world.world.all("pods") == [] and world.job["status"] == {}
+
+
+def test_backoff_grows_although_failed_pods_are_deleted():
+    world = World(1, job(1, 1, backoffLimit=3), {}, fate=lambda pod: 1)
+
+    def delete_counted_pods():
+        for pod in world.world.all("pods"):
+            if is_terminal(pod) and not pod["metadata"].get("finalizers"):
+                world.world.remove("pods", pod)
+
+    world.check = delete_counted_pods
+    began = world.clock.monotonic()
+    world.run()
+    assert world.job["status"]["failed"] == 4
+    assert world.clock.monotonic() - began == pytest.approx(10 + 20 + 40, abs=3)
+
+
+def test_suspension_fails_no_index():
+    limits = {"completionMode": "Indexed", "backoffLimitPerIndex": 0}
+    world = World(0, job(2, 2, **limits), {}, fate=lambda pod: None)
+    world.run()
+    world._may_move = lambda pod: False  # the Pods stay terminating
+    world.world.edit(JOBS, "default/work", {"spec": {"suspend": True}})
+    world.run()
+    assert (world.job["status"]["terminating"], world.job["status"]["failedIndexes"]) == (2, "")
+
+
+def test_pods_that_a_success_policy_deletes_do_not_count_as_failed():
+    policy = {"rules": [{"succeededIndexes": "0"}]}
+    found = job(3, 3, completionMode="Indexed", successPolicy=policy)
+    world = World(0, found, {}, fate=lambda pod: None if completion_index(pod) else 0)
+    world.run()
+    assert world.why("Complete") == "SuccessPolicy" and "failed" not in world.job["status"]
+
+
+def test_restarts_of_all_containers_count_towards_the_backoff_limit():
+    found = job(1, 1, backoffLimit=2)
+    found["spec"]["template"]["spec"]["restartPolicy"] = "OnFailure"
+    world = World(0, found, {}, fate=lambda pod: None)
+    world.run()
+    containers = [{"name": name, "restartCount": 1} for name in ("web", "helper")]
+    key = f"default/{world.active[0]['metadata']['name']}"
+    world.world.edit("pods", key, {"status": {"containerStatuses": containers}}, "status")
+    world.run()
+    assert world.why("Failed") == "BackoffLimitExceeded"
+
+
+def test_pod_keeps_the_finalizers_of_the_template_and_its_index_in_a_long_name():
+    found = job(completionMode="Indexed")
+    found["metadata"] |= {"name": "a" * 60, "uid": "a"}
+    found["spec"]["template"]["metadata"]["finalizers"] = ["example.com/hold"]
+    metadata = new_pod(found, 12, None)["metadata"]
+    assert metadata["finalizers"] == ["example.com/hold", TRACKING_FINALIZER]
+    assert metadata["generateName"] == "a" * 54 + "-12-"

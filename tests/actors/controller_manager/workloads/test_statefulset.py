@@ -227,3 +227,61 @@ def test_revision_name_collision_is_resolved():
     other.run()
     assert other.set["status"]["collisionCount"] == 1
     assert revision_of(other.pods[0]) == other.set["status"]["updateRevision"] != name
+
+
+@pytest.mark.parametrize("rolling", [{"partition": 0}, {"partition": 0, "maxUnavailable": 1}])
+def test_parallel_update_stops_at_a_broken_pod_while_old_pods_are_not_available_yet(rolling):
+    strategy = {"type": "RollingUpdate", "rollingUpdate": rolling}
+    world = World(0, stateful_set(3, podManagementPolicy="Parallel", updateStrategy=strategy), {})
+    world.run()
+    world.fates["db:bad"] = "never ready"
+    world.change(minReadySeconds=300, template=template("db:bad"))
+    assert world.images == ["db:1", "db:1", "db:bad"]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_update_without_a_partition_recreates_lower_ordinals_at_the_current_revision(seed):
+    world = World(seed, stateful_set(3, updateStrategy={"type": "RollingUpdate"}))
+    world.run()
+    world.fates["db:bad"] = "never ready"
+    world.change(template=template("db:bad"))
+    world.world.remove("pods", world.pods[0])
+    world.run()
+    assert world.images == ["db:1", "db:1", "db:bad"]
+
+
+def test_revision_that_differs_only_in_empty_fields_is_reused():
+    world = World(0, stateful_set(1), {})
+    world.run()
+    (revision,) = world.world.all("controllerrevisions.apps")
+    stored = revision["data"]["spec"]["template"]
+    stored["metadata"] = stored["metadata"] | {"creationTimestamp": None}
+    stored["spec"] = {"containers": [stored["spec"]["containers"][0] | {"resources": {}, "env": []}]}
+    before = world.pods[0]["metadata"]["uid"]
+    world.run()
+    assert world.pods[0]["metadata"]["uid"] == before and len(world.world.all("controllerrevisions.apps")) == 1
+
+
+def test_no_revision_is_created_during_foreground_deletion():
+    held = template("db:1")
+    held["metadata"]["finalizers"] = ["example.com/hold"]
+    world = World(0, stateful_set(1, template=held), {}, collects=True)
+    world.run()
+    world._may_move = lambda pod: False
+    world.world.remove(SETS, world.set, propagation="Foreground")
+    world.run(limit=500)
+    assert list(world.pods) == [0] and world.world.all("controllerrevisions.apps") == []
+
+
+def test_stateful_set_controls_its_claims_unless_they_have_another_controller():
+    world = World(0, stateful_set(2, persistentVolumeClaimRetentionPolicy={"whenDeleted": "Delete"}), {})
+    other = {"apiVersion": "v1", "kind": "Other", "name": "other", "uid": "other", "controller": True}
+    world.world.put("persistentvolumeclaims", {"metadata": metadata("data-db-1", ownerReferences=[other]), "spec": {}})
+    world.run()
+    claims = world.world.objects["persistentvolumeclaims"]
+    owners = [claims[f"default/data-db-{ordinal}"]["metadata"]["ownerReferences"] for ordinal in range(2)]
+    assert [[(each["kind"], each["controller"]) for each in one] for one in owners] == [
+        [("StatefulSet", True)],
+        [("Other", True)],
+    ]
+    assert world.pods[0]["metadata"]["generateName"] == "db-"

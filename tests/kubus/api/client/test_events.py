@@ -126,6 +126,9 @@ def test_the_same_again_counts_up_and_a_burst_about_one_object_is_cut() -> None:
         assert len(api.created) == 1
         assert api.patched[-1]["count"] == BURST
         assert recorder.dropped == 5
+        recorder.event(pod(1), "Normal", "Started", "Started container c")  # each type has its own limit
+        await broadcaster.flush()
+        assert len(api.created) == 2
 
     scenario(play)
 

@@ -30,6 +30,8 @@ def starts(schedule: str, after: str, count: int, zone=UTC) -> list[str]:
         ("0 0 31 * *", "2026-03-31T00:00", ["05-31 00:00 UTC", "07-31 00:00 UTC"]),
         ("30 6 * * mon-fri", "2026-03-06T07:00", ["03-09 06:30 UTC", "03-10 06:30 UTC"]),
         ("0 12 13 * fri", "2026-02-13T12:00", ["02-20 12:00 UTC", "02-27 12:00 UTC"]),  # either day will do
+        ("0 0 */2 * mon", "2026-03-01T00:00", ["03-02 00:00 UTC", "03-03 00:00 UTC"]),  # a step is a restriction
+        ("0 0 5,* * mon", "2026-03-01T00:00", ["03-02 00:00 UTC", "03-09 00:00 UTC"]),
         ("5/20 3 * jan,Dec ?", "2026-01-31T03:30", ["01-31 03:45 UTC", "12-01 03:05 UTC"]),
         ("@monthly", "2026-11-05T00:00", ["12-01 00:00 UTC", "01-01 00:00 UTC"]),
         ("@every 1h30m", "2026-11-05T00:10", ["11-05 01:40 UTC", "11-05 03:10 UTC"]),
@@ -84,7 +86,7 @@ def _starts_at(parts: list[str], wall_s: int) -> bool:
             strict=True,
         )
     ]
-    is_open = any(part[0] in "*?" for part in (parts[2], parts[4]))
+    is_open = any(part in ("*", "?") for part in (parts[2], parts[4]))
     day = fits[2] and fits[4] if is_open else fits[2] or fits[4]
     return fits[0] and fits[1] and fits[3] and day
 
