@@ -132,6 +132,19 @@
   evidence: kube-apiserver 1.34.3 logs a panic and closes the connection
   patterns: ['\| \(599, ', '=> .*RemoteDisconnected']
 
-# Controllers and scheduler.
+# Controllers and scheduler. A difference is described as "KIND/NAME PATH: kubus=VALUE reference=VALUE"; see
+# scenarios/snapshot.py. The generators avoid the entries that have no patterns.
+
+- id: job-active-during-backoff
+  suite: scenarios
+  reason: upstream-bug
+  summary: While a Job waits to replace a failed Pod, `status.active` still counts its other Pods.
+  evidence: "`manageJob` in `pkg/controller/job/job_controller.go` returns 0; corrected by kubernetes/kubernetes#139457"
+
+- id: daemon-set-status-after-taint
+  suite: scenarios
+  reason: upstream-bug
+  summary: A DaemonSet's status is updated as soon as a `NoSchedule` taint changes on a Node that runs its Pod.
+  evidence: "`syncNodeUpdate` in `pkg/controller/daemon/daemon_controller.go` does not queue the DaemonSet"
 
 # Node.

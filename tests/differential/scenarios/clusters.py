@@ -14,6 +14,7 @@ import ssl
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Any, NamedTuple
 
 import aiohttp
@@ -46,7 +47,7 @@ controllers:
 # These gates are off in 1.34 and on in 1.36. With them, the features are compared instead of listed as differences.
 FEATURE_GATES = "--feature-gates=DeploymentReplicaSetTerminatingReplicas=true,PodTopologyLabelsAdmission=true"
 REFERENCE_FLAGS = {
-    "kube-apiserver": [FEATURE_GATES],
+    "kube-apiserver": [FEATURE_GATES, "--enable-priority-and-fairness=false"],
     "kube-controller-manager": [
         FEATURE_GATES,
         "--node-monitor-period=1s",
@@ -55,7 +56,8 @@ REFERENCE_FLAGS = {
         "--allocate-node-cidrs",
         "--cluster-cidr=10.244.0.0/16",
         "--node-cidr-mask-size=28",
-        "--controllers=*,-ttl-controller",  # it annotates Nodes according to the number of Nodes in all scenarios
+        # The TTL controller annotates Nodes according to the number of Nodes in all scenarios.
+        "--controllers=*,-ttl-controller,-root-ca-certificate-publisher-controller",
     ],
 }
 
@@ -110,6 +112,7 @@ class ControlPlane:
         self.revisions = dict.fromkeys(RESOURCES, 0)  # the last resourceVersion that each watch has reported
         self._session = session
         self._probed = 0
+        self._event_arrivals: dict[int, float] = {}  # for each second, when the last of its Events arrived
 
     async def request(self, method: str, path: str, body: Any = None) -> tuple[int, Object]:
         """Return the status code and body of a response. Overload and timeouts in the server are retried."""
@@ -134,7 +137,7 @@ class ControlPlane:
         """Wait for a condition on what the watches have reported. Raises TimeoutError."""
         async with asyncio.timeout(RESPONSE_TIMEOUT_S):
             while not condition():
-                await asyncio.sleep(PROBE_PERIOD_S / 10)
+                await asyncio.sleep(PROBE_PERIOD_S / 4)
 
     def touch(self, view: View) -> None:
         view.changed_s, view.changed_round = time.monotonic(), self.rounds
@@ -143,6 +146,12 @@ class ControlPlane:
         """Return whether nothing has changed for that long, both by the clock and in complete rounds."""
         rounds = self.rounds - view.changed_round - 1
         return time.monotonic() - view.changed_s >= seconds and rounds >= max(1.0, seconds / PROBE_PERIOD_S / 3)
+
+    def has_sent_events(self, view: View, seconds: float) -> bool:
+        """Return whether no Event from before the last change has arrived for that long, in any scenario."""
+        now = time.monotonic()
+        changed_at = time.time() - (now - view.changed_s)
+        return all(now - arrived >= seconds for at, arrived in self._event_arrivals.items() if at <= changed_at + 1)
 
     async def watch(self, kind: str, resource: Resource) -> None:
         version = (await self.require("GET", f"{resource.path()}?limit=1"))["metadata"]["resourceVersion"]
@@ -163,6 +172,8 @@ class ControlPlane:
         if (kind, name) == ("ReplicaSet", PROBE):
             self._probed = obj.get("status", {}).get("observedGeneration", 0)
             return
+        if kind == "Event" and (at := obj.get("lastTimestamp") or obj.get("eventTime")):
+            self._event_arrivals[int(datetime.fromisoformat(at).timestamp())] = time.monotonic()
         scenario = SCENARIO_ID.match(subject.get("namespace") or name)
         view = self.views.get(scenario[0]) if scenario else None
         if view is None or name == "kube-root-ca.crt":

@@ -11,6 +11,7 @@ import re
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 import orjson
 
@@ -20,11 +21,10 @@ from tests.differential.scenarios import snapshot
 from tests.differential.scenarios.clusters import ControlPlane, View
 from tests.differential.scenarios.steps import RESOURCES, Object, Step
 
-POLL_S = 0.1  # for looking at the views; it causes no requests
+POLL_S = 0.2  # for looking at the views; it causes no requests
 QUIET_S = 0.3
 BATCHING_QUIET_S = 1.3  # for Jobs, whose controller collects changes for a second, and after the last step
 PATIENCE_S = 6.0  # exceeds the delays of the garbage collector and the scheduler's first backoffs
-EVENT_PATIENCE = 3  # multiples of the patience for objects
 RESTLESS_S = 90.0  # a control plane that still writes this long after a step is in a loop
 ATTEMPTS = 3
 OBSERVING_KINDS = {"Deployment", "ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet"}
@@ -102,7 +102,9 @@ class Runner:
                 outcome.differences = _unintended([response], outcome)
             is_batching = outcome.steps == len(steps) or any(kind == "Job" for kind, _ in sides[1].view.objects)
             quiet_s = (BATCHING_QUIET_S if is_batching else QUIET_S) + QUIET_S * 2 * (slowness - 1)
-            if not outcome.differences:
+            if not step.get("compare", True):
+                await asyncio.gather(*(side.plane.until(partial(side.is_quiet, quiet_s)) for side in sides))
+            elif not outcome.differences:
                 outcome.differences = await self._compare(sides, quiet_s, self._patience_s * slowness, outcome)
             if outcome.differences:
                 break
@@ -130,7 +132,7 @@ class Runner:
 
     async def _compare_events(self, sides: list["_Side"], patience_s: float, outcome: Outcome) -> list[str]:
         while found := _unintended(snapshot.event_differences(*(side.view for side in sides)), outcome):
-            if all(side.is_quiet(patience_s * EVENT_PATIENCE) for side in sides):
+            if all(side.is_quiet(patience_s) and side.plane.has_sent_events(side.view, patience_s) for side in sides):
                 break
             await asyncio.sleep(POLL_S)
         return found

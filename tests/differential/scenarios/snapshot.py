@@ -5,6 +5,7 @@ compared as multisets. A difference is described as `KIND/NAME PATH: kubus=VALUE
 `KIND/NAME: only in SIDE`.
 """
 
+import functools
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -34,6 +35,7 @@ RACE_EVENTS = {
     ("Endpoints", "FailedToUpdateEndpoint"),
     ("Endpoints", "FailedToCreateEndpoint"),
     ("Service", "FailedToUpdateEndpointSlices"),
+    ("StatefulSet", "SuccessfulUpdate"),
     ("Node", "CIDRAssignmentFailed"),
     ("Pod", "FailedScheduling"),  # the PodScheduled condition is compared instead
 }
@@ -57,17 +59,22 @@ def entries(view: View, kind: str = "") -> list[Entry]:
 
 
 def _entries(view: View, aliases: dict[str, str], kind: str = "") -> list[Entry]:
-    names = re.compile("|".join(map(re.escape, sorted([*aliases, view.id], key=len, reverse=True))))
+    replacements = sorted([*aliases.items(), (view.id, "$ID")], key=lambda pair: -len(pair[0]))
     found = []
     for (its_kind, _), obj in view.objects.items():
         if kind in ("", its_kind):
             text = orjson.dumps(obj | {"metadata": obj["metadata"] | {"managedFields": None}}).decode()
-            text = RANDOM.sub(lambda match: "0" if match["port"] else f"<{match.lastgroup}>", text)
-            for _ in range(2):  # the alias of a generated name can contain a hash
-                text = names.sub(lambda match: aliases.get(match[0], "$ID"), text)
-            content = _without_empty(_without_chance(its_kind, orjson.loads(text)))
+            for name, alias in replacements:  # longest first, because the alias of a name can contain a hash
+                text = text.replace(name, alias)
+            content = _normalized(its_kind, text)
             found.append(Entry(its_kind, content["metadata"]["name"], content, obj))
     return sorted(found, key=lambda entry: (entry.kind, entry.name, _text(entry.content)))
+
+
+@functools.lru_cache(maxsize=4096)  # most objects do not change in a step
+def _normalized(kind: str, text: str) -> Object:
+    text = RANDOM.sub(lambda match: "0" if match["port"] else f"<{match.lastgroup}>", text)
+    return _without_empty(_without_chance(kind, orjson.loads(text)))
 
 
 def _generated_names(view: View) -> dict[str, str]:

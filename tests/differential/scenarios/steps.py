@@ -135,5 +135,10 @@ def wait(seconds: float) -> Step:
     return {"do": "wait", "seconds": seconds}
 
 
+def uncompared(step: Step) -> Step:
+    """Return the step without the comparison after it, for a state in which Kubernetes is known to be wrong."""
+    return step | {"compare": False}
+
+
 def without_none(fields: Object) -> Object:
     return {name: value for name, value in fields.items() if value is not None}

@@ -22,6 +22,7 @@ from tests.differential.scenarios.steps import (
     patch,
     pick,
     uid_of,
+    uncompared,
     wait,
     without_none,
 )
@@ -215,15 +216,17 @@ def daemon_sets(rng: Random) -> list[Step]:
         minReadySeconds=rng.choice([None, None, HOUR_S]),
         revisionHistoryLimit=rng.choice([None, 0, 1]),
     )
-    names = (f"n{number}" for number in range(100))
+    names, history_limits = (f"n{number}" for number in range(100)), iter(range(11, 100))
 
     def some_node() -> Target:
         return pick(index=rng.randrange(12))
 
-    def taint() -> Step:
+    def taint() -> list[Step]:
+        # See daemon-set-status-after-taint in the list of intended differences.
         effect = rng.choice(["NoSchedule", "NoSchedule", "PreferNoSchedule", None])
         taints = [{"key": "special", "effect": effect}] if effect else None
-        return patch("Node", some_node(), {"spec": {"taints": taints}})
+        resync = edit("DaemonSet", revisionHistoryLimit=next(history_limits))
+        return [uncompared(patch("Node", some_node(), {"spec": {"taints": taints}})), resync]
 
     changes: list[tuple[float, Change]] = [
         (6, lambda: set_image("DaemonSet", _image(rng))),
@@ -377,11 +380,11 @@ def budgets(rng: Random) -> list[Step]:
         field, value = rng.choice(["minAvailable", "maxUnavailable"]), rng.choice([0, 1, 2, "30%", "50%", "100%"])
         return {"minAvailable": None, "maxUnavailable": None, field: value}
 
-    def budget(name: str) -> Step:
+    def budget() -> Step:
         selector = rng.choice([{"matchLabels": APP}] * 5 + [{}, {"matchLabels": {"app": "other"}}])
         policy = rng.choice([None, "AlwaysAllow", "IfHealthyBudget"])
         spec = without_none({"selector": selector, "unhealthyPodEvictionPolicy": policy, **limit()})
-        return create({"kind": "PodDisruptionBudget", "metadata": {"name": name}, "spec": spec})
+        return create({"kind": "PodDisruptionBudget", "metadata": {"name": "app"}, "spec": spec})
 
     kind = rng.choice(["Deployment", "ReplicaSet", "StatefulSet", "ReplicationController", "Pod"])
     grace_s, replicas = rng.choice([0, 30]), rng.randint(2, 4)
@@ -392,13 +395,12 @@ def budgets(rng: Random) -> list[Step]:
     changes: list[tuple[float, Change]] = [
         (8, lambda: evict(_some_pod(rng))),
         (2, lambda: edit("PodDisruptionBudget", **limit())),
-        (0.5, lambda: budget("second")),
         (0.5, lambda: delete("PodDisruptionBudget", "app")),
         (kind != "Pod", lambda: edit(kind, replicas=rng.randint(1, 5))),
         (kind == "Deployment", lambda: [wait(1), set_image(kind, _image(rng))]),
         (kind != "StatefulSet", lambda: relabel("Pod", _some_pod(rng), app="other")),
     ]
-    return [node("n"), *pods, kubelet("ready"), budget("app"), *_changes(rng, changes + _pod_changes(rng), 9)]
+    return [node("n"), *pods, kubelet("ready"), budget(), *_changes(rng, changes + _pod_changes(rng), 9)]
 
 
 def endpoints(rng: Random) -> list[Step]:
@@ -486,6 +488,16 @@ WRITTEN = {
         workload("Deployment", progressDeadlineSeconds=2),
         wait(4),
         kubelet("ready"),
+    ],
+    "eviction-under-two-budgets": [
+        node("n"),
+        pod("app"),
+        kubelet("ready"),
+        *(
+            create({"kind": "PodDisruptionBudget", "metadata": {"name": name}, "spec": {"selector": {}}})
+            for name in ("first", "second")
+        ),
+        evict("app"),
     ],
     "cluster-role-of-config-map": [
         create({"kind": "ConfigMap", "metadata": {"name": "owner"}}),
