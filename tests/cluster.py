@@ -1,8 +1,4 @@
-"""A cluster of real processes for one of Kubus' own tests, with what they ask of it besides.
-
-Neighbours: `kubus.testing.launched` starts and ends it; `tests/e2e` and `tests/chaos` use it; `getting` asks its API;
-`traces` looks for what a cluster left behind.
-"""
+"""A cluster of real processes for Kubus' own tests, which extends `kubus.testing` with queries for tests."""
 
 from typing import Any
 
@@ -45,14 +41,14 @@ class Cluster(LaunchedCluster):
         return self.kubectl("apply", "-f", "-", stdin=manifest)
 
     def get(self, *words: str) -> dict[str, Any]:
-        """Return what `kubectl get -o json` says, without a process for it where that can be."""
+        """Return the output of `kubectl get -o json`, without starting kubectl where possible."""
         try:
             return getting.get(self, *words)
         except getting.Unknown:
             return super().get(*words)
 
     def status(self) -> dict[str, Any]:
-        """Return what `kubus status -o json` says, without a process for it; AssertionError unless all actors serve."""
+        """Return the output of `kubus status -o json`, computed in this process. Fail unless all actors are serving."""
         with kubus.connect(self.data_dir) as running:
             found = as_document(running.full_status())
         resting = [actor["name"] for actor in found["actors"] if actor["health"] != "serving"]

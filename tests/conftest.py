@@ -1,4 +1,4 @@
-"""Clusters for tests, which clean up after themselves."""
+"""Cluster fixtures, and hooks that order the tests and report failures."""
 
 import contextlib
 import gc
@@ -62,40 +62,40 @@ def brought_up(*, real: bool, config: str | None = None) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="session")
 def real_cluster() -> Iterator[Cluster]:
-    """One cluster with containerd for all tests that don't kill it."""
+    """A cluster with containerd, shared by all tests that do not kill its actors."""
     need_real()
     yield from brought_up(real=True, config=RESTARTING_CONFIG)
 
 
 @pytest.fixture(scope="module")
 def own_real_cluster() -> Iterator[Cluster]:
-    """A cluster with containerd for one file of tests, which may kill it piece by piece."""
+    """A cluster with containerd for one test file, which may kill its actors."""
     need_real()
     yield from brought_up(real=True)
 
 
 @pytest.fixture(scope="module")
 def simulated_cluster() -> Iterator[Cluster]:
-    """A cluster whose pods are played by rule: real control-plane processes, no containers."""
+    """A cluster with real control-plane processes and simulated nodes."""
     yield from brought_up(real=False)
 
 
 @pytest.fixture(scope="session")
 def shared_cluster() -> Iterator[Cluster]:
-    """One simulated cluster for all tests that keep to namespaces, nodes and names of their own, and tidy up."""
+    """A simulated cluster, shared by all tests that use their own namespaces, nodes and names and clean up."""
     yield from brought_up(real=False)
 
 
 @pytest.fixture(scope="module")
 def little_garbage() -> None:
-    """For tests that search for garbage: what earlier ones have left in memory takes half a second each time."""
+    """Speed up tests that run the garbage collector. Objects of earlier tests cost half a second for each run."""
     gc.collect()
     gc.freeze()
 
 
 @pytest.fixture(autouse=True)
 def no_pod_leaves_anything(request: pytest.FixtureRequest) -> Iterator[None]:
-    """After each test with a real cluster, see that its node has nothing of pods that are gone."""
+    """After each test with a real cluster, check that its nodes keep nothing of deleted Pods."""
     yield
     for value in getattr(request.node, "funcargs", {}).values():
         if isinstance(value, Cluster) and value.real:
@@ -103,20 +103,20 @@ def no_pod_leaves_anything(request: pytest.FixtureRequest) -> Iterator[None]:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Import only the files that can have them, where nothing but the `timing` tests is asked for."""
+    """If only `timing` tests are selected, import only the files that can contain them."""
     if config.option.markexpr != "timing" or not collection_path.match("test_*.py"):
         return None
     return "pytest.mark.timing" not in collection_path.read_text() or None
 
 
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
-    """`tox -- PATH` asks for the `timing` tests of a path, and many have none."""
+    """Do not fail if `tox -- PATH` selects a path without `timing` tests."""
     if session.config.option.markexpr == "timing" and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
         session.exitstatus = pytest.ExitCode.OK
 
 
 def pytest_collection(session: pytest.Session) -> None:
-    """Have each of several workers begin with other files: what one has compiled, the others only load."""
+    """Start each worker's collection at a different file, so that each file is compiled only once."""
     worker = getattr(session.config, "workerinput", None)
     if worker is None:
         return
@@ -129,7 +129,7 @@ def pytest_collection(session: pytest.Session) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begin with whole clusters and simulations, so that no worker is left alone with one of them at the end."""
+    """Run cluster tests and simulations first, so that no worker ends with a long test alone."""
     slow = {item.path for item in items if item.get_closest_marker("real") or item.path.parent.name in SLOW}
     items.sort(key=lambda item: item.path not in slow)
     for item in items:
@@ -143,7 +143,7 @@ def _limit_s(item: pytest.Item) -> float:
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Before the first test of the real tier, install what this machine lacks for it."""
+    """Install missing programs before the first test of the real tier."""
     gc.freeze()  # 600,000 objects that stay: each search for garbage would go through them, a third of a second long
     gc.enable()
     if not session.config.option.collectonly and any(item.get_closest_marker("real") for item in session.items):
@@ -151,13 +151,13 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Have a test meet the same jitter and the same choices in each run."""
+    """Seed the random generator, so that a test sees the same jitter and choices in each run."""
     random.seed(item.nodeid)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]):
-    """Where a test fails, show what was logged, and what its cluster looked like then."""
+    """Add the logs and the cluster's state to the report of a failed test."""
     report = yield
     if report.failed:
         report.sections.append(("the log", LOG.getvalue()))

@@ -1,7 +1,6 @@
-"""Writes constraints.txt: what Kubus needs, and what that needs, in the releases that are installed here.
+"""Writes constraints.txt, which pins Kubus' direct and indirect dependencies to the installed versions.
 
-`tox run -e newest` does so after its tests, with the newest releases that the ranges allow. Who installs with it gets
-what was tested: `pip install -c constraints.txt .`
+`tox run -e newest` runs this after its tests. `pip install -c constraints.txt .` installs the tested versions.
 """
 
 from collections.abc import Iterator
@@ -17,7 +16,7 @@ EXTRAS = ("kubectl", "secretbox")
 
 
 def needed(name: str, extras: tuple[str, ...] = ()) -> Iterator[str]:
-    """Yield the names of what a package needs on this machine, directly or not."""
+    """Yield the names of a package's direct and indirect dependencies on this machine."""
     for text in requires(name) or ():
         one = Requirement(text)
         if one.marker is None or any(one.marker.evaluate({"extra": extra}) for extra in ("", *extras)):

@@ -1,4 +1,4 @@
-"""How often something is done: what growth is measured by, where seconds say more about the machine."""
+"""Counts function calls, which measure growth independently of the machine's speed."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -7,7 +7,7 @@ from typing import Any
 
 @contextmanager
 def counted(of: Any, name: str) -> Iterator[list[Any]]:
-    """Note the first argument of each call of a function of a class or a module, while the block runs."""
+    """Record the first argument of each call of a method or module function while the block runs."""
     before, calls = getattr(of, name), list[Any]()
 
     def noting(*args: Any, **options: Any) -> Any:

@@ -1,7 +1,7 @@
-"""What `kubectl get -o json` says, asked for by the test's own process: a kubectl takes a tenth of a second of CPU, and
-tests look thousands of times.
+"""An in-process equivalent of `kubectl get -o json`.
 
-Neighbours: `tests.cluster` asks it, and kubectl itself for what is not known here; `conformance.access` speaks HTTPS.
+Each kubectl process takes 0.1 s of CPU time, and the tests poll thousands of times. `tests.cluster` falls back to
+kubectl for options that are not implemented here.
 """
 
 import functools
@@ -17,7 +17,7 @@ Object = dict[str, Any]
 
 
 class Unknown(Exception):
-    """An option that is not read here, or a resource that the API server did not name."""
+    """An error for an unsupported option, or for a resource that is missing from discovery."""
 
 
 class Resource(NamedTuple):
@@ -40,7 +40,7 @@ class Wanted(NamedTuple):
 
 
 def read(*words: str) -> Wanted:
-    """Read the words of a `kubectl get`. Unknown."""
+    """Parse the arguments of `kubectl get`. Raises Unknown for an unsupported option."""
     given, plain, namespace, query = iter(words), [], "default", {}
     for word in given:
         option, has_value, value = word.partition("=")
@@ -59,7 +59,7 @@ def read(*words: str) -> Wanted:
 
 
 def get(cluster: LaunchedCluster, *words: str) -> Object:
-    """Return an object, or a List of what is there. Refused by the API server; Unknown."""
+    """Return an object or a List. Raises Refused for an API error, and Unknown for an unsupported request."""
     wanted = read(*words)
     server = _server_of(cluster, (cluster.data_dir / "kubeconfig").read_text())
     resources = [server.resource(name) for name in wanted.resources]
@@ -73,12 +73,12 @@ def get(cluster: LaunchedCluster, *words: str) -> Object:
 
 
 def _shown(found: Object) -> Object:
-    """Return an object without its managed fields, which kubectl shows only to those who ask for them."""
+    """Return an object without its managed fields, which kubectl hides by default."""
     return found | {"metadata": {name: value for name, value in found["metadata"].items() if name != "managedFields"}}
 
 
 class _Server:
-    """An API server, and the resources that it has: it is asked again for one that was not there."""
+    """An API server with cached discovery, which is refreshed when a resource is missing."""
 
     def __init__(self, cluster: LaunchedCluster):
         self.api = Api(cluster)
@@ -94,12 +94,12 @@ class _Server:
 
 @functools.lru_cache(maxsize=4)
 def _server_of(cluster: LaunchedCluster, kubeconfig: str) -> _Server:
-    """A cluster has another one when its kubeconfig is another one."""
+    """Return the cached client for a kubeconfig. A changed kubeconfig gets a new client."""
     return _Server(cluster)
 
 
 def _discovered(api: Api) -> dict[str, Resource]:
-    """Return all resources by each of their names; the one that comes first is preferred, as by kubectl."""
+    """Return all resources by each of their names. As in kubectl, the first match wins."""
     found: dict[str, Resource] = {}
     groups = [group for root in ("/api", "/apis") for group in api.json("GET", root)["items"]]
     for group in groups:

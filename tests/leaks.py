@@ -1,11 +1,9 @@
-"""After each test with a real cluster: nothing on its nodes belongs to a pod that the API no longer has. And at the
-cluster's end, where no pod is left at all: nothing whatever is left of pods, nor do actors hold what is gone, nor does
-containerd store what no image needs.
+"""Checks for resources that a real node keeps after their Pod was deleted.
 
-Pods that still end are in the API until nothing of them is left, so what is found here without a pod is a leak, or goes
-in a moment. A cluster that a test took down is looked at by `traces.of_cluster` instead.
-
-Neighbours: `conftest` calls it; `traces` looks.
+After each test, everything on a node must belong to an existing Pod. When the cluster ends, nothing of any Pod may
+remain, actors may hold no deleted files, and containerd may store only what its images need. A terminating Pod stays in
+the API until its resources are removed, so a resource that outlasts its Pod is a leak. `traces.of_cluster` checks
+stopped clusters.
 """
 
 import json
@@ -22,14 +20,14 @@ EMPTY_LIMIT_S = 80.0  # for all: a kubelet looks each minute for sandboxes that 
 
 
 def check(cluster: Cluster) -> None:
-    """AssertionError when something stays that belongs to no pod."""
+    """Fail if a resource remains that belongs to no Pod."""
     nodes = [path.parent.name for path in (cluster.data_dir / "nodes").glob("*/containerd")]
     if any(traces.of_gone_pods(cluster.data_dir, node, set()) for node in nodes) and lock_holder_pid(cluster.data_dir):
         eventually(lambda: _is_clean(cluster, nodes), "nothing is left of pods that are gone", LIMIT_S)
 
 
 def check_empty(cluster: Cluster) -> None:
-    """AssertionError when a cluster without pods has anything of pods: in containerd, the network, or open files."""
+    """Fail if a cluster without Pods still has their containers, network devices or open files."""
     nodes = [path.parent.name for path in (cluster.data_dir / "nodes").glob("*/containerd")]
     if not nodes or not lock_holder_pid(cluster.data_dir) or _uids(cluster):
         return
@@ -47,13 +45,13 @@ def _is_empty(cluster: Cluster, node: str) -> bool:
 
 
 def _network_of(cluster: Cluster, node: str) -> list[str]:
-    """Return what begins a command that looks into the network of a node, be it its own or the machine's."""
+    """Return the command prefix that enters a node's network namespace."""
     own = namespace_path(cluster.data_dir, node)
     return ["nsenter", f"--net={own}"] if own.exists() else cluster.inside([])
 
 
 def _is_clean(cluster: Cluster, nodes: list[str]) -> bool:
-    """What is looked at first can't be of a pod that was made between the two looks."""
+    """Check the nodes before listing the Pods, so that a Pod created in between is not reported as a leak."""
     found = {node: traces.of_gone_pods(cluster.data_dir, node, set()) for node in nodes}
     known = _uids(cluster)
     left = [line for lines in found.values() for line in lines if not known & set(traces.UID.findall(line))]

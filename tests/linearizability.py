@@ -1,11 +1,10 @@
-"""Is a recorded history linearizable? Wing and Gong's search with Lowe's memory, key by key.
+"""A linearizability checker: the search of Wing and Gong with Lowe's memoization, applied to each key.
 
-An operation took effect at one moment between its begin and its end. One whose outcome is unknown has no end: it may
-have taken effect at any later time, or never. Keys are registers, so a history is linearizable if the part of each key
-is (Herlihy and Wing). The search tries operations in the order in which they could have happened, and remembers every
-(set of operations done, value) that it has been to.
+An operation takes effect at one instant between its start and its end. An operation with an unknown outcome has no end,
+and may take effect at any later time or never. Keys are registers, so a history is linearizable if the history of each
+key is (Herlihy and Wing). The search remembers each (completed operations, value) state that it has visited.
 
-Watches are checked apart: every revision once, in order, nothing that was answered missing.
+Watches are checked separately: they must deliver every acknowledged revision once and in order.
 """
 
 import math
@@ -20,8 +19,11 @@ MAX_STATES = 2_000_000  # of one key: a history that needs more was recorded wit
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """`argument` is the value of a write, or (expected, new) of a cas; `result` what a read saw, or whether a cas was
-    done. With `end` FOREVER the result means nothing."""
+    """A read, write or compare-and-swap (CAS) on one key.
+
+    `argument` is the written value, or (expected, new) for a CAS. `result` is the value that was read, or whether the
+    CAS succeeded. It is meaningless if `end` is FOREVER.
+    """
 
     key: str
     kind: str
@@ -33,7 +35,7 @@ class Operation:
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """No order explains these; `stuck` are those that could not be placed after the longest order that was found."""
+    """A history without a valid order. `stuck` has the operations that fit after none of the longest orders."""
 
     key: str
     done: int
@@ -45,7 +47,7 @@ class Violation:
 
 
 def check(operations: Iterable[Operation]) -> list[Violation]:
-    """Return what is wrong with a history; nothing when it is linearizable."""
+    """Return the violations in a history, or nothing if it is linearizable."""
     by_key: dict[str, list[Operation]] = defaultdict(list)
     for operation in operations:
         if operation.end == FOREVER and operation.kind == READ:
@@ -56,7 +58,7 @@ def check(operations: Iterable[Operation]) -> list[Violation]:
 
 
 def _apply(value: object, operation: Operation) -> list[object]:
-    """Return the values that a register may have after an operation; none: it can't happen now."""
+    """Return the possible values of a register after an operation, or none if the operation cannot happen now."""
     is_unknown = operation.end == FOREVER
     if operation.kind == WRITE:
         return [operation.argument]
@@ -71,7 +73,7 @@ def _apply(value: object, operation: Operation) -> list[object]:
 
 
 def _check_key(key: str, operations: Sequence[Operation]) -> Violation | None:
-    """Search depth first. An operation may come next if it began before any other that is left has ended."""
+    """Search depth first for a valid order of one key's operations."""
     must = sum(1 << number for number, each in enumerate(operations) if each.end != FOREVER)
     seen: set[tuple[int, object]] = set()
     best, best_stuck = -1, ()
@@ -97,7 +99,7 @@ def _check_key(key: str, operations: Sequence[Operation]) -> Violation | None:
 
 
 def _candidates(operations: Sequence[Operation], done: int, first: int) -> list[int]:
-    """Return the operations that may come next: those that began before the first end among those that are left."""
+    """Return the remaining operations that started before any remaining operation ended."""
     earliest_end = FOREVER
     found = []
     for number in range(first, len(operations)):
@@ -112,7 +114,7 @@ def _candidates(operations: Sequence[Operation], done: int, first: int) -> list[
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """What a watch showed, or an answered write did."""
+    """A watch event, or an acknowledged write."""
 
     revision: int
     key: str
@@ -120,7 +122,7 @@ class Change:
 
 
 def check_watch(seen: Sequence[Change], answered: Sequence[Change], start: int, end: int) -> list[str]:
-    """Return what is wrong with all that one watch showed from revision `start` to `end`, both included."""
+    """Return the violations in the events of one watch, from revision `start` to `end` inclusive."""
     wrong = []
     for before, after in zip(seen, seen[1:], strict=False):
         if after.revision <= before.revision:
@@ -135,7 +137,7 @@ def check_watch(seen: Sequence[Change], answered: Sequence[Change], start: int, 
 
 
 def check_revisions(answers: Sequence[tuple[float, float, int]]) -> list[str]:
-    """Return answers that went back in time: (begin, end, revision); what began after an end must not be older."""
+    """Return the responses (start, end, revision) that are older than a response that ended before they started."""
     wrong = []
     newest = 0
     ends = sorted(((end, revision) for _, end, revision in answers), reverse=True)

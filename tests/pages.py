@@ -1,7 +1,4 @@
-"""The code examples of the manual's pages, for the tests that do them: none of them has a copy.
-
-Neighbours: `test_pages` names each example that no test does; `terminal` types commands as they stand.
-"""
+"""Extracts the code examples from the documentation, so that tests run them without a copy."""
 
 import functools
 import re
@@ -25,7 +22,7 @@ class Example(NamedTuple):
 
 @functools.cache
 def all_examples() -> list[Example]:
-    """Return those of all pages. What is fenced and has no language is a picture."""
+    """Return the examples of all pages. A fenced block without a language is a diagram or output, not an example."""
     found = []
     for page in PAGES:
         heading = ""
@@ -38,12 +35,12 @@ def all_examples() -> list[Example]:
 
 
 def examples(page: str, heading: str = "") -> list[str]:
-    """Return those of a page, or the ones under one of its headings. Who takes all of them apart learns of another."""
+    """Return the examples of a page, or of one section. A test that unpacks the list fails when an example is added."""
     found = [each.text for each in all_examples() if each.page == page and heading in ("", each.heading)]
     assert found, f"{page} has no examples under {heading!r}"
     return found
 
 
 def words_of(command: str) -> list[str]:
-    """Return the words after a command's first one, without the remark behind them."""
+    """Return a command's arguments, without the program name and a trailing comment."""
     return shlex.split(command, comments=True)[1:]

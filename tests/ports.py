@@ -1,7 +1,7 @@
-"""Ports for tests that must know them beforehand.
+"""Reserves ports for tests that must know them in advance.
 
-One that is free now, as the kernel finds it for whoever asks for any, may be somebody else's a moment later. These are
-outside the range that it looks in, and no other process of the tests has them.
+A free ephemeral port can be taken by another process a moment later. These ports are outside the ephemeral range, and
+each block belongs to one test process.
 """
 
 import socket
@@ -13,7 +13,7 @@ _held: list[socket.socket] = []  # until this process ends
 
 
 def own_ports() -> range:
-    """Return ports of this process alone. What tells others so is held behind the last of them."""
+    """Return a block of ports for this process. A socket on the port after the block marks it as reserved."""
     for first in range(FIRST, END, ROOM):
         claim = socket.socket()
         try:

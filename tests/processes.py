@@ -1,7 +1,4 @@
-"""Which processes are in which control groups. Others come and go while one looks, and are passed over.
-
-Neighbours: `traces` looks for what nobody should have left.
-"""
+"""Finds and kills processes by their cgroups. Processes that exit during the search are skipped."""
 
 import contextlib
 import os
@@ -11,7 +8,7 @@ from pathlib import Path
 
 
 def cgroups() -> Iterator[tuple[int, str]]:
-    """Yield each process with the text of its control groups."""
+    """Yield each process with the content of its cgroup file."""
     for path in Path("/proc").glob("[0-9]*/cgroup"):
         try:
             text = path.read_text()
@@ -21,24 +18,24 @@ def cgroups() -> Iterator[tuple[int, str]]:
 
 
 def processes_of(container_id: str) -> list[int]:
-    """Return the pids of a container, by its control group."""
+    """Return the PIDs in a container's cgroup."""
     return [pid for pid, text in cgroups() if container_id in text]
 
 
 def kill(pids: Iterable[int]) -> None:
-    """Kill processes; some may end with the first of them. An actor that is being started again has the pid 0."""
+    """Kill processes, ignoring those that have exited and the PID 0 of a restarting actor."""
     for pid in filter(None, pids):  # kill(2) takes 0 for all of our own group
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
 
 
 def kill_container(container_id: str) -> None:
-    """Kill the processes of a container behind everybody's back."""
+    """Kill the processes of a container directly, bypassing the container runtime."""
     kill(processes_of(container_id))
 
 
 def command_of(pid: int) -> str:
-    """Return the words that a process was started with; none when it has ended."""
+    """Return a process's command line, or nothing if the process has exited."""
     try:
         words = Path(f"/proc/{pid}/cmdline").read_bytes()
     except OSError:

@@ -1,4 +1,4 @@
-"""A real etcd on loopback, one process or several, for tests: free ports; its data is synced only where asked for."""
+"""A real etcd cluster on free loopback ports. It syncs its data to disk only on request."""
 
 import socket
 import subprocess
@@ -58,7 +58,7 @@ class RealEtcd:
             self.processes[name] = subprocess.Popen(command, stdout=log, stderr=log)
 
     def wait(self, name: str) -> None:
-        """Return once a member serves."""
+        """Wait until a member serves requests."""
         endpoint = self.endpoints[self.names.index(name)]
         deadline = time.monotonic() + READY_S
         while True:
@@ -82,7 +82,7 @@ class RealEtcd:
         return said.stdout.splitlines()[0].rpartition(" ")[2]
 
     def wait_for_port(self, name: str) -> None:
-        """Return once a member takes connections."""
+        """Wait until a member accepts connections."""
         address = urlsplit(self.endpoints[self.names.index(name)])
         deadline = time.monotonic() + READY_S
         while True:

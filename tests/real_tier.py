@@ -1,7 +1,4 @@
-"""Whether the real tier can run here, and the installation of what it lacks.
-
-A module of its own, so that its one state is shared by the conftest and by every test that imports it.
-"""
+"""Checks and installs the prerequisites of tests with real containers."""
 
 import contextlib
 import functools
@@ -21,10 +18,10 @@ TURN = Path(tempfile.gettempdir()) / "kubus-tests-install.lock"
 
 @functools.cache
 def install_missing() -> str:
-    """Install what containers need and is missing, as `kubus up` would; return why that did not work, or nothing.
+    """Install the programs that containers need, as `kubus up` does, and return the error message if that fails.
 
-    Called before the clusters of tests are made: they live in network namespaces, from which no package can be had.
-    Test processes take turns, since packages are installed by one at a time.
+    This runs before the test clusters start, because their network namespaces cannot reach a package mirror. A lock
+    serializes the test processes.
     """
     from kubus.cluster.machine import install
     from kubus.runtime.system.command import find_program
@@ -41,7 +38,7 @@ def install_missing() -> str:
 
 
 def why_not_real() -> str:
-    """Return why a cluster with containerd can't be made here, or nothing."""
+    """Return why a cluster with containerd cannot run here, or nothing if it can."""
     if sys.platform != "linux":
         return "containers need Linux"
     if os.geteuid() != 0:
@@ -50,7 +47,7 @@ def why_not_real() -> str:
 
 
 def need_real() -> None:
-    """Skip a test where the real tier can't run; in CI that is a failure."""
+    """Skip the test if the real tier cannot run, or fail it in CI."""
     if reason := why_not_real():
         if os.environ.get("CI"):
             pytest.fail(f"the real tier must run in CI, but: {reason}")
@@ -58,7 +55,7 @@ def need_real() -> None:
 
 
 def need_program(name: str, package: str = "") -> str:
-    """Return where a program is, which a test needs besides; its package is installed where that can be done."""
+    """Return the path of an additional program, and install its package first if necessary."""
     from kubus.runtime.system.command import find_program
 
     need_real()

@@ -1,7 +1,7 @@
-"""What work costs: the CPU time of a thread, and of the longest callback of an event loop.
+"""Measures the CPU time of a thread, and of the longest callback of an event loop.
 
-CPU time, so that other processes' load on the machine does not count; nor does collecting garbage, which takes as long
-as what all tests before have left behind.
+CPU time does not depend on the machine's load. Garbage collection is excluded, because its duration depends on earlier
+tests.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ from typing import Any
 
 
 class Work:
-    """`cpu_s` is the CPU time that the work took its thread."""
+    """A measurement in which `cpu_s` is the thread's CPU time."""
 
     def __init__(self) -> None:
         self.cpu_s = self.collecting_s = self._collects_since = 0.0
@@ -31,7 +31,7 @@ class Work:
 
 @contextmanager
 def measured() -> Iterator[Work]:
-    """Measure what the block costs this thread."""
+    """Measure this thread's CPU time during the block."""
     work, began = Work(), time.thread_time()
     gc.callbacks.append(work.collects)
     try:
@@ -42,9 +42,9 @@ def measured() -> Iterator[Work]:
 
 
 class Stalls:
-    """`longest_s` is the CPU time of the longest callback, `what` says which it was.
+    """The longest callback of an event loop: `longest_s` is its CPU time, and `what` describes it.
 
-    A callback is one step of a task or one call of `call_soon`: while it runs, nobody else is served.
+    A callback is one step of a task or one `call_soon` function. It blocks all other tasks while it runs.
     """
 
     def __init__(self) -> None:
@@ -62,7 +62,7 @@ class Stalls:
 
 @contextmanager
 def rounds_watched() -> Iterator[Stalls]:
-    """Measure whole rounds of this process' loops: whoever is not ready when one begins waits until it has ended."""
+    """Measure whole event loop iterations, for which a task that becomes ready may have to wait."""
     stalls, run = Stalls(), asyncio.BaseEventLoop._run_once  # type: ignore[attr-defined]
     asyncio.BaseEventLoop._run_once = lambda loop: stalls.run(run, loop)  # type: ignore[attr-defined]
     try:

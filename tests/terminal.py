@@ -1,4 +1,4 @@
-"""A terminal in which tests type the lines of the manual's pages, as their readers do."""
+"""A shell in which tests run the commands of the documentation."""
 
 import os
 import signal
@@ -25,7 +25,7 @@ class Terminal:
         self.type("kubus examples")
 
     def type(self, line: str) -> str:
-        """Return what a line says; AssertionError when it fails."""
+        """Run a command line and return its output. Fail if its exit status is not 0."""
         command, environment = self._shell(f"{line}\n{KEEP}"), self._environment
         done = subprocess.run(
             command, cwd=self.folder, env=environment, capture_output=True, text=True, timeout=LIMIT_S, check=False
@@ -37,7 +37,7 @@ class Terminal:
 
     @contextmanager
     def following(self, line: str) -> Iterator[Callable[[], str]]:
-        """Type a line that goes on until Ctrl-C, which comes at the end. The answer tells what it has said by now."""
+        """Run a command until the block ends, then send Ctrl-C. Yield a function that returns the output so far."""
         said = self.folder / "said"
         with said.open("w") as output:
             process = subprocess.Popen(

@@ -77,20 +77,20 @@ FOLLOWED = {
     "kubus/cluster/test_reset.py::test_a_reset_that_is_killed_at_any_file_operation_can_be_run_again": [
         "cluster/up/after_reset.py:prepare_start"
     ],
-    "e2e/test_changed_config.py::test_a_renamed_master_takes_its_objects_along": [
+    "e2e/test_changed_config.py::test_renamed_control_plane_node_keeps_its_objects": [
         "cluster/up/changes.py:_check_state_actors_kept"
     ],
-    "e2e/test_changed_config.py::test_a_node_that_leaves_takes_its_containers_along": [
+    "e2e/test_changed_config.py::test_containers_of_a_removed_node_are_stopped": [
         "cluster/up/changes.py:_check_nodes",
         "cli/lifecycle/down.py:_purge_node",
     ],
-    "e2e/test_members.py::test_one_master_grows_to_three_without_a_second_cluster": [
+    "e2e/test_members.py::test_one_member_grows_to_three_in_the_same_cluster": [
         "cluster/control_plane/founders.py:with_initial_members"
     ],
     "e2e/test_storage_page.py::test_a_pod_without_its_data_waits_until_the_user_accepts_the_loss": [
         "api/objects/local_volumes.py:recovery_instructions"
     ],
-    "e2e/test_backup_page.py::test_one_machine": [
+    "e2e/test_backup_page.py::test_backup_and_restore_on_one_machine": [
         "cli/lifecycle/snapshot.py:_print_contents",
         "cli/volume_deletion.py:confirm_volume_deletion",
     ],

@@ -1,4 +1,4 @@
-"""Rules of this code that a machine can check: layers, what roles know of each other, sizes, names, banned calls."""
+"""Checks the coding rules: imports, file and function sizes, module names and banned calls."""
 
 import ast
 import functools
@@ -26,12 +26,12 @@ def sources() -> list[Path]:
 
 @functools.cache
 def nodes(tree: ast.AST) -> list[ast.AST]:
-    """Return all nodes of a file, which most of the rules look through: to find them takes longer than to look."""
+    """Return all AST nodes of a file. The result is cached because most rules need it."""
     return list(ast.walk(tree))
 
 
 def imports(tree: ast.AST) -> Iterator[tuple[int, str]]:
-    """Yield line and module; those of Kubus without its name, which all of them begin with."""
+    """Yield the line and module name of each import, without the prefix `kubus.`."""
     for node in nodes(tree):
         if isinstance(node, ast.Import):
             yield from ((node.lineno, alias.name.removeprefix("kubus.")) for alias in node.names)
@@ -40,8 +40,8 @@ def imports(tree: ast.AST) -> Iterator[tuple[int, str]]:
             yield from ((node.lineno, module.removeprefix("kubus.")) for module in inside)
 
 
-def test_everything_is_imported_below_one_name(trees):
-    """A user's project may have an `actors` or a `configs` of its own."""
+def test_all_imports_use_the_kubus_package(trees):
+    """A user's project may have its own package named `actors` or `configs`."""
     former = [
         f"{path}:{node.lineno}"
         for path, tree in trees.items()
@@ -81,7 +81,7 @@ def test_every_package_in_actors_is_an_actor():
 
 @functools.cache
 def is_there(module: str, name: str) -> bool:
-    """Whether `from module import name` finds its module; names in a module are mypy's concern."""
+    """Return whether `from module import name` finds its module. mypy checks the names within modules."""
     place = ROOT / Path(*module.split("."))
     if not place.is_dir():
         return place.with_suffix(".py").exists()
@@ -91,8 +91,8 @@ def is_there(module: str, name: str) -> bool:
     return name in {getattr(node, "name", getattr(node, "id", "")) for node in ast.walk(package)}
 
 
-def test_every_module_that_is_imported_is_there():
-    """mypy takes a module that it does not find for one without types, and does not look at tests."""
+def test_every_imported_module_exists():
+    """mypy treats a missing module as untyped, and does not check tests."""
     gone = []
     for path in [*sources(), *sorted((ROOT / "tests").rglob("*.py"))]:
         for module, several, one in IMPORTED.findall(path.read_text()):
@@ -115,17 +115,17 @@ def test_no_file_and_no_function_is_too_long(trees):
     assert long == []
 
 
-def test_names_say_something(trees):
+def test_no_module_has_a_vague_name(trees):
     assert [str(path) for path in trees if path.stem in VAGUE_NAMES] == []
 
 
-def test_every_module_says_why_it_exists(trees):
+def test_every_module_has_a_docstring(trees):
     silent = [str(path) for path, tree in trees.items() if not ast.get_docstring(tree)]
     assert silent == []
 
 
-def test_a_map_of_a_package_names_what_is_there(trees):
-    """Lines such as `    store, txn   what they are` in a package's docstring; a folder ends in a slash."""
+def test_package_docstrings_list_only_existing_modules(trees):
+    """A package's docstring lists its modules in indented lines. Directory names end in a slash."""
     wrong = []
     for path, tree in trees.items():
         if path.name != "__init__.py":
@@ -152,7 +152,7 @@ def test_nothing_banned_is_used(trees):
 
 
 def test_every_failpoint_is_listed_by_its_actor(trees):
-    """A name that is passed somewhere stands in a list, too, by which an actor refuses all others."""
+    """An actor rejects failpoint names that are not in its list."""
     texts = [node.value for tree in trees.values() for node in nodes(tree) if isinstance(node, ast.Constant)]
     passed = {
         node.args[0].value
@@ -165,8 +165,8 @@ def test_every_failpoint_is_listed_by_its_actor(trees):
     assert [name for name in sorted(passed) if texts.count(name) < 2] == []
 
 
-def test_no_socket_of_ours_gets_tls_from_the_loop(trees):
-    """uvloop closes the number of one that its peer resets in the handshake, and Python closes it again."""
+def test_existing_sockets_are_not_upgraded_to_tls_by_the_event_loop(trees):
+    """If the peer resets during the handshake, uvloop closes the descriptor and Python closes it again."""
     broken = []
     for path, tree in trees.items():
         broken += [f"{path}:{n} imports {name}" for n, name in imports(tree) if name.split(".")[0] in HAND_SOCKETS_OVER]
@@ -176,7 +176,7 @@ def test_no_socket_of_ours_gets_tls_from_the_loop(trees):
     assert broken == []
 
 
-def test_what_the_docs_name_is_there():
+def test_paths_in_the_docs_exist():
     docs = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]
     named = [(doc.name, path) for doc in docs for path in re.findall(r"`((?:[a-z_]+/)+[\w.-]*)`", doc.read_text())]
     inside = [

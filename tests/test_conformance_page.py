@@ -42,7 +42,7 @@ ROWS = [
 
 @functools.cache
 def functions(path: str) -> dict[str, set[str]]:
-    """Return what each test of a file names: the lines of its docstring, and the strings of its parameters."""
+    """Return the docstring lines and parameter strings of each test in a file."""
     tree = ast.parse((TESTS / path).read_text())
     constants: dict[str, set[str]] = {}
     for node in tree.body:
@@ -71,7 +71,7 @@ def strings(node: ast.AST) -> set[str]:
 
 
 def names_it(words: set[str], name: str) -> bool:
-    """A line may go on, after a colon, with what of a behaviour a test is about."""
+    """Return whether a test names the upstream test. A colon may follow the name, with the aspect that is covered."""
     return any(line in (name, f"{name}.") or line.startswith(f"{name}:") for line in words)
 
 

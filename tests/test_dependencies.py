@@ -1,4 +1,4 @@
-"""No release of somebody else's may break an installation: every range ends, and what is installed here is within."""
+"""Checks that every dependency has a bounded version range that contains the installed version."""
 
 import re
 import sys
@@ -38,7 +38,7 @@ def ends(requirement: Requirement) -> list[Version]:
 
 
 @pytest.mark.parametrize("requirement", requirements(), ids=str)
-def test_every_range_begins_and_ends(requirement: Requirement):
+def test_every_range_has_a_lower_and_an_upper_bound(requirement: Requirement):
     begins = [Version(one.version) for one in requirement.specifier if one.operator in (">=", "==")]
     assert begins and ends(requirement)
     if max(begins) < Version("1"):
@@ -47,7 +47,7 @@ def test_every_range_begins_and_ends(requirement: Requirement):
 
 
 @pytest.mark.parametrize("requirement", requirements(), ids=str)
-def test_what_is_installed_is_allowed(requirement: Requirement):
+def test_installed_versions_are_within_the_ranges(requirement: Requirement):
     if requirement.marker is not None and not requirement.marker.evaluate():
         pytest.skip("not for this machine")
     try:
@@ -57,7 +57,7 @@ def test_what_is_installed_is_allowed(requirement: Requirement):
     assert requirement.specifier.contains(installed, prereleases=True), installed
 
 
-def test_no_range_holds_a_published_flaw():
+def test_no_range_includes_a_known_vulnerability():
     found = {canonicalize_name(one.name): one for one in requirements() if canonicalize_name(one.name) in MENDED}
     assert found.keys() == MENDED.keys()
     for name, (mended, flaw) in MENDED.items():
@@ -65,7 +65,7 @@ def test_no_range_holds_a_published_flaw():
         assert begins >= Version(mended), f"{found[name]}: {flaw}"
 
 
-def test_what_was_tested_together_is_within_the_ranges():
+def test_pinned_versions_are_within_the_ranges():
     lines = [line for line in (ROOT / "constraints.txt").read_text().splitlines() if not line.startswith("#")]
     pinned = {canonicalize_name(name): pin for name, _, pin in (line.partition("==") for line in lines)}
     config = ConfigParser()

@@ -1,4 +1,4 @@
-"""Programs that import `bus`, `runtime` and `actors.api` go on working, from an installation and from a checkout."""
+"""Programs that import `bus`, `runtime` and `actors.api` keep working, from an installation and from a checkout."""
 
 import os
 import subprocess
@@ -62,7 +62,7 @@ def test_the_command_line_runs_under_its_former_name(tmp_path):
             assert "kubus" in python(tmp_path, path, "-m", name, "version")
 
 
-def test_packages_of_a_user_with_such_names_are_left_alone(tmp_path):
+def test_user_packages_with_former_names_are_not_shadowed(tmp_path):
     for name in ("actors", "bus", "configs", "runtime"):
         (tmp_path / name).mkdir()
         (tmp_path / name / "__init__.py").write_text("OWN = True\n")
@@ -75,8 +75,8 @@ def test_packages_of_a_user_with_such_names_are_left_alone(tmp_path):
 
 
 @pytest.mark.parametrize("is_package", [True, False])
-def test_modules_of_a_user_in_a_folder_with_such_a_name_are_found(tmp_path, is_package):
-    """Also where the folder is no package, and where the config names it (`python_path`), which comes later."""
+def test_user_modules_in_a_directory_with_a_former_name_are_found(tmp_path, is_package):
+    """This includes a directory without `__init__.py`, and one from the config key `python_path`."""
     shop = tmp_path / "actors" / "shop"
     shop.mkdir(parents=True)
     (tmp_path / "actors" / "greeter.py").write_text("import actors.shop.cart\nOWN = actors.shop.cart.OWN\n")

@@ -1,4 +1,4 @@
-"""What tests are told of a cluster is what kubectl and kubus say."""
+"""The in-process queries of the tests return the same results as kubectl and kubus."""
 
 import json
 
@@ -17,7 +17,7 @@ SAME = [
 
 
 def lasting(found: dict) -> dict:
-    """Return objects without what kubelets write each few seconds."""
+    """Return the objects without the fields that kubelets update every few seconds."""
     items = found.get("items", [found])
     return {
         item["metadata"]["name"]: item | {"status": {}, "metadata": item["metadata"] | {"resourceVersion": ""}}
@@ -26,18 +26,18 @@ def lasting(found: dict) -> dict:
 
 
 @pytest.mark.parametrize("words", SAME, ids=" ".join)
-def test_it_is_what_kubectl_says(words: tuple[str, ...], shared_cluster: Cluster):
+def test_get_matches_kubectl(words: tuple[str, ...], shared_cluster: Cluster):
     said = json.loads(shared_cluster.kubectl("get", *words, "-o", "json"))
     found = getting.get(shared_cluster, *words)
     assert found["kind"] == said["kind"]
     assert lasting(found) == lasting(said) != {}
 
 
-def test_what_is_not_known_is_asked_of_kubectl(shared_cluster: Cluster):
+def test_unsupported_options_fall_back_to_kubectl(shared_cluster: Cluster):
     with pytest.raises(CommandFailed, match='the server doesn\'t have a resource type "nothing"'):
         shared_cluster.get("nothing")
 
 
-def test_the_status_is_what_kubus_says(shared_cluster: Cluster):
+def test_status_matches_kubus_status(shared_cluster: Cluster):
     said = json.loads(shared_cluster.kubus("status", "-o", "json").stdout)
     assert [actor["pid"] for actor in shared_cluster.status()["actors"]] == [actor["pid"] for actor in said["actors"]]

@@ -1,4 +1,4 @@
-"""The checker: what it must accept, and planted faults that it must catch."""
+"""The linearizability checker accepts valid histories and detects injected faults."""
 
 import random
 
@@ -19,7 +19,7 @@ def cas(expected, new, done, begin, end=FOREVER, key="k"):
     return Operation(key, CAS, (expected, new), done, begin, end)
 
 
-def test_what_a_register_may_do():
+def test_valid_register_histories_are_accepted():
     assert check([]) == []
     assert check([write(1, 0, 1), read(1, 2, 3)]) == []
     assert check([write(1, 0, 5), read(None, 1, 2), read(1, 3, 4)]) == []
@@ -61,13 +61,13 @@ def test_a_watch_that_skips_repeats_or_invents_is_caught():
     assert check_watch([*seen[:3], Change(5, "a", 7)], answered, 2, 5)
 
 
-def test_answers_that_go_back_in_time_are_caught():
+def test_decreasing_revisions_are_caught():
     assert check_revisions([(0, 1, 5), (2, 3, 5), (2.5, 4, 6), (0, 9, 4)]) == []
     assert check_revisions([(0, 1, 5), (2, 3, 4)]) == ["revision 4 was answered after 5 had been"]
 
 
 def history(rng, clients=5, length=60):
-    """A history that a real register has made, with overlapping operations and unknown outcomes."""
+    """Generate the history of a correct register, with overlapping operations and unknown outcomes."""
     value, now, operations, free = None, 0.0, [], [0.0] * clients
     for number in range(length):
         client = rng.randrange(clients)

@@ -1,7 +1,6 @@
-"""What the manual's pages tell people to type, and to write into a config, is what Kubus takes.
+"""Checks that the commands and configs in the documentation are valid.
 
-That the examples also do what they say is shown by tests that ask `tests.pages` for them, most of them with clusters:
-`e2e/test_typed_examples.py` types lines of many pages, and others have a page each, as `e2e/test_machines_page.py`.
+Other tests run the examples through `tests.pages`, mostly on clusters.
 """
 
 import base64
@@ -35,13 +34,13 @@ LEFT_OPEN = re.compile(r"Missing argument|requires an argument|does not exist|No
 
 
 def commands(page: Path) -> list[str]:
-    """Return what is typed in examples, and what is named within a line."""
+    """Return the `kubus` commands in a page's examples and inline code."""
     typed = [command for each in all_examples() if each.page == page.name for command in COMMAND.findall(each.text)]
     return typed + [" ".join(command.split()) for command in IN_PROSE.findall(PART.sub("", page.read_text()))]
 
 
 def taken(words: list[str]) -> click.Context:
-    """Return a command as it is understood, without doing it. Raises what the command line would complain of."""
+    """Parse a command without running it. Raises click's usage errors."""
     command: click.Command = kubus
     context = click.Context(kubus)
     while isinstance(command, click.Group) and words:
@@ -54,7 +53,7 @@ def taken(words: list[str]) -> click.Context:
 
 
 def wrong_with(command: str) -> str:
-    """Return what is wrong with a command, where it says more than that its name is."""
+    """Return why a command is invalid, or an empty string. Missing arguments are allowed."""
     words = shlex.split(command.partition(" && ")[0], comments=True)[1:]
     if words == ["--help"]:
         return ""
@@ -70,13 +69,13 @@ def wrong_with(command: str) -> str:
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_each_command_is_one(page: Path):
+def test_documented_commands_are_valid(page: Path):
     wrong = {command: said for command in commands(page) if (said := wrong_with(command))}
     assert wrong == {}
 
 
 def config_of(example: Example) -> dict[str, Any]:
-    """Return the config of a cluster that an example is, or a part of one; else nothing."""
+    """Return the cluster config that an example contains, or an empty dict if it is not a config."""
     try:
         content = yaml.safe_load(example.text)
     except yaml.YAMLError:
@@ -96,8 +95,8 @@ def test_examples_are_found():
 
 
 @pytest.mark.parametrize(("page", "config"), CONFIGS, ids=[f"{at}-{'-'.join(each)}" for at, each in CONFIGS])
-def test_each_config_is_one(page: str, config: dict[str, Any], tmp_path: Path):
-    """Also for the API server, which reads Kubernetes' own configurations in it."""
+def test_documented_configs_are_valid(page: str, config: dict[str, Any], tmp_path: Path):
+    """This includes the Kubernetes configuration formats that the API server reads."""
     roles = ["apiserver", *(["state"] if config.get("state", {}).get("backend") != "etcd" else [])]
     loaded = parse(msgspec.json.encode({"nodes": {"m1": {"roles": roles}}} | config), page, ClusterConfig)
     check(loaded)
@@ -108,7 +107,7 @@ def test_each_config_is_one(page: str, config: dict[str, Any], tmp_path: Path):
 
 
 def with_files(config: ApiServerConfig, place: Path) -> ApiServerConfig:
-    """Return the config with files that are there in the place of those in /etc/kubus."""
+    """Return the config with its paths in /etc/kubus replaced by existing files."""
     (place / "admission.yaml").write_text("{apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration}")
     cluster = "clusters: [{name: c, cluster: {server: 'https://authorizer.example.com'}}]"
     (place / "authorizer.kubeconfig").write_text(
@@ -117,7 +116,7 @@ def with_files(config: ApiServerConfig, place: Path) -> ApiServerConfig:
     return msgspec.json.decode(msgspec.json.encode(config).replace(b"/etc/kubus", bytes(place)), type=ApiServerConfig)
 
 
-def test_the_encryption_configuration_is_one():
+def test_documented_encryption_configuration_is_valid():
     _, found = examples("keys.md", "EncryptionConfiguration and KMS")
     key = base64.b64encode(bytes(32)).decode()
     text = found.replace("BASE64 OF 16, 24 OR 32 BYTES", key)
@@ -125,7 +124,7 @@ def test_the_encryption_configuration_is_one():
     assert len(rule.providers) == 3
 
 
-def test_one_actor_by_hand(tmp_path):
+def test_documented_command_starts_one_actor(tmp_path):
     _, command = examples("CONTRIBUTING.md", "Debugging an actor")
     words = [sys.executable, *shlex.split(command.replace("/tmp/one", str(tmp_path)))[1:]]
     with subprocess.Popen(words, cwd=ROOT, stderr=subprocess.PIPE, text=True) as actor:
@@ -135,7 +134,7 @@ def test_one_actor_by_hand(tmp_path):
     assert "state@m1" in said
 
 
-def test_what_is_installed_and_tested_is_there():
+def test_documented_extras_environments_and_paths_exist():
     """The extras, tox environments and paths that these sections name exist. `.ci/machine` runs the commands."""
     parts = [("README.md", "Start"), ("CONTRIBUTING.md", "Set up"), ("CONTRIBUTING.md", "Running the tests")]
     typed = "\n".join(
@@ -153,14 +152,14 @@ def test_what_is_installed_and_tested_is_there():
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
-def test_the_readme_s_worker_joins_as_the_manual_s():
+def test_readme_and_guide_add_a_worker_with_the_same_commands():
     (manual,) = examples("machines.md", "Add a worker node")
     _, readme = examples("README.md", "High availability")
     assert [line for line in readme.splitlines() if line.partition("  ")[0] not in manual] == []
 
 
 def test_each_example_has_a_test():
-    """A config is tried here. Others are done by tests that ask for what is on the page, or under its heading."""
+    """A config is validated in this file. Any other example needs a test that requests its page or section."""
     sources = [path.read_text() for path in (ROOT / "tests").rglob("*.py")]
 
     def is_done(example: Example) -> bool:

@@ -23,7 +23,7 @@ POINTS = {  # section of the CIS Kubernetes Benchmark 1.12 -> how many points it
 
 
 def numbers(points: str) -> list[str]:
-    """Return what `1.3.2, 1.4.1-1.4.2` stands for."""
+    """Expand a list such as `1.3.2, 1.4.1-1.4.2`."""
     found = []
     for part in points.split(", "):
         first, _, last = part.partition("-")
@@ -32,13 +32,13 @@ def numbers(points: str) -> list[str]:
     return found
 
 
-def test_each_point_of_the_benchmark_is_there_once():
+def test_each_cis_recommendation_is_listed_once():
     told = Counter(number for row in ROWS for number in numbers(row["points"]))
     assert told == Counter(f"{section}.{each}" for section, many in POINTS.items() for each in range(1, many + 1))
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row["points"])
-def test_what_is_said_has_tests(row):
+def test_named_tests_exist(row):
     shown = re.findall(r"`([\w/]+\.py)::(\w+)`", row["why"])
     assert row["state"] in STATES
     assert shown or row["state"] != "met"
@@ -47,6 +47,6 @@ def test_what_is_said_has_tests(row):
         assert name in {each.name for each in ast.parse((TESTS / path).read_text()).body if isinstance(each, functions)}
 
 
-def test_the_config_is_one():
+def test_documented_config_is_valid():
     (text,) = re.findall(r"```yaml\n(.+?)```", PAGE, re.S)
     check(parse(text.encode(), "docs/reference/security.md", ClusterConfig))

@@ -1,4 +1,4 @@
-"""Goes the ways of `walkthrough.md` with real processes: their functions are called in the order of the page."""
+"""Checks with real processes that the functions in `walkthrough.md` are called in the documented order."""
 
 import asyncio
 import json
@@ -40,7 +40,7 @@ POD = {
 
 
 def way(title: str) -> list[tuple[str, str]]:
-    """Return files and functions of a section, as the page lists them."""
+    """Return the files and functions that a section lists."""
     section = next(part for part in PAGE.split("\n## ") if part.startswith(title))
     return re.findall(r"^\| `([\w/.]+)` \| `([\w.]+)` \|", section, re.M)
 
@@ -49,7 +49,7 @@ STEPS = {name for _, name in re.findall(r"^\| `([\w/.]+)` \| `([\w.]+)` \|", PAG
 
 
 class Calls:
-    """When an actor's process calls the functions of the page, between two signals."""
+    """Records when an actor calls the documented functions, between two signals."""
 
     def __init__(self, file: Path) -> None:
         self._file = file
@@ -78,7 +78,7 @@ class Calls:
 
 
 async def calls_during(plane: ControlPlane, act: Callable[[], Awaitable[None]]) -> dict[tuple[str, str], list[int]]:
-    """Return when functions were called while something was done, by file and name."""
+    """Return the call times of each (file, function) during an action."""
     files = [plane.data_dir / f"{name}.calls" for name in plane.processes]
 
     async def all_heard(number: int, suffix: str) -> None:
@@ -110,7 +110,7 @@ def _told_calls(monkeypatch):
 
 
 def check(found: dict[tuple[str, str], list[int]], title: str) -> None:
-    """Each step comes after the one before; what others do meanwhile may call the same functions."""
+    """Check that each step is called after the previous one. Unrelated work may call the same functions."""
     steps = way(title)
     assert len(steps) > 5
     at_ns = 0
@@ -120,7 +120,7 @@ def check(found: dict[tuple[str, str], list[int]], title: str) -> None:
         at_ns = later[0]
 
 
-def test_kubectl_apply_goes_the_way_of_the_page(tmp_path):
+def test_kubectl_apply_follows_the_documented_path(tmp_path):
     async def scenario() -> None:
         async with control_plane(tmp_path, [], inherits=True) as plane:
             manifest, pki = tmp_path / "deployment.yaml", tmp_path / "pki"
@@ -139,7 +139,7 @@ def test_kubectl_apply_goes_the_way_of_the_page(tmp_path):
     asyncio.run(scenario())
 
 
-def test_a_pod_goes_the_way_of_the_page(tmp_path):
+def test_pod_follows_the_documented_path(tmp_path):
     async def scenario() -> None:
         async with control_plane(tmp_path, ["scheduler", "kubelet", "controller-manager"], inherits=True) as plane:
             for role in ("scheduler", "kubelet", "controller-manager"):
@@ -166,7 +166,7 @@ def test_a_pod_goes_the_way_of_the_page(tmp_path):
 
 
 @pytest.mark.real
-def test_a_service_goes_the_way_of_the_page(tmp_path):
+def test_service_follows_the_documented_path(tmp_path):
     namespace = f"kubus-test-{os.getpid()}-way"
     subprocess.run(["ip", "netns", "add", namespace], check=True)
 

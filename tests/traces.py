@@ -1,4 +1,4 @@
-"""What a cluster, or a node's ended pods, left behind: processes, mounts, namespaces, rules, links, cgroups, files."""
+"""Finds leftovers of a cluster or its Pods: processes, mounts, namespaces, rules, links, cgroups and files."""
 
 import hashlib
 import json
@@ -19,7 +19,7 @@ UID = re.compile(r"[0-9a-f]{8}-(?:[0-9a-f]{4}-){3}[0-9a-f]{12}")
 
 
 def of_cluster(data_dir: Path, namespace: str = "") -> list[str]:
-    """Return a line for each trace of the cluster that lived in a data dir (and in a network namespace)."""
+    """Return one line for each leftover of the cluster with this data directory and network namespace."""
     return [
         *_processes(data_dir),
         *_mounts(data_dir),
@@ -48,7 +48,7 @@ def _mounts(data_dir: Path) -> list[str]:
 
 
 def _network(data_dir: Path, namespace: str) -> list[str]:
-    """Inside the cluster's own network namespace nothing but loopback may be left; and of the pods' none."""
+    """Only the loopback interface may remain in the cluster's network namespace, and no Pod namespace may remain."""
     if not namespace:
         return []
     inside = ["nsenter", f"--net=/var/run/netns/{namespace}"]
@@ -62,7 +62,7 @@ def _network(data_dir: Path, namespace: str) -> list[str]:
 
 
 def _namespaces(data_dir: Path) -> list[str]:
-    """Nodes with networks of their own have one each."""
+    """Find the network namespaces of the cluster's nodes."""
     own = namespace_name(instance_id(data_dir), "")
     return [f"network namespace {path.name}" for path in NETNS_DIRECTORY.glob(f"{own}*")]
 
@@ -84,10 +84,10 @@ def _output(command: list[str]) -> str:
 
 
 def of_pods(data_dir: Path, node: str, inside: list[str]) -> list[str]:
-    """Return a line for each thing that a node has for its pods: when no pod is bound to it, all are leaks.
+    """Return one line for each Pod resource on a node. If no Pod is bound to the node, all of them are leaks.
 
-    `inside` begins a command that looks into the node's network. What needs a process to ask is asked last, and only
-    when the rest is clean. One mount is each node's own: crun's, while its kubelet runs.
+    `inside` is the command prefix that enters the node's network. Checks that start a process run last, and only if the
+    others find nothing. The mount for crun belongs to the node while its kubelet runs.
     """
     places = containerd_paths(data_dir, node)
     mounts = [line for line in _mounts(data_dir) if not line.endswith(f"/{places.crun_readonly.name}")]
@@ -96,9 +96,9 @@ def of_pods(data_dir: Path, node: str, inside: list[str]) -> list[str]:
 
 
 def of_images(data_dir: Path, node: str) -> list[str]:
-    """Return a line for what containerd stores and no image of the node needs: content, unpacked layers, leases.
+    """Return one line for each blob, snapshot or lease in containerd that no image needs.
 
-    Images themselves stay as long as there is room, as Kubernetes' kubelet keeps them.
+    Unused images are not leaks, because a kubelet keeps them while there is disk space.
     """
     places = containerd_paths(data_dir, node)
     ctr = ["ctr", "-a", str(places.socket), "-n", "k8s.io"]
@@ -114,7 +114,7 @@ def of_images(data_dir: Path, node: str) -> list[str]:
 
 
 def _content_of(ctr: list[str], digest: str, layers: set[str]) -> set[str]:
-    """Return what an index, manifest or config refers to, itself included; unpacked layers are added to `layers`."""
+    """Return the digest of an index, manifest or config and of all that it references. Add snapshots to `layers`."""
     text = _output([*ctr, "content", "get", digest])
     document = json.loads(text) if text.startswith("{") else {}
     needed = {digest, *(layer["digest"] for layer in document.get("layers") or ())}
@@ -128,7 +128,7 @@ def _content_of(ctr: list[str], digest: str, layers: set[str]) -> set[str]:
 
 
 def of_descriptors(pid: int, data_dir: Path, node: str) -> list[str]:
-    """Return a line for each file of a pod, or one that nobody can reach any more, which a process has open."""
+    """Return one line for each Pod file or deleted file that a process has open."""
     home = data_dir.resolve() / "nodes" / node
     own = tuple(str(home / folder) for folder in ("pods", "logs", "containerd/commands"))
     found = []
@@ -143,7 +143,7 @@ def of_descriptors(pid: int, data_dir: Path, node: str) -> list[str]:
 
 
 def of_gone_pods(data_dir: Path, node: str, known: set[str]) -> list[str]:
-    """Return a line for each thing that a node has for a pod whose uid is not known. Asks no process."""
+    """Return one line for each resource of a Pod with an unknown UID. This starts no process."""
     places = containerd_paths(data_dir, node)
     found = [*_pod_files(places), *_mounts(data_dir / "nodes" / node / "pods"), *_pod_cgroups(places)]
     return [line for line in found if (uid := UID.search(line)) is not None and uid[0] not in known]
@@ -158,7 +158,7 @@ def _pod_files(places: ContainerdPaths) -> list[str]:
 
 
 def _pod_cgroups(places: ContainerdPaths) -> list[str]:
-    """Kubernetes' own layout: a folder for each pod, below that of its class."""
+    """Find the Pod cgroups, which are below those of their QoS classes, as in Kubernetes."""
     roots = (path / places.cgroup.lstrip("/") for path in (CGROUPS, *CGROUPS.glob("*")))
     walks = (step for root in roots for step in os.walk(root))  # which bears that folders go meanwhile
     return [f"cgroup {folder}/{name}" for folder, names, _ in walks for name in names if name.startswith("pod")]
@@ -174,7 +174,7 @@ def _shims(places: ContainerdPaths) -> list[str]:
 
 
 def _pod_links(inside: list[str]) -> list[str]:
-    """Those to a node itself, where it has a network of its own, have other names."""
+    """Find the Pods' network interfaces. A node's own interfaces have different names."""
     links = json.loads(_output([*inside, "ip", "-j", "link", "show", "type", "veth"]) or "[]")
     return [f"link {link['ifname']}" for link in links if link and link["ifname"].startswith("veth")]
 

@@ -1,13 +1,10 @@
-"""Clients of an API that is being tormented, and the history of what they were told.
+"""API clients for fault tests, and the history of their responses.
 
-    creators   make objects of their own, and remember which of them were acknowledged
-    writers    put values into a few shared objects; readers get them: the history of each must be linearizable
-    listers    list everything, again and again: no answer's revision may be older than one that had come before
+Creators create unique objects and record the acknowledged ones. Writers and readers share a few objects, whose
+histories must be linearizable. Listers check that revisions never decrease.
 
-They go through one door and try again at once when it fails. A write without an answer is unknown: it may have happened
-or happen later. An answer that something is wrong on the server's side (500 and more) is none.
-
-Neighbours: `tests.linearizability` judges; `test_ha` torments.
+All clients use one endpoint and retry immediately. A write without a response, or with a 5xx response, has an unknown
+outcome: it may have taken effect, or may do so later.
 """
 
 import base64
@@ -41,7 +38,7 @@ PATH = "/api/v1/namespaces/default/configmaps"
 
 
 class Door:
-    """The API as one kubeconfig reaches it, from a network namespace if it is given one."""
+    """An API endpoint, given by a kubeconfig and optionally a network namespace."""
 
     def __init__(self, kubeconfig: Path, namespace: str = ""):
         self._namespace = namespace
@@ -57,7 +54,7 @@ class Door:
             self.context.load_cert_chain(pair.name)
 
     def enter(self) -> None:
-        """Move the thread that calls to where the clients are. Only of Linux, and for good."""
+        """Move the calling thread permanently into the clients' network namespace. This needs Linux."""
         if self._namespace:
             with open(f"/var/run/netns/{self._namespace}") as namespace:
                 if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
@@ -70,18 +67,18 @@ class Door:
 
 
 class NoAnswer(OSError):
-    """The connection broke, or the server could not say. Whether a write has happened is not known."""
+    """A broken connection or a server error, after which the outcome of a write is unknown."""
 
 
 class Client:
-    """One connection, made anew when it breaks; as a library's pool would."""
+    """A connection that is reopened after a failure, as in a client library's pool."""
 
     def __init__(self, door: Door):
         self._door = door
         self._connection = door.connect()
 
     def ask(self, method: str, path: str, body: Any = None) -> tuple[int, dict[str, Any]]:
-        """Return status and answer; raises NoAnswer."""
+        """Return the status code and body. Raises NoAnswer."""
         try:
             text = None if body is None else json.dumps(body)
             self._connection.request(method, path, text, {"Content-Type": "application/json"})
@@ -98,7 +95,7 @@ class Client:
 
 @dataclass
 class History:
-    """What all clients were told, with monotonic times."""
+    """The responses of all clients, with monotonic times."""
 
     operations: list[Operation] = field(default_factory=list)
     acknowledged: list[str] = field(default_factory=list)  # names of objects that were created
@@ -108,17 +105,17 @@ class History:
     ticks: list[float] = field(default_factory=list)  # of a thread that only sleeps
 
     def stall_s(self, begin: float, end: float) -> float:
-        """The longest time between `begin` and `end` for which even a sleeper was not woken: nobody can be faster."""
+        """Return the longest scheduling stall between `begin` and `end`, which is a lower bound for any gap."""
         times = [begin, *(when for when in self.ticks if begin < when < end), end]
         return max(0.0, max(after - before for before, after in itertools.pairwise(times)) - 2 * TICK_S)
 
     def gap_s(self, begin: float, end: float) -> float:
-        """The longest time between `begin` and `end` in which no client got an answer."""
+        """Return the longest time between `begin` and `end` in which no client got a response."""
         times = [begin, *sorted(when for when, _ in self.successes if begin < when < end), end]
         return max(after - before for before, after in itertools.pairwise(times))
 
     def worst_gap_s(self, begin: float, end: float) -> float:
-        """The same for the client that had to wait longest."""
+        """Return the longest time between `begin` and `end` that any one client waited for a response."""
         found = 0.0
         for name in {name for _, name in self.successes}:
             times = [when for when, who in self.successes if who == name]
@@ -129,13 +126,13 @@ class History:
         return found
 
     def wrong(self, stored: set[str]) -> list[str]:
-        """What must not be; `stored` are the names of all objects at the end."""
+        """Return the consistency violations. `stored` has the names of all objects at the end."""
         lost = [f"{name} was acknowledged and is lost" for name in self.acknowledged if name not in stored]
         return lost + [str(violation) for violation in check(self.operations)] + check_revisions(self.answers)
 
 
 class Clients:
-    """All clients at work on one door."""
+    """All clients of one endpoint."""
 
     def __init__(self, door: Door):
         self._door = door
@@ -146,7 +143,7 @@ class Clients:
 
     @contextmanager
     def working(self) -> Iterator[History]:
-        """Ask without pause, from several threads, while the body runs."""
+        """Send requests continuously from several threads while the block runs."""
         eventually(lambda: self._aside(self._prepare), "the shared objects are there")
         roles: list[Callable[[Client, str], None]] = [self._create, self._create, self._list]
         roles += [self._write, self._write, self._read, self._read]
@@ -165,19 +162,19 @@ class Clients:
                 thread.join(2 * PATIENCE_S)
 
     def stored(self) -> set[str]:
-        """Return the names of all objects that are there now."""
+        """Return the names of all existing objects."""
         return self._aside(lambda client: {item["metadata"]["name"] for item in client.ask("GET", PATH)[1]["items"]})
 
     def get(self, path: str) -> dict[str, Any]:
         return self._aside(lambda client: client.ask("GET", path)[1])
 
     def _prepare(self, client: Client) -> bool:
-        """Make the shared objects, or find that an earlier try has made them."""
+        """Create the shared objects, unless an earlier attempt has created them."""
         made = (_config_map(self._register(number), "none") for number in range(REGISTERS))
         return all(client.ask("POST", PATH, each)[0] in (201, 409) for each in made)
 
     def _aside(self, do: Callable[[Client], Any]) -> Any:
-        """Do something as a client, in a thread that goes where the clients are."""
+        """Run a function in a thread in the clients' network namespace."""
 
         def go() -> Any:
             self._door.enter()

@@ -1,7 +1,4 @@
-"""The supervisor and the actors of a running cluster, asked over the bus from the test's own process.
-
-A command for each question would cost more than most of what chaos tests do between two questions.
-"""
+"""Controls the supervisor and actors of a cluster over the bus, which is cheaper than a command for each request."""
 
 import os
 import signal
@@ -31,7 +28,7 @@ class Control:
         self._client.close()
 
     def ask(self, name: str, request: Any, timeout_s: float = 5.0) -> Any:
-        """Ask on somebody's control socket."""
+        """Send a request to an actor's control socket."""
         return self._client.request(
             ipc_endpoint(self._run_dir, name, "control"), request, timeout_s=timeout_s, retry=True
         )
@@ -43,7 +40,7 @@ class Control:
         return self.actors()[name]
 
     def serving(self, name: str, not_pid: int = 0) -> int:
-        """Return the pid of an actor once it serves, as another process than a given one."""
+        """Wait until an actor serves with a PID other than the given one, and return that PID."""
 
         def pid() -> int:
             found = self.actor(name)
@@ -53,10 +50,7 @@ class Control:
 
     @contextmanager
     def away(self, name: str) -> Iterator[None]:
-        """Kill an actor, and keep the supervisor from starting it again, or anybody else who dies meanwhile.
-
-        The supervisor answers nothing until the end.
-        """
+        """Kill an actor and pause the supervisor during the block, so that no actor is restarted."""
         supervisor = self.ask(SUPERVISOR_NAME, StatusRequest(memory=False)).supervisor.pid
         pid = self.actor(name).pid
         os.kill(supervisor, signal.SIGSTOP)
@@ -68,21 +62,21 @@ class Control:
         self.serving(name, pid)
 
     def restart(self, name: str) -> int:
-        """Stop in order, and start again; return the new pid."""
+        """Restart an actor gracefully, and return its new PID."""
         before = self.actor(name).pid
         self.ask(SUPERVISOR_NAME, RestartRequest(name))
         return self.serving(name, before)
 
 
 class Victim:
-    """An actor that dies where it is told to."""
+    """An actor that crashes at a chosen failpoint."""
 
     def __init__(self, control: Control, name: str):
         self.control, self.name = control, name
         self._crashes: deque[int] = deque()
 
     def arm(self, failpoint: str, skip: int) -> int:
-        """Have it die at a failpoint, after it was passed some times; return its pid."""
+        """Make the actor crash at a failpoint after skipping it a number of times. Return the actor's PID."""
         if len(self._crashes) >= CALM_CRASHES:
             self.control.restart(self.name)
             self._crashes.clear()
@@ -91,7 +85,7 @@ class Victim:
         return pid
 
     def struck(self, pid: int, failpoint: str) -> bool:
-        """Tell whether the failpoint was passed; it is disarmed if not."""
+        """Return whether the failpoint was triggered, and disarm it otherwise."""
         if self.control.actor(self.name).pid == pid:
             try:
                 self.control.ask(self.name, FailpointRequest(failpoint, "off"))

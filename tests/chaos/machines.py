@@ -1,10 +1,8 @@
-"""Machines for a cluster that spans them: network namespaces that a switch joins, with a supervisor in each.
+"""Machines for a multi-machine cluster: network namespaces on a bridge, each with a supervisor.
 
-Each has a data directory and an address of its own, so that all talk between them is encrypted tcp. A machine can be
-killed whole (its supervisor and every process of it), stopped, cut off (its link goes down), in one direction too, and
-started again. The worker's machine has the balancer, and is where clients sit.
-
-Neighbours: `test_ha` torments them; `api_history` is the clients.
+Each machine has its own data directory and address, so all traffic between machines is encrypted TCP. A machine can be
+killed, paused, partitioned in one or both directions, and restarted. The balancer and the clients run on the worker's
+machine.
 """
 
 import concurrent.futures
@@ -64,7 +62,7 @@ class Machine:
         return done.stdout
 
     def start(self) -> "subprocess.Popen[str]":
-        """Begin to come up; `wait_up` says when it has."""
+        """Start the machine without waiting. `wait_up` waits until it is ready."""
         words = ["up", "--config", str(self.config), "--only", self.name, "--detach"]
         bundle = self.home / f"{self.name}.bundle"
         if bundle.exists() and not self.data_dir.exists():
@@ -79,7 +77,7 @@ class Machine:
         assert starting.returncode == 0, f"{self.name} did not come up:\n{said}"
 
     def ask(self, actor: str, request: Request, socket: str = "work") -> Any:
-        """Ask one of this machine's actors, by its Unix socket."""
+        """Send a request to one of this machine's actors over its Unix socket."""
         with BlockingClient("cli@test") as client:
             return client.request(ipc_endpoint(find(self.data_dir), actor, socket), request, timeout_s=ASK_S)
 
@@ -88,7 +86,7 @@ class Machine:
         return [f"{role}@{self.name}" for role in ("state", "apiserver", "scheduler", "controller-manager")]
 
     def processes(self) -> list[psutil.Process]:
-        """The supervisor, and all that descends from it."""
+        """Return the supervisor and all its descendants."""
         supervisor = psutil.Process(int((self.data_dir / "lock").read_text()))
         return [supervisor, *supervisor.children(recursive=True)]
 
@@ -124,7 +122,7 @@ class Machine:
 
 
 class Machines:
-    """By default three masters and a worker on one link; `is_routed`: on links of their own, with a router between."""
+    """By default, three control-plane machines and a worker on one link. With `is_routed`, a router connects them."""
 
     def __init__(self, text: str = CONFIG, names: Sequence[str] = (*MASTERS, WORKER), *, is_routed: bool = False):
         self.is_routed = is_routed
@@ -143,7 +141,7 @@ class Machines:
         return self.machines[name]
 
     def up(self) -> None:
-        """Found the cluster on the first machine, and let the others take part."""
+        """Create the cluster on the first machine, and join the others."""
         first, *others = self.machines.values()
         begun = {first: first.start()}
         for machine in others:
@@ -160,26 +158,26 @@ class Machines:
 
     @property
     def kubeconfig(self) -> Path:
-        """The administrator's, through the balancer of the worker's machine."""
+        """Return the administrator's kubeconfig, which uses the balancer on the worker's machine."""
         return self.home / "kubeconfig"
 
     def cut(self, name: str) -> None:
-        """Pull a machine's cable."""
+        """Disconnect a machine from the network."""
         _ip("-n", self.switch, "link", "set", self[name].link, "down")
 
     def mend(self, name: str) -> None:
         _ip("-n", self.switch, "link", "set", self[name].link, "up")
 
     def deafen(self, name: str) -> None:
-        """From now on nothing reaches a machine from the others, while what it sends goes out."""
+        """Drop all packets to a machine, but not those from it."""
         self._drop(name, "input", "iifname eth0")
 
     def gag(self, name: str) -> None:
-        """From now on nothing leaves a machine for the others, while it hears them."""
+        """Drop all packets from a machine, but not those to it."""
         self._drop(name, "output", "oifname eth0")
 
     def gag_api_server(self, name: str) -> None:
-        """Nothing that an API server sends reaches the states of the others; its own member is in touch with them."""
+        """Drop an API server's packets to the state actors of other machines. Its local member stays connected."""
         server = self[name].process_of(f"apiserver@{name}")
         sockets = subprocess.run(
             self[name].inside(["ss", "-Htnp", "dport", "=", f":{STATE}"]), check=True, capture_output=True, text=True
@@ -201,28 +199,28 @@ class Machines:
         )
 
     def waited_s(self) -> float:
-        """Return for how long the balancer has waited for a processor in its life: every answer comes through it."""
+        """Return the balancer's total wait time for a CPU, which delays every response."""
         pid = self[WORKER].process_of(f"balancer@{WORKER}").pid
         return int(Path(f"/proc/{pid}/schedstat").read_text().split()[1]) / 1e9
 
     def is_whole(self) -> bool:
-        """Whether all members of the state's group are there, and closely behind their leader."""
+        """Return whether all datastore members are reachable and nearly up to date."""
         found = self._members().members
         return len(found) == len(MASTERS) and all(each.is_active and each.behind < 100 for each in found)
 
     def leads(self) -> set[str]:
-        """Return the actors that lead something."""
+        """Return the actors that are leaders."""
         health = {
             actor: self[name].ask(actor, HealthRequest(), "control") for name in MASTERS for actor in self[name].actors
         }
         return {actor for actor, each in health.items() if each.leader}
 
     def leader(self) -> str:
-        """Return the master that leads the state."""
+        """Return the machine that has the Raft leader."""
         return self._members().leader.removeprefix("state@")
 
     def _members(self) -> MembersReply:
-        """What the leader says of the group; LookupError while nobody leads."""
+        """Return the leader's view of the members. Raises LookupError if there is no leader."""
         for name in MASTERS:
             try:
                 return self[name].ask(f"state@{name}", MemberListRequest())

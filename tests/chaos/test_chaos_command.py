@@ -1,4 +1,4 @@
-"""`kubus chaos` on a running cluster: each example of its page, for a second instead of a minute."""
+"""Runs each example of docs/guides/chaos.md on a cluster, for one second instead of a minute."""
 
 import re
 import shlex
@@ -31,7 +31,7 @@ def short(example: str) -> str:
 
 
 def together(*examples: str) -> str:
-    """Return one command with the options of several, which all have to go well with each other."""
+    """Combine the options of several commands into one command."""
     options = {option for example in examples for option in re.findall(r" (--\S+(?: (?!--)(?:'[^']*'|\S+))?)", example)}
     latest = {option.partition(" ")[0]: option for option in sorted(options)}
     return " ".join(["kubus chaos", *latest.values()])
@@ -41,7 +41,7 @@ def ran(cluster: Cluster, example: str, place: Path) -> str:
     return cluster.kubus(*shlex.split(example.replace("chaos.", f"{place}/chaos."))[1:]).stdout
 
 
-def test_the_page_s_commands(shared_cluster: Cluster, tmp_path):
+def test_documented_commands_work(shared_cluster: Cluster, tmp_path):
     said = ran(shared_cluster, short(together(PLAIN, WITH_PROBE, PAGE_OF_RUN, SHRINK)), tmp_path)
     assert said.startswith("seed 7\n") and "held: " in said
     assert "kubectl get nodes" in (tmp_path / "chaos.html").read_text()
@@ -51,7 +51,7 @@ def test_the_page_s_commands(shared_cluster: Cluster, tmp_path):
     assert NAMESPACE not in shared_cluster.kubectl("get", "namespaces")
 
 
-def test_the_page_s_python(shared_cluster: Cluster, monkeypatch, capsys):
+def test_documented_python_example_works(shared_cluster: Cluster, monkeypatch, capsys):
     monkeypatch.setenv("KUBUS_DATA_DIR", str(shared_cluster.data_dir))
     monkeypatch.setenv("PATH", shared_cluster.environment()["PATH"])
     exec(compile(short(SCRIPT), "docs/guides/chaos.md", "exec"), {})
@@ -62,7 +62,7 @@ def test_the_page_s_python(shared_cluster: Cluster, monkeypatch, capsys):
         names["test_it_bears_that"](cluster)
 
 
-def test_what_stands_still_goes_on_when_the_run_is_ended(shared_cluster: Cluster):
+def test_paused_actors_resume_when_the_run_is_interrupted(shared_cluster: Cluster):
     command = shared_cluster.command("chaos", "--seed", "1", "--faults", "stop")
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=shared_cluster.environment()) as run:
         assert run.stdout is not None
@@ -74,7 +74,7 @@ def test_what_stands_still_goes_on_when_the_run_is_ended(shared_cluster: Cluster
     assert NAMESPACE not in shared_cluster.kubectl("get", "namespaces")
 
 
-def test_what_can_t_be_is_refused_before_anything_happens(shared_cluster: Cluster):
+def test_invalid_options_are_rejected_before_any_fault(shared_cluster: Cluster):
     with kubus.connect(shared_cluster.data_dir) as cluster:
         with pytest.raises(ValueError, match="no fault 'nonsense'; there are kill, stop, .* state.persisted"):
             cluster.chaos(seed=1, faults=["kill", "nonsense"])
@@ -82,7 +82,7 @@ def test_what_can_t_be_is_refused_before_anything_happens(shared_cluster: Cluste
             cluster.chaos(seed=1, probe="http://192.0.2.1/", gap_s=1)
 
 
-def test_a_namespace_of_the_user_s_is_left_alone(shared_cluster: Cluster):
+def test_existing_user_namespace_is_not_modified(shared_cluster: Cluster):
     shared_cluster.kubectl("create", "namespace", NAMESPACE)
     try:
         with (

@@ -1,6 +1,6 @@
-"""A database as people deploy it: three members with names, claims and a budget. No member ever runs twice at once.
+"""A three-member StatefulSet with claims and a disruption budget never runs a member twice at the same time.
 
-Each member locks a file on its claim for as long as it lives, and leaves a mark when somebody else has it.
+Each member holds a file lock on its volume, and writes a marker if the lock is already held.
 """
 
 import os
@@ -28,7 +28,7 @@ sleep 1000000 & wait
 
 
 def database() -> Iterator[tuple[str, Object]]:
-    """Give each object with its resource."""
+    """Yield each object with its resource."""
     selector = {"matchLabels": {"app": "db"}}
     ports = [{"port": 5432}]
     service = {"clusterIP": "None", "selector": {"app": "db"}, "ports": ports}
@@ -59,7 +59,7 @@ class Database:
             space.create(resource, made)
 
     def ready(self) -> list[str]:
-        """Return the uids of the members that serve."""
+        """Return the UIDs of the ready members."""
         pods = self._space.list("pods", "app=db")
         return [one["metadata"]["uid"] for one in pods if is_ready(one) and "deletionTimestamp" not in one["metadata"]]
 
@@ -72,7 +72,7 @@ class Database:
         )
 
     def starts(self) -> list[list[str]]:
-        """Return the releases that each claim has seen; nobody was there twice."""
+        """Return the versions that ran on each volume, and check that no two members shared one."""
         volumes = self._cluster.data_dir / "volumes"
         assert list(volumes.glob("*/twice")) == []
         return [path.read_text().split() for path in volumes.glob("*/starts")]
@@ -86,7 +86,7 @@ def control(own_real_cluster: Cluster) -> Iterator[Control]:
 
 
 def strike(control: Control, *names: str) -> None:
-    """Kill these actors at once; return when all of them serve again."""
+    """Kill these actors together, and wait until all of them serve again."""
     pids = {name: control.serving(name) for name in names}
     for pid in pids.values():
         os.kill(pid, signal.SIGKILL)
@@ -94,7 +94,7 @@ def strike(control: Control, *names: str) -> None:
         control.serving(name, pid)
 
 
-def test_three_members(own_real_cluster: Cluster, control: Control):
+def test_no_member_runs_twice_under_faults(own_real_cluster: Cluster, control: Control):
     cluster = own_real_cluster
     with space_of(Api(cluster), "database") as space:
         db = Database(cluster, space)

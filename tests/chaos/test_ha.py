@@ -1,7 +1,7 @@
-"""Three masters on machines of their own; each is killed, stopped and cut off in turn while clients ask without pause.
+"""Each of three control-plane machines is killed, paused and partitioned in turn, under continuous load.
 
-No acknowledged object is lost, nobody sees the past, and the API is unavailable for no more than a second. Clients go
-through the balancer of their own machine, over real encrypted links.
+No acknowledged object is lost, no read is stale, and the API is unavailable for at most a second. Clients use the
+balancer on their own machine, over encrypted links.
 """
 
 import signal
@@ -39,7 +39,7 @@ def machines() -> Iterator[Machines]:
 
 @contextmanager
 def clients_of(machines: Machines) -> Iterator[History]:
-    """Have clients at work, and judge what they were told when they are done."""
+    """Run clients during the block, and check their history afterwards."""
     clients = Clients(Door(machines.kubeconfig, machines[WORKER].namespace))
     with clients.working() as history:
         yield history
@@ -50,7 +50,7 @@ def clients_of(machines: Machines) -> Iterator[History]:
 def torment(
     machines: Machines, fault: Callable[[str], None], cure: Callable[[str], None], what: str, masters: int = 3
 ) -> None:
-    """Do it to so many masters, the leader of the state first, and see how long clients wait."""
+    """Inject a fault into several control-plane machines, the Raft leader first, and check how long clients wait."""
     leader = eventually(machines.leader, "somebody leads")
     with clients_of(machines) as history:
         for name in sorted(MASTERS, key=lambda name: name != leader)[:masters]:
@@ -69,14 +69,14 @@ def torment(
             assert gap_s <= UNAVAILABLE_S + busy_s, history.failures[-20:]
 
 
-def test_each_master_is_killed(machines: Machines):
+def test_api_survives_a_kill_of_each_machine(machines: Machines):
     def revive(name: str) -> None:
         machines[name].wait_up(machines[name].start())
 
     torment(machines, lambda name: machines[name].signal_all(signal.SIGKILL), revive, "killed")
 
 
-def test_each_master_is_stopped(machines: Machines):
+def test_api_survives_a_pause_of_each_machine(machines: Machines):
     torment(
         machines,
         lambda name: machines[name].signal_all(signal.SIGSTOP),
@@ -85,18 +85,18 @@ def test_each_master_is_stopped(machines: Machines):
     )
 
 
-def test_each_master_is_cut_off(machines: Machines):
+def test_api_survives_a_partition_of_each_machine(machines: Machines):
     torment(machines, machines.cut, machines.mend, "cut off")
 
 
-def test_masters_that_hear_nothing_and_masters_that_say_nothing(machines: Machines):
-    """A leader that hears nothing still sends its beats, until it misses the answers of a majority."""
+def test_api_survives_one_way_partitions(machines: Machines):
+    """A leader that receives nothing keeps sending heartbeats until it misses the responses of a quorum."""
     torment(machines, machines.deafen, machines.ungag, "deaf", masters=2)
     torment(machines, machines.gag, machines.ungag, "mute", masters=2)
 
 
-def test_an_api_server_that_cannot_reach_the_states_leader_is_passed_over(machines: Machines):
-    """It is well, hears its own member, and nobody else notices: only writes through it wait."""
+def test_balancer_avoids_an_api_server_that_cannot_reach_the_raft_leader(machines: Machines):
+    """The API server is healthy and reaches its local member, so only its writes are affected."""
     leader = eventually(machines.leader, "somebody leads")
     others = sorted(set(MASTERS) - {leader})
     with clients_of(machines) as history:
@@ -114,7 +114,7 @@ def test_an_api_server_that_cannot_reach_the_states_leader_is_passed_over(machin
             assert each_s <= PASSED_OVER_S + busy_s, history.failures[-20:]
 
 
-def test_pods_are_told_of_the_api_servers_that_live(machines: Machines):
+def test_kubernetes_service_lists_only_live_api_servers(machines: Machines):
     clients = Clients(Door(machines.kubeconfig, machines[WORKER].namespace))
 
     def told() -> set[str]:
@@ -130,8 +130,8 @@ def test_pods_are_told_of_the_api_servers_that_live(machines: Machines):
         machines.mend("m3")
 
 
-def test_clocks_that_are_wrong_by_an_hour_depose_nobody(machines: Machines):
-    """Wall clocks are for people to read: nothing is decided by them, whatever they say."""
+def test_clock_skew_of_an_hour_causes_no_election(machines: Machines):
+    """No decision depends on the wall clock."""
     eventually(machines.is_whole, "the group is whole", 60)
     leads = eventually(
         lambda: len(found := machines.leads()) == 3 and found, "state, scheduler and controllers have a leader"
@@ -150,8 +150,8 @@ def test_clocks_that_are_wrong_by_an_hour_depose_nobody(machines: Machines):
     assert machines.leads() == leads
 
 
-def test_masters_are_restarted_one_after_the_other_without_a_failed_request(machines: Machines):
-    """By the README's commands, on each machine."""
+def test_rolling_restart_fails_no_request(machines: Machines):
+    """The test runs the README's commands on each machine."""
     _, members, restart = map(words_of, examples("README.md", "High availability")[0].splitlines())
     eventually(machines.is_whole, "the group is whole", 60)
     with clients_of(machines) as history:

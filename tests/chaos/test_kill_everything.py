@@ -1,4 +1,4 @@
-"""kill -9 of every actor in turn, then of everything at once: nothing acknowledged is lost, nothing runs twice."""
+"""After SIGKILL of each actor, and of all at once, no acknowledged write is lost and no container runs twice."""
 
 import json
 import os
@@ -41,7 +41,7 @@ def deployment(name: str, replicas: int) -> str:
 
 
 class Writer:
-    """Creates and scales Deployments and makes ConfigMaps, and remembers what was acknowledged."""
+    """Creates and scales Deployments, creates ConfigMaps, and records the acknowledged writes."""
 
     def __init__(self, cluster: Cluster):
         self.cluster = cluster
@@ -86,7 +86,7 @@ class Writer:
 
 
 def converged(cluster: Cluster) -> bool:
-    """Every Deployment has just the pods it wants, all ready, and no other pod is there."""
+    """Return whether every Deployment has exactly its desired ready Pods, and no other Pod exists."""
     deployments = cluster.get("deployments", "-l", "chaos=yes")["items"]
     pods = cluster.get("pods", "-l", "chaos=yes")["items"]
     wanted = sum(item["spec"]["replicas"] for item in deployments)
@@ -95,7 +95,7 @@ def converged(cluster: Cluster) -> bool:
 
 
 def containers_of(cluster: Cluster) -> dict[str, str]:
-    """Container id by pod, of the pods that run."""
+    """Return the container ID of each running Pod."""
     return {
         pod["metadata"]["name"]: pod["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
         for pod in cluster.get("pods", "-l", "chaos=yes")["items"]
@@ -103,16 +103,16 @@ def containers_of(cluster: Cluster) -> dict[str, str]:
 
 
 def running_containers() -> set[str]:
-    """Ids of all containers that have a process, by their cgroups."""
+    """Return the IDs of all containers whose cgroup has a process."""
     return {part for _, text in cgroups() for line in text.splitlines() for part in line.split("/") if len(part) == 64}
 
 
 def sleepers(cluster: Cluster) -> int:
-    """Processes of chaos containers of this cluster."""
+    """Return the processes of this cluster's test containers."""
     return sum(command_of(pid) == "sleep 1000000" for pid in processes_of(instance_id(cluster.data_dir)))
 
 
-def test_each_process_agrees_with_ps(own_real_cluster: Cluster):
+def test_reported_pids_match_the_process_table(own_real_cluster: Cluster):
     for actor in own_real_cluster.status()["actors"]:
         process = psutil.Process(actor["pid"])
         title = " ".join(process.cmdline())

@@ -1,12 +1,10 @@
-"""The kubelet dies at each of its effects, by seed: no container is lost, runs twice or is left behind; no mount stays.
+"""The kubelet crashes at seeded failpoints. No container is lost, runs twice or leaks, and no mount remains.
 
-A seed chooses a failpoint, how often it is passed before it strikes, and a second one while pods are deleted. With
-KUBUS_KUBELET_KILLS more seeds run than the few of every run; KUBUS_SEED names the first, to repeat a failure. A seed
-answers only for itself: what a failed one before it left is cleared away, and not held against it.
+A seed selects one failpoint for Pod startup, one for Pod deletion, and how often each is skipped. KUBUS_KUBELET_KILLS
+sets the number of seeds, and KUBUS_SEED the first one. Leftovers of a failed seed do not fail later seeds.
 
-What is promised, and so counted here: each container that shall run once has its first line run once, whenever the
-kubelet dies, for containerd ends a start that it was asked for. (Only a machine or a containerd that dies in the middle
-of a start may make it run a second time; never two at a time.)
+A container that should run once starts exactly once whenever the kubelet crashes, because containerd completes a
+requested start. Only a crash of the machine or of containerd during a start can run it again, and never concurrently.
 """
 
 import os
@@ -41,7 +39,7 @@ ENDING = (
 
 
 def pods_of(seed: int, marks: Path) -> dict[str, dict[str, Any]]:
-    """Return pods of every sort, whose containers write a line each time that they start."""
+    """Return various Pods whose containers write a line at each start."""
     write = f"echo $$ >> /marks/{seed}-"
     stay = "; trap 'exit 0' TERM; sleep 1000000 & wait"
     host = {"/marks": {"hostPath": {"path": str(marks)}}}
@@ -66,7 +64,7 @@ def starts(marks: Path, seed: int) -> dict[str, int]:
 
 
 def left_behind(cluster: Cluster) -> list[str]:
-    """Return what a node without pods still has of them."""
+    """Return the Pod resources that remain on a node without Pods."""
     return traces.of_pods(cluster.data_dir, "w1", cluster.inside([]))
 
 
@@ -86,7 +84,7 @@ def kubelet(own_real_cluster: Cluster):
 
 @pytest.fixture
 def left_before(own_real_cluster: Cluster, place: Space):
-    """What a failed seed before this one left for good. Pods of this one go, however it ends."""
+    """The leftovers of earlier failed seeds. This seed's Pods are always deleted afterwards."""
     yield set(left_behind(own_real_cluster))
     for left in place.list("pods"):
         place.delete("pods", left["metadata"]["name"], grace_s=0)
@@ -94,7 +92,7 @@ def left_before(own_real_cluster: Cluster, place: Space):
 
 
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEEDS))
-def test_a_kubelet_that_dies_leaves_nothing_undone(
+def test_kubelet_crash_leaves_no_work_unfinished(
     seed: int, own_real_cluster: Cluster, place: Space, kubelet: Victim, left_before: set[str], tmp_path: Path
 ):
     dice = random.Random(seed)
@@ -111,7 +109,7 @@ def test_a_kubelet_that_dies_leaves_nothing_undone(
     ("first", "second"),
     [("kubelet.image-layers-held", "containerd.Remove"), ("kubelet.image-mounted", "containerd.Remove.done")],
 )
-def test_a_kubelet_that_dies_over_an_image_that_is_a_volume(
+def test_kubelet_crash_during_an_image_volume_mount_leaks_nothing(
     first: str,
     second: str,
     own_real_cluster: Cluster,
@@ -136,9 +134,8 @@ def pods_live_and_go(
     at_start: tuple[str, int],
     at_end: tuple[str, int],
 ) -> bool:
-    """Start pods and remove them, with a kubelet that dies when it has passed a failpoint so often, both times.
-
-    Returns whether it did die both times.
+    """Create and delete Pods while the kubelet crashes at a failpoint in each phase. Return whether both crashes
+    happened.
     """
     (first, skip_first), (second, skip_second) = at_start, at_end
     pid = kubelet.arm(first, skip_first)

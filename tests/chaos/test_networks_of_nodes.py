@@ -1,8 +1,7 @@
-"""Cables pulled, proxies killed and nodes restarted under traffic: what is allowed flows again, what is forbidden never
-does. The same for what `kubus chaos` and the buttons of `kubus ui` do to nodes. That nothing is left afterwards is seen
-by the fixture.
+"""Under link loss, proxy kills and node restarts, allowed traffic recovers and denied traffic never flows.
 
-KUBUS_NETWORK_STORMS has more seeds of the random run, from KUBUS_SEED on, and KUBUS_STORM_S makes each longer.
+This includes the node faults of `kubus chaos` and `kubus ui`. KUBUS_NETWORK_STORMS sets the number of random runs,
+KUBUS_SEED the first seed, and KUBUS_STORM_S their duration.
 """
 
 import os
@@ -83,7 +82,7 @@ spec:
 
 @pytest.fixture(scope="module")
 def marks(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Where clients write a line for each answer: what they said before a restart counts, too."""
+    """A directory in which clients record each response, so that the counts survive restarts."""
     return tmp_path_factory.mktemp("marks")
 
 
@@ -102,13 +101,13 @@ def torn(marks: Path) -> Iterator[Cluster]:
 
 
 def came(marks: Path, name: str) -> int:
-    """How often a client was answered."""
+    """Return how many responses a client has received."""
     path = marks / name
     return path.read_text().count("came") if path.exists() else 0
 
 
 def flows_again(marks: Path, after: object) -> None:
-    """See that who is allowed is let in, and that who is not never was."""
+    """Wait until allowed traffic flows, and check that denied traffic never did."""
     before = came(marks, "friend")
     eventually(lambda: came(marks, "friend") > before + 1, f"the friend is let in again ({after})", 30)
     assert came(marks, "stranger") == 0, after
@@ -134,15 +133,15 @@ def restart(cluster: Cluster, node: str) -> None:
     kill(cluster, *(f"{role}@{node}" for role in ("proxy", "kubelet", "dns", "containerd")))
 
 
-def test_what_is_allowed_flows_again_and_what_is_forbidden_never_does(torn: Cluster, marks: Path):
+def test_allowed_traffic_recovers_and_denied_traffic_never_flows(torn: Cluster, marks: Path):
     flows_again(marks, "the start")
     for fault, node in ((pull, "w2"), (restart, "w2"), (kill_proxy, "w2"), (pull, "w1")):
         fault(torn, node)
         flows_again(marks, f"{fault.__name__} {node}")
 
 
-def test_what_chaos_does_to_nodes_takes_place_and_is_undone(torn: Cluster, marks: Path):
-    """From outside the cluster's namespace, as tests with the pytest plugin do it."""
+def test_chaos_node_faults_are_applied_and_reverted(torn: Cluster, marks: Path):
+    """The test runs outside the cluster's network namespace, as tests with the pytest plugin do."""
     faults = [Cut("w1", "to", 0.5), Cut("w1", "from", 0.5), Slow("w1", 64, 0.5), ContainerdDown("w1", 0.5)]
     faults += [DiskFull("state@m1", 0.5), NodeDown("w2", 0.5)]
     with kubus.connect(torn.data_dir) as cluster:
@@ -153,7 +152,7 @@ def test_what_chaos_does_to_nodes_takes_place_and_is_undone(torn: Cluster, marks
 
 
 def storm(seed: int, duration_s: float) -> list[Step]:
-    """Return what a seed does to the two nodes."""
+    """Return the faults that a seed selects for the two nodes."""
     dice, steps, at_s = random.Random(seed), [], 0.1
     while at_s < duration_s:
         node, for_s = dice.choice(("w1", "w2")), round(dice.uniform(0.5, 1.5), 1)
@@ -164,7 +163,7 @@ def storm(seed: int, duration_s: float) -> list[Step]:
 
 
 @pytest.mark.parametrize("seed", STORMS)
-def test_a_storm_of_the_network(seed: int, torn: Cluster, marks: Path):
+def test_policies_hold_under_random_network_faults(seed: int, torn: Cluster, marks: Path):
     with kubus.connect(torn.data_dir) as cluster:
         run = cluster.chaos(steps=storm(seed, STORM_S), duration_s=STORM_S)
     assert run.verdict is not None
@@ -172,7 +171,7 @@ def test_a_storm_of_the_network(seed: int, torn: Cluster, marks: Path):
     flows_again(marks, f"the storm of seed {seed}")
 
 
-def test_a_node_is_cut_off_and_joined_by_a_button(torn: Cluster, marks: Path):
+def test_dashboard_button_partitions_and_reconnects_a_node(torn: Cluster, marks: Path):
     with served(torn) as (address, server), opened(address) as page:
         page.get_by_role("row", name="w1 ready").wait_for()
         page.get_by_role("button", name="Cut off w1").press("Enter")

@@ -1,8 +1,7 @@
-"""What a node's pods go through without harm: containerd dies, the API server is away, the machine stops and starts.
+"""Pods survive a containerd crash, an API server outage and a reboot.
 
-Containers write a line into a file of the test each time that they start, so that each start is counted where nobody
-can lose it. KUBUS_API_AWAY_S makes the API server stay away for longer than in every run. KUBUS_NODE_STORMS has more
-seeds of the storm run, from KUBUS_SEED on.
+Containers record each start in a host file. KUBUS_API_AWAY_S extends the outage. KUBUS_NODE_STORMS sets the number of
+random runs, and KUBUS_SEED the first seed.
 """
 
 import contextlib
@@ -58,14 +57,14 @@ STAY = "; trap 'exit 0' TERM; sleep 1000000 & wait"
 
 
 class Marks:
-    """Starts of containers, as they wrote them down."""
+    """The container starts that were recorded in host files."""
 
     def __init__(self, folder: Path):
         self.folder = folder
         folder.chmod(0o777)
 
     def pod(self, name: str, script: str = STAY, **spec: object) -> Object:
-        """Return a pod whose container notes each start, and then runs a script."""
+        """Return a Pod whose container records each start and then runs a script."""
         sources = {
             "/marks": {"hostPath": {"path": str(self.folder)}},
             "/secret": {"secret": {"secretName": "s"}},
@@ -81,7 +80,7 @@ class Marks:
 
 @pytest.fixture(scope="module")
 def own_real_cluster() -> Iterator[Cluster]:
-    """A cluster whose containers wait for seconds only, however often they were killed."""
+    """A cluster whose restart back-off is capped at a few seconds."""
     need_real()
     options = "lease_renew_s: 2, max_container_restart_period_s: 2"
     yield from brought_up(real=True, config=REAL_CONFIG.replace("lease_renew_s: 2", options))
@@ -108,7 +107,7 @@ def marks(tmp_path: Path) -> Marks:
 
 @pytest.fixture(autouse=True)
 def nothing_left(own_real_cluster: Cluster, space: Space, control: Control):
-    """After each test its pods go, and leave nothing."""
+    """After each test, delete its Pods and check for leaks."""
     yield
     for left in space.list("pods"):
         space.delete("pods", left["metadata"]["name"])
@@ -126,7 +125,7 @@ def container_id(found: Object) -> str:
     return str(status_of(found)["containerID"]).removeprefix("containerd://")
 
 
-def test_containerd_dies_and_pods_go_on(own_real_cluster: Cluster, space: Space, control: Control, marks: Marks):
+def test_pods_survive_a_containerd_crash(own_real_cluster: Cluster, space: Space, control: Control, marks: Marks):
     count = "; i=0; while :; do i=$((i + 1)); echo line $i; sleep 0.1; done"
     calm_pod = marks.pod("calm", count, restartPolicy="Always")
     probe = {"exec": {"command": ["true"]}, "periodSeconds": 1, "failureThreshold": 1}
@@ -158,8 +157,8 @@ def test_containerd_dies_and_pods_go_on(own_real_cluster: Cluster, space: Space,
     assert space.api.json("GET", "/api/v1/nodes/w1")["metadata"]["name"] == "w1"
 
 
-def test_the_api_server_is_away(own_real_cluster: Cluster, space: Space, control: Control, marks: Marks):
-    """Containers go on and start again by policy; the kubelet may even die: statuses catch up."""
+def test_pods_survive_an_api_server_outage(own_real_cluster: Cluster, space: Space, control: Control, marks: Marks):
+    """Containers keep running and restart by policy, even if the kubelet crashes. Statuses catch up afterwards."""
     for made in (
         marks.pod("calm", restartPolicy="Always"),
         marks.pod("struck", restartPolicy="Always"),
@@ -183,7 +182,7 @@ def test_the_api_server_is_away(own_real_cluster: Cluster, space: Space, control
 
 
 def stop_machine(cluster: Cluster) -> None:
-    """End all that ends with a machine: processes, mounts, devices, rules, cgroups. What is on the disk stays."""
+    """Simulate a shutdown: remove processes, mounts, devices, rules and cgroups, but keep the disk."""
     places = containerd_paths(cluster.data_dir, "w1")
     status = cluster.status()
     pids = [status["supervisor"]["pid"], *(actor["pid"] for actor in status["actors"])]
@@ -203,7 +202,7 @@ def stop_machine(cluster: Cluster) -> None:
         assert aside.submit(end).result() == []
 
 
-def test_the_machine_stops_and_starts(own_real_cluster: Cluster, space: Space, marks: Marks):
+def test_pods_restart_after_a_reboot(own_real_cluster: Cluster, space: Space, marks: Marks):
     keep = "; echo $$ > /memory/file" + STAY
     for made in (
         marks.pod("always", keep, restartPolicy="Always"),
@@ -226,8 +225,8 @@ def test_the_machine_stops_and_starts(own_real_cluster: Cluster, space: Space, m
     assert found == {"always": 2, "onfailure": 2, "never": 1, "once": 1}
 
 
-def test_a_cgroup_that_belongs_to_no_pod_goes(own_real_cluster: Cluster):
-    """An OCI runtime that goes on when its kubelet and containerd died makes a pod's cgroup when the pod is gone."""
+def test_orphaned_pod_cgroup_is_removed(own_real_cluster: Cluster):
+    """An OCI runtime that outlives its kubelet and containerd can create a cgroup for a deleted Pod."""
     node = Cgroups(containerd_paths(own_real_cluster.data_dir, "w1").cgroup)
     uid = str(uuid.uuid4())
     node.make_pod(uid, Resources(), "BestEffort")
@@ -243,7 +242,7 @@ def shims_of(cluster: Cluster) -> list[psutil.Process]:
 
 
 def strike(dice: random.Random, cluster: Cluster, control: Control, space: Space, marks: Marks, number: int) -> None:
-    """Do one thing of a storm: pods come and go while what carries them is killed."""
+    """Perform one random action: create or delete a Pod, or kill a node component."""
     what = dice.choice(["make", "make", "make", "delete", "shim", "pause", KUBELET, CONTAINERD, "both", API])
     if what == "make":
         made = marks.pod(f"storm-{number}", restartPolicy=dice.choice(["Always", "OnFailure"]))
@@ -269,8 +268,10 @@ def strike(dice: random.Random, cluster: Cluster, control: Control, space: Space
 
 
 @pytest.mark.parametrize("seed", STORMS)
-def test_a_storm(seed: int, own_real_cluster: Cluster, space: Space, control: Control, marks: Marks):
-    """Whatever is killed in whichever order, pods come to rest as they shall be; `nothing_left` looks what stays."""
+def test_pods_converge_after_random_kills(
+    seed: int, own_real_cluster: Cluster, space: Space, control: Control, marks: Marks
+):
+    """The fixture `nothing_left` checks for leaks."""
     dice = random.Random(seed)
     for number in range(STROKES):
         with contextlib.suppress(AssertionError, OSError):  # the API server was killed, and refuses or cuts off

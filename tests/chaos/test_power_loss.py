@@ -1,7 +1,7 @@
-"""The power goes while a new cluster is minutes old: the disk has what was synced, and the next start does with that.
+"""A new cluster loses power, and restarts from the data that was synced to disk.
 
-The data directory is on a disk image of the test's own. ext4 can be told to drop all that it has not written yet, as it
-would be lost with the machine: see EXT4_IOC_SHUTDOWN in the kernel's fs/ext4/ioctl.c.
+The data directory is on an ext4 disk image. The ioctl EXT4_IOC_SHUTDOWN discards all unwritten data, as a power loss
+does.
 """
 
 import fcntl
@@ -48,7 +48,7 @@ spec:
 
 
 class Disk:
-    """A file system that can lose its power."""
+    """A file system on which a power loss can be simulated."""
 
     def __init__(self, at: Path):
         self.at, self._image = at, at.with_name(f"{at.name}.image")
@@ -67,7 +67,7 @@ class Disk:
             os.close(folder)
 
     def unmount(self) -> None:
-        """Wait for those who see it in namespaces of their own: it is the same file system until they are gone."""
+        """Unmount the file system, and wait until no other mount namespace uses it."""
         unmount = ["umount", self.at]
         eventually(lambda: subprocess.run(unmount, check=True), "nothing uses the disk any more")
         eventually(lambda: not self._devices(), "nobody has the disk any more")
@@ -97,7 +97,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 def inside(cluster: Cluster, work):
-    """Do something in the cluster's network."""
+    """Run a command in the cluster's network namespace."""
 
     def do():
         enter(cluster.namespace)
@@ -108,7 +108,7 @@ def inside(cluster: Cluster, work):
 
 
 def what_runs(cluster: Cluster) -> list[Action]:
-    """Return what there is that ends with a machine."""
+    """Return the cluster's resources that a power loss would remove."""
     config = recorded_config(cluster.data_dir)
     assert config is not None
     path = cluster.data_dir
@@ -130,7 +130,7 @@ def lose_power(cluster: Cluster) -> None:
     cluster.disk.mount()
 
 
-def test_a_cluster_that_has_just_begun_is_there_again(cluster: Cluster, tmp_path: Path):
+def test_new_cluster_recovers_from_a_power_loss(cluster: Cluster, tmp_path: Path):
     cluster.up()
     cluster.apply(POD)
     cluster.kubectl("create", "configmap", "kept")

@@ -1,4 +1,4 @@
-"""A kubelet that falls silent, as one on a machine that was cut off does: what the cluster thinks, and how it heals."""
+"""The cluster detects an unresponsive kubelet, and recovers when it returns."""
 
 import json
 import os
@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.real, pytest.mark.chaos, pytest.mark.timeout(180)]
 
 
 def pod(name: str, tolerated_s: int) -> str:
-    """A pod that stays on a node which is not reachable for so long."""
+    """Return a Pod that tolerates an unreachable node for the given time."""
     toleration = {"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": tolerated_s}
     keys = ("node.kubernetes.io/unreachable", "node.kubernetes.io/not-ready")
     container = {"name": "c", "image": "kubus.local/toolbox:latest", "command": ["sleep", "1000000"]}
@@ -34,7 +34,7 @@ def taints(cluster: Cluster) -> set[tuple[str, str]]:
     return {(taint["key"].removeprefix("node.kubernetes.io/"), taint["effect"]) for taint in found}
 
 
-def test_a_silent_node_is_noticed_and_all_heals_without_a_restart(own_real_cluster: Cluster):
+def test_unresponsive_node_is_detected_and_recovers_without_a_restart(own_real_cluster: Cluster):
     cluster = own_real_cluster
     cluster.apply(pod("calm", 0))
     eventually(lambda: condition(cluster, "pod", "calm", "Ready") == "True", "it is ready")

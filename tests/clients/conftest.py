@@ -1,4 +1,4 @@
-"""One simulated cluster for the clients of others, and a namespace of its own for each test."""
+"""One simulated cluster for third-party clients, with a namespace for each test."""
 
 import itertools
 from pathlib import Path
@@ -22,7 +22,7 @@ def kubeconfig(cluster: Cluster) -> str:
 
 @pytest.fixture
 def namespace(cluster: Cluster) -> str:
-    """A new namespace. Nobody waits for its end: the cluster goes with it."""
+    """A new namespace, which is removed only with the cluster."""
     name = f"client-{next(COUNTER)}"
     cluster.kubectl("create", "namespace", name)
     return name
@@ -30,7 +30,7 @@ def namespace(cluster: Cluster) -> str:
 
 @pytest.fixture(scope="session")
 def crontabs(cluster: Cluster) -> str:
-    """The definition of a custom resource with status and scale, and its API version."""
+    """A CRD with the status and scale subresources, and its API version."""
     cluster.kubectl("apply", "-f", str(Path(__file__).with_name("crontabs.yaml")))
     cluster.kubectl("wait", "--for=condition=established", "crd/crontabs.clients.example.com", "--timeout=10s")
     return "clients.example.com/v1"

@@ -1,6 +1,6 @@
-"""A kopf operator, as its users write them: a Site gets a Deployment and a Service, and says how it goes.
+"""A kopf operator that creates a Deployment and a Service for each Site, and reports their status.
 
-Run by test_kopf.py as `kopf run`. Each event of interest is a line on stdout.
+test_kopf.py runs it with `kopf run`, and reads its events from stdout.
 """
 
 import kopf

@@ -1,6 +1,6 @@
-"""exec, logs and port-forward by each client library, at a pod that runs; run by test_streams_of_clients.py.
+"""Runs exec, logs and port-forward with the client library that the argument names.
 
-The one argument is the client. It runs in a process of its own, inside the cluster's network.
+test_streams_of_clients.py starts it in the cluster's network namespace.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Helm installs, upgrades and rolls back a chart with hooks, a definition, and look-ups of what is there."""
+"""Helm installs, upgrades and rolls back a chart with hooks, a CRD and lookups."""
 
 import json
 import shutil
@@ -23,7 +23,7 @@ def helm(cluster: Cluster, namespace: str, tmp_path: Path, monkeypatch: pytest.M
     return lambda *words: cluster.run(program, "--namespace", namespace, *words).stdout
 
 
-def test_a_release_through_its_life(cluster, namespace, helm):
+def test_release_is_installed_upgraded_and_rolled_back(cluster, namespace, helm):
     def found(kind: str, name: str) -> dict:
         return cluster.get(kind, name, "-n", namespace)
 

@@ -1,4 +1,4 @@
-"""A kopf operator manages a custom resource through its life, over the death of the API server and of itself."""
+"""A kopf operator manages a custom resource across crashes of the API server and of the operator."""
 
 import json
 import subprocess
@@ -16,7 +16,7 @@ HERE = Path(__file__).parent
 
 
 class Operator:
-    """`kopf run` in a process of its own, and what it has said so far."""
+    """A `kopf run` process and its output so far."""
 
     def __init__(self, cluster: Cluster, namespace: str, output: Path) -> None:
         self._cluster, self._namespace, self._output = cluster, namespace, output
@@ -68,7 +68,7 @@ def site(name: str, replicas: int) -> str:
     return json.dumps({**made, "spec": {"replicas": replicas}})
 
 
-def test_a_resource_through_its_life(cluster: Cluster, namespace: str, operator: Operator):
+def test_operator_manages_a_resource_across_crashes(cluster: Cluster, namespace: str, operator: Operator):
     here = ("-n", namespace)
 
     def ready(name: str, count: int) -> bool:

@@ -1,4 +1,4 @@
-"""kr8s: objects that know their client, by what discovery says; waits, scales, labels, owners, custom resources."""
+"""The kr8s client: discovery, waiting, scaling, labels, owners and custom resources."""
 
 import asyncio
 
@@ -28,7 +28,7 @@ def test_discovery(api):
     assert api.lookup_kind("deploy") == ("deployment/v1.apps", "deployments", True) or api.lookup_kind("deploy")
 
 
-def test_the_life_of_an_object(api, namespace):
+def test_object_is_created_updated_and_deleted(api, namespace):
     made = ConfigMap(config_map("a", namespace, data={"k": "v"}), api=api)
     made.create()
     assert made.exists()
@@ -105,7 +105,7 @@ def test_a_custom_resource(api, namespace, crontabs):
         tab.patch({"spec": {"replicas": -1}})
 
 
-def test_what_is_refused_is_said(api, namespace):
+def test_api_errors_are_raised(api, namespace):
     with pytest.raises(kr8s.NotFoundError):
         Namespace.get("nowhere", api=api, timeout=0.1)
     with pytest.raises(kr8s.ServerError, match="already exists") as refused:

@@ -94,7 +94,7 @@ def test_the_dynamic_client_watches(anything, namespace):
     assert seen == ["ADDED", "MODIFIED", "DELETED"]
 
 
-def test_an_informer_goes_on_where_it_was_when_the_api_server_was_killed(api, cluster: Cluster, namespace):
+def test_informer_resumes_after_an_api_server_kill(api, cluster: Cluster, namespace):
     core = client.CoreV1Api(api)
     seen: list[tuple[str, str]] = []
     errors: list[object] = []
@@ -128,7 +128,7 @@ def test_an_informer_goes_on_where_it_was_when_the_api_server_was_killed(api, cl
 
 
 def _made(core: client.CoreV1Api, namespace: str, body: dict) -> bool:
-    """Create, whether or not an earlier try with an unknown outcome did."""
+    """Create an object, tolerating that an earlier attempt with an unknown outcome created it."""
     try:
         core.create_namespaced_config_map(namespace, body, _request_timeout=5)
     except ApiException as error:

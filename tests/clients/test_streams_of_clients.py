@@ -30,5 +30,5 @@ def talk(real_cluster: Cluster) -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize("client", ["kubernetes", "kubernetes-asyncio", "lightkube", "kr8s"])
-def test_streams(talk: Cluster, client: str):
+def test_client_library_runs_exec_logs_and_port_forward(talk: Cluster, client: str):
     assert talk.run(sys.executable, SCRIPT, client).stdout.endswith("done\n")

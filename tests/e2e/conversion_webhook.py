@@ -1,4 +1,4 @@
-"""A conversion webhook over HTTPS, as an operator would serve it: v1 has hostPort, v2 has host and port."""
+"""An HTTPS conversion webhook for a kind whose v1 has `hostPort` and whose v2 has `host` and `port`."""
 
 import base64
 import datetime
@@ -44,11 +44,11 @@ class _Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, format: str, *args: Any) -> None:
-        """Say nothing."""
+        """Suppress the request log."""
 
 
 class ConversionWebhook:
-    """Serves until `close`; `url` and `ca_bundle` are for the definition."""
+    """A server that runs until `close`. A CRD refers to it by `url` and `ca_bundle`."""
 
     def __init__(self) -> None:
         certificate, key = self_signed()

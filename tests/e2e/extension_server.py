@@ -1,6 +1,6 @@
-"""An API server to be put behind the cluster's own: a group with one resource, kept in memory.
+"""An extension API server with one in-memory resource.
 
-It believes only who comes with the front proxy's certificate, and remembers who it was told that asked.
+It accepts only the front proxy's client certificate, and records the user of each request.
 """
 
 import json
@@ -106,11 +106,11 @@ class _Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, format: str, *args: Any) -> None:
-        """Say nothing."""
+        """Suppress the request log."""
 
 
 class ExtensionServer:
-    """`pages`: what else it answers, by path."""
+    """The extension API server. `pages` has additional responses by path."""
 
     def __init__(self, front_proxy_ca: Path, name: str, pages: dict[str, Any] | None = None) -> None:
         certificate, key = self_signed(name)

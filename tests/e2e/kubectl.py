@@ -1,4 +1,4 @@
-"""kubectl in one namespace, for the tests of its commands."""
+"""Runs kubectl in one namespace."""
 
 import subprocess
 from typing import Any
@@ -17,7 +17,7 @@ class Kubectl:
     def said(
         self, *words: str, editor: str = "", environment: dict[str, str] | None = None, **options: Any
     ) -> subprocess.CompletedProcess[str]:
-        """Run a command, with `editor` as what edits files."""
+        """Run a command, with `editor` as the editor program."""
         settings = {"KUBE_EDITOR": editor} if editor else environment or {}
         prefix = ["env", *(f"{name}={value}" for name, value in settings.items())] if settings else []
         return self.cluster.run(*prefix, "kubectl", "-n", self.namespace, *words, **options)
@@ -26,5 +26,5 @@ class Kubectl:
         return self.cluster.get("-n", self.namespace, *words)
 
     def refused(self, *words: str, **options: Any) -> str:
-        """Run a command that must fail, and return what it complained of."""
+        """Run a command that must fail, and return its error output."""
         return self.said(*words, status=1, **options).stderr

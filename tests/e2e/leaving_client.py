@@ -1,6 +1,6 @@
-"""Copies files into a pod as many clients do: sends an archive to a `tar` in there, and leaves without reading a word.
+"""A client that copies files into a Pod by sending an archive to `tar` and disconnecting without reading.
 
-Arguments: a protocol, and how it leaves: `closes` the WebSocket, or `breaks-off`. Prints the SHA-256 of all the files.
+The arguments are the protocol and how to disconnect (`closes` or `breaks-off`). It prints the SHA-256 of the files.
 """
 
 import hashlib

@@ -24,11 +24,11 @@ class Manual:
         self.machines = machines
 
     def do(self, example: str) -> list[str]:
-        """Type the commands of an example; return what they said."""
+        """Run the commands of an example and return their output."""
         return [self.type(machine, command) for machine, command in COMMAND.findall(example)]
 
     def type(self, machine: str, command: str, status: int | None = 0) -> str:
-        """Return what a command said; its exit status is any where it is None."""
+        """Run a command and return its output. If `status` is None, any exit status is accepted."""
         words = shlex.split(command)
         if words[0] == "kubus":
             words = installed.command(*words[1:])
@@ -48,7 +48,7 @@ class Manual:
         return done.stdout + done.stderr
 
     def lose(self, machine: str) -> None:
-        """Its power fails, and its disk is gone."""
+        """Simulate the loss of a machine and its disk."""
         at = self.machines[machine]
         processes = at.processes()
         at.signal_all(signal.SIGKILL)
@@ -61,7 +61,7 @@ class Manual:
         return {actor: at.process_of(actor).pid for actor in at.actors}
 
     def refused(self, worker: str, *masters: str) -> bool:
-        """Whether none of these masters answers a worker any more, which still runs."""
+        """Return whether all these control-plane nodes reject a worker that is still running."""
         ask = 'api.request \'{"verb": "GET", "path": "/livez"}\' --timeout 0.5'
         said = [self.type(worker, f"kubus call apiserver@{name} {ask}", status=None) for name in masters]
         return all("does not trust this actor's key" in each for each in said)

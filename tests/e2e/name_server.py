@@ -1,6 +1,6 @@
-"""A name server as others run one, for tests: knows a few names, and prints each question that it is asked.
+"""A fake upstream DNS server that knows a few names and prints each query.
 
-`python name_server.py ADDRESS` answers at port 53 there, by UDP and TCP, until its end.
+`python name_server.py ADDRESS` serves UDP and TCP on port 53 of that address.
 """
 
 import asyncio

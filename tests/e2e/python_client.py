@@ -1,7 +1,7 @@
-"""The official Python client at work; run by test_python_client.py inside the cluster's network.
+"""Exercises the official Python client. test_python_client.py runs it in the cluster's network namespace.
 
-Commands: `tour` creates, lists, watches, patches and deletes; `watch COUNT` prints the names of configmaps whose
-creation a watch reports, resuming after every loss, until COUNT were seen.
+The command `tour` creates, lists, watches, patches and deletes. `watch COUNT` prints the names of COUNT new ConfigMaps,
+and resumes the watch after each disconnection.
 """
 
 import json

@@ -17,5 +17,5 @@ spec:
 
 
 def sleepers(data_dir: Path) -> list[int]:
-    """Return the pids of the pod's process, of the cluster that lives at a path."""
+    """Return the PIDs of the Pod's process in the cluster with this data directory."""
     return [pid for pid in processes_of(instance_id(data_dir)) if command_of(pid) == "sleep 100000"]

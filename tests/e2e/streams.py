@@ -30,7 +30,7 @@ def background(cluster: Cluster, *command: str, **options) -> Iterator[subproces
 
 
 class Terminal:
-    """A command on a pseudo terminal, as a person would run it."""
+    """A command that runs on a pseudo-terminal."""
 
     def __init__(self, cluster: Cluster, *command: str, rows: int, columns: int):
         self._master, slave = pty.openpty()
@@ -49,7 +49,7 @@ class Terminal:
         os.write(self._master, text)
 
     def has_size(self, size: str) -> bool:
-        """Ask the shell that runs there for its size, which arrives by a way of its own."""
+        """Query the remote shell for its terminal size, which is sent on a separate stream."""
         self.text = b""
         self.type(b"stty size; echo do''ne\n")
         self.until(b"done\r\n")

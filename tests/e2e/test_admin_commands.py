@@ -148,7 +148,7 @@ def test_a_service_command_waits_for_the_lock(tmp_path, monkeypatch, name):
 
 
 @pytest.mark.parametrize(("name", "parameter"), OUTPUTS)
-def test_a_file_of_the_user_s_is_not_overwritten(simulated_cluster: Cluster, tmp_path, name, parameter):
+def test_existing_user_file_is_not_overwritten(simulated_cluster: Cluster, tmp_path, name, parameter):
     file, directory = tmp_path / "notes.json", tmp_path / "context"
     file.write_text('{"notes": "mine"}')
     directory.mkdir()

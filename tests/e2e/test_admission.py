@@ -1,4 +1,4 @@
-"""Admission as users meet it: kubectl against real control-plane processes, webhooks behind real TLS."""
+"""Admission control with kubectl, real control-plane processes and webhooks over TLS."""
 
 import base64
 import json
@@ -26,7 +26,7 @@ def webhooks(tmp_path_factory) -> Iterator[WebhookServer]:
 
 @pytest.fixture
 def namespace(simulated_cluster: Cluster, request) -> Iterator[str]:
-    """A namespace of the test's own, gone afterwards with the webhooks that were made for it."""
+    """A namespace that is deleted after the test, together with the test's webhooks."""
     name = request.node.name.removeprefix("test_").replace("_", "-")[:50]
     simulated_cluster.kubectl("create", "namespace", name)
     yield name
@@ -66,8 +66,8 @@ def data_of(cluster: Cluster, namespace: str, name: str) -> dict[str, str]:
     return cluster.get("-n", namespace, "configmap", name).get("data", {})
 
 
-def test_deny(simulated_cluster, webhooks, namespace):
-    """AdmissionWebhook: a validating webhook refuses creation, update and deletion, in its own words."""
+def test_validating_webhook_denies_requests(simulated_cluster, webhooks, namespace):
+    """AdmissionWebhook: a validating webhook denies creates, updates and deletes with its own message."""
     webhooks.answers["/deny.e2e.test"] = deny("this webhook denies all requests")
     rules = [{"apiGroups": ["*"], "apiVersions": ["*"], "resources": ["configmaps"], "operations": ["*"]}]
     config_map(simulated_cluster, namespace, "before", "a=b")
@@ -79,7 +79,7 @@ def test_deny(simulated_cluster, webhooks, namespace):
         assert "denied the request" in done.stderr
 
 
-def test_fail_closed(simulated_cluster, webhooks, namespace):
+def test_unreachable_fail_closed_webhook_rejects_requests(simulated_cluster, webhooks, namespace):
     """AdmissionWebhook: should unconditionally reject operations on fail closed webhook (no CA bundle)."""
     config = webhooks.client_config("/allow", trusted=False)
     closed = hook(webhooks, "closed.e2e.test", namespace, clientConfig=config, failurePolicy="Fail")
@@ -89,8 +89,8 @@ def test_fail_closed(simulated_cluster, webhooks, namespace):
     assert "x509: certificate signed by unknown authority" in said
 
 
-def test_connections_are_kept(simulated_cluster, webhooks, namespace):
-    """A webhook is called over one connection, not a new one each time; warnings reach kubectl's user."""
+def test_webhook_connection_is_reused(simulated_cluster, webhooks, namespace):
+    """Calls to a webhook share one connection, and kubectl prints the webhook's warnings."""
     webhooks.answers["/warn.e2e.test"] = lambda request: {"allowed": True, "warnings": ["mind the gap"]}
     own = ("-n", namespace, "wait", "--for=create", "configmap/kube-root-ca.crt", "--timeout=30s")
     simulated_cluster.kubectl(*own)  # or the webhook would be called for it, too
@@ -102,7 +102,7 @@ def test_connections_are_kept(simulated_cluster, webhooks, namespace):
     assert webhooks.connections == before
 
 
-def test_a_webhook_behind_a_service_without_endpoints(simulated_cluster, webhooks, namespace):
+def test_webhook_service_without_endpoints_fails_the_request(simulated_cluster, webhooks, namespace):
     simulated_cluster.kubectl("-n", namespace, "create", "service", "clusterip", "hook", "--tcp=443:8443")
     service = {"service": {"name": "hook", "namespace": namespace, "path": "/x"}}
     configure(simulated_cluster, "Validating", "s", hook(webhooks, "svc.e2e.test", namespace, clientConfig=service))
@@ -114,8 +114,8 @@ def used(cluster: Cluster, namespace: str) -> dict[str, str]:
     return cluster.get("-n", namespace, "resourcequota", "q").get("status", {}).get("used", {})
 
 
-def test_a_quota_holds_against_many_at_once(simulated_cluster, namespace):
-    """Creations at the same time never exceed, and a ReplicaSet says why its pods are missing."""
+def test_concurrent_creates_do_not_exceed_a_quota(simulated_cluster, namespace):
+    """A ReplicaSet also reports the quota as the reason for its missing Pods."""
     in_namespace = ("-n", namespace)
     simulated_cluster.kubectl(*in_namespace, "create", "quota", "q", "--hard=pods=3,count/configmaps=5")
     own = {"pods": "0", "count/configmaps": "1"}
@@ -137,8 +137,7 @@ def test_a_quota_holds_against_many_at_once(simulated_cluster, namespace):
     eventually(lambda: used(simulated_cluster, namespace)["pods"] == "1", "two pods are given back")
 
 
-def test_pod_security(simulated_cluster, namespace):
-    """Pod Security Standards by namespace labels."""
+def test_namespace_labels_enforce_pod_security(simulated_cluster, namespace):
     enforce = "pod-security.kubernetes.io/enforce=restricted"
     simulated_cluster.kubectl("label", "namespace", namespace, enforce)
     done = simulated_cluster.run("kubectl", "-n", namespace, "run", "p", "--image=i", status=1)
@@ -191,8 +190,8 @@ spec:
 """
 
 
-def test_policies(simulated_cluster, namespace):
-    """ValidatingAdmissionPolicy and MutatingAdmissionPolicy, with server-side apply and kubectl's words."""
+def test_admission_policies_validate_and_mutate(simulated_cluster, namespace):
+    """ValidatingAdmissionPolicy and MutatingAdmissionPolicy, with server-side apply and kubectl's messages."""
     simulated_cluster.kubectl("apply", "--server-side", "-f", "-", stdin=POLICIES.replace("NAMESPACE", namespace))
     in_namespace = ("-n", namespace)
     simulated_cluster.kubectl(*in_namespace, "create", "deployment", "web", "--image=i", "--replicas=2")
@@ -210,7 +209,7 @@ def test_policies(simulated_cluster, namespace):
                              table.split()[-1]]  # fmt: skip
 
 
-def test_deny_attach_and_exec(simulated_cluster, webhooks, namespace):
+def test_webhook_denies_attach_and_exec(simulated_cluster, webhooks, namespace):
     """AdmissionWebhook: should be able to deny attaching pod."""
     webhooks.answers["/connect.e2e.test"] = deny("attaching to pod 'to-be-attached-pod' is not allowed")
     rules = [{"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods/attach", "pods/exec"],
@@ -240,7 +239,7 @@ spec:
 """
 
 
-def test_a_token_in_a_real_pod(real_cluster):
+def test_real_pod_has_a_valid_service_account_token(real_cluster):
     """ServiceAccounts: should mount an API token into pods: token, CA and namespace, and the token is good."""
     real_cluster.kubectl("apply", "-f", "-", stdin=TOKEN_READER)
     real_cluster.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", "pod/reader", "--timeout=60s")

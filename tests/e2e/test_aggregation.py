@@ -1,4 +1,4 @@
-"""An API server behind the cluster's own: found by discovery, asked in the name of who asks, missed when it is away."""
+"""API aggregation: discovery of an extension API server, forwarding of the user, and unavailability."""
 
 import base64
 import json
@@ -18,14 +18,14 @@ def condition(cluster: Cluster) -> tuple[str, str]:
     return next(((one["status"], one["reason"]) for one in found if one["type"] == "Available"), ("", ""))
 
 
-def test_our_own_groups_are_local(simulated_cluster: Cluster):
+def test_built_in_groups_are_local_api_services(simulated_cluster: Cluster):
     cluster = simulated_cluster
     eventually(lambda: "v1.apps" in cluster.kubectl("get", "apiservices", "-o", "name"), "local API services")
     found = cluster.get("apiservice", "v1.apps")
     assert found["status"]["conditions"][0]["reason"] == "Local"
 
 
-def test_a_server_behind_ours(simulated_cluster: Cluster):
+def test_requests_are_forwarded_to_an_extension_server(simulated_cluster: Cluster):
     """aggregator-supports-the-sample-apiserver."""
     cluster = simulated_cluster
     server = ExtensionServer(cluster.data_dir / "pki" / "front-proxy-ca.crt", "sample.default.svc")
@@ -57,7 +57,7 @@ def test_a_server_behind_ours(simulated_cluster: Cluster):
     assert "NotFound" in done.stderr
 
 
-def test_a_server_that_is_not_there(simulated_cluster: Cluster):
+def test_missing_extension_server_is_unavailable(simulated_cluster: Cluster):
     cluster = simulated_cluster
     missing = _api_service(None)
     missing["spec"]["service"]["name"] = "nobody"

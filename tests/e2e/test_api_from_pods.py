@@ -1,4 +1,4 @@
-"""What runs in a pod speaks to the API server as an operator does, with the config that `kubus up` has by default."""
+"""Pods reach the API server through its Service, with the default config of `kubus up`."""
 
 import json
 import subprocess
@@ -46,7 +46,7 @@ def pid_in(cluster: Cluster, pod: str) -> int:
     return processes_of(container)[0]
 
 
-def test_a_pod_asks_for_what_its_account_may_see(default_cluster):
+def test_pod_reads_what_its_service_account_allows(default_cluster):
     cluster = default_cluster
     cluster.kubectl("create", "rolebinding", "see", "--clusterrole=view", "--serviceaccount=default:default")
     cluster.apply(POD)
@@ -67,8 +67,8 @@ def test_a_pod_asks_for_what_its_account_may_see(default_cluster):
     assert [pod["metadata"]["name"] for pod in pods["items"]] == ["operator"]
 
 
-def test_nobody_else_reaches_the_api_server_by_its_service(default_cluster):
-    """A neighbour of this machine that routes the service network here, as any may."""
+def test_other_machines_cannot_reach_the_api_service(default_cluster):
+    """Any neighboring machine can add a route for the Service network through this one."""
     cluster, other = default_cluster, f"{default_cluster.namespace}-other"
     subprocess.run(["ip", "netns", "add", other], check=True)
     try:

@@ -1,4 +1,4 @@
-"""An API server of several processes: one port, one API, and what one has written the other has too."""
+"""An API server with several processes that share one port and serve consistent data."""
 
 import http.client
 import json
@@ -32,7 +32,7 @@ def cluster():
 
 
 def ask(target: Target, verb: str, path: str, body: object = None) -> int:
-    """One request on a connection of its own, which the kernel deals to one of the processes."""
+    """Send one request on a new connection, which the kernel assigns to one of the processes."""
     connection = http.client.HTTPSConnection(target.host, target.port, context=target.tls, timeout=20)
     connection.request(verb, path, json.dumps(body) if body else None, {"Content-Type": "application/json"})
     status = connection.getresponse().status

@@ -1,4 +1,4 @@
-"""kubectl attach to a terminal, whose size changes and whose client leaves; kubectl cp of what has an odd name."""
+"""kubectl attach with terminal resizing and disconnection, and kubectl cp with unusual file names."""
 
 import json
 import os
@@ -38,7 +38,7 @@ def cluster(real_cluster: Cluster) -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize("environment", ["A=b", "KUBECTL_REMOTE_COMMAND_WEBSOCKETS=false"], ids=["websocket", "spdy"])
-def test_a_container_s_terminal_has_the_size_of_its_client_s(cluster: Cluster, environment: str):
+def test_container_terminal_follows_the_client_size(cluster: Cluster, environment: str):
     command = ("env", environment, "kubectl", *SPACE, "attach", "-it", "talk", "-c", "shell")
     terminal = Terminal(cluster, *command, rows=31, columns=97)
     terminal.until(b"enter")  # kubectl's hint, before it attaches
@@ -52,7 +52,7 @@ def test_a_container_s_terminal_has_the_size_of_its_client_s(cluster: Cluster, e
     assert {one["name"]: one["restartCount"] for one in status} == {"shell": 0, "listener": 0}
 
 
-def test_a_container_hears_a_client_that_says_its_word_and_leaves(cluster: Cluster):
+def test_container_receives_input_from_a_client_that_disconnects(cluster: Cluster):
     for word in ("one", "two"):
         command = ("kubectl", *SPACE, "attach", "-i", "-q", "talk", "-c", "listener")
         with background(cluster, *command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
@@ -67,7 +67,7 @@ def test_a_container_hears_a_client_that_says_its_word_and_leaves(cluster: Clust
         eventually(lambda heard=heard, logs=logs: heard in cluster.kubectl(*logs), "it is heard")
 
 
-def test_copying_what_has_an_odd_name_there_and_back(cluster: Cluster, tmp_path: Path):
+def test_files_with_unusual_names_are_copied_in_both_directions(cluster: Cluster, tmp_path: Path):
     source = tmp_path / "some files"
     (source / "a folder").mkdir(parents=True)
     for name in ODD_NAMES:

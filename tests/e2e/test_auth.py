@@ -1,4 +1,4 @@
-"""Who may do what, as kubectl sees it: certificates, tokens, access reviews, audit, fairness; real control plane."""
+"""Authentication, authorization, audit logging and flow control, with kubectl and a real control plane."""
 
 import base64
 import http.client
@@ -53,7 +53,7 @@ def pem_of(key) -> bytes:
 
 
 class Https:
-    """Requests as they are, with a token or a certificate."""
+    """Sends raw HTTPS requests with a token or a client certificate."""
 
     def __init__(self, cluster: Cluster, token: str = "", certificate: str = "", key: str = "") -> None:
         config = yaml.safe_load((cluster.data_dir / "kubeconfig").read_text())
@@ -76,7 +76,7 @@ def apply_json(cluster: Cluster, obj: dict) -> None:
     cluster.kubectl("create", "-f", "-", stdin=json.dumps(obj))
 
 
-def test_a_certificate_by_csr_lets_its_owner_in(cluster: Cluster, tmp_path: Path):
+def test_certificate_from_a_csr_authenticates(cluster: Cluster, tmp_path: Path):
     """Certificates API [Privileged:ClusterAdmin] should support CSR API operations [Conformance]"""
     key = new_key()
     pem = request_pem("jane", ("developers",), (), key)
@@ -103,7 +103,7 @@ def test_a_certificate_by_csr_lets_its_owner_in(cluster: Cluster, tmp_path: Path
     cluster.kubectl("--kubeconfig", str(tmp_path / "kubeconfig"), *by, "get", "pods")
 
 
-def test_denied_and_wrong_requests_get_nothing(cluster: Cluster):
+def test_denied_and_invalid_csrs_get_no_certificate(cluster: Cluster):
     apply_json(cluster, signing_request("denied", "kubernetes.io/kube-apiserver-client", request_pem("eve")))
     cluster.kubectl("certificate", "deny", "denied")
     assert "Denied" in cluster.kubectl("get", "csr", "denied")
@@ -147,7 +147,7 @@ def test_a_kubelet_joins_by_bootstrap_token_and_its_request_is_approved(cluster:
     assert cluster.get("csr", "joining")["spec"]["username"] == "system:bootstrap:abcdef"
 
 
-def test_tokens_of_service_accounts(cluster: Cluster):
+def test_service_account_tokens_authenticate(cluster: Cluster):
     cluster.kubectl("create", "serviceaccount", "robot")
     token = cluster.kubectl("create", "token", "robot", "--duration=10m").strip()
     who = cluster.kubectl("auth", "whoami", "--token", token, "-o", "json", "--kubeconfig", _without_user(cluster))
@@ -163,7 +163,7 @@ def test_tokens_of_service_accounts(cluster: Cluster):
     assert eventually(lambda: Https(cluster, token).get("/api")[0] == 401, "the token dies with its account")
 
 
-def test_a_token_secret_is_filled_and_goes_with_its_account(cluster: Cluster):
+def test_token_secret_is_populated_and_deleted_with_its_account(cluster: Cluster):
     cluster.kubectl("create", "serviceaccount", "old")
     metadata = {"name": "old-token", "annotations": {"kubernetes.io/service-account.name": "old"}}
     kind = "kubernetes.io/service-account-token"
@@ -199,7 +199,7 @@ def test_can_i_and_impersonation(cluster: Cluster):
     assert cluster.kubectl("auth", "can-i", "*", "*").strip() == "yes"
 
 
-def test_reconcile_and_escalation(cluster: Cluster):
+def test_auth_reconcile_works_and_escalation_is_denied(cluster: Cluster):
     role = {
         "kind": "Role",
         "apiVersion": "rbac.authorization.k8s.io/v1",
@@ -217,7 +217,7 @@ def test_reconcile_and_escalation(cluster: Cluster):
     cluster.kubectl("create", "role", "y", "--verb=get", "--resource=pods", "--as=bob")
 
 
-def test_strangers_learn_health_and_version_only(cluster: Cluster):
+def test_anonymous_users_read_only_health_and_version(cluster: Cluster):
     stranger = Https(cluster)
     assert [stranger.get(path)[0] for path in ("/healthz", "/livez", "/readyz", "/version")] == [200] * 4
     assert [stranger.get(path)[0] for path in ("/api", "/metrics", "/readyz/ping")] == [401] * 3
@@ -226,7 +226,7 @@ def test_strangers_learn_health_and_version_only(cluster: Cluster):
     assert "[+]ping ok" in cluster.kubectl("get", "--raw", "/livez?verbose")
 
 
-def test_flow_control_is_there_and_answers_say_so(cluster: Cluster):
+def test_responses_name_their_flow_schema(cluster: Cluster):
     """API priority and fairness should support FlowSchema API operations [Conformance]"""
     listed = eventually(
         lambda: [line for line in cluster.kubectl("get", "flowschemas").splitlines() if "False" in line][12:],
@@ -242,7 +242,7 @@ def test_flow_control_is_there_and_answers_say_so(cluster: Cluster):
     assert "apiserver_request_duration_seconds_bucket" in metrics and "process_resident_memory_bytes" in metrics
 
 
-def test_the_audit_log_tells_what_the_policy_says(cluster: Cluster):
+def test_audit_log_follows_the_policy(cluster: Cluster):
     cluster.kubectl("create", "configmap", "audited", "--from-literal=a=b")
     cluster.kubectl("create", "secret", "generic", "hidden", "--from-literal=password=swordfish")
 
@@ -262,8 +262,8 @@ def test_the_audit_log_tells_what_the_policy_says(cluster: Cluster):
     assert "swordfish" not in (cluster.data_dir / "logs" / "audit.log").read_text()
 
 
-def test_an_api_server_stops_in_good_order(cluster: Cluster):
-    """Requests that are being worked on are answered; the next ones find a new process."""
+def test_api_server_shuts_down_gracefully(cluster: Cluster):
+    """Requests in flight complete, and later requests reach a new process."""
     cluster.kubus("restart", "apiserver@m1")
     eventually(lambda: cluster.run("kubectl", "get", "--raw", "/readyz", status=None).returncode == 0, "it is back")
     assert "graceful shutdown timed out" not in (cluster.data_dir / "logs" / "apiserver@m1.log").read_text()

@@ -1,4 +1,4 @@
-"""kubectl autoscale on simulated nodes, whose pods say by annotation what they use."""
+"""kubectl autoscale on simulated nodes, where annotations set the Pods' resource usage."""
 
 import base64
 import json
@@ -29,7 +29,7 @@ def deployment(cpu: str) -> str:
     return json.dumps({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "busy"}, "spec": spec})
 
 
-def test_a_busy_deployment_grows(kubectl: Kubectl):
+def test_deployment_under_load_scales_up(kubectl: Kubectl):
     kubectl("create", "-f", "-", stdin=deployment("150m"))
     kubectl("autoscale", "deployment", "busy", "--cpu=50%", "--min=1", "--max=4")
     eventually(lambda: kubectl.get("deployment", "busy")["status"].get("readyReplicas") == 3, "three for 150%", 90)
@@ -47,7 +47,7 @@ CUSTOM, EXTERNAL = "custom.metrics.k8s.io", "external.metrics.k8s.io"
 
 
 def pages(namespace: str) -> dict:
-    """What an adapter of metrics answers: an object's value, and one from outside."""
+    """Return the responses of a metrics adapter for an Object metric and an External metric."""
     described = {"kind": "Service", "name": "front"}
     found = {
         f"{CUSTOM}/v1beta2/namespaces/{namespace}/services/front/requests": {
@@ -70,7 +70,7 @@ def api_service(server: ExtensionServer, group: str, version: str) -> dict:
     return {**kind, "metadata": {"name": f"{version}.{group}"}, "spec": spec}
 
 
-def test_custom_and_external_metrics_of_an_adapter(kubectl: Kubectl):
+def test_autoscaler_uses_custom_and_external_metrics(kubectl: Kubectl):
     authority = kubectl.cluster.data_dir / "pki" / "front-proxy-ca.crt"
     server = ExtensionServer(authority, "adapter.autoscaling.svc", pages(kubectl.namespace))
     service = {"type": "ExternalName", "externalName": "localhost", "ports": [{"port": server.port}]}

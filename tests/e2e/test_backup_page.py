@@ -85,7 +85,7 @@ def cluster(request) -> Iterator[Cluster]:
 @pytest.mark.real
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("cluster", ["real"], indirect=True)
-def test_one_machine(cluster: Cluster, tmp_path: Path):
+def test_backup_and_restore_on_one_machine(cluster: Cluster, tmp_path: Path):
     save, restore = examples("backup.md", "Back up and restore one machine")
     cluster.up()
     terminal = Terminal(cluster, tmp_path)
@@ -107,7 +107,7 @@ def test_one_machine(cluster: Cluster, tmp_path: Path):
 
 @pytest.mark.real
 @pytest.mark.timeout(900)
-def test_several_machines():
+def test_backup_and_restore_on_several_machines():
     need_real()
     save, purge, restore, start = examples("backup.md", "Back up and restore several machines")
     with booted(("m1", "m2", "m3", "w1"), releases.current()) as hosts:

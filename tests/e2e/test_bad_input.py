@@ -1,4 +1,4 @@
-"""What the user gets wrong is said clearly, in Kubernetes' words, and nothing stored is lost."""
+"""Invalid input gets a clear error in Kubernetes' wording, and stored objects are unaffected."""
 
 import json
 import re
@@ -14,7 +14,7 @@ CONFIG_MAP = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kep
 
 @pytest.fixture(scope="module", autouse=True)
 def kept(simulated_cluster: Cluster):
-    """An object that must be there, unchanged, after all that nonsense."""
+    """An object that must be unchanged after all the invalid requests."""
     made = json.loads(simulated_cluster.kubectl("create", "-f", "-", "-o", "json", stdin=json.dumps(CONFIG_MAP)))
     yield
     assert simulated_cluster.get("configmap", "kept") == made
@@ -26,7 +26,7 @@ def refused(cluster: Cluster, manifest: str, *words: str) -> str:
     return done.stderr
 
 
-def test_a_manifest_that_is_not_yaml(simulated_cluster):
+def test_invalid_yaml_is_rejected(simulated_cluster):
     assert "error converting YAML to JSON" in refused(simulated_cluster, "a: [1, 2")
 
 
@@ -52,28 +52,28 @@ def test_every_invalid_field_is_named(simulated_cluster):
         assert field in said
 
 
-def test_an_unknown_kind(simulated_cluster):
+def test_unknown_kind_is_rejected(simulated_cluster):
     said = refused(simulated_cluster, "{apiVersion: v1, kind: Gadget, metadata: {name: g}}")
     assert 'no matches for kind "Gadget" in version "v1"' in said
 
 
-def test_a_missing_namespace(simulated_cluster):
+def test_missing_namespace_is_reported(simulated_cluster):
     manifest = json.dumps(CONFIG_MAP | {"metadata": {"name": "x", "namespace": "nowhere"}})
     assert 'namespaces "nowhere" not found' in refused(simulated_cluster, manifest, "create", "-f", "-")
 
 
-def test_a_wrong_resource_version(simulated_cluster):
+def test_stale_resource_version_conflicts(simulated_cluster):
     manifest = json.dumps(CONFIG_MAP | {"metadata": {"name": "kept", "resourceVersion": "1"}, "data": {"a": "2"}})
     said = refused(simulated_cluster, manifest, "replace", "-f", "-")
     assert "the object has been modified; please apply your changes to the latest version" in said
 
 
-def test_what_exists_already(simulated_cluster):
+def test_duplicate_create_is_rejected(simulated_cluster):
     said = refused(simulated_cluster, json.dumps(CONFIG_MAP), "create", "-f", "-")
     assert 'configmaps "kept" already exists' in said
 
 
-def test_what_is_not_there(simulated_cluster):
+def test_missing_object_is_not_found(simulated_cluster):
     assert '(NotFound): pods "ghost" not found' in refused(simulated_cluster, "", "get", "pod", "ghost")
 
 
@@ -111,7 +111,7 @@ def test_a_config_with_a_typo_names_file_and_key(simulated_cluster, tmp_path):
     assert "port" in said
 
 
-def test_a_port_that_is_taken_is_named(simulated_cluster, tmp_path):
+def test_port_in_use_is_reported(simulated_cluster, tmp_path):
     port = _server(simulated_cluster).rsplit(":", 1)[1]
     config = tmp_path / "taken.yaml"
     config.write_text(simulated_cluster.config.read_text().replace("port: 0", f"port: {port}"))

@@ -1,4 +1,4 @@
-"""Certificates renewed under a running cluster: new ones are shown, and no connection is lost."""
+"""Certificates are renewed in a running cluster without dropping connections."""
 
 import datetime
 import http.client
@@ -35,7 +35,7 @@ def connect(cluster: Cluster) -> http.client.HTTPSConnection:
 
 
 def served(connection: http.client.HTTPSConnection) -> tuple[int, str]:
-    """Ask for something, and return the status and the serial number of the server's certificate."""
+    """Send a request, and return the status code and the serial number of the server's certificate."""
     connection.request("GET", "/api/v1/namespaces")
     response = connection.getresponse()
     response.read()
@@ -43,7 +43,7 @@ def served(connection: http.client.HTTPSConnection) -> tuple[int, str]:
     return response.status, str(dict(connection.sock.getpeercert() or {})["serialNumber"])
 
 
-def test_renewed_certificates_are_taken_up_without_a_lost_connection(cluster: Cluster):
+def test_renewed_certificates_are_served_without_dropping_connections(cluster: Cluster):
     old = connect(cluster)
     status, serial = served(old)
     pid = cluster.actor("apiserver@m1")["pid"]
@@ -61,7 +61,7 @@ def test_renewed_certificates_are_taken_up_without_a_lost_connection(cluster: Cl
     assert "renewed automatically" in doctor
 
 
-def test_tokens_are_good_after_their_key_was_changed(cluster: Cluster):
+def test_tokens_stay_valid_after_key_rotation(cluster: Cluster):
     def who(token: str) -> str:
         server = cluster.kubectl("config", "view", "--minify", "-o", "jsonpath={.clusters[0].cluster.server}")
         authority = f"--certificate-authority={cluster.data_dir / 'pki' / 'ca.crt'}"

@@ -1,4 +1,4 @@
-"""A config that names other nodes than before: refused where something would be lost, and what is told to do works."""
+"""A config with changed nodes is rejected if it would lose data, and the error's advice works."""
 
 from collections.abc import Iterator
 
@@ -41,7 +41,7 @@ def refusal(cluster: Cluster, config: str) -> str:
     return cluster.kubus("up", "--config", str(cluster.config), "--detach", status=exits.BAD_CONFIG).stderr
 
 
-def test_a_renamed_master_takes_its_objects_along(simulated: Cluster, tmp_path):
+def test_renamed_control_plane_node_keeps_its_objects(simulated: Cluster, tmp_path):
     simulated.kubectl("create", "configmap", "kept")
     simulated.kubus("down")
     said = refusal(simulated, SIMULATED_CONFIG.replace("m1:", "m0:"))
@@ -56,14 +56,14 @@ def test_a_renamed_master_takes_its_objects_along(simulated: Cluster, tmp_path):
     assert simulated.kubectl("get", "configmap", "kept", "-o", "name") == "configmap/kept\n"
 
 
-def test_services_keep_their_network(simulated: Cluster):
+def test_existing_services_keep_their_network(simulated: Cluster):
     simulated.kubus("down")
     said = refusal(simulated, SIMULATED_CONFIG + "network: {service_cidr: 10.97.0.0/16}\n")
     assert "network.service_cidr is 10.96.0.0/16 in this cluster" in said
 
 
 @pytest.mark.real
-def test_a_node_that_leaves_takes_its_containers_along(real: Cluster):
+def test_containers_of_a_removed_node_are_stopped(real: Cluster):
     real.apply(POD)
     real.kubectl("wait", "--for=condition=Ready", "pod/stays", "--timeout=60s")
     real.kubus("down")

@@ -1,4 +1,4 @@
-"""What a pod with devices, or with a volume of a driver, gets from the control plane, where no driver is."""
+"""The control plane's handling of Pods with devices or CSI volumes, without a driver."""
 
 import json
 from typing import Any
@@ -58,7 +58,7 @@ def test_a_pod_waits_for_its_devices_and_runs_with_them(shared_cluster: Cluster)
     eventually(lambda: not shared_cluster.get("resourceclaims")["items"], "the claims go with their pods")
 
 
-def test_a_volume_of_a_driver_is_to_be_attached_where_its_pod_is(shared_cluster: Cluster) -> None:
+def test_csi_volume_gets_an_attachment_for_the_node_of_its_pod(shared_cluster: Cluster) -> None:
     size, modes = {"storage": "1Gi"}, ["ReadWriteOnce"]
     volume = {"capacity": size, "accessModes": modes, "storageClassName": "",
               "csi": {"driver": "disk.example.com", "volumeHandle": "vol-1"}}  # fmt: skip
@@ -76,7 +76,7 @@ def test_a_volume_of_a_driver_is_to_be_attached_where_its_pod_is(shared_cluster:
     eventually(lambda: not shared_cluster.get("volumeattachments")["items"], "it is detached")
 
 
-def test_a_volume_of_the_default_class_on_simulated_nodes(shared_cluster: Cluster) -> None:
+def test_default_class_provisions_volumes_on_simulated_nodes(shared_cluster: Cluster) -> None:
     wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "simulated"}, "spec": wanted}
     apply(shared_cluster, claim)

@@ -70,7 +70,7 @@ def api(cluster: Cluster) -> client.ApiClient:
     return config.new_client_from_config(str(cluster.data_dir / "kubeconfig"))
 
 
-def test_kubectl_works_with_it_at_once(cron_tabs: Cluster):
+def test_kubectl_can_use_a_new_crd_immediately(cron_tabs: Cluster):
     """Custom Resource Definition, create; Custom Resource OpenAPI Publish, with validation schema."""
     assert "created" in cron_tabs.apply(OBJECT)
     assert "unchanged" in cron_tabs.apply(OBJECT)
@@ -91,7 +91,7 @@ def test_kubectl_works_with_it_at_once(cron_tabs: Cluster):
     cron_tabs.kubectl("delete", "ct", "mine")
 
 
-def test_kubectl_is_told_what_is_wrong(cron_tabs: Cluster):
+def test_kubectl_reports_invalid_fields(cron_tabs: Cluster):
     """Server side field validation, unknown fields CR fails validation."""
     done = cron_tabs.run("kubectl", "apply", "-f", "-", stdin=OBJECT.replace("cron:", "crom:"), status=1)
     assert 'unknown field "spec.crom"' in done.stderr
@@ -105,7 +105,7 @@ def test_kubectl_is_told_what_is_wrong(cron_tabs: Cluster):
     assert "undefined field 'replicant'" in done.stderr
 
 
-def test_the_dynamic_client_and_its_watch(cron_tabs: Cluster):
+def test_dynamic_client_watches_custom_objects(cron_tabs: Cluster):
     """Custom Resource Definition, watch."""
     with api(cron_tabs) as connection:
         tabs = dynamic.DynamicClient(connection).resources.get(api_version="stable.example.com/v1", kind="CronTab")
@@ -128,14 +128,14 @@ def test_the_dynamic_client_and_its_watch(cron_tabs: Cluster):
         assert seen == [("ADDED", 2), ("MODIFIED", 4), ("DELETED", 4)]
 
 
-def test_a_namespace_takes_its_objects_along(cron_tabs: Cluster):
+def test_namespace_deletion_deletes_custom_objects(cron_tabs: Cluster):
     cron_tabs.kubectl("create", "namespace", "brief")
     cron_tabs.kubectl("apply", "-n", "brief", "-f", "-", stdin=OBJECT)
     cron_tabs.kubectl("delete", "namespace", "brief", "--timeout=60s")
     assert cron_tabs.get("ct", "-A")["items"] == []
 
 
-def test_an_owner_takes_its_objects_along(cron_tabs: Cluster):
+def test_owner_deletion_deletes_custom_objects(cron_tabs: Cluster):
     cron_tabs.kubectl("create", "configmap", "owner")
     uid = cron_tabs.get("configmap", "owner")["metadata"]["uid"]
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}

@@ -1,4 +1,4 @@
-"""A damaged log under a stopped cluster: what an interrupted write left is cut, other damage is refused and named."""
+"""A damaged log in a stopped cluster: an interrupted write is truncated, and other damage is reported."""
 
 import json
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ NAMES = [f"kept-{number}" for number in range(5)]
 
 @pytest.fixture
 def stopped() -> Iterator[Cluster]:
-    """A cluster with some objects, stopped in order."""
+    """A gracefully stopped cluster with some objects."""
     cluster = Cluster(real=False)
     try:
         cluster.up()
@@ -30,13 +30,13 @@ def stopped() -> Iterator[Cluster]:
 
 
 def log_of(cluster: Cluster) -> tuple[Path, bytes, int]:
-    """The state's log, its bytes, and where its last record ends."""
+    """Return the path and content of the write-ahead log, and the end offset of its last record."""
     (path,) = (cluster.data_dir / "actors" / "state@m1").glob("*.log")
     data = path.read_bytes()
     return path, data, len(data.rstrip(b"\0"))
 
 
-def test_an_interrupted_last_write_is_cut_off_and_said(stopped: Cluster):
+def test_interrupted_last_write_is_truncated_and_logged(stopped: Cluster):
     path, data, end = log_of(stopped)
     path.write_bytes(data[: end - 20] + b"\0" * (len(data) - end + 20))
     stopped.up()

@@ -1,4 +1,4 @@
-"""Names in pods, with the config that `kubus up` has by default and a name server of others behind it."""
+"""DNS resolution in Pods, with the default config of `kubus up` and an upstream server."""
 
 import subprocess
 import sys
@@ -81,7 +81,7 @@ while time.monotonic() < end:
 
 
 class Upstream:
-    """The other name server, and what it was asked: it writes each question down before it answers."""
+    """The upstream DNS server, which records each query before it responds."""
 
     def __init__(self, cluster: Cluster, notes: Path) -> None:
         command = cluster.inside([sys.executable, str(NAME_SERVER), NODE_ADDRESS])
@@ -91,7 +91,7 @@ class Upstream:
         eventually(lambda: "listening" in self.asked(), "the name server listens")
 
     def asked(self) -> list[str]:
-        """Return what was asked since the last time."""
+        """Return the queries since the previous call."""
         return self._notes.read().splitlines()
 
     def end(self) -> None:
@@ -129,7 +129,7 @@ def in_pod(cluster: Cluster, *command: str, status: int | None = 0) -> str:
 
 
 def lookup(cluster: Cluster, name: str, *options: str) -> list[str]:
-    """Return the addresses that nslookup prints below a name."""
+    """Return the addresses that nslookup prints for a name."""
     lines = in_pod(cluster, "nslookup", *options, name).splitlines()
     return [line.split()[1] for line in lines[2:] if line.startswith("Address:")]
 
@@ -146,7 +146,7 @@ def test_a_pod_finds_services_by_every_form_of_their_names(cluster):
     assert "service = 0 100 80 db-0.db.default.svc.cluster.local" in said
 
 
-def test_tools_find_the_name_service(cluster):
+def test_dns_service_has_the_standard_name_and_labels(cluster):
     (service,) = cluster.get("services", "-n", "kube-system", "-l", "k8s-app=kube-dns")["items"]
     assert (service["metadata"]["name"], service["spec"]["clusterIP"]) == ("kube-dns", "10.96.0.10")
     assert [port["name"] for port in service["spec"]["ports"]] == ["dns", "dns-tcp", "metrics"]
@@ -155,8 +155,8 @@ def test_tools_find_the_name_service(cluster):
 
 
 @pytest.mark.timing
-def test_a_change_is_in_the_next_answer(cluster):
-    """The API's answer to a write and the watch's event leave it at the same time."""
+def test_change_is_visible_in_the_next_dns_response(cluster):
+    """The API server sends the response to a write and its watch event at the same time."""
     looks: list[str] = []
 
     def found() -> bool:
@@ -172,7 +172,7 @@ def test_a_change_is_in_the_next_answer(cluster):
     assert max(map(looks.count, looks)) <= 2, "at the second look at the latest, which follows at once"
 
 
-def test_a_name_of_others_costs_one_question(cluster, upstream):
+def test_external_name_takes_one_upstream_query(cluster, upstream):
     assert lookup(cluster, "www.example.org", "-type=a") == ["198.51.100.7"]
     assert in_pod(cluster, "nslookup", "-type=a", "many.example.org", status=None)
     assert {"org.corp.test. A udp", "org.lan.test. A udp"} <= set(upstream.asked())
@@ -182,17 +182,17 @@ def test_a_name_of_others_costs_one_question(cluster, upstream):
     assert upstream.asked() == [], "it is known by now"
 
 
-def test_the_nodes_own_search_domains_work(cluster, upstream):
+def test_search_domains_of_the_node_work(cluster, upstream):
     assert lookup(cluster, "db.corp.test", "-type=a") == ["198.51.100.8"]
     assert lookup(cluster, "deep.db", "-type=a") == ["198.51.100.9"]
 
 
-def test_a_service_stands_for_a_name_of_others(cluster, upstream):
+def test_external_name_service_resolves(cluster, upstream):
     assert lookup(cluster, "outside", "-type=a") == ["198.51.100.7"]
 
 
 @pytest.mark.chaos
-def test_a_kill_costs_a_client_one_try_at_most(cluster):
+def test_killed_dns_actor_costs_a_client_at_most_one_retry(cluster):
     pod = cluster.get("pod", "box")["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
     command = ["nsenter", "-t", str(processes_of(pod)[0]), "-n", sys.executable, "-c", CLIENT, "15"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as client:
@@ -226,15 +226,15 @@ spec:
 """
 
 
-def test_somebodys_own_name_service_takes_over_and_gives_back(cluster):
-    """As with CoreDNS' manifest: the Service gets a selector."""
+def test_custom_dns_server_replaces_the_built_in_one_until_removed(cluster):
+    """The Service gets a selector, as it does from the manifest of CoreDNS."""
     cluster.apply(OWN_SERVER)
     cluster.kubectl("wait", "-n", "kube-system", "--for=condition=Ready", "pod/own-dns", "--timeout=30s")
     selector = '{"spec": {"selector": {"k8s-app": "own-dns"}}}'
     cluster.kubectl("patch", "service", "-n", "kube-system", "kube-dns", "-p", selector)
 
     def has_taken_over() -> bool:
-        """The other one knows nothing of the cluster."""
+        """The custom server has no cluster records."""
         known = in_pod(cluster, "nslookup", "-type=a", "www.example.org.", status=None)
         return "198.51.100.7" in known and "NXDOMAIN" in in_pod(cluster, "nslookup", "web", status=None)
 
@@ -244,8 +244,8 @@ def test_somebodys_own_name_service_takes_over_and_gives_back(cluster):
     eventually(lambda: lookup(cluster, "web"), "the actor answers again", 20)
 
 
-def test_a_firewall_of_the_machine_lets_pods_ask(cluster):
-    """As ufw makes it: what comes in is dropped, but for the machine's own and what was asked for."""
+def test_pods_reach_dns_through_a_host_firewall(cluster):
+    """Like ufw, the firewall drops all input except loopback traffic and established connections."""
     if find_program("iptables") is None:
         pytest.skip("iptables is missing")
     for rule in (["-A", "INPUT", "-i", "lo", "-j", "ACCEPT"], ["-P", "INPUT", "DROP"]):
@@ -257,8 +257,8 @@ def test_a_firewall_of_the_machine_lets_pods_ask(cluster):
         cluster.run("nft", "delete", "table", "ip", "filter")
 
 
-def test_nobody_else_may_ask(cluster):
-    """A neighbour of this machine that routes the service network here, as any may."""
+def test_other_machines_cannot_query_cluster_dns(cluster):
+    """Any neighboring machine can add a route for the Service network through this one."""
     other = f"{cluster.namespace}-dns"
     subprocess.run(["ip", "netns", "add", other], check=True)
     try:

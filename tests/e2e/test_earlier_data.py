@@ -63,7 +63,7 @@ def values(cluster: Cluster, name: str) -> dict[str, str]:
     return {key: base64.b64decode(value).decode() for key, value in data.items()}
 
 
-def test_all_is_there_and_can_be_encrypted(cluster: Cluster):
+def test_all_objects_are_readable_and_can_be_encrypted(cluster: Cluster):
     assert values(cluster, "password") == {"user": "alice", "password": "correct horse"}
     assert cluster.get("-n", "shop", "configmap", "settings")["data"] == {"greeting": "hello, café"}
     assert cluster.get("-n", "shop", "service", "web")["spec"]["clusterIP"] == "10.96.180.84"

@@ -1,4 +1,4 @@
-"""Secrets at rest in a cluster of three masters: encrypted from the start, and their key changed under clients."""
+"""Encryption at rest with three control-plane nodes, including key rotation under load."""
 
 import base64
 import threading

@@ -1,4 +1,4 @@
-"""A cluster whose state is a real etcd: no state actor, and everything else as always."""
+"""A cluster that stores its objects in a real etcd instead of the state actor."""
 
 import json
 import subprocess
@@ -56,7 +56,7 @@ def test_kubectl_creates_gets_and_watches(cluster: Cluster, etcd):
     assert json.loads(stored)["metadata"]["name"] == "web"
 
 
-def test_commands_for_state_actors_say_that_there_are_none(cluster: Cluster, tmp_path):
+def test_state_actor_commands_report_that_there_is_none(cluster: Cluster, tmp_path):
     assert "state is in etcd" in cluster.kubus("member", "list", status=1).stderr
     assert "an external etcd" in cluster.kubus("snapshot", "save", str(tmp_path / "s"), status=1).stderr
 
@@ -72,7 +72,7 @@ def test_history_is_compacted(cluster: Cluster, etcd):
     eventually(refused, "the oldest revision is gone")
 
 
-def test_etcd_goes_away_and_comes_back(cluster: Cluster, etcd):
+def test_cluster_recovers_from_an_etcd_outage(cluster: Cluster, etcd):
     etcd.kill("e0")
     refused = cluster.run("kubectl", "create", "configmap", "late", "--request-timeout=1s", status=None)
     assert refused.returncode != 0

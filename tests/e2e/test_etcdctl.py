@@ -1,4 +1,4 @@
-"""etcd's own command line against state actors: one of three members with TLS, as etcd's users know it."""
+"""etcdctl against a group of three state actors with TLS."""
 
 import json
 import re
@@ -27,7 +27,7 @@ def group(tmp_path_factory):
 
 @pytest.fixture(scope="module", autouse=True)
 def check_perf(tmp_path_factory):
-    """`check perf` takes a minute: it goes on beside the tests, with a state actor of its own."""
+    """Run `etcdctl check perf`, which takes a minute, in the background against a separate state actor."""
     group = EtcdGroup(tmp_path_factory.mktemp("perf"))
     try:
         group.start("state@m1")
@@ -63,13 +63,13 @@ def test_put_get_and_del_at_any_member(group):
     assert group.etcdctl("del", "a/", "--prefix", "--prev-kv", at=follower) == "2\na/1\neins\na/2\ntwo\n"
 
 
-def test_txn(group):
+def test_txn_compares_and_writes(group):
     words = 'ver("t") = "0"\n\nput t new\nget t\n\nget t\n\n'
     assert group.etcdctl("txn", stdin=words, at=a_follower(group)).split() == ["SUCCESS", "OK", "t", "new"]
     assert group.etcdctl("txn", stdin=words).split() == ["FAILURE", "t", "new"]
 
 
-def test_watch(group):
+def test_watch_prints_changes(group):
     group.etcdctl("put", "w/0", "before")
     revision = json.loads(group.etcdctl("get", "w/0", "-w=json"))["kvs"][0]["mod_revision"]
     watching = group.following("watch", "w/", "--prefix", "--prev-kv", f"--rev={revision}")
@@ -85,7 +85,7 @@ def test_watch(group):
     assert [line for line in lines if line] == wanted.split("|")
 
 
-def test_leases(group):
+def test_leases_are_granted_and_expire(group):
     follower = a_follower(group)
     lease = re.match(r"lease (\w+) granted with TTL\(60s\)", group.etcdctl("lease", "grant", "60", at=follower))[1]
     group.etcdctl("put", "leased", "x", f"--lease={lease}")
@@ -98,7 +98,7 @@ def test_leases(group):
     assert "requested lease not found" in group.etcdctl("lease", "revoke", lease, status=1)
 
     def has_short_lease() -> bool:
-        """It may end before the next command has begun."""
+        """The lease may expire before the next command starts."""
         short = group.etcdctl("lease", "grant", "1").split()[1]
         return tried(group, "put", "short", "x", f"--lease={short}") is not None
 
@@ -106,12 +106,12 @@ def test_leases(group):
     eventually(lambda: group.etcdctl("get", "short") == "")
 
 
-def test_locks_and_elections_of_clients(group):
+def test_client_locks_and_elections_work(group):
     done = group.etcdctl("lock", "mutex", "echo", "held")
     assert "held" in done
 
 
-def test_what_is_compacted_cannot_be_read(group):
+def test_compacted_revisions_cannot_be_read(group):
     group.etcdctl("put", "c", "1")
     revision = json.loads(group.etcdctl("put", "c", "2", "-w=json"))["header"]["revision"]
     assert group.etcdctl("compaction", str(revision), at=a_follower(group)) == f"compacted revision {revision}\n"
@@ -137,7 +137,7 @@ def cluster_id(group):
     return group.status(group.names[0]).cluster_id
 
 
-def test_all_members_hold_the_same(group):
+def test_all_members_have_the_same_hash(group):
     revision = json.loads(group.etcdctl("put", "h", "1", "-w=json"))["header"]["revision"]
 
     def hashes():
@@ -162,14 +162,14 @@ def test_users_and_roles_are_refused(group):
     assert "not supported" in group.etcdctl("auth", "enable", status=1)
 
 
-def test_without_a_certificate_nobody_comes_in(group):
+def test_client_without_a_certificate_is_rejected(group):
     command = [word for word in group.command("--command-timeout=1s", "--dial-timeout=1s", "get", "a")]
     position = command.index("--cert")
     done = subprocess.run(command[:position] + command[position + 4 :], capture_output=True, text=True, check=False)
     assert done.returncode != 0
 
 
-def test_the_lead_is_moved(group):
+def test_leadership_is_transferred(group):
     before = group.leader()
     heir = a_follower(group)
     numbers = {line.split(", ")[2]: line.split(", ")[0] for line in group.etcdctl("member", "list").splitlines()}
@@ -195,7 +195,7 @@ def test_a_member_is_added_promoted_and_removed(group):
 
 
 def tried(group, *words, **options):
-    """Return what a command said, or None when it was refused for now."""
+    """Return a command's output, or None if it failed with a temporary error."""
     try:
         return group.etcdctl(*words, **options)
     except AssertionError:
@@ -214,8 +214,8 @@ def a_survivor(group, dead):
     return next(name for name in group.processes if name != dead)
 
 
-def test_check_perf(check_perf):
-    """Its bounds on the slowest write are for a machine that does nothing else; that all is done is for any."""
+def test_check_perf_completes(check_perf):
+    """The limit on the slowest write applies only to an idle machine, so only completion is checked."""
     process, state, before_s = check_perf
     output, _ = process.communicate(timeout=PERF_LIMIT_S)
     spent_s = cpu_s(state) - before_s

@@ -1,4 +1,4 @@
-"""Rules that somebody takes out of the kernel: `nft flush ruleset`, as /etc/nftables.conf runs it, and sysctls."""
+"""Recovery after another program runs `nft flush ruleset` or changes sysctls."""
 
 import os
 import signal
@@ -33,7 +33,7 @@ spec: {{selector: {{app: served}}, ports: [{{port: 80}}]}}
 
 @contextmanager
 def standing_still(cluster: Cluster, *names: str) -> Iterator[None]:
-    """Have actors do nothing for a moment."""
+    """Pause actors while the block runs."""
     pids = [actor["pid"] for actor in cluster.status()["actors"] if actor["name"] in names]
     for pid in pids:
         os.kill(pid, signal.SIGSTOP)

@@ -24,7 +24,7 @@ RUN --mount=type=secret,id=word,target=/out/word --mount=type=cache,id={cache},t
 """
 
 
-def test_examples(real_cluster: Cluster, tmp_path):
+def test_documented_examples_work(real_cluster: Cluster, tmp_path):
     dockerfile, build, move, reproducible = examples("images.md")
     site = folder_of(tmp_path / "site", dockerfile, **{"index.html": "hello"})
     terminal = Terminal(real_cluster, tmp_path)

@@ -42,7 +42,7 @@ def cluster() -> Iterator[Cluster]:
     yield from brought_up(real=False)
 
 
-def test_version():
+def test_version_prints_the_release():
     own, kubernetes, _ = kubus("version").splitlines()
     assert own.startswith("kubus ") and kubernetes == "kubernetes v1.36"
     assert installed.is_editable() or own == f"kubus {metadata.version('kubus')}"
@@ -94,7 +94,7 @@ def test_bundle_introduce_and_accept(tmp_path: Path):
 
 
 @pytest.mark.real
-def test_image_list(real_cluster: Cluster):
+def test_image_list_prints_the_images(real_cluster: Cluster):
     assert "kubus.local/toolbox:latest" in real_cluster.kubus("image", "list").stdout
 
 

@@ -1,4 +1,4 @@
-"""kubectl's ways from a manifest to an object: apply, diff, edit, patch, replace, kustomize, prune."""
+"""kubectl commands that take manifests: apply, diff, edit, patch, replace, kustomize and prune."""
 
 import json
 from pathlib import Path
@@ -39,7 +39,7 @@ def replicas(kubectl: Kubectl, name: str) -> int:
     return kubectl.get("deployment", name)["spec"]["replicas"]
 
 
-def test_apply_remembers_what_was_applied(kubectl):
+def test_apply_records_the_last_applied_configuration(kubectl):
     assert kubectl("apply", *FROM_STDIN, stdin=deployment("a")) == "deployment.apps/a created"
     assert kubectl("apply", *FROM_STDIN, stdin=deployment("a")) == "deployment.apps/a unchanged"
     assert kubectl("apply", *FROM_STDIN, stdin=deployment("a", 2)) == "deployment.apps/a configured"
@@ -130,7 +130,7 @@ def test_kustomize(kubectl, tmp_path: Path):
 
 
 @pytest.mark.parametrize("by", ["selector", "applyset"])
-def test_prune_removes_what_is_applied_no_more(kubectl, by):
+def test_prune_deletes_objects_that_are_no_longer_applied(kubectl, by):
     def config_map(name: str) -> dict:
         return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{by}-{name}", "labels": {"by": by}}}
 

@@ -71,7 +71,7 @@ def test_drain(kubectl, drained):
 
 
 def test_drain_waits_for_budgets(kubectl, drained):
-    """Pods of a node go one after the other, and never more than the budget allows."""
+    """The node's Pods are evicted one by one, never more than the budget allows."""
     kubectl("create", "deployment", "guarded", "--image=i", "--replicas=6")
     kubectl("create", "poddisruptionbudget", "guard", "--selector=app=guarded", "--min-available=5")
     kubectl("rollout", "status", "deployment/guarded", "--timeout=30s")
@@ -87,8 +87,8 @@ def test_drain_waits_for_budgets(kubectl, drained):
     kubectl("delete", "deployment,pdb", "--all")
 
 
-def test_a_machine_that_is_off_lets_go_of_its_pods(kubectl):
-    """Nobody is there to end them: they stay until the administrator says that nothing runs there any more."""
+def test_out_of_service_taint_releases_the_pods_of_a_lost_node(kubectl):
+    """No kubelet can stop the Pods, so they stay until the administrator declares the node out of service."""
     kubectl("create", "-f", "-", stdin='{"apiVersion": "v1", "kind": "Node", "metadata": {"name": "off"}}')
     kubectl("create", "-f", "-", stdin=pod("left", "off"))
     kubectl("delete", "pod", "left", "--wait=false")

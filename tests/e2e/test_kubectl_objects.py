@@ -1,4 +1,4 @@
-"""kubectl's commands that make and change objects without a manifest: create, run, set, label, scale, rollout."""
+"""Imperative kubectl commands: create, run, set, label, scale and rollout."""
 
 import json
 
@@ -42,7 +42,7 @@ def test_create(kubectl, made, words):
     assert kubectl("describe", made).split()[:2] == ["Name:", made.split("/")[1]]
 
 
-def test_create_what_has_no_namespace(kubectl):
+def test_create_cluster_scoped_objects(kubectl):
     objects = {
         "priorityclass/kubectl-high": "priorityclass kubectl-high --value=1000 --description=x",
         "clusterrole/kubectl-logs": "clusterrole kubectl-logs --non-resource-url=/logs/* --verb=get",

@@ -1,4 +1,4 @@
-"""kubectl's commands that look: get in all its forms, describe, explain, events, auth, discovery, proxy."""
+"""Read-only kubectl commands: get, describe, explain, events, auth, discovery and proxy."""
 
 import json
 import re
@@ -18,7 +18,7 @@ NAMES = ["v0", "v1", "v2"]
 
 @pytest.fixture(scope="module")
 def kubectl(shared_cluster: Cluster) -> Kubectl:
-    """A namespace with three running pods, each on a node of its own, and three config maps."""
+    """A namespace with three running Pods on different nodes, and three ConfigMaps."""
     shared_cluster.kubectl("create", "namespace", "kubectl-views")
     kubectl = Kubectl(shared_cluster, "kubectl-views")
     items: list[dict] = []
@@ -56,7 +56,7 @@ def test_get(kubectl, words):
 
 
 def _words(words: str) -> list[str]:
-    """Split at blanks before an option or a name, not at those within a selector."""
+    """Split at spaces before an option or a name, but not within a selector."""
     if "notin" in words:
         first, _, selector = words.partition("--selector=")
         return [*first.split(), f"--selector={selector}"]
@@ -134,7 +134,7 @@ def test_explain(kubectl):
     assert 'field "nosuch" does not exist' in kubectl.refused("explain", "pods.spec.nosuch")
 
 
-def test_what_is_served(kubectl):
+def test_api_resources_and_versions_are_listed(kubectl):
     resources = kubectl("api-resources", "--namespaced=false", "--verbs=list", "--sort-by=kind", "--no-headers")
     kinds = [line.split()[-1] for line in resources.splitlines()]
     assert kinds == sorted(kinds, key=str.lower) or kinds == sorted(kinds)
@@ -210,7 +210,7 @@ def test_config_and_kuberc(kubectl, tmp_path: Path):
     assert kubectl.cluster.kubectl("mine", "-n", kubectl.namespace, *rc).split() == [f"pod/{name}" for name in NAMES]
 
 
-def test_what_needs_no_cluster(kubectl):
+def test_client_only_commands_work(kubectl):
     assert "__start_kubectl" in kubectl("completion", "bash")
     assert "--as-group" in kubectl("options")
     assert "unable to find any kubectl plugins" in kubectl.refused(
@@ -219,11 +219,11 @@ def test_what_needs_no_cluster(kubectl):
 
 
 def _path(kubectl: Kubectl) -> str:
-    """A PATH on which nothing is but kubectl."""
+    """Return a PATH that contains only kubectl."""
     return kubectl.cluster.environment()["PATH"].split(":")[0]
 
 
-def test_a_pod_is_seen_until_the_end(kubectl):
+def test_pod_is_listed_until_it_is_deleted(kubectl):
     kubectl("run", "last", "--image=i")
     kubectl("wait", "pod/last", "--for=condition=Ready", "--timeout=30s")
     kubectl("delete", "pod", "last")

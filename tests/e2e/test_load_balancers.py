@@ -1,4 +1,4 @@
-"""A Service of type LoadBalancer on a cluster as it comes: it answers at the node's address."""
+"""In the default cluster, a LoadBalancer Service is reachable at the node's address."""
 
 import pytest
 
@@ -29,7 +29,7 @@ spec:
 """
 
 
-def test_it_has_an_address_and_answers_there(real_cluster: Cluster):
+def test_load_balancer_is_reachable_at_its_address(real_cluster: Cluster):
     def answer(*where: str) -> str:
         return real_cluster.run(*where, "wget", "-qO-", f"http://{NODE_ADDRESS}:{PORT}/", status=None).stdout
 

@@ -1,5 +1,7 @@
-"""Pods on two machines reach each other by address, Service, name and node port, over a link and through a router, and
-there by IPv6, too."""
+"""Pods on two machines reach each other by IP address, Service, DNS name and node port.
+
+The machines share a link, or are connected through a router with dual-stack addresses.
+"""
 
 import json
 import os

@@ -1,7 +1,6 @@
-"""The manual's page about several machines, done as it stands: each command is typed on the machine that it names.
+"""Runs each command of docs/guides/machines.md on the machine that the page names.
 
-The machines are network namespaces with links of their own. Its config is shortened by what needs containers, and gets
-a simulated worker that the others are like.
+The machines are network namespaces with separate links. The config uses simulated workers instead of containers.
 """
 
 from collections.abc import Iterator
@@ -36,14 +35,14 @@ def nodes(manual: Manual) -> dict[str, str]:
     return {row.split()[0]: row.split()[1] for row in rows}
 
 
-def test_three_masters_and_two_workers_join(manual: Manual):
+def test_three_control_plane_nodes_and_two_workers_join(manual: Manual):
     manual.do(BEGIN)
     assert manual.do(GROW)[-1].count("voter") == 2
     assert manual.do(JOIN)[-1].count("Ready") == 2
     assert all("w2" in shown for shown in manual.do(LOOK)[1:])
 
 
-def test_masters_sign_for_a_machine_that_has_none(manual: Manual):
+def test_control_plane_signs_certificates_for_a_worker(manual: Manual):
     file = manual.machines["w1"].data_dir / "pki" / "kubelet.pem"
     before = file.read_bytes()
     assert manual.type("w1", "kubus certs renew --due") == "", "a third of its time is left"
@@ -65,7 +64,7 @@ def test_a_worker_is_removed_and_a_lost_one_replaced(manual: Manual):
     assert manual.masters() == masters
 
 
-def test_the_first_master_is_replaced_and_another_one_removed(manual: Manual):
+def test_first_control_plane_node_is_replaced_and_another_is_removed(manual: Manual):
     manual.lose("m1")
     manual.do(RENEW)
     eventually(lambda: manual.type("m1", "kubus member list").count("yes") == 3, "all three are there")

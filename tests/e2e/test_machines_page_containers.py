@@ -1,4 +1,4 @@
-"""The manual's page about several machines as far as the first workers, with containers that reach each other."""
+"""Runs docs/guides/machines.md up to the first workers, with real containers."""
 
 import json
 from collections.abc import Iterator
@@ -30,7 +30,7 @@ def manual() -> Iterator[Manual]:
         machines.forget()
 
 
-def test_pods_of_the_workers_are_reached_from_each_other_and_from_masters(manual: Manual) -> None:
+def test_worker_pods_are_reachable_from_workers_and_the_control_plane(manual: Manual) -> None:
     for example in (BEGIN, GROW, JOIN, LOOK):
         manual.do(example)
     (manual.machines.home / "pods.yaml").write_text("".join(PODS.format(node=node) for node in WORKERS))
@@ -47,5 +47,5 @@ def test_pods_of_the_workers_are_reached_from_each_other_and_from_masters(manual
 
 
 def answers(manual: Manual, machine: str, command: str, target: str) -> None:
-    """See that a worker's pod answers, once the machine's rules know of it."""
+    """Wait until a worker's Pod is reachable from a machine."""
     eventually(lambda: manual.type(machine, command, status=None).strip() == target, f"{machine}$ {command}", 20)

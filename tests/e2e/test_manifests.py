@@ -1,4 +1,4 @@
-"""One object of each kind as people write them, by kubectl's own ways: applied again nothing differs."""
+"""Applies a typical manifest of each kind with kubectl, and checks that a second apply changes nothing."""
 
 from pathlib import Path
 
@@ -22,7 +22,7 @@ def manifest(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 
 @pytest.mark.parametrize("how", [("--server-side", "--force-conflicts"), ()], ids=["server-side", "client-side"])
-def test_applied_twice_nothing_differs(simulated_cluster: Cluster, manifest: str, how: tuple[str, ...]):
+def test_second_apply_changes_nothing(simulated_cluster: Cluster, manifest: str, how: tuple[str, ...]):
     for _ in range(2):
         simulated_cluster.kubectl("apply", *how, "-f", manifest)
     eventually(lambda: not simulated_cluster.kubectl("diff", *how, "-f", manifest), "no controller writes in between")

@@ -1,4 +1,4 @@
-"""A cluster of one master that grows to three on its machine, and loses one again."""
+"""A cluster grows from one control-plane node to three on one machine, and then loses one."""
 
 import json
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ nodes:
 
 
 def three_masters() -> str:
-    """Return the README's config of them, with any ports, and a worker that any machine can have."""
+    """Return the README's high-availability config with free ports and a simulated worker."""
     config = yaml.safe_load((ROOT / "configs" / f"{words_of(UP)[-1]}.yaml").read_text())
     config["apiserver"]["port"] = config["balancer"]["port"] = 0
     workers = {"w1": {"roles": ["kubelet", "balancer"], "runtime": "simulated"}, "w2": None}
@@ -40,7 +40,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 def members(cluster: Cluster, *words: str) -> dict[str, bool]:
-    """Return who is a member, and whether it votes."""
+    """Return the members, and whether each one is a voter."""
     found = json.loads(cluster.kubus("member", "list", "-o", "json", *words).stdout)
     return {each["name"]: each["votes"] for each in found}
 
@@ -49,7 +49,7 @@ def leaders(cluster: Cluster) -> set[str]:
     return {row["name"] for row in cluster.status()["actors"] if row["leader"]}
 
 
-def test_one_master_grows_to_three_without_a_second_cluster(cluster: Cluster):
+def test_one_member_grows_to_three_in_the_same_cluster(cluster: Cluster):
     cluster.kubectl("create", "configmap", "old", "--from-literal=a=b")
     assert members(cluster) == {"state@m1": True}
     cluster.kubus("down")
@@ -62,7 +62,7 @@ def test_one_master_grows_to_three_without_a_second_cluster(cluster: Cluster):
     assert "growing-m3" in cluster.kubectl("config", "get-contexts")
 
 
-def test_a_dead_leader_is_succeeded_at_once(cluster: Cluster):
+def test_killed_leader_is_replaced_immediately(cluster: Cluster):
     (before,) = eventually(lambda: [name for name in leaders(cluster) if name.startswith("scheduler@")], "one leads")
     cluster.kubus("kill", before)
     lease = "leases.coordination.k8s.io/kube-scheduler"

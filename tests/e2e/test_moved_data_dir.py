@@ -1,4 +1,4 @@
-"""A data directory that is copied, moved, or deleted under running containers: no container is lost sight of."""
+"""Running containers stay tracked when their data directory is copied, moved or deleted."""
 
 import subprocess
 from collections.abc import Iterator
@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.real, pytest.mark.timeout(240)]
 
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
-    """A cluster that is down, whose container runs on."""
+    """A stopped cluster whose container is still running."""
     need_real()
     cluster = Cluster(real=True)
     try:
@@ -32,7 +32,7 @@ def cluster() -> Iterator[Cluster]:
         assert left == []
 
 
-def test_a_copy_is_refused_and_a_moved_one_goes_on(cluster: Cluster):
+def test_copied_directory_is_rejected_and_moved_directory_starts(cluster: Cluster):
     home, copy = cluster.data_dir, cluster.data_dir.with_name(f"{cluster.data_dir.name}-copy")
     before = sleepers(home)
     assert len(before) == 1
@@ -52,8 +52,8 @@ def test_a_copy_is_refused_and_a_moved_one_goes_on(cluster: Cluster):
     cluster.kubectl("wait", "--for=condition=Ready", "pod/stays", "--timeout=30s")
 
 
-def test_what_a_deleted_data_dir_leaves_is_purged(cluster: Cluster):
-    """The mounts of containers keep `rm -rf` from removing all of it."""
+def test_leftovers_of_a_deleted_data_directory_are_purged(cluster: Cluster):
+    """Container mounts prevent `rm -rf` from removing the whole directory."""
     assert len(sleepers(cluster.data_dir)) == 1
     subprocess.run(["rm", "-rf", "--one-file-system", cluster.data_dir], check=False, capture_output=True)
     assert not (cluster.data_dir / "lock").exists()

@@ -1,4 +1,4 @@
-"""NetworkPolicies between real pods, through a Service and from a pod's first packet on."""
+"""NetworkPolicies apply to real Pods, through a Service and from a Pod's first packet."""
 
 import json
 from collections.abc import Iterator
@@ -67,7 +67,7 @@ def inspected(cluster: Cluster) -> dict[str, Any]:
     return json.loads(cluster.kubus("call", "proxy@w1", "control.inspect").stdout)["state"]
 
 
-def test_only_those_that_a_policy_names_come_in_and_probes_do(cluster):
+def test_only_allowed_peers_and_probes_reach_an_isolated_pod(cluster):
     eventually(lambda: reaches(cluster, "friend") and reaches(cluster, "stranger"), "the Service answers")
     cluster.apply(POLICIES)
     eventually(lambda: not reaches(cluster, "stranger"), "others are kept out")

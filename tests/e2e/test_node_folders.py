@@ -1,4 +1,4 @@
-"""Pods that use folders of their node: they don't see the cluster's keys, and their volumes go with their claims."""
+"""Pods with host paths cannot read the cluster's keys, and volume data is deleted with its claim."""
 
 import json
 
@@ -11,7 +11,7 @@ IMAGE = "kubus.local/toolbox:latest"
 
 
 def pod(name: str, path: str, **volume: object) -> str:
-    """Return a pod that mounts a folder at /host."""
+    """Return a Pod that mounts a host directory at /host."""
     source = volume or {"hostPath": {"path": path}}
     mount = {"name": "v", "mountPath": "/host"}
     held = {"name": "c", "image": IMAGE, "command": ["sleep", "3600"], "volumeMounts": [mount]}
@@ -45,8 +45,8 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
 """
 
 
-def test_what_root_wrote_into_a_volume_goes_with_its_claim(real_cluster: Cluster):
-    """The controller manager, which removes it, is not root."""
+def test_files_of_root_are_deleted_with_their_claim(real_cluster: Cluster):
+    """The controller manager does not run as root."""
     cluster, volumes = real_cluster, real_cluster.data_dir / "volumes"
     cluster.apply(CLAIM)
     cluster.apply(pod("writer", "", persistentVolumeClaim={"claimName": "diary"}))

@@ -1,5 +1,4 @@
-"""Two workers on one machine, each with a network of its own: pods, Services, host ports, a pulled plug, and repair; by
-IPv6, too."""
+"""Two dual-stack workers in separate network namespaces: Pods, Services, host ports, link loss and repair."""
 
 from collections.abc import Iterator
 
@@ -79,7 +78,7 @@ def address_of(cluster: Cluster, node: str) -> str:
 
 
 def doors_of(cluster: Cluster, node: str) -> list[str]:
-    """Where the pod of a node answers to everybody: itself, its Service, and ports at both nodes' addresses."""
+    """Return the addresses of a node's Pod: its IP address, its Service, and the ports on both nodes."""
     service = cluster.get("service", f"at-{node}")["spec"]
     port = service["ports"][0]["nodePort"]
     nodes = [f"{address_of(cluster, each)}:{port}" for each in ("w1", "w2")]
@@ -96,7 +95,7 @@ def test_pods_are_reached_from_other_nodes_and_from_the_machine(workers: Cluster
     assert workers.kubectl("get", "--raw", "/api/v1/namespaces/default/pods/on-w2:8080/proxy/").strip() == "w2"
 
 
-def test_the_machine_does_not_track_what_nodes_send_each_other(workers: Cluster):
+def test_host_does_not_track_connections_between_nodes(workers: Cluster):
     source, target = (workers.get("pod", f"on-{node}")["status"]["podIP"] for node in ("w1", "w2"))
     assert from_pod(workers, "w1", f"{target}:8080") == from_machine(workers, f"{target}:8080") == "w2"
     tracked = workers.run("conntrack", "-L").stdout
@@ -118,7 +117,7 @@ def test_pods_are_reached_by_ipv6(workers: Cluster):
         eventually(lambda door=door: from_machine(workers, door) == "w2", f"the machine reaches {door}", 20)
 
 
-def test_names_are_asked_by_ipv6(workers: Cluster):
+def test_dns_is_served_over_ipv6(workers: Cluster):
     own = workers.get("service", "kube-dns", "-n", "kube-system")["spec"]
     assert (own["ipFamilyPolicy"], own["clusterIPs"]) == ("PreferDualStack", ["10.96.0.10", "fd00:10:96::a"])
     wanted = workers.get("service", "at-w1")["spec"]["clusterIP"]
@@ -127,7 +126,7 @@ def test_names_are_asked_by_ipv6(workers: Cluster):
         eventually(lambda ask=ask: wanted in workers.kubectl(*ask), f"a pod of {node} is answered", 20)
 
 
-def test_a_load_balancers_own_address_is_at_the_machine_and_reached_from_its_nodes(workers: Cluster):
+def test_load_balancer_address_is_on_the_host_and_reachable_from_nodes(workers: Cluster):
     spec = '{"spec": {"type": "LoadBalancer", "ipFamilyPolicy": "PreferDualStack"}}'
     workers.kubectl("patch", "service/at-w1", "--patch", spec)
     for address in ("198.51.100.7", "fd00:198::7"):
@@ -145,7 +144,7 @@ def test_local_traffic_stays_on_its_node(workers: Cluster):
         from_pod(workers, "w1", "only-at-w2")
 
 
-def test_a_node_that_comes_later_has_a_network_too_and_takes_it_along(workers: Cluster):
+def test_added_node_gets_a_network_that_is_removed_with_it(workers: Cluster):
     workers.kubus("node", "add", "w3")
     workers.apply(POD.replace("NODE", "w3"))
     workers.kubectl("wait", "pod/on-w3", "--for=condition=Ready", "--timeout=30s")
@@ -158,7 +157,7 @@ def test_a_node_that_comes_later_has_a_network_too_and_takes_it_along(workers: C
     assert not namespace.exists()
 
 
-def test_a_pulled_plug_cuts_a_node_off_and_what_is_deleted_comes_back(workers: Cluster):
+def test_link_loss_isolates_a_node_and_deleted_links_are_restored(workers: Cluster):
     door = doors_of(workers, "w2")[0]
     links = workers.run("ip", "-brief", "link", "show", "type", "veth").stdout.split()
     cable = next(

@@ -1,4 +1,4 @@
-"""Nodes that come and go while the cluster runs: by hand, and because a pool is to be kept."""
+"""Nodes are added to and removed from a running cluster, by command and by node pools."""
 
 import json
 import os
@@ -44,19 +44,19 @@ def cluster() -> Iterator[Cluster]:
 
 
 def nodes(cluster: Cluster) -> dict[str, str]:
-    """Return those that are Ready, and the pools that they belong to."""
+    """Return the Ready nodes with their pools."""
     found = [node for node in cluster.get("nodes")["items"] if condition_of(node, "Ready") == "True"]
     return {node["metadata"]["name"]: node["metadata"]["labels"].get(POOL_LABEL, "") for node in found}
 
 
 def listed(cluster: Cluster) -> dict[str, str]:
-    """Return the same as `kubus node list` has it."""
+    """Return the Ready nodes with their pools, according to `kubus node list`."""
     rows = json.loads(cluster.kubus("node", "list", "-o", "json").stdout)
     return {row["name"]: row["pool"] for row in rows if row["status"] == "Ready"}
 
 
 def ready(cluster: Cluster, count: int) -> dict[str, str]:
-    """Return the nodes, once so many are Ready: on a busy machine one may seem silent for a moment."""
+    """Wait for this many Ready nodes and return them. Under load, a node may be NotReady briefly."""
     return eventually(lambda: len(found := nodes(cluster)) == count and found, f"{count} nodes are Ready")
 
 
@@ -69,20 +69,20 @@ def masters(cluster: Cluster) -> dict[str, int]:
 
 
 def places(cluster: Cluster) -> set[str]:
-    """Return where pods run."""
+    """Return the nodes on which the Pods run."""
     found = cluster.get("pods")["items"]
     return {pod["spec"]["nodeName"] for pod in found if "deletionTimestamp" not in pod["metadata"]}
 
 
 def silent_s(cluster: Cluster, node: str) -> float:
-    """Return for how long the cluster has known that a node is silent."""
+    """Return how long a node has been marked as unresponsive."""
     ready = get_condition(cluster.get("node", node)["status"]["conditions"], "Ready")
     assert ready is not None
     return time.time() - parse_time(ready["lastTransitionTime"]) if ready["status"] == "Unknown" else 0.0
 
 
-def test_a_node_is_added_used_and_removed_while_the_masters_run_on(cluster: Cluster):
-    """By the commands of the manual's page."""
+def test_node_is_added_and_removed_without_a_control_plane_restart(cluster: Cluster):
+    """The commands come from the guide."""
     (typed,) = examples("nodes.md", "Add or remove a node")
     add, show, drain, remove = map(words_of, typed.splitlines())
     before, there = masters(cluster), ready(cluster, 3)
@@ -123,7 +123,7 @@ def test_a_lost_node_of_a_pool_is_replaced(cluster: Cluster):
     eventually(lambda: f"kubelet@{lost}" not in str(cluster.status()), "nothing of it runs any more")
 
 
-def test_half_of_the_nodes_fall_silent_and_nobody_is_replaced(cluster: Cluster):
+def test_no_node_is_replaced_when_half_become_unresponsive(cluster: Cluster):
     cluster.kubus("node", "add", "w3")  # the fourth
     before = ready(cluster, 4)
     silent = [name for name in before if before[name]]
@@ -142,7 +142,7 @@ def test_half_of_the_nodes_fall_silent_and_nobody_is_replaced(cluster: Cluster):
     eventually(lambda: nodes(cluster) == before, "they are the same ones")
 
 
-def test_all_nodes_are_there_after_a_restart_with_a_config_that_does_not_name_them(cluster: Cluster):
+def test_added_nodes_survive_a_restart_with_the_original_config(cluster: Cluster):
     before = ready(cluster, 4)
     assert {"w1", "w3"} < set(before)
     cluster.kubus("down")

@@ -1,6 +1,7 @@
-"""NetworkPolicies by a table: nine pods in three namespaces on two nodes; each pair by TCP and UDP, IPv4 and IPv6.
+"""Checks NetworkPolicies for each pair of nine Pods in three namespaces on two nodes.
 
-The test has sockets in each pod's network. What is expected comes from the definition in `test_policies`.
+The test opens TCP and UDP sockets for IPv4 and IPv6 in each Pod's network namespace. The expected results come from the
+reference model in `tests.actors.proxy.policy_model`.
 """
 
 import contextlib
@@ -96,7 +97,7 @@ POLICIES = "/apis/networking.k8s.io/v1/namespaces/{}/networkpolicies"
 
 
 class Way(NamedTuple):
-    """From one pod to another."""
+    """A connection attempt from one Pod to another."""
 
     source: str
     target: str
@@ -109,7 +110,7 @@ WAYS = [Way(*ends, *port, family) for ends in permutations(PODS, 2) for port in 
 
 
 class Table:
-    """Who reaches whom, by sockets in the networks of all pods."""
+    """Measures the reachability between all Pods."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.api = Api(cluster)
@@ -129,7 +130,7 @@ class Table:
             made.close()
 
     def within(self, key: str, work: Callable[[], Any]) -> Any:
-        """Do something in a pod's network, by a thread that ends there."""
+        """Run a function in a temporary thread in a Pod's network namespace."""
 
         def entered() -> Any:
             enter(f"/proc/{self.networks[key]}/ns/net")
@@ -139,13 +140,15 @@ class Table:
             return aside.submit(entered).result()
 
     def have(self, policies: list[Object]) -> list[Object]:
-        """Have these policies and no others; return them with their defaults."""
+        """Replace all policies with these, and return them as stored."""
         for namespace in NAMESPACES:
             self.api.request("DELETE", POLICIES.format(namespace))
         return [self.api.json("POST", POLICIES.format(each["metadata"]["namespace"]), each) for each in policies]
 
     def expected(self, policies: list[Object]) -> set[Way]:
-        """Pods are described to the definition as on one node, and with one address: of the family that is asked by."""
+        """Compute the allowed connections. The model sees all Pods on one node, with one address of the tested
+        family.
+        """
         described = [[pod(*key.split("/"), both[family]) for key, both in self.addresses.items()] for family in (0, 1)]
 
         def is_allowed(way: Way) -> bool:
@@ -174,7 +177,7 @@ class Table:
         return made
 
     def heard(self) -> set[Way]:
-        """Return what has arrived, or comes before it has been quiet for a while."""
+        """Return the messages that arrive until the sockets have been idle for a moment."""
         found = set()
         for number, _ in self.poll.poll(QUIET_S * 1000):
             made, target, protocol, port = self.listening[number]
@@ -197,7 +200,7 @@ def networks_of(mark: str) -> dict[str, int]:
 
 
 def listen(protocol: str, port: int) -> socket.socket:
-    """Return a socket that hears both families."""
+    """Return a dual-stack listening socket."""
     made = socket.socket(socket.AF_INET6, socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM)
     made.setblocking(False)
     made.bind(("::", port))
@@ -245,7 +248,7 @@ def table() -> Iterator[Table]:
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_who_reaches_whom(table: Table, form: str) -> None:
+def test_reachability_matches_the_model(table: Table, form: str) -> None:
     addresses = {"IPV4": table.addresses["x/b"][0], "IPV6": table.addresses["v/b"][1]}
     text = json.dumps(FORMS[form])
     for name, address in addresses.items():

@@ -1,4 +1,4 @@
-"""The official Python client: every verb, and a watch that survives the API server's death without missing anything."""
+"""The official Python client: every verb, and a watch that misses nothing when the API server is killed."""
 
 import json
 import subprocess
@@ -47,6 +47,6 @@ def test_a_watch_survives_the_api_server_and_misses_nothing(simulated_cluster: C
 
 
 def create(cluster: Cluster, made: dict) -> bool:
-    """Create an object, whether or not an earlier try with an unknown outcome did."""
+    """Create an object, tolerating that an earlier attempt with an unknown outcome created it."""
     done = cluster.run("kubectl", "create", "-f", "-", stdin=json.dumps(made), status=None)
     return done.returncode == 0 or "AlreadyExists" in done.stderr

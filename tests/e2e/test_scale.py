@@ -1,7 +1,6 @@
-"""Two hundred simulated nodes and a thousand pods cost the API server so many requests and no more.
+"""Limits the number of API requests for 200 simulated nodes and 1,000 Pods.
 
-Seconds depend on the machine and on what else it does; what a pod is asked for does not. `tests/bench/bench_simulated`
-measures the seconds, with more of both.
+Request counts do not depend on the machine. `tests/bench/bench_simulated.py` measures the time for a larger cluster.
 """
 
 import asyncio
@@ -51,7 +50,7 @@ def test_a_node_is_registered_with_a_handful_of_requests(crowd: Cluster) -> None
     assert done["PATCH nodes/status"] <= 2 * NODES
 
 
-def test_a_pod_is_created_bound_and_told_of_once(crowd: Cluster) -> None:
+def test_pod_takes_one_create_one_binding_and_one_status_update(crowd: Cluster) -> None:
     before = asked(crowd)
 
     async def play() -> None:
@@ -71,7 +70,7 @@ def test_a_pod_is_created_bound_and_told_of_once(crowd: Cluster) -> None:
     assert done["PUT replicasets/status"] <= 0.5 * PODS
 
 
-def test_a_kubelet_that_was_killed_takes_up_all_its_pods_and_has_nothing_to_say(crowd: Cluster) -> None:
+def test_restarted_kubelet_adopts_its_pods_without_status_updates(crowd: Cluster) -> None:
     uids = {pod["metadata"]["uid"] for pod in pods_of(crowd)}
     assert len(uids) == PODS
     before, pid = asked(crowd), crowd.actor("kubelet@w1")["pid"]

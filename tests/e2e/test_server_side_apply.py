@@ -69,7 +69,7 @@ def test_apply_creates_and_then_changes_nothing(simulated_cluster):
     assert (entry["manager"], entry["operation"], entry["apiVersion"]) == ("kubectl", "Apply", "v1")
 
 
-def test_what_is_no_longer_applied_goes(simulated_cluster):
+def test_fields_that_are_no_longer_applied_are_removed(simulated_cluster):
     cluster = simulated_cluster
     cluster.kubectl(*SERVER_SIDE, stdin=config_map("shrinks", a="1", b="2"))
     cluster.kubectl(*SERVER_SIDE, "--field-manager=other", stdin=config_map("shrinks", b="2", c="3"))
@@ -134,7 +134,7 @@ def test_dry_run_changes_nothing(simulated_cluster):
     assert "NotFound" in cluster.run("kubectl", "get", "configmap", "dry", status=1).stderr
 
 
-def test_a_client_side_apply_goes_over_to_the_server(simulated_cluster):
+def test_client_side_apply_migrates_to_server_side(simulated_cluster):
     cluster = simulated_cluster
     cluster.apply(deployment("moves", replicas=1))
     assert ("kubectl-client-side-apply", "Update", "") in entries(cluster, "deployment", "moves")
@@ -174,14 +174,14 @@ status:
     assert list(owned) == ["f:status"] and 'k:{"type":"Example"}' in owned["f:status"]["f:conditions"]
 
 
-def test_managed_fields_are_hidden_unless_wanted(simulated_cluster):
+def test_managed_fields_are_hidden_by_default(simulated_cluster):
     cluster = simulated_cluster
     cluster.kubectl(*SERVER_SIDE, stdin=config_map("hidden", a="1"))
     assert "managedFields" not in cluster.kubectl("get", "configmap", "hidden", "-o", "yaml")
     assert "managedFields" in cluster.kubectl("get", "configmap", "hidden", "-o", "yaml", "--show-managed-fields")
 
 
-def test_who_edits_owns(simulated_cluster):
+def test_edit_takes_ownership_of_the_changed_field(simulated_cluster):
     cluster = simulated_cluster
     cluster.kubectl(*SERVER_SIDE, stdin=config_map("edited", a="1"))
     cluster.kubectl("patch", "configmap", "edited", "--type=merge", "-p", '{"data": {"a": "2"}}')

@@ -1,4 +1,4 @@
-"""A cluster that was saved, destroyed, and is back as it was; and files that cannot bring one back."""
+"""Restoring a deleted cluster from a snapshot, and rejecting invalid snapshot files."""
 
 import json
 import re
@@ -17,7 +17,7 @@ THREE = ONE.replace("  w1:\n", "  m2:\n    roles: [state]\n  m3:\n    roles: [st
 
 @pytest.fixture(scope="module")
 def saved(tmp_path_factory):
-    """A cluster that has been saved, and what it looked like then; it is gone."""
+    """A snapshot of a cluster that has been deleted, with the cluster's objects at that time."""
     directory = tmp_path_factory.mktemp("snapshot")
     cluster = Cluster(real=False, config=ONE)
     try:
@@ -48,7 +48,7 @@ def _fill_and_save(cluster, file):
 
 
 def by_etcdctl(cluster, *words):
-    """Ask the state actor as etcd's users do."""
+    """Run etcdctl against the state actor."""
     keys = cluster.data_dir / "pki" / "etcd"
     url = json.loads(cluster.kubus("call", "state@m1", "state.status").stdout)["etcd_url"]
     tls = [f"--cacert={keys / 'ca.crt'}", f"--cert={keys / 'client.crt'}", f"--key={keys / 'client.key'}"]
@@ -69,7 +69,7 @@ def test_a_snapshot_by_etcdctl_holds_the_objects_and_no_keys(saved, tmp_path):
 
 
 def objects(cluster):
-    """Return what is there, with identity, revision and content, but without what changes by itself."""
+    """Return the objects with their UIDs, revisions and content, without the fields that change by themselves."""
     found = {}
     for item in cluster.get(KINDS, "-A")["items"]:
         meta = item["metadata"]
@@ -78,7 +78,7 @@ def objects(cluster):
     return found
 
 
-def test_what_was_saved_is_back_as_it_was(saved):
+def test_restore_brings_back_the_saved_objects(saved):
     cluster, file, seen, revision, token, kubeconfig = saved
     assert file.stat().st_mode & 0o077 == 0
     said = cluster.kubus("snapshot", "restore", str(file)).stdout
@@ -105,7 +105,7 @@ def authority_in(kubeconfig):
     return re.search(r"certificate-authority-data: (\S+)", kubeconfig)[1]
 
 
-def test_several_members_begin_with_what_one_had(saved):
+def test_snapshot_of_one_member_restores_several(saved):
     cluster, file, seen, *_ = saved
     cluster.config.write_text(THREE)
     said = cluster.kubus("snapshot", "restore", str(file), "--config", str(cluster.config)).stdout
@@ -126,7 +126,7 @@ def applied(cluster):
     return [json.loads(cluster.kubus("call", name, "state.status").stdout)["revision"] for name in names]
 
 
-def test_files_that_are_no_snapshot_are_refused(saved, tmp_path):
+def test_invalid_snapshot_files_are_rejected(saved, tmp_path):
     cluster, file, *_ = saved
     good = file.read_bytes()
     damaged = bytearray(good)

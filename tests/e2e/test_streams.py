@@ -1,4 +1,4 @@
-"""kubectl's streams on real containerd: exec, attach, cp, port-forward, proxy, debug; figures are printed."""
+"""kubectl's streaming commands on real containerd: exec, attach, cp, port-forward, proxy and debug."""
 
 import contextlib
 import hashlib
@@ -58,7 +58,7 @@ spec:
 
 @pytest.fixture(scope="module")
 def talk(real_cluster: Cluster) -> Iterator[Cluster]:
-    """The cluster, with a pod to talk to. Afterwards no command may be left on the node."""
+    """A cluster with a running Pod. After the test, no executed command may remain on the node."""
     real_cluster.run("kubectl", "create", "namespace", "streams", status=None)
     eventually(lambda: real_cluster.get(*SPACE, "serviceaccount", "default"), "the namespace is ready")
     real_cluster.apply(MANIFEST)
@@ -76,7 +76,7 @@ def in_talk(*command: str) -> list[str]:
 
 
 def processes(marker: str) -> list[Path]:
-    """Processes, kubectl's apart, with the marker on their command line."""
+    """Return the processes, other than kubectl, that have the marker in their command line."""
     found = []
     for path in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
@@ -87,7 +87,7 @@ def processes(marker: str) -> list[Path]:
 
 
 def resident_bytes(cluster: Cluster) -> int:
-    """Of the API server and the kubelet together."""
+    """Return the resident memory of the API server and the kubelet together."""
     total = 0
     for actor in cluster.status()["actors"]:
         if actor["role"] in ("apiserver", "kubelet"):
@@ -108,17 +108,17 @@ def test_output_errors_and_exit_codes(talk):
     assert "no such file" in refused.stderr or "not found" in refused.stderr
 
 
-def test_a_command_that_a_signal_ended(talk):
+def test_exec_reports_a_command_killed_by_a_signal(talk):
     talk.run("kubectl", *in_talk("sh", "-c", "kill -9 $$"), status=137)
 
 
-def test_input_and_its_end(talk):
+def test_exec_forwards_stdin_and_eof(talk):
     text = "".join(f"line {number}\n" for number in range(50_000))
     done = talk.run("kubectl", *SPACE, "exec", "-i", "talk", "-c", "main", "--", "sha256sum", stdin=text)
     assert done.stdout.split()[0] == hashlib.sha256(text.encode()).hexdigest()
 
 
-def test_clients_from_before_websockets(talk):
+def test_spdy_clients_are_supported(talk):
     text = "x" * 200_000
     command = ["env", "KUBECTL_REMOTE_COMMAND_WEBSOCKETS=false", "kubectl", *SPACE, "exec", "-i", "talk", "-c", "main"]
     done = talk.run(*command, "--", "sh", "-c", "wc -c; echo err >&2; exit 7", stdin=text, status=7)
@@ -135,7 +135,7 @@ def test_refusals_name_the_reason(talk):
 
 
 @pytest.mark.timing
-def test_a_round_trip_of_true(talk):
+def test_exec_of_true_succeeds(talk):
     script = """
 import kubernetes, time
 from kubernetes.stream import stream
@@ -154,7 +154,7 @@ print(*sorted(times))
     assert times[0] < 0.1
 
 
-def test_a_flood_of_lines_is_whole_and_in_order(talk):
+def test_large_output_is_complete_and_in_order(talk):
     begun = time.monotonic()
     done = talk.run("kubectl", *in_talk("seq", "1", str(LINES)))
     took_s = time.monotonic() - begun
@@ -162,7 +162,7 @@ def test_a_flood_of_lines_is_whole_and_in_order(talk):
     print(f"{LINES} lines in {took_s:.2f} s: {LINES / took_s / 1000:.0f} lines per ms, kubectl included")
 
 
-def test_a_slow_client_slows_the_command_and_not_the_memory(talk):
+def test_slow_client_causes_backpressure_without_memory_growth(talk):
     before = resident_bytes(talk)
     with background(talk, "kubectl", *in_talk("yes", "slow-client"), stdout=subprocess.PIPE) as client:
         for _ in range(20):
@@ -176,7 +176,7 @@ def test_a_slow_client_slows_the_command_and_not_the_memory(talk):
 
 
 @pytest.mark.parametrize("environment", ["A=b", "KUBECTL_REMOTE_COMMAND_WEBSOCKETS=false"], ids=["websocket", "spdy"])
-def test_a_command_goes_on_without_its_client(talk, environment):
+def test_command_continues_after_its_client_disconnects(talk, environment):
     script = "until test -e /tmp/go-on; do sleep 0.1; done; seq 1 50000; echo done > /tmp/went-on"
     talk.kubectl(*in_talk("rm", "-f", "/tmp/go-on", "/tmp/went-on"))
     with background(talk, "env", environment, "kubectl", *in_talk("sh", "-c", script, "86419")) as client:
@@ -191,14 +191,14 @@ def test_a_command_goes_on_without_its_client(talk, environment):
 
 @pytest.mark.parametrize("protocol", ["v4.channel.k8s.io", "v5.channel.k8s.io"])
 @pytest.mark.parametrize("farewell", ["closes", "breaks-off"])
-def test_a_client_copies_into_a_pod_by_sending_and_leaving(talk, protocol, farewell):
+def test_upload_completes_after_the_client_disconnects(talk, protocol, farewell):
     talk.kubectl(*in_talk("rm", "-rf", "/tmp/copied"))
     digest = talk.run("python3", LEAVING_CLIENT, protocol, farewell).stdout.strip()
     said = lambda: talk.kubectl(*in_talk("sh", "-c", "cd /tmp/copied; cat $(seq 0 499) | sha256sum"))  # noqa: E731
     eventually(lambda: said().split()[0] == digest, "all files are there")
 
 
-def test_a_terminal_its_sizes_and_ctrl_c(talk):
+def test_terminal_supports_resizing_and_ctrl_c(talk):
     terminal = Terminal(
         talk, "kubectl", *SPACE, "exec", "-it", "talk", "-c", "main", "--", "sh", rows=37, columns=101
     )  # fmt: skip
@@ -219,7 +219,7 @@ def test_a_terminal_its_sizes_and_ctrl_c(talk):
 # -- attach, run, debug
 
 
-def test_attaching_hears_and_is_heard(talk):
+def test_attach_forwards_input_and_output(talk):
     with background(
         talk,
         "kubectl",
@@ -242,7 +242,7 @@ def test_attaching_hears_and_is_heard(talk):
         assert client.stdout.readline() == b"end\n"
 
 
-def test_a_pod_that_is_run_for_its_answer(talk):
+def test_run_with_attach_prints_the_output(talk):
     done = talk.run(
         "kubectl", *SPACE, "run", "-i", "--rm", "-q", "answer", f"--image={TOOLBOX}", "--restart=Never", "--",
         "sh", "-c", "read x; echo you said $x", stdin="hello\n", limit_s=60,
@@ -250,8 +250,7 @@ def test_a_pod_that_is_run_for_its_answer(talk):
     assert "you said hello" in done.stdout
 
 
-def test_debugging_one_container_of_a_pod(talk):
-    """A debugging container sees the processes of the one that it is aimed at."""
+def test_debug_container_sees_the_processes_of_its_target(talk):
     talk.kubectl(
         *SPACE, "debug", "-q", "talk", f"--image={TOOLBOX}", "--target=main", "-c", "aimed", "--",
         "sh", "-c", "tr '\\0' ' ' < /proc/1/cmdline; echo; exec sleep 100000",
@@ -302,7 +301,7 @@ def test_copying_a_large_file_there_and_back(talk, tmp_path):
 
 @contextlib.contextmanager
 def forwarding(cluster: Cluster, target: str, ports: str, environment: str = "A=b") -> Iterator[str]:
-    """A running port-forward; yields the local address."""
+    """Run `kubectl port-forward`, and yield the local address."""
     command = ["env", environment, "kubectl", *SPACE, "port-forward", target, ports]
     with background(cluster, *command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as client:
         found = re.search(rb"127\.0\.0\.1:(\d+)", client.stdout.readline())
@@ -324,7 +323,7 @@ def test_many_connections_at_a_time_through_one_port_forward(talk, environment):
         print(f"60 times 3 MB in {time.monotonic() - begun:.1f} s")
 
 
-def test_forwarding_to_a_service_and_to_a_port_where_nobody_listens(talk):
+def test_port_forward_to_a_service_and_to_a_closed_port(talk):
     with forwarding(talk, "service/talk", ":80") as address:
         assert talk.run("curl", "-s", f"http://{address}/index.html").stdout == "hello\n"
     with forwarding(talk, "pod/talk", ":9999") as address:
@@ -347,7 +346,7 @@ def test_a_body_goes_through_the_proxy_and_comes_back(talk, tmp_path):
     assert talk.kubectl("create", "--raw", path, "-f", str(body)) == body.read_text()
 
 
-def test_the_node_answers_for_itself(talk):
+def test_node_proxy_reaches_the_kubelet(talk):
     assert talk.kubectl("get", "--raw", "/api/v1/nodes/w1/proxy/healthz") == "ok"
     pods = json.loads(talk.kubectl("get", "--raw", "/api/v1/nodes/w1/proxy/pods"))
     assert "talk" in {pod["metadata"]["name"] for pod in pods["items"]}

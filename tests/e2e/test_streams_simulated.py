@@ -1,4 +1,4 @@
-"""Streams to a simulated node: there is nobody to talk to, and that is what the user reads."""
+"""Streaming requests to a simulated node fail with an error that explains why."""
 
 import pytest
 
@@ -21,6 +21,6 @@ def test_commands_are_refused_with_the_reason(imagined, words):
     assert WHY in imagined.run("kubectl", *words, status=1).stderr
 
 
-def test_the_proxy_says_so_too(imagined):
+def test_proxy_requests_are_refused_with_the_reason(imagined):
     done = imagined.run("kubectl", "get", "--raw", "/api/v1/namespaces/default/pods/imagined:80/proxy/", status=1)
     assert WHY in done.stderr

@@ -1,4 +1,4 @@
-"""The README's tour with the real kubectl, on real containerd: what a user does in the first ten minutes."""
+"""Runs the README's tour with kubectl on real containerd."""
 
 import json
 import re
@@ -19,7 +19,7 @@ TOUR = examples("README.md", "Tour")[0].splitlines()
 
 @pytest.fixture(scope="module")
 def terminal(real_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Terminal:
-    """Where the tour has begun, so that its example is there and ready."""
+    """A terminal in which the tour's example application has been deployed and is ready."""
     made = Terminal(real_cluster, tmp_path_factory.mktemp("tour"))
     for line in TOUR[:4]:
         made.type(line)
@@ -32,13 +32,13 @@ def web(terminal: Terminal) -> Cluster:
 
 
 def pods(cluster: Cluster) -> list[dict]:
-    """The web pods that are not being deleted."""
+    """Return the web Pods that are not being deleted."""
     found = cluster.get(*WEB, "pods", "-l", "app=web")["items"]
     return [pod for pod in found if "deletionTimestamp" not in pod["metadata"]]
 
 
 def ready_pods(cluster: Cluster, count: int) -> list[dict]:
-    """The web pods, once there are exactly `count` and all are Ready; else an empty list."""
+    """Return the web Pods if there are exactly `count` and all are Ready, or else an empty list."""
     found = pods(cluster)
     all_ready = all(
         any(c["type"] == "Ready" and c["status"] == "True" for c in pod["status"].get("conditions", ()))
@@ -52,14 +52,13 @@ def names(found: list[dict]) -> set[str]:
 
 
 def pages(cluster: Cluster, address: str, fetch: list[str], tries: int = 30) -> set[str]:
-    """Which pods answered."""
+    """Return the names of the Pods that responded."""
     answers = [cluster.run(*fetch, f"http://{address}/index.html").stdout.strip() for _ in range(tries)]
     assert all(answer.startswith("Hello from web-") for answer in answers), answers
     return {answer.removeprefix("Hello from ") for answer in answers}
 
 
-def test_the_readers_first_look(terminal: Terminal):
-    """By the README, and by what the example says of itself."""
+def test_commands_of_the_readme_and_the_example_work(terminal: Terminal):
     show, ask, ask_from_a_pod = TOUR[4:]
     assert terminal.type(show).count(" 2/2 ") == 3
     first = eventually(lambda: terminal.type(ask), "a pod answers")
@@ -191,7 +190,7 @@ def test_a_rolling_restart_replaces_every_pod_and_a_rollback_works(web):
     web.kubectl(*WEB, "rollout", "status", "deployment/web", "--timeout=60s", limit_s=70)
 
 
-def test_what_kubectl_shows(web):
+def test_kubectl_shows_the_application(web):
     table = web.kubectl(*WEB, "get", "pods", "-o", "wide")
     assert table.split("\n")[0].split() == [
         "NAME", "READY", "STATUS", "RESTARTS", "AGE", "IP", "NODE", "NOMINATED", "NODE", "READINESS", "GATES",
@@ -219,7 +218,7 @@ def test_a_service_accounts_token_works(web):
 
 
 def _bare(cluster: Cluster) -> str:
-    """A kubeconfig without a client certificate."""
+    """Return a kubeconfig without a client certificate."""
     config = cluster.data_dir / "kubeconfig.bare"
     text = (cluster.data_dir / "kubeconfig").read_text()
     kept = [
@@ -250,7 +249,7 @@ spec:
     web.kubectl(*WEB, "delete", "pod", "talker")
 
 
-def test_an_image_that_does_not_exist_backs_off_and_says_so(web):
+def test_missing_image_causes_a_reported_back_off(web):
     web.kubectl(*WEB, "run", "nobody", "--image=localhost:1/nobody/nothing:1", "--restart=Never")
 
     def waits_for():

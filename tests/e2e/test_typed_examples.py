@@ -1,6 +1,6 @@
-"""What the manual's pages have people type, typed line by line in the order of the page.
+"""Runs the commands of the documentation line by line.
 
-Neighbours: `test_tour` does the README's first steps with containers, `test_machines_page` all of a page.
+`test_tour.py` runs the README's first steps with containers.
 """
 
 import json
@@ -21,7 +21,7 @@ TOUR, FAULTS, THREE_NODES, HUNDRED_NODES = examples("README.md", "Tour")
 
 @pytest.fixture(scope="module")
 def terminal(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Terminal]:
-    """With the README's example in the cluster, which other pages speak of, too."""
+    """A terminal with the README's example application, to which other pages refer too."""
     made = Terminal(shared_cluster, tmp_path_factory.mktemp("typed"))
     for line in TOUR.splitlines()[:4]:
         made.type(line)
@@ -29,7 +29,7 @@ def terminal(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) 
     made.type("kubectl delete namespace web")
 
 
-def test_the_readme_s_faults(terminal: Terminal):
+def test_readme_fault_commands_work(terminal: Terminal):
     ui, status, state, kubelet, tap, chaos, logs, call, delete, scale = FAULTS.splitlines()
     with terminal.following(ui) as said:
         eventually(lambda: "http://127.0.0.1:" in said(), "the page has an address")
@@ -38,7 +38,7 @@ def test_the_readme_s_faults(terminal: Terminal):
     with terminal.following(tap) as said:
 
         def is_told() -> bool:
-            """Nobody says when it listens: what it has missed is done again."""
+            """`kubus tap` does not report when it has subscribed, so repeat the action until its event appears."""
             terminal.type(kubelet)
             return eventually(lambda: "kubelet@w1" in said(), "a hint is shown", 3)
 
@@ -58,7 +58,7 @@ def test_the_readme_s_faults(terminal: Terminal):
     [pytest.param(THREE_NODES, 3, True, marks=pytest.mark.real), (HUNDRED_NODES, 100, False)],
     ids=["real", "simulated"],
 )
-def test_the_readme_s_larger_clusters(line: str, count: int, real: bool, tmp_path: Path):
+def test_readme_larger_clusters_start(line: str, count: int, real: bool, tmp_path: Path):
     def ready_nodes() -> list[str]:
         return [row for row in machine.type("kubectl get nodes -o wide").splitlines() if " Ready " in row]
 
@@ -75,8 +75,7 @@ def test_the_readme_s_larger_clusters(line: str, count: int, real: bool, tmp_pat
         cluster.forget()
 
 
-def test_what_people_are_told_to_look_at(terminal: Terminal):
-    """Within a line of a page, not in an example of its own."""
+def test_inline_kubectl_commands_work(terminal: Terminal):
     text = "".join(page.read_text() for page in PAGES)
     looks = {" ".join(line.split()) for line in re.findall(r"`(kubectl (?:describe|get) [^`]+)`", text)}
     assert "kubectl get componentstatuses" in looks
@@ -84,7 +83,7 @@ def test_what_people_are_told_to_look_at(terminal: Terminal):
         terminal.type(line.replace("NODE/proxy/PATH", "w1-0/proxy/metrics"))
 
 
-def test_access(terminal: Terminal):
+def test_access_guide_commands_work(terminal: Terminal):
     _, _, typed = examples("access.md", "Authentication")
     kubeconfig, binding = typed.splitlines()
     terminal.type(kubeconfig)
@@ -95,7 +94,7 @@ def test_access(terminal: Terminal):
     assert terminal.type(may_jane) == "yes\n"
 
 
-def test_an_operator_of_one_s_own_may_do_its_work(terminal: Terminal):
+def test_documented_role_lets_an_operator_work(terminal: Terminal):
     *_, binding = examples("python.md", "Write an operator")
     terminal.type(binding)
     assert terminal.type("kubectl auth can-i create deployments -n web --as kubus:sites") == "yes\n"
@@ -104,7 +103,7 @@ def test_an_operator_of_one_s_own_may_do_its_work(terminal: Terminal):
 
 @pytest.fixture
 def not_yet() -> Iterator[Cluster]:
-    """One that its test brings up."""
+    """A cluster that the test itself starts."""
     cluster = Cluster(real=False)
     try:
         yield cluster
@@ -113,8 +112,8 @@ def not_yet() -> Iterator[Cluster]:
         cluster.forget()
 
 
-def test_a_cluster_s_life(not_yet: Cluster, tmp_path: Path):
-    """It begins with a look at its actors, is asked as etcd, upgraded, burnt down, and there again."""
+def test_documented_cluster_lifecycle_works(not_yet: Cluster, tmp_path: Path):
+    """The cluster is inspected, queried through the etcd API, upgraded, deleted and restored."""
     machine = Terminal(not_yet, tmp_path)
     config = (ROOT / "configs" / "simulated.yaml").read_text().replace("port: 6443", "port: 0")  # which may be taken
     (tmp_path / "simulated.yaml").write_text(f"{config}state: {{etcd: {{port: 0}}}}\n")

@@ -1,4 +1,4 @@
-"""An HTTPS server that answers AdmissionReviews, with a certificate authority of its own; in a thread of the test."""
+"""An HTTPS admission webhook with its own certificate authority, which runs in a thread of the test."""
 
 import base64
 import datetime
@@ -22,7 +22,7 @@ Answer = Callable[[Object], Object]
 
 
 class WebhookServer:
-    """`answers` by path: a function of the review's request. `asked` is every request, in order."""
+    """The webhook server. `answers` maps each path to its handler, and `asked` records all requests in order."""
 
     def __init__(self, folder: Path):
         self.answers: dict[str, Answer] = {}

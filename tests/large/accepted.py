@@ -17,7 +17,7 @@ NAMESPACE = "default"
 
 
 def accepted(place: Place, size_bytes: int = SIZE_BYTES) -> dict[str, Any] | None:
-    """Return an object that is large in one place, be it its status; None where it would be refused."""
+    """Return an object with one large field, as stored, or None if the API server would reject it."""
     kind = REGISTRY.by_kind(place.api_version, place.kind)
     assert kind is not None
     for number in range(ATTEMPTS):

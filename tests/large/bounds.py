@@ -1,4 +1,4 @@
-"""What one object, or one request, may cost others."""
+"""The limits on how long one object or request may block an event loop."""
 
 # By one turn of a loop, in CPU time: so long does everybody else wait.
 API_SERVER_HELD_S = SCHEDULER_HELD_S = CONTROLLERS_HELD_S = KUBELET_HELD_S = PROXY_HELD_S = NAMES_HELD_S = 0.1

@@ -1,7 +1,7 @@
-"""Objects of every kind that are large in one place: a long list or map, a long text, deep nesting, many empty entries.
+"""Generates objects of every kind with one large field: a long list, map or string, or deep nesting.
 
-They are as valid as the documents that they begin with (`tests/actors/apiserver/resources/documents.yaml`): the schemas
-of the kinds say where something can grow, and the documents what stands there.
+The objects start from the valid samples in `tests/actors/apiserver/resources/documents.yaml`. The schemas determine
+which fields can grow.
 """
 
 import random
@@ -31,7 +31,7 @@ NUMBERS = ("port", "containerPort", "nodePort")
 
 @dataclass(frozen=True)
 class Place:
-    """Where an object of a kind can grow; `path` leads there, through the first entry of each list."""
+    """A field of a kind that can grow. `path` leads to it through the first item of each list."""
 
     api_version: str
     kind: str
@@ -43,20 +43,20 @@ class Place:
 
 
 def all_places() -> list[Place]:
-    """Places of all kinds that are written."""
+    """Return the growable fields of all writable kinds."""
     written = [resource for resource in REGISTRY if resource.verbs != GET_LIST_VERBS]
     return [place for resource in written for place in places(resource.api_version, resource.kind)]
 
 
 def places(api_version: str, kind: str) -> Iterator[Place]:
-    """Yield all places of a kind; those within a recursive type once."""
+    """Yield the growable fields of a kind, visiting a recursive type once."""
     for path, compact in _within(_type_of(api_version, kind), (), ()):
         if path not in (("kind",), ("apiVersion",)):
             yield Place(api_version, kind, path, isinstance(compact, str))
 
 
 def large(place: Place, choose: random.Random, size_bytes: int = SIZE_BYTES) -> dict[str, Any]:
-    """Return an object that is about so large, and nearly all of that in one place."""
+    """Return an object of about the given size, with nearly all of it in one field."""
 
     def grow(found: Any, compact: Any) -> Any:
         return _grown(found, compact, choose, size_bytes)
@@ -89,7 +89,7 @@ def _inner(compact: Any, step: str | int) -> Any:
 
 
 def _changed(value: Any, compact: Any, path: tuple, grow: Callable[[Any, Any], Any]) -> Any:
-    """Return a value with another one at a path, and on the way there what a kind demands."""
+    """Return a copy with a value set at a path, adding the required fields along the path."""
     if not path:
         return grow(value, compact)
     step, inner = path[0], _inner(compact, path[0])
@@ -116,7 +116,7 @@ def _grown(found: Any, compact: Any, choose: random.Random, size_bytes: int) -> 
 
 
 def _named(entry: Any, i: int) -> Any:
-    """Return an entry that is like another one, but for its name."""
+    """Return a copy of a list item with another name."""
     if isinstance(entry, str):
         return f"{entry}{i}"
     if not isinstance(entry, dict):
@@ -142,7 +142,7 @@ def document(api_version: str, kind: str) -> dict[str, Any]:
 
 
 def _example(compact: Any, depth: int = 0) -> Any:
-    """Return a value of a type: the first that a document has, or the least that the schema wants."""
+    """Return a value of a type: the first one in the samples, or else the minimal valid one."""
     if isinstance(compact, str):
         return LEAVES[compact]
     if "list" in compact:
@@ -159,7 +159,7 @@ def _example(compact: Any, depth: int = 0) -> Any:
 
 @cache
 def _examples() -> dict[str, Any]:
-    """The first value of each definition in the documents."""
+    """Return the first sample value of each schema definition."""
     found: dict[str, Any] = {}
 
     def note(value: Any, compact: Any) -> None:

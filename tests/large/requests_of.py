@@ -1,4 +1,4 @@
-"""Requests that bring large objects: new ones and patches, in every encoding."""
+"""Creates and patches with large objects, in every encoding."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -15,7 +15,7 @@ NAMESPACE = "default"
 
 @dataclass(frozen=True)
 class Sent:
-    """`is_change`: the object is there, small, before it is sent."""
+    """A request. If `is_change` is true, a small version of the object must exist first."""
 
     method: str
     path: str
@@ -32,7 +32,7 @@ def path_of(api_version: str, kind: str) -> str:
 
 
 def small(place: Place) -> dict[str, Any]:
-    """Return the object that a large one is made of."""
+    """Return the small object from which a large one is built."""
     found = document(place.api_version, place.kind)
     return {**found, "metadata": {**found["metadata"], "namespace": NAMESPACE}}
 

@@ -1,6 +1,6 @@
-"""No object holds up the controllers: what a decision about it takes their loop, which others and the Lease wait for.
+"""No object blocks the controllers' event loop, on which other controllers and Lease renewal depend.
 
-KUBUS_LARGE=FIRST:LAST tries other places, in an order that begins with one of each kind.
+KUBUS_LARGE=FIRST:LAST selects other fields to enlarge. The order starts with one field of each kind.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ DEAREST = {
 
 
 def in_order() -> list[tuple[str, Place]]:
-    """Lists and maps of all kinds that controllers read, with the names of their resources."""
+    """Return the lists and maps of all kinds that controllers read, with their resource names."""
     choose, found = random.Random(SEED), []
     for resource, (api_version, kind, _) in KINDS.items():
         of_kind = [place for place in places(api_version, kind) if not place.is_leaf and len(place.path) < 6]
@@ -49,7 +49,7 @@ def chosen() -> list[tuple[str, Place]]:
 
 
 def timed(controller: Controller, took: dict[str, float]) -> None:
-    """Note the CPU time of the controller's longest decision."""
+    """Record the CPU time of the controller's longest reconciliation."""
     decide = controller.decide
 
     async def measure(key, failure):
@@ -62,7 +62,7 @@ def timed(controller: Controller, took: dict[str, float]) -> None:
 
 
 async def first_decided_s(resource: str, obj: dict) -> dict[str, float]:
-    """Return what it takes to decide upon hundreds of Pods, which nobody makes."""
+    """Return the CPU time of a reconciliation that decides to create hundreds of Pods."""
     simulation, took = Simulation(SEED, [one for one in CONTROLLERS if one not in WITH_KEYS]), dict[str, float]()
     await simulation.begin()
     for number in range(MANY):
@@ -79,7 +79,7 @@ async def first_decided_s(resource: str, obj: dict) -> dict[str, float]:
 
 
 async def decided_s(resource: str, obj: dict) -> dict[str, float]:
-    """Return what an object takes each controller that has to do with it, and all of them to hear of it."""
+    """Return the CPU time that an object costs each controller, and the informers' handlers."""
     simulation, took = Simulation(SEED, [one for one in CONTROLLERS if one not in WITH_KEYS]), dict[str, float]()
     await simulation.begin()
     for controller in simulation.controllers:
@@ -98,7 +98,7 @@ async def decided_s(resource: str, obj: dict) -> dict[str, float]:
 
 
 @pytest.mark.parametrize(("resource", "place"), chosen(), ids=str)
-def test_large_objects_hold_up_no_controller(resource: str, place: Place):
+def test_large_objects_do_not_block_controllers(resource: str, place: Place):
     if (obj := accepted(place, SIZE_BYTES)) is None:
         pytest.skip("it would be refused")
     for _ in range(ATTEMPTS):
@@ -109,7 +109,7 @@ def test_large_objects_hold_up_no_controller(resource: str, place: Place):
 
 
 @pytest.mark.parametrize("kind", ["ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job"])
-def test_a_large_template_of_many_pods_holds_up_no_controller(kind: str):
+def test_large_template_with_many_replicas_does_not_block_controllers(kind: str):
     ((resource, api_version),) = [(name, found) for name, (found, one, _) in KINDS.items() if one == kind]
     place = Place(api_version, kind, ("spec", "template", "spec", "tolerations"), False)
     obj = accepted(place, SIZE_BYTES)

@@ -1,4 +1,4 @@
-"""No custom object holds up an API server where several versions are read, or watched: each is shown its own."""
+"""No custom object blocks the API server while it is read or watched in several versions."""
 
 import asyncio
 from typing import Any
@@ -21,7 +21,7 @@ def spec(**fields: Object) -> Object:
 
 
 async def read_and_watched(api: Api) -> None:
-    """Have one object written, changed and read while the other version is watched, and then one more reader."""
+    """Create, update and read an object while its other version is watched."""
     watch = await api.watch(f"{SECOND}?watch=1&resourceVersion=0")
     await api.raw("POST", TABS, cron_tab(steps=STEPS))
     kind, seen = await watch.next()
@@ -36,7 +36,7 @@ async def read_and_watched(api: Api) -> None:
     await watch.close()
 
 
-def test_large_custom_objects_hold_up_nobody():
+def test_large_custom_objects_do_not_block_the_api_server():
     async def main() -> list[float]:
         held_s: list[float] = []
         async with serving() as api:

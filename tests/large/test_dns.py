@@ -1,4 +1,4 @@
-"""No Service holds up a name service, whatever is asked about it; nor does a long message."""
+"""Neither a large Service nor a long message blocks the DNS server."""
 
 import asyncio
 import time
@@ -30,7 +30,7 @@ Object = dict[str, Any]
 
 
 def works() -> Iterator[tuple[str, Callable[[], Any]]]:
-    """Yield what a name service does at once, with names."""
+    """Yield the named operations that the DNS server runs without yielding."""
     records = some_records()
     services = {"one": service(["10.96.0.20"], PORTS), "headless": service(ports=PORTS)}
     services["alias"] = external("headless.shop.svc.cluster.local")
@@ -48,7 +48,7 @@ def works() -> Iterator[tuple[str, Callable[[], Any]]]:
         yield f"{name} {kind} {room}", lambda: answers.answer(query._replace(room=room))  # noqa: B023
 
 
-def test_large_services_hold_up_no_answers():
+def test_large_services_do_not_block_responses():
     load_slow_path()
     slow = []
     for what, work in works():
@@ -63,7 +63,7 @@ def test_large_services_hold_up_no_answers():
 
 
 def long(head: bytes, question: bytes) -> bytes:
-    """Return a message with thousands of answers to a question, each with a name."""
+    """Return a message with thousands of named answer records."""
     numbers = range(LONG_BYTES // 19)
     names = (b"\4" + f"{number:04}".encode() + wire.QUERY_NAME_POINTER for number in numbers)
     answers = (wire.QUERY_NAME_POINTER + b"\0\2\0\1" + bytes(4) + b"\0\7" + name for name in names)
@@ -75,8 +75,8 @@ async def ask(server: Address, question: bytes, dnssec: bool, unchecked: bool, w
 
 
 @pytest.mark.parametrize("is_reply", [True, False])
-def test_long_messages_hold_up_no_answers(is_reply: bool):
-    """Others may say much of a name for which a Service's stands, and a question may come with answers."""
+def test_long_messages_do_not_block_responses(is_reply: bool):
+    """An upstream response for an ExternalName can be long, and a query can contain answer records."""
     load_slow_path()
     question = wire.encode_question(("outside", "shop", "svc", "cluster", "local"), wire.A)
     message = b"\0\7\1\0\0\1" + bytes(6) + question if is_reply else long(b"\1\0", question)

@@ -1,6 +1,6 @@
-"""No Pod holds up a kubelet, which looks after the others of its node meanwhile: from its coming until it is gone.
+"""No Pod blocks the kubelet's event loop, from its creation to its deletion.
 
-All is real but the API and the runtime, which are imagined. KUBUS_LARGE=FIRST:LAST tries other places, as for requests.
+The API server and the container runtime are fakes. KUBUS_LARGE=FIRST:LAST selects other fields to enlarge.
 """
 
 import asyncio
@@ -49,7 +49,7 @@ MAKE_FILES = NodeKubelet._files
 
 
 def files_of(node: NodeKubelet) -> PodFileManager:
-    """Return what containers find around them, where a simulated node has nothing."""
+    """Return the Pod file handling of a real node, which a simulated node lacks."""
     shared = node._shared
     services = Informer(shared.api.source("services"), name="services", log=shared.log, clock=shared.clock)
     shared.spawn(services.run(), "services")
@@ -62,7 +62,7 @@ def files_of(node: NodeKubelet) -> PodFileManager:
 
 @pytest.fixture
 def real_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Have files made, but nothing mounted, and nothing outside of the test's folder."""
+    """Create real files inside the test's directory, but no mounts."""
     monkeypatch.setattr(NodeKubelet, "_files", files_of)
     monkeypatch.setattr(pod_files, "SystemLogs", partial(pod_files.SystemLogs, system=tmp_path / "log"))
     for name in ("mount_tmpfs", "mount_huge_pages", "bind_subpath", "make_recursive_readonly"):
@@ -70,7 +70,7 @@ def real_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 class Api(FakeApi):
-    """One that has what the pods name, and gives tokens."""
+    """A fake API server that has every object that the Pods reference, and issues tokens."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -87,7 +87,7 @@ def has_begun(world: World) -> bool:
 
 
 async def held(folder: Path, obj: Object) -> tuple[float, str]:
-    """Return for how long one turn of the loop took at most while a pod lived, and which it was."""
+    """Return the longest event loop iteration during a Pod's lifetime, and its description."""
     world = World(folder)
     world.api = Api()
     try:
@@ -108,7 +108,7 @@ async def held(folder: Path, obj: Object) -> tuple[float, str]:
 
 
 def on_node(place: Place) -> Object | None:
-    """Return a pod that the node has room for, whatever it has many of; None where it would be refused."""
+    """Return a large Pod that fits on the node, or None if the API server would reject it."""
     obj = accepted(place, SIZE_BYTES)
     if obj is not None:
         obj["metadata"] |= {"name": "large", "uid": "large"}
@@ -118,7 +118,7 @@ def on_node(place: Place) -> Object | None:
     return obj
 
 
-def test_large_pods_hold_up_no_others(tmp_path: Path, real_files: None):
+def test_large_pods_do_not_block_the_kubelet(tmp_path: Path, real_files: None):
     slow, tried = [], 0
     for number, place in enumerate(chosen()):
         if (obj := on_node(place)) is None:

@@ -1,6 +1,6 @@
-"""Requests that come to nothing leave nothing behind: neither a stranger's, nor large ones that are refused.
+"""Rejected requests retain no memory, whether they are anonymous or large.
 
-The garbage collector does not run meanwhile: what waits for it is memory that stays for minutes.
+The garbage collector is disabled, because cyclic garbage can stay in memory for minutes.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ async def send(api: Api, identity: Identity | None) -> None:
 
 
 async def stays(before: int) -> int:
-    """Return how much more memory is in use than before, once threads have let go of what they had in hand."""
+    """Return the growth in memory use, after worker threads have released their references."""
     until = time.monotonic() + LET_GO_S
     while (more := tracemalloc.get_traced_memory()[0] - before) >= STAYS_BYTES and time.monotonic() < until:
         await asyncio.sleep(0.01)

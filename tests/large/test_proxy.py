@@ -1,4 +1,4 @@
-"""No Service and no NetworkPolicy holds up a proxy, which others' rules wait for."""
+"""No Service or NetworkPolicy blocks the proxy's event loop."""
 
 import asyncio
 from typing import Any
@@ -56,7 +56,7 @@ LARGE = {  # each with what is written for the last of its parts, or for the las
 
 
 @pytest.mark.parametrize("large", LARGE)
-def test_large_objects_hold_up_no_rules(large: str, tmp_path, monkeypatch):
+def test_large_objects_do_not_block_the_proxy(large: str, tmp_path, monkeypatch):
     resource, found, last = LARGE[large]
     written: list[str] = []
 

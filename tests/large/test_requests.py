@@ -1,7 +1,6 @@
-"""No request holds up an API server, whatever it brings: objects of every kind, large in one place after the other.
+"""No request blocks the API server, whichever field of whichever kind is large.
 
-KUBUS_LARGE=FIRST:LAST tries places by their numbers, in an order that begins with one place of each kind; without it
-CI tries the first ones, in as many ways as there are.
+KUBUS_LARGE=FIRST:LAST selects fields by number. The default is the first fields, which cover each kind once.
 """
 
 import asyncio
@@ -30,7 +29,7 @@ PARTS = 4  # tests, each with an API server of its own
 
 
 def in_order() -> list[Place]:
-    """Return all places: first one of each kind, then another one, and so on."""
+    """Return all growable fields, taking one of each kind in turn."""
     choose = random.Random(SEED)
     by_kind: dict[str, list[Place]] = {}
     for place in all_places():
@@ -49,7 +48,7 @@ def chosen(part: int) -> Iterator[tuple[int, Place, str]]:
 
 
 async def answered(api: Api, sent: Sent) -> int:
-    """Send it as a client would who does not read the answer; return its status."""
+    """Send a request without reading the response body, and return the status code."""
     answer = await api.raw(sent.method, sent.path, sent.body, content_type=sent.content_type)
     assert isinstance(answer, ApiResponse)
     return answer.status
@@ -66,9 +65,9 @@ def request_of(number: int, place: Place, way: str, size_bytes: int = SIZE_BYTES
 
 
 async def cost_of(api: Api, place: Place, sent: Sent) -> tuple[float, float, int]:
-    """Return for how long one turn of the loop took at most, the CPU time of all threads, and the status.
+    """Return the longest event loop iteration, the CPU time of all threads, and the status code.
 
-    What was written is deleted, which is a request like others.
+    The measurement includes the deletion of the object.
     """
     collection = sent.path.partition("?")[0].rpartition("/")[0] if sent.is_change else sent.path
     own = f"{collection}/{small(place)['metadata']['name']}"
@@ -85,7 +84,7 @@ async def cost_of(api: Api, place: Place, sent: Sent) -> tuple[float, float, int
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_large_objects_hold_up_nobody(part: int):
+def test_large_objects_do_not_block_the_api_server(part: int):
     async def main() -> list[str]:
         slow = []
         async with serving() as api:

@@ -1,6 +1,6 @@
-"""No pod holds up a scheduler, whatever it wants: pods that are large in one place after the other.
+"""No Pod blocks the scheduler, whichever of its fields is large.
 
-KUBUS_LARGE=FIRST:LAST tries other places, as for requests.
+KUBUS_LARGE=FIRST:LAST selects other fields to enlarge.
 """
 
 import copy
@@ -25,14 +25,14 @@ Object = dict[str, Any]
 
 
 def in_order() -> list[Place]:
-    """Lists and maps of a pod's spec: what is long and no list costs the scheduler nothing."""
+    """Return the lists and maps of a Pod's spec. Long strings cost the scheduler nothing."""
     found = [place for place in places("v1", "Pod") if not place.is_leaf and place.path[0] not in NEVER_LOOKED_AT]
     random.Random(SEED).shuffle(found)
     return found
 
 
 def wanted(place: Place) -> Object | None:
-    """Return a pod that a scheduler would look at; None where an API server would refuse it."""
+    """Return a pending Pod, or None if the API server would reject it."""
     obj = accepted(place)
     if obj is not None:
         obj["spec"].pop("nodeName", None)
@@ -50,7 +50,7 @@ def filled() -> SchedulerCore:
 
 
 def held_s(core: SchedulerCore, obj: Object, now_s: float) -> float:
-    """Return for how long a pod takes the loop, from its coming to its going; it is like no pod before."""
+    """Return the event loop time of a Pod from creation to deletion. The Pod matches no cached Pod."""
     obj["spec"].setdefault("tolerations", []).append({"key": f"at{now_s}", "operator": "Exists"})
     with measured() as work:
         core.pod_changed("default/large", None, obj, now_s)
@@ -60,7 +60,7 @@ def held_s(core: SchedulerCore, obj: Object, now_s: float) -> float:
 
 
 def held_at_least_s(core: SchedulerCore, obj: Object, now_s: float) -> float:
-    """Return the same, of some attempts where it seems too long: a busy machine makes any of them longer."""
+    """Return the minimum of several measurements if the first seems too long, because load can inflate any one."""
     least_s = math.inf
     for attempt in range(ATTEMPTS):
         least_s = min(least_s, held_s(core, copy.deepcopy(obj), now_s + attempt))
@@ -69,7 +69,7 @@ def held_at_least_s(core: SchedulerCore, obj: Object, now_s: float) -> float:
     return least_s
 
 
-def test_large_pods_hold_up_nobody():
+def test_large_pods_do_not_block_the_scheduler():
     core, slow, tried = filled(), [], 0
     for number, place in list(enumerate(in_order()))[FIRST:LAST]:
         if (obj := wanted(place)) is None:

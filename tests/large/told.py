@@ -1,4 +1,4 @@
-"""Actors in the test's own process, told of objects as an API server would tell them."""
+"""Runs actors in the test's process, with informers that the test feeds."""
 
 import asyncio
 from collections import defaultdict
@@ -20,7 +20,7 @@ AnActor = TypeVar("AnActor", bound=Actor)
 
 
 class Collection:
-    """What an informer lists first, and then watches."""
+    """The objects that an informer lists and then watches."""
 
     def __init__(self) -> None:
         self.first: dict[str, Object] = {}
@@ -53,7 +53,7 @@ def setup_of(role: str, folder: Path) -> Setup:
 async def living(
     make: Callable[[Setup], AnActor], role: str, folder: Path, monkeypatch: Any
 ) -> AsyncIterator[tuple[AnActor, Collections]]:
-    """Have an actor that has been started, but for its sockets, and the collections that it follows."""
+    """Start an actor without its sockets, and yield it with the collections that it watches."""
     collections: Collections = defaultdict(Collection)
     monkeypatch.setattr(ApiClient, "source", lambda api, resource, *_, **__: collections[resource])
     actor = make(setup_of(role, folder))
@@ -68,7 +68,7 @@ async def living(
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    """Return once something is so. Everybody else has his turn between two looks."""
+    """Wait until a condition holds, yielding to other tasks between checks."""
     async with asyncio.timeout(LIMIT_S):
         while not condition():
             await asyncio.sleep(0.001)

@@ -1,4 +1,4 @@
-"""What has to be written for a cluster to be as it was before a test."""
+"""The writes that reset a cluster to its state before a test."""
 
 import asyncio
 import json
@@ -30,7 +30,7 @@ def written(clean: KeyValue, *now: KeyValue) -> dict | None:
     return json.loads(value) if value is not None else None
 
 
-def test_what_is_new_goes_owners_and_namespaces_first():
+def test_new_objects_are_deleted_with_owners_and_namespaces_first():
     old, new = (
         stored(MAPS + "a", 3),
         [stored(f"{PODS}p", 9), stored("/registry/namespaces/n", 7), stored(SETS + "s", 8)],
@@ -40,7 +40,7 @@ def test_what_is_new_goes_owners_and_namespaces_first():
     assert (found.pods, found.written) == ({f"uid of {PODS}p"}, {})
 
 
-def test_what_a_controller_makes_for_an_object_that_stays_is_its_own():
+def test_dependents_of_a_remaining_object_are_left_to_its_controller():
     owner, pod = stored(SETS + "s", 3), stored(PODS + "old", 4, owner=SETS + "s")
     successor = stored(PODS + "new", 9, owner=SETS + "s")
     assert not difference(objects(owner, pod), objects(owner, successor))
@@ -53,8 +53,8 @@ def test_a_changed_object_gets_its_content_back_and_keeps_uid_and_status():
     assert found["metadata"]["generation"] == 9, "so that controllers look again"
 
 
-def test_a_deleted_object_comes_back_as_another_one():
-    """Its old uid is known to be gone: dependents of it would be collected."""
+def test_deleted_object_is_recreated_with_a_new_uid():
+    """The garbage collector knows that the old UID is gone, and would delete its dependents."""
     found = written(stored(MAPS + "a", 3, data={"x": "1"}))
     assert found["data"] == {"x": "1"} and found["metadata"]["uid"] != f"uid of {MAPS}a"
 
@@ -71,13 +71,13 @@ def test_status_and_leases_are_left_alone(clean, now):
     assert not difference(objects(clean) if clean else {}, objects(now) if now else {})
 
 
-def test_many_writes_come_in_several_txns():
+def test_many_writes_are_split_into_transactions():
     found = difference({}, objects(*(stored(f"{MAPS}{number}", number + 1) for number in range(250))))
     assert [len(txn.success) for txn in found.txns()] == [100, 100, 50]
 
 
 class Asking(CleanState):
-    """Asks a kubelet that says this."""
+    """A fake client that returns fixed kubelet responses."""
 
     def __init__(self, kubelet: dict[str, int]) -> None:
         self._kubelet = kubelet
@@ -88,5 +88,5 @@ class Asking(CleanState):
 
 
 @pytest.mark.parametrize(("kubelet", "settled"), [({"pods": 2, "ended": 2}, True), ({"pods": 2, "ended": 1}, False)])
-def test_pods_have_to_end_but_their_records_may_stay_for_a_moment(kubelet, settled):
+def test_reset_waits_for_pods_to_stop_but_not_for_their_records(kubelet, settled):
     assert asyncio.run(Asking(kubelet)._is_settled({})) == settled

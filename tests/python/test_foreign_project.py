@@ -1,9 +1,7 @@
-"""The manual's examples in projects of somebody else's: Kubus comes from a wheel, and folders are called as its own.
+"""Runs the documented Python examples from the wheel, in projects whose directory names collide with Kubus' own.
 
-Each block of python.md that begins with a file's name is that file there; the first one is a script. The README's
-are a second project, of an ordinary user.
-
-KUBUS_PYTHONS="python3.12 python3.14" has all of it with these, and what Kubus needs is installed for them, too.
+Each block of python.md that starts with a file name becomes that file. The README's examples form a second project,
+which an ordinary user runs. KUBUS_PYTHONS="python3.12 python3.14" repeats the tests with these interpreters.
 """
 
 import functools
@@ -81,7 +79,7 @@ LIMIT_S = 900 if PYTHONS else 300  # with the installation of all that Kubus nee
 
 
 def blocks() -> dict[str, str]:
-    """Return the manual's files; one example is a command, which `e2e/test_typed_examples.py` types."""
+    """Return the files in python.md. `e2e/test_typed_examples.py` runs the page's one shell command."""
     script, *others = examples("python.md")
     files = [found.groups() for each in others if (found := FILE.fullmatch(each))]
     assert len(files) == len(others) - 1, "an example does not say which file it is"
@@ -113,7 +111,7 @@ def write(place: Path, files: Mapping[str, str]) -> None:
 
 @pytest.fixture(scope="module")
 def place() -> Iterator[Path]:
-    """A folder that everybody may read, as pytest's own are not."""
+    """A world-readable directory, which pytest's temporary directories are not."""
     with tempfile.TemporaryDirectory(prefix="kubus-wheel-") as made:
         Path(made).chmod(0o755)
         yield Path(made)
@@ -149,8 +147,7 @@ def become(user: pwd.struct_passwd, installations: list[str]) -> None:
 
 
 def said_of(python: Path, place: Path, files: Mapping[str, str], *, ordinary: bool, status: int = 0) -> str:
-    """Run the tests of a project, and return what pytest said: as an ordinary user, who finds nothing prepared, or as
-    whoever runs these tests."""
+    """Run a project's tests as the current user or as an ordinary one, and return pytest's output."""
     home = Path(tempfile.mkdtemp(dir=place))
     write(home, files)
     who: dict[str, Any] = {"env": {"HOME": str(home), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}}
@@ -164,7 +161,7 @@ def said_of(python: Path, place: Path, files: Mapping[str, str], *, ordinary: bo
 
 @pytest.mark.timeout(LIMIT_S)
 @pytest.mark.parametrize("ordinary", BOTH or [False])
-def test_the_manual_s_examples_run_in_a_project_of_one_s_own(python, place, ordinary):
+def test_guide_examples_run_in_a_separate_project(python, place, ordinary):
     files = blocks()
     operator = (ROOT / "examples" / "sites.py").read_text()
     assert files["actors/sites.py"] in operator
@@ -177,20 +174,20 @@ def test_the_manual_s_examples_run_in_a_project_of_one_s_own(python, place, ordi
 
 @pytest.mark.timeout(LIMIT_S)
 @pytest.mark.parametrize("ordinary", BOTH or [True])
-def test_the_readme_s_examples_run_in_another_one(python, place, ordinary):
+def test_readme_examples_run_in_a_separate_project(python, place, ordinary):
     """An ordinary user's nodes are simulated; root's run containers."""
     assert "2 passed" in said_of(python, place, readme_project(), ordinary=ordinary)
 
 
-def test_importing_it_loads_nothing():
-    """Neither does the plugin, which each run of pytest in the same environment loads."""
+def test_import_kubus_loads_no_dependencies():
+    """This also holds for the plugin, which every pytest run in the environment loads."""
     code = "import sys, kubus; print([name for name in sys.modules if name.startswith(('kubus.', 'zmq', 'msgspec'))])"
     assert run([sys.executable, "-c", code], ROOT) == "[]\n"
     code = "import sys, kubus.testing.plugin; print({'zmq', 'msgspec', 'kubus.bus'} & set(sys.modules))"
     assert run([sys.executable, "-c", code], ROOT) == "set()\n"
 
 
-def test_types_know_what_is_there():
+def test_type_checker_sees_the_public_api():
     import kubus
 
     typed = re.findall(r" as (\w+)$", (ROOT / "kubus" / "__init__.pyi").read_text(), re.M)

@@ -1,4 +1,4 @@
-"""Actors of the users' own, each in a process as the warm parent makes it, asked from outside; no cluster is needed."""
+"""Custom actors, forked without a cluster and called over the bus."""
 
 import asyncio
 import contextlib
@@ -84,7 +84,7 @@ def asking(tmp_path):
         yield Asking(client, tmp_path)
 
 
-def test_methods_take_and_give_plain_data(asking):
+def test_methods_accept_and_return_plain_data(asking):
     assert asking.call("greet", guest={"name": "Ada", "age": 36}) == {"name": "hello Ada", "age": 37}
     assert asking.call("greeter.greet", guest=Guest("Bob").__dict__, greeting="hi") == {"name": "hi Bob", "age": 1}
     assert asking.items("count", to=3) == [0, 1, 2]
@@ -103,14 +103,14 @@ def test_methods_take_and_give_plain_data(asking):
         ("secret", {}, "cli@test may not call greeter.secret"),
     ],
 )
-def test_a_wrong_call_is_told_so_and_costs_nobody_anything(asking, method, arguments, said):
+def test_invalid_call_gets_an_error_and_the_actor_keeps_running(asking, method, arguments, said):
     with pytest.raises(kubus.BusError, match=said) as refused:
         asking.call(method, **arguments)
     assert not isinstance(refused.value.__context__, RuntimeError), "nothing else went wrong before"
     assert asking.call("greet", guest={"name": "Ada"})["name"] == "hello Ada"
 
 
-def test_a_bug_ends_the_process_for_the_supervisor_to_start_it_again(tmp_path):
+def test_unhandled_exception_exits_the_process(tmp_path):
     with played(tmp_path, f"{__name__}:Greeter") as process, BlockingClient("cli@test") as client:
         with pytest.raises(kubus.BusError, match="greeter@w1 failed in greeter.stumble"):
             Asking(client, tmp_path).call("stumble")
@@ -126,7 +126,7 @@ def test_a_bug_ends_the_process_for_the_supervisor_to_start_it_again(tmp_path):
         ("own:Plain", "own:Plain is not a subclass of kubus.Actor"),
     ],
 )
-def test_a_class_that_can_t_be_had_is_told_of(tmp_path, target, reason):
+def test_class_that_cannot_be_imported_is_reported(tmp_path, target, reason):
     (tmp_path / "own.py").write_text("class Plain: pass\n")
     with played(tmp_path, target) as process:
         process.join(10)
@@ -134,8 +134,8 @@ def test_a_class_that_can_t_be_had_is_told_of(tmp_path, target, reason):
         assert reason in exit_reason_path(tmp_path, "greeter@w1").read_text()
 
 
-def test_calls_work_where_a_loop_runs_already_and_after_a_restart(tmp_path):
-    """In a notebook and in asynchronous tests; a peer that went away between two calls is found again."""
+def test_calls_work_inside_a_running_event_loop_and_after_a_restart(tmp_path):
+    """Notebooks and asynchronous tests already have an event loop."""
 
     async def in_a_loop(asking):
         return asking.call("greet", guest={"name": "Ada"})["name"]
@@ -147,7 +147,7 @@ def test_calls_work_where_a_loop_runs_already_and_after_a_restart(tmp_path):
                 assert asyncio.run(in_a_loop(asking)) == asking.call("greet", guest={"name": "Ada"})["name"]
 
 
-def test_a_listener_misses_nothing_from_the_call_on(tmp_path, asking):
+def test_subscriber_misses_no_event_after_subscribing(tmp_path, asking):
     assert asking.items("count", to=1) == [0], "it is there to take notice of a listener"
     with BlockingClient("cli@test") as client:
         hints = client.hints([Directory(tmp_path, []).events("greeter@w1")], "greeter")

@@ -1,4 +1,4 @@
-"""What the pytest plugin says to mistakes, before any cluster starts."""
+"""The errors that the pytest plugin reports before a cluster starts."""
 
 from typing import Any
 
@@ -17,7 +17,7 @@ CONFIG = "nodes: {m1: {roles: [state]}, w1: {roles: [kubelt]}}"
         ("--kubus-config=wrong.yaml", "*wrong.yaml:1: *'kubelt' is not a valid role; did you mean kubelet?"),
     ],
 )
-def test_a_config_that_cannot_be_used_is_told_in_a_line(
+def test_invalid_config_is_reported_in_one_line(
     pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, option: str, said: str
 ) -> None:
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # Kubus may be installed, or not
@@ -38,7 +38,7 @@ def test_a_config_that_cannot_be_used_is_told_in_a_line(
         ([{"kind": "Pod", "apiVersion": "v1", "metadata": None}], "Pod: resource name may not be empty"),
     ],
 )
-def test_what_is_no_object_is_not_applied(manifest: Any, said: str) -> None:
+def test_apply_rejects_a_document_that_is_not_an_object(manifest: Any, said: str) -> None:
     with pytest.raises(ValueError) as refused:
         objects_of(manifest)
     assert str(refused.value) == said

@@ -1,8 +1,7 @@
-"""An imagined cluster for `kubus chaos`, all of which runs here as it does on a real one: over a simulated bus, in
-virtual time, from a seed. Actors are names with a process id; the Kubernetes API knows what a run asks of it.
+"""A simulated cluster on which `kubus chaos` runs unchanged, with a simulated bus, virtual time and a seed.
 
-Bugs can be planted: what is told to them, they answer with actors that do nothing any more, until they are restarted in
-order, or with objects that are forgotten.
+An actor is only a name with a PID, and the API implements only the requests of a chaos run. Injected bugs make actors
+hang until a graceful restart, or make the cluster lose objects.
 """
 
 import asyncio
@@ -61,7 +60,7 @@ Bug = Callable[["World", str, str], None]  # is told what (killed, crashed, stop
 
 
 class World:
-    """Also what the operating system knows of its processes."""
+    """The simulated cluster, including the operating system's view of its processes."""
 
     def __init__(self, seed: int, run_dir: Path, bug: Bug = lambda world, what, who: None) -> None:
         self.dice = random.Random(seed)
@@ -123,7 +122,7 @@ class World:
             self.network.stall(other)
 
     def _passes(self, name: str, point: str) -> bool:
-        """Let an actor pass a place of its code; False when it dies there."""
+        """Pass a failpoint of an actor, and return False if the actor crashes there."""
         skip = self._armed.get((name, point))
         if skip:
             self._armed[name, point] = skip - 1
@@ -238,7 +237,7 @@ class World:
         return reply(201, **found)
 
     async def roll_out(self) -> None:
-        """Bring what Deployments ask for about, a step at a time, as long as those work who have to."""
+        """Advance the Deployments by one step, if the necessary actors are working."""
         done = generation = 0
         while True:
             await asyncio.sleep(STEP_S)
@@ -276,7 +275,7 @@ def reply(code: int, **body: Any) -> ApiReply:
 
 
 def disturb(seed: int, run_dir: Path, wanted: ChaosOptions, bug: Bug | None = None) -> Timeline:
-    """Run all of `kubus chaos` in a world of a seed."""
+    """Run `kubus chaos` in the simulated cluster of a seed."""
 
     async def scenario() -> Timeline:
         world = World(seed, run_dir, *([bug] if bug else []))

@@ -1,11 +1,8 @@
-"""A scheduler's core and its writes of ResourceClaims, over a store that loses answers, refuses and shows things late.
+"""Simulates the real scheduler core and ResourceClaim binder on a store that loses, rejects and delays.
 
-Each step is drawn: a watch shows one more change, the scheduler decides, a write goes on, a pod ends, the scheduler
-dies and another begins from what is stored. After each step no device may be two claims', and a pod that has a node and
-asks for devices as an extended resource has to have some. In the end, without faults and with pods that end, every pod
-has had a node.
-
-Neighbours: `kubus.actors.scheduler.core` and `claims.device_binding` are the real ones; `actor` joins them as here.
+Each random step delivers a watch event, schedules a Pod, advances a write, ends a Pod or restarts the scheduler. After
+each step, no device may be allocated to two claims, and a bound Pod that requests an extended resource must have
+devices. Once the faults stop, every Pod must be scheduled.
 """
 
 import asyncio
@@ -32,7 +29,7 @@ DEVICES = (a_slice(device("a"), device("b"), pool="n1"), a_slice(device("c"), de
 
 
 class Store:
-    """Objects with versions, and the log of their changes that watches read."""
+    """Versioned objects, with a change log for watches."""
 
     def __init__(self, random: Random) -> None:
         self.objects: dict[tuple[str, str], Object] = {}
@@ -47,7 +44,7 @@ class Store:
         return obj
 
     def check(self) -> None:
-        """No device is two claims'."""
+        """Check that no device is allocated to two claims."""
         held: dict[tuple[str, str], str] = {}
         for (kind, key), obj in self.objects.items():
             allocation = (obj.get("status") or {}).get("allocation") if kind == CLAIMS else None
@@ -103,7 +100,7 @@ class Store:
         return self.objects[CLAIMS, key]
 
     async def _way(self) -> None:
-        """The way there, and the way back."""
+        """Simulate the transit of a request or response."""
         for _ in range(self._random.randrange(3)):
             await asyncio.sleep(0)
         if self._random.random() < self.fault_rate:
@@ -111,7 +108,7 @@ class Store:
 
 
 class Scheduler:
-    """One life of it: it knows what its watch has shown, and has tasks that write."""
+    """One scheduler process, with its cache and its writing tasks."""
 
     def __init__(self, store: Store, clock: ManualClock, random: Random) -> None:
         self._store = store
@@ -132,7 +129,7 @@ class Scheduler:
             pass
 
     def see(self) -> bool:
-        """Take in one more change; return whether there was one."""
+        """Process the next watch event, and return whether there was one."""
         if self._seen == len(self._store.log):
             return False
         kind, key, obj = self._store.log[self._seen]
@@ -203,7 +200,7 @@ class DeviceWorld:
             self._store.put(PODS, pod(f"by-name-{i}", requests={GPU: str(1 + i // 2)}))
 
     async def live(self, steps: int) -> None:
-        """Raises AssertionError where a device is given twice, or a pod never gets any."""
+        """Run the simulation. Fail if a device is allocated twice or a Pod is never scheduled."""
         scheduler = Scheduler(self._store, self._clock, self._random)
         for step in range(steps + CALM_STEPS):
             if step == steps:
@@ -231,7 +228,7 @@ class DeviceWorld:
         return [obj for (kind, _), obj in self._store.objects.items() if kind == PODS]
 
     def _end_a_pod(self) -> None:
-        """Have a pod that runs end, and its claims freed by whoever does so."""
+        """End a running Pod, and release its claims."""
         running = [one for one in self._pods() if one["spec"].get("nodeName") and one["status"]["phase"] == "Pending"]
         if not running:
             return
@@ -247,4 +244,4 @@ class DeviceWorld:
 
 
 def _leads() -> None:
-    """Whoever lives leads: a dead scheduler writes nothing."""
+    """A running scheduler is always the leader, because a killed one cannot write."""

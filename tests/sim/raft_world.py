@@ -1,10 +1,9 @@
-"""A group of Raft nodes in a world made of one seed: network, disks, crashes, pauses, membership changes, snapshots.
+"""A seeded simulation of a Raft group: network, disks, crashes, pauses, membership changes and snapshots.
 
-Time is a step count. A message takes some steps, is lost, doubled or overtaken; links are cut one way or both; a node
-pauses, or crashes with what it had not yet persisted, and comes back, perhaps without the end of its log.
-After every step the paper's invariants are
-checked over all that any node ever held: election safety, log matching, leader completeness, state machine safety.
-Reads are checked against what was acknowledged before they were asked.
+Time is a step count. Messages are delayed, lost, duplicated and reordered, and links fail in one or both directions. A
+node can pause, or crash and lose its unpersisted state and possibly the end of its log. After every step, the
+simulation checks election safety, log matching, leader completeness and state machine safety over the whole history. A
+read must reflect every write that was acknowledged before it started.
 """
 
 import heapq
@@ -23,7 +22,7 @@ from kubus.actors.state.raft.role import Role
 
 @dataclass
 class Faults:
-    """How likely, in each step, things go wrong."""
+    """The probability of each fault in one step."""
 
     loss: float = 0.02
     double: float = 0.02
@@ -44,7 +43,7 @@ class Faults:
 
 @dataclass
 class Disk:
-    """What a node finds after a crash."""
+    """The state that a node recovers after a crash."""
 
     hard: HardState = HardState(0, "", 0)
     offset: int = 0
@@ -195,7 +194,7 @@ class World:
         node.applied(entry.index)
 
     def commit(self, member: Member, entry: Entry) -> None:
-        """Somebody is the first to apply an entry."""
+        """Record the first application of an entry by any member."""
         assert entry.index == len(self.committed) + 1
         self.committed.append(entry)
         self.committed_by.append(self.up(member).term)
@@ -286,7 +285,7 @@ class World:
             self.revive(member)
 
     def crash(self, member: Member) -> None:
-        """The process dies: a write under way is on disk as a whole or not at all, for the log's frames are."""
+        """Crash a member. A write in progress is persisted completely or not at all, like a log frame."""
         if member.writing is not None and self.random.random() < 0.5:
             member.disk.write(member.writing, member.writing_state)
         member.node = member.writing = member.writing_state = None
@@ -294,8 +293,10 @@ class World:
         member.waiting.clear()
 
     def damage(self, member: Member) -> None:
-        """Take back a crashed member's last writes, with its term and vote. One member at a time: more could hold the
-        only copies of a committed entry. Messages to it are dropped, as they are with its connections."""
+        """Discard a crashed member's last writes, with its term and vote, and drop the messages to it.
+
+        Only one member is damaged at a time, because two could hold the only copies of a committed entry.
+        """
         if not member.earlier_disks or any(each.is_damaged for each in self.members.values() if each is not member):
             return
         lost_writes = min(len(member.earlier_disks), self.random.choice((1, 2, 5, 20, 1000)))
@@ -366,8 +367,11 @@ class World:
             assert known == member.name, f"election safety: {known} and {member.name} lead term {node.term}"
 
     def check_completeness(self, node: Node) -> None:
-        """A new leader holds everything that was committed in earlier terms. One whose last vote was long under way may
-        begin when a later term has committed more: it will hear of that, and commits nothing."""
+        """Check that a new leader has every entry that was committed in earlier terms.
+
+        A leader whose last vote was delayed may start after a later term has committed more. It then steps down without
+        committing anything.
+        """
         for entry, term in zip(self.committed[node.log.offset :], self.committed_by[node.log.offset :], strict=True):
             if term < node.term:
                 assert node.log.term(entry.index) == entry.term, f"leader completeness at {entry.index}"
@@ -376,7 +380,7 @@ class World:
         self.check_matching()
 
     def check_matching(self) -> None:
-        """Logs that agree on an entry's index and term agree on all before it."""
+        """Check that logs with the same index and term in one entry agree on all earlier entries."""
         seen: dict[tuple[int, int], tuple[int, bytes]] = {}
         for member in self.members.values():
             if member.node is None:
@@ -399,7 +403,7 @@ class World:
         return member.node
 
     def calm_down(self) -> None:
-        """No more trouble: everybody is up, every link works."""
+        """Stop all faults: start every member and restore every link."""
         self.calm = True
         self.cuts.clear()
         for member in self.members.values():
@@ -408,7 +412,7 @@ class World:
                 self.revive(member)
 
     def has_converged(self) -> bool:
-        """All members of the newest configuration have applied the same, and one of them leads."""
+        """Return whether all current members have applied the same entries and one of them is the leader."""
         votes = self.newest_members()
         inside = [self.members[name] for name in votes]
         leads = [member for member in inside if self.up(member).role is Role.LEADER]

@@ -1,8 +1,6 @@
-"""How a simulated world is lived through: trouble for a while, then calm, in which it has to converge.
+"""Runs a simulation with faults, and then without faults until it converges.
 
-KUBUS_SIM_SEEDS=FROM:TO runs other seeds than the usual ones; a failing seed is in the message and replays alone.
-
-Neighbours: `raft_world` and `state_world` are the worlds; the tests of this folder choose seeds and faults.
+KUBUS_SIM_SEEDS=FROM:TO selects other seeds. A failure names its seed, which reproduces it.
 """
 
 import os
@@ -17,7 +15,7 @@ AnyWorld = TypeVar("AnyWorld", bound=World)
 
 
 def seeds(usual: str, of_a_test: int) -> range:
-    """Return the first seed of each test: of the usual ones, or of those that were asked for."""
+    """Return the first seed of each test, from the default range or from KUBUS_SIM_SEEDS."""
     first, _, last = os.environ.get("KUBUS_SIM_SEEDS", usual).partition(":")
     return range(int(first), int(last), of_a_test)
 

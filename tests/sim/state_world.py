@@ -1,8 +1,7 @@
-"""The world of `raft_world` with everything that a state actor has below its sockets: core, machine, log and storage on
-a simulated disk that tears writes and forgets what was not synced.
+"""Extends `raft_world` with the state actor's core, state machine, log and storage.
 
-What the machine does is compared with a model: a machine that is fed the one true log. Every outcome, and after each
-recovery and each snapshot all that a reader could see, must be the same.
+The simulated disk tears writes and loses unsynced data. A model state machine applies the committed log. Every result
+must match the model's, and so must the visible state after each recovery and snapshot.
 """
 
 import random
@@ -44,7 +43,7 @@ class StateMember(Member):
 
 
 def seen_by_readers(machine: Machine) -> tuple[object, ...]:
-    """Return all of a machine that anybody could see."""
+    """Return the state of a state machine that clients can observe."""
     store = machine.store
     first = max(1, store.compact_revision)
     revisions = {first, store.revision, (first + store.revision) // 2}
@@ -61,7 +60,7 @@ def comparable(outcome: Outcome) -> tuple[object, ...]:
 
 
 class StateWorld(World):
-    """Members are StateMembers; the rest of the world is as it was."""
+    """A Raft simulation whose members are StateMembers."""
 
     def __init__(self, seed: int, size: int = 3, faults=None):
         self.model = Machine()
@@ -96,7 +95,7 @@ class StateWorld(World):
         self.check_machine(member)
 
     def crash(self, member):
-        """Perhaps in the middle of a write; then the disk keeps what it likes of what was not synced."""
+        """Crash a member, possibly during a write. The disk keeps a random part of the unsynced data."""
         if member.writing is not None and self.random.random() < TEAR:
             member.disk.crash_after = self.random.randrange(0, 12)
             try:
@@ -190,7 +189,7 @@ class StateWorld(World):
             assert comparable(applied.outcome) == known, f"{member.name} got another outcome of entry {applied.index}"
 
     def learn(self, member, entry: Entry):
-        """A member takes an entry for committed: all must agree on it."""
+        """Record that a member considers an entry committed, and check that all members agree."""
         if entry.index <= len(self.committed):
             assert self.committed[entry.index - 1] == entry, f"state machine safety: {member.name} at {entry.index}"
             return
@@ -208,7 +207,7 @@ class StateWorld(World):
             self.check_machine(member)
 
     def check_machine(self, member):
-        """All that a reader could see at this member is what the true log leads to."""
+        """Check that this member's visible state matches the committed log."""
         model = Machine()
         for entry in self.committed[: member.core.machine.applied]:
             model.apply(entry.index, decode(entry.data)) if entry.data else model.skip(entry.index)

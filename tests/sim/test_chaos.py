@@ -1,6 +1,6 @@
-"""`kubus chaos` itself, in an imagined cluster: a seed gives the same run, and it finds bugs that were planted.
+"""`kubus chaos` on a simulated cluster is reproducible from its seed, and finds injected bugs.
 
-KUBUS_SIM_SEEDS=FROM:TO compares runs of other seeds; KUBUS_PLANTED=20 plants all bugs instead of a few.
+KUBUS_SIM_SEEDS=FROM:TO selects other seeds. KUBUS_PLANTED=20 injects all bugs instead of a few.
 """
 
 import hashlib
@@ -21,7 +21,7 @@ ENOUGH = 30  # seeds, for a bug to be found
 
 
 def digest(seed: int, place) -> str:
-    """Return a hash of all that happened, and when."""
+    """Return a hash of all events and their times."""
     run = disturb(seed, place, ChaosOptions(seed, 10.0, ALL))
     assert run.held, f"seed {seed}: {run.verdict}"
     return hashlib.sha256(run.json().encode()).hexdigest()
@@ -35,7 +35,7 @@ def test_the_same_seed_gives_the_same_faults_at_the_same_moments(tmp_path):
 
 
 def hangs_after(*signs, who=None):
-    """An actor does nothing any more once all of this has happened, in this order."""
+    """Return a bug that makes an actor hang after these events in this order."""
 
     def bug(world, what, name):
         told = iter(world.told)
@@ -46,7 +46,7 @@ def hangs_after(*signs, who=None):
 
 
 def forgets_when(sign):
-    """The object that was written last is lost."""
+    """Return a bug that loses the most recently written object."""
 
     def bug(world, what, name):
         written = [key for key in world.objects if "/configmaps/" in key]
@@ -77,7 +77,7 @@ PLANTED = [  # the first few are found quickly
 
 
 @pytest.mark.parametrize("number", range(int(os.environ.get("KUBUS_PLANTED", "2"))))
-def test_a_planted_bug_is_found_and_told_by_few_faults(number, tmp_path):
+def test_injected_bug_is_found_and_reduced_to_few_faults(number, tmp_path):
     for seed in range(ENOUGH):
         run = disturb(seed, tmp_path, ChaosOptions(seed, 30.0, TELLING, shrink=True), PLANTED[number])
         assert run.verdict is not None

@@ -1,4 +1,4 @@
-"""Devices are given to one claim at a time, whatever is lost, late or killed, and every pod gets its turn."""
+"""Under lost responses, delays and crashes, a device belongs to one claim at a time and every Pod is scheduled."""
 
 import asyncio
 
@@ -13,7 +13,7 @@ SEEDS_A_TEST = 10
 
 
 @pytest.mark.parametrize("first", seeds("0:30", SEEDS_A_TEST))
-def test_no_device_is_given_twice(first: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_device_is_allocated_twice(first: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(device_binding, "RETRY_DELAY_S", 0)
     crashes = 0
     for seed in range(first, first + SEEDS_A_TEST):

@@ -1,8 +1,7 @@
-"""The simulation is worth what it catches: Raft with one rule broken must fail in it, within few worlds.
+"""Checks the simulation itself: it must detect each broken Raft rule within a few seeds.
 
-A broken rule that no world notices would mean that nobody would notice it in the code either. (One is not here: that an
-entry of an earlier term is not committed by counting, the paper's figure 8. Its leader's own first entry travels with
-what it inherited, so no world gets there; `test_raft_node` does.)
+The rule of the paper's figure 8 is not covered here. A leader's first entry is replicated together with the inherited
+ones, so no simulation reaches that case; `test_raft_node` does.
 """
 
 import dataclasses
@@ -20,7 +19,7 @@ SEEDS = 80  # most faults show within three worlds, the shyest within fifty
 
 
 def vote_for_everybody(monkeypatch):
-    """A member votes as often as it is asked in a term."""
+    """Let a member grant several votes in one term."""
 
     def on_request(node, sender, request):
         node.vote = node.vote if request.pre else sender
@@ -39,7 +38,7 @@ def promise_before_it_is_on_disk(monkeypatch):
 
 
 def forget_the_vote(monkeypatch):
-    """A member finds its term after a crash, but not whom it voted for in it."""
+    """Let a member recover its term after a crash, but not its vote."""
     revive = World.revive
 
     def forgetful(self, member):
@@ -81,7 +80,7 @@ def read_without_asking_whether_it_still_leads(monkeypatch):
 
 
 def read_before_an_entry_of_its_own_is_committed(monkeypatch):
-    """Thesis, 6.4: a new leader does not know yet what is committed."""
+    """Let a new leader serve reads before it knows the commit index (section 6.4 of the Raft thesis)."""
     begin = leading.begin
 
     def hasty(node):

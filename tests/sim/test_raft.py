@@ -1,4 +1,4 @@
-"""Thousands of worlds: whatever goes wrong, the invariants hold; when it stops, the group converges."""
+"""In thousands of simulations, Raft's invariants hold under faults, and the group converges afterwards."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from tests.sim.seeded_runs import seeds
 
 
 @pytest.mark.parametrize("first", seeds("0:1400", SEEDS_A_TEST))
-def test_the_invariants_hold_whatever_happens(first):
+def test_invariants_hold_under_random_faults(first):
     for seed in range(first, first + SEEDS_A_TEST):
         faults = [
             Faults(),
@@ -20,7 +20,7 @@ def test_the_invariants_hold_whatever_happens(first):
         lived_through(seed, faults, size=(1, 3, 3, 5)[seed % 4])
 
 
-def test_a_quiet_world_makes_progress():
+def test_group_without_faults_makes_progress():
     world = lived_through(1, Faults(loss=0, double=0, slow=0, cut=0, crash=0, pause=0, transfer=0, change=0), 3)
     assert len(world.committed) > 300
     assert world.reads_done > 300
@@ -28,9 +28,8 @@ def test_a_quiet_world_makes_progress():
 
 
 @pytest.mark.parametrize("slow", [0.0, 0.02])
-def test_a_busy_world_keeps_its_leader(slow):
-    """Nobody dies and nothing is lost, but messages are late by up to a third of an election, some by ten times that,
-    and disks are slow: no reason to elect."""
+def test_slow_messages_and_disks_cause_no_election(slow):
+    """Messages are delayed by up to a third of the election timeout, and a few by ten times as much. None is lost."""
     quiet = Faults(loss=0, double=0, cut=0, crash=0, pause=0, transfer=0, suspect=0, change=0, slow=slow, delay=(1, 10))
     for seed in range(8):
         world = World(seed, 3, quiet)

@@ -1,6 +1,6 @@
-"""Worlds whose members die at the worst moments: after each write that the others have just heard of.
+"""Simulations in which members crash right after they acknowledge a write.
 
-Half of them carry one entry in a message, so that followers hold any part of what their leader has.
+Half of the simulations send one entry per message, so that a follower can hold any prefix of the leader's log.
 """
 
 import pytest
@@ -13,7 +13,7 @@ SEEDS_OFFSET = 100_000  # other worlds than those of the gentler faults
 
 
 @pytest.mark.parametrize("first", seeds("0:600", SEEDS_A_TEST))
-def test_the_invariants_hold_whoever_dies_after_a_promise(first, monkeypatch):
+def test_invariants_hold_when_members_crash_after_acknowledging(first, monkeypatch):
     for seed in range(first, first + SEEDS_A_TEST):
         monkeypatch.setattr(leading, "MESSAGE_BYTES", (1, 1 << 20)[seed // 2 % 2])
         lived_through(SEEDS_OFFSET + seed, CRASHING, size=(3, 5)[seed % 2])

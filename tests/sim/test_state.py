@@ -1,4 +1,4 @@
-"""Worlds of whole members: the machine's outcomes, the log and the snapshots, whatever crashes when."""
+"""Simulations of complete members check the state machine, the log and the snapshots under crashes."""
 
 import pytest
 
@@ -11,7 +11,7 @@ SEEDS_A_TEST = 10
 
 
 @pytest.mark.parametrize("first", seeds("0:100", SEEDS_A_TEST))
-def test_every_member_does_what_the_log_says_whatever_happens(first):
+def test_every_member_matches_the_committed_log(first):
     worlds = []
     for seed in range(first, first + SEEDS_A_TEST):
         faults = [
