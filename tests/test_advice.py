@@ -151,7 +151,7 @@ NOT_FOLLOWED = [
     "cluster/nodes/running.py:_check",
     "cluster/nodes/running.py:remove",
     "cluster/up/bringup.py:_without_keyless_dns_roles",
-    "controller_manager/volumes/persistent_volume/controller.py:_remove",
+    "controller_manager/volumes/persistent_volume/controller.py:_remove_host_path",
     "kubelet/containerd/cri/errors.py:pull_fault_of",
     "images/bases.py:_pull",
     "kubelet/containerd/images/images.py:nodes_of",

@@ -1,6 +1,6 @@
-"""What the API server does over HTTPS: python tests/bench/bench_api.py [KUBECONFIG]
+"""API server throughput and latency over HTTPS: python tests/bench/bench_api.py [KUBECONFIG]
 
-Creates (64 connections and one), gets, a list of 10,000, and a watch fan-out. KUBECONFIG names a cluster's admin.
+Measures creates on 64 connections and on one, gets, a list of 10,000 objects, and watch fan-out.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ PAYLOAD = "v" * 1000
 
 
 class Target:
-    """The API server that a kubeconfig names, and how to talk to it."""
+    """The address and credentials of the API server in a kubeconfig."""
 
     def __init__(self, kubeconfig: Path):
         self.data_dir = kubeconfig.parent

@@ -1,13 +1,11 @@
-"""The state actor and a real etcd in the same run: python -m tests.bench.bench_beside_etcd
+"""Compares the state actor with a real etcd: python -m tests.bench.bench_beside_etcd
 
-Three members: puts by 32 clients that share nothing, and the leader killed with -9 until the next acknowledged write.
-One member: a put alone, 100,000 keys, one watch among 10,000, and how long a restart takes after a kill. Values of
-1 KB, everything synced to the disk of this directory, one after the other. The same Python code asks both, over what
-each speaks. For etcd that client is what bounds the rate, so `etcdctl check perf` puts there too, and the members' CPU
-time of a put stands beside each rate.
+With three members, it measures puts from 32 independent clients, and failover after SIGKILL of the leader. With one
+member, it measures sequential puts, 100,000 keys, one watch among 10,000, and a restart. Values are 1 KB and synced to
+this directory's disk. The Python client limits etcd's rate, so `etcdctl check perf` and the members' CPU time are
+reported too. The run takes about 90 s.
 
-It takes about a minute and a half. The two run in processes of their own, for state actors are forked, which a process
-with gRPC's threads must not do.
+Each system is measured in its own process, because a process with gRPC threads must not fork state actors.
 """
 
 import asyncio
@@ -51,7 +49,7 @@ def milliseconds(times: list[float]) -> str:
 
 
 async def load(system: System) -> Rows:
-    """Puts of new keys by many clients, as an API server writes: only if the key is not there."""
+    """Create new keys from many clients, with the transaction that an API server uses."""
     clients = [await system.client(number) for number in range(CLIENTS)]
     processes = system.processes()
     times: list[float] = []

@@ -1,8 +1,8 @@
-"""What a bus request costs: python -m tests.bench.bench_bus
+"""Bus latency and throughput: python -m tests.bench.bench_bus
 
-A server in a process of its own echoes 100 bytes: over ipc, over tcp in the clear, and over tcp with CURVE. Prints the
-latency of one request at a time, the throughput of 64 at once, and a stream's records a second; beside the latter two
-the CPU time of both processes together, which other work on the machine changes less than it changes the rates.
+A server process echoes 100 bytes over a Unix socket, plain TCP and TCP with CURVE. The benchmark prints sequential
+latency, throughput with 64 concurrent requests, and stream throughput. It also prints the CPU time of both processes,
+which depends less on the machine's load.
 """
 
 import asyncio

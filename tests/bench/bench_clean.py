@@ -1,8 +1,8 @@
-"""What a test with a cluster waits for: python -m tests.bench.bench_clean [--real]
+"""The time that the pytest plugin adds to a test: python -m tests.bench.bench_clean [--real]
 
-From the start of a cluster until an application runs and answers by its name, with its images there; then, again and
-again, the way of a used cluster back to its clean state. The application is a Deployment of three pods and a Service;
-with --real, one more pod ends once it has reached them. CPU time is that of the cluster's actors and the test.
+Measures the time from a cluster's start until an application responds, and the time to reset a used cluster. The
+application is a Deployment of three Pods and a Service. With --real, another Pod exits once it has reached the Service.
+CPU time includes the actors and the test.
 """
 
 import statistics
@@ -57,7 +57,7 @@ def use(cluster: Cluster) -> None:
 
 
 def first_use(*, real: bool) -> tuple[float, float]:
-    """Return how long it takes until a new cluster is there, and until the application in it is."""
+    """Return the time until a new cluster is ready, and until its application is."""
     begin = time.perf_counter()
     cluster = Cluster(real=real)
     try:

@@ -1,8 +1,7 @@
-"""What a whole cluster costs and how fast it is: python -m tests.bench.bench_cluster [--real]
+"""Startup time and idle cost of a cluster: python -m tests.bench.bench_cluster [--real]
 
-Cold start (from the command to an API server that answers /readyz), memory and CPU at rest, and with --real the time
-from a pod's creation to Ready in containerd, one at a time and 30 at once, the kubelet's CPU with those 30, and the
-round trip of a command in one of them.
+Measures the cold start until /readyz succeeds, and idle memory and CPU usage. With --real, it also measures the time
+from creation to Ready for one Pod and for 30 at once, the kubelet's CPU usage with those Pods, and exec latency.
 """
 
 import asyncio
@@ -31,7 +30,9 @@ DEFAULT_PACE = re.compile(r"\n( +kubelet: \{lease_renew_s: 2\}|controllers:\n(  
 
 
 def config_of(*, real: bool) -> str:
-    """Return the tests' config with the default paces, and in a network of its own the default port."""
+    """Return the tests' config with the default intervals, and with the default port in a separate network
+    namespace.
+    """
     return DEFAULT_PACE.sub("\n", REAL_CONFIG if real else SIMULATED_CONFIG)
 
 
@@ -90,7 +91,7 @@ def pod(name: str) -> dict[str, Any]:
 
 
 class Follower:
-    """When each pod was first seen Ready, and when it was gone, from a watch."""
+    """Records from a watch when each Pod became Ready and when it was deleted."""
 
     def __init__(self) -> None:
         self.ready: dict[str, float] = {}

@@ -1,9 +1,8 @@
-"""How many questions a name service answers, how old its answers are, what it costs: python -m tests.bench.bench_dns
+"""DNS throughput, staleness and cost: python -m tests.bench.bench_dns
 
-Needs root, and dnsperf (Debian's package). It brings up a cluster of its own, with 200 Services. Questions are for
-names of the cluster, a quarter of them for names that it does not have, as pods' search domains make them. Then the
-endpoints of a headless Service change, again and again; an answer's age is the time from the API's answer to the write
-until the name service says the same.
+Needs root and dnsperf. The cluster has 200 Services. A quarter of the queries are for names that do not exist, as
+search domains produce them. Staleness is the time from the API response for a change of a headless Service's endpoints
+until DNS returns the change.
 """
 
 import json

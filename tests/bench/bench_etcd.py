@@ -1,8 +1,7 @@
-"""etcd's API of the state actor beside a real etcd: python -m tests.bench.bench_etcd
+"""Compares the state actor's etcd API with a real etcd: python -m tests.bench.bench_etcd
 
-One member each, synced to the same disk, asked over gRPC without TLS by the API server's own driver, in turns. Prints
-txns of 1 KB as the API server sends them, alone and many at once, and linearizable reads, with the CPU time of the
-server for each, which says more than the rate on a busy machine.
+Each system runs one member on the same disk, and is called in turn through the API server's gRPC driver without TLS.
+The benchmark prints sequential and concurrent 1 KB transactions and linearizable reads, with the server's CPU time.
 """
 
 import asyncio

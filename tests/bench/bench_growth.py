@@ -1,9 +1,8 @@
-"""What an object costs among many: python -m tests.bench.bench_growth [--scale 1.0] [PART ...]
+"""CPU time per object as a cluster grows: python -m tests.bench.bench_growth [--scale 1.0] [PART ...]
 
-CPU time of the whole control plane for each of the first tenth of so many objects, for each of the last tenth, and for
-each of all: a cost that grows with the cluster shows between them. A search for garbage through all that a process
-holds falls into one tenth or another, so what ten times as much costs is the last figure.
-Parts: services, namespaces, definitions, pods, watches.
+Prints the control plane's CPU time per object for the first tenth of the objects, the last tenth, and all. A full
+garbage collection can fall into either tenth, so the last figure is the most reliable. The parts are services,
+namespaces, definitions, pods and watches.
 """
 
 import argparse
@@ -34,7 +33,7 @@ def service(number: int) -> Object:
 
 
 def pod(number: int) -> Object:
-    """One that nobody schedules: what a pod costs among many on its way is `bench_simulated`'s."""
+    """Return a Pod that is never scheduled. `bench_simulated` measures Pods that run."""
     spec = {"schedulerName": "nobody", "containers": [{"name": "c", "image": "i"}]}
     return {"metadata": {"name": f"p{number}", "labels": {"app": f"a{number}"}}, "spec": spec}
 
@@ -48,7 +47,7 @@ MADE: dict[str, tuple[int, str, Callable[[int], Object]]] = {
 
 
 async def at_rest(spent: Spent) -> None:
-    """Return when what was made has been dealt with."""
+    """Wait until the controllers have processed the new objects."""
     for _ in range(PATIENCE):
         before = spent.total_s()
         await asyncio.sleep(QUIET_S)
@@ -80,7 +79,7 @@ async def measure_objects(cluster: Cluster, what: str, scale: float) -> None:
 
 
 async def measure_watches(cluster: Cluster, scale: float) -> None:
-    """What it costs to tell one watch of one change."""
+    """Measure the cost of delivering one change to one watch."""
     target, changes = Target(cluster.data_dir / "kubeconfig"), 100
     await target.once("POST", "/api/v1/namespaces", {"metadata": {"name": "watched"}})
     for count in (int(100 * scale), int(1_000 * scale)):

@@ -1,7 +1,7 @@
-"""What it costs to hold many objects and watches: python -m tests.bench.bench_held [--objects 100000] [--watches 1000]
+"""Memory with many objects and watches: python -m tests.bench.bench_held [--objects 100000] [--watches 1000]
 
-Memory of the control plane when it is empty, with the objects, with the watches, and after each of some rounds of
-changes that every watch is told of: what is held may cost, and what has passed may not.
+Prints the control plane's memory when empty, with the objects, with the watches, and after each round of changes.
+Delivered changes must not increase memory use.
 """
 
 import argparse
@@ -25,7 +25,7 @@ PATIENCE_S = 120.0
 
 
 def memory(cluster: Cluster, label: str) -> None:
-    """Print what the control plane holds, as PSS: pages that processes share are counted once."""
+    """Print the control plane's memory as PSS, which counts shared pages once."""
     pids = {actor["name"]: actor["pid"] for actor in cluster.status()["actors"]}
     held = {name: psutil.Process(pid).memory_full_info().pss / 1e6 for name, pid in pids.items()}
     shown = "  ".join(f"{role} {sum(mb for name, mb in held.items() if name.startswith(role + '@')):.0f}"
@@ -53,7 +53,7 @@ async def fill(target: Target, objects: int) -> None:
 
 
 class Watches:
-    """Open watches of one namespace. `seen` counts what they were told, all together."""
+    """Open watches of one namespace. `seen` is their total number of events."""
 
     def __init__(self, target: Target) -> None:
         self._target = target

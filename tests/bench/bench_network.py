@@ -1,9 +1,7 @@
-"""What the way between pods of two nodes costs: python -m tests.bench.bench_network
+"""Network performance between Pods on two nodes: python -m tests.bench.bench_network
 
-Needs root. Two workers with networks of their own and a pod on each, which is reached by its own address and by a
-Service; beside them the same way made by hand: two pods, their nodes, a bridge between these, and no rule on any of it.
-All are measured in turns, by one TCP connection that sends all it can, and by one that sends a byte and waits for it to
-come back.
+Needs root. Measures TCP throughput and the round trip of one byte, to a Pod's address and through a Service. The
+baseline has the same links and bridges without nftables rules. The three paths are measured in turn.
 """
 
 import os
@@ -111,7 +109,7 @@ def ip(*words: str, inside: str = "") -> None:
 
 @contextmanager
 def by_hand() -> Iterator[tuple[str, str, str]]:
-    """Make pod a, node a, a bridge, node b, pod b; yield the namespaces of the pods and the second one's address."""
+    """Build the baseline network. Yield the namespaces of its two Pods and the second Pod's address."""
     names = ("between", "node-a", "node-b", "pod-a", "pod-b")
     try:
         for name in names:

@@ -1,7 +1,7 @@
-"""How soon a lost node is replaced, and its pods run elsewhere: python -m tests.bench.bench_node_pools [--rounds N]
+"""The time to replace a lost simulated node: python -m tests.bench.bench_node_pools [--rounds N]
 
-A pool of simulated nodes, whose config notices a silent one after 4 s. In each round the kubelet of one of three nodes
-is stopped, so that it says nothing more; then two of four nodes are, and whoever is replaced is counted.
+The config detects an unresponsive node after 4 s. Each round pauses the kubelet of one of three nodes. Finally, two of
+four nodes are paused, and the replaced nodes are counted.
 """
 
 import argparse
@@ -37,7 +37,7 @@ POD = {"containers": [{"name": "c", "image": "x"}], "terminationGracePeriodSecon
 
 
 class Seen:
-    """What the API shows of nodes and pods."""
+    """The Nodes and Pods in the API."""
 
     def __init__(self, api: ApiClient) -> None:
         self.api = api
@@ -59,7 +59,7 @@ class Seen:
         ]
 
     async def until(self, condition: Callable[[set[str], list[str]], bool]) -> float:
-        """Return when a condition on both has come true."""
+        """Wait until a condition on the Nodes and Pods holds, and return the time."""
         async with asyncio.timeout(PATIENCE_S):
             while not condition(await self.ready(), await self.running()):
                 await asyncio.sleep(POLL_S)

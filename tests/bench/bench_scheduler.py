@@ -1,9 +1,8 @@
-"""Decisions a CPU second of the scheduler's core: no bus, no API server, only filters, scores and the queue.
+"""Scheduling decisions per CPU second, without a bus or an API server.
 
-    python tests/bench/bench_scheduler.py [NODES] [PODS]
+Usage: python tests/bench/bench_scheduler.py [NODES] [PODS]
 
-Prints a line a case: what the pods are like, decisions a CPU second, and how many pods found a node. Then what a pod
-costs that has to take the place of others.
+Prints the rate and the number of scheduled Pods for each kind of Pod, and then the cost of preemption.
 """
 
 import itertools
@@ -83,7 +82,7 @@ def run(nodes: int, pods: int, make: Callable[[int], Object]) -> tuple[float, in
 
 
 def preempt(nodes: int) -> dict[str, float]:
-    """Return what pods cost that have to take the place of others, in ms of CPU: a hundred pods fill each node."""
+    """Return the CPU time of preemptions in ms, with 100 Pods on each node."""
     core = SchedulerCore(seed=1)
     for number in range(nodes):
         core.node_changed(None, node(number), 0.0)

@@ -92,7 +92,7 @@ async def create_all(api: ApiClient, resource: str, objects: list[Object]) -> fl
 
 
 def account() -> Object:
-    """What the controller manager would have made, and no pod is admitted without."""
+    """Return the default ServiceAccount, which Pod admission requires and no controller creates here."""
     return {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default", "namespace": "default"}}
 
 

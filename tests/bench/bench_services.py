@@ -1,10 +1,8 @@
-"""How soon a change of one Service among many is a rule in the kernel: python -m tests.bench.bench_services [COUNT ...]
+"""Latency from a Service change to its kernel rule: python -m tests.bench.bench_services [COUNT ...]
 
-Needs root. So many Services with an endpoint each (10,000, then 30,000); among them one more is made, gets endpoints,
-gets others, and goes, again and again. The kernel itself tells of new rules (as `nft monitor` shows them), and an age
-is the time from the API's answer to the write until it does. A change comes when the last one is a while ago: those
-that follow each other are written together, as `proxy/sync_rate.py` says. CPU is the proxy's, with that of
-the programs that it runs.
+Needs root. Among 10,000 and then 30,000 Services, one more is repeatedly created, changed and deleted. Latency is the
+time from the API response to the kernel's nftables notification. Changes are spaced out, because the proxy batches
+consecutive ones. CPU time includes the proxy's subprocesses.
 """
 
 import asyncio
@@ -56,12 +54,12 @@ def endpoint_slice(name: str, *ips: str) -> Object:
 
 
 def pod_ip(number: int) -> str:
-    """Return an address of the pods' network, but of no node's subnet: nobody answers there."""
+    """Return an unused address that is in the Pod network but in no node's subnet."""
     return f"10.244.{128 + number // 250 % 120}.{number % 250 + 1}"
 
 
 class Kernel:
-    """What the kernel says of changes to its rules."""
+    """Receives the kernel's nftables notifications."""
 
     def __init__(self) -> None:
         self._told = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
@@ -71,13 +69,13 @@ class Kernel:
         self._told.settimeout(10)
 
     def until(self, ip: str, *, is_gone: bool = False) -> None:
-        """Return when there is a rule with an address, or one less."""
+        """Wait until a rule with an address is added or removed, and return the time."""
         wanted = socket.inet_aton(ip)
         while not any(wanted in said and (kind == DELETED_ELEMENT) == is_gone for kind, said in self._messages()):
             pass
 
     def _messages(self) -> Iterator[tuple[int, bytes]]:
-        """Wait for news, and yield the messages in it: their kind, and all of each."""
+        """Wait for notifications, and yield the type and content of each message."""
         told = self._told.recv(RECEIVE_BYTES)
         while told:
             size, kind = struct.unpack_from("=IH", told)
@@ -109,7 +107,7 @@ class Churn:
     async def _change(
         self, what: str, verb: str, path: str, body: Object | None, ip: str = "", *, is_gone: bool = False
     ) -> str:
-        """Write, and wait for a rule with the address, or with the Service's that is made."""
+        """Send a write, and wait for a rule with the given address or the new Service's address."""
         await asyncio.sleep(PAUSE_S)
         before_s = self._cpu_s()
         status, answer = await self._target.once(verb, path, body)

@@ -1,9 +1,8 @@
-"""A thousand simulated nodes, ten thousand pods: python -m tests.bench.bench_simulated [--nodes N] [--pods N] [--plain]
+"""1,000 simulated nodes and 10,000 Pods: python -m tests.bench.bench_simulated [--nodes N] [--pods N] [--plain]
 
-Nodes are played by one kubelet process; state actor, API server, scheduler and controller manager are a process each,
-and all of it, this program too, shares the machine. Pods come from Deployments, or with --plain one by one. Printed are
-seconds, the CPU of each process, and what the API server was asked: the latter two say where time goes, and do not
-depend on what else the machine does.
+One kubelet process simulates all nodes. Pods come from Deployments, or are created directly with --plain. Besides the
+time, the benchmark prints each process's CPU time and the API request counts, which do not depend on the machine's
+load.
 """
 
 import argparse
@@ -36,7 +35,7 @@ Object = dict[str, Any]
 
 
 class Meter:
-    """CPU of each process of a cluster, and requests by kind, since the last look."""
+    """Measures each process's CPU time and the requests by kind since the previous reading."""
 
     def __init__(self, cluster: Cluster, target: Target):
         status = cluster.status()
@@ -67,7 +66,7 @@ class Meter:
 
 
 async def requests(target: Target) -> Counter[str]:
-    """Return what an API server was asked so far, by verb and resource."""
+    """Return an API server's request counts by verb and resource."""
     _, text = await target.once("GET", "/metrics")
     found: Counter[str] = Counter()
     for line in text.decode().splitlines():

@@ -1,9 +1,8 @@
-"""What a standing deny lets through while pods start: python -m tests.bench.bench_standing_deny [PODS]
+"""Checks a deny-all policy while Pods start: python -m tests.bench.bench_standing_deny [PODS]
 
-Needs root. Two workers with networks of their own; on one a pod that listens. Everywhere pods start (1,000), whose
-containers send to it from their first instruction on, by UDP and TCP. A policy denies everything to most of them: of
-those nothing may arrive. It says nothing of a few, and of these something must, or else the others would prove nothing.
-Addresses are used again and again by either.
+Needs root. On two workers, 1,000 Pods start and immediately send UDP and TCP traffic to a listening Pod. A policy
+denies all traffic for most of them, so none of theirs may arrive. The others are a control group, whose traffic must
+arrive. Both groups reuse the same addresses.
 """
 
 import json
@@ -108,7 +107,7 @@ def enforces(cluster: Cluster, node: str) -> bool:
 
 @contextmanager
 def listening(cluster: Cluster) -> Iterator[Counter[tuple[str, str]]]:
-    """Have the listener's pod listen; at the end say how many pods of each namespace it heard, by UDP and by TCP."""
+    """Listen in the receiving Pod during the block, and count the senders of each namespace by protocol."""
     command = ["nsenter", f"--net={network_of(cluster, 'listener')}", sys.executable, "-c", LISTENER]
     heard = Counter[tuple[str, str]]()
     with tempfile.TemporaryFile("w+") as said:
@@ -122,7 +121,7 @@ def listening(cluster: Cluster) -> Iterator[Counter[tuple[str, str]]]:
 
 
 def measure(cluster: Cluster, count: int) -> bool:
-    """Print who was heard, and say whether it was those who should be."""
+    """Print the counts of senders, and return whether they match the policy."""
     cluster.apply(SPACES)
     cluster.kubectl("wait", "pod/listener", "--for=condition=Ready", "--timeout=60s")
     eventually(lambda: all(enforces(cluster, node) for node in ("w1", "w2")), "the policy is enforced")

@@ -1,8 +1,7 @@
-"""What the state actor can bear: python -m tests.bench.bench_state [KEYS]
+"""Performance of one state actor: python -m tests.bench.bench_state [KEYS]
 
-One state actor as a process on a real directory, asked over ipc. Prints puts of 1 KB alone and with many clients at
-once, what a put costs when there is much history, a change seen by one watch among 10,000, the time from start to
-serving with KEYS keys (default 100,000), and memory.
+Prints sequential and concurrent 1 KB puts, puts with a long history, the latency of one watch among 10,000, the startup
+time with KEYS keys (default 100,000), and memory.
 """
 
 import asyncio

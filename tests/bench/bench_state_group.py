@@ -1,9 +1,8 @@
-"""What three state actors can bear: python -m tests.bench.bench_state_group [KILLS]
+"""Performance of three state actors: python -m tests.bench.bench_state_group [KILLS]
 
-Three members as processes on a real directory, asked over ipc by the API server's client. Prints puts of 1 KB alone and
-with many at once, by one client and by several, with the CPU time of each put, which says more than its rate on a busy
-machine. Then kills the leader with -9 again and again (default 20) under a light load and prints how long it took until
-the next write was acknowledged; last, how often a leader changed without a kill while all of them were busy.
+Prints sequential and concurrent 1 KB puts, from one client and from several, with their CPU time. It then kills the
+leader KILLS times (default 20) under light load, and prints the time to the next acknowledged write. Finally, it counts
+the leader changes that load alone causes.
 """
 
 import asyncio

@@ -1,8 +1,7 @@
-"""The page of `kubus ui` beside many Pods: python -m tests.bench.bench_ui [--pods N] [--changes N] [--seconds N]
+"""Dashboard performance: python -m tests.bench.bench_ui [--pods N] [--changes N] [--seconds N]
 
-Chromium without a window looks at a simulated cluster. Printed are how long the page takes until it shows all Pods and
-answers a click; how long it takes until a change can be seen that the API was asked for, among so many others a second;
-and the CPU that the page's server and the browser need for that. Nobody runs the Pods, so that nothing else is at work.
+Headless Chromium shows a simulated cluster whose Pods do not run. The benchmark prints the time until the page shows
+all Pods and responds to a click, the latency of a change among many others, and the CPU usage of server and browser.
 """
 
 import argparse
@@ -57,7 +56,7 @@ new MutationObserver(() => {
 
 
 def creation(target: Target, name: str) -> bytes:
-    """Ask for a Pod whose status nobody writes but this program."""
+    """Return a request that creates a Pod whose status only this benchmark writes."""
     pod = template()
     pod["metadata"]["name"] = name
     pod["spec"]["schedulerName"] = "nobody"
@@ -70,7 +69,7 @@ def change(target: Target, name: str, status: dict[str, Any]) -> bytes:
 
 
 async def send(target: Target, requests: AsyncIterator[bytes]) -> None:
-    """Ask for one after the other on a connection, as they come."""
+    """Send requests sequentially on one connection."""
     reader, writer = await asyncio.open_connection(target.host, target.port, ssl=target.tls)
     async for request in requests:
         writer.write(request)
@@ -92,7 +91,7 @@ async def fill(target: Target, pods: int) -> None:
 
 
 async def every(pause_s: float, for_s: float) -> AsyncIterator[int]:
-    """Count, at a pace that does not depend on what is done with it."""
+    """Yield a counter at a fixed rate, regardless of the consumer's speed."""
     begin = time.monotonic()
     for number in itertools.count():
         if number * pause_s > for_s:
@@ -112,7 +111,7 @@ async def usable_s(page: Page, address: str, pods: int) -> float:
 
 
 async def lateness_s(page: Page, target: Target, changes: int, for_s: float) -> list[float]:
-    """Return for each marked change how long it took until it was seen, in order."""
+    """Return the sorted latencies until each marked change was displayed."""
     await page.get_by_label("Show those with").fill(MARKED)
     await page.locator("#pods-count", has_text="1 of").wait_for()
     await page.evaluate(WATCH)
@@ -138,7 +137,7 @@ async def lateness_s(page: Page, target: Target, changes: int, for_s: float) -> 
 
 
 class Spent:
-    """CPU of the page's server and of the browser, since the last look."""
+    """Measures the CPU time of the dashboard server and the browser since the previous reading."""
 
     def __init__(self, server: psutil.Process) -> None:
         browser = [each for each in psutil.Process().children() if each != server]

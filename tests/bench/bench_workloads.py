@@ -72,7 +72,7 @@ async def pods_of(kind: str, cluster: Cluster, target: Target, options: argparse
 
 
 def lasting(name: str, pods: int) -> Object:
-    """Return a spec whose pods do not end; each kind takes of it what it knows."""
+    """Return a spec with the fields of all workload kinds, whose Pods never exit."""
     labels = {"of": name}
     container = {"name": "c", "image": "web:1", "resources": {"requests": {"cpu": "10m"}}}
     metadata = {"labels": labels, "annotations": {"simulated.kubus.dev/run-seconds": "3600"}}
@@ -91,7 +91,7 @@ def lasting(name: str, pods: int) -> Object:
 
 
 async def cron(cluster: Cluster, target: Target, options: argparse.Namespace) -> None:
-    """The first minute is that of the creations; each after it is told of when its Jobs are there."""
+    """Create CronJobs in the first minute, and report each later minute once its Jobs exist."""
     schedule = {"schedule": "* * * * *", "jobTemplate": {"spec": job_spec()}}
     for number in range(options.count):
         await create(target, CRON_JOBS, "CronJob", f"each-minute-{number}", schedule)

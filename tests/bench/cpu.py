@@ -1,7 +1,6 @@
-"""CPU time of a cluster's actors while something is measured, for a figure that other work on the machine hardly moves.
+"""Measures the CPU time of a cluster's actors, which hardly depends on the machine's load.
 
-The generator's own time counts too: on the cores that it shares with the cluster, what all of them spend together
-bounds what can be done in a second.
+The load generator's time is included, because it shares the cores with the cluster.
 """
 
 import json
@@ -15,14 +14,14 @@ import psutil
 
 
 class Spent:
-    """Begun before the work; `a_piece` says what it took."""
+    """A CPU time measurement that starts when it is created."""
 
     def __init__(self, data_dir: Path) -> None:
         self._processes = {name: psutil.Process(pid) for name, pid in _pids(data_dir).items()}
         self._before = self._now()
 
     def a_piece(self, count: int) -> str:
-        """Microseconds of CPU for one of so many pieces of work, by actor, those that took none left out."""
+        """Return each actor's CPU microseconds per operation, omitting idle actors."""
         if not self._before or not count:
             return ""
         now = self._now()
@@ -41,7 +40,7 @@ class Spent:
 
 
 def _pids(data_dir: Path) -> dict[str, int]:
-    """The actors of the cluster that has its data there; none when that is no cluster of ours."""
+    """Return the actors of the cluster with this data directory, or nothing if it is not a Kubus cluster."""
     if not (data_dir / "actors").is_dir():
         return {}
     command = [sys.executable, "-m", "kubus.cli.main", "status", "-o", "json"]

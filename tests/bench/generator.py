@@ -1,8 +1,8 @@
-"""The load generator's own share in what it measures: it must not be what is slow.
+"""Keeps the load generator from distorting a measurement.
 
-With Python's usual thresholds a generator that holds thousands of tasks looks through all of them for garbage, which
-takes 30 to 60 ms: with 256 requests under way that alone is the slowest percent of 20,000. So it collects as seldom as
-an actor does; and how late its own loop was is printed beside the latencies that it saw.
+With Python's default thresholds, garbage collection pauses a generator with thousands of tasks for 30 to 60 ms, which
+would dominate the p99 latency. The generator therefore collects as rarely as an actor, and reports its own event loop
+lag.
 """
 
 import asyncio
@@ -15,14 +15,14 @@ PULSE_S = 0.002
 
 
 def collect_as_actors_do() -> None:
-    """Once: look seldom, and never at what is there already."""
+    """Raise the garbage collection thresholds, and freeze the existing objects."""
     gc.collect()
     gc.freeze()
     python_gc.enable_adaptive_gc()
 
 
 class Lateness:
-    """How late the generator's loop was, as a pulse in it sees that. Ask for its `str` after the `async with`."""
+    """Measures the generator's event loop lag during an `async with` block. `str` returns the result."""
 
     def __init__(self) -> None:
         self._times: list[float] = []

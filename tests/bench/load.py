@@ -38,7 +38,7 @@ _RECEIVED = memoryview(bytearray(1 << 18))  # for all connections
 
 
 class _Caller(asyncio.BufferedProtocol):
-    """One connection: the next request goes out when the answer to the last is in."""
+    """A connection that sends the next request when the previous response has arrived."""
 
     def __init__(self, make: Make, take: Callable[[], int | None], result: Result):
         self._make = make

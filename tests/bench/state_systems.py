@@ -1,7 +1,6 @@
-"""What `bench_beside_etcd` compares, behind one interface: a group of state actors, and a real etcd.
+"""A common interface to a group of state actors and a real etcd, for `bench_beside_etcd`.
 
-Both are processes on a directory of this machine's disk, synced. Each is asked over what it speaks itself, by the API
-server's driver for it: state actors over the bus, etcd over gRPC.
+Both sync to the same disk, and each is called through the API server's driver for it.
 """
 
 import asyncio

@@ -1,8 +1,7 @@
-"""HTTPS from the test's own process to the API server of a cluster.
+"""An HTTPS client for a test cluster's API server that runs in the test's own process.
 
-A real cluster's network namespace is another one, and a socket stays in the namespace that its thread was in when it
-was made: so a short-lived thread enters the cluster's namespace, connects, and hands the socket over. That spares a
-process for each request. Neighbours: `pods` and `lives` put words to it, `watching` reads the lines of a watch.
+A socket stays in the network namespace in which it was created. A short-lived thread therefore enters the cluster's
+namespace and connects, which avoids a process for each request.
 """
 
 import base64
@@ -32,7 +31,7 @@ Object = dict[str, Any]
 
 
 class Refused(AssertionError):
-    """The API server answered with a Status that is no success."""
+    """An error for a response with a failure Status."""
 
     def __init__(self, what: str, status: Object):
         super().__init__(f"{what}: {status.get('code')} {status.get('reason')}: {status.get('message')}")
@@ -46,7 +45,7 @@ class Answer(NamedTuple):
 
 
 class Api:
-    """The API server, as the cluster's administrator sees it; `headers` go along with every request."""
+    """A client with the administrator's credentials. `headers` are added to every request."""
 
     def __init__(self, cluster: LaunchedCluster, headers: dict[str, str] | None = None, token: str = ""):
         config = yaml.safe_load((cluster.data_dir / "kubeconfig").read_text())
@@ -58,7 +57,7 @@ class Api:
         self._local = threading.local()  # a connection for each thread: http.client's are not shared
 
     def acting_as(self, user: str) -> "Api":
-        """Return the API server as another user sees it."""
+        """Return a client that impersonates another user."""
         return Api(self.cluster, {"Impersonate-User": user})
 
     def plain_socket(self) -> socket.socket:
@@ -67,14 +66,14 @@ class Api:
             return aside.submit(_connect_in, self.namespace, self.address).result()
 
     def request(self, method: str, path: str, body: Any = None, kind: str = "application/json", **query: Any) -> bytes:
-        """Send one request; Refused unless it succeeds."""
+        """Send one request. Raises Refused unless it succeeds."""
         answer = self.ask(method, path, body, {"Content-Type": kind} if body is not None else {}, **query)
         if answer.code >= 300:
             raise Refused(f"{method} {path} {query}", _status(answer.code, answer.body))
         return answer.body
 
     def ask(self, method: str, path: str, body: Any = None, headers: dict | None = None, **query: Any) -> Answer:
-        """Send one request, with a body as it is or as JSON. A kept connection that was closed is opened again."""
+        """Send one request with a raw or JSON body, and reconnect if the kept-alive connection was closed."""
         target = f"{path}?{urlencode(query)}" if query else path
         data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
         for last in (False, True):
@@ -94,7 +93,7 @@ class Api:
         return json.loads(self.request(method, path, body, kind, **query))
 
     def connection(self, fresh: bool) -> http.client.HTTPConnection:
-        """Return this thread's connection, or a fresh one in its place."""
+        """Return this thread's connection, or replace it with a new one."""
         connection = getattr(self._local, "connection", None)
         if connection is None or fresh:
             connection = self._local.connection = self.connect()
@@ -114,7 +113,7 @@ def _status(code: int, text: bytes) -> Object:
 
 
 def enter(namespace: str) -> None:
-    """Have the calling thread, which must not be used again, enter a network namespace; it stays where it is for ""."""
+    """Move the calling thread into a network namespace, unless the name is empty. Do not reuse the thread."""
     if not namespace:
         return
     handle = os.open(f"/var/run/netns/{namespace}", os.O_RDONLY)

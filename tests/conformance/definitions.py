@@ -1,4 +1,4 @@
-"""CustomResourceDefinitions for the conformance tests: made in a line, established, and gone afterwards."""
+"""Temporary CustomResourceDefinitions for the conformance tests."""
 
 import itertools
 from collections.abc import Iterator
@@ -24,7 +24,7 @@ def version(name: str = "v1", schema: Object | None = None, storage: bool = True
 def definition(
     *versions: Object, kind: str = "", group: str = GROUP, labels: Object | None = None, **spec: Any
 ) -> Object:
-    """Return a definition of a kind that nobody else has, unless one is named."""
+    """Return a CRD for the given kind, or for a new unique kind."""
     kind = kind or f"Thing{next(_numbers)}"
     plural = f"{kind.lower()}s"
     return {
@@ -42,7 +42,7 @@ def definition(
 
 
 class Custom:
-    """An established definition: what it is called, and objects of it."""
+    """An established CRD, with its names and a builder for its objects."""
 
     def __init__(self, made: Object):
         spec = made["spec"]

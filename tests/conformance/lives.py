@@ -1,7 +1,4 @@
-"""Everything that an API's clients do with the objects of one resource, once through.
-
-Neighbours: `pods.Space` is where the objects live; the tests of each area say which resources these are.
-"""
+"""Checks the whole API lifecycle of a resource, from discovery to deletion."""
 
 from dataclasses import dataclass, field
 from typing import Any
@@ -40,7 +37,7 @@ class Life:
 
 
 def holds(found: Any, wanted: Any) -> bool:
-    """Tell whether an object has what was asked for; defaults may have come to it, and a controller's conditions."""
+    """Return whether an object contains the expected fields. It may also have defaults and conditions."""
     if isinstance(wanted, dict):
         return all(
             key in found and (_has_conditions if key == "conditions" else holds)(found[key], value)
@@ -68,7 +65,7 @@ def is_discovered(life: Life, space: Space) -> None:
 
 
 def goes_through(life: Life, space: Space, label: str) -> None:
-    """Assert that an object can be created, read, listed, watched, patched, updated, deleted, alone and with others."""
+    """Assert that create, get, list, watch, patch, update, delete and deletecollection work."""
     names = life.names or tuple(f"{label}-{number}" for number in (1, 2, 3))
     one, selector = names[0], f"of={label}"
     before = space.api.json("GET", space.path(life.resource))["metadata"]["resourceVersion"]

@@ -1,7 +1,4 @@
-"""Pods for the conformance tests: made in a line, run side by side, looked at by what the API says of them.
-
-Neighbours: `access` speaks to the API server; each test module makes a `Space`, a namespace that it has to itself.
-"""
+"""Builds, runs and inspects Pods for the conformance tests. Each test module has its own `Space`."""
 
 import base64
 import itertools
@@ -26,7 +23,7 @@ Condition = Callable[[Object], Any]
 
 
 def container(command: str | list[str] | None, name: str = "c", **fields: Any) -> Object:
-    """Return a container that runs a shell script, a list of words, or (None) what the image says."""
+    """Return a container that runs a shell script, an argument list, or the image's default command (None)."""
     words = {} if command is None else {"command": ["sh", "-c", command] if isinstance(command, str) else command}
     return {"name": name, "image": IMAGE, "imagePullPolicy": "IfNotPresent", **words, **fields}
 
@@ -104,7 +101,7 @@ def restarts(found: Object, name: str = "c") -> int:
 
 
 class Space:
-    """One namespace of a cluster, or with no name what is in none. A resource is "pods", or "GROUP/VERSION/PLURAL"."""
+    """One namespace, or the cluster scope if the name is empty. A resource is "pods" or "GROUP/VERSION/PLURAL"."""
 
     def __init__(self, api: Api, name: str):
         self.api, self.name = api, name
@@ -131,7 +128,7 @@ class Space:
         return self.api.json("PATCH", self.path(resource, name, sub), patch, kind)
 
     def modify(self, resource: str, name: str, change: Callable[[Object], None], sub: str = "") -> Object:
-        """Read, change and write an object, again whenever somebody else was quicker; returns the answer."""
+        """Read, change and update an object, retrying on conflicts. Return the stored object."""
         while True:
             found = self.get(resource, name, sub)
             change(found)
@@ -206,13 +203,13 @@ class Space:
         return self.output(self.start(made), phase)
 
     def empty_dir(self, name: str, volume: str) -> Path:
-        """Return where a pod's emptyDir is on its node: what a test does there needs no command in a container."""
+        """Return the host path of a Pod's emptyDir volume."""
         found = self.get("pods", name)
         folder = self.api.cluster.data_dir / "nodes" / found["spec"]["nodeName"] / "pods" / found["metadata"]["uid"]
         return folder / "volumes/kubernetes.io~empty-dir" / volume
 
     def read_until(self, name: str, wanted: Callable[[str], Any], what: str, of: str = "", limit_s: float = 30) -> str:
-        """Return a pod's log once it says what is wanted."""
+        """Wait until a Pod's log has the expected content, and return the log."""
 
         def says() -> str:
             text = self.log(name, of)
@@ -225,7 +222,7 @@ class Space:
 
 @contextmanager
 def space_of(api: Api, name: str) -> Iterator[Space]:
-    """A namespace for the time of a test; its end waits until all in it is gone."""
+    """Provide a temporary namespace, and wait for its deletion at the end."""
     whole = Space(api, "")
     whole.create("namespaces", {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
     space = Space(api, name)

@@ -1,4 +1,4 @@
-"""Servers that tell their names, clients in pods, and Services between them, for what is tested of networks."""
+"""Server Pods that respond with their names, client Pods and Services, for the network tests."""
 
 import sys
 from typing import Any
@@ -74,7 +74,7 @@ class Client:
         return self._space.api.cluster.run(*words, status=None).stdout
 
     def http(self, host: str, port: int, path: str = "/hostname") -> str:
-        """Return who answers, or nothing."""
+        """Return the name of the server that responds, or nothing."""
         return self.run(f"timeout 2 wget -qO- http://{host}:{port}{path}").strip()
 
     def udp(self, host: str, port: int) -> str:

@@ -1,4 +1,4 @@
-"""sig-apps on containerd: Jobs whose pods end as their index says."""
+"""sig-apps on containerd: Indexed Jobs whose Pods exit with a code that depends on their index."""
 
 from typing import Any
 
@@ -39,7 +39,7 @@ def reason(status: Object, kind: str) -> str:
     return next(one["reason"] for one in status["conditions"] if one["type"] == kind)
 
 
-def test_each_pod_knows_its_index(space: Space):
+def test_ensure_pods_of_an_indexed_job_get_a_unique_index(space: Space):
     """Ensure Pods of an Indexed Job get a unique index."""
     status = runs(space, "indexed", 'echo "$JOB_COMPLETION_INDEX $(hostname)"', "Complete")
     assert (status["succeeded"], status["completedIndexes"]) == (4, "0-3")
@@ -50,7 +50,7 @@ def test_each_pod_knows_its_index(space: Space):
     removed(space, "indexed")
 
 
-def test_an_exit_code_fails_the_job(space: Space):
+def test_verify_pod_failure_policy_allows_to_fail_job_early_on_exit_code(space: Space):
     """Verify Pod Failure policy allows to fail job early on exit code."""
     rule = {"action": "FailJob", "onExitCodes": {"operator": "In", "values": [42]}}
     script = 'test "$JOB_COMPLETION_INDEX" = 0 && exit 42; exec sleep 1000000'

@@ -1,4 +1,4 @@
-"""sig-apps and sig-scheduling on containerd: pods that the cluster ends, and what comes after them."""
+"""sig-apps and sig-scheduling on containerd: evicted and preempted Pods."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -52,8 +52,8 @@ def nearly_full(space: Space) -> Iterator[Object]:
     Space(space.api, "").patch("nodes", node["metadata"]["name"], {"status": status}, "status")
 
 
-def test_a_kubelet_admits_who_took_the_place_of_another(api: Api, space: Space, nearly_full: Object):
-    """The victim has its grace until that is cut short, and the critical pod starts as soon as it is gone."""
+def test_kubelet_admits_the_preemptor_when_its_victim_is_gone(api: Api, space: Space, nearly_full: Object):
+    """The victim keeps its grace period until the test shortens it."""
     stubborn = container('trap "" TERM; sleep 1000000 & wait; wait', resources=nearly_full)
     space.ready(space.start(pod(stubborn, name="victim", terminationGracePeriodSeconds=60)))
     system = Space(api, "kube-system")

@@ -1,4 +1,4 @@
-"""sig-auth: what pods find of their service accounts."""
+"""sig-auth: ServiceAccount tokens in Pods."""
 
 import sys
 
@@ -47,7 +47,7 @@ def account(name: str, mounts: bool | None) -> Object:
     return {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata, **more}
 
 
-def test_a_pod_has_its_token(space: Space):
+def test_service_account_tokens_must_auto_mount(space: Space):
     """Service Account Tokens Must AutoMount"""
     files = ("token", "ca.crt", "namespace")
     made = pod(*(container(["cat", f"{ACCOUNT_DIR}/{name}"], name.replace(".", "-")) for name in files))
@@ -62,7 +62,7 @@ def test_a_pod_has_its_token(space: Space):
     assert status["user"]["username"] == f"system:serviceaccount:{space.name}:default"
 
 
-def test_a_token_is_opted_out_of(space: Space):
+def test_service_account_tokens_auto_mount_optionally(space: Space):
     """Service account tokens auto mount optionally"""
     accounts = {None: "mounts-unsaid", True: "mounts", False: "mounts-not"}
     for mounts, name in accounts.items():
@@ -79,7 +79,7 @@ def test_a_token_is_opted_out_of(space: Space):
     assert {case: space.output(name).strip() == "yes" for case, name in started.items()} == MOUNTS
 
 
-def test_a_pod_verifies_its_token(space: Space):
+def test_oidc_discovery_service_account_issuer_discovery(space: Space):
     """
     OIDC Discovery (ServiceAccountIssuerDiscovery)
 

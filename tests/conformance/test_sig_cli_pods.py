@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.real, pytest.mark.timeout(90)]
 LINES = 20
 
 
-def test_logs(space: Space):
+def test_kubectl_logs(space: Space):
     """Kubectl, logs"""
     talk = f"for i in $(seq 1 {LINES}); do echo line $i of the log; done; trap 'exit 0' TERM; sleep 1000000 & wait"
     space.ready(space.start(pod(container(talk), name="talks")))
@@ -74,7 +74,7 @@ chmod +x /www/cgi-bin/go
     ]
 
 
-def test_a_guestbook(space: Space):
+def test_kubectl_guestbook_application(space: Space):
     """Kubectl, guestbook application"""
     services, deployments = zip(*map(tier, TIERS), strict=True)
     manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": [*services, *deployments]})

@@ -1,4 +1,4 @@
-"""sig-network, sig-apps: what flows between pods and through Services, on containers."""
+"""sig-network, sig-apps: traffic between real Pods and through Services."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -34,7 +34,7 @@ def client(space: Space, pods: dict[str, str]) -> Client:
     return Client(space, "client")
 
 
-def test_the_api_servers_endpoints(api: Api):
+def test_kubernetes_default_endpoints_and_endpoint_slices(api: Api):
     """kubernetes.default Endpoints and EndpointSlices"""
     default = Space(api, "default")
     (port,) = default.get("services", "kubernetes")["spec"]["ports"]
@@ -46,19 +46,19 @@ def test_the_api_servers_endpoints(api: Api):
     assert found["ports"][0]["port"] == subset["ports"][0]["port"] == api.address[1]
 
 
-def test_http_between_pods(client: Client, servers: dict[str, str]):
+def test_networking_intra_pod_http(client: Client, servers: dict[str, str]):
     """Networking, intra pod http"""
     for name, address in servers.items():
         eventually(lambda address=address, name=name: client.http(address, HTTP) == name, f"{name} answers", 20)
 
 
-def test_udp_between_pods(client: Client, servers: dict[str, str]):
+def test_networking_intra_pod_udp(client: Client, servers: dict[str, str]):
     """Networking, intra pod udp"""
     for name, address in servers.items():
         eventually(lambda address=address, name=name: client.udp(address, UDP) == name, f"{name} answers", 20)
 
 
-def test_http_from_the_node(space: Space, servers: dict[str, str]):
+def test_networking_intra_pod_http_from_node(space: Space, servers: dict[str, str]):
     """Networking, intra pod http, from node"""
     node = Client(space, "node-client")
     for name, address in servers.items():
@@ -66,7 +66,7 @@ def test_http_from_the_node(space: Space, servers: dict[str, str]):
         eventually(lambda address=address, name=name: node.udp(address, UDP) == name, f"{name} answers datagrams", 20)
 
 
-def test_a_controller_runs_an_image(space: Space, client: Client):
+def test_replication_controller_run_basic_image(space: Space, client: Client):
     """Replication Controller, run basic image"""
     one = server("unused", "basic")["spec"] | {"restartPolicy": "Always"}
     labels = {"app": "basic"}
@@ -85,7 +85,7 @@ def test_a_controller_runs_an_image(space: Space, client: Client):
 
 @pytest.fixture
 def sliced(space: Space) -> Iterator[Any]:
-    """Makes a Service without a selector, with slices made by hand of (name of port, number, addresses)."""
+    """A factory for Services without a selector, with EndpointSlices from (port name, port, addresses)."""
     made: list[str] = []
 
     def make(name: str, *slices: tuple[str, int, list[str]]) -> str:
@@ -105,7 +105,7 @@ def sliced(space: Space) -> Iterator[Any]:
         space.delete("services", name)
 
 
-def test_slices_with_several_addresses(space: Space, client: Client, servers: dict[str, str], sliced: Any):
+def test_endpoint_slice_multiple_ips_multiple_ports(space: Space, client: Client, servers: dict[str, str], sliced: Any):
     """EndpointSlice, multiple IPs, multiple ports"""
     first, second = servers.items()
     address = sliced("several", ("one", HTTP, [first[1]]), ("two", HTTP, [second[1]]))
@@ -113,7 +113,7 @@ def test_slices_with_several_addresses(space: Space, client: Client, servers: di
     eventually(lambda: client.http(address, 81) == second[0], "the second port is served", 20)
 
 
-def test_slices_with_one_address(space: Space, client: Client, sliced: Any):
+def test_endpoint_slice_single_ip_multiple_ports(space: Space, client: Client, sliced: Any):
     """EndpointSlice, single IP, multiple ports"""
     serve = f"mkdir /one /two; echo one > /one/hostname; echo two > /two/hostname; httpd -p {HTTP} -h /one"
     made = script(f"{serve}; exec httpd -f -p {HTTP + 1} -h /two", name="two-ports")
@@ -123,7 +123,9 @@ def test_slices_with_one_address(space: Space, client: Client, sliced: Any):
     eventually(lambda: client.http(address, 81) == "two", "the second port is served", 20)
 
 
-def test_one_port_of_two_protocols(space: Space, client: Client, servers: dict[str, str]):
+def test_service_should_serve_endpoints_on_same_port_and_different_protocols(
+    space: Space, client: Client, servers: dict[str, str]
+):
     """Service, should serve endpoints on same port and different protocols."""
     tcp = {"name": "tcp", "port": 80, "targetPort": HTTP, "protocol": "TCP"}
     udp = {"name": "udp", "port": 80, "targetPort": UDP, "protocol": "UDP"}
@@ -168,7 +170,7 @@ def test_every_method_goes_through(behaviour: str, tail: str, space: Space, api:
             assert (answer.code, answer.body.decode()) == (200, "" if method == "HEAD" else f"{method} {tail}?a=b")
 
 
-def test_a_service_through_the_api_server(space: Space, api: Api, proxied: str, servers: dict[str, str]):
+def test_proxy_through_apiserver_to_a_service(space: Space, api: Api, proxied: str, servers: dict[str, str]):
     """Proxy through apiserver to a Service"""
     path = space.path("services", f"{proxied}:http", "proxy/hostname")
     answered = {api.request("GET", path).decode().strip() for _ in range(20)}
@@ -178,7 +180,7 @@ def test_a_service_through_the_api_server(space: Space, api: Api, proxied: str, 
     assert refused.value.code == 404
 
 
-def test_own_name_servers(space: Space):
+def test_dns_custom_dns_config(space: Space):
     """DNS, custom dnsConfig"""
     config = {
         "nameservers": ["1.1.1.1"],

@@ -1,4 +1,4 @@
-"""sig-network: what is found by its name, as a pod looks it up."""
+"""sig-network: DNS lookups from Pods."""
 
 import re
 from collections.abc import Iterator
@@ -26,7 +26,7 @@ def client(space: Space) -> Client:
 
 @pytest.fixture(scope="module")
 def hosts(space: Space) -> list[str]:
-    """The names of three pods of a Deployment, which they tell whoever asks."""
+    """The names of a Deployment's three Pods, each of which responds with its name."""
     template = {"metadata": {"labels": {"app": "host"}}, "spec": server("x")["spec"] | {"restartPolicy": "Always"}}
     spec = {"replicas": 3, "selector": {"matchLabels": {"app": "host"}}, "template": template}
     body = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "hosts"}, "spec": spec}
@@ -64,12 +64,12 @@ def finds(client: Client, name: str, wanted: list[str]) -> None:
 
 
 def ports(client: Client, name: str, whole: str) -> list[str]:
-    """Return the ports that a Service's SRV records tell, which name it as a whole."""
+    """Return the ports in a Service's SRV records."""
     said = client.run(f"nslookup -type=srv _http._tcp.{name}")
     return re.findall(rf"service = \d+ \d+ (\d+) \S*{whole}", said)
 
 
-def test_its_own_name_is_in_hosts(space: Space):
+def test_dns_cluster(space: Space):
     """DNS, cluster"""
     own = pod(container("cat /etc/hosts"), name="querier", hostname="querier-1", subdomain="queriers")
     (line,) = (line for line in space.run(own).splitlines() if "querier-1" in line)
@@ -84,8 +84,8 @@ def test_the_clusters_own_services(api: Api, client: Client):
 
 
 @pytest.mark.parametrize("behaviour", ["DNS, services", "DNS, PQDN for services"])
-def test_services_with_and_without_an_address(behaviour: str, space: Space, client: Client, hosts: list, made: Any):
-    """By whole names and by parts of them, addresses and ports; and back from an address to the name."""
+def test_cluster_ip_and_headless_services_resolve(behaviour: str, space: Space, client: Client, hosts: list, made: Any):
+    """This covers full and partial names, address and SRV records, and reverse lookups."""
     ip = made("usual", PORT, **SELECTED)["spec"]["clusterIP"]
     made("headless", PORT, clusterIP="None", **SELECTED)
     pods = sorted(space.get("pods", name)["status"]["podIP"] for name in hosts)
@@ -103,7 +103,7 @@ def test_services_with_and_without_an_address(behaviour: str, space: Space, clie
 
 
 @pytest.mark.parametrize("behaviour", ["DNS, resolve the hostname", "DNS, resolve the subdomain"])
-def test_a_pod_with_a_name_of_its_own(behaviour: str, space: Space, client: Client, made: Any):
+def test_pod_with_hostname_and_subdomain_resolves(behaviour: str, space: Space, client: Client, made: Any):
     made("family", PORT, clusterIP="None", selector={"app": "member"})
     member = server("member", "member")
     member["spec"] |= {"hostname": "member-1", "subdomain": "family"}
@@ -114,7 +114,7 @@ def test_a_pod_with_a_name_of_its_own(behaviour: str, space: Space, client: Clie
     space.remove("member")
 
 
-def test_a_name_elsewhere(space: Space, client: Client, made: Any):
+def test_dns_for_external_name_services(space: Space, client: Client, made: Any):
     """DNS, for ExternalName Services"""
 
     def alias() -> str:
@@ -137,7 +137,7 @@ def test_a_name_elsewhere(space: Space, client: Client, made: Any):
         ("Service, change type, NodePort to ExternalName", "NodePort"),
     ],
 )
-def test_a_service_becomes_a_name(behaviour: str, kind: str, space: Space, client: Client, made: Any):
+def test_service_changes_to_external_name(behaviour: str, kind: str, space: Space, client: Client, made: Any):
     target = made("target", PORT, **SELECTED)["spec"]["clusterIP"]
     own = made("changing", PORT, type=kind, **SELECTED)["spec"]["clusterIP"]
     finds(client, "changing", [own])
@@ -163,7 +163,7 @@ def node_address(api: Api) -> str:
         ("Service, change type, ExternalName to NodePort", "NodePort"),
     ],
 )
-def test_a_name_becomes_a_service(
+def test_external_name_changes_to_service(
     behaviour: str, kind: str, api: Api, space: Space, client: Client, hosts: list[str], made: Any
 ):
     assert not made("becoming", type="ExternalName", externalName="foo.example.com")["spec"].get("clusterIP")
@@ -175,7 +175,7 @@ def test_a_name_becomes_a_service(
         answers(client, node_address(api), changed["ports"][0]["nodePort"], hosts)
 
 
-def test_a_port_of_each_node(api: Api, client: Client, hosts: list[str], made: Any):
+def test_service_node_port_service(api: Api, client: Client, hosts: list[str], made: Any):
     """Service, NodePort Service"""
     spec = made("on-nodes", PORT, type="NodePort", **SELECTED)["spec"]
     answers(client, "on-nodes", 80, hosts)
@@ -190,7 +190,7 @@ def test_a_port_of_each_node(api: Api, client: Client, hosts: list[str], made: A
         ("Service, ClusterIP type, session affinity to None", "ClusterIP"),
     ],
 )
-def test_affinity_comes_and_goes(
+def test_session_affinity_is_switched_on_and_off(
     behaviour: str, kind: str, api: Api, space: Space, client: Client, hosts: list[str], made: Any
 ):
     spec = made("faithful", PORT, type=kind, sessionAffinity="ClientIP", **SELECTED)["spec"]

@@ -1,4 +1,4 @@
-"""sig-node: how containers end, and what is told of it: messages, restarts, phases, logs; init containers; hosts."""
+"""sig-node: termination messages, restarts, phases, logs, init containers and /etc/hosts."""
 
 import json
 
@@ -52,12 +52,12 @@ def with_messages(space: Space) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("behaviour", MESSAGES)
-def test_the_message_of_a_container_that_ended(behaviour: str, space: Space, with_messages: dict[str, str]):
+def test_termination_message_is_reported(behaviour: str, space: Space, with_messages: dict[str, str]):
     terminated = status_of(space.ended(with_messages[behaviour]))["state"]["terminated"]
     assert terminated.get("message") == MESSAGES[behaviour][1]
 
 
-def test_restart_policies(space: Space):
+def test_container_runtime_restart_policy_pod_phases(space: Space):
     """Container Runtime, Restart Policy, Pod Phases"""
     counting = "n=$(cat /v/n 2>/dev/null || echo 0); echo $((n+1)) > /v/n; "
     ends = {
@@ -127,7 +127,7 @@ def test_a_failing_init_container_is_restarted_in_a_pod_that_always_restarts(spa
 # -- what the kubelet gives, and tells --------------------------------------------------------------------------------
 
 
-def test_output_goes_to_the_log(space: Space):
+def test_kubelet_log_output_default(space: Space):
     """Kubelet, log output, default"""
     assert sorted(space.run(script("echo 'Hello World'; echo to stderr >&2")).splitlines()) == [
         "Hello World",
@@ -147,7 +147,7 @@ def test_a_pod_that_always_fails(space: Space):
     space.remove(name)
 
 
-def test_the_root_file_system_is_read_only(space: Space):
+def test_kubelet_pod_with_read_only_root_file_system(space: Space):
     """Kubelet, pod with read only root file system"""
     text = space.run(
         pod(container("echo x > /file; test ! -e /file", securityContext={"readOnlyRootFilesystem": True}))
@@ -155,7 +155,7 @@ def test_the_root_file_system_is_read_only(space: Space):
     assert "Read-only file system" in text
 
 
-def test_etc_hosts(space: Space):
+def test_kubelet_managed_etc_hosts(space: Space):
     """Kubelet, managed etc hosts"""
     host_file = [{"name": "hosts", "hostPath": {"path": "/etc/hosts", "type": "File"}}]
     own = container("cat /etc/hosts", "own", volumeMounts=[{"name": "hosts", "mountPath": "/etc/hosts"}])
@@ -171,8 +171,8 @@ def test_etc_hosts(space: Space):
         assert (text == hosts) is network
 
 
-def test_a_pod_ends_when_asked(space: Space):
-    """A pod that was deleted ends in order: its process is asked, and its end is told before it is gone."""
+def test_deleted_pod_terminates_gracefully(space: Space):
+    """The process receives a signal, and the status reports its exit before the Pod is removed."""
     listens = "trap 'exit 0' TERM; echo listens; sleep 1000000 & wait"
     name = space.start(pod(container(listens), terminationGracePeriodSeconds=60))
     space.read_until(name, lambda text: text == "listens\n", "it would hear that it is asked")
@@ -184,7 +184,7 @@ def test_a_pod_ends_when_asked(space: Space):
 # -- images as volumes ------------------------------------------------------------------------------------------------
 
 
-def test_an_image_is_a_volume(space: Space):
+def test_image_volume(space: Space):
     """Image Volume"""
     source = {"image": {"reference": IMAGE, "pullPolicy": "Always"}}
     look = "test -s /tools/bin/busybox && test -s /part/busybox && ! touch /tools/file && ! /tools/bin/busybox true"

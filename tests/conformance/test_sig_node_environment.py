@@ -80,7 +80,7 @@ def started(space: Space) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("behaviour", CASES)
-def test_a_container_finds(behaviour: str, space: Space, started: dict[str, str]):
+def test_container_has_the_expected_environment(behaviour: str, space: Space, started: dict[str, str]):
     lines = set(space.output(started[behaviour]).splitlines())
     assert CASES[behaviour][1] <= lines
 
@@ -107,7 +107,7 @@ def test_addresses_and_names(space: Space):
     assert {f"{key}={value}" for key, value in (expected | {"HOSTS": hosts}).items()} <= set(lines)
 
 
-def test_the_images_own_command(space: Space):
+def test_containers_without_command_and_arguments(space: Space):
     """
     Containers, without command and arguments
 
@@ -118,7 +118,7 @@ def test_the_images_own_command(space: Space):
     assert "args only" in space.log(made, "with-args")
 
 
-def test_a_subpath_is_made_from_variables(space: Space):
+def test_volume_subpath_env_expansion_subpath_expansion(space: Space):
     """VolumeSubpathEnvExpansion, subpath expansion"""
     mounts = [{"name": "v", "mountPath": "/own", "subPathExpr": "$(NAME)/deep"}]
     writer = container("echo hello > /own/file; cat /all/$NAME/deep/file", env=of_field(NAME="metadata.name"))
@@ -139,7 +139,7 @@ def sub_path_pod(name: str, expression: str, annotation: str) -> dict:
     return pod(made, name=name, volumes=volumes, annotations=annotations)
 
 
-def test_writes_in_an_expanded_subpath(space: Space):
+def test_volume_subpath_env_expansion_subpath_test_writes(space: Space):
     """VolumeSubpathEnvExpansion, subpath test writes"""
     name = space.start(sub_path_pod("writes", "$(ANNOTATION)/$(NAME)", "mypath"))
     space.read_until(name, lambda text: "/all/mypath/writes/test.log" in text, "the file is where it belongs")
@@ -148,7 +148,7 @@ def test_writes_in_an_expanded_subpath(space: Space):
     space.remove(name)
 
 
-def test_an_expansion_that_fails_may_succeed_later(space: Space):
+def test_volume_subpath_env_expansion_subpath_ready_from_failed_state(space: Space):
     """VolumeSubpathEnvExpansion, subpath ready from failed state"""
     name = space.start(sub_path_pod("failing", "$(ANNOTATION)/$(NAME)", ""))
     waits = lambda found: found["status"]["containerStatuses"][0]["state"]["waiting"]["reason"]  # noqa: E731

@@ -1,4 +1,4 @@
-"""sig-node: hooks run after a container has started and before it is ended; another pod hears of them over HTTP."""
+"""sig-node: postStart and preStop hooks, which call another Pod over HTTP."""
 
 import pytest
 
@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.real, pytest.mark.timeout(120)]
 
 @pytest.fixture(scope="module")
 def ear(space: Space) -> tuple[str, str]:
-    """A pod that answers, and says in its log which path was asked for: its name and its address."""
+    """The name and address of a Pod that logs the path of each request."""
     name = space.start(server("ear"))
     return name, space.ready(name)["status"]["podIP"]
 

@@ -1,4 +1,4 @@
-"""sig-node: pods as objects that change: labels, status, generations, QoS, eviction by taints, resizing, debugging."""
+"""sig-node: Pod updates, status, generation, QoS, taint eviction, resizing and ephemeral containers."""
 
 import re
 import time
@@ -22,7 +22,7 @@ def names(space: Space, selector: str) -> list[str]:
     return sorted(item["metadata"]["name"] for item in space.list("pods", selector))
 
 
-def test_a_pods_labels_are_updated(space: Space):
+def test_pods_update(space: Space):
     """Pods, update"""
     name = space.start(sleeper(labels={"time": "1"}))
     assert names(space, "time=1") == [name]
@@ -32,7 +32,7 @@ def test_a_pods_labels_are_updated(space: Space):
     space.remove(name)
 
 
-def test_a_collection_of_pods_is_deleted(space: Space):
+def test_pods_delete_a_collection(space: Space):
     """Pods, delete a collection"""
     made = [space.start(sleeper(labels={"type": "testing"})) for _ in range(3)]
     assert names(space, "type=testing") == sorted(made)
@@ -55,7 +55,7 @@ def test_a_pod_has_its_hosts_address(space: Space):
     space.remove(name)
 
 
-def test_a_status_is_patched(space: Space):
+def test_pods_patching_status(space: Space):
     """Pods, patching status"""
     name = space.start(sleeper())
     space.ready(name)
@@ -65,7 +65,7 @@ def test_a_status_is_patched(space: Space):
     space.remove(name)
 
 
-def test_the_life_of_a_pod(space: Space):
+def test_pods_completes_the_lifecycle_of_a_pod_and_the_pod_status(space: Space):
     """Pods, completes the lifecycle of a Pod and the PodStatus"""
     name = space.start(sleeper("lifecycle", labels={"static": "yes"}))
     assert names(space, "static=yes") == [name]
@@ -87,7 +87,7 @@ def test_the_life_of_a_pod(space: Space):
 # -- generations ------------------------------------------------------------------------------------------------------
 
 
-def test_a_pods_generation_counts_its_updates(space: Space):
+def test_pods_generation_updates(space: Space):
     """Pods Generation, updates"""
     name = space.start(sleeper("generations", tolerations=[]))
     first = space.ready(name)
@@ -105,7 +105,7 @@ def test_a_pods_generation_counts_its_updates(space: Space):
     space.remove(name)
 
 
-def test_500_updates_of_a_pod(space: Space):
+def test_pods_generation_500_updates(space: Space):
     """Pods Generation, 500 updates"""
     name = space.start(sleeper("many-updates", activeDeadlineSeconds=10_000))
     for number in range(499):
@@ -137,7 +137,7 @@ TAINT = {"key": "kubus.test/evict", "value": "now", "effect": "NoExecute"}
 
 @pytest.fixture
 def taint(space: Space):
-    """A function that puts a NoExecute taint on the only node, or takes it away; in the end it is away."""
+    """A function that adds or removes a NoExecute taint on the only node. The taint is removed after the test."""
     nodes = Space(space.api, "")
 
     def put(is_tainted: bool) -> None:
@@ -155,7 +155,7 @@ def tolerating(seconds: int | None) -> list[dict]:
     return [{"key": TAINT["key"], "operator": "Equal", "value": "now", "effect": "NoExecute", **for_a_time}]
 
 
-def test_pods_are_evicted_when_their_toleration_ends(space: Space, taint):
+def test_pod_eviction_toleration_limits(space: Space, taint):
     """Pod Eviction, Toleration limits"""
     limits = {"evict-short": 1, "evict-long": 4, "evict-never": None}
     for name, seconds in limits.items():
@@ -172,7 +172,7 @@ def test_pods_are_evicted_when_their_toleration_ends(space: Space, taint):
     space.remove("evict-never")
 
 
-def test_removing_a_taint_cancels_the_eviction(space: Space, taint):
+def test_taint_pod_eviction_on_taint_removal(space: Space, taint):
     """Taint, Pod Eviction on taint removal"""
     name = space.start(sleeper("evict-not", tolerations=tolerating(3)))
     space.ready(name)
@@ -219,7 +219,7 @@ def resize_of(wanted: dict[str, tuple[str, str]]) -> dict:
     return {"spec": {"containers": [{"name": c, "resources": guaranteed(*a)} for c, a in wanted.items()]}}
 
 
-def test_three_containers_are_resized(space: Space):
+def test_in_place_pod_resize_guaranteed_pods_with_multiple_containers_net_increase(space: Space):
     """In-place Pod Resize, guaranteed pods with multiple containers, net increase"""
     before = {c: ("100m", "100Mi") for c in ("c1", "c2", "c3")}
     made = [container(WATCH_CGROUP, c, resources=guaranteed(*amounts)) for c, amounts in before.items()]
@@ -233,7 +233,7 @@ def test_three_containers_are_resized(space: Space):
     space.remove(name)
 
 
-def test_a_pod_is_resized_by_replacing(space: Space):
+def test_in_place_pod_resize_read_and_replace_endpoints(space: Space):
     """In-place Pod Resize, read and replace endpoints"""
     name = space.start(pod(container(WATCH_CGROUP, resources=guaranteed("100m", "100Mi"))))
     space.ready(name)
@@ -255,7 +255,7 @@ def running(*wanted: str):
     return lambda found: all("running" in status_of(found, name)["state"] for name in wanted)
 
 
-def test_an_ephemeral_container_starts(space: Space):
+def test_ephemeral_container_creation(space: Space):
     """Ephemeral Container Creation"""
     name = space.start(sleeper())
     space.ready(name)
@@ -264,7 +264,7 @@ def test_an_ephemeral_container_starts(space: Space):
     space.remove(name)
 
 
-def test_ephemeral_containers_are_added(space: Space):
+def test_ephemeral_container_update_ephemeral_containers(space: Space):
     """Ephemeral Container, update ephemeral containers"""
     name = space.start(sleeper())
     space.ready(name)
@@ -278,7 +278,7 @@ def test_ephemeral_containers_are_added(space: Space):
     space.remove(name)
 
 
-def test_a_command_over_a_websocket(space: Space):
+def test_pods_remote_command_execution_over_websocket(space: Space):
     """Pods, remote command execution over websocket"""
     name = space.start(sleeper())
     space.ready(name)

@@ -43,7 +43,7 @@ def probed(command: str | list[str], kind: str = "livenessProbe", **probe) -> di
 
 
 def speaking_grpc(port: int) -> dict:
-    """A pod that runs this interpreter, whose files it finds under the host's root. It is asked once it speaks."""
+    """A Pod that runs a gRPC health server with the host's Python. The probe starts once the server listens."""
     probes = {
         "startupProbe": OFTEN | {"grpc": {"port": 5000}, "failureThreshold": 60},
         "livenessProbe": OFTEN | {"grpc": {"port": port}, "failureThreshold": 1},
@@ -90,7 +90,7 @@ def test_a_container_whose_liveness_probe_fails_is_restarted(behaviour: str, spa
     space.when(started[behaviour], lambda found: restarts(found) >= 1, "it was restarted")
 
 
-def test_restart_counts_only_grow(space: Space):
+def test_pod_liveness_probe_using_http_endpoint_multiple_restarts_slow(space: Space):
     """Pod liveness probe, using http endpoint, multiple restarts (slow)"""
     probe = {"httpGet": {"path": "/healthz", "port": 8080}, "failureThreshold": 1, "initialDelaySeconds": 1}
     name = space.start(probed(WEB_THAT_FAILS, **probe))

@@ -1,4 +1,4 @@
-"""sig-node: what a container may: users, groups, privileges, sysctls, runtime classes."""
+"""sig-node: users, groups, privileges, sysctls and RuntimeClasses."""
 
 import pytest
 
@@ -57,7 +57,7 @@ def test_a_container_is_held_to_its_security_context(behaviour: str, space: Spac
     assert CASES[behaviour][1](text), text
 
 
-def test_invalid_sysctls(space: Space):
+def test_sysctls_reject_invalid_sysctls(space: Space):
     """Sysctls, reject invalid sysctls"""
     names = ("foo-", "kernel.shmmax", "safe-and-unsafe", "bar..", "kernel.shm_rmid_forced")
     sysctls = [{"name": name, "value": "100000000"} for name in names]
@@ -68,8 +68,8 @@ def test_invalid_sysctls(space: Space):
     assert set(fields) == {f"spec.securityContext.sysctls[{index}].name" for index in (0, 3)}
 
 
-def test_unsafe_sysctls_are_not_for_everyone(space: Space):
-    """A sysctl outside the safe set passes the API; the kubelet refuses it unless it was told to allow it."""
+def test_unsafe_sysctls_are_rejected_by_the_kubelet(space: Space):
+    """The API server accepts an unsafe sysctl. The kubelet rejects it unless its config allows it."""
     sysctls = [{"name": "kernel.shmmax", "value": "100000000"}]
     found = space.ended(space.start(script("true", securityContext={"sysctls": sysctls})))
     assert (found["status"]["phase"], found["status"]["reason"]) == ("Failed", "SysctlForbidden")
@@ -93,7 +93,7 @@ def runtime_class(space: Space, name: str, handler: str) -> dict:
     return {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": metadata, "handler": handler}
 
 
-def test_a_runtime_class_that_exists(space: Space, classes: Space):
+def test_can_schedule_a_pod_requesting_existing_runtime_class(space: Space, classes: Space):
     """
     Can schedule a pod requesting existing RuntimeClass.
 

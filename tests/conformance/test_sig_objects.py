@@ -1,4 +1,4 @@
-"""sig-node and sig-storage: objects without a process behind them, through the whole of their lives in the API."""
+"""sig-node and sig-storage: the API lifecycle of objects that need no containers."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -88,7 +88,7 @@ def made(resource: str, kind: str, name: str, label: str, fields: dict) -> dict:
 
 
 def holds(found: Any, wanted: Any) -> bool:
-    """Tell whether an object has what was asked for; defaults may have come to it."""
+    """Return whether an object contains the expected fields. It may also have defaults."""
     if isinstance(wanted, dict):
         return all(key in found and holds(found[key], value) for key, value in wanted.items())
     if isinstance(wanted, list):
@@ -98,7 +98,7 @@ def holds(found: Any, wanted: Any) -> bool:
 
 @pytest.fixture
 def life(request: pytest.FixtureRequest, api: Api, space: Space) -> Iterator[tuple[Space, str, str, str, dict]]:
-    """Where the objects of a behaviour live, their resource, kind, label and fields; cleaned up afterwards."""
+    """The scope, resource, kind, label and fields of the objects under test, which are deleted afterwards."""
     resource, kind, is_namespaced, fields = LIVES[request.param]
     place = space if is_namespaced else Space(api, "")
     label = "".join(char for char in request.param.lower() if char.isalnum())
@@ -107,7 +107,7 @@ def life(request: pytest.FixtureRequest, api: Api, space: Space) -> Iterator[tup
 
 
 @pytest.mark.parametrize("life", LIVES, indirect=True)
-def test_the_life_of_an_object(life: tuple[Space, str, str, str, dict]):
+def test_resource_supports_all_verbs(life: tuple[Space, str, str, str, dict]):
     place, resource, kind, label, fields = life
     one, selector = f"{label}-1", f"of={label}"
     group, _, plural = resource.rpartition("/")
@@ -131,7 +131,7 @@ def test_the_life_of_an_object(life: tuple[Space, str, str, str, dict]):
 
 
 @pytest.mark.parametrize("life", ["CSIStorageCapacity API", "lease API should be available"], indirect=True)
-def test_a_watch_tells_of_an_object(life: tuple[Space, str, str, str, dict]):
+def test_watch_reports_changes_of_an_object(life: tuple[Space, str, str, str, dict]):
     place, resource, kind, label, fields = life
     version = place.api.json("GET", place.path(resource))["metadata"]["resourceVersion"]
     place.create(resource, made(resource, kind, f"{label}-w", label, fields))
@@ -157,7 +157,7 @@ def refuses(space: Space, change: Any) -> None:
     assert refused.value.code == 422
 
 
-def test_an_immutable_secret(space: Space):
+def test_secrets_volume_immutability(space: Space):
     """Secrets Volume, immutability"""
     space.create("secrets", secret("immutable", {"k": "v"}))
     assert space.patch("secrets", "immutable", {"stringData": {"k": "w"}})["data"] == {"k": "dw=="}
@@ -169,7 +169,7 @@ def test_an_immutable_secret(space: Space):
     assert not space.has("secrets", "immutable")
 
 
-def test_a_pod_with_an_inline_volume_of_csi(space: Space):
+def test_csiinline_volumes_should_support_pods_with_inline_volumes(space: Space):
     """CSIInlineVolumes should support Pods with inline volumes"""
     volume = {"name": "v", "csi": {"driver": "nobody.example", "volumeAttributes": {"a": "b"}}}
     other = pod(container(None), volumes=[volume], nodeSelector={"no": "node"}, labels={"of": "inline"})
@@ -182,7 +182,7 @@ def test_a_pod_with_an_inline_volume_of_csi(space: Space):
     space.gone(name)
 
 
-def test_the_life_of_a_volume_and_its_claim(space: Space, api: Api):
+def test_persistent_volumes_claims_lifecycle(space: Space, api: Api):
     """PersistentVolumes(Claims), lifecycle"""
     whole, label = Space(api, ""), {"of": "pv-life"}
     volume = {"apiVersion": "v1", "kind": "PersistentVolume", "spec": VOLUME_SPEC}
@@ -209,7 +209,7 @@ def test_the_life_of_a_volume_and_its_claim(space: Space, api: Api):
         eventually(lambda: whole.list("persistentvolumes", "of=pv-life") == [], "the volume is gone", 15)
 
 
-def test_the_status_of_a_volume_attachment(api: Api):
+def test_volume_attachment_apply_changes_to_a_volumeattachment_status(api: Api):
     """VolumeAttachment, apply changes to a volumeattachment status"""
     whole, resource, name = Space(api, ""), f"{STORAGE}/volumeattachments", "attachment"
     spec = {"attacher": "nobody.example", "nodeName": "nowhere", "source": {"persistentVolumeName": "pv"}}

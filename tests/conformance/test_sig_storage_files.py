@@ -1,6 +1,6 @@
-"""sig-storage: what containers find in configMap, secret, projected, downwardAPI and emptyDir volumes.
+"""sig-storage: the files in configMap, secret, projected, downwardAPI and emptyDir volumes.
 
-Each behaviour is a pod (or two) that looks at its files and ends; all of them run side by side.
+Each case has one or two Pods that print their files and exit. All of them run concurrently.
 """
 
 import base64
@@ -225,7 +225,7 @@ def started(space: Space) -> dict[str, list[str]]:
 
 
 @pytest.mark.parametrize("behaviour", CASES)
-def test_a_container_finds(behaviour: str, space: Space, started: dict[str, list[str]]):
+def test_container_has_the_expected_files(behaviour: str, space: Space, started: dict[str, list[str]]):
     for name, (_, lines) in zip(started[behaviour], CASES[behaviour], strict=True):
         assert space.output(name).splitlines() == lines
 
@@ -243,7 +243,7 @@ def test_a_limit_that_is_not_set_is_what_the_node_has(space: Space):
     assert int(memory) == int(allocatable["memory"].removesuffix("Ki")) << 10
 
 
-def test_containers_share_a_volume(space: Space):
+def test_empty_dir_shared_volumes_between_containers(space: Space):
     """EmptyDir, Shared volumes between containers"""
     shared = {"/v": {"emptyDir": {}}}
     reader, volumes = with_volumes(container("until [ -s /v/f ]; do sleep 0.05; done; cat /v/f"), shared)

@@ -1,4 +1,4 @@
-"""A watch as a client holds it: a connection of its own, whose lines are read as they come."""
+"""A watch client with its own connection."""
 
 import json
 from collections.abc import Iterator
@@ -50,7 +50,7 @@ class Watch:
 
 @contextmanager
 def watching(api: Api, path: str, **query: Any) -> Iterator[Watch]:
-    """Watch a collection; it is being watched once this returns."""
+    """Start a watch on a collection, and return once the server has accepted it."""
     connection = api.connect()
     connection.sock.settimeout(LIMIT_S)
     try:

@@ -1,5 +1,5 @@
 # ruff: noqa: E501 - a table reads best with one case a line
-"""CustomResourceDefinitions as a fuzzer makes them: schemas, rules and paths, most of them nearly right."""
+"""Generates mostly valid CustomResourceDefinitions, with schemas, CEL rules and JSON paths."""
 
 from typing import Any
 
@@ -112,7 +112,7 @@ def schemas(draw: st.DrawFn, level: int = 0) -> dict[str, Any]:
 
 @st.composite
 def values(draw: st.DrawFn, schema: Any) -> Any:
-    """Something that is nearly of a schema."""
+    """Generate a value that nearly matches a schema."""
     if not isinstance(schema, dict) or draw(st.integers(0, 12)) == 0:
         return draw(anything)
     kind = schema.get("type")

@@ -1,5 +1,5 @@
 # ruff: noqa: E501 - a table reads best with one case a line
-"""Objects that exist while fuzzers patch them, and where they are."""
+"""The existing objects that the fuzz tests patch, and their paths."""
 
 from typing import Any
 

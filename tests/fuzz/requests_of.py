@@ -1,5 +1,5 @@
 # ruff: noqa: E501 - a table reads best with one case a line
-"""Requests as a fuzzer makes them: real paths, verbs and parameters, with values that no client would send."""
+"""Generates requests with real paths, verbs and parameters, and with unusual values."""
 
 from urllib.parse import quote
 

@@ -1,9 +1,7 @@
-"""What fuzzers talk to: the handler of an API server over a state in memory, and what must hold of each of its answers.
+"""The fuzz target: an API server's handler on an in-memory store, and the invariants of its responses.
 
-Whatever is asked, the answer comes soon, is never 500, and is a Status that says why when it is a refusal (or a line of
-text, of a path that nobody serves). Afterwards no request is in flight and no task is left.
-
-KUBUS_FUZZ_SCALE multiplies the number of examples, for longer runs than CI's.
+Every response arrives promptly and is never 500. An error is a Status with a reason, or plain text for an unknown path.
+No request or task remains afterwards. KUBUS_FUZZ_SCALE multiplies the number of examples.
 """
 
 import asyncio
@@ -113,7 +111,7 @@ class Target:
         upgrade: str = "",
         others: tuple[tuple[bytes, bytes], ...] = (),
     ) -> tuple[int, Any]:
-        """Ask, check what must hold of every answer, and return (status, body)."""
+        """Send a request, check the response's invariants, and return (status, body)."""
         raw = body if isinstance(body, bytes) else b"" if body is None else orjson.dumps(body)
         status, said = self.run(self._ask(method, path, raw, content_type, accept, upgrade, others))
         check(status, said, f"{method} {path} {content_type} {raw[:2000]!r}")
@@ -125,7 +123,7 @@ class Target:
         return orjson.loads(said)
 
     def assert_nothing_is_left(self) -> None:
-        """No request is in flight, and no task goes on that did not at the start."""
+        """Check that no request is in flight and no new task is running."""
         self.run(self._assert_nothing_is_left())
 
     async def _open(self) -> None:
@@ -168,7 +166,7 @@ async def _awaited(work: Awaitable[Any]) -> Any:
 
 
 async def _listen(answer: StreamResponse) -> bytes:
-    """What a stream says at first."""
+    """Return the first data of a stream."""
     heard = []
     try:
         async with asyncio.timeout(STREAM_S):
@@ -182,14 +180,14 @@ async def _listen(answer: StreamResponse) -> bytes:
 
 
 def _decoded(said: bytes) -> Any:
-    """What an answer says, in whichever encoding."""
+    """Decode a response in any encoding."""
     if said.startswith(wire.MAGIC):
         return wire.decode(said)
     return orjson.loads(said) if said.startswith(b"{") else yaml.safe_load(said)
 
 
 def check(status: int, said: bytes, asked: str) -> None:
-    """What must hold of every answer."""
+    """Check the invariants of a response."""
     if status == 500 and NO_REPLICAS in said:
         return
     assert (status == 101 or 200 <= status < 505) and status not in (500, 501, 502), (

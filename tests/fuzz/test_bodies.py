@@ -1,5 +1,5 @@
 # ruff: noqa: E501 - a table reads best with one case a line
-"""Bytes that are no objects, or objects beyond all measure: refused within limits, soon, and with a reason."""
+"""Malformed and oversized request bodies are rejected promptly, with a reason."""
 
 import tracemalloc
 
@@ -72,7 +72,7 @@ def test_an_expanding_body_leaves_the_server_alive(target: Target, name: str, ho
 
 
 @pytest.mark.parametrize("body", [*MANGLED, *YAMLS, *PROTOBUFS], ids=range(len([*MANGLED, *YAMLS, *PROTOBUFS])))
-def test_what_others_trip_over(target: Target, body: bytes):
+def test_known_parser_pitfalls_are_handled(target: Target, body: bytes):
     for content_type in (JSON, YAML, PROTOBUF, MERGE, "application/apply-patch+yaml", "application/json-patch+json"):
         method, path = ("POST", CONFIG_MAPS) if content_type in (JSON, YAML, PROTOBUF) else ("PATCH", PATCHED)
         target.ask(method, f"{path}?dryRun=All&fieldManager=f", body, content_type=content_type)
@@ -96,7 +96,7 @@ def test_any_body_leaves_the_server_alive(target: Target, body, content_type, is
 
 @examples(200)
 @given(st.data())
-def test_a_body_with_a_few_bytes_changed(target: Target, data):
+def test_mutated_body_is_accepted_or_rejected(target: Target, data):
     body = bytearray(
         orjson.dumps({"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": "b"}, "data": {"a": "1"}})
     )
@@ -105,8 +105,7 @@ def test_a_body_with_a_few_bytes_changed(target: Target, data):
     target.ask("POST", f"{CONFIG_MAPS}?dryRun=All", bytes(body), content_type=data.draw(st.sampled_from([JSON, YAML])))
 
 
-def test_refusals_leave_nothing_behind(target: Target):
-    """What is refused again and again does not add up."""
+def test_rejections_do_not_accumulate_memory(target: Target):
     bodies = [BOMBS["unclosed"], *MANGLED, *YAMLS]  # the last is still in hand when it has been answered: a small one
 
     def round_() -> None:

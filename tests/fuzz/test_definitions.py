@@ -1,4 +1,4 @@
-"""Custom resources of any schema and rules, and objects of theirs: no definition that is taken in breaks its API."""
+"""No accepted CustomResourceDefinition breaks the API of its objects."""
 
 import itertools
 from typing import Any
@@ -43,7 +43,7 @@ more_of_a_version = st.fixed_dictionaries(
 
 @examples(120)
 @given(schemas(), more_of_a_version, st.data())
-def test_definitions_and_objects_of_them(target: Target, schema: dict, more: dict, data):
+def test_generated_definitions_serve_their_objects(target: Target, schema: dict, more: dict, data):
     number, one, other = next(NUMBERS), data.draw(values(schema)), data.draw(values(schema))
     status, _ = target.ask("POST", DEFINITIONS, definition(number, schema, **more))
     if status != 201:
@@ -69,7 +69,7 @@ def test_definitions_and_objects_of_them(target: Target, schema: dict, more: dic
 
 @examples(70)
 @given(st.data())
-def test_definitions_with_anything_in_them(target: Target, data):
+def test_arbitrary_definitions_are_accepted_or_rejected(target: Target, data):
     plain = {"type": "object", "properties": {"a": {"type": "integer"}}}
     whole = definition(0, plain, subresources={"status": {}}, additionalPrinterColumns=[
         {"name": "c", "type": "string", "jsonPath": ".spec.a"}])  # fmt: skip

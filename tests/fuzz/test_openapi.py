@@ -1,8 +1,7 @@
-"""schemathesis on the project's own OpenAPI v3, over HTTPS, against real processes.
+"""Runs schemathesis with Kubus' OpenAPI v3 documents against real processes over HTTPS.
 
-For each group version: what its document says may be sent is sent, and some of what it says may not. No answer is a
-500, each refusal is a Status, each answer of an object is as the document says; at the end the same processes live, and
-have not grown.
+It sends valid and invalid requests for each group version. No response may be 500, each error must be a Status, and
+each object must match its schema. No process may restart or grow.
 """
 
 import json
@@ -38,7 +37,7 @@ PASSED_ON = re.compile(r"/watch/|/(exec|attach|portforward)$|/proxy\b")  # paths
 
 
 class Front:
-    """The cluster's HTTPS door, and the administrator's way through it."""
+    """The cluster's HTTPS endpoint with the administrator's credentials."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -111,7 +110,6 @@ def test_every_operation_answers_as_its_schema_says(front: Front, group_version:
 
 
 def test_the_cluster_still_works(front: Front):
-    """After all that, what a user does first."""
     made = json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "after"}, "data": {"a": "1"}})
     front.cluster.kubectl("apply", "-f", "-", stdin=made)
     assert front.cluster.get("configmap", "after")["data"] == {"a": "1"}

@@ -1,4 +1,4 @@
-"""Patches of every type on objects of many kinds: what is refused says why, and what is not leaves a sound object."""
+"""Patches of every type on many kinds are rejected with a reason, or leave a valid object."""
 
 from typing import Any
 
@@ -25,7 +25,7 @@ SETTINGS = ["", "dryRun=All", "fieldValidation=Strict", "fieldManager=f", "field
 
 @pytest.fixture(scope="module")
 def existing(target: Target) -> dict[str, Any]:
-    """The objects as they were made: what is drawn must not depend on what earlier examples did to them."""
+    """The objects as first created, so that generated examples do not depend on earlier ones."""
     account = {"kind": "ServiceAccount", "apiVersion": "v1", "metadata": {"name": "default"}}
     target.must("POST", "/api/v1/namespaces/default/serviceaccounts", account)
     return {collection: target.must("POST", collection, obj) for collection, obj in OBJECTS.items()}
@@ -40,7 +40,7 @@ def places(draw: st.DrawFn) -> tuple[str, str]:
 
 
 def sound(target: Target, collection: str) -> None:
-    """The object can still be read, listed as a table, and written back as it is."""
+    """Check that the object can still be read, listed as a Table, and written back unchanged."""
     obj = target.must("GET", f"{collection}/f")
     target.must("PUT", f"{collection}/f", obj)
     target.must("GET", collection, accept="application/json;as=Table;v=v1;g=meta.k8s.io")

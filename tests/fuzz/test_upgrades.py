@@ -1,5 +1,5 @@
 # ruff: noqa: E501 - a table reads best with one case a line
-"""Changes of protocol to streams: whatever headers and parameters come, a refusal says why, and nothing is left open."""
+"""Protocol upgrades with any headers and parameters succeed or fail with a reason, and leak no connection."""
 
 import pytest
 from hypothesis import given

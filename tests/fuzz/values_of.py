@@ -1,5 +1,5 @@
 # ruff: noqa: E501 - a table reads best with one case a line
-"""Values as a fuzzer makes them: JSON of any shape, and JSON that is nearly what a kind's schema wants."""
+"""Generates arbitrary JSON, and JSON that nearly matches a kind's schema."""
 
 from typing import Any
 
@@ -29,7 +29,7 @@ objects = st.dictionaries(st.sampled_from(KEYS), anything, max_size=4)
 
 @st.composite
 def spoiled(draw: st.DrawFn, whole: Any) -> Any:
-    """A JSON value with a few places of it put to something else, taken out, or doubled."""
+    """Generate a copy of a JSON value with a few parts replaced, removed or duplicated."""
     for _ in range(draw(st.integers(1, 3))):
         whole = _spoiled_once(draw, whole)
     return whole

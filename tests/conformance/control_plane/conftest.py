@@ -1,7 +1,6 @@
-"""Fixtures of the behaviours for which nothing must really run: one simulated cluster for all of them.
+"""Fixtures for conformance tests that need no containers.
 
-Its processes are those of a real cluster but for the kubelets, which play their pods by rule. `api` here is that
-cluster's, so that `space` and all that is built on it are there too.
+`api` refers to a shared simulated cluster here, and so do `space` and the fixtures that depend on it.
 """
 
 from collections.abc import Iterator
@@ -21,7 +20,7 @@ def api(shared_cluster: Cluster) -> Api:
 
 @pytest.fixture(scope="session")
 def whole(api: Api) -> Space:
-    """What is in no namespace."""
+    """Access to cluster-scoped objects."""
     return Space(api, "")
 
 

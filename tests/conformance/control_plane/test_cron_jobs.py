@@ -1,6 +1,6 @@
-"""sig-apps: CronJobs, and what becomes of a Job when the next one is due.
+"""sig-apps: CronJobs and their concurrency policies.
 
-Nobody waits for a minute to pass: a schedule is set to a minute that has just gone by, and its start is made up for.
+To avoid waiting for a minute, a test sets the schedule to a minute that has just passed.
 """
 
 import time
@@ -22,7 +22,7 @@ def at(now: float, minutes_ago: int) -> str:
 
 
 def begins(space: Space, name: str, policy: str, now: float) -> None:
-    """Have a suspended CronJob of endless Jobs whose last start was long ago, with one start due."""
+    """Create a suspended CronJob with one missed start, whose Jobs never finish."""
     spec = {**pod(container(None))["spec"], "restartPolicy": "OnFailure"}
     endless = {"metadata": {"annotations": {"simulated.kubus.dev/run-seconds": "1000"}}, "spec": spec}
     fields = {"concurrencyPolicy": policy, "suspend": True, "schedule": at(now, 3), "timeZone": "Etc/UTC"}
@@ -48,7 +48,7 @@ def first_job(space: Space, name: str, policy: str, now: float) -> str:
     return first
 
 
-def test_suspended(space: Space):
+def test_cron_job_suspend(space: Space):
     """CronJob Suspend"""
     now = time.time()
     begins(space, "suspended", "Allow", now)
@@ -60,7 +60,7 @@ def test_suspended(space: Space):
         space.delete(CRON_JOBS, name)
 
 
-def test_several_at_a_time(space: Space):
+def test_cron_job_allow_concurrent(space: Space):
     """CronJob AllowConcurrent"""
     now = time.time()
     first = first_job(space, "allows", "Allow", now)
@@ -70,7 +70,7 @@ def test_several_at_a_time(space: Space):
     space.delete(CRON_JOBS, "allows")
 
 
-def test_one_after_the_other(space: Space):
+def test_cron_job_forbid_concurrent(space: Space):
     """CronJob ForbidConcurrent"""
     now = time.time()
     first = first_job(space, "forbids", "Forbid", now)
@@ -86,7 +86,7 @@ def test_one_after_the_other(space: Space):
     space.delete(CRON_JOBS, "forbids")
 
 
-def test_the_newer_takes_the_place(space: Space):
+def test_cron_job_replace_concurrent(space: Space):
     """CronJob ReplaceConcurrent"""
     now = time.time()
     first = first_job(space, "replaces", "Replace", now)

@@ -1,4 +1,4 @@
-"""sig-apps: DaemonSets and the revisions of their templates, whose pods are played by rule."""
+"""sig-apps: DaemonSets and their ControllerRevisions, with simulated Pods."""
 
 from collections.abc import Iterator
 
@@ -16,7 +16,7 @@ DAEMON_SETS, REVISIONS = "apps/v1/daemonsets", "apps/v1/controllerrevisions"
 
 @pytest.fixture
 def daemons(space: Space, request: pytest.FixtureRequest) -> Iterator[str]:
-    """The name of a DaemonSet of the test's own, which has its pods on all nodes."""
+    """The name of a new DaemonSet that has a Pod on every node."""
     name = request.node.name.removeprefix("test_").replace("_", "-")
     spec = {"selector": {"matchLabels": {"of": name}}, "template": template(name)}
     space.create(DAEMON_SETS, {"kind": "DaemonSet", "metadata": {"name": name}, "spec": spec})
@@ -30,7 +30,7 @@ def nodes_of(pods: list[Object]) -> list[str]:
 
 
 def runs_on(space: Space, name: str, nodes: list[str]) -> dict[str, Object]:
-    """Return the pods by node, once there is a ready one on each of these nodes, and no other."""
+    """Wait until exactly these nodes have a ready Pod, and return the Pods by node."""
 
     def found() -> tuple[list[Object]] | None:
         pods = living(space, name)
@@ -48,7 +48,7 @@ def image(reference: str) -> Object:
     return {"spec": {"template": {"spec": {"containers": [{"name": "c", "image": reference}]}}}}
 
 
-def test_a_pod_on_each_node(daemons: str, space: Space, whole: Space):
+def test_daemon_set_creation(daemons: str, space: Space, whole: Space):
     """DaemonSet-Creation"""
     nodes = names(whole.list("nodes"))
     before = runs_on(space, daemons, nodes)
@@ -58,7 +58,7 @@ def test_a_pod_on_each_node(daemons: str, space: Space, whole: Space):
     assert [node for node in nodes if after[node]["metadata"]["uid"] != before[node]["metadata"]["uid"]] == nodes[:1]
 
 
-def test_a_failed_pod_is_replaced(daemons: str, space: Space, whole: Space):
+def test_daemon_set_failed_pod_creation(daemons: str, space: Space, whole: Space):
     """DaemonSet-FailedPodCreation"""
     nodes = names(whole.list("nodes"))
     failed = runs_on(space, daemons, nodes)[nodes[0]]["metadata"]
@@ -67,7 +67,7 @@ def test_a_failed_pod_is_replaced(daemons: str, space: Space, whole: Space):
     runs_on(space, daemons, nodes)
 
 
-def test_labels_choose_the_nodes(daemons: str, space: Space, whole: Space):
+def test_daemon_set_node_selection(daemons: str, space: Space, whole: Space):
     """DaemonSet-NodeSelection"""
     nodes = names(whole.list("nodes"))
     node = nodes[0]
@@ -92,7 +92,7 @@ def test_labels_choose_the_nodes(daemons: str, space: Space, whole: Space):
     runs_on(space, daemons, [])
 
 
-def test_a_new_template_reaches_all_pods(daemons: str, space: Space, whole: Space):
+def test_daemon_set_rolling_update(daemons: str, space: Space, whole: Space):
     """DaemonSet-RollingUpdate"""
     nodes = names(whole.list("nodes"))
     before = runs_on(space, daemons, nodes)
@@ -131,7 +131,7 @@ def test_a_rollback_leaves_those_alone_that_never_changed(daemons: str, space: S
     assert all(after[node]["status"]["containerStatuses"][0]["restartCount"] == 0 for node in unchanged)
 
 
-def test_the_life_of_a_revision(daemons: str, space: Space, whole: Space):
+def test_controller_revision_resource_lifecycle(daemons: str, space: Space, whole: Space):
     """ControllerRevision, resource lifecycle"""
     has_pods(space, daemons, len(whole.list("nodes")))
 

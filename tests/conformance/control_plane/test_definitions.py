@@ -1,4 +1,4 @@
-"""sig-api-machinery: custom resource definitions: their lives, their versions, defaults, selectors and watches."""
+"""sig-api-machinery: the lifecycle, versions, defaults, selectors and watches of custom resources."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def strings(*names: str, **more: Object) -> Object:
     return {"type": "object", "properties": {"spec": {"type": "object", "properties": properties}}}
 
 
-def test_created_and_deleted(whole: Space):
+def test_custom_resource_definition_create(whole: Space):
     """Custom Resource Definition, create"""
     made = definition()
     name = whole.create(DEFINITIONS, made)["metadata"]["name"]
@@ -28,7 +28,7 @@ def test_created_and_deleted(whole: Space):
     eventually(lambda: not whole.has(DEFINITIONS, name), "it is gone", 10)
 
 
-def test_ten_by_label(whole: Space):
+def test_custom_resource_definition_list(whole: Space):
     """Custom Resource Definition, list"""
     other = Custom(whole.create(DEFINITIONS, definition(labels={"of": "another"})))
     names = {whole.create(DEFINITIONS, definition(labels={"of": "ten"}))["metadata"]["name"] for _ in range(10)}
@@ -39,7 +39,7 @@ def test_ten_by_label(whole: Space):
     whole.delete(DEFINITIONS, other.name)
 
 
-def test_the_status_of_a_definition(whole: Space):
+def test_custom_resource_definition_status_sub_resource(whole: Space):
     """Custom Resource Definition, status sub-resource"""
     with established(whole, definition()) as custom:
         assert is_established(whole.get(DEFINITIONS, custom.name, "status"))
@@ -56,7 +56,7 @@ def test_the_status_of_a_definition(whole: Space):
         assert patched in found["status"]["conditions"] and is_established(found)
 
 
-def test_watching_custom_resources(space: Space, api: Api, whole: Space):
+def test_custom_resource_definition_watch(space: Space, api: Api, whole: Space):
     """Custom Resource Definition, watch"""
     with established(whole, definition()) as custom, watching(api, space.path(custom.resource())) as watch:
         for name in ("one", "two"):
@@ -115,7 +115,9 @@ def conversion():
     webhook.close()
 
 
-def test_read_in_another_version(space: Space, whole: Space, conversion: ConversionWebhook):
+def test_custom_resource_definition_conversion_webhook_conversion_custom_resource(
+    space: Space, whole: Space, conversion: ConversionWebhook
+):
     """Custom Resource Definition Conversion Webhook, conversion custom resource"""
     with established(whole, two_versions(conversion)) as custom:
         space.create(custom.resource(), custom.object("one", spec={"hostPort": "localhost:8080"}))
@@ -127,7 +129,9 @@ def test_read_in_another_version(space: Space, whole: Space, conversion: Convers
         assert [item["spec"] for item in space.list(custom.resource("v2"))] == [found["spec"]]
 
 
-def test_selected_by_a_field(space: Space, api: Api, whole: Space, conversion: ConversionWebhook):
+def test_custom_resource_definition_field_selectors_list_watch_register_informers(
+    space: Space, api: Api, whole: Space, conversion: ConversionWebhook
+):
     """custom-resource-definition-field-selectors-list-watch-register-informers"""
     with established(whole, two_versions(conversion)) as custom:
         v1, v2 = custom.resource("v1"), custom.resource("v2")

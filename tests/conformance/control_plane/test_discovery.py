@@ -1,4 +1,4 @@
-"""sig-api-machinery: what the API server says of itself, and the API server behind it."""
+"""sig-api-machinery: discovery and API aggregation."""
 
 import base64
 import json
@@ -72,7 +72,7 @@ def all_are_in(found: dict[str, dict[str, Any]]) -> None:
     assert {one: names for one, names in missing.items() if names} == {}
 
 
-def test_the_aggregated_documents(api: Api):
+def test_aggregated_discovery_interface(api: Api):
     """Aggregated Discovery Interface"""
     found = aggregated(api)
     all_are_in(found)
@@ -87,7 +87,7 @@ def test_the_aggregated_documents(api: Api):
     eventually(is_unchanged, "what nobody has changed is not sent again", 10)  # somebody else's group may go meanwhile
 
 
-def test_what_is_accepted(api: Api):
+def test_aggregated_discovery_endpoint_accept_headers(api: Api):
     """Aggregated Discovery Endpoint Accept Headers"""
     for accept in (V2, f"{V2},application/json", f"{V2},{V2BETA1},application/json", f"application/yaml;q=0.1,{V2}"):
         all_are_in(aggregated(api, accept))
@@ -98,7 +98,7 @@ def test_what_is_accepted(api: Api):
     assert api.ask("GET", "/apis", headers={"Accept": "application/nothing"}).code == 406
 
 
-def test_a_definition_is_in_the_aggregated_documents(api: Api, whole: Space):
+def test_aggregated_discovery_interface_crds(api: Api, whole: Space):
     """Aggregated Discovery Interface CRDs"""
     with established(whole, definition()) as custom:
         found = aggregated(api)[f"{custom.group}/v1"][custom.plural]
@@ -123,20 +123,20 @@ def served_resources(api: Api) -> dict[str, dict[str, Object]]:
     return found
 
 
-def test_each_group_has_its_version_and_resources(api: Api):
+def test_discovery_confirm_the_group_verion_and_a_resourcefrom_each_api_group(api: Api):
     """Discovery, confirm the groupVerion and a resourcefrom each apiGroup"""
     # Somebody else's group may go between two of the requests.
     all_are_in(eventually(lambda: served_resources(api), "the documents agree", 10))
 
 
-def test_the_version(api: Api):
+def test_confirm_a_server_version(api: Api):
     """Confirm a server version"""
     version = api.json("GET", "/version")
     assert version["major"].isdigit() and version["minor"].isdigit()
     assert version["gitVersion"].startswith(f"v{version['major']}.{version['minor']}.")
 
 
-def test_what_is_no_table(api: Api):
+def test_api_metadata_http_return(api: Api):
     """API metadata HTTP return"""
     spec = {"resourceAttributes": {"verb": "get", "resource": "pods", "namespace": "default"}}
     kind = "SelfSubjectAccessReview"
@@ -149,7 +149,7 @@ def test_what_is_no_table(api: Api):
 
 @pytest.fixture
 def extension(api: Api, whole: Space) -> Iterator[ExtensionServer]:
-    """An API server behind ours: a Service names where it listens, an APIService what it serves."""
+    """An extension API server with its Service and APIService."""
     server = ExtensionServer(api.cluster.data_dir / "pki" / "front-proxy-ca.crt", "sample.default.svc")
     service = {"type": "ExternalName", "externalName": "localhost", "ports": [{"port": server.port}]}
     default = Space(api, "default")
@@ -159,7 +159,7 @@ def extension(api: Api, whole: Space) -> Iterator[ExtensionServer]:
     default.delete("services", "sample")
 
 
-def test_a_server_behind_ours(api: Api, whole: Space, extension: ExtensionServer):
+def test_aggregator_supports_the_sample_apiserver(api: Api, whole: Space, extension: ExtensionServer):
     """aggregator-supports-the-sample-apiserver"""
     services, name = "apiregistration.k8s.io/v1/apiservices", f"{VERSION}.{GROUP}"
     spec = {

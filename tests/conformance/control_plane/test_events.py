@@ -1,4 +1,4 @@
-"""sig-instrumentation: events, in both of their forms."""
+"""sig-instrumentation: Events in the core and events.k8s.io API groups."""
 
 from typing import Any
 
@@ -39,7 +39,7 @@ def names(space: Space, api: Api, resource: str = NEW, selector: str = "of=event
     return [{item["metadata"]["name"] for item in space.list(resource, selector)}, own]
 
 
-def test_one_event(space: Space, api: Api):
+def test_new_event_resource_lifecycle_testing_a_single_event(space: Space, api: Api):
     """New Event resource lifecycle, testing a single event"""
     space.create(NEW, event(space, "one"))
     assert names(space, api) == [{"one"}, {"one"}]
@@ -52,7 +52,7 @@ def test_one_event(space: Space, api: Api):
     assert names(space, api) == [set(), set()]
 
 
-def test_a_list_of_events(space: Space, api: Api):
+def test_new_event_resource_lifecycle_testing_a_list_of_events(space: Space, api: Api):
     """New Event resource lifecycle, testing a list of events"""
     wanted = {f"many-{number}" for number in range(3)}
     for name in wanted:
@@ -62,7 +62,7 @@ def test_a_list_of_events(space: Space, api: Api):
     assert names(space, api) == [set(), set()]
 
 
-def test_an_event_of_the_core(space: Space, api: Api):
+def test_event_manage_lifecycle_of_an_event(space: Space, api: Api):
     """Event, manage lifecycle of an Event"""
     about = {"namespace": space.name, "kind": "Pod", "name": "nobody"}
     made = {"apiVersion": "v1", "kind": "Event", "metadata": {"name": "core", "labels": {"of": "core"}}}

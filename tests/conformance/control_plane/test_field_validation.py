@@ -1,4 +1,4 @@
-"""sig-api-machinery: fields that nobody knows, or that come twice, by the field validation that is asked for."""
+"""sig-api-machinery: server-side validation of unknown and duplicate fields."""
 
 import json
 
@@ -37,7 +37,7 @@ SCHEMA = {
 
 
 def refused(space: Space, method: str, resource: str, name: str, body: str, kind: str, **query: str) -> str:
-    """Send a body as it is; return the message of the refusal, which is a bad request."""
+    """Send a raw body, expect status 400, and return the error message."""
     answer = space.api.ask(
         method, space.path(resource, name), body.encode(), {"Content-Type": kind}, fieldValidation="Strict", **query
     )
@@ -46,11 +46,11 @@ def refused(space: Space, method: str, resource: str, name: str, body: str, kind
 
 
 def twice(obj: Object) -> str:
-    """Return JSON that says the replicas two times."""
+    """Return JSON with a duplicate `replicas` field."""
     return json.dumps(obj).replace('"replicas": 0', '"replicas": 0, "replicas": 1')
 
 
-def test_a_typed_object(space: Space):
+def test_server_side_field_validation_typed_object(space: Space):
     """Server side field validation, typed object"""
     resource = "apps/v1/deployments"
     odd = {**DEPLOYMENT, "spec": {**DEPLOYMENT["spec"], "unknownField": "foo"}}
@@ -61,7 +61,7 @@ def test_a_typed_object(space: Space):
     assert not space.has(resource, "web")
 
 
-def test_the_metadata_of_a_typed_object(space: Space):
+def test_server_side_field_validation_typed_unknown_metadata(space: Space):
     """Server side field validation, typed unknown metadata"""
     template = {**TEMPLATE, "metadata": {**TEMPLATE["metadata"], "unknownInner": "foo"}}
     metadata = {"name": "web", "unknownMeta": "foo"}
@@ -83,7 +83,7 @@ def known(custom: Custom, **spec: object) -> Object:
     return custom.object("mine", spec={"knownField1": "val1", "ports": [{"containerPort": 80}], **spec})
 
 
-def test_a_custom_object_that_fits(space: Space, custom: Custom):
+def test_server_side_field_validation_valid_cr_with_validation_schema(space: Space, custom: Custom):
     """Server side field validation, valid CR with validation schema"""
     resource = custom.resource()
     made = space.create(resource, known(custom), fieldValidation="Strict")
@@ -93,7 +93,7 @@ def test_a_custom_object_that_fits(space: Space, custom: Custom):
     assert space.api.ask("PATCH", path, applied, {"Content-Type": APPLY}, **query).code == 201
 
 
-def test_a_custom_object_with_more_than_its_schema(space: Space, custom: Custom):
+def test_server_side_field_validation_unknown_fields_cr_fails_validation(space: Space, custom: Custom):
     """Server side field validation, unknown fields CR fails validation"""
     resource, odd = custom.resource(), json.dumps(known(custom, unknown="foo"))
     doubled = odd.replace('"knownField1": "val1"', '"knownField1": "val1", "knownField1": "val2"')
@@ -107,7 +107,7 @@ def test_a_custom_object_with_more_than_its_schema(space: Space, custom: Custom)
     assert 'unknown field "extra"' in str(error.value)
 
 
-def test_the_metadata_of_a_custom_object(space: Space, custom: Custom):
+def test_server_side_field_validation_unknown_metadata(space: Space, custom: Custom):
     """Server side field validation, unknown metadata"""
     inner = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "inner", "unknownSubMeta": "foo"}, "spec": {}}
     odd = known(custom, template=inner)
@@ -121,7 +121,7 @@ def test_the_metadata_of_a_custom_object(space: Space, custom: Custom):
     assert not space.has(custom.resource(), "odd")
 
 
-def test_warnings_instead(api: Api, space: Space):
+def test_unknown_field_is_dropped_with_a_warning_by_default(api: Api, space: Space):
     """Server side field validation, typed object: by default a warning, and the field is dropped"""
     odd = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "warned"}, "what": "ever"}
     answer = api.ask("POST", space.path("configmaps"), odd, {"Content-Type": "application/json"})

@@ -1,4 +1,4 @@
-"""sig-api-machinery: what goes along with its owner, and what stays."""
+"""sig-api-machinery: garbage collection of dependents."""
 
 from collections.abc import Callable
 
@@ -39,7 +39,7 @@ def test_a_deployment_in_the_background(space: Space):
     eventually(lambda: space.list("pods", "of=background") == [], "its pods are gone", GONE_LIMIT_S)
 
 
-def test_a_deployment_leaves_orphans(space: Space):
+def test_garbage_collector_delete_deployment_propagation_policy_orphan(space: Space):
     """Garbage Collector, delete deployment, propagation policy orphan"""
     space.create(DEPLOYMENTS, deployment("orphan"))
     has_pods(space, "orphan", 2)
@@ -64,7 +64,7 @@ def test_a_controller_in_the_background(space: Space):
     eventually(lambda: space.list("pods", "of=rc-background") == [], "its pods are gone", GONE_LIMIT_S)
 
 
-def test_a_controller_after_its_pods(space: Space):
+def test_garbage_collector_delete_replication_controller_after_owned_pods(space: Space):
     """Garbage Collector, delete replication controller, after owned pods"""
     space.create(CONTROLLERS, controller("foreground", 12))
     held = has_pods(space, "foreground", 12)[0]["metadata"]["name"]
@@ -78,7 +78,7 @@ def test_a_controller_after_its_pods(space: Space):
     assert space.list("pods", "of=foreground") == []
 
 
-def test_pods_with_two_owners(space: Space):
+def test_garbage_collector_multiple_owners(space: Space):
     """Garbage Collector, multiple owners"""
     space.create(CONTROLLERS, controller("to-be-deleted", 10))
     stays = {"apiVersion": "v1", **space.create(CONTROLLERS, controller("to-stay", 0))}
@@ -100,7 +100,7 @@ def test_pods_with_two_owners(space: Space):
     space.delete(CONTROLLERS, "to-stay")
 
 
-def test_a_circle(space: Space):
+def test_garbage_collector_dependency_cycle(space: Space):
     """Garbage Collector, dependency cycle"""
     made = [space.create("pods", pod(container(None), name=f"circle-{number}")) for number in range(3)]
     for number, one in enumerate(made):

@@ -1,4 +1,4 @@
-"""sig-apps: Jobs whose pods run until they are stopped, by rule. Those that end are in `test_sig_apps_jobs`."""
+"""sig-apps: Jobs with simulated Pods that never finish. `test_sig_apps_jobs` has those that do."""
 
 from collections.abc import Iterator
 
@@ -17,7 +17,7 @@ ENDLESS = {"simulated.kubus.dev/run-seconds": "1000"}
 
 @pytest.fixture
 def job(space: Space, request: pytest.FixtureRequest) -> Iterator[str]:
-    """The name of a Job of the test's own, whose two pods run."""
+    """The name of a new Job with two running Pods."""
     name = request.node.name.removeprefix("test_").replace("_", "-")
     template = {"metadata": {"labels": {"of": name}, "annotations": ENDLESS}, "spec": pod(container(None))["spec"]}
     spec = {"parallelism": 2, "completions": 2, "template": template}
@@ -37,7 +37,7 @@ def running(space: Space, name: str) -> list[Object]:
     return eventually(found, f"{name} has two pods that run", 20)
 
 
-def test_orphans_are_adopted_and_strangers_released(job: str, space: Space):
+def test_jobs_orphan_pods_re_adoption(job: str, space: Space):
     """Jobs, orphan pods, re-adoption"""
     orphan, stranger = (one["metadata"]["name"] for one in running(space, job))
     space.patch("pods", orphan, {"metadata": {"ownerReferences": None}})
@@ -48,14 +48,14 @@ def test_orphans_are_adopted_and_strangers_released(job: str, space: Space):
     space.delete("pods", stranger, grace_s=0)
 
 
-def test_deleted_while_it_runs(job: str, space: Space):
+def test_jobs_active_pods_graceful_termination(job: str, space: Space):
     """Jobs, active pods, graceful termination"""
     delete(space, JOBS, job, "Foreground")
     eventually(lambda: not space.has(JOBS, job), "the Job is gone", 20)
     assert living(space, job) == []
 
 
-def test_the_status_is_written(job: str, space: Space):
+def test_jobs_apply_changes_to_status(job: str, space: Space):
     """Jobs, apply changes to status"""
     told = {"type": "StatusPatched", "status": "True", "reason": "Tested", "message": "by a test"}
     patch = {"metadata": {"annotations": {"patched": "yes"}}, "status": {"conditions": [told]}}

@@ -1,4 +1,4 @@
-"""sig-cli, sig-architecture: kubectl, where no container must run."""
+"""sig-cli, sig-architecture: kubectl tests that need no containers."""
 
 import contextlib
 import http.client
@@ -34,7 +34,7 @@ def controller(name: str, replicas: int) -> Object:
 
 
 def running(space: Space, name: str, count: int) -> list[Object]:
-    """Return the pods of a controller, once so many run and no more are left."""
+    """Wait until a controller has exactly this many running Pods, and return them."""
 
     def found() -> list[Object]:
         pods = space.list("pods", f"of={name}")
@@ -44,20 +44,20 @@ def running(space: Space, name: str, count: int) -> list[Object]:
     return eventually(found, f"{count} pods of {name} run", 20)
 
 
-def test_two_nodes_take_pods(whole: Space):
+def test_conformance_tests_minimum_number_of_nodes(whole: Space):
     """Conformance tests minimum number of nodes."""
     nodes = whole.list("nodes")
     free = [one for one in nodes if not one["spec"].get("taints") and not one["spec"].get("unschedulable")]
     assert len(free) >= 2
 
 
-def test_cluster_info(kubectl: Kubectl):
+def test_kubectl_cluster_info(kubectl: Kubectl):
     """Kubectl, cluster info"""
     said = kubectl("cluster-info")
     assert re.search(r"Kubernetes control plane is running at https://\S+:\d+", said)
 
 
-def test_version(kubectl: Kubectl):
+def test_kubectl_version(kubectl: Kubectl):
     """Kubectl, version"""
     found = json.loads(kubectl("version", "-o", "json"))
     for side in ("clientVersion", "serverVersion"):
@@ -66,14 +66,14 @@ def test_version(kubectl: Kubectl):
     assert re.search(r"Client Version: v\d+\.\d+\.\d+.*\nKustomize.*\nServer Version: v1\.\d+\.\d+", kubectl("version"))
 
 
-def test_run(kubectl: Kubectl, space: Space):
+def test_kubectl_run_pod(kubectl: Kubectl, space: Space):
     """Kubectl, run pod"""
     kubectl("run", "ran", "--restart=Never", f"--image={IMAGE}")
     spec = space.get("pods", "ran")["spec"]
     assert ([one["image"] for one in spec["containers"]], spec["restartPolicy"]) == ([IMAGE], "Never")
 
 
-def test_label(kubectl: Kubectl, space: Space):
+def test_kubectl_label_update(kubectl: Kubectl, space: Space):
     """Kubectl, label update"""
     space.ready(space.start(pod(container(None), name="labelled")))
     kubectl("label", "pods", "labelled", "testing-label=testing-label-value")
@@ -84,13 +84,13 @@ def test_label(kubectl: Kubectl, space: Space):
     assert kubectl("get", "pod", "-l", "testing-label", "-o", "name") == ""
 
 
-def test_replace(kubectl: Kubectl, space: Space):
+def test_kubectl_replace(kubectl: Kubectl, space: Space):
     """Kubectl, replace"""
     space.ready(space.start(pod(container(None), name="replaced")))
     before = space.get("pods", "replaced")["metadata"]["uid"]
 
     def replace() -> str:
-        """Fails, and is tried again, where the kubelet has written in between."""
+        """Replace the Pod. The caller retries after a conflict with the kubelet."""
         found = json.loads(kubectl("get", "pod", "replaced", "-o", "json"))
         found["spec"]["containers"][0]["image"] = "example.com/other:1"
         return kubectl("replace", "-f", "-", stdin=json.dumps(found))
@@ -120,7 +120,7 @@ def test_a_replication_controller_is_created_and_scaled(kubectl: Kubectl, space:
     eventually(lambda: space.list("pods", "of=demo") == [], "its pods are gone", 20)
 
 
-def test_patch(kubectl: Kubectl, space: Space):
+def test_kubectl_patch_to_annotate(kubectl: Kubectl, space: Space):
     """Kubectl, patch to annotate"""
     kubectl("create", "-f", "-", stdin=json.dumps(controller("annotated", 2)))
     for one in running(space, "annotated", 2):
@@ -129,7 +129,7 @@ def test_patch(kubectl: Kubectl, space: Space):
     space.delete("replicationcontrollers", "annotated")
 
 
-def test_describe(kubectl: Kubectl, space: Space):
+def test_kubectl_describe_pod_or_rc(kubectl: Kubectl, space: Space):
     """Kubectl, describe pod or rc"""
     kubectl("create", "-f", "-", stdin=json.dumps(controller("described", 1)))
     (one,) = running(space, "described", 1)
@@ -137,7 +137,7 @@ def test_describe(kubectl: Kubectl, space: Space):
     kubectl("expose", "rc", "described", "--port=80", "--target-port=8080")
 
     def says(words: tuple[str, ...], *expected: str) -> None:
-        """Events, and what controllers write, may come a moment later."""
+        """Check the output. The caller retries, because Events and status arrive later."""
 
         def all_is_said() -> bool:
             said = kubectl("describe", *words)
@@ -219,7 +219,7 @@ def versions_from(connection: http.client.HTTPConnection) -> list[str]:
         connection.close()
 
 
-def test_a_proxy_on_any_port(space: Space):
+def test_kubectl_proxy_port_zero(space: Space):
     """Kubectl, proxy port zero"""
     with proxy(space.api.cluster, "--port=0", "--disable-filter=true") as said:
         port = re.fullmatch(r"Starting to serve on 127.0.0.1:(\d+)\n", said)
@@ -227,7 +227,7 @@ def test_a_proxy_on_any_port(space: Space):
         assert versions_from(http.client.HTTPConnection("127.0.0.1", int(port[1]), timeout=10)) == ["v1"]
 
 
-def test_a_proxy_at_a_socket(space: Space, tmp_path: Path):
+def test_kubectl_proxy_socket(space: Space, tmp_path: Path):
     """Kubectl, proxy socket"""
     path = tmp_path / "proxy"
     with proxy(space.api.cluster, f"--unix-socket={path}") as said:

@@ -1,7 +1,4 @@
-"""sig-api-machinery, sig-auth, sig-network, sig-apps: resources whose behaviour is the API itself.
-
-Each is found in the discovery documents, and goes through all verbs; where it has a status, that too.
-"""
+"""sig-api-machinery, sig-auth, sig-network, sig-apps: discovery, all verbs and the status of resources."""
 
 import base64
 
@@ -112,7 +109,7 @@ def place_of(life: Life, space: Space, whole: Space) -> Space:
 
 
 @pytest.mark.parametrize("behaviour", LIVES)
-def test_the_life_of_an_object(behaviour: str, space: Space, whole: Space):
+def test_resource_supports_all_verbs(behaviour: str, space: Space, whole: Space):
     life = LIVES[behaviour]
     place = place_of(life, space, whole)
     is_discovered(life, place)
@@ -139,7 +136,9 @@ def condition(kind: str, value: str) -> Object:
         ),
     ],
 )
-def test_the_status_of_an_object(behaviour: str, patch: Object, update: Object, space: Space, whole: Space):
+def test_status_subresource_is_read_patched_and_updated(
+    behaviour: str, patch: Object, update: Object, space: Space, whole: Space
+):
     life = LIVES[behaviour]
     status_of_one(life, place_of(life, space, whole), f"{label_of(behaviour)}-s", patch, update)
 

@@ -1,4 +1,4 @@
-"""sig-api-machinery: namespaces: their status and finalizers, and how they end."""
+"""sig-api-machinery: the status, finalizers and deletion of namespaces."""
 
 import pytest
 
@@ -16,7 +16,7 @@ def namespace(name: str) -> dict:
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
 
 
-def test_a_finalizer_comes_and_goes(whole: Space):
+def test_namespace_apply_finalizer_to_a_namespace(whole: Space):
     """Namespace, apply finalizer to a namespace"""
     name, fake = "finalized", "e2e.example.com/fakeFinalizer"
     assert whole.create(NAMESPACES, namespace(name))["spec"]["finalizers"] == ["kubernetes"]
@@ -31,7 +31,7 @@ def test_a_finalizer_comes_and_goes(whole: Space):
     whole.delete(NAMESPACES, name)
 
 
-def test_the_status_changes(whole: Space):
+def test_namespace_apply_changes_to_a_namespace_status(whole: Space):
     """Namespace, apply changes to a namespace status"""
     name = "status-of-one"
     whole.create(NAMESPACES, namespace(name))
@@ -49,7 +49,7 @@ def test_the_status_changes(whole: Space):
     whole.delete(NAMESPACES, name)
 
 
-def test_pods_go_with_their_namespace(api: Api):
+def test_namespace_deletion_removes_pods(api: Api):
     """namespace-deletion-removes-pods"""
     with space_of(api, "with-pods") as space:
         name = space.start(pod(container(None), terminationGracePeriodSeconds=0))
@@ -58,7 +58,7 @@ def test_pods_go_with_their_namespace(api: Api):
         assert space.list("pods") == []
 
 
-def test_pods_go_first(api: Api, whole: Space):
+def test_ordered_namespace_deletion(api: Api, whole: Space):
     """Ordered Namespace Deletion"""
     with space_of(api, "ordered") as space:
         name = space.start(pod(container(None)))

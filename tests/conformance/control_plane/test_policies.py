@@ -46,7 +46,7 @@ def bound(whole: Space, space: Space, kind: str, name: str, binding: Object, **s
 
 
 def is_refused(space: Space, obj: Object) -> str:
-    """Return why an object is refused, once the policy is at work."""
+    """Wait until the policy rejects an object, and return the message."""
 
     def why() -> str:
         try:
@@ -91,7 +91,7 @@ def test_expressions_have_variables(behaviour: str, space: Space, whole: Space):
         space.create(DEPLOYMENTS, deployment("three", 3), dryRun="All")
 
 
-def test_a_deployment_is_mutated(space: Space, whole: Space):
+def test_mutating_admission_policy(space: Space, whole: Space):
     """MutatingAdmissionPolicy"""
     expression = "Object{spec: Object.spec{replicas: object.spec.replicas + 1}}"
     mutation = {"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": expression}}

@@ -1,4 +1,4 @@
-"""sig-api-machinery: what OpenAPI says of custom resources, and what kubectl makes of that."""
+"""sig-api-machinery: the OpenAPI schemas of custom resources, and their use by kubectl."""
 
 import json
 
@@ -39,7 +39,7 @@ def described(text: str) -> Object:
 
 
 def descriptions(api: Api, custom: Custom, of_version: str) -> tuple[str, str]:
-    """Return what OpenAPI v2 and v3 say of the kind, in one version; nothing where it is not published."""
+    """Return the OpenAPI v2 and v3 descriptions of one version of a kind, or nothing if it is not published."""
     name = f"{'.'.join(reversed(custom.group.split('.')))}.{of_version}.{custom.kind}"
     v2 = api.json("GET", "/openapi/v2")["definitions"].get(name, {})
     path = f"apis/{custom.group}/{of_version}"
@@ -83,7 +83,7 @@ class Kubectl:
         return self._cluster.kubectl("explain", self._custom.plural + path)
 
 
-def test_with_a_schema(space: Space, api: Api, whole: Space):
+def test_custom_resource_openapi_publish_with_validation_schema(space: Space, api: Api, whole: Space):
     """Custom Resource OpenAPI Publish, with validation schema"""
     with established(whole, definition(version(schema=FOO))) as custom:
         is_published(api, custom, "v1", "Foo CRD for Testing")
@@ -107,7 +107,7 @@ def test_with_a_schema(space: Space, api: Api, whole: Space):
         )
 
 
-def test_without_a_schema(space: Space, api: Api, whole: Space):
+def test_custom_resource_openapi_publish_with_preserve_unknown_fields_in_object(space: Space, api: Api, whole: Space):
     """Custom Resource OpenAPI Publish, with x-kubernetes-preserve-unknown-fields in object"""
     schema = {"type": "object", "description": "preserve-unknown-properties for Testing"}
     with established(
@@ -119,7 +119,7 @@ def test_without_a_schema(space: Space, api: Api, whole: Space):
         assert f"DESCRIPTION:\n    {schema['description']}" in kubectl.explain()
 
 
-def test_anything_at_the_root(space: Space, api: Api, whole: Space):
+def test_custom_resource_openapi_publish_with_preserve_unknown_fields_at_root(space: Space, api: Api, whole: Space):
     """Custom Resource OpenAPI Publish, with x-kubernetes-preserve-unknown-fields at root"""
     schema = described("preserve-unknown-properties at root for Testing")
     with established(
@@ -147,7 +147,7 @@ def test_anything_in_a_nested_object(space: Space, api: Api, whole: Space):
         assert said in kubectl.explain(".spec")
 
 
-def test_groups_side_by_side(api: Api, whole: Space):
+def test_custom_resource_openapi_publish_varying_groups(api: Api, whole: Space):
     """Custom Resource OpenAPI Publish, varying groups"""
     one = definition(version(schema=described("one")))
     two = definition(version(schema=described("two")), group=f"other.{GROUP}")
@@ -156,7 +156,7 @@ def test_groups_side_by_side(api: Api, whole: Space):
         is_published(api, second, "v1", "two")
 
 
-def test_versions_side_by_side(api: Api, whole: Space):
+def test_custom_resource_openapi_publish_varying_versions(api: Api, whole: Space):
     """Custom Resource OpenAPI Publish, varying versions"""
     one, two = version("v2", described("two")), version("v3", described("three"), storage=False)
     with established(whole, definition(one, two)) as custom:
@@ -168,7 +168,7 @@ def test_versions_side_by_side(api: Api, whole: Space):
         is_published(api, second, "v5", "five")
 
 
-def test_a_version_gets_another_name(api: Api, whole: Space):
+def test_custom_resource_openapi_publish_version_rename(api: Api, whole: Space):
     """Custom Resource OpenAPI Publish, version rename"""
     one, two = version("v2", described("two")), version("v3", described("three"), storage=False)
     with established(whole, definition(one, two)) as custom:
@@ -180,7 +180,7 @@ def test_a_version_gets_another_name(api: Api, whole: Space):
         assert descriptions(api, custom, "v2") == ("two", "two")
 
 
-def test_a_version_is_no_longer_served(api: Api, whole: Space):
+def test_custom_resource_openapi_publish_stop_serving_version(api: Api, whole: Space):
     """Custom Resource OpenAPI Publish, stop serving version"""
     one, two = version("v5", described("five")), version("v6alpha1", described("six"), storage=False)
     with established(whole, definition(one, two)) as custom:

@@ -1,4 +1,4 @@
-"""sig-api-machinery: resource quotas: their lives, what they count, and what they refuse."""
+"""sig-api-machinery: the lifecycle, usage and enforcement of ResourceQuotas."""
 
 from collections.abc import Iterator
 
@@ -17,7 +17,7 @@ EXTENDED = "requests.example.com/dongle"
 
 @pytest.fixture
 def own(api: Api, request: pytest.FixtureRequest) -> Iterator[Space]:
-    """A namespace for the test alone: a quota holds for all that is in it."""
+    """A namespace for one test, because a quota applies to the whole namespace."""
     with space_of(api, request.node.name.removeprefix("test_").replace("_", "-")) as space:
         yield space
 
@@ -35,7 +35,7 @@ def counts(space: Space, **wanted: str) -> None:
     eventually(lambda: holds(used(space), wanted), f"the quota counts {wanted}", 15)
 
 
-def test_its_status_is_calculated(own: Space):
+def test_resource_quota_object_count_quota_resourcequotas(own: Space):
     """ResourceQuota, object count quota, resourcequotas"""
     hard = {"pods": "5", "services": "10", "services.nodeports": "1", "resourcequotas": "1", "secrets": "10"}
     own.create(QUOTAS, quota("q", hard))
@@ -43,7 +43,7 @@ def test_its_status_is_calculated(own: Space):
     assert own.get(QUOTAS, "q")["status"]["hard"] == hard
 
 
-def test_secrets_are_counted(own: Space):
+def test_resource_quota_object_count_quota_secret(own: Space):
     """ResourceQuota, object count quota, secret"""
     before = len(own.list("secrets"))
     own.create(QUOTAS, quota("q", {"secrets": str(before + 1), "resourcequotas": "1"}))
@@ -57,7 +57,7 @@ def test_secrets_are_counted(own: Space):
     counts(own, secrets=str(before))
 
 
-def test_replica_sets_are_counted(own: Space):
+def test_resource_quota_object_count_quota_replica_set(own: Space):
     """ResourceQuota, object count quota, replicaSet"""
     own.create(QUOTAS, quota("q", {"count/replicasets.apps": "1"}))
     counts(own, **{"count/replicasets.apps": "0"})
@@ -69,7 +69,7 @@ def test_replica_sets_are_counted(own: Space):
     counts(own, **{"count/replicasets.apps": "0"})
 
 
-def test_a_pod_is_counted(own: Space):
+def test_resource_quota_object_count_quota_pod(own: Space):
     """ResourceQuota, object count quota, pod"""
     hard = {
         "pods": "2",
@@ -105,7 +105,7 @@ def test_a_pod_is_counted(own: Space):
     eventually(lambda: used(own) == nothing, "what the pod had is given back", 15)
 
 
-def test_its_life(own: Space, whole: Space):
+def test_resource_quota_manage_lifecycle_of_a_resource_quota(own: Space, whole: Space):
     """ResourceQuota, manage lifecycle of a ResourceQuota"""
     own.create(QUOTAS, quota("life", {"cpu": "1", "memory": "500Mi"}, "life"))
     assert own.get(QUOTAS, "life")["spec"]["hard"] == {"cpu": "1", "memory": "500Mi"}
@@ -117,7 +117,7 @@ def test_its_life(own: Space, whole: Space):
     assert whole.list(QUOTAS, "of=life") == []
 
 
-def test_its_status_is_changed(own: Space):
+def test_resource_quota_apply_changes_to_a_resource_quota_status(own: Space):
     """ResourceQuota, apply changes to a ResourceQuota status"""
     own.create(QUOTAS, quota("q", {"cpu": "500m", "memory": "500Mi"}))
 

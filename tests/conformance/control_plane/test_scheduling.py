@@ -1,4 +1,4 @@
-"""sig-scheduling: limit ranges, priority classes, nodes that do not fit, and pods that leave for others."""
+"""sig-scheduling: LimitRanges, PriorityClasses, unschedulable Pods and preemption."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -31,7 +31,7 @@ def limit_range(name: str, label: str = "range", **limits: Any) -> Object:
     return {"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": spec}
 
 
-def test_defaults_of_a_limit_range(own: Space):
+def test_limit_range_resources(own: Space):
     """LimitRange, resources"""
     limits = {
         "min": amounts("50m", "100Mi", "100Gi"),
@@ -67,7 +67,7 @@ def test_defaults_of_a_limit_range(own: Space):
     made("free", None, {"cpu": "600m"})
 
 
-def test_limit_ranges_by_label(own: Space, space: Space, whole: Space):
+def test_limit_range_list_patch_and_delete_a_limit_range_by_collection(own: Space, space: Space, whole: Space):
     """LimitRange, list, patch and delete a LimitRange by collection"""
     limits = {"max": {"cpu": "500m"}}
     for place in (own, space):
@@ -83,7 +83,7 @@ def test_limit_ranges_by_label(own: Space, space: Space, whole: Space):
     space.delete(RANGES, "both")
 
 
-def test_no_node_has_the_label(space: Space):
+def test_scheduler_node_selector_not_matching(space: Space):
     """Scheduler, node selector not matching"""
     name = space.start(pod(container(None), nodeSelector={"label": "nonempty"}))
     found = space.when(name, lambda one: condition_of(one, "PodScheduled") == "False", "it was looked at", 15)
@@ -114,7 +114,7 @@ def test_a_port_of_all_addresses_is_taken(space: Space, whole: Space):
     space.delete("pods", "at-one", grace_s=0)
 
 
-def test_priority_classes(whole: Space):
+def test_scheduler_verify_priority_class_endpoints(whole: Space):
     """Scheduler, Verify PriorityClass endpoints"""
     for number, name in enumerate(("p1", "p2"), 1):
         metadata = {"name": name, "labels": {"of": "classes"}}
@@ -141,7 +141,7 @@ SEAT = "example.com/seat"  # of which a node has ten, for the pods of a test alo
 
 @pytest.fixture
 def seats(whole: Space) -> Iterator[str]:
-    """A node with ten seats."""
+    """A node with ten units of an extended resource."""
     name = min(one["metadata"]["name"] for one in whole.list("nodes") if is_ready(one))
 
     def offer(count: str | None) -> None:
@@ -183,7 +183,7 @@ def test_a_more_important_pod_takes_the_place_of_the_least(own: Space, seats: st
         own.delete("pods", name, grace_s=0)
 
 
-def test_a_critical_pod_takes_the_place_of_another(own: Space, api: Api, seats: str, levels: list[str]):
+def test_scheduler_preemption_for_critical_pod(own: Space, api: Api, seats: str, levels: list[str]):
     """Scheduler, Preemption for critical pod"""
     for name, level in (("low", levels[0]), ("high", levels[3])):
         own.ready(own.start(taking(5, level, name)))
@@ -194,7 +194,9 @@ def test_a_critical_pod_takes_the_place_of_another(own: Space, api: Api, seats: 
     own.delete("pods", "high", grace_s=0)
 
 
-def test_a_preempted_pod_says_so(own: Space, seats: str, levels: list[str]):
+def test_verify_the_disruption_target_condition_is_added_to_the_preempted_pod(
+    own: Space, seats: str, levels: list[str]
+):
     """Verify the DisruptionTarget condition is added to the preempted pod"""
     victim = taking(10, levels[0], "victim")
     victim["metadata"]["finalizers"] = ["example.com/held"]
@@ -208,7 +210,7 @@ def test_a_preempted_pod_says_so(own: Space, seats: str, levels: list[str]):
     own.delete("pods", "preemptor", grace_s=0)
 
 
-def test_replicas_of_four_priorities(own: Space, seats: str, levels: list[str]):
+def test_pod_preemption_verification(own: Space, seats: str, levels: list[str]):
     """Pod preemption verification"""
     names = ("first", "second", "third")
     for name, count, level in zip(names, (2, 3, 4), levels, strict=False):

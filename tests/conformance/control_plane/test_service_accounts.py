@@ -1,4 +1,4 @@
-"""sig-auth: service accounts, their tokens and their certificate authority, and questions about permissions."""
+"""sig-auth: ServiceAccounts, their tokens, the root CA and access reviews."""
 
 import base64
 
@@ -20,7 +20,7 @@ def account(name: str, **fields: Object) -> Object:
     return {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata, **fields}
 
 
-def test_its_life(space: Space, api: Api):
+def test_service_account_lifecycle_test(space: Space, api: Api):
     """ServiceAccount lifecycle test"""
     with watching(api, space.path(ACCOUNTS), labelSelector="of=life") as watch:
         space.create(ACCOUNTS, account("life"))
@@ -35,14 +35,14 @@ def test_its_life(space: Space, api: Api):
         watch.until("DELETED", "life")
 
 
-def test_it_is_updated(space: Space):
+def test_service_account_update_a_service_account(space: Space):
     """ServiceAccount, update a ServiceAccount"""
     space.create(ACCOUNTS, account("updated", automountServiceAccountToken=False))
     space.modify(ACCOUNTS, "updated", lambda found: found.update(automountServiceAccountToken=True))
     assert space.get(ACCOUNTS, "updated")["automountServiceAccountToken"] is True
 
 
-def test_a_token_is_made_and_reviewed(space: Space, whole: Space):
+def test_service_account_create_and_review_token(space: Space, whole: Space):
     """ServiceAccount, create and review token"""
     space.create(ACCOUNTS, account("robot"))
     request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": 600}}
@@ -54,7 +54,7 @@ def test_a_token_is_made_and_reviewed(space: Space, whole: Space):
     assert status["user"]["username"] == f"system:serviceaccount:{space.name}:robot"
 
 
-def test_every_namespace_has_the_root_certificate(space: Space, api: Api, whole: Space):
+def test_root_ca_config_map_test(space: Space, api: Api, whole: Space):
     """RootCA ConfigMap test"""
 
     def has_it(name: str) -> str:
@@ -72,7 +72,7 @@ def test_every_namespace_has_the_root_certificate(space: Space, api: Api, whole:
     eventually(lambda: space.get("configmaps", ROOT_CA)["data"] == good, "it is put right", 15)
 
 
-def test_what_is_allowed_is_so(space: Space, api: Api, whole: Space):
+def test_subject_review_api_operations(space: Space, api: Api, whole: Space):
     """SubjectReview, API Operations"""
     space.create(ACCOUNTS, account("asker"))
     user = f"system:serviceaccount:{space.name}:asker"
@@ -105,7 +105,7 @@ def test_what_is_allowed_is_so(space: Space, api: Api, whole: Space):
     assert as_it.ask("DELETE", space.path("configmaps", ROOT_CA)).code == 403
 
 
-def test_the_issuer_says_who_it_is(space: Space, api: Api):
+def test_oidc_discovery_is_served_to_service_accounts(space: Space, api: Api):
     """OIDC Discovery (ServiceAccountIssuerDiscovery): the documents are served to every service account"""
     request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
     token = api.json("POST", space.path(ACCOUNTS, "default", "token"), request)["status"]["token"]

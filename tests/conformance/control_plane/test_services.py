@@ -1,4 +1,4 @@
-"""sig-network: Services, Endpoints and EndpointSlices as objects; nothing must flow through them."""
+"""sig-network: Service, Endpoints and EndpointSlice objects, without traffic."""
 
 import statistics
 import time
@@ -57,13 +57,13 @@ def become(space: Space, name: str, wanted: dict[str, set[int]]) -> None:
     eventually(lambda: endpoints_of(space, name) == sliced(space, name) == wanted, f"{name} has {wanted}", 20)
 
 
-def test_the_api_servers_own_service(whole: Space):
+def test_find_kubernetes_service_in_default_namespace(whole: Space):
     """Find Kubernetes Service in default Namespace"""
     found = [(item["metadata"]["namespace"], item["metadata"]["name"]) for item in whole.list("services")]
     assert ("default", "kubernetes") in found
 
 
-def test_nobody_is_selected(space: Space):
+def test_endpoints_empty_service(space: Space):
     """Endpoints, "empty" Service"""
     space.create("services", service("empty", selector={"app": "nobody"}))
     become(space, "empty", {})
@@ -72,7 +72,7 @@ def test_nobody_is_selected(space: Space):
     eventually(lambda: slices_of(space, "empty") == [], "its slices are gone", 20)
 
 
-def test_slices_follow_pods(space: Space):
+def test_endpoint_slice_creation_deletion(space: Space):
     """EndpointSlice, creation/deletion"""
     port = {"name": "http", "port": 80, "targetPort": "web"}
     space.create("services", service("sliced", port, selector={"app": "sliced"}))
@@ -88,7 +88,7 @@ def test_slices_follow_pods(space: Space):
     eventually(lambda: not space.has("endpoints", "sliced"), "its Endpoints are gone", 20)
 
 
-def test_endpoints_follow_pods(space: Space):
+def test_service_endpoints(space: Space):
     """Service, endpoints"""
     space.create("services", service("follows", {"port": 80, "targetPort": 8080}, selector={"app": "follows"}))
     become(space, "follows", {})
@@ -102,7 +102,7 @@ def test_endpoints_follow_pods(space: Space):
     become(space, "follows", {})
 
 
-def test_two_ports_of_two_pods(space: Space):
+def test_service_endpoints_with_multiple_ports(space: Space):
     """Service, endpoints with multiple ports"""
     ports = ({"name": "one", "port": 80, "targetPort": "first"}, {"name": "two", "port": 81, "targetPort": "second"})
     space.create("services", service("ports", *ports, selector={"app": "ports"}))
@@ -117,7 +117,7 @@ def test_two_ports_of_two_pods(space: Space):
     become(space, "ports", {})
 
 
-def test_the_life_of_endpoints(space: Space, api: Api):
+def test_endpoint_resource_lifecycle(space: Space, api: Api):
     """Endpoint resource lifecycle"""
     metadata = {"name": "own", "labels": {"static": "yes"}}
     subsets = [{"addresses": [{"ip": "10.0.0.24"}], "ports": [{"name": "http", "port": 80, "protocol": "TCP"}]}]
@@ -136,7 +136,7 @@ def test_the_life_of_endpoints(space: Space, api: Api):
         watch.until("DELETED", "own")
 
 
-def test_endpoints_made_by_hand_are_mirrored(space: Space, api: Api):
+def test_endpoint_slice_mirroring(space: Space, api: Api):
     """EndpointSlice Mirroring"""
     served = {item["name"]: item for item in api.json("GET", "/apis/discovery.k8s.io/v1")["resources"]}
     assert served["endpointslices"]["kind"] == "EndpointSlice"
@@ -154,7 +154,7 @@ def test_endpoints_made_by_hand_are_mirrored(space: Space, api: Api):
     eventually(lambda: slices_of(space, "mirrored") == [], "the slice is gone", 20)
 
 
-def test_the_status_of_a_service(space: Space, api: Api):
+def test_service_complete_service_status_lifecycle(space: Space, api: Api):
     """Service, complete ServiceStatus lifecycle"""
     with watching(api, space.path("services"), labelSelector="of=status") as watch:
         space.create("services", service("status", type="LoadBalancer", loadBalancerClass="example.com/of-nobody"))
@@ -176,7 +176,7 @@ def test_the_status_of_a_service(space: Space, api: Api):
         watch.until("DELETED", "status")
 
 
-def test_endpoints_come_soon(space: Space):
+def test_service_endpoint_latency_thresholds(space: Space):
     """Service endpoint latency, thresholds"""
     start(space, "latency", "latency", web=80)
 

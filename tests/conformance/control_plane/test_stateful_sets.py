@@ -1,4 +1,4 @@
-"""sig-apps: StatefulSets, whose pods are played by rule: in which order they come and go, and out of which template."""
+"""sig-apps: the ordering and updates of StatefulSets, with simulated Pods."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -39,7 +39,7 @@ def pods_of(own: Space) -> dict[str, Object]:
 
 
 def has_ready(own: Space, count: int) -> dict[str, Object]:
-    """Return the pods once there are so many, which are ready."""
+    """Wait for this many ready Pods, and return them."""
 
     def found() -> bool:
         pods = pods_of(own)
@@ -54,7 +54,7 @@ def tell(own: Space, name: str, to_be_ready: bool) -> None:
 
 
 def make_ready(own: Space, are_ready: bool) -> None:
-    """Return once all pods are as told, and the controller knows."""
+    """Set the readiness of all Pods, and wait until the controller has observed it."""
     pods = pods_of(own)
     for name in pods:
         tell(own, name, are_ready)
@@ -68,12 +68,12 @@ def make_ready(own: Space, are_ready: bool) -> None:
 
 
 def scale(own: Space, replicas: int) -> None:
-    """Return once the controller has seen the new number, and done what it does at once."""
+    """Scale the StatefulSet, and wait until the controller has observed the new replica count."""
     wanted = own.patch(STATEFUL_SETS, "s", {"spec": {"replicas": replicas}})["metadata"]["generation"]
     eventually(lambda: own.get(STATEFUL_SETS, "s")["status"]["observedGeneration"] == wanted, "it has seen it", 20)
 
 
-def test_scaling_in_order(own: Space):
+def test_stateful_set_scaling(own: Space):
     """StatefulSet, Scaling"""
     with watching(own.api, own.path("pods"), labelSelector="of=s") as watch:
         creates(own, 1)
@@ -92,7 +92,7 @@ def test_scaling_in_order(own: Space):
         assert watch.order("DELETED", 3) == ["s-2", "s-1", "s-0"]
 
 
-def test_scaling_all_at_once(own: Space):
+def test_stateful_set_burst_scaling(own: Space):
     """StatefulSet, Burst Scaling"""
     creates(own, 1, podManagementPolicy="Parallel")
     has_ready(own, 1)
@@ -104,7 +104,7 @@ def test_scaling_all_at_once(own: Space):
     eventually(lambda: not pods_of(own), "nor from going", 20)
 
 
-def test_a_refused_pod_is_made_anew(own: Space, whole: Space):
+def test_stateful_set_recreate_failed_pod(own: Space, whole: Space):
     """StatefulSet, Recreate Failed Pod"""
     place = {"nodeName": whole.list("nodes")[0]["metadata"]["name"]}
     taken = container(None, ports=[{"containerPort": PORT, "hostPort": PORT}])
@@ -119,7 +119,7 @@ def test_a_refused_pod_is_made_anew(own: Space, whole: Space):
     has_ready(own, 1)
 
 
-def test_an_update_in_phases(own: Space):
+def test_stateful_set_rolling_update_with_partition(own: Space):
     """StatefulSet, Rolling Update with Partition"""
 
     def partition(ordinal: int) -> None:

@@ -1,4 +1,4 @@
-"""sig-api-machinery: watches of ConfigMaps: taken up again, by label, and side by side."""
+"""sig-api-machinery: resumed, label-selected and concurrent watches of ConfigMaps."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -15,7 +15,7 @@ def labelled(name: str, label: str, data: Object | None = None) -> Object:
     return {**config_map(name, data), "metadata": {"name": name, "labels": {"watch": label}}}
 
 
-def test_a_watch_is_taken_up_again(space: Space, api: Api):
+def test_watch_configmaps_closed_and_restarted(space: Space, api: Api):
     """watch-configmaps-closed-and-restarted"""
     path, query = space.path("configmaps"), {"labelSelector": "watch=restarted"}
     with watching(api, path, **query) as first:
@@ -32,7 +32,7 @@ def test_a_watch_is_taken_up_again(space: Space, api: Api):
         assert (kind, found["data"]) == ("DELETED", {"mutation": "2"})
 
 
-def test_a_label_changes(space: Space, api: Api):
+def test_watch_configmaps_label_changed(space: Space, api: Api):
     """watch-configmaps-label-changed"""
     with watching(api, space.path("configmaps"), labelSelector="watch=changing") as watch:
         space.create("configmaps", labelled("changing", "changing"))
@@ -48,7 +48,7 @@ def test_a_label_changes(space: Space, api: Api):
         assert watch.next_of("changing", 2) == ["MODIFIED", "DELETED"]
 
 
-def test_watches_agree(space: Space, api: Api):
+def test_watch_consistency(space: Space, api: Api):
     """watch-consistency"""
     path, events = space.path("configmaps"), 30
 

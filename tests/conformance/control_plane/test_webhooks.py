@@ -33,7 +33,7 @@ def rule(*operations: str, group: str = "", resource: str = "configmaps", versio
 
 @pytest.fixture
 def hook(webhooks: WebhookServer, space: Space, request: pytest.FixtureRequest) -> Callable[..., Object]:
-    """Makes a webhook, answered as told, that is asked about this module's namespace only."""
+    """A factory for webhooks with a given handler that match only this module's namespace."""
 
     def made(name: str, answer: Any, *rules: Object, **fields: Any) -> Object:
         path = f"/{request.node.name}/{name}"
@@ -53,7 +53,7 @@ def hook(webhooks: WebhookServer, space: Space, request: pytest.FixtureRequest) 
 
 @pytest.fixture
 def register(whole: Space) -> Iterator[Register]:
-    """Creates configurations of webhooks, which go with the test."""
+    """A factory for webhook configurations that are deleted after the test."""
     made: list[tuple[str, str]] = []
 
     def create(resource: str, name: str, *hooks: Object, labels: Object | None = None) -> Object:
@@ -79,7 +79,7 @@ def is_denied(why: str, action: Callable[[], Any]) -> None:
     assert why in str(refused.value)
 
 
-def test_discovery(api: Api):
+def test_admission_webhook_discovery_document(api: Api):
     """Admission webhook, discovery document"""
     groups = {group["name"]: group for group in api.json("GET", "/apis")["groups"]}
     found = api.json("GET", "/apis/admissionregistration.k8s.io")
@@ -90,7 +90,7 @@ def test_discovery(api: Api):
     assert served["validatingwebhookconfigurations"] == "ValidatingWebhookConfiguration"
 
 
-def test_many_mutating_webhooks(space: Space, whole: Space, register: Register, hook):
+def test_admission_webhook_list_mutating_webhooks(space: Space, whole: Space, register: Register, hook):
     """Admission webhook, list mutating webhooks"""
     for number in range(10):
         adds = patch({"op": "add", "path": f"/data/mutated-{number}", "value": "yes"})
@@ -102,7 +102,7 @@ def test_many_mutating_webhooks(space: Space, whole: Space, register: Register, 
     assert data_after(space, "by-none") == {"a": "b"}
 
 
-def test_many_validating_webhooks(space: Space, whole: Space, register: Register, hook):
+def test_admission_webhook_list_validating_webhooks(space: Space, whole: Space, register: Register, hook):
     """Admission webhook, list validating webhooks"""
     for number in range(10):
         register(VALIDATING, f"many-{number}", hook(f"v{number}", deny("by many")), labels={"of": "many"})
@@ -113,7 +113,7 @@ def test_many_validating_webhooks(space: Space, whole: Space, register: Register
     data_after(space, "now")
 
 
-def test_a_mutating_webhook_is_changed(space: Space, whole: Space, register: Register, hook):
+def test_admission_webhook_update_mutating_webhook(space: Space, whole: Space, register: Register, hook):
     """Admission webhook, update mutating webhook"""
     register(MUTATING, "changing", hook("changing", ADDS))
     assert "mutated" in data_after(space, "first")
@@ -134,7 +134,7 @@ def test_match_conditions_are_stored(whole: Space, register: Register, hook):
     assert whole.get(VALIDATING, "conditions")["webhooks"][0]["matchConditions"] == both
 
 
-def test_attaching_is_denied(space: Space, api: Api, register: Register, hook):
+def test_admission_webhook_deny_attach(space: Space, api: Api, register: Register, hook):
     """Admission webhook, deny attach"""
     space.ready(space.start(pod(container(None), name="to-be-attached")))
     connect = rule("CONNECT", resource="pods/attach")
@@ -143,7 +143,7 @@ def test_attaching_is_denied(space: Space, api: Api, register: Register, hook):
     assert "attaching to this pod is not allowed" in done.stderr
 
 
-def test_what_happens_to_custom_resources_is_denied(space: Space, whole: Space, register: Register, hook):
+def test_admission_webhook_deny_custom_resource_create_and_delete(space: Space, whole: Space, register: Register, hook):
     """Admission webhook, deny custom resource create and delete"""
     with established(whole, definition()) as custom:
         resource = custom.resource()
@@ -160,7 +160,7 @@ def test_what_happens_to_custom_resources_is_denied(space: Space, whole: Space, 
         space.delete(resource, "before")
 
 
-def test_definitions_are_denied(whole: Space, register: Register, hook):
+def test_admission_webhook_deny_custom_resource_definition(whole: Space, register: Register, hook):
     """Admission webhook, deny custom resource definition"""
     creations = rule("CREATE", group="apiextensions.k8s.io", resource="customresourcedefinitions", versions="*")
     unwanted = {"objectSelector": {"matchLabels": {"unwanted": "yes"}}}
@@ -170,7 +170,7 @@ def test_definitions_are_denied(whole: Space, register: Register, hook):
     assert not whole.has(DEFINITIONS, made["metadata"]["name"])
 
 
-def test_timeouts(space: Space, register: Register, hook):
+def test_admission_webhook_honor_timeout(space: Space, register: Register, hook):
     """Admission webhook, honor timeout"""
     cases = {
         "short-fail": (1, "Fail"),
@@ -207,7 +207,7 @@ def test_timeouts(space: Space, register: Register, hook):
         assert [outcomes[name].result() for name in ("long-fail", "none-fail")] == ["created", "created"]
 
 
-def test_the_second_sees_what_the_first_has_done(space: Space, register: Register, hook):
+def test_admission_webhook_ordered_mutation(space: Space, register: Register, hook):
     """Admission webhook, ordered mutation"""
 
     def stage(number: int) -> Callable[[Object], Object]:
@@ -221,7 +221,7 @@ def test_the_second_sees_what_the_first_has_done(space: Space, register: Registe
     assert data_after(space, "not-to-be-mutated", {"other": "yes"}) == {"other": "yes"}
 
 
-def test_custom_resources_are_mutated(space: Space, whole: Space, register: Register, hook):
+def test_admission_webhook_mutate_custom_resource(space: Space, whole: Space, register: Register, hook):
     """Admission webhook, mutate custom resource"""
     with established(whole, definition()) as custom:
         creations = rule("CREATE", group=custom.group, resource=custom.plural)
@@ -300,7 +300,7 @@ def test_configurations_are_out_of_reach(whole: Space, webhooks: WebhookServer, 
     assert len(webhooks.asked) == asked
 
 
-def test_a_webhook_that_fails_closed(space: Space, webhooks: WebhookServer, register: Register, hook):
+def test_admission_webhook_fail_closed(space: Space, webhooks: WebhookServer, register: Register, hook):
     """Admission webhook, fail closed"""
     nobody = {"clientConfig": webhooks.client_config("/nobody", trusted=False), "failurePolicy": "Fail"}
     space.create("configmaps", config_map("is-there"))

@@ -1,8 +1,4 @@
-"""sig-apps: Deployments, ReplicaSets and ReplicationControllers, whose pods are played by rule.
-
-And what the API owes the clients of all workloads. Neighbours: `test_stateful_sets`, `test_daemon_sets`, `test_jobs`
-and `test_cron_jobs` have the other controllers.
-"""
+"""sig-apps: Deployments, ReplicaSets, ReplicationControllers and disruption budgets, with simulated Pods."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -66,7 +62,7 @@ LIVES = {
 
 
 @pytest.mark.parametrize("behaviour", LIVES)
-def test_the_life_of_an_object(behaviour: str, space: Space):
+def test_workload_supports_all_verbs(behaviour: str, space: Space):
     is_discovered(LIVES[behaviour], space)
     goes_through(LIVES[behaviour], space, "".join(char for char in behaviour.lower() if char.isalnum())[:40])
 
@@ -78,7 +74,9 @@ def test_the_life_of_an_object(behaviour: str, space: Space):
         ("StatefulSet, status sub-resource", "apps/v1/statefulsets", "StatefulSet", {"serviceName": "s"}),
     ],
 )
-def test_the_status_of_an_object(behaviour: str, resource: str, kind: str, more: Object, space: Space):
+def test_status_subresource_is_read_patched_and_updated(
+    behaviour: str, resource: str, kind: str, more: Object, space: Space
+):
     life = Life(resource, kind, selected("status", **more), namespaced=True)
     status_of_one(life, space, f"{kind.lower()}-status", {"conditions": [PATCHED]}, {"conditions": [TOLD]})
 
@@ -109,7 +107,7 @@ def rolled_out(space: Space, name: str, replicas: int) -> None:
     eventually(lambda: is_rolled_out(space, name, replicas), f"{name} is rolled out", 30)
 
 
-def test_old_replica_sets_go(space: Space):
+def test_deployment_revision_history_limit(space: Space):
     """Deployment RevisionHistoryLimit"""
     made = deployment("history", 1)
     made["spec"]["revisionHistoryLimit"] = 1
@@ -126,7 +124,7 @@ def test_old_replica_sets_go(space: Space):
     space.delete(DEPLOYMENTS, "history")
 
 
-def test_scaling_in_the_middle_of_a_roll_out(space: Space):
+def test_deployment_proportional_scaling(space: Space):
     """Deployment Proportional Scaling"""
     made = deployment("scaled", 10)
     made["spec"]["strategy"] = {"rollingUpdate": {"maxSurge": 3, "maxUnavailable": 2}}
@@ -144,7 +142,7 @@ def test_scaling_in_the_middle_of_a_roll_out(space: Space):
     space.delete(DEPLOYMENTS, "scaled")
 
 
-def test_the_life_of_a_deployment(space: Space, api: Api):
+def test_deployment_completes_the_lifecycle_of_a_deployment(space: Space, api: Api):
     """Deployment, completes the lifecycle of a Deployment"""
     with watching(api, space.path(DEPLOYMENTS), labelSelector="of=life") as watch:
         space.create(DEPLOYMENTS, deployment("life", 1))
@@ -173,7 +171,7 @@ def conditions_of(place: Space, resource: str, name: str) -> Object:
     ("behaviour", "resource"),
     [("Deployment, status sub-resource", DEPLOYMENTS), ("ReplicaSet, status sub-resource", REPLICA_SETS)],
 )
-def test_the_status_that_a_controller_writes_too(behaviour: str, resource: str, space: Space):
+def test_status_is_writable_while_a_controller_updates_it(behaviour: str, resource: str, space: Space):
     name = resource.rpartition("/")[2]
     space.create(resource, (deployment if resource == DEPLOYMENTS else replica_set)(name, 1))
     eventually(lambda: space.get(resource, name, "status")["status"].get("readyReplicas") == 1, "its pod is ready", 20)
@@ -209,7 +207,7 @@ def test_pods_are_adopted_and_released(behaviour: str, resource: str, space: Spa
     space.delete("pods", f"{name}-orphan", grace_s=0)
 
 
-def test_replica_sets_by_label(space: Space):
+def test_replica_set_list_and_delete_a_collection_of_replica_sets(space: Space):
     """ReplicaSet, list and delete a collection of ReplicaSets"""
     for number in range(3):
         made = replica_set(f"many-{number}", 1)
@@ -220,7 +218,7 @@ def test_replica_sets_by_label(space: Space):
     eventually(lambda: space.list(REPLICA_SETS, "of=many-sets") == [], "they are gone", 10)
 
 
-def test_the_scale_of_a_controller(space: Space):
+def test_replication_controller_get_and_update_replication_controller_scale(space: Space):
     """Replication Controller, get and update ReplicationController scale"""
     space.create(CONTROLLERS, controller("scale", 1))
     found = space.get(CONTROLLERS, "scale", "scale")
@@ -231,7 +229,7 @@ def test_the_scale_of_a_controller(space: Space):
     space.delete(CONTROLLERS, "scale")
 
 
-def test_a_controller_and_a_quota(own: Space):
+def test_replication_controller_check_for_issues_like_exceeding_allocated_quota(own: Space):
     """Replication Controller, check for issues like exceeding allocated quota"""
     quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q"}, "spec": {"hard": {"pods": "2"}}}
     own.create("resourcequotas", quota)
@@ -247,7 +245,7 @@ def test_a_controller_and_a_quota(own: Space):
     eventually(lambda: not fails(), "it no longer fails", 20)
 
 
-def test_the_life_of_a_controller(space: Space, api: Api):
+def test_replication_controller_lifecycle(space: Space, api: Api):
     """Replication Controller, lifecycle"""
     made = controller("rc-life", 1)
     made["metadata"]["labels"] = {"of": "rc-life"}
