@@ -13,27 +13,33 @@ from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.discovery import discover
 from kubus.actors.controller_manager.control_loop.relations import namespace_of
 from kubus.api.errors import ApiError
-from kubus.api.objects.quota.amounts import Amounts, amounts, to_resource_list
-from kubus.api.objects.quota.usage import group_resource_of, total
+from kubus.api.objects.held_resources import held_spec
+from kubus.api.objects.quota.amounts import Amounts, add_amounts, amounts, to_resource_list
+from kubus.api.objects.quota.usage import (
+    DEVICE_CLASSES,
+    RESOURCE_CLAIMS,
+    DeviceContext,
+    counted_resources,
+    total,
+    usage,
+)
 from kubus.runtime.informer import Informer
 
 Object = dict[str, Any]
 _TERMINAL_PHASES = frozenset({"Failed", "Succeeded"})
 
 
-def counted_resources(quota: Object) -> set[str]:
-    """Return the resources that a quota counts, as plural[.group]."""
-    return {group_resource_of(name) for name in (quota.get("spec") or {}).get("hard") or {}} - {""}
-
-
-def reconcile(quota: Object, content: Mapping[str, Sequence[Object]], now: float) -> list[Action]:
+def reconcile(
+    quota: Object, content: Mapping[str, Sequence[Object]], now: float, device_classes: Sequence[Object] = ()
+) -> list[Action]:
     """Return the update that corrects the quota's status. `content` has all objects of each counted, served resource.
 
     As in Kubernetes, a quota name that matches no resource gets no `used` entry.
     """
+    pods = {pod["metadata"]["name"]: pod for pod in content.get("pods", ())}
     used: Amounts = {}
     for resource, objs in content.items():
-        used |= total(quota, resource, objs, now)
+        used = add_amounts(used, total(quota, resource, objs, now, DeviceContext(device_classes, pods.get)))
     hard = (quota.get("spec") or {}).get("hard") or {}
     status = quota.get("status") or {}
     if _quantities_equal(status.get("hard"), hard) and _quantities_equal(status.get("used"), to_resource_list(used)):
@@ -60,8 +66,7 @@ def may_release_quota(resource: str, old: Object | None, new: Object | None) -> 
             or _pod_resource_fields(new) != _pod_resource_fields(old)
         )
     if resource == "services":
-        before, after = old.get("spec") or {}, new.get("spec") or {}
-        return before.get("type") != after.get("type") or len(before.get("ports") or ()) > len(after.get("ports") or ())
+        return usage(resource, old, 0) != usage(resource, new, 0)
     if resource == "persistentvolumeclaims":
         return _pvc_resource_fields(old) != _pvc_resource_fields(new)
     return False
@@ -72,12 +77,16 @@ def _is_pod_terminal(pod: Object) -> bool:
 
 
 def _pod_resource_fields(pod: Object) -> list[Any]:
-    spec = pod.get("spec") or {}
-    return [spec.get("resources"), *(one.get("resources") for one in spec.get("containers") or ())]
+    """Return the mutable fields that decide a Pod's usage and scopes. After a resize, that includes its status."""
+    spec = held_spec({"spec": {}} | pod)
+    containers = (*(spec.get("containers") or ()), *(spec.get("initContainers") or ()))
+    return [spec.get("activeDeadlineSeconds"), spec.get("resources"), *(one.get("resources") for one in containers)]
 
 
-def _pvc_resource_fields(claim: Object) -> tuple[Any, Any]:
-    return (claim.get("spec") or {}).get("resources"), (claim.get("status") or {}).get("allocatedResources")
+def _pvc_resource_fields(claim: Object) -> list[Any]:
+    spec, status = claim.get("spec") or {}, claim.get("status") or {}
+    in_status = ("allocatedResources", "currentVolumeAttributesClassName", "modifyVolumeStatus")
+    return [*map(spec.get, ("resources", "volumeAttributesClassName")), *map(status.get, in_status)]
 
 
 QUOTAS = "resourcequotas"
@@ -122,7 +131,8 @@ class ResourceQuotaController(Controller):
                 self._watch_counted_resource(name, informer)
         lists = await asyncio.gather(*(self._list(resource, metadata["namespace"]) for resource in served.values()))
         content = {name: objs for name, objs in zip(served, lists, strict=True) if objs is not None}
-        return [*reconcile(quota, content, self.clock.wall()), RequeueAfter(RESYNC_S)]
+        classes = await self._list(DEVICE_CLASSES, None) if content.get(RESOURCE_CLAIMS) else None
+        return [*reconcile(quota, content, self.clock.wall(), classes or ()), RequeueAfter(RESYNC_S)]
 
     async def _get_uncached(self, namespace: str, name: str) -> Object | None:
         try:
@@ -132,7 +142,7 @@ class ResourceQuotaController(Controller):
                 return None
             raise
 
-    async def _list(self, resource: str, namespace: str) -> list[Object] | None:
+    async def _list(self, resource: str, namespace: str | None) -> list[Object] | None:
         try:
             found = await self.context.api.list(resource, namespace)
         except ApiError as error:

@@ -9,10 +9,10 @@ from kubus.actors.controller_manager.control_loop.actions import Update
 from kubus.actors.controller_manager.resource_quota.controller import (
     CRD_RESOURCE,
     ResourceQuotaController,
-    counted_resources,
     may_release_quota,
     reconcile,
 )
+from kubus.api.objects.quota.usage import counted_resources
 from tests.actors.controller_manager.objects import NOW, metadata
 from tests.actors.controller_manager.simulation import SimulatedQueue, Simulation
 

@@ -8,8 +8,8 @@ from typing import Any
 
 from kubus.actors.apiserver.admission.attributes import CREATE, AdmissionAttributes
 from kubus.actors.apiserver.request.offload import offload_if_large
-from kubus.api.objects.quota.amounts import Amount, Amounts, add_amounts, amounts, max_amounts
-from kubus.api.objects.quota.pod_resources import is_sidecar
+from kubus.api.objects.quota.amounts import Amount, Amounts, amounts
+from kubus.api.objects.quota.pod_resources import pod_limits, pod_requests
 
 LIMIT_RANGER_ANNOTATION = "kubernetes.io/limit-ranger"
 _CONTAINER_FIELDS = (("containers", "container"), ("initContainers", "init container"))
@@ -46,7 +46,8 @@ def pod_violations(pod: Object, limit_range: Object) -> list[str]:
                         item, _resource_amounts(container, "requests"), _resource_amounts(container, "limits")
                     )
         elif item.get("type") == "Pod":
-            found += _violations(item, _pod_total(pod, "requests"), _pod_total(pod, "limits"))
+            without_overhead = {"spec": pod["spec"] | {"overhead": None}}
+            found += _violations(item, pod_requests(without_overhead), pod_limits(without_overhead))
     return found
 
 
@@ -140,24 +141,6 @@ def _resource_amounts(part: Mapping[str, Any], side: str) -> Amounts:
     return amounts((part.get("resources") or {}).get(side))
 
 
-def _pod_total(pod: Object, side: str) -> Amounts:
-    """Return the Pod's total requests or limits. A resource that any container omits is left out of the sum."""
-    spec = pod["spec"]
-    init = spec.get("initContainers") or ()
-    summed = [
-        _resource_amounts(one, side)
-        for one in (*(spec.get("containers") or ()), *(one for one in init if is_sidecar(one)))
-    ]
-    total: Amounts = {}
-    for own in summed:
-        total = add_amounts(total, own)
-    total = {name: one for name, one in total.items() if all(name in own for own in summed)}
-    for one in init:
-        if not is_sidecar(one):
-            total = max_amounts(total, _resource_amounts(one, side))
-    return total | _resource_amounts(spec, side)
-
-
 LIMIT_RANGES_PREFIX = b"/registry/limitranges/"
 RESIZE = "resize"
 
@@ -172,6 +155,8 @@ async def check_limit_ranges(attrs: AdmissionAttributes, obj: Object) -> None:
     ranges = _limit_ranges(attrs)
     if not ranges:
         return
+    if attrs.operation != CREATE and "deletionTimestamp" in obj["metadata"]:
+        return  # a LimitRange must not block the removal of finalizers
     is_pod = attrs.resource.plural == "pods"
     if is_pod and attrs.operation != CREATE and attrs.subresource != RESIZE:
         return

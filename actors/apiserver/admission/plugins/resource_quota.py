@@ -18,22 +18,28 @@ from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.extra_writes import QuotaChangedError, QuotaCharge
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.api import errors
-from kubus.api.objects.quota.amounts import Amounts, add_amounts, amounts, format_amounts, masked, to_resource_list
+from kubus.api.objects.quota.amounts import Amounts, add_amounts, amounts, masked, format_amounts, to_resource_list
+from kubus.api.objects.quota.scopes import requirements
 from kubus.api.objects.quota.usage import (
+    DEVICE_CLASSES,
+    NO_DEVICES,
+    RESOURCE_CLAIMS,
     UNCOUNTED,
-    describe_missing_resources,
-    group_resource_of,
+    DeviceContext,
+    counted_resources,
     matching_resource_names,
     quota_applies,
     total,
+    describe_missing_resources,
     usage,
 )
 
 Object = dict[str, Any]
 
+# The resources and subresources whose updates can change usage.
 _CHARGED_ON_UPDATE = frozenset(
-    {"services", "persistentvolumeclaims"}
-)  # resources whose quota usage can change on update
+    {("services", ""), ("persistentvolumeclaims", ""), ("persistentvolumeclaims", "status"), ("pods", "resize")}
+)
 
 
 class QuotaExceededError(Exception):
@@ -46,11 +52,12 @@ def affects_usage(group_resource: str, subresource: str, operation: str) -> bool
         return False
     if operation == CREATE:
         return not subresource
-    if operation != UPDATE:
-        return False
-    if group_resource == "pods":
-        return subresource == "resize"
-    return not subresource and group_resource in _CHARGED_ON_UPDATE
+    return operation == UPDATE and (group_resource, subresource) in _CHARGED_ON_UPDATE
+
+
+def _has_deadline_scope(quota: Object) -> bool:
+    """Return whether a Pod enters the quota's scope if an update sets its activeDeadlineSeconds."""
+    return any(requirement["scopeName"] == "Terminating" for requirement in requirements(quota))
 
 
 def charged_resources(quota: Object, group_resource: str, obj: Object) -> list[str]:
@@ -60,7 +67,13 @@ def charged_resources(quota: Object, group_resource: str, obj: Object) -> list[s
 
 
 def usage_after_write(
-    quota: Object, names: list[str], group_resource: str, obj: Object, old: Object | None, now: float
+    quota: Object,
+    names: list[str],
+    group_resource: str,
+    obj: Object,
+    old: Object | None,
+    now: float,
+    devices: DeviceContext = NO_DEVICES,
 ) -> dict[str, str] | None:
     """Return the usage after the write, or None if it is unchanged.
 
@@ -73,7 +86,7 @@ def usage_after_write(
         missing = describe_missing_resources(obj, names)
         if missing:
             raise QuotaExceededError(f"failed quota: {name}: must specify {missing}")
-    more = masked(usage(group_resource, obj, now), names)
+    more = masked(usage(group_resource, obj, now, devices), names)
     negative = sorted(which for which, one in more.items() if one.value < 0)
     if negative:
         raise QuotaExceededError(f"quota usage is negative for resource(s): {','.join(negative)}")
@@ -116,6 +129,9 @@ class QuotaAccessor:
         cache = attrs.deps.cache.at(QUOTAS_PREFIX)
         if not cache.entries or not attrs.namespace:
             return False
+        if _is_pod_update(attrs):
+            quotas = cache.within(_namespace_key_prefix(attrs.namespace))
+            return any(_has_deadline_scope(entry.content()) for entry in quotas)
         if not affects_usage(attrs.resource.group_resource, attrs.subresource, attrs.operation):
             return False
         return next(iter(cache.within(_namespace_key_prefix(attrs.namespace))), None) is not None
@@ -174,6 +190,9 @@ async def compute_charges(
 ) -> list[QuotaCharge]:
     """Return the quota updates that a write requires. Raises ApiError (Forbidden) if a quota would be exceeded."""
     deps, group_resource = attrs.deps, attrs.resource.group_resource
+    if old is not None and _is_pod_update(attrs) and _has_deadline(obj) == _has_deadline(old):
+        return []
+    devices = _device_context(deps, attrs.namespace) if group_resource == RESOURCE_CLAIMS else NO_DEVICES
     charges = []
     for entry in accessor.quotas(deps, attrs.namespace):
         quota = entry.decode()
@@ -185,7 +204,7 @@ async def compute_charges(
             status["used"] = await compute_usage(deps, quota)
         now = deps.clock.wall()
         try:
-            used = usage_after_write(quota, names, group_resource, obj, old, now)
+            used = usage_after_write(quota, names, group_resource, obj, old, now, devices)
         except QuotaExceededError as exceeded:
             raise attrs.forbidden(str(exceeded)) from None
         if used is not None:
@@ -199,16 +218,36 @@ async def compute_usage(deps: Dependencies, quota: Object) -> dict[str, str]:
     """Compute a quota's usage from the watch cache, after the cache has caught up with the datastore."""
     await deps.barrier.fresh()
     namespace = quota["metadata"]["namespace"]
-    plurals = {group_resource_of(name) for name in quota["spec"].get("hard") or {}} - {""}
-    used: dict[str, str] = {}
+    plurals = counted_resources(quota)
+    devices = _device_context(deps, namespace) if RESOURCE_CLAIMS in plurals else NO_DEVICES
+    used: Amounts = {}
     for resource in deps.registry:
         if resource.group_resource in plurals and resource.namespaced and not resource.is_virtual:
             if resource.custom is not None:
                 await resource.custom.wait_for_cache_sync()
             entries = deps.cache.of(resource).within(resource.key(namespace, ""))
             objs = (entry.content() for entry in entries)
-            used |= to_resource_list(total(quota, resource.group_resource, objs, deps.clock.wall()))
-    return used
+            used = add_amounts(used, total(quota, resource.group_resource, objs, deps.clock.wall(), devices))
+    return to_resource_list(used)
+
+
+def _device_context(deps: Dependencies, namespace: str) -> DeviceContext:
+    resources = {one.group_resource: one for one in deps.registry if one.group_resource in ("pods", DEVICE_CLASSES)}
+    pods, classes = resources["pods"], resources[DEVICE_CLASSES]
+
+    def pod(name: str) -> Object | None:
+        entry = deps.cache.of(pods).entries.get(pods.key(namespace, name))
+        return None if entry is None else entry.content()
+
+    return DeviceContext([entry.content() for entry in deps.cache.of(classes).entries.values()], pod)
+
+
+def _is_pod_update(attrs: AdmissionAttributes) -> bool:
+    return attrs.operation == UPDATE and not attrs.subresource and attrs.resource.group_resource == "pods"
+
+
+def _has_deadline(pod: Object) -> bool:
+    return pod["spec"].get("activeDeadlineSeconds") is not None
 
 
 def _namespace_key_prefix(namespace: str) -> bytes:

@@ -5,11 +5,13 @@ import pytest
 from kubus.api.objects.quota.amounts import amount, amounts, format_amounts, to_resource_list
 from kubus.api.objects.quota.pod_resources import pod_limits, pod_requests
 from kubus.api.objects.quota.usage import (
-    describe_missing_resources,
+    RESOURCE_CLAIMS,
+    DeviceContext,
     group_resource_of,
     matching_resource_names,
     quota_applies,
     total,
+    describe_missing_resources,
     usage,
 )
 
@@ -219,3 +221,34 @@ def test_the_total_has_zeros_and_only_what_the_quota_names():
     found = [pod(container(requests={"cpu": "1", "memory": "1"})), pod(phase="Failed")]
     assert to_resource_list(total(of, "pods", found, NOW)) == {"pods": "1", "requests.cpu": "1"}
     assert to_resource_list(total(of, "services", [], NOW)) == {"services": "0"}
+
+
+def test_pod_level_resources_replace_the_values_that_containers_must_specify():
+    spec = {"containers": [{"name": "a"}]}
+    assert describe_missing_resources({"spec": spec}, ["requests.cpu"]) == "requests.cpu for: a"
+    assert describe_missing_resources({"spec": spec | {"resources": {"limits": {"memory": "1Gi"}}}}, ["requests.cpu"]) == ""
+
+
+def test_a_resource_claim_is_charged_for_its_worst_case():
+    options = [{"deviceClassName": name, "count": count} for name, count in (("a", 1), ("a", 3), ("b", 2))]
+    requests = [{"firstAvailable": options}, {"exactly": {"deviceClassName": "b", "allocationMode": "All"}}]
+    used = usage(RESOURCE_CLAIMS, {"metadata": {}, "spec": {"devices": {"requests": requests}}}, 0)
+    assert [str(used[f"{name}.deviceclass.resource.k8s.io/devices"]) for name in "ab"] == ["3", "34"]
+
+
+def test_the_claim_for_extended_resources_is_not_charged_again_for_its_pods_requests():
+    container = {"resources": {"requests": {"example.com/gpu": "2"}}}
+    owner = {"metadata": {"name": "p", "uid": "1"}, "spec": {"containers": [container]}}
+    metadata = {
+        "annotations": {"resource.kubernetes.io/extended-resource-claim": "true"},
+        "ownerReferences": [owner["metadata"] | {"controller": True}],
+    }
+    claim = {
+        "metadata": metadata,
+        "spec": {"devices": {"requests": [{"exactly": {"deviceClassName": "gpu", "count": 2}}]}},
+    }
+    classes = [{"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "example.com/gpu"}}]
+    used = usage(RESOURCE_CLAIMS, claim, 0, DeviceContext(classes, {"p": owner}.get))
+    assert "requests.example.com/gpu" not in used
+    assert str(used["requests.deviceclass.resource.kubernetes.io/gpu"]) == "2"
+    assert str(usage(RESOURCE_CLAIMS, claim, 0, DeviceContext(classes))["requests.example.com/gpu"]) == "2"

@@ -74,7 +74,18 @@ def test_pod_limits_are_enforced():
     of["spec"]["containers"].append(of["spec"]["containers"][0] | {"name": "second"})
     assert pod_violations(of, bounds) == ["maximum cpu usage per Pod is 1, but limit is 1200m"]
     of["spec"]["containers"][1] = {"name": "second", "image": "i"}
+    assert pod_violations(of, bounds) == []
+    del of["spec"]["containers"][0]
     assert pod_violations(of, bounds) == ["maximum cpu usage per Pod is 1.  No limit is specified"]
+
+
+def test_a_sidecar_is_added_to_later_init_containers():
+    one = {"image": "i", "resources": {"limits": {"cpu": "1"}}}
+    init = [one | {"name": "sidecar", "restartPolicy": "Always"}, one | {"name": "init"}]
+    bounds = limit_range({"type": "Pod", "max": {"cpu": "1500m"}})
+    assert pod_violations(with_resources(None, {"cpu": "100m"}, init=init), bounds) == [
+        "maximum cpu usage per Pod is 1500m, but limit is 2"
+    ]
 
 
 def test_an_init_container_counts_when_it_needs_more():
@@ -142,3 +153,20 @@ async def test_a_pod_is_not_resized_beyond_the_bounds(api):
         status, answer = await api.patch(f"{NAMESPACE}/pods/p/resize", wanted)
         assert status == expected
     assert answer["message"] == 'pods "p" is forbidden: maximum cpu usage per Container is 1, but limit is 2'
+
+
+@with_api()
+async def test_a_later_limit_range_does_not_keep_a_deleted_claim(api):
+    path = f"{NAMESPACE}/persistentvolumeclaims"
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "2Gi"}}}
+    metadata = {"name": "data", "finalizers": ["example.com/hold"]}
+    await api.must(
+        "POST", path, {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
+    )
+    bounds = limit_range({"type": "PersistentVolumeClaim", "max": {"storage": "1Gi"}})
+    await api.must("POST", f"{NAMESPACE}/limitranges", bounds)
+    await api.server.barrier.fresh()
+    release = {"metadata": {"finalizers": None}}
+    assert (await api.patch(f"{path}/data", release))[0] == 403
+    await api.must("DELETE", f"{path}/data")
+    assert (await api.patch(f"{path}/data", release))[0] == 200

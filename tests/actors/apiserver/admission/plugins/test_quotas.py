@@ -184,3 +184,30 @@ async def test_scopes_and_other_namespaces_are_not_charged(api):
     assert status == 403
     await with_account(api, "kube-public")
     await api.must("POST", "/api/v1/namespaces/kube-public/pods", pod("one", activeDeadlineSeconds=5))
+
+
+@with_api()
+async def test_devices_are_charged_under_every_name_of_their_class(api):
+    group = "/apis/resource.k8s.io/v1"
+    of_class = {"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "example.com/gpu"}}
+    await api.must(
+        "POST", f"{group}/deviceclasses", {"apiVersion": "resource.k8s.io/v1", "kind": "DeviceClass"} | of_class
+    )
+    await limit(api, {"gpu.deviceclass.resource.k8s.io/devices": "9", "requests.example.com/gpu": "3"})
+    requests = [{"name": "a", "exactly": {"deviceClassName": "gpu", "count": 2}}]
+    claim = {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "spec": {"devices": {"requests": requests}}}
+    path = f"{group}/namespaces/default/resourceclaims"
+    await api.must("POST", path, claim | {"metadata": {"name": "one"}})
+    assert await used(api) == {"gpu.deviceclass.resource.k8s.io/devices": "2", "requests.example.com/gpu": "2"}
+    status, answer = await api.post(path, claim | {"metadata": {"name": "two"}})
+    assert status == 403 and "requested: requests.example.com/gpu=2" in answer["message"]
+
+
+@with_api()
+async def test_a_pod_that_gets_a_deadline_is_charged_to_the_terminating_scope(api):
+    await limit(api, {"pods": "1"}, scopes=["Terminating"])
+    for name, expected in (("one", 200), ("two", 403)):
+        await api.must("POST", PODS, pod(name))
+        assert (await api.patch(f"{PODS}/{name}", {"spec": {"activeDeadlineSeconds": 60}}))[0] == expected
+    assert (await api.patch(f"{PODS}/one", {"spec": {"activeDeadlineSeconds": 30}}))[0] == 200
+    assert await used(api) == {"pods": "1"}
