@@ -125,9 +125,6 @@ class MetricsReader:
         samples: Samples = {}
         for pod in found.items:
             containers = [one for one in pod.containers if container in ("", one.name)]
-            if container and not containers:
-                where = f"{namespace}/{pod.metadata.name}"
-                raise MetricsUnavailableError(f"container {container} not present in metrics for pod {where}")
             if containers and all(resource in one.usage for one in containers):
                 value = sum(milli(one.usage[resource]) for one in containers)
                 samples[pod.metadata.name] = Sample(
@@ -153,16 +150,14 @@ class MetricsReader:
         of, name = source["describedObject"], quote(source["metric"]["name"], safe="")
         described = quote(of["name"], safe="")
         place = f"namespaces/{quote(namespace, safe='')}"
-        if of["kind"] == "Namespace":
-            path = f"namespaces/{described}/metrics/{name}"
+        if of["kind"] == "Namespace" and "/" not in (of.get("apiVersion") or ""):
+            path = f"{place}/metrics/{name}"  # an autoscaler reads only its own namespace, whichever it names
         else:
             try:
                 found = await self._kinds.resource_for_kind(of.get("apiVersion") or "v1", of["kind"])
             except (ScaleUnavailableError, ApiError, BusError) as error:
                 raise MetricsUnavailableError(f"unable to fetch metrics from custom metrics API: {error}") from error
-            path = (
-                f"{place}/{found.name}/{described}/{name}" if found.namespaced else f"{found.name}/{described}/{name}"
-            )
+            path = f"{place}/{found.name}/{described}/{name}"
         more = {"metricLabelSelector": selector_string(source["metric"].get("selector"))}
         values = (
             await self._get(f"{await self._custom_metrics_api_path()}/{path}", "custom", _MetricValueList, **more)

@@ -384,3 +384,21 @@ def test_replica_count_converges_despite_crashes(seed):
     asyncio.run(simulation._run(1000, unfinished=True))
     (found,) = world.all("replicasets.apps")
     assert 18 <= found["spec"]["replicas"] <= 22
+
+
+def test_a_pod_without_the_container_has_no_sample_and_does_not_stop_the_metric():
+    def pod_metrics(name: str, container: str) -> Object:
+        return {"metadata": {"name": name}, "containers": [{"name": container, "usage": {"cpu": "1"}}]}
+
+    api = Served(pods={"items": [pod_metrics("a", "sidecar"), pod_metrics("b", "app")]})
+    source = {"name": "cpu", "container": "app"}
+    assert list(read(api, {"type": "ContainerResource", "containerResource": source})) == ["b"]
+
+
+def test_a_namespace_metric_is_read_from_the_autoscalers_own_namespace():
+    group = {"preferredVersion": {"groupVersion": "custom.metrics.k8s.io/v1beta2"}}
+    values = {
+        f"namespaces/{name}/metrics/m": {"items": [{"value": value}]} for name, value in (("default", 1), ("other", 2))
+    }
+    source = {"describedObject": {"apiVersion": "v1", "kind": "Namespace", "name": "other"}, "metric": {"name": "m"}}
+    assert read(Served(**{"custom.metrics.k8s.io": group}, **values), {"type": "Object", "object": source}) == 1000
