@@ -1,7 +1,8 @@
 """Evicts Pods from Nodes with NoExecute taints, immediately or when their toleration expires.
 
-tolerationSeconds counts from the taint's `timeAdded`, so the deadline survives a leader change. If `timeAdded` is
-missing, as with `kubectl taint`, it counts from when this controller first saw the taint.
+As in Kubernetes, tolerationSeconds counts from when this controller first sees the Pod on a tainted Node, whatever the
+taint's `timeAdded`. The deadline then stays fixed until the Pod needs no timer any more. A new leader starts all timers
+again.
 """
 
 from collections.abc import Iterable, Sequence
@@ -10,10 +11,10 @@ from typing import Any, NamedTuple
 from kubus.actors.controller_manager.control_loop.actions import Action, Delete, EmitEvent, Failure, Patch, RequeueAfter
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.control_loop.relations import BY_NODE, index_by_node
-from kubus.actors.controller_manager.objects.pods import Pod, is_terminal, is_terminating
-from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
+from kubus.actors.controller_manager.objects.pods import Pod, is_terminating
 from kubus.api.meta import key_of
 from kubus.api.objects.disruption import disruption_target
+from kubus.api.objects.taints import tolerates
 
 Object = dict[str, Any]
 
@@ -31,37 +32,16 @@ class EvictorIdentity(NamedTuple):
 NODE_TAINT_EVICTOR = EvictorIdentity("TaintManagerEviction", "DeletionByTaintManager", "Taint manager")
 
 
-def tolerates(toleration: Object, taint: Object) -> bool:
-    if toleration.get("effect") and toleration["effect"] != taint["effect"]:
-        return False
-    if toleration.get("key") and toleration["key"] != taint["key"]:
-        return False
-    if toleration.get("operator", "Equal") == "Exists":
-        return True
-    return bool(toleration.get("key")) and (toleration.get("value") or "") == (taint.get("value") or "")
-
-
-def eviction_time(pod: Pod, taints: Sequence[Object], first_seen: float) -> float:
-    """Return when these NoExecute taints evict the Pod: 0 for immediately, NEVER if it tolerates them indefinitely."""
-    due = NEVER
+def toleration_s(pod: Pod, taints: Sequence[Object]) -> float | None:
+    """Return how long the Pod tolerates these NoExecute taints: NEVER for no limit, or None if one is not tolerated."""
+    shortest = NEVER
     for taint in taints:
         toleration = next((entry for entry in pod["spec"].get("tolerations") or () if tolerates(entry, taint)), None)
         if toleration is None:
-            return 0.0
-        seconds = toleration.get("tolerationSeconds")
-        if seconds is None:
-            continue
-        if seconds <= 0:
-            return 0.0
-        due = min(due, to_epoch_seconds(taint.get("timeAdded"), first_seen) + seconds)
-    return due
-
-
-def reconcile(pod: Pod, taints: Sequence[Object], first_seen: float, now: float) -> list[Action]:
-    """Return the Pod's eviction, or a requeue for when it is due. `taints` are its Node's NoExecute taints."""
-    if is_terminating(pod) or is_terminal(pod):
-        return []
-    return evict(pod, eviction_time(pod, taints, first_seen), now, NODE_TAINT_EVICTOR)
+            return None
+        if (seconds := toleration.get("tolerationSeconds")) is not None:
+            shortest = min(shortest, max(seconds, 0))
+    return shortest
 
 
 def evict(pod: Pod, due: float, now: float, evictor: EvictorIdentity) -> list[Action]:
@@ -73,6 +53,8 @@ def evict(pod: Pod, due: float, now: float, evictor: EvictorIdentity) -> list[Ac
     metadata = pod["metadata"]
     event = EmitEvent(pod, "Normal", evictor.event, f"Marking for deletion Pod {key_of(pod)}")
     status = disruption_target(pod, evictor.reason, f"{evictor.name}: deleting due to NoExecute taint", now)
+    if status is None and is_terminating(pod):
+        return []
     actions: list[Action] = [event]
     if status is not None:
         patch = {"metadata": {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}, "status": status}
@@ -85,45 +67,54 @@ def no_execute_taints(node: Object | None) -> list[Object]:
     return [taint for taint in taints if taint["effect"] == "NoExecute"]
 
 
+class _Timer(NamedTuple):
+    uid: str  # of the Pod, because a new Pod with the same name starts its own timer
+    due: float
+
+
 class TaintEvictionController(Controller):
     name = "taint-eviction"
 
     def register_watches(self) -> None:
-        self._first_seen: dict[str, float] = {}  # Node -> wall-clock time when its NoExecute taint was first seen
+        self._timers: dict[str, _Timer] = {}
         self.nodes = self.watch("nodes", self._keys_affected_by_node)
         self.pods = self.watch("pods", self._keys_affected_by_pod)
         index_by_node(self.caches, self.pods)
 
     async def on_caches_synced(self) -> None:
-        for name in list(self._first_seen):
-            for key in self._pod_keys_on_node(name):
+        for node in filter(no_execute_taints, self.nodes.list()):
+            for key in self._pod_keys_on_node(key_of(node)):
                 self.queue.add(key)
 
     async def compute_actions(self, key: str, failure: Failure | None) -> list[Action]:
-        pod = self.pods.get(key)
-        name = pod["spec"].get("nodeName") if pod is not None else None
-        if pod is None or not name:
+        pod, timer, now = self.pods.get(key), self._timers.pop(key, None), self.clock.wall()
+        if pod is None:
             return []
-        taints = no_execute_taints(self.nodes.get(name))
-        if not taints:
-            return []
-        now = self.clock.wall()
-        return reconcile(pod, taints, self._first_seen.setdefault(name, now), now)
+        uid, seconds = pod["metadata"]["uid"], toleration_s(pod, self._taints_of(pod))
+        if seconds is None:
+            return evict(pod, now, now, NODE_TAINT_EVICTOR)
+        if timer is not None and timer.uid != uid:
+            timer = None
+        if seconds == NEVER:
+            cancelled = EmitEvent(pod, "Normal", NODE_TAINT_EVICTOR.event, f"Cancelling deletion of Pod {key}")
+            return [cancelled] if timer is not None and timer.due > now else []
+        timer = self._timers[key] = timer or _Timer(uid, now + seconds)
+        return evict(pod, timer.due, now, NODE_TAINT_EVICTOR)
 
     def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        taints = no_execute_taints(new)
-        if not taints:
-            self._first_seen.pop(key, None)
-            return ()
-        self._first_seen.setdefault(key, self.clock.wall())
-        return () if taints == no_execute_taints(old) else self._pod_keys_on_node(key)
+        return () if no_execute_taints(new) == no_execute_taints(old) else self._pod_keys_on_node(key)
 
     def _keys_affected_by_pod(self, key: str, old: Pod | None, new: Pod | None) -> Iterable[str]:
-        if new is None or new["spec"].get("nodeName") not in self._first_seen:
+        if new is None:
+            self._timers.pop(key, None)
             return ()
-        if old is not None and old["spec"] == new["spec"]:
+        if not self._taints_of(new):
             return ()
-        return (key,)
+        is_same = old is not None and old["metadata"]["uid"] == new["metadata"]["uid"] and old["spec"] == new["spec"]
+        return () if is_same else (key,)
+
+    def _taints_of(self, pod: Pod) -> list[Object]:
+        return no_execute_taints(self.nodes.get(pod["spec"].get("nodeName") or ""))
 
     def _pod_keys_on_node(self, node: str) -> list[str]:
         return [key_of(pod) for pod in self.pods.by_index(BY_NODE, node)]

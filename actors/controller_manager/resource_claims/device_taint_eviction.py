@@ -14,7 +14,7 @@ from kubus.actors.controller_manager.nodes.taint_eviction import NEVER, EvictorI
 from kubus.actors.controller_manager.objects.pods import Pod, is_terminal, is_terminating
 from kubus.actors.controller_manager.objects.timestamps import to_epoch_seconds
 from kubus.actors.controller_manager.resource_claims.pods import CLAIMS, claim_names, requests_devices
-from kubus.api.objects.device_taints import tolerates
+from kubus.api.objects.taints import tolerates
 
 Object = dict[str, Any]
 

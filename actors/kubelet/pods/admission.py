@@ -15,6 +15,7 @@ from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.status.pod_status import EVICTED, Termination
 from kubus.api.objects.node_selector import matches_pod
 from kubus.api.objects.qos import BEST_EFFORT
+from kubus.api.objects.taints import is_tolerated
 from kubus.api.quantity import bytes_of, cpu_millis
 
 # The Kubernetes set of safe sysctls. They are namespaced and cannot affect other Pods.
@@ -79,21 +80,12 @@ def _rejection(reason: str, message: str) -> Termination:
 def _check_pressure(pod: pods.Pod, node_info: NodeInfo) -> Termination | None:
     if not node_info.conditions or is_critical(pod):
         return None
-    is_spared = qos.qos_class(pod) != BEST_EFFORT or _tolerates(pod, MEMORY_PRESSURE_TAINT)
+    taint = {"key": MEMORY_PRESSURE_TAINT, "effect": "NoSchedule"}
+    is_spared = qos.qos_class(pod) != BEST_EFFORT or is_tolerated(taint, pod["spec"].get("tolerations"))
     if node_info.conditions == {"MemoryPressure"} and is_spared:
         return None
     names = " ".join(sorted(node_info.conditions))
     return _rejection(EVICTED, f"The node had condition: [{names}]. ")
-
-
-def _tolerates(pod: pods.Pod, taint: str) -> bool:
-    for toleration in pod["spec"].get("tolerations") or ():
-        exists = toleration.get("operator") == "Exists"
-        if toleration.get("effect") in (None, "", "NoSchedule") and (
-            toleration.get("key") == taint or (exists and not toleration.get("key"))
-        ):
-            return True
-    return False
 
 
 def _check_os_and_affinity(pod: pods.Pod, node_info: NodeInfo) -> Termination | None:

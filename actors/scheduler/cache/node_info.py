@@ -3,8 +3,10 @@
 Most Node updates are heartbeats that change none of these fields, and the scheduler ignores them.
 """
 
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
+from kubus.api.objects.taints import is_tolerated
 from kubus.api.quantity import bytes_of, cpu_millis
 
 DEFAULT_IMAGE_TAG = ":latest"
@@ -15,6 +17,9 @@ class Taint(NamedTuple):
     key: str
     value: str
     effect: str
+
+    def is_tolerated(self, tolerations: Iterable[dict[str, Any]]) -> bool:
+        return is_tolerated({"key": self.key, "value": self.value, "effect": self.effect}, tolerations)
 
 
 class NodeInfo(NamedTuple):

@@ -13,7 +13,7 @@ from kubus.actors.scheduler.devices.pools import AccessibleDevices
 from kubus.actors.scheduler.devices.requests import AllocationError, DeviceRequest, PendingClaim
 from kubus.actors.scheduler.devices.selectors import device_matches_selectors
 from kubus.actors.scheduler.devices.tentative import ChosenDevice, TentativeAllocations
-from kubus.api.objects.device_taints import tolerates
+from kubus.api.objects.taints import tolerates
 
 Object = dict[str, Any]
 

@@ -6,7 +6,6 @@ from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
 from kubus.actors.scheduler.cache.node_info import Taint
 from kubus.actors.scheduler.cluster_events import NODE_ADDED, NODE_TAINT_CHANGED
 from kubus.actors.scheduler.pod_info.requirements import Requirements
-from kubus.actors.scheduler.pod_info.toleration import tolerated
 
 NAME = "NodeUnschedulable"
 EVENTS = frozenset({NODE_ADDED, NODE_TAINT_CHANGED})
@@ -14,7 +13,7 @@ UNSCHEDULABLE_TAINT = Taint("node.kubernetes.io/unschedulable", "", "NoSchedule"
 
 
 def feasible_mask(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
-    if tolerated(UNSCHEDULABLE_TAINT, requirements.tolerations):
+    if UNSCHEDULABLE_TAINT.is_tolerated(requirements.tolerations):
         return np.ones_like(arrays.valid[rows])
     return ~arrays.unschedulable[rows]
 

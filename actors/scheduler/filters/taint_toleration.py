@@ -9,7 +9,6 @@ from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
 from kubus.actors.scheduler.cache.node_info import Taint
 from kubus.actors.scheduler.cluster_events import NODE_ADDED, NODE_TAINT_CHANGED
 from kubus.actors.scheduler.pod_info.requirements import Requirements
-from kubus.actors.scheduler.pod_info.toleration import tolerated
 
 NAME = "TaintToleration"
 EVENTS = frozenset({NODE_ADDED, NODE_TAINT_CHANGED})
@@ -19,7 +18,7 @@ BLOCKING_TAINT_EFFECTS = frozenset({"NoSchedule", "NoExecute"})
 def feasible_mask(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
     refused = np.zeros_like(arrays.valid[rows])
     for taint, carriers in arrays.taints.items():
-        if taint.effect in BLOCKING_TAINT_EFFECTS and not tolerated(taint, requirements.tolerations):
+        if taint.effect in BLOCKING_TAINT_EFFECTS and not taint.is_tolerated(requirements.tolerations):
             refused |= carriers[rows]
     return ~refused
 
@@ -29,7 +28,7 @@ def count_failure_reasons(arrays: NodeArrays, requirements: Requirements, rows: 
 
     @functools.cache
     def is_untolerated(taint: Taint) -> bool:
-        return taint.effect in BLOCKING_TAINT_EFFECTS and not tolerated(taint, requirements.tolerations)
+        return taint.effect in BLOCKING_TAINT_EFFECTS and not taint.is_tolerated(requirements.tolerations)
 
     found: Counter[str] = Counter()
     for row in rows:

@@ -24,7 +24,6 @@ from kubus.actors.scheduler.pod_info.pod_affinity import (
     spread_constraints,
 )
 from kubus.actors.scheduler.pod_info.pod_requests import nonzero_requests, pod_requests
-from kubus.actors.scheduler.pod_info.toleration import Toleration, toleration
 
 
 class PreferredNodeTerm(NamedTuple):
@@ -44,7 +43,7 @@ class Requirements:
     node_selector: tuple[Requirement, ...]
     required_terms: tuple[NodeSelectorTerm, ...] | None
     preferred: tuple[PreferredNodeTerm, ...]
-    tolerations: tuple[Toleration, ...]
+    tolerations: tuple[dict[str, Any], ...]
     host_ports: tuple[HostPort, ...]
     images: tuple[str, ...]
     affinity: PodAffinity
@@ -126,7 +125,7 @@ def compile_requirements(pod: dict[str, Any], volumes: VolumeRequest | None = No
         preferred=tuple(
             PreferredNodeTerm(p["weight"], parse_selector_term(p.get("preference") or {})) for p in preferred
         ),
-        tolerations=tuple(toleration(t) for t in spec.get("tolerations") or ()),
+        tolerations=tuple(spec.get("tolerations") or ()),
         host_ports=tuple(_host_ports(spec)),
         images=tuple(normalized_image_name(c.get("image") or "") for c in _all_containers(spec)),
         affinity=pod_affinity(affinity, namespace),

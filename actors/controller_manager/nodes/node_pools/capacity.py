@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from decimal import Decimal
 from typing import Any
 
-from kubus.actors.controller_manager.nodes.taint_eviction import tolerates
 from kubus.actors.controller_manager.objects.pods import Pod, is_terminal
 from kubus.api.objects.node_selector import matches_pod
 from kubus.api.objects.quota.pod_resources import pod_requests
+from kubus.api.objects.taints import is_tolerated
 from kubus.api.quantity import parse_quantity
 from kubus.api.selectors import matches
 
@@ -66,9 +66,7 @@ class NodeCapacity:
             for taint in self._node["spec"].get("taints") or ()
             if taint["effect"] != "PreferNoSchedule" and not taint["key"].startswith(TEMPORARY_TAINT_PREFIX)
         ]
-        return matches_pod(pod["spec"], self._node) and all(
-            any(tolerates(one, taint) for one in tolerations) for taint in taints
-        )
+        return matches_pod(pod["spec"], self._node) and all(is_tolerated(taint, tolerations) for taint in taints)
 
 
 def has_supported_affinity(pod: Pod) -> bool:

@@ -7,11 +7,11 @@ may be what repairs the Node. The tolerations follow the Kubernetes DaemonSet do
 import enum
 from typing import Any
 
-from kubus.actors.controller_manager.nodes.taint_eviction import tolerates
 from kubus.actors.controller_manager.objects.pods import Pod
 from kubus.actors.controller_manager.workloads.history import REVISION_LABEL
 from kubus.actors.controller_manager.workloads.replicaset.reconcile import pod_from_template
 from kubus.api.objects.node_selector import matches_pod
+from kubus.api.objects.taints import is_tolerated
 
 Object = dict[str, Any]
 
@@ -46,7 +46,7 @@ def node_should_run(daemon_set: Object, node: Object) -> NodeShouldRun:
     if not taints:
         return NodeShouldRun.YES
     tolerations = tolerations_of(spec)
-    effects = {taint["effect"] for taint in taints if not any(tolerates(one, taint) for one in tolerations)}
+    effects = {taint["effect"] for taint in taints if not is_tolerated(taint, tolerations)}
     if "NoExecute" in effects:
         return NodeShouldRun.NO
     return NodeShouldRun.NO_LONGER if effects else NodeShouldRun.YES

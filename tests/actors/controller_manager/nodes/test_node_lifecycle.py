@@ -1,3 +1,5 @@
+import asyncio
+
 import pytest
 
 from kubus.actors.controller_manager.control_loop.actions import Batch, Delete, EmitEvent, Patch, RequeueAfter
@@ -13,11 +15,12 @@ from kubus.actors.controller_manager.nodes.pod_gc import (
     delete_excess_terminated_pods,
 )
 from kubus.actors.controller_manager.nodes.pod_gc import reconcile as collect
-from kubus.actors.controller_manager.nodes.taint_eviction import NEVER, eviction_time, tolerates
-from kubus.actors.controller_manager.nodes.taint_eviction import reconcile as evict
+from kubus.actors.controller_manager.nodes.taint_eviction import NEVER, TaintEvictionController, toleration_s
 from kubus.actors.controller_manager.objects.pods import condition
 from kubus.api.meta import rfc3339
+from kubus.api.objects.taints import tolerates
 from tests.actors.controller_manager.objects import NOW, metadata, node, pod
+from tests.actors.controller_manager.simulation import Simulation
 
 GRACE_S = 40.0
 
@@ -179,6 +182,8 @@ TAINT = {"key": "k", "value": "v", "effect": "NoExecute", "timeAdded": rfc3339(N
         ({"key": "other", "operator": "Exists"}, False),
         ({"key": "k", "operator": "Exists", "effect": "NoSchedule"}, False),
         ({}, False),
+        ({"value": "v"}, True),
+        ({"key": "k", "value": "v", "operator": "Gt"}, False),
     ],
 )
 def test_toleration_matches_taint(toleration, expected):
@@ -189,27 +194,63 @@ def tolerant(*tolerations):
     return pod("a", spec={"containers": [], "tolerations": list(tolerations)})
 
 
-def test_eviction_time_follows_toleration_seconds():
-    forever = {"operator": "Exists"}
+def test_the_shortest_matching_toleration_counts():
     a_while = {"operator": "Exists", "tolerationSeconds": 30}
-    assert eviction_time(pod("a"), [TAINT], NOW) == 0.0
-    assert eviction_time(tolerant(forever), [TAINT], NOW) == NEVER
-    assert eviction_time(tolerant(a_while), [TAINT], NOW) == NOW + 20
-    assert eviction_time(tolerant(a_while), [{**TAINT, "timeAdded": None}], NOW) == NOW + 30
-    assert eviction_time(tolerant({**a_while, "key": "k"}), [TAINT, {**TAINT, "key": "other"}], NOW) == 0.0
-    assert eviction_time(tolerant({"operator": "Exists", "tolerationSeconds": 0}), [TAINT], NOW) == 0.0
+    other = {**TAINT, "key": "other"}
+    assert toleration_s(pod("a"), [TAINT]) is None
+    assert toleration_s(tolerant({"operator": "Exists"}), [TAINT]) == NEVER
+    assert toleration_s(tolerant({"key": "k", "operator": "Exists"}, a_while), [TAINT, other]) == 30
+    assert toleration_s(tolerant({**a_while, "key": "k"}), [TAINT, other]) is None
+    assert toleration_s(tolerant({"operator": "Exists", "tolerationSeconds": -5}), [TAINT]) == 0
 
 
-def test_eviction_sets_condition_and_deletes_pod():
-    event, mark, delete = evict(pod("a"), [TAINT], NOW, NOW)
-    assert isinstance(event, EmitEvent)
-    assert event.reason == "TaintManagerEviction"
-    assert isinstance(mark, Patch)
+class TaintedNode:
+    """A taint eviction controller with one Node, which has had TAINT for an hour, and one Pod."""
+
+    def __init__(self) -> None:
+        self.simulation = Simulation(1, [TaintEvictionController])
+        self.simulation.world.put("nodes", {"metadata": {"name": "w1"}, "spec": {"taints": [TAINT]}})
+        self.simulation.start()
+        self.simulation.clock.advance(3600)
+
+    def add_pod(self, *tolerations):
+        spec = {"containers": [], "nodeName": "w1", "tolerations": list(tolerations)}
+        self.simulation.world.put("pods", {"metadata": {"name": "a", "namespace": "default"}, "spec": spec})
+
+    def set_taints(self, *taints):
+        self.simulation.world.edit("nodes", "w1", {"spec": {"taints": list(taints)}})
+
+    def actions_after(self, seconds):
+        self.simulation.clock.advance(seconds)
+        for informer in self.simulation.caches.found.values():
+            informer.relist()
+        return asyncio.run(self.simulation.controllers[0].compute_actions("default/a", None))
+
+
+def test_a_toleration_counts_from_the_pods_arrival_and_ends_in_an_eviction():
+    cluster = TaintedNode()
+    cluster.add_pod({"operator": "Exists", "tolerationSeconds": 30})
+    assert cluster.actions_after(0) == [RequeueAfter(30.0)]
+    cluster.set_taints({**TAINT, "key": "other"})
+    assert cluster.actions_after(20) == [RequeueAfter(10.0)]
+    event, mark, delete = cluster.actions_after(10)
+    assert isinstance(event, EmitEvent) and event.reason == "TaintManagerEviction"
     target = mark.patch["status"]["conditions"][-1]
     assert (target["type"], target["reason"]) == ("DisruptionTarget", "DeletionByTaintManager")
     assert isinstance(delete, Delete)
-    assert evict(tolerant({"operator": "Exists", "tolerationSeconds": 30}), [TAINT], NOW, NOW) == [RequeueAfter(20.0)]
-    assert evict(pod("a", deleting=True), [TAINT], NOW, NOW) == []
+
+
+def test_a_taint_that_is_tolerated_without_limit_does_not_run_down_the_next_one():
+    cluster = TaintedNode()
+    cluster.add_pod({"key": "k", "operator": "Exists"}, {"operator": "Exists", "tolerationSeconds": 30})
+    assert cluster.actions_after(0) == []
+    cluster.set_taints(TAINT, {**TAINT, "key": "other"})
+    assert cluster.actions_after(100) == [RequeueAfter(30.0)]
+    cluster.set_taints(TAINT)
+    (cancelled,) = cluster.actions_after(20)
+    assert cancelled.message == "Cancelling deletion of Pod default/a"
+    cluster.set_taints({**TAINT, "key": "other"})
+    assert cluster.actions_after(0) == [RequeueAfter(30.0)]
 
 
 def test_subnets_are_unique_and_reused_after_release():

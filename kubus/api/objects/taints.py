@@ -1,0 +1,21 @@
+"""Match tolerations against taints. Pods tolerate the taints of Nodes, and ResourceClaims those of devices."""
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+Object = Mapping[str, Any]
+
+
+def tolerates(toleration: Object, taint: Object) -> bool:
+    """Return whether a toleration matches a taint. An empty key or effect matches any, and Equal is the default."""
+    if any(toleration.get(name) and toleration[name] != taint.get(name) for name in ("effect", "key")):
+        return False
+    operator = toleration.get("operator") or "Equal"
+    if operator == "Equal":
+        return (toleration.get("value") or "") == (taint.get("value") or "")
+    return operator == "Exists"
+
+
+def is_tolerated(taint: Object, tolerations: Iterable[Object] | None) -> bool:
+    """Return whether any of the tolerations matches a taint."""
+    return any(tolerates(toleration, taint) for toleration in tolerations or ())
