@@ -17,12 +17,13 @@ from typing import Any
 from prometheus_client import Counter, Gauge, Histogram
 
 from kubus.actors.scheduler.binding import BindingError, bind, unschedulable_status_patch
-from kubus.actors.scheduler.claims import device_claims, volumes
+from kubus.actors.scheduler.claims import device_claims
 from kubus.actors.scheduler.claims.device_binding import ResourceClaimBinder
 from kubus.actors.scheduler.claims.extended_resources import extended_claim_status
-from kubus.actors.scheduler.claims.pvc_binding import PVC_RESOURCE, PvcBinder
+from kubus.actors.scheduler.claims.pvc_binding import PvcBinder
 from kubus.actors.scheduler.core import SCHEDULER_NAME, SchedulerCore
 from kubus.actors.scheduler.decisions import SCHEDULER_ERROR, UNSCHEDULABLE, BindDecision, NotScheduledDecision
+from kubus.actors.scheduler.filters import claim_conflicts
 from kubus.actors.scheduler.preemption.victim_deletion import VictimDeleter
 from kubus.api.client import ApiClient
 from kubus.api.client.election import LeaderElector, NotLeader
@@ -31,6 +32,7 @@ from kubus.api.config import cluster_config_from_settings
 from kubus.api.errors import ApiError
 from kubus.api.meta import key_of
 from kubus.api.objects.attachments import ATTACHMENTS
+from kubus.api.objects.volume_matching import CLAIMS, CLASSES, VOLUMES, claim_key
 from kubus.bus import BusError
 from kubus.runtime.actor import Actor, Setup
 from kubus.runtime.informer import Informer
@@ -130,17 +132,19 @@ class SchedulerActor(Actor):
     def _make_volume_informers(self) -> list[Informer]:
         view = self.core.volumes
         handlers: dict[str, Callable[[str, Object | None], None]] = {
-            PVC_RESOURCE: view.claim_changed,
-            "persistentvolumes": view.volume_changed,
-            "storageclasses.storage.k8s.io": view.class_changed,
+            CLAIMS: view.claim_changed,
+            VOLUMES: view.volume_changed,
+            CLASSES: view.class_changed,
+            "csidrivers.storage.k8s.io": view.driver_changed,
+            "csistoragecapacities.storage.k8s.io": view.capacity_changed,
         }
         informers = []
         for resource, handler in handlers.items():
             informer = Informer(self.api.source(resource), name=resource, log=self.log, clock=self.clock)
             informer.on_change(functools.partial(self._on_storage_event, handler))
             informers.append(informer)
-        claims, volumes, _ = informers
-        claims.on_change(lambda key, old, new: self._claims.on_object_changed(PVC_RESOURCE, key))
+        claims, volumes, *_ = informers
+        claims.on_change(lambda key, old, new: self._claims.on_object_changed(CLAIMS, key))
         volumes.on_change(self._notify_claim_of_volume_change)
         limits = self.core.volume_limits
         claims.on_change(lambda key, old, new: limits.claim_changed(key))
@@ -191,9 +195,9 @@ class SchedulerActor(Actor):
         self._wake.set()
 
     def _notify_claim_of_volume_change(self, key: str, old: Object | None, new: Object | None) -> None:
-        reference = (new or {}).get("spec", {}).get("claimRef")
-        if reference:
-            self._claims.on_object_changed(PVC_RESOURCE, f"{reference.get('namespace')}/{reference.get('name')}")
+        self._claims.on_object_changed(VOLUMES, key)
+        if new is not None:
+            self._claims.on_object_changed(CLAIMS, claim_key(new))
 
     def _make_metrics(self) -> None:
         registry = self.metrics
@@ -216,6 +220,7 @@ class SchedulerActor(Actor):
 
     def _on_node(self, key: str, old: Object | None, new: Object | None) -> None:
         self.core.node_changed(old, new, self.clock.monotonic())
+        self._claims.on_object_changed("nodes", key)
         self._wake.set()
 
     def _on_namespace(self, key: str, old: Object | None, new: Object | None) -> None:
@@ -281,7 +286,7 @@ class SchedulerActor(Actor):
 
     async def _bind_claims_then_pod(self, decision: BindDecision) -> None:
         """Bind the Pod's volumes and devices, then the Pod. The long wait does not occupy a binding slot."""
-        plugin = volumes.NAME
+        plugin = claim_conflicts.NAME
         try:
             self.elector.fence()
             if decision.claims:

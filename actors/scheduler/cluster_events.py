@@ -3,13 +3,14 @@
 from typing import Any
 
 NODE_ADDED = "NodeAdded"
+NODE_DELETED = "NodeDeleted"
 NODE_ALLOCATABLE_CHANGED = "NodeAllocatableChanged"
 NODE_LABEL_CHANGED = "NodeLabelChanged"
 NODE_TAINT_CHANGED = "NodeTaintChanged"  # taints or spec.unschedulable
 POD_ADDED = "AssignedPodAdded"
 POD_UPDATED = "AssignedPodUpdated"
 POD_DELETED = "AssignedPodDeleted"
-VOLUMES_CHANGED = "VolumesChanged"  # a PersistentVolumeClaim, PersistentVolume or StorageClass changed
+VOLUMES_CHANGED = "VolumesChanged"  # a claim, volume, StorageClass, CSIDriver or CSIStorageCapacity changed
 VOLUME_LIMITS_CHANGED = "VolumeLimitsChanged"  # the limits in a CSINode changed
 VOLUME_DETACHED = "VolumeDetached"  # a VolumeAttachment was deleted
 RESOURCE_SLICE_CHANGED = "DevicesOffered"  # a ResourceSlice changed

@@ -15,14 +15,14 @@ from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.cache.cache import Cache, build_placed_pod
 from kubus.actors.scheduler.cache.node_info import has_same_scheduling_fields, node_info
 from kubus.actors.scheduler.cache.node_volumes import VolumeRequest
-from kubus.actors.scheduler.claims import device_claims, lost_node_volumes, volume_restrictions, volumes
+from kubus.actors.scheduler.claims import device_claims, lost_node_volumes, volume_restrictions
 from kubus.actors.scheduler.claims.device_claims import ResourceClaimCache, claim_keys, claim_statuses
 from kubus.actors.scheduler.claims.extended_resources import device_classes_by_resource
 from kubus.actors.scheduler.claims.lost_node_volumes import LostNodeVolumeGuard
 from kubus.actors.scheduler.claims.pod_devices import CANNOT_ALLOCATE_MESSAGE, PodDevices, Reservation
 from kubus.actors.scheduler.claims.volume_limits import VolumeLimits
 from kubus.actors.scheduler.claims.volume_restrictions import PvcUsageIndex
-from kubus.actors.scheduler.claims.volumes import StorageCache, node_name_term, pvc_keys_of_pod, with_node_affinity
+from kubus.actors.scheduler.claims.volumes import StorageCache
 from kubus.actors.scheduler.decisions import (
     SCHEDULER_ERROR,
     SCHEDULING_GATED,
@@ -33,8 +33,10 @@ from kubus.actors.scheduler.decisions import (
 )
 from kubus.actors.scheduler.devices.requests import AllocationError
 from kubus.actors.scheduler.diagnosis import Diagnosis, diagnose
-from kubus.actors.scheduler.filters import ALL_FILTERS, node_resources_fit
+from kubus.actors.scheduler.filters import ALL_FILTERS, claim_conflicts, node_resources_fit
+from kubus.actors.scheduler.filters.node_matching import matching_nodes
 from kubus.actors.scheduler.plans import NO_FEASIBLE_NODE, NodeRankingCache
+from kubus.actors.scheduler.pod_info.node_selector import node_name_term
 from kubus.actors.scheduler.pod_info.requirements import Requirements, compile_requirements, requirements_cache_key
 from kubus.actors.scheduler.preemption.budgets import DisruptionBudgets
 from kubus.actors.scheduler.preemption.candidates import suitable_nodes
@@ -42,6 +44,7 @@ from kubus.actors.scheduler.preemption.nominations import Nomination, Nomination
 from kubus.actors.scheduler.preemption.preemption import Preemption
 from kubus.actors.scheduler.queue import SchedulingQueue
 from kubus.api.objects.held_resources import held_spec
+from kubus.api.objects.volume_matching import claim_keys_of_pod
 from kubus.runtime.process.cpu_limit import CpuLimit, CpuLimitExceededError, uninterrupted
 
 SCHEDULER_NAME = "default-scheduler"
@@ -57,12 +60,12 @@ class SchedulerCore:
     def __init__(self, seed: int) -> None:
         self.arrays = NodeArrays()
         self.cache = Cache(self.arrays)
-        self.volumes = StorageCache()
+        self.volumes = StorageCache(self.arrays)
         self.device_claims = ResourceClaimCache()
         self._claim_users = PvcUsageIndex()
         self.volume_limits = VolumeLimits(self.cache, self.volumes, self._claim_users)
         self._lost_volumes = LostNodeVolumeGuard(self.volumes)
-        claim_plugins = (volumes, volume_restrictions, lost_node_volumes, device_claims)
+        claim_plugins = (volume_restrictions, lost_node_volumes, device_claims)
         about_claims = {module.NAME: module.EVENTS for module in claim_plugins}
         self.queue = SchedulingQueue({f.NAME: f.EVENTS for f in ALL_FILTERS} | about_claims)
         self.budgets = DisruptionBudgets()
@@ -82,6 +85,7 @@ class SchedulerCore:
                 self._nominations.forget_node(old["metadata"]["name"])
                 self.cache.remove_node(old["metadata"]["name"])
                 self._lost_volumes.on_node_changed(old["metadata"]["name"], None)
+                self.queue.requeue_for_event(cluster_events.NODE_DELETED, now_s)
             return
         if old is not None and has_same_scheduling_fields(old, new):
             return
@@ -160,12 +164,12 @@ class SchedulerCore:
 
     def binding_acknowledged(self, key: str, now_s: float) -> None:
         """Record that the API server bound the Pod. The Pod stays assumed until the watch confirms it."""
-        self.volumes.forget_selected_node(key)
+        self.volumes.release(key)
         self.cache.on_binding_acknowledged(key, now_s)
 
     def binding_failed(self, key: str, now_s: float) -> None:
         """Release the resources assumed for a Pod whose binding failed, and requeue it with backoff."""
-        self.volumes.forget_selected_node(key)
+        self._release_volumes(key, now_s)
         if self.cache.forget_assumed_pod(key):
             self._claim_users.remove_pod(key)
             self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
@@ -206,30 +210,30 @@ class SchedulerCore:
 
     def _schedule_pod(self, key: str, pod: Object, now_s: float) -> Decision:
         """Choose a node for the Pod. The CPU limit is lifted before any state is changed."""
-        placement = self.volumes.add_volume_constraints(pod)
+        placement = self.volumes.evaluate_claims(pod)
         if placement.why:
-            return self._mark_unschedulable(key, pod, volumes.NAME, placement.why, now_s)
-        if (claims := pvc_keys_of_pod(pod)) and (
+            return self._mark_unschedulable(key, pod, claim_conflicts.NAME, placement.why, now_s)
+        if (claims := claim_keys_of_pod(pod)) and (
             why := self._lost_volumes.conflict_reason(pod, self._claim_users.pods_using_claims(claims))
         ):
             return self._mark_unschedulable(key, pod, lost_node_volumes.NAME, why, now_s)
-        devices = None
+        devices, conflicts = None, placement.conflicts
         classes = device_classes_by_resource(pod, self.device_claims.allocator.classes)
         if classes or pod["spec"].get("resourceClaims"):
-            devices = self.device_claims.resolve_pod_claims(placement.pod, classes, self.arrays)
+            devices = self.device_claims.resolve_pod_claims(pod, classes, self.arrays)
             with uninterrupted():
                 self.device_claims.register_waiter(key, claim_keys(pod))
             if devices.why:
                 return self._mark_unschedulable(key, pod, device_claims.NAME, devices.why, now_s)
-            placement = placement._replace(pod=devices.pod)
-        requirements = self._requirements_of(placement.pod, self.volume_limits.volume_request_for_pod(pod))
+            for terms in devices.node_terms:
+                conflicts = self._with_devices_only_on(terms, conflicts)
+        requirements = self._requirements_of(devices.pod if devices else pod, self.volume_limits.volume_request_for_pod(pod), conflicts)
         nominated_node = ""
         if len(self._nominations):
             with uninterrupted():
                 self._nominations.apply_reservations_for_pod(key, pod["spec"].get("priority") or 0)
             nominated_node = self._nominations.nominated_node(key)
-        single_pod_claims = self.volumes.read_write_once_pod_claims(pod)
-        if single_pod_claims and (holders := self._claim_users.pods_using_claims(single_pod_claims)):
+        if claims and (holders := self._claim_users.pods_using_claims(self.volumes.read_write_once_pod_claims(claims))):
             count = len(self.arrays)
             why = f"0/{count} nodes are available: {count} {volume_restrictions.READ_WRITE_ONCE_POD_CONFLICT_MESSAGE}."
             refused = Diagnosis(why, frozenset({volume_restrictions.NAME}))
@@ -244,10 +248,10 @@ class SchedulerCore:
             return self._handle_insufficient_devices(key, pod, devices, requirements, now_s)
         if row == NO_FEASIBLE_NODE:
             refused = self._plans.diagnose_failure(requirements)
-            if placement.pod is not pod:
-                missing = self.volumes.missing_data_message(pod, self._any_node_has_label)
+            if claims:
+                missing = self.volumes.missing_data_message(claims, self._any_node_has_label)
                 message = f"{refused.message} {missing}." if missing else refused.message
-                refused = Diagnosis(message, refused.plugins | {volumes.NAME})
+                refused = Diagnosis(message, refused.plugins | {claim_conflicts.NAME})
             return self._try_preemption(key, pod, requirements, refused, now_s)
         self._limit.lift()
         node = self.arrays.names[row]
@@ -261,20 +265,22 @@ class SchedulerCore:
             requirements = self._requirements_of(pod, requirements.volumes)  # account for the extended resources too
         self.cache.assume(key, build_placed_pod(pod, node, requirements, self.volume_limits.volumes_of(pod)))
         self._claim_users.add_pod(key, pod)
-        if placement.unbound:
-            self.volumes.record_selected_node(placement.unbound, key, node)
+        choices = placement.choices(row) if placement.unbound else ()
+        if choices:
+            self.volumes.assume(key, node, choices)
         if devices is None:
-            return BindDecision(key, pod, node, placement.unbound)
+            return BindDecision(key, pod, node, choices)
         self.device_claims.add_pending_allocations(devices.reservations())
-        return BindDecision(
-            key,
-            pod,
-            node,
-            placement.unbound,
-            devices.reservations(),
-            devices.claim_to_create(),
-            devices.extended_resource_claim_status(),
-        )
+        return BindDecision(key, pod, node, choices, devices.reservations(), devices.claim_to_create(), devices.extended_resource_claim_status())
+
+    def _with_devices_only_on(self, terms: list[Object], conflicts: bytes) -> bytes:
+        elsewhere = matching_nodes(self.arrays, None) & ~matching_nodes(self.arrays, terms)
+        return claim_conflicts.with_conflict(conflicts, elsewhere, claim_conflicts.NO_DEVICES)
+
+    def _release_volumes(self, key: str, now_s: float) -> None:
+        """Offer the volumes that were chosen for a Pod to other Pods, because the Pod will not be bound."""
+        if self.volumes.release(key):
+            self.volumes_changed(now_s)
 
     def _any_node_has_label(self, key: str) -> bool:
         return any(key in info.labels for info in self.arrays.infos.values())
@@ -327,21 +333,20 @@ class SchedulerCore:
         devices.
         """
         refused = diagnose(self.arrays, requirements, CANNOT_ALLOCATE_MESSAGE)
-        plugins = refused.plugins | {volumes.NAME, device_claims.NAME}
+        plugins = refused.plugins | {claim_conflicts.NAME, device_claims.NAME}
         refused = refused._replace(
             plugins=plugins | ({node_resources_fit.NAME} if devices.has_extended_resources else set())
         )
         idle = devices.claims_to_deallocate(self.arrays.infos)
         if not idle and devices.on_plugins is not None:
-            requirements = self._requirements_of(devices.on_plugins, requirements.volumes)
+            requirements = self._requirements_of(devices.on_plugins, requirements.volumes, requirements.claim_conflicts)
         elif not idle and devices.needs_devices:
             nodes: list[str] = []
             if self.cache.has_pod_below_priority(pod["spec"].get("priority") or 0):
                 rows = suitable_nodes(self.arrays, requirements).nonzero()[0].tolist()
                 nodes = devices.nodes_with_devices(rows, self.arrays.infos, self._random)
-            requirements = self._requirements_of(
-                with_node_affinity(devices.pod, [[node_name_term(nodes)]]), requirements.volumes
-            )
+            conflicts = self._with_devices_only_on([node_name_term(nodes)], requirements.claim_conflicts)
+            requirements = self._requirements_of(devices.pod, requirements.volumes, conflicts)
         if not idle:
             return self._try_preemption(key, pod, requirements, refused, now_s)
         self._limit.lift()
@@ -364,17 +369,19 @@ class SchedulerCore:
         self._nominations.put(key, nomination)
         return displaced
 
-    def _requirements_of(self, pod: Object, volumes: VolumeRequest | None = None) -> Requirements:
+    def _requirements_of(
+        self, pod: Object, volumes: VolumeRequest | None = None, conflicts: bytes = b""
+    ) -> Requirements:
         pods = self.arrays.pods
-        digest = requirements_cache_key(pod, with_labels=bool(pods.anti_owners or pods.weight_owners), volumes=volumes)
+        digest = requirements_cache_key(pod, bool(pods.anti_owners or pods.weight_owners), volumes, conflicts)
         requirements = self._compiled.get(digest)
         if requirements is None:
-            requirements = self._compiled[digest] = compile_requirements(pod, volumes)
+            requirements = self._compiled[digest] = compile_requirements(pod, volumes, conflicts)
         return requirements
 
     def _on_pod_removed(self, key: str, now_s: float) -> None:
         self._remove_pending_pod(key, now_s)
-        self.volumes.forget_selected_node(key)
+        self._release_volumes(key, now_s)
         self._claim_users.remove_pod(key)
         self._lost_volumes.on_pod_removed(key)
         if self.cache.remove(key) is not None:

@@ -5,6 +5,7 @@ from typing import Any
 
 from kubus.actors.scheduler.cache.cache import PlacedPod
 from kubus.actors.scheduler.claims.pod_devices import Reservation
+from kubus.actors.scheduler.claims.volumes import ClaimChoice
 
 UNSCHEDULABLE = "Unschedulable"
 SCHEDULING_GATED = "SchedulingGated"
@@ -26,7 +27,7 @@ class BindDecision:
     key: str
     pod: Object
     node: str
-    claims: tuple[str, ...] = ()
+    claims: tuple[ClaimChoice, ...] = ()
     devices: tuple[Reservation, ...] = ()
     made: Object | None = None
     note: Object | None = None

@@ -145,3 +145,13 @@ class Failure:
     reason: str
     message: str
     details: dict[str, Any] = field(default_factory=dict)
+
+
+def conditional_patch(
+    resource: str, obj: Object, changes: Object, subresource: str | None = None, **more: Any
+) -> Patch:
+    """Return a patch that is conditional on the object's UID and resourceVersion."""
+    metadata = obj["metadata"]
+    guard = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}
+    patch = {**changes, "metadata": {**(changes.get("metadata") or {}), **guard}}
+    return Patch(resource, metadata.get("namespace"), metadata["name"], patch, subresource, **more)

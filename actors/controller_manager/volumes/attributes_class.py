@@ -6,7 +6,7 @@ from typing import Any
 from kubus.actors.controller_manager.control_loop.actions import Action, Failure
 from kubus.actors.controller_manager.control_loop.controller import Controller
 from kubus.actors.controller_manager.volumes.persistent_volume.protection import reconcile_finalizer
-from kubus.actors.controller_manager.volumes.persistent_volume.storage import CLAIMS, VOLUMES
+from kubus.api.objects.volume_matching import CLAIMS, VOLUMES
 
 ATTRIBUTES_CLASSES = "volumeattributesclasses.storage.k8s.io"
 FINALIZER = "kubernetes.io/vac-protection"

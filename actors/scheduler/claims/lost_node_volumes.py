@@ -7,10 +7,11 @@ the node has been removed with its containers. CSI volumes are protected by the 
 
 from typing import Any
 
-from kubus.actors.scheduler.claims.volumes import StorageCache, pvc_keys_of_pod
+from kubus.actors.scheduler.claims.volumes import StorageCache
 from kubus.actors.scheduler.cluster_events import NODE_TAINT_CHANGED, POD_DELETED, VOLUMES_CHANGED
 from kubus.api.meta import get_condition
 from kubus.api.objects.disruption import DISRUPTION_TARGET
+from kubus.api.objects.volume_matching import claim_keys_of_pod
 
 NAME = "LostNodeVolumes"
 EVENTS = frozenset({POD_DELETED, NODE_TAINT_CHANGED, VOLUMES_CHANGED})
@@ -38,7 +39,7 @@ class LostNodeVolumeGuard:
             self._lost.discard(name)
 
     def on_pod_assigned(self, key: str, pod: Object) -> None:
-        if pvc_keys_of_pod(pod):
+        if claim_keys_of_pod(pod):
             self._users[key] = pod
 
     def on_pod_removed(self, key: str) -> None:
@@ -46,10 +47,14 @@ class LostNodeVolumeGuard:
 
     def conflict_reason(self, pod: Object, users: frozenset[str]) -> str:
         """Return why a Pod has to wait, or an empty string. `users` are the keys of the Pods that share its claims."""
-        exclusive = {key for key in pvc_keys_of_pod(pod) if self._is_single_node_local_claim(key)}
+        exclusive = {key for key in claim_keys_of_pod(pod) if self._is_single_node_local_claim(key)}
         for key in sorted(users):
             user = self._users.get(key)
-            if user is not None and self._is_on_lost_node(user) and (claims := exclusive & set(pvc_keys_of_pod(user))):
+            if (
+                user is not None
+                and self._is_on_lost_node(user)
+                and (claims := exclusive & set(claim_keys_of_pod(user)))
+            ):
                 claim, node = min(claims).partition("/")[2], user["spec"]["nodeName"]
                 return f'persistentvolumeclaim "{claim}" may still be in use by pod {key} on the lost node {node}'
         return ""

@@ -6,7 +6,6 @@ from typing import Any, NamedTuple
 
 from kubus.actors.scheduler.cache.node_info import NodeInfo
 from kubus.actors.scheduler.claims.extended_resources import ExtendedResources
-from kubus.actors.scheduler.claims.volumes import with_node_affinity
 from kubus.actors.scheduler.devices.allocator import AllocationAttempt, AllocationOutcome
 from kubus.actors.scheduler.devices.requests import AllocationError
 from kubus.actors.scheduler.plans import NO_FEASIBLE_NODE
@@ -47,8 +46,8 @@ class PodDevices:
         extended: ExtendedResourceClaim | None = None,
     ) -> None:
         selectors = [selector for claim in claims.values() if (selector := _node_selector(claim))]
-        terms = [selector.get("nodeSelectorTerms") or [] for selector in selectors]
-        self.pod = with_node_affinity(pod, terms) if terms else pod
+        self.node_terms = [selector.get("nodeSelectorTerms") or [] for selector in selectors]  # of allocated claims
+        self.pod = pod
         self.on_plugins: Object | None = None  # the Pod as filtered on nodes that advertise its extended resources
         if extended is not None:
             others = extended.resources.pod_without_extended_requests(self.pod)

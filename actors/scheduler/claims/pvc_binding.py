@@ -1,33 +1,46 @@
 """Gets a Pod's PersistentVolumeClaims (PVCs) bound before the Pod is, like kube-scheduler's VolumeBinding plugin.
 
-The chosen node is written to each PVC's selected-node annotation. The volume binder or an external provisioner then
-provides the volume. If it cannot, it removes the annotation and the Pod is rescheduled. While the annotation is set,
-all Pods that use the PVC go to that node, even after a leader change.
+An existing volume gets a claimRef to its PVC, and the volume binder completes the binding. For a new volume, the chosen
+node is written to the PVC's selected-node annotation. If the provisioner cannot create the volume there, it removes the
+annotation and the Pod is rescheduled. Both writes also direct other Pods that use the PVC, even after a leader change.
 """
 
 import asyncio
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 from kubus.actors.scheduler.binding import BindingError
 from kubus.actors.scheduler.claims.change_notifier import ChangeNotifier
-from kubus.actors.scheduler.claims.volumes import (
-    SELECTED_NODE_ANNOTATION,
-    StorageCache,
-    is_unused_local_volume,
-    selected_node,
-)
+from kubus.actors.scheduler.claims.volumes import ClaimChoice, StorageCache, is_unused_local_volume
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 from kubus.api.meta import split_key
 from kubus.api.objects.local_volumes import is_local, is_pinned_to_nodes, last_seen_nodes
 from kubus.api.objects.node_selector import matches_selector
+from kubus.api.objects.volume_matching import (
+    CLAIMS,
+    SELECTED_NODE,
+    VOLUMES,
+    binding_patch,
+    is_bound,
+    is_bound_to,
+    is_deleting,
+    matching_volumes,
+    node_affinity_of,
+    selected_node,
+)
 
 BIND_TIMEOUT_S = 600.0  # for all PVCs of a Pod, as in kube-scheduler; the Pod is then rescheduled
-BIND_COMPLETED_ANNOTATION = "pv.kubernetes.io/bind-completed"
-PVC_RESOURCE = "persistentvolumeclaims"
 
 Object = dict[str, Any]
+
+
+class _Written(NamedTuple):
+    """A PVC and its existing volume, if one was chosen, as they were after the scheduler's writes."""
+
+    choice: ClaimChoice
+    claim: Object
+    volume: Object | None
 
 
 class PvcBinder:
@@ -46,57 +59,78 @@ class PvcBinder:
         self._node_of = node_of
         self.changes = ChangeNotifier()
 
-    async def bind(self, key: str, pod: Object, node: str, claims: tuple[str, ...]) -> None:
+    async def bind(self, key: str, pod: Object, node: str, choices: tuple[ClaimChoice, ...]) -> None:
         """Wait until all PVCs are bound for the node. Raises BindingError, or BusError if the outcome is unknown."""
-        with self.changes.subscribe(("pods", key), *((PVC_RESOURCE, claim) for claim in claims)) as changed:
+        awaited = {("pods", key), ("nodes", node), *((CLAIMS, one.claim) for one in choices)}
+        with self.changes.subscribe(*awaited, *((VOLUMES, one.volume) for one in choices if one.volume)) as changed:
             try:
                 async with asyncio.timeout(BIND_TIMEOUT_S):
-                    written = {claim: await self._set_selected_node(claim, node) for claim in claims}
-                    while not self._are_all_claims_bound(written, key, pod, node):
+                    written = [await self._write(choice, node) for choice in choices]
+                    while not self._are_bound(written, key, pod, node):
                         await changed.wait()
                         changed.clear()
             except TimeoutError:
-                names = ", ".join(claims)
+                names = ", ".join(choice.claim for choice in choices)
                 raise BindingError(f"binding volumes: {names} not bound within {BIND_TIMEOUT_S:.0f} s") from None
+            except ApiError as error:
+                raise BindingError(f"binding volumes: {error.message}") from error
 
     def on_object_changed(self, resource: str, key: str) -> None:
-        """Wake the bindings that are waiting for this Pod or PersistentVolumeClaim to change."""
+        """Wake the bindings that are waiting for this Pod, Node, PVC or PersistentVolume to change."""
         self.changes.notify(resource, key)
 
-    async def _set_selected_node(self, key: str, node: str) -> Object:
-        """Set the PVC's selected-node annotation if necessary, and return the updated PVC."""
-        claim = self._view.get_claim(key)
+    async def _write(self, choice: ClaimChoice, node: str) -> _Written:
+        claim = self._view.get_claim(choice.claim)
         if claim is None:
-            raise _pvc_not_found_error(key)
-        if not self._needs_node(claim) or selected_node(claim) == node:
-            return claim
-        namespace, name = split_key(key)
-        patch = {"metadata": {"uid": claim["metadata"]["uid"], "annotations": {SELECTED_NODE_ANNOTATION: node}}}
-        try:
-            return await self._api.patch(PVC_RESOURCE, name, patch, namespace)
-        except ApiError as error:
-            raise BindingError(f"binding volumes: {error.message}") from error
+            raise _not_found(choice.claim)
+        volume = await self._reserve_volume(claim, choice.volume) if choice.volume else None
+        if choice.needs_node and self._needs_node(claim) and selected_node(claim) != node:
+            namespace, name = split_key(choice.claim)
+            patch = {"metadata": {"uid": claim["metadata"]["uid"], "annotations": {SELECTED_NODE: node}}}
+            claim = await self._api.patch(CLAIMS, name, patch, namespace)
+        return _Written(choice, claim, volume)
 
-    def _are_all_claims_bound(self, written: dict[str, Object], key: str, pod: Object, node: str) -> bool:
-        found = self._pod_of(key)
-        if found is None or found["metadata"]["uid"] != pod["metadata"]["uid"] or _is_deleting(found):
+    async def _reserve_volume(self, claim: Object, name: str) -> Object:
+        """Set a volume's claimRef to the PVC, and return the updated volume."""
+        volume = self._view.get_volume(name)
+        if volume is not None and is_bound_to(volume, claim):
+            return volume
+        if volume is None or not matching_volumes(claim, [volume]):
+            raise BindingError(f'binding volumes: pv "{name}" is no longer available')
+        try:
+            return await self._api.patch(VOLUMES, name, binding_patch(claim, volume))
+        except ApiError as error:
+            # Another Pod that uses the PVC may have made the same write.
+            if error.reason == "Conflict" and is_bound_to(volume := await self._api.get(VOLUMES, name), claim):
+                return volume
+            raise
+
+    def _are_bound(self, written: list[_Written], key: str, pod: Object, name: str) -> bool:
+        found, node = self._pod_of(key), self._node_of(name)
+        if found is None or found["metadata"]["uid"] != pod["metadata"]["uid"] or is_deleting(found):
             raise BindingError(f"binding volumes: pod {key} is gone")
-        states = [self._is_bound(claim, since["metadata"], node) for claim, since in written.items()]
+        if node is None:
+            raise BindingError(f'binding volumes: node "{name}" not found')
+        states = [self._is_bound(one, node) for one in written]
         return all(states)
 
-    def _is_bound(self, key: str, since: Object, node: str) -> bool:
+    def _is_bound(self, written: _Written, node: Object) -> bool:
         """Return whether the PVC is bound. Raises BindingError if it cannot get a volume for this node."""
+        key = written.choice.claim
         claim = self._view.get_claim(key)
-        if claim is None or claim["metadata"]["uid"] != since["uid"] or _is_deleting(claim):
-            raise _pvc_not_found_error(key)
-        if int(claim["metadata"]["resourceVersion"]) < int(since["resourceVersion"]):
-            return False  # the cache does not have the annotation yet
-        name = claim["spec"].get("volumeName")
+        if claim is None or claim["metadata"]["uid"] != written.claim["metadata"]["uid"] or is_deleting(claim):
+            raise _not_found(key)
+        if _is_older(claim, written.claim):
+            return False
+        if written.volume is not None:
+            volume = self._view.get_volume(written.choice.volume)
+            if volume is not None and _is_older(volume, written.volume):
+                return False
+            if volume is None or not is_bound_to(volume, claim):
+                raise BindingError(f'binding volumes: ClaimRef got reset for pv "{written.choice.volume}"')
         if not self._needs_node(claim):
-            return BIND_COMPLETED_ANNOTATION in (
-                claim["metadata"].get("annotations") or {}
-            ) and self._is_volume_usable_on_node(name, node)
-        if selected_node(claim) != node:
+            return is_bound(claim) and self._is_usable(claim["spec"]["volumeName"], node)
+        if written.choice.needs_node and selected_node(claim) != node["metadata"]["name"]:
             raise BindingError(f'binding volumes: provisioning failed for PVC "{split_key(key)[1]}"')
         return False
 
@@ -106,20 +140,20 @@ class PvcBinder:
         volume = self._view.get_volume(name) if name else None
         return not name or (volume is not None and is_unused_local_volume(volume))
 
-    def _is_volume_usable_on_node(self, name: str, node: str) -> bool:
-        volume, found = self._view.get_volume(name), self._node_of(node)
+    def _is_usable(self, name: str, node: Object) -> bool:
+        volume, node_name = self._view.get_volume(name), node["metadata"]["name"]
         if volume is None:
             return False  # the PersistentVolume watch may lag behind
-        if found is None or not matches_selector((volume["spec"].get("nodeAffinity") or {}).get("required"), found):
-            raise BindingError(f'binding volumes: pv "{name}" node affinity doesn\'t match node "{node}"')
-        if is_local(volume) and is_pinned_to_nodes(volume) and node not in last_seen_nodes(volume):
-            raise BindingError(f'binding volumes: pv "{name}" is not stored on node "{node}"')
+        if not matches_selector(node_affinity_of(volume), node):
+            raise BindingError(f'binding volumes: pv "{name}" node affinity doesn\'t match node "{node_name}"')
+        if is_local(volume) and is_pinned_to_nodes(volume) and node_name not in last_seen_nodes(volume):
+            raise BindingError(f'binding volumes: pv "{name}" is not stored on node "{node_name}"')
         return True
 
 
-def _is_deleting(obj: Object) -> bool:
-    return "deletionTimestamp" in obj["metadata"]
+def _is_older(cached: Object, written: Object) -> bool:
+    return int(cached["metadata"]["resourceVersion"]) < int(written["metadata"]["resourceVersion"])
 
 
-def _pvc_not_found_error(key: str) -> BindingError:
+def _not_found(key: str) -> BindingError:
     return BindingError(f'binding volumes: persistentvolumeclaim "{split_key(key)[1]}" not found')

@@ -11,7 +11,8 @@ from typing import Any, NamedTuple
 from kubus.actors.scheduler.cache.cache import Cache
 from kubus.actors.scheduler.cache.node_volumes import Volume, VolumeRequest
 from kubus.actors.scheduler.claims.volume_restrictions import PvcUsageIndex
-from kubus.actors.scheduler.claims.volumes import StorageCache, pvc_keys_of_pod
+from kubus.actors.scheduler.claims.volumes import StorageCache
+from kubus.api.objects.volume_matching import claim_keys_of_pod, storage_class_name
 
 Object = dict[str, Any]
 
@@ -34,7 +35,7 @@ class VolumeLimits:
 
     def volumes_of(self, pod: Object) -> tuple[Volume, ...]:
         """Return the CSI volumes that a Pod uses or will use."""
-        return self._csi_volumes_of_claims(pvc_keys_of_pod(pod)) if self._limits else ()
+        return self._csi_volumes_of_claims(claim_keys_of_pod(pod)) if self._limits else ()
 
     def volume_request_for_pod(self, pod: Object) -> VolumeRequest | None:
         return self._cache.arrays.volumes.build_volume_request(self.volumes_of(pod)) if self._limits else None
@@ -122,7 +123,7 @@ class VolumeLimits:
         if volume is not None:
             source = volume["spec"].get("csi")
             return Volume(source["driver"], source["volumeHandle"]) if source else None
-        storage_class = self._view.storage_class(claim["spec"].get("storageClassName") or "")
+        storage_class = self._view.storage_class(storage_class_name(claim))
         return Volume(storage_class["provisioner"], f"of claim {key}") if storage_class is not None else None
 
 

@@ -7,8 +7,8 @@ PVCs of placed Pods are tracked, because a PVC may reach the cache after its Pod
 from collections.abc import Iterable
 from typing import Any
 
-from kubus.actors.scheduler.claims.volumes import pvc_keys_of_pod
 from kubus.actors.scheduler.cluster_events import POD_DELETED, VOLUMES_CHANGED
+from kubus.api.objects.volume_matching import claim_keys_of_pod
 
 NAME = "VolumeRestrictions"
 EVENTS = frozenset({POD_DELETED, VOLUMES_CHANGED})
@@ -26,7 +26,7 @@ class PvcUsageIndex:
 
     def add_pod(self, key: str, pod: Object) -> None:
         """Record the PersistentVolumeClaims of an assumed or bound Pod."""
-        claims = pvc_keys_of_pod(pod)
+        claims = claim_keys_of_pod(pod)
         if not claims and key not in self._claims:
             return
         self.remove_pod(key)

@@ -1,53 +1,99 @@
-"""Scheduling constraints from a Pod's PersistentVolumeClaims (PVCs), like kube-scheduler's VolumeBinding plugin.
+"""Finds the nodes that can provide all of a Pod's volumes, like kube-scheduler's VolumeBinding and VolumeZone plugins.
 
-A bound PVC restricts the Pod to the nodes that can access its volume. A WaitForFirstConsumer PVC restricts it to the
-nodes of matching volumes, or to the StorageClass's allowedTopologies. So does an unused volume of the default
-StorageClass, which is created on its first Pod's machine. An unbound Immediate PVC keeps the Pod pending.
+A bound PersistentVolumeClaim (PVC) restricts the Pod to the nodes that match its volume's node affinity and zone
+labels. On each node, every WaitForFirstConsumer PVC needs either a matching volume of its own, or a provisioner that
+has the topology and the capacity to create one. Any other unbound PVC keeps the Pod pending. An unused volume of the
+default StorageClass is created on its first Pod's machine.
 
-The restrictions are added to a copy of the Pod's required node affinity, so filters need no volume logic. The
-node chosen for an unbound PVC is kept in memory until the binding finishes, and in the PVC's annotation afterwards.
-Other Pods that use the PVC go to the same node.
+The volume or node that is chosen for a PVC is kept in memory until the binding finishes. Afterwards, the volume's
+claimRef or the PVC's annotation records it. Other Pods that use the PVC follow that choice.
 """
 
-import itertools
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
-from kubus.actors.scheduler.cluster_events import VOLUMES_CHANGED
+import numpy as np
+
+from kubus.actors.scheduler.cache.arrays import NodeArrays
+from kubus.actors.scheduler.filters.claim_conflicts import NO_CAPACITY, NO_VOLUME, WRONG_NODE, WRONG_ZONE, with_conflict
+from kubus.actors.scheduler.filters.node_matching import matching_nodes
+from kubus.actors.scheduler.pod_info.node_selector import node_name_term
+from kubus.api.meta import is_controlled_by, key_of
 from kubus.api.objects import local_volumes
+from kubus.api.objects.volume_matching import (
+    LOST,
+    NO_PROVISIONER,
+    claim_ref_matches,
+    claims_of_pod,
+    is_bound,
+    is_deleting,
+    matching_volumes,
+    node_affinity_of,
+    phase_of,
+    requested_bytes,
+    selected_node,
+    storage_class_name,
+    waits_for_consumer,
+)
 from kubus.api.quantity import bytes_of
 
-NAME = "VolumeBinding"
-EVENTS = frozenset({VOLUMES_CHANGED})
-READ_WRITE_ONCE_POD = "ReadWriteOncePod"
-NO_PROVISIONER = "kubernetes.io/no-provisioner"
-SELECTED_NODE_ANNOTATION = "volume.kubernetes.io/selected-node"
-MAX_NODE_SELECTOR_TERMS = 256  # maximum number of terms in the combined node affinity; further combinations are dropped
+ONE_POD = "ReadWriteOncePod"
+ZONE, REGION = "topology.kubernetes.io/zone", "topology.kubernetes.io/region"
+# The labels that restrict a volume to zones, each with the Node label that replaces it if the Node lacks it.
+ZONE_LABELS = {
+    "failure-domain.beta.kubernetes.io/zone": ZONE,
+    "failure-domain.beta.kubernetes.io/region": REGION,
+    ZONE: ZONE,
+    REGION: REGION,
+}
+ZONE_SEPARATOR = "__"
 
 Object = dict[str, Any]
-NodeSelectorTerms = list[Object]
+Terms = list[Object]
+
+
+class ClaimChoice(NamedTuple):
+    """How an unbound PVC gets its volume. `volume` names an existing one. `needs_node` selects the Pod's node."""
+
+    claim: str
+    volume: str = ""
+    needs_node: bool = True
 
 
 class VolumePlacement(NamedTuple):
-    """A Pod with its volume constraints added, or the reason (`why`) that it must wait.
+    """The result of evaluating a Pod's PVCs on all nodes, or the reason (`why`) that the Pod must wait.
 
-    `unbound` has the namespace/name keys of the PersistentVolumeClaims that must be bound before the Pod is.
+    conflicts  the flags of `filters.claim_conflicts` for each row; empty if no node has a conflict
+    unbound    the keys of the PVCs that must be bound before the Pod is
+    matches    the existing volumes for these PVCs, each with the rows on which it is chosen
     """
 
-    pod: Object
     why: str = ""
+    conflicts: bytes = b""
     unbound: tuple[str, ...] = ()
+    matches: tuple[tuple[ClaimChoice, np.ndarray], ...] = ()
+
+    def choices(self, row: int) -> tuple[ClaimChoice, ...]:
+        """Return how each unbound PVC gets its volume on one node."""
+        matched = {choice.claim: choice for choice, rows in self.matches if rows[row]}
+        return tuple(matched.get(claim, ClaimChoice(claim)) for claim in self.unbound)
+
+
+UNRESTRICTED = VolumePlacement()
 
 
 class StorageCache:
-    """The scheduler's cache of PersistentVolumeClaims, PersistentVolumes and StorageClasses."""
+    """The scheduler's cache of PVCs, PersistentVolumes, StorageClasses, CSIDrivers and CSIStorageCapacities."""
 
-    def __init__(self) -> None:
+    def __init__(self, arrays: NodeArrays) -> None:
+        self._arrays = arrays
         self._claims: dict[str, Object] = {}
         self._volumes: dict[str, Object] = {}
         self._classes: dict[str, Object] = {}
-        self._claims_by_pod: dict[str, tuple[str, ...]] = {}  # assumed Pod -> the PVCs being bound for it
-        self._selected: dict[str, dict[str, str]] = {}  # PVC being bound -> Pod -> node
+        self._drivers: dict[str, Object] = {}
+        self._capacities: dict[str, Object] = {}
+        self._choices: dict[str, tuple[ClaimChoice, ...]] = {}  # by assumed Pod
+        self._selected: dict[str, dict[str, str]] = {}  # PVC -> assumed Pod -> its node
 
     def get_claim(self, key: str) -> Object | None:
         return self._claims.get(key)
@@ -58,216 +104,215 @@ class StorageCache:
     def storage_class(self, name: str) -> Object | None:
         return self._classes.get(name)
 
-    def record_selected_node(self, claims: tuple[str, ...], pod: str, node: str) -> None:
-        """Record the node chosen for a Pod and its unbound PersistentVolumeClaims."""
-        self._claims_by_pod[pod] = claims
-        for claim in claims:
-            self._selected.setdefault(claim, {})[pod] = node
-
-    def forget_selected_node(self, pod: str) -> None:
-        """Forget the node chosen for a Pod's PVCs after its binding has finished. Their annotations apply from now
-        on.
-        """
-        for claim in self._claims_by_pod.pop(pod, ()):
-            pods = self._selected[claim]
-            del pods[pod]
-            if not pods:
-                del self._selected[claim]
-
     def claim_changed(self, key: str, claim: Object | None) -> None:
-        _set_or_delete(self._claims, key, claim)
+        _store(self._claims, key, claim)
 
     def volume_changed(self, key: str, volume: Object | None) -> None:
-        _set_or_delete(self._volumes, key, volume)
+        _store(self._volumes, key, volume)
 
     def class_changed(self, key: str, storage_class: Object | None) -> None:
-        _set_or_delete(self._classes, key, storage_class)
+        _store(self._classes, key, storage_class)
 
-    def read_write_once_pod_claims(self, pod: Object) -> list[str]:
-        """Return the namespace/name keys of the Pod's ReadWriteOncePod claims."""
-        keys = pvc_keys_of_pod(pod)
-        return [
-            key
-            for key in keys
-            if READ_WRITE_ONCE_POD in (self._claims.get(key, {}).get("spec", {}).get("accessModes") or ())
-        ]
+    def driver_changed(self, key: str, driver: Object | None) -> None:
+        _store(self._drivers, key, driver)
 
-    def add_volume_constraints(self, pod: Object) -> VolumePlacement:
-        """Return the Pod with node affinity added for its PersistentVolumeClaims, or the reason why it must wait."""
-        names = pvc_names_of_pod(pod)
+    def capacity_changed(self, key: str, capacity: Object | None) -> None:
+        _store(self._capacities, key, capacity)
+
+    def assume(self, pod: str, node: str, choices: tuple[ClaimChoice, ...]) -> None:
+        """Reserve the volumes and the node that were chosen for a Pod's unbound PVCs."""
+        self._choices[pod] = choices
+        for choice in choices:
+            if choice.needs_node:
+                self._selected.setdefault(choice.claim, {})[pod] = node
+
+    def release(self, pod: str) -> bool:
+        """Forget a Pod's choices after its binding has finished or failed. Return whether it had any."""
+        choices = self._choices.pop(pod, ())
+        for choice in choices:
+            if choice.needs_node:
+                del self._selected[choice.claim][pod]
+                if not self._selected[choice.claim]:
+                    del self._selected[choice.claim]
+        return bool(choices)
+
+    def read_write_once_pod_claims(self, keys: Iterable[str]) -> list[str]:
+        """Return the keys of those PVCs that have the access mode ReadWriteOncePod."""
+        return [key for key in keys if ONE_POD in (self._claims.get(key, {}).get("spec", {}).get("accessModes") or ())]
+
+    def evaluate_claims(self, pod: Object) -> VolumePlacement:
+        """Evaluate all PVCs of a Pod on all nodes."""
+        names = claims_of_pod(pod)
         if not names:
-            return VolumePlacement(pod)
-        alternatives: list[NodeSelectorTerms] = []
-        unbound: list[str] = []
-        for name in names:
-            key = f"{pod['metadata']['namespace']}/{name}"
-            claim = self._claims.get(key)
+            return UNRESTRICTED
+        claims: list[Object] = []
+        for name, is_ephemeral in names.items():
+            claim = self._claims.get(f"{pod['metadata']['namespace']}/{name}")
             if claim is None:
-                return VolumePlacement(pod, f'persistentvolumeclaim "{name}" not found')
-            if "deletionTimestamp" in claim["metadata"]:
-                return VolumePlacement(pod, f'persistentvolumeclaim "{name}" is being deleted')
-            terms, why = self._node_terms_for_claim(key, claim)
-            if why:
-                return VolumePlacement(pod, why)
-            volume = self._volumes.get(claim["spec"].get("volumeName") or "")
-            more, why = self._local_volume_node_terms(key, claim, volume) if volume is not None else (None, "")
-            if why:
-                return VolumePlacement(pod, why)
-            alternatives += [each for each in (terms, more) if each is not None]
-            if volume is None or is_unused_local_volume(volume):
-                unbound.append(key)
-        return VolumePlacement(with_node_affinity(pod, alternatives) if alternatives else pod, unbound=tuple(unbound))
+                waiting = f'waiting for ephemeral volume controller to create the persistentvolumeclaim "{name}"'
+                return VolumePlacement(waiting if is_ephemeral else f'persistentvolumeclaim "{name}" not found')
+            if why := self._claim_unusable_reason(claim, pod if is_ephemeral else None):
+                return VolumePlacement(why)
+            claims.append(claim)
+        conflicts = np.zeros(self._arrays.size, dtype=np.uint8)
+        in_zone, unplaced = self._mask(None), []
+        for claim in filter(is_bound, claims):
+            volume = self._volumes[claim["spec"]["volumeName"]]
+            conflicts[~self._accessible_nodes(claim, volume)] |= WRONG_NODE
+            if not names[claim["metadata"]["name"]]:  # Kubernetes ignores the zone labels of ephemeral volumes
+                in_zone = in_zone & self._nodes_in_zones(volume)
+            if is_unused_local_volume(volume):
+                unplaced.append(key_of(claim))
+        unbound = sorted((claim for claim in claims if not is_bound(claim)), key=requested_bytes)
+        matches = self._find_volumes(unbound, conflicts)
+        conflicts[~self._mask(None)] = 0
+        flags = with_conflict(conflicts.tobytes() if conflicts.any() else b"", self._mask(None) & ~in_zone, WRONG_ZONE)
+        return VolumePlacement("", flags, (*unplaced, *map(key_of, unbound)), tuple(matches))
 
-    def _node_terms_for_claim(self, key: str, claim: Object) -> tuple[NodeSelectorTerms | None, str]:
-        """Return a PVC's node selector terms (None for any node) and the reason, if any, why the Pod must wait."""
-        spec = claim["spec"]
-        if spec.get("volumeName"):
-            volume = self._volumes.get(spec["volumeName"])
-            if volume is None:
-                return None, f'persistentvolume "{spec["volumeName"]}" not found'
-            return _node_affinity_terms(volume), ""
-        storage_class = self._classes.get(spec.get("storageClassName") or "")
-        if storage_class is None or storage_class.get("volumeBindingMode") != "WaitForFirstConsumer":
-            return None, "pod has unbound immediate PersistentVolumeClaims"
-        if node := self._selected_node_for_claim(key, claim):
-            return [node_name_term([node])], ""
-        if storage_class.get("provisioner") != NO_PROVISIONER:
-            return _allowed_topologies(storage_class), ""
-        free = [volume for volume in self._volumes.values() if _volume_matches_claim(claim, volume)]
-        if not free:
-            return None, "node(s) didn't find available persistent volumes to bind"
-        found = [_node_affinity_terms(volume) for volume in free]
-        if any(terms is None for terms in found):
-            return None, ""
-        return [term for terms in found for term in terms or ()], ""
-
-    def _local_volume_node_terms(self, key: str, claim: Object, volume: Object) -> tuple[NodeSelectorTerms | None, str]:
-        """Return the extra node selector terms for a volume of the default StorageClass, and why the Pod must wait."""
-        if is_unused_local_volume(volume):
-            node = self._selected_node_for_claim(key, claim)
-            storage_class = self._classes.get(claim["spec"].get("storageClassName") or "") or {}
-            return [node_name_term([node])] if node else _allowed_topologies(storage_class), ""
-        if not local_volumes.is_local(volume) or not local_volumes.is_pinned_to_nodes(volume):
-            return None, ""
-        if nodes := local_volumes.last_seen_nodes(volume):
-            return [node_name_term([node]) for node in nodes], ""
-        if _node_affinity_terms(volume) is not None:
-            return None, ""
-        name = volume["metadata"]["name"]
-        return (
-            None,
-            f'the machine that holds volume "{name}" is not known; see the events of PersistentVolumeClaim {key}',
-        )
-
-    def missing_data_message(self, pod: Object, has_label: Callable[[str], bool]) -> str:
-        """Return an error message if no node has the data of one of the Pod's local volumes, otherwise ""."""
-        for name in pvc_names_of_pod(pod):
-            namespace = pod["metadata"]["namespace"]
-            claim = self._claims.get(f"{namespace}/{name}") or {"spec": {}}
+    def missing_data_message(self, keys: Iterable[str], has_label: Callable[[str], bool]) -> str:
+        """Return an error message if no node has the data of one of these PVCs' local volumes, otherwise ""."""
+        for key in keys:
+            claim = self._claims.get(key) or {"spec": {}}
             volume = self._volumes.get(claim["spec"].get("volumeName") or "")
             store = local_volumes.volume_store_id(volume) if volume is not None else ""
             if volume is not None and store and not has_label(local_volumes.STORE_LABEL + store):
                 why, remedy = (
                     local_volumes.missing_store_message(volume),
-                    local_volumes.recovery_instructions(namespace, name),
+                    local_volumes.recovery_instructions(*key.split("/")),
                 )
                 return f'The data of volume "{volume["metadata"]["name"]}" is missing: {why}. {remedy}'
         return ""
 
-    def _selected_node_for_claim(self, key: str, claim: Object) -> str:
-        """Return the node selected for an unbound PersistentVolumeClaim, or "" if there is none."""
-        underway = self._selected.get(key)
-        return next(iter(underway.values())) if underway else selected_node(claim)
+    def _claim_unusable_reason(self, claim: Object, owner: Object | None) -> str:
+        """Return why a PVC keeps its Pod off all nodes, or "". `owner` is the Pod if the PVC is ephemeral."""
+        name, volume_name = claim["metadata"]["name"], claim["spec"].get("volumeName")
+        if phase_of(claim) == LOST:
+            return f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume "{volume_name}"'
+        if is_deleting(claim):
+            return f'persistentvolumeclaim "{name}" is being deleted'
+        if owner is not None and not is_controlled_by(claim, owner):
+            return f"PVC {key_of(claim)} was not created for pod {key_of(owner)} (pod is not owner)"
+        if not is_bound(claim):
+            is_delayed = not volume_name and waits_for_consumer(self._classes.get(storage_class_name(claim)))
+            return "" if is_delayed else "pod has unbound immediate PersistentVolumeClaims"
+        volume = self._volumes.get(volume_name)
+        if volume is None:
+            return f'persistentvolume "{volume_name}" not found'
+        if _is_pinned_to_nodes(volume) and not local_volumes.last_seen_nodes(volume) and node_affinity_of(volume) is None:
+            return (
+                f'the machine that holds volume "{volume_name}" is not known; '
+                f"see the events of PersistentVolumeClaim {key_of(claim)}"
+            )
+        return ""
+
+    def _find_volumes(self, claims: list[Object], conflicts: np.ndarray) -> list[tuple[ClaimChoice, np.ndarray]]:
+        """Give each unbound PVC a different volume on every node, and flag the nodes where that is impossible."""
+        matches: list[tuple[ClaimChoice, np.ndarray]] = []
+        taken: dict[str, np.ndarray] = {}  # volume -> the rows on which an earlier PVC has it
+        for claim in claims:
+            key, unmatched = key_of(claim), self._mask(None)
+            if node := self._node_for(claim):
+                unmatched = self._mask([node_name_term([node])])
+                conflicts[~unmatched] |= NO_VOLUME
+            for volume in () if node else self._candidates(claim):
+                name = volume["metadata"]["name"]
+                rows = unmatched & self._accessible_nodes(claim, volume)
+                if name in taken:
+                    rows &= ~taken[name]
+                if rows.any():
+                    matches.append((ClaimChoice(key, name, is_unused_local_volume(volume)), rows))
+                    taken[name] = rows | taken.get(name, False)
+                    unmatched = unmatched & ~rows
+                    if not unmatched.any():
+                        break
+            storage_class = self._classes[storage_class_name(claim)]
+            provisionable = self._nodes_in_topology(storage_class) & (storage_class["provisioner"] != NO_PROVISIONER)
+            conflicts[unmatched & ~provisionable] |= NO_VOLUME
+            conflicts[unmatched & provisionable & ~self._nodes_with_capacity(claim, storage_class)] |= NO_CAPACITY
+        return matches
+
+    def _candidates(self, claim: Object) -> list[Object]:
+        """Return the volumes that may be bound to a PVC, best first. A reserved volume excludes all others."""
+        key = key_of(claim)
+        assumed = {one.volume: one.claim for choices in self._choices.values() for one in choices if one.volume}
+        found = matching_volumes(claim, (one for name, one in self._volumes.items() if assumed.get(name, key) == key))
+        reserved = [one for one in found if one["metadata"]["name"] in assumed or claim_ref_matches(one, claim)]
+        return reserved[:1] or found
+
+    def _node_for(self, claim: Object) -> str:
+        """Return the node that is selected for a PVC's new volume, or "" if there is none."""
+        assumed = self._selected.get(key_of(claim))
+        return next(iter(assumed.values())) if assumed else selected_node(claim)
+
+    def _accessible_nodes(self, claim: Object, volume: Object) -> np.ndarray:
+        affinity = node_affinity_of(volume)
+        nodes = self._mask(None if affinity is None else affinity.get("nodeSelectorTerms") or [])
+        if is_unused_local_volume(volume):
+            if node := self._node_for(claim):
+                return nodes & self._mask([node_name_term([node])])
+            return nodes & self._nodes_in_topology(self._classes.get(storage_class_name(claim)) or {})
+        if _is_pinned_to_nodes(volume) and (local_volumes.last_seen_nodes(volume) or affinity is None):
+            return nodes & self._mask([node_name_term(local_volumes.last_seen_nodes(volume))])
+        return nodes
+
+    def _nodes_in_zones(self, volume: Object) -> np.ndarray:
+        """Return the nodes that match a volume's zone and region labels, and the nodes that have no such label."""
+        labels, nodes = volume["metadata"].get("labels") or {}, self._mask(None)
+        for key in ZONE_LABELS.keys() & labels.keys():
+            zones = labels[key].split(ZONE_SEPARATOR)
+            if all(zones):  # Kubernetes ignores a label that has an empty zone
+                replaced = _term(_expression(key, "DoesNotExist"), _expression(ZONE_LABELS[key], "In", zones))
+                unlabeled = _term(*(_expression(label, "DoesNotExist") for label in ZONE_LABELS))
+                nodes = nodes & self._mask([_term(_expression(key, "In", zones)), replaced, unlabeled])
+        return nodes
+
+    def _nodes_in_topology(self, storage_class: Object) -> np.ndarray:
+        terms = [
+            _term(*(_expression(one["key"], "In", one["values"]) for one in term.get("matchLabelExpressions") or ()))
+            for term in storage_class.get("allowedTopologies") or ()
+        ]
+        return self._mask(terms or None)
+
+    def _nodes_with_capacity(self, claim: Object, storage_class: Object) -> np.ndarray:
+        """Return the nodes that have a large enough CSIStorageCapacity, or all nodes if the driver reports none."""
+        driver = self._drivers.get(storage_class["provisioner"]) or {}
+        if not (driver.get("spec") or {}).get("storageCapacity"):
+            return self._mask(None)
+        name, wanted, nodes = storage_class["metadata"]["name"], requested_bytes(claim), self._mask([])
+        for capacity in self._capacities.values():
+            limit, topology = capacity.get("maximumVolumeSize", capacity.get("capacity")), capacity.get("nodeTopology")
+            if capacity["storageClassName"] != name or limit is None or topology is None or bytes_of(limit) < wanted:
+                continue
+            expressions = [
+                _expression(key, "In", [value]) for key, value in (topology.get("matchLabels") or {}).items()
+            ]
+            expressions += topology.get("matchExpressions") or ()
+            nodes = nodes | self._mask([_term(*expressions)] if expressions else None)
+        return nodes
+
+    def _mask(self, terms: Terms | None) -> np.ndarray:
+        return matching_nodes(self._arrays, terms)
 
 
 def is_unused_local_volume(volume: Object) -> bool:
+    """Return whether a volume belongs to the built-in provisioner and has no directory on any machine yet."""
     return local_volumes.is_unused(volume) and local_volumes.is_local(volume)
 
 
-def selected_node(claim: Object) -> str:
-    return (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE_ANNOTATION) or ""
+def _is_pinned_to_nodes(volume: Object) -> bool:
+    return "hostPath" in volume["spec"] and local_volumes.is_pinned_to_nodes(volume) and local_volumes.is_local(volume)
 
 
-def pvc_names_of_pod(pod: Object) -> list[str]:
-    found = []
-    for volume in pod["spec"].get("volumes") or ():
-        if volume.get("persistentVolumeClaim"):
-            found.append(volume["persistentVolumeClaim"]["claimName"])
-        elif volume.get("ephemeral"):
-            found.append(f"{pod['metadata']['name']}-{volume['name']}")
-    return found
-
-
-def pvc_keys_of_pod(pod: Object) -> list[str]:
-    """Return a pod's claims as namespace/name."""
-    names = pvc_names_of_pod(pod)
-    return [f"{pod['metadata']['namespace']}/{name}" for name in names] if names else names
-
-
-def _set_or_delete(known: dict[str, Object], key: str, obj: Object | None) -> None:
+def _store(known: dict[str, Object], key: str, obj: Object | None) -> None:
     if obj is None:
         known.pop(key, None)
     else:
         known[key] = obj
 
 
-def _node_affinity_terms(volume: Object) -> NodeSelectorTerms | None:
-    required = (volume["spec"].get("nodeAffinity") or {}).get("required")
-    return None if required is None else required.get("nodeSelectorTerms") or []
+def _term(*expressions: Object) -> Object:
+    return {"matchExpressions": expressions}
 
 
-def _allowed_topologies(storage_class: Object) -> NodeSelectorTerms | None:
-    """Convert a StorageClass's allowedTopologies to node selector terms, or return None if it has none."""
-    allowed = storage_class.get("allowedTopologies")
-    if not allowed:
-        return None
-    return [
-        {
-            "matchExpressions": [
-                {"key": label["key"], "operator": "In", "values": label["values"]}
-                for label in term.get("matchLabelExpressions") or ()
-            ]
-        }
-        for term in allowed
-    ]
-
-
-def _volume_matches_claim(claim: Object, volume: Object) -> bool:
-    spec, offered = claim["spec"], volume["spec"]
-    reference = offered.get("claimRef")
-    if reference:
-        metadata = claim["metadata"]
-        return (reference.get("namespace"), reference.get("name")) == (metadata["namespace"], metadata["name"])
-    wanted = ((spec.get("resources") or {}).get("requests") or {}).get("storage") or 0
-    return (
-        (offered.get("storageClassName") or "") == (spec.get("storageClassName") or "")
-        and (volume.get("status") or {}).get("phase") == "Available"
-        and bytes_of((offered.get("capacity") or {}).get("storage") or 0) >= bytes_of(wanted)
-        and set(spec.get("accessModes") or ()) <= set(offered.get("accessModes") or ())
-    )
-
-
-def node_name_term(nodes: list[str]) -> Object:
-    """Return a node selector term that matches these nodes by name."""
-    return {"matchFields": [{"key": "metadata.name", "operator": "In", "values": nodes}]}
-
-
-def with_node_affinity(pod: Object, alternatives: list[NodeSelectorTerms]) -> Object:
-    """Return a copy of the Pod whose required node affinity also needs one term from each list in `alternatives`."""
-    spec = pod["spec"]
-    affinity = spec.get("affinity") or {}
-    of_node = affinity.get("nodeAffinity") or {}
-    own = of_node.get("requiredDuringSchedulingIgnoredDuringExecution")
-    groups = alternatives if own is None else [own.get("nodeSelectorTerms") or [], *alternatives]
-    combined = itertools.islice(itertools.product(*groups), MAX_NODE_SELECTOR_TERMS)
-    required = {"nodeSelectorTerms": [_merge_terms(terms) for terms in combined]}
-    of_node = {**of_node, "requiredDuringSchedulingIgnoredDuringExecution": required}
-    return {**pod, "spec": {**spec, "affinity": {**affinity, "nodeAffinity": of_node}}}
-
-
-def _merge_terms(terms: tuple[Object, ...]) -> Object:
-    made = {
-        field: [item for term in terms for item in term.get(field) or ()]
-        for field in ("matchExpressions", "matchFields")
-    }
-    return {field: items for field, items in made.items() if items}
+def _expression(key: str, operator: str, values: Iterable[str] = ()) -> Object:
+    return {"key": key, "operator": operator, "values": list(values)}

@@ -19,6 +19,7 @@ import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
 from kubus.actors.scheduler.filters import (
+    claim_conflicts,
     inter_pod_affinity,
     node_affinity,
     node_ports,
@@ -49,7 +50,8 @@ class PodFilter(Filter, Protocol):
     def applies_to_pod(self, arrays: NodeArrays, requirements: Requirements) -> bool: ...
 
 
-NODE_FILTERS: tuple[Filter, ...] = (node_unschedulable, taint_toleration, node_affinity)
+_FIRST_FILTERS: tuple[Filter, ...] = (node_unschedulable, taint_toleration, node_affinity)
+NODE_FILTERS: tuple[Filter, ...] = (*_FIRST_FILTERS, claim_conflicts)
 USAGE_FILTERS: tuple[UsageFilter, ...] = (node_ports, node_resources_fit, node_volume_limits)
 POD_FILTERS: tuple[PodFilter, ...] = (pod_topology_spread, inter_pod_affinity)
-ALL_FILTERS: tuple[Filter, ...] = NODE_FILTERS + USAGE_FILTERS + POD_FILTERS
+ALL_FILTERS: tuple[Filter, ...] = (*_FIRST_FILTERS, *USAGE_FILTERS, claim_conflicts, *POD_FILTERS)

@@ -5,13 +5,38 @@ matches NotIn. Gt and Lt compare integers and do not match other values.
 """
 
 from collections.abc import Iterable
+from typing import Any
 
 import numpy as np
+import orjson
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
-from kubus.actors.scheduler.pod_info.node_selector import NODE_NAME_FIELD, NodeSelectorTerm, Requirement
+from kubus.actors.scheduler.pod_info.node_selector import (
+    NODE_NAME_FIELD,
+    NodeSelectorTerm,
+    Requirement,
+    parse_selector_term,
+)
 
 _OPERATORS_REQUIRING_LABEL = frozenset({"In", "Exists", "Gt", "Lt"})  # operators that match only nodes with the label
+MAX_CACHED_SELECTORS = 16384  # at one byte for each node; enough for a different volume on every node
+
+
+def matching_nodes(arrays: NodeArrays, terms: list[dict[str, Any]] | None) -> np.ndarray:
+    """Return the mask of the nodes that match any term of a NodeSelector, or of all nodes for None.
+
+    The mask is cached until a Node changes, and must not be modified.
+    """
+    valid = arrays.valid[arrays.all_rows]
+    if terms is None:
+        return valid
+    masks: dict[bytes, np.ndarray] = arrays.remember(("node selectors",), dict)
+    key = orjson.dumps(terms)
+    if key not in masks:
+        if len(masks) >= MAX_CACHED_SELECTORS:
+            masks.clear()
+        masks[key] = valid & match_any_term(arrays, map(parse_selector_term, terms), arrays.all_rows)
+    return masks[key]
 
 
 def match_any_term(arrays: NodeArrays, terms: Iterable[NodeSelectorTerm], rows: Rows) -> np.ndarray:

@@ -8,13 +8,19 @@ import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
 from kubus.actors.scheduler.cache.topology import any_node_has_topology_key, topology_domains
-from kubus.actors.scheduler.cluster_events import NODE_ADDED, NODE_LABEL_CHANGED, NODE_TAINT_CHANGED, POD_EVENTS
+from kubus.actors.scheduler.cluster_events import (
+    NODE_ADDED,
+    NODE_DELETED,
+    NODE_LABEL_CHANGED,
+    NODE_TAINT_CHANGED,
+    POD_EVENTS,
+)
 from kubus.actors.scheduler.filters import node_affinity, taint_toleration
 from kubus.actors.scheduler.pod_info.pod_affinity import SpreadConstraint
 from kubus.actors.scheduler.pod_info.requirements import Requirements
 
 NAME = "PodTopologySpread"
-EVENTS = frozenset({NODE_ADDED, NODE_LABEL_CHANGED, NODE_TAINT_CHANGED}) | POD_EVENTS
+EVENTS = frozenset({NODE_ADDED, NODE_DELETED, NODE_LABEL_CHANGED, NODE_TAINT_CHANGED}) | POD_EVENTS
 CONSTRAINTS_NOT_MATCHED_MESSAGE = "node(s) didn't match pod topology spread constraints"
 
 

@@ -27,3 +27,8 @@ def parse_selector_term(obj: dict[str, Any]) -> NodeSelectorTerm:
         return tuple(Requirement(r["key"], r["operator"], tuple(r.get("values") or ())) for r in obj.get(field) or ())
 
     return NodeSelectorTerm(parse_requirements("matchExpressions"), parse_requirements("matchFields"))
+
+
+def node_name_term(nodes: list[str]) -> dict[str, Any]:
+    """Return a node selector term that matches these nodes by name."""
+    return {"matchFields": [{"key": "metadata.name", "operator": "In", "values": nodes}]}

@@ -49,6 +49,7 @@ class Requirements:
     affinity: PodAffinity
     spread: tuple[SpreadConstraint, ...]
     volumes: VolumeRequest | None  # None if no node volume limit applies to the Pod
+    claim_conflicts: bytes  # the flags of `filters.claim_conflicts` for each row; empty if no node has a conflict
 
     @property
     def has_inter_pod_constraints(self) -> bool:
@@ -66,7 +67,9 @@ class Requirements:
         return frozenset().union(*(names for names in named if names is not None))
 
 
-def requirements_cache_key(pod: dict[str, Any], with_labels: bool, volumes: VolumeRequest | None = None) -> bytes:
+def requirements_cache_key(
+    pod: dict[str, Any], with_labels: bool, volumes: VolumeRequest | None = None, claim_conflicts: bytes = b""
+) -> bytes:
     """Return a key that is equal for Pods with the same scheduling requirements.
 
     Set `with_labels` if another Pod's affinity could select this Pod, so that its namespace and labels are included.
@@ -91,7 +94,7 @@ def requirements_cache_key(pod: dict[str, Any], with_labels: bool, volumes: Volu
         fields += ["labels", metadata.get("namespace"), metadata.get("labels")]
     if volumes is not None:
         fields += ["volumes", volumes.new, [tuple(volume) for volume in volumes.known]]
-    return orjson.dumps(fields)
+    return orjson.dumps(fields) + claim_conflicts
 
 
 def _container_fields(container: dict[str, Any]) -> tuple[Any, ...]:
@@ -105,7 +108,9 @@ def _parse_node_selector_terms(selector: dict[str, Any]) -> Iterator[NodeSelecto
             yield parse_selector_term(term)
 
 
-def compile_requirements(pod: dict[str, Any], volumes: VolumeRequest | None = None) -> Requirements:
+def compile_requirements(
+    pod: dict[str, Any], volumes: VolumeRequest | None = None, claim_conflicts: bytes = b""
+) -> Requirements:
     """Compile the scheduling requirements of a Pod that the API server has already validated."""
     spec, metadata = pod["spec"], pod["metadata"]
     affinity = spec.get("affinity") or {}
@@ -132,6 +137,7 @@ def compile_requirements(pod: dict[str, Any], volumes: VolumeRequest | None = No
         spread=spread_constraints(spec.get("topologySpreadConstraints") or (), namespace, labels)
         or default_constraints(namespace, shared_replica_labels(pod)),
         volumes=volumes,
+        claim_conflicts=claim_conflicts,
     )
 
 

@@ -18,7 +18,11 @@ from kubus.actors.controller_manager.volumes.local_volumes.state import (
 )
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
 from kubus.actors.controller_manager.volumes.persistent_volume.controller import BY_CLAIM, index_pods_by_claim
-from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
+from kubus.actors.kubelet.messages import FindVolumeRequest, VolumeCopies
+from kubus.api.errors import ApiError
+from kubus.api.meta import key_of
+from kubus.api.objects import local_volumes as local
+from kubus.api.objects.volume_matching import (
     CLAIMS,
     CLASSES,
     VOLUMES,
@@ -27,10 +31,6 @@ from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
     claims_of_pod,
     storage_class_name,
 )
-from kubus.actors.kubelet.messages import FindVolumeRequest, VolumeCopies
-from kubus.api.errors import ApiError
-from kubus.api.meta import key_of
-from kubus.api.objects import local_volumes as local
 from kubus.bus import BusError
 
 RETRY_S = 2.0  # after a kubelet whose Node is Ready has failed a request

@@ -7,7 +7,7 @@ with an annotation.
 
 from collections.abc import Iterator
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Delete
+from kubus.actors.controller_manager.control_loop.actions import Action, Delete, conditional_patch
 from kubus.actors.controller_manager.volumes.local_volumes import migration
 from kubus.actors.controller_manager.volumes.local_volumes.state import (
     FINALIZER,
@@ -18,18 +18,9 @@ from kubus.actors.controller_manager.volumes.local_volumes.state import (
     is_ready,
     store_instance_id,
 )
-from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
-    BOUND,
-    FAILED,
-    RELEASED,
-    SELECTED_NODE,
-    VOLUMES,
-    conditional_patch,
-    is_deleting,
-    phase_of,
-)
 from kubus.actors.kubelet.messages import CreateVolumeRequest, DeleteVolumeRequest
 from kubus.api.objects import local_volumes as local
+from kubus.api.objects.volume_matching import BOUND, FAILED, RELEASED, SELECTED_NODE, VOLUMES, is_deleting, phase_of
 
 
 def nodes_to_search(state: VolumeState) -> list[str]:

@@ -19,10 +19,10 @@ from kubus.actors.controller_manager.volumes.local_volumes.state import (
     is_ready,
     store_instance_id,
 )
-from kubus.actors.controller_manager.volumes.persistent_volume.storage import annotations
 from kubus.actors.kubelet.messages import AdoptVolumeRequest
 from kubus.api.objects import local_volumes as local
 from kubus.api.objects.node_selector import matches_selector
+from kubus.api.objects.volume_matching import annotations
 
 RECHECK_S = 30.0  # no watch reports that a user has restored a directory, or removed one of several copies
 

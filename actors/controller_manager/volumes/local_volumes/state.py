@@ -4,18 +4,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Create, Delete, EmitEvent, Patch
-from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
-    CLAIMS,
-    VOLUMES,
-    annotations,
-    claim_key,
+from kubus.actors.controller_manager.control_loop.actions import (
+    Action,
+    Create,
+    Delete,
+    EmitEvent,
+    Patch,
     conditional_patch,
-    is_deleting,
 )
 from kubus.actors.kubelet.messages import SIMULATED, VolumeCopies
 from kubus.api.meta import get_condition
 from kubus.api.objects import local_volumes as local
+from kubus.api.objects.volume_matching import CLAIMS, VOLUMES, annotations, claim_key, is_deleting
 from kubus.bus import Request
 
 FINALIZER = "volumes.kubus.dev/reclaim"  # holds a deleted PersistentVolume until its reclaim policy was applied

@@ -3,8 +3,8 @@
 Binding takes four writes in successive reconciles: the volume's claimRef, its phase, the PVC's volumeName and the PVC's
 status. It can resume after any of them.
 
-A WaitForFirstConsumer PVC is processed once it has a selected-node annotation or a scheduled Pod. If that node is
-unsuitable, the annotation is removed so that the scheduler picks another.
+For a WaitForFirstConsumer PVC, the scheduler either sets a volume's claimRef, or starts provisioning with the
+selected-node annotation. The binder only completes that choice.
 """
 
 from collections.abc import Iterable
@@ -12,34 +12,51 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, Create, EmitEvent
+from kubus.actors.controller_manager.control_loop.actions import Action, Create, EmitEvent, Patch, conditional_patch
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
-from kubus.actors.controller_manager.volumes.persistent_volume.match import best_volume, mismatch_reason
-from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
+from kubus.api.meta import is_controlled_by, owner_reference
+from kubus.api.objects.local_volumes import PROVISIONED_BY, PROVISIONER
+from kubus.api.objects.node_selector import matches_selector
+from kubus.api.objects.volume_matching import (
     BIND_COMPLETED,
     BOUND,
     BOUND_BY_CONTROLLER,
     CLAIMS,
     LOST,
+    NO_PROVISIONER,
     PENDING,
-    PROVISIONED_BY,
     SELECTED_NODE,
-    STORAGE_PROVISIONER_ANNOTATION,
     VOLUMES,
     annotations,
+    binding_patch,
     capacity_bytes,
     claim_ref_matches,
-    conditional_patch,
+    is_bound_to,
     is_deleting,
+    matching_volumes,
+    mismatch_reason,
+    node_affinity_of,
     phase_of,
     requested_bytes,
+    selected_node,
     storage_class_name,
+    waits_for_consumer,
 )
-from kubus.api.meta import is_controlled_by, owner_reference
-from kubus.api.objects.local_volumes import PROVISIONER
 from kubus.api.quantity import bytes_of
 
 Object = dict[str, Any]
+
+PROVISIONER_ANNOTATIONS = ("volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner")
+# The CSI drivers that provision volumes for the StorageClasses of removed in-tree plugins.
+MIGRATED_PROVISIONERS = {
+    "kubernetes.io/aws-ebs": "ebs.csi.aws.com",
+    "kubernetes.io/azure-disk": "disk.csi.azure.com",
+    "kubernetes.io/azure-file": "file.csi.azure.com",
+    "kubernetes.io/cinder": "cinder.csi.openstack.org",
+    "kubernetes.io/gce-pd": "pd.csi.storage.gke.io",
+    "kubernetes.io/portworx-volume": "pxd.portworx.com",
+    "kubernetes.io/vsphere-volume": "csi.vsphere.vmware.com",
+}
 
 
 def create_ephemeral_claims(pod: Object, claims: dict[str, Object]) -> list[Action]:
@@ -58,7 +75,7 @@ def create_ephemeral_claims(pod: Object, claims: dict[str, Object]) -> list[Acti
             )
         elif not is_controlled_by(there, pod):
             message = f"PVC {pod['metadata']['namespace']}/{name} was not created for the pod"
-            actions.append(EmitEvent(pod, "Warning", "EphemeralVolumeCreateFailed", message))
+            actions.append(EmitEvent(pod, "Warning", "FailedBinding", f"ephemeral volume {volume['name']}: {message}"))
     return actions
 
 
@@ -77,10 +94,11 @@ def _build_ephemeral_claim(pod: Object, name: str, template: Object) -> Object:
 class ClaimContext:
     """The cluster state needed to reconcile a PersistentVolumeClaim.
 
-    volumes        all volumes of the claim's StorageClass, and the volume that it names
+    volumes        all volumes of the claim's StorageClass, those that refer to it, and the one that it names
     storage_class  the claim's StorageClass, or None if it does not exist
     default_class  the name of the default StorageClass, or ""
-    node           the Node of the first Pod that uses the claim, or None if it is not known yet
+    node           the Node in the claim's selected-node annotation, or None
+    pending_pods   the names of the unscheduled Pods that use the claim
     """
 
     volumes: Iterable[Object]
@@ -88,6 +106,7 @@ class ClaimContext:
     default_class: str
     node: Object | None
     data_dir: Path
+    pending_pods: tuple[str, ...] = ()
 
     def volume(self, name: str) -> Object | None:
         return next((item for item in self.volumes if item["metadata"]["name"] == name), None)
@@ -104,17 +123,29 @@ def reconcile_claim(claim: Object, context: ClaimContext) -> list[Action]:
 
 
 def _reconcile_unbound(claim: Object, context: ClaimContext) -> list[Action]:
-    delayed = (context.storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
-    if delayed and context.node is None and (gone := annotations(claim).get(SELECTED_NODE)):
-        return _clear_selected_node(claim, f'node "{gone}" not found')
-    waits = delayed and context.node is None
-    volume = best_volume(claim, context.volumes, context.node, waits)
+    volume = choose_volume(claim, context)
     if volume is not None:
         return _bind(claim, volume)
-    if waits:
-        message = "waiting for first consumer to be created before binding"
-        return [*_set_phase(claim, PENDING), EmitEvent(claim, "Normal", "WaitForFirstConsumer", message)]
-    return [*_set_phase(claim, PENDING), *_provision(claim, context)]
+    if not waits_for_consumer(context.storage_class) or SELECTED_NODE in annotations(claim):
+        return [*_set_phase(claim, PENDING), *_provision(claim, context)]
+    reason, message = "WaitForFirstConsumer", "waiting for first consumer to be created before binding"
+    if pods := context.pending_pods:
+        noun = "pod" if len(pods) == 1 else "pods"
+        reason, message = "WaitForPodScheduled", f"waiting for {noun} {','.join(pods)} to be scheduled"
+    return [*_set_phase(claim, PENDING), EmitEvent(claim, "Normal", reason, message)]
+
+
+def choose_volume(claim: Object, context: ClaimContext) -> Object | None:
+    """Return the volume to bind, or None. As in Kubernetes, fewer access modes count more than the other criteria."""
+    volumes = matching_volumes(claim, context.volumes)
+    if waits_for_consumer(context.storage_class):
+        reserved = [volume for volume in volumes if claim_ref_matches(volume, claim)]
+        node, is_static = context.node, (context.storage_class or {}).get("provisioner") == NO_PROVISIONER
+        if reserved or node is None or not is_static:
+            volumes = reserved
+        else:  # the scheduler of release 0.2.0 selects a node and leaves the choice of the volume to the binder
+            volumes = [volume for volume in volumes if matches_selector(node_affinity_of(volume), node)]
+    return min(volumes, key=lambda volume: len(set(volume["spec"].get("accessModes") or ())), default=None)
 
 
 def _provision(claim: Object, context: ClaimContext) -> list[Action]:
@@ -128,15 +159,17 @@ def _provision(claim: Object, context: ClaimContext) -> list[Action]:
     if storage_class is None:
         message = f'storageclass.storage.k8s.io "{name}" not found'
         return [EmitEvent(claim, "Warning", "ProvisioningFailed", message)]
-    made_by = storage_class["provisioner"]
-    if annotations(claim).get(STORAGE_PROVISIONER_ANNOTATION) != made_by:
-        return [
-            conditional_patch(CLAIMS, claim, {"metadata": {"annotations": {STORAGE_PROVISIONER_ANNOTATION: made_by}}})
-        ]
-    if made_by == "kubernetes.io/no-provisioner":
-        if SELECTED_NODE not in annotations(claim):
-            return []
+    made_by = MIGRATED_PROVISIONERS.get(storage_class["provisioner"], storage_class["provisioner"])
+    node = selected_node(claim)
+    if node and made_by == NO_PROVISIONER:
         return _clear_selected_node(claim, "no persistent volumes available for this claim on the selected node")
+    if node and made_by == PROVISIONER and context.node is None and waits_for_consumer(storage_class):
+        return _clear_selected_node(claim, f'node "{node}" not found')
+    if made_by.startswith("kubernetes.io/"):
+        return [EmitEvent(claim, "Warning", "ProvisioningFailed", f"no volume plugin matched name: {made_by}")]
+    if annotations(claim).get(PROVISIONER_ANNOTATIONS[0]) != made_by:
+        marks = dict.fromkeys(PROVISIONER_ANNOTATIONS, made_by)
+        return [conditional_patch(CLAIMS, claim, {"metadata": {"annotations": marks}})]
     if made_by != PROVISIONER:
         message = (
             f"Waiting for a volume to be created either by the external provisioner '{made_by}' or manually by the "
@@ -160,7 +193,7 @@ def _clear_selected_node(claim: Object, why: str) -> list[Action]:
 def _reconcile_prebound(claim: Object, context: ClaimContext) -> list[Action]:
     """Reconcile a claim that has a volumeName, set either by the user or by an interrupted binding."""
     volume = context.volume(claim["spec"]["volumeName"])
-    if volume is None or is_deleting(volume):
+    if volume is None:
         return _set_phase(claim, PENDING)
     if claim_ref_matches(volume, claim):
         return _bind(claim, volume)
@@ -193,12 +226,11 @@ def _reconcile_bound(claim: Object, context: ClaimContext) -> list[Action]:
 
 def _bind(claim: Object, volume: Object) -> list[Action]:
     """Return the next writes of a binding; [] when it is complete."""
-    reference = volume["spec"].get("claimRef") or {}
-    if reference.get("uid") != claim["metadata"]["uid"]:
-        return [_bind_volume(claim, volume)]
+    name = volume["metadata"]["name"]
+    if not is_bound_to(volume, claim):
+        return [Patch(VOLUMES, None, name, binding_patch(claim, volume))]
     if phase_of(volume) != BOUND:
         return [conditional_patch(VOLUMES, volume, {"status": {"phase": BOUND}}, "status")]
-    name = volume["metadata"]["name"]
     own = annotations(claim)
     if claim["spec"].get("volumeName") != name or BIND_COMPLETED not in own:
         marks = {BIND_COMPLETED: "yes"}
@@ -208,26 +240,12 @@ def _bind(claim: Object, volume: Object) -> list[Action]:
     status = {"phase": BOUND, "accessModes": volume["spec"].get("accessModes")}
     if phase_of(claim) != BOUND:  # after binding, the resizer owns status.capacity
         status["capacity"] = {"storage": volume["spec"]["capacity"]["storage"]}
+    if phase_of(claim) == PENDING and (attributes := volume["spec"].get("volumeAttributesClassName")):
+        status["currentVolumeAttributesClassName"] = attributes
     now = claim.get("status") or {}
     if all(now.get(field) == value for field, value in status.items()):
         return expand_volume(claim, volume)
     return [conditional_patch(CLAIMS, claim, {"status": status}, "status")]
-
-
-def _bind_volume(claim: Object, volume: Object) -> Action:
-    metadata = claim["metadata"]
-    reference = {
-        "kind": "PersistentVolumeClaim",
-        "apiVersion": "v1",
-        "namespace": metadata["namespace"],
-        "name": metadata["name"],
-        "uid": metadata["uid"],
-        "resourceVersion": metadata["resourceVersion"],
-    }
-    changes: Object = {"spec": {"claimRef": reference}}
-    if not volume["spec"].get("claimRef"):
-        changes["metadata"] = {"annotations": {BOUND_BY_CONTROLLER: "yes"}}
-    return conditional_patch(VOLUMES, volume, changes)
 
 
 def _set_phase(claim: Object, phase: str) -> list[Action]:
@@ -239,8 +257,9 @@ def _set_phase(claim: Object, phase: str) -> list[Action]:
 def _mark_claim_lost(claim: Object, reason: str, message: str) -> list[Action]:
     if phase_of(claim) == LOST:
         return []
+    status = {"phase": LOST} | dict.fromkeys(("accessModes", "capacity", "currentVolumeAttributesClassName"))
     return [
-        conditional_patch(CLAIMS, claim, {"status": {"phase": LOST}}, "status"),
+        conditional_patch(CLAIMS, claim, {"status": status}, "status"),
         EmitEvent(claim, "Warning", reason, message),
     ]
 

@@ -18,38 +18,42 @@ from kubus.actors.controller_manager.volumes.persistent_volume.claims import (
     has_ephemeral_volumes,
     reconcile_claim,
 )
-from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
-    BIND_COMPLETED,
-    CLAIMS,
-    CLASSES,
-    SELECTED_NODE,
-    VOLUMES,
-    annotations,
-    claim_key,
-    claims_of_pod,
-    storage_class_name,
-)
 from kubus.actors.controller_manager.volumes.persistent_volume.volumes import mark_volume_failed, reconcile_volume
 from kubus.actors.kubelet.messages import RemoveVolumeRequest
 from kubus.api.meta import key_of, split_key
 from kubus.api.objects.node_selector import matches_selector
+from kubus.api.objects.volume_matching import (
+    BIND_COMPLETED,
+    CLAIMS,
+    CLASSES,
+    VOLUMES,
+    annotations,
+    claim_key,
+    claim_keys_of_pod,
+    claims_of_pod,
+    node_affinity_of,
+    selected_node,
+    storage_class_name,
+)
 from kubus.bus import RemoteError
 
 Object = dict[str, Any]
 
 CLAIM, VOLUME, CLASS = "claim ", "volume ", "class"
 NODE_WAIT_S = 10.0  # between checks whether the node of a released hostPath volume is ready again
-BY_CLASS, BY_CLAIM, BY_NODE = "storage class", "claim", "selected node"
+BY_CLASS, BY_CLAIM, BY_VOLUME, BY_NODE = "storage class", "claim", "named volume", "selected node"
 
 
 def index_pods_by_claim(controller: Controller, pods: Any) -> None:
-    controller.caches.index(pods, BY_CLAIM, _claim_keys_of_pod)
+    controller.caches.index(pods, BY_CLAIM, claim_keys_of_pod)
 
 
-def _claim_keys_of_pod(pod: Object | None) -> list[str]:
-    if pod is None:
-        return []
-    return [f"{pod['metadata']['namespace']}/{name}" for name in claims_of_pod(pod)]
+def _is_unclaimed(volume: Object) -> bool:
+    return not volume["spec"].get("claimRef")
+
+
+def _is_unschedulable(pod: Object | None) -> bool:
+    return pod is not None and not pod["spec"].get("nodeName") and bool((pod.get("status") or {}).get("conditions"))
 
 
 class PersistentVolumeBinder(Controller):
@@ -64,8 +68,10 @@ class PersistentVolumeBinder(Controller):
         self.nodes = self.watch("nodes", self._keys_affected_by_node)
         index_pods_by_claim(self, self.pods)
         self.caches.index(self.volumes, BY_CLASS, lambda volume: (storage_class_name(volume),))
+        self.caches.index(self.volumes, BY_CLAIM, lambda volume: (claim_key(volume),))
         self.caches.index(self.claims, BY_CLASS, lambda claim: (storage_class_name(claim),))
-        self.caches.index(self.claims, BY_NODE, lambda claim: (annotations(claim).get(SELECTED_NODE, ""),))
+        self.caches.index(self.claims, BY_VOLUME, lambda claim: (claim["spec"].get("volumeName") or "",))
+        self.caches.index(self.claims, BY_NODE, lambda claim: (selected_node(claim),))
 
     async def on_caches_synced(self) -> None:
         self.queue.add(CLASS)
@@ -90,7 +96,7 @@ class PersistentVolumeBinder(Controller):
         The directory is removed on the nodes in the volume's node affinity, or else on this machine, as in Kubernetes.
         Return [] on success, otherwise the actions to run instead of deleting the PersistentVolume.
         """
-        kubelets, affinity = self.context.kubelets, (volume["spec"].get("nodeAffinity") or {}).get("required")
+        kubelets, affinity = self.context.kubelets, node_affinity_of(volume)
         nodes = {key_of(node): node for node in self.nodes.list() if has_real_kubelet(node)}
         if affinity:
             names = [name for name, node in nodes.items() if matches_selector(affinity, node)]
@@ -111,38 +117,28 @@ class PersistentVolumeBinder(Controller):
         return []
 
     def _build_claim_context(self, claim: Object) -> ClaimContext:
-        volumes = {
-            item["metadata"]["name"]: item for item in self.volumes.by_index(BY_CLASS, storage_class_name(claim))
-        }
-        named = claim["spec"].get("volumeName")
-        if named and (found := self.volumes.get(named)) is not None:
-            volumes[named] = found
+        volumes = [named] if (named := self.volumes.get(claim["spec"].get("volumeName") or "")) else []
+        if not claim["spec"].get("volumeName"):
+            of_class = self.volumes.by_index(BY_CLASS, storage_class_name(claim))
+            volumes = [*self.volumes.by_index(BY_CLAIM, key_of(claim)), *filter(_is_unclaimed, of_class)]
+        pods = self.pods.by_index(BY_CLAIM, key_of(claim))
         return ClaimContext(
-            volumes=tuple(volumes.values()),
+            volumes=volumes,
             storage_class=self.classes.get(storage_class_name(claim)),
             default_class=provisioner.default_class_name(self.classes.list()),
-            node=self._selected_node(claim),
+            node=self.nodes.get(selected_node(claim)),
             data_dir=Path(self.context.data_dir),
+            pending_pods=tuple(sorted(pod["metadata"]["name"] for pod in pods if not pod["spec"].get("nodeName"))),
         )
-
-    def _selected_node(self, claim: Object) -> Object | None:
-        """Return the node that a scheduler selected for a claim, else that of the first pod that uses it."""
-        name = annotations(claim).get(SELECTED_NODE)
-        if not name:
-            pods = self.pods.by_index(BY_CLAIM, key_of(claim))
-            names = sorted(pod["spec"]["nodeName"] for pod in pods if pod["spec"].get("nodeName"))
-            name = names[0] if names else ""
-        return self.nodes.get(name) if name else None
 
     def _keys_affected_by_claim(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         named = {item["spec"]["volumeName"] for item in (old, new) if item and item["spec"].get("volumeName")}
-        if new is None and old is not None:
-            named |= {item["metadata"]["name"] for item in self.volumes.list() if claim_key(item) == key}
+        named |= {item["metadata"]["name"] for item in self.volumes.by_index(BY_CLAIM, key)}
         return [CLAIM + key, *(VOLUME + name for name in sorted(named))]
 
     def _keys_affected_by_volume(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        """Return the volume, its claim and, if the volume is unclaimed, the unbound claims of its StorageClass."""
-        keys = [VOLUME + key]
+        """Return the volume, the claims that it refers to or that name it, and the unbound claims that may match it."""
+        keys = [VOLUME + key, *(CLAIM + key_of(claim) for claim in self.claims.by_index(BY_VOLUME, key))]
         keys += [CLAIM + name for item in (old, new) if item is not None and (name := claim_key(item))]
         if new is not None and not claim_key(new):
             keys += self._unbound_claim_keys(storage_class_name(new))
@@ -152,10 +148,11 @@ class PersistentVolumeBinder(Controller):
         return [*self._unbound_claim_keys(key), *self._unbound_claim_keys("")] if new is not None else ()
 
     def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        """Return the claims of a Pod that has just been scheduled."""
-        if new is None or not new["spec"].get("nodeName") or (old is not None and old["spec"].get("nodeName")):
+        """Return the claims of a Pod that was found unschedulable or was deleted, because their Events name it."""
+        pod = new or old
+        if pod is None or _is_unschedulable(old) == _is_unschedulable(new) or pod["spec"].get("nodeName"):
             return ()
-        return [CLAIM + name for name in _claim_keys_of_pod(new)]
+        return [CLAIM + name for name in claim_keys_of_pod(pod)]
 
     def _keys_affected_by_node(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
         """Return the claims whose selected node was deleted."""
@@ -183,7 +180,7 @@ class ClaimProtection(Controller):
         return protection.reconcile_finalizer(CLAIMS, claim, protection.CLAIM_FINALIZER, in_use)
 
     def _keys_affected_by_pod(self, key: str, old: Object | None, new: Object | None) -> Iterable[str]:
-        return _claim_keys_of_pod(old) if new is None else ()
+        return claim_keys_of_pod(old) if new is None and old is not None else ()
 
 
 class VolumeProtection(Controller):

@@ -6,13 +6,8 @@ while a scheduled Pod references it. A volume is in use while it is bound.
 
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action
-from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
-    BOUND,
-    conditional_patch,
-    is_deleting,
-    phase_of,
-)
+from kubus.actors.controller_manager.control_loop.actions import Action, conditional_patch
+from kubus.api.objects.volume_matching import BOUND, is_deleting, phase_of
 
 CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 VOLUME_FINALIZER = "kubernetes.io/pv-protection"

@@ -10,17 +10,17 @@ from pathlib import Path
 from typing import Any
 
 from kubus.actors.controller_manager.control_loop.actions import Create
-from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
+from kubus.api.machine import volume_store
+from kubus.api.objects.local_volumes import PROVISIONED_BY, PROVISIONER, UNUSED
+from kubus.api.objects.volume_matching import (
     BOUND_BY_CONTROLLER,
     CLASSES,
-    PROVISIONED_BY,
     VOLUMES,
     annotations,
+    claim_reference,
     storage_class_name,
     volume_mode,
 )
-from kubus.api.machine import volume_store
-from kubus.api.objects.local_volumes import PROVISIONER, UNUSED
 
 DEFAULT_CLASS = "standard"
 IS_DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
@@ -63,12 +63,14 @@ def unsupported_claim_reason(claim: Object) -> str:
         return "claim.Spec.Selector is not supported for dynamic provisioning"
     if claim["spec"].get("dataSource") or claim["spec"].get("dataSourceRef"):
         return "a dataSource is not supported: volumes of this class are created empty"
+    if claim["spec"].get("volumeAttributesClassName"):
+        return "volumeAttributesClassName is not supported: only CSI volumes have attributes"
     return ""
 
 
 def new_volume(claim: Object, storage_class: Object, data_dir: Path) -> Object:
     """Return the volume for a claim, already bound to it."""
-    metadata, name = claim["metadata"], volume_name(claim)
+    name = volume_name(claim)
     spec: Object = {
         "capacity": {"storage": claim["spec"]["resources"]["requests"]["storage"]},
         "accessModes": list(claim["spec"]["accessModes"]),
@@ -76,14 +78,7 @@ def new_volume(claim: Object, storage_class: Object, data_dir: Path) -> Object:
         "storageClassName": storage_class_name(claim),
         "volumeMode": "Filesystem",
         "hostPath": {"path": str(data_dir.resolve() / volume_store.VOLUMES / name), "type": "Directory"},
-        "claimRef": {
-            "kind": "PersistentVolumeClaim",
-            "apiVersion": "v1",
-            "namespace": metadata["namespace"],
-            "name": metadata["name"],
-            "uid": metadata["uid"],
-            "resourceVersion": metadata["resourceVersion"],
-        },
+        "claimRef": claim_reference(claim),
     }
     if storage_class.get("mountOptions"):
         spec["mountOptions"] = list(storage_class["mountOptions"])

@@ -6,23 +6,27 @@ The data is removed before the object, because nothing would clean up the direct
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.controller_manager.control_loop.actions import Action, ConfirmAbsent, Delete, EmitEvent
+from kubus.actors.controller_manager.control_loop.actions import (
+    Action,
+    ConfirmAbsent,
+    Delete,
+    EmitEvent,
+    conditional_patch,
+)
 from kubus.actors.controller_manager.volumes.persistent_volume import provisioner
-from kubus.actors.controller_manager.volumes.persistent_volume.storage import (
+from kubus.api.objects.local_volumes import PROVISIONED_BY, is_local
+from kubus.api.objects.volume_matching import (
     AVAILABLE,
     BOUND,
     BOUND_BY_CONTROLLER,
     CLAIMS,
     FAILED,
-    PROVISIONED_BY,
     RELEASED,
     VOLUMES,
     annotations,
-    conditional_patch,
     is_deleting,
     phase_of,
 )
-from kubus.api.objects.local_volumes import PROVISIONER, is_local
 
 Object = dict[str, Any]
 
@@ -39,7 +43,7 @@ def reconcile_volume(volume: Object, claim: Object | None) -> tuple[Path | None,
     named = claim["spec"].get("volumeName")
     if named and named != volume["metadata"]["name"]:
         return _unbind(volume)
-    return None, _set_phase(volume, BOUND)
+    return None, _set_phase(volume, BOUND) if named else []  # the claim's reconcile completes the binding
 
 
 def _release_and_reclaim(volume: Object) -> tuple[Path | None, list[Action]]:
@@ -63,7 +67,7 @@ def _delete(volume: Object) -> tuple[Path | None, list[Action]]:
     try:
         directory = provisioner.directory_to_remove(volume)
     except ValueError as error:
-        if PROVISIONED_BY in annotations(volume):
+        if PROVISIONED_BY in annotations(volume) or "csi" in volume["spec"]:
             return None, []  # the external provisioner deletes it
         return None, mark_volume_failed(volume, "VolumeFailedDelete", str(error))
     metadata = volume["metadata"]
@@ -72,13 +76,14 @@ def _delete(volume: Object) -> tuple[Path | None, list[Action]]:
 
 def _unbind(volume: Object) -> tuple[Path | None, list[Action]]:
     """Release or unbind a volume whose claim is bound to a different volume."""
-    if annotations(volume).get(PROVISIONED_BY) == PROVISIONER:
+    is_disposable = volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete" or is_local(volume)
+    if PROVISIONED_BY in annotations(volume) and is_disposable:
         released = phase_of(volume) in (RELEASED, FAILED)
         return _release_and_reclaim(volume) if released else (None, _set_phase(volume, RELEASED))
     if annotations(volume).get(BOUND_BY_CONTROLLER):
         changes: Object = {"metadata": {"annotations": {BOUND_BY_CONTROLLER: None}}, "spec": {"claimRef": None}}
     else:
-        changes = {"spec": {"claimRef": {"uid": None, "resourceVersion": None}}}
+        changes = {"spec": {"claimRef": {"uid": None}}}
     return None, [conditional_patch(VOLUMES, volume, changes)]
 
 

@@ -8,15 +8,19 @@ import pytest
 from kubus.actors.controller_manager.control_loop.actions import ConfirmAbsent, Create, Delete, EmitEvent, Patch
 from kubus.actors.controller_manager.volumes.local_volumes.controller import LocalVolumeController
 from kubus.actors.controller_manager.volumes.persistent_volume import protection, provisioner
-from kubus.actors.controller_manager.volumes.persistent_volume.claims import ClaimContext, reconcile_claim
+from kubus.actors.controller_manager.volumes.persistent_volume.claims import (
+    ClaimContext,
+    choose_volume,
+    reconcile_claim,
+)
 from kubus.actors.controller_manager.volumes.persistent_volume.controller import (
     ClaimProtection,
     EphemeralVolumeController,
     PersistentVolumeBinder,
     VolumeProtection,
 )
-from kubus.actors.controller_manager.volumes.persistent_volume.match import best_volume, mismatch_reason
 from kubus.actors.controller_manager.volumes.persistent_volume.volumes import reconcile_volume
+from kubus.api.objects.volume_matching import mismatch_reason
 from tests.actors.controller_manager.objects import metadata
 from tests.actors.controller_manager.objects import pod as bound_pod
 from tests.actors.controller_manager.simulation import Simulation
@@ -71,7 +75,7 @@ def events(actions: list[Any]) -> list[str]:
 
 def test_smallest_matching_volume_is_chosen():
     volumes = [volume("big", "5Gi"), volume("fits", "2Gi"), volume("small", "1Mi"), volume("taken", phase="Bound")]
-    assert best_volume(claim(size="1Gi"), volumes, None, False)["metadata"]["name"] == "fits"
+    assert choose_volume(claim(size="1Gi"), context(*volumes))["metadata"]["name"] == "fits"
 
 
 @pytest.mark.parametrize(
@@ -83,26 +87,33 @@ def test_smallest_matching_volume_is_chosen():
         volume(deletionTimestamp="2024-01-01T00:00:00Z"),
         volume(to=claim("other")),
         volume(phase="Released"),
+        volume(spec={"volumeAttributesClassName": "gold"}),
     ],
 )
 def test_mismatched_volume_is_skipped(other):
-    assert best_volume(claim(), [other], None, False) is None
+    assert choose_volume(claim(), context(other)) is None
 
 
 def test_prebound_volume_wins_regardless_of_selector():
     wanted = claim(spec={"selector": {"matchLabels": {"tier": "db"}}})
     free, labelled = volume("free"), volume("labelled", labels={"tier": "db"})
-    assert best_volume(wanted, [free, labelled], None, False) is labelled
-    mine = volume("mine", "9Gi", to=wanted)
-    assert best_volume(wanted, [free, labelled, mine], None, True) is mine
+    assert choose_volume(wanted, context(free, labelled)) is labelled
+    mine = volume("mine", "9Gi", "another-class", to=wanted)
+    assert choose_volume(wanted, context(free, labelled, mine)) is mine
 
 
-def test_a_volume_of_another_node_is_no_match_once_the_node_is_known():
+def test_a_volume_with_fewer_access_modes_is_chosen_before_a_smaller_one():
+    shared, large = volume("shared", modes=["ReadWriteOnce", "ReadWriteMany"]), volume("large", "9Gi")
+    assert choose_volume(claim(), context(shared, large)) is large
+
+
+def test_the_binder_matches_on_the_node_that_an_earlier_scheduler_selected():
     terms = [{"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["w2"]}]}]
     local = volume(spec={"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}})
     nodes = [{"metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}}} for name in ("w1", "w2")]
-    assert best_volume(claim(), [local], nodes[0], False) is None
-    assert best_volume(claim(), [local], nodes[1], False) is local
+    static = storage_class(mode="WaitForFirstConsumer", made_by="kubernetes.io/no-provisioner")
+    found = [choose_volume(claim(), context(local, of=static, node=node)) for node in (None, *nodes)]
+    assert found == [None, None, local]
 
 
 def test_mismatch_reason_is_reported():
@@ -166,6 +177,7 @@ def test_a_class_can_delay_provisioning_until_the_first_consumer():
     )
     assert events(reconcile_claim(waiting, context(of=late))) == ["WaitForFirstConsumer"]
     node = {"metadata": {"name": "w1", "labels": {"kubernetes.io/hostname": "w1"}}}
+    waiting["metadata"]["annotations"] |= selected()
     create = reconcile_claim(waiting, context(of=late, node=node))[0]
     assert isinstance(create, Create)
     assert create.obj["metadata"]["annotations"]["volumes.kubus.dev/unused"] == "true"
@@ -182,14 +194,14 @@ def test_a_bound_claim_whose_volume_is_gone_is_lost():
     bound = claim(spec={"volumeName": "pv"}, annotations={"pv.kubernetes.io/bind-completed": "yes"})
     bound["status"] = {"phase": "Bound"}
     actions = reconcile_claim(bound, context())
-    assert actions[0].patch["status"] == {"phase": "Lost"}
+    assert actions[0].patch["status"].items() >= {"phase": "Lost", "capacity": None}.items()
     assert events(actions) == ["ClaimLost"]
     assert events(reconcile_claim(bound, context(volume(to=claim("other"))))) == ["ClaimMisbound"]
 
 
 def test_volume_phase_follows_its_claim():
     assert reconcile_volume(volume(phase="Pending"), None)[1][0].patch["status"]["phase"] == "Available"
-    held = claim()
+    held = claim(spec={"volumeName": "pv"})
     assert reconcile_volume(volume(to=held), held)[1][0].patch["status"]["phase"] == "Bound"
     absent, released = reconcile_volume(volume(to=held, phase="Bound"), None)[1]
     assert absent == ConfirmAbsent("persistentvolumeclaims", "default", "data", held["metadata"]["uid"])
@@ -334,7 +346,10 @@ def test_external_provisioner_is_requested_after_node_selection():
     assert events(reconcile_claim(claim(storage_class="standard"), context(of=late))) == ["WaitForFirstConsumer"]
     taken_up = claim(storage_class="standard", annotations=selected())
     (mark,) = reconcile_claim(taken_up, context(of=late, node={"metadata": {"name": "w1"}}))
-    assert mark.patch["metadata"]["annotations"] == {"volume.kubernetes.io/storage-provisioner": "csi.example.com"}
+    assert mark.patch["metadata"]["annotations"] == {
+        "volume.kubernetes.io/storage-provisioner": "csi.example.com",
+        "volume.beta.kubernetes.io/storage-provisioner": "csi.example.com",
+    }
 
 
 def test_unsuitable_selected_node_is_removed_from_claim():
@@ -347,19 +362,35 @@ def test_unsuitable_selected_node_is_removed_from_claim():
         assert told.reason == "FailedBinding"
 
 
-def test_deleted_node_is_removed_from_pending_claims():
+def test_only_the_provisioner_of_a_claim_gives_up_its_deleted_node():
+    waiting = claim(storage_class="standard", annotations=selected())
+    deselect, _ = reconcile_claim(waiting, context(of=storage_class(mode="WaitForFirstConsumer")))
+    assert deselect.patch["metadata"]["annotations"] == {"volume.kubernetes.io/selected-node": None}
+    (mark,) = reconcile_claim(
+        waiting, context(of=storage_class(mode="WaitForFirstConsumer", made_by="csi.example.com"))
+    )
+    assert "volume.kubernetes.io/selected-node" not in mark.patch["metadata"]["annotations"]
+
+
+def test_a_pod_with_a_node_name_does_not_start_a_delayed_binding():
     simulation = Simulation(1, ALL)
     world = simulation.world
-    late = storage_class("late", "WaitForFirstConsumer", "csi.example.com")
-    world.put("storageclasses.storage.k8s.io", plain(late))
+    world.put("storageclasses.storage.k8s.io", plain(storage_class("late", "WaitForFirstConsumer")))
     world.put("nodes", {"metadata": {"name": "w1"}})
-    world.put("persistentvolumeclaims", plain(claim(storage_class="late", annotations=selected())))
-    simulation.run()
-    found = world.objects["persistentvolumeclaims"]["default/data"]
-    assert found["metadata"]["annotations"] == selected(
-        **{"volume.kubernetes.io/storage-provisioner": "csi.example.com"}
+    world.put("persistentvolumeclaims", plain(claim(storage_class="late")))
+    volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
+    world.put(
+        "pods", plain(bound_pod("user", spec={"containers": [{"image": "c"}], "nodeName": "w1", "volumes": volumes}))
     )
-    world.remove("nodes", world.objects["nodes"]["w1"])
     simulation.run()
-    found = world.objects["persistentvolumeclaims"]["default/data"]
-    assert "volume.kubernetes.io/selected-node" not in found["metadata"]["annotations"]
+    assert not world.all("persistentvolumes")
+
+
+def test_a_reserved_volume_without_a_class_is_bound_instead_of_a_new_one():
+    simulation = Simulation(1, ALL)
+    world = simulation.world
+    world.put("persistentvolumes", plain(volume(spec={"claimRef": {"namespace": "default", "name": "data"}})))
+    simulation.run()
+    world.put("persistentvolumeclaims", plain(claim(storage_class="standard")))
+    simulation.run()
+    assert [found["spec"]["volumeName"] for found in world.all("persistentvolumeclaims")] == ["pv"]

@@ -6,10 +6,12 @@ from typing import Any
 import pytest
 
 from kubus.actors.scheduler.binding import BindingError
+from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.claims import pvc_binding
 from kubus.actors.scheduler.claims.pvc_binding import PvcBinder
-from kubus.actors.scheduler.claims.volumes import StorageCache, selected_node
+from kubus.actors.scheduler.claims.volumes import ClaimChoice, StorageCache
 from kubus.api.errors import ApiError, conflict
+from kubus.api.objects.volume_matching import selected_node
 from tests.actors.control_plane import control_plane, until
 from tests.actors.scheduler.api_objects import a_pod, bound_to, events
 from tests.actors.scheduler.objects import Object, node, pod
@@ -22,7 +24,7 @@ class Claims:
     """Stored claims behind the few calls that the binding makes; `watch` shows them as an informer does."""
 
     def __init__(self) -> None:
-        self.view = StorageCache()
+        self.view = StorageCache(NodeArrays())
         self.pods: dict[str, Object] = {"default/p": pod("p")}
         self.nodes = {"n1": node("n1"), "n2": node("n2")}
         self.binding = PvcBinder(self, self.view, self.pods.get, self.nodes.get)  # type: ignore[arg-type]
@@ -46,7 +48,9 @@ class Claims:
         return self.put(name, **patch["metadata"]["annotations"])
 
     async def begin(self) -> "asyncio.Task[None]":
-        task = asyncio.create_task(self.binding.bind("default/p", pod("p"), "n1", ("default/a", "default/b")))
+        task = asyncio.create_task(
+            self.binding.bind("default/p", pod("p"), "n1", (ClaimChoice("default/a"), ClaimChoice("default/b")))
+        )
         while not all(selected_node(self.view.get_claim(f"default/{name}") or {}) for name in ("a", "b")):
             await asyncio.sleep(0)
         assert not task.done()
@@ -78,6 +82,10 @@ ENDS: dict[str, tuple[Any, str]] = {
     "another node was selected": (lambda claims: claims.put("a", **{SELECTED: "n2"}), 'failed for PVC "a"'),
     "the volume is elsewhere": (lambda claims: claims.provide("a", on="n2"), 'pv "pv-a" node affinity doesn\'t match'),
     "the claim was made anew": (lambda claims: claims.put("a", uid="2"), 'persistentvolumeclaim "a" not found'),
+    "the node is gone": (
+        lambda claims: (claims.nodes.clear(), claims.binding.on_object_changed("nodes", "n1")),
+        '"n1" not found',
+    ),
     "the pod is gone": (
         lambda claims: (claims.pods.clear(), claims.binding.on_object_changed("pods", "default/p")),
         "is gone",
@@ -113,7 +121,37 @@ def test_rejected_claim_update_fails_binding():
         claims = Claims()
         claims.refusal = conflict("persistentvolumeclaims", "a")
         with pytest.raises(BindingError, match="Operation cannot be fulfilled"):
-            await claims.binding.bind("default/p", pod("p"), "n1", ("default/a",))
+            await claims.binding.bind("default/p", pod("p"), "n1", (ClaimChoice("default/a"),))
+
+    asyncio.run(scenario())
+
+
+def test_an_existing_volume_gets_a_claim_reference_and_must_keep_it():
+    async def scenario() -> None:
+        claims, written = Claims(), asyncio.Event()
+        free = {
+            "metadata": {"name": "pv", "uid": "2", "resourceVersion": "7"},
+            "spec": {},
+            "status": {"phase": "Available"},
+        }
+        claims.view.volume_changed("pv", free)
+
+        async def patch(resource: str, name: str, patch: Object) -> Object:
+            assert (resource, patch["metadata"]["resourceVersion"]) == ("persistentvolumes", "7")
+            assert (patch["spec"]["claimRef"]["name"], patch["spec"]["claimRef"]["uid"]) == ("a", "1")
+            written.set()
+            return free | patch | {"metadata": free["metadata"] | {"resourceVersion": "8"}}
+
+        claims.patch = patch
+        task = asyncio.create_task(
+            claims.binding.bind("default/p", pod("p"), "n1", (ClaimChoice("default/a", "pv", False),))
+        )
+        await written.wait()
+        assert not task.done()
+        claims.view.volume_changed("pv", free | {"metadata": free["metadata"] | {"resourceVersion": "9"}})
+        claims.binding.on_object_changed("persistentvolumes", "pv")
+        with pytest.raises(BindingError, match='ClaimRef got reset for pv "pv"'):
+            await task
 
     asyncio.run(scenario())
 

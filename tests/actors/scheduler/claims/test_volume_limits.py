@@ -142,7 +142,12 @@ def test_ephemeral_volumes_count_and_inline_volumes_do_not() -> None:
     scratch = [{"name": "scratch", "ephemeral": {"volumeClaimTemplate": {}}}]
     inline = [{"name": "inline", "csi": {"driver": DRIVER}}]
     cluster.create(pod("one", volumes=scratch + inline))
-    assert cluster.schedule() == "n1"
+    assert "PVC default/one-scratch was not created for pod default/one" in cluster.schedule()
+    for name in ("one", "two"):
+        owned = cluster.core.volumes.get_claim(f"default/{name}-scratch") or {}
+        owned["metadata"]["ownerReferences"] = [{"uid": f"uid-{name}", "controller": True}]
+    cluster.learn()
+    assert cluster.schedule(100.0) == "n1"
     cluster.create(pod("two", volumes=scratch))
     assert cluster.schedule() == FULL
     cluster.create(pod("three", volumes=inline))

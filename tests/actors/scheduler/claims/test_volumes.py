@@ -2,7 +2,9 @@
 
 from typing import Any
 
-from kubus.actors.scheduler.claims.volumes import StorageCache
+import pytest
+
+from kubus.actors.scheduler.claims.volumes import UNRESTRICTED, ClaimChoice
 from kubus.actors.scheduler.core import BindDecision, NotScheduledDecision
 from kubus.api.objects import local_volumes as local
 from tests.actors.scheduler.claims.volume_cluster import Cluster, claim, storage_class, unbound
@@ -21,9 +23,8 @@ def user(name: str = "p", **more: Any) -> Object:
     return pod(name, volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}], **more)
 
 
-def test_pod_without_claims_is_unchanged() -> None:
-    made = pod("p")
-    assert StorageCache().add_volume_constraints(made).pod is made
+def test_pod_without_claims_is_unrestricted() -> None:
+    assert Cluster().core.volumes.evaluate_claims(pod("p")) is UNRESTRICTED
 
 
 def test_a_bound_claim_decides_the_node() -> None:
@@ -124,13 +125,13 @@ def delayed(**more: Any) -> Object:
 
 
 def test_claims_that_wait_for_their_consumer_are_bound_for_its_node_first() -> None:
-    cluster = Cluster()
-    cluster.learn(claims=(unbound(), claim("bound", volumeName="pv")), volumes=(volume("pv", on="n2"),), of=delayed())
+    cluster, taken = Cluster(), volume("pv", on="n2", claimRef={"namespace": "default", "name": "bound"})
+    cluster.learn(claims=(unbound(), claim("bound", volumeName="pv")), volumes=(taken,), of=delayed())
     both = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in ("data", "bound")]
     cluster.create(pod("p", volumes=both))
     (decision,) = cluster.core.schedule(0.0, 1)
     assert isinstance(decision, BindDecision)
-    assert (decision.node, decision.claims) == ("n2", ("default/data",))
+    assert (decision.node, decision.claims) == ("n2", (ClaimChoice("default/data"),))
 
 
 def test_pods_with_one_claim_go_to_one_node() -> None:
@@ -172,7 +173,7 @@ def test_pods_that_share_an_unused_local_volume_go_to_one_node_and_wait_for_it()
     cluster.create(user("q"))
     first, second = cluster.core.schedule(0.0, 10)
     assert isinstance(first, BindDecision) and isinstance(second, BindDecision)
-    assert (first.node, first.claims) == (second.node, ("default/data",))
+    assert (first.node, first.claims) == (second.node, (ClaimChoice("default/data"),))
 
 
 def test_an_unmigrated_volume_keeps_its_pods_where_it_was_used() -> None:
@@ -188,6 +189,98 @@ def test_a_pod_whose_volume_store_is_gone_learns_what_to_do_and_runs_when_it_is_
     back["metadata"]["labels"] |= {local.STORE_LABEL + "s1": "true"}
     cluster.core.node_changed(node("n3"), back, 20.0)
     assert cluster.schedule(20.0) == "n3"
+
+
+def user_of(*claims: str, name: str = "p", **more: Any) -> Object:
+    return pod(name, volumes=[{"name": one, "persistentVolumeClaim": {"claimName": one}} for one in claims], **more)
+
+
+def with_static_volumes(*volumes: Object) -> Cluster:
+    cluster = Cluster()
+    cluster.learn(
+        claims=(unbound("a"), unbound("b")), volumes=volumes, of=storage_class("kubernetes.io/no-provisioner")
+    )
+    return cluster
+
+
+def chosen(cluster: Cluster, now_s: float = 0.0) -> list[tuple[str, ...]]:
+    """Return the node and the volumes of each Pod that is scheduled."""
+    bound = [one for one in cluster.core.schedule(now_s, 10) if isinstance(one, BindDecision)]
+    return [(one.node, *(choice.volume for choice in one.claims)) for one in bound]
+
+
+def test_each_claim_of_a_pod_needs_a_volume_of_its_own_on_one_node() -> None:
+    cluster = with_static_volumes(volume("x", on="n1"), volume("y", on="n2"))
+    cluster.create(user_of("a", "b"))
+    assert cluster.schedule() == "0/3 nodes are available: 3 node(s) didn't find available persistent volumes to bind."
+    cluster.learn(volumes=(volume("z", on="n2"),))
+    assert chosen(cluster, 100.0) == [("n2", "y", "z")]
+
+
+def test_a_volume_is_chosen_for_one_claim_at_a_time() -> None:
+    cluster = with_static_volumes(volume("x", on="n1"))
+    for name, claim_name in (("first", "a"), ("sharing", "a"), ("other", "b")):
+        cluster.create(user_of(claim_name, name=name))
+    assert chosen(cluster) == [("n1", "x"), ("n1", "x")]
+    for name in ("first", "sharing"):
+        cluster.core.pod_changed(f"default/{name}", user_of("a", name=name), None, 1.0)
+    assert chosen(cluster, 2.0) == [("n1", "x")]
+
+
+def test_the_scheduler_applies_the_binders_rule() -> None:
+    unfit = (volume("block", on="n1", volumeMode="Block"), volume("gold", on="n1", volumeAttributesClassName="gold"))
+    cluster = with_static_volumes(*unfit)
+    cluster.create(user_of("a"))
+    assert chosen(cluster) == []
+    reserved = volume("reserved", on="n3", storageClassName="", claimRef={"namespace": "default", "name": "a"})
+    cluster.learn(volumes=(volume("free", on="n2"), reserved))
+    assert chosen(cluster, 100.0) == [("n3", "reserved")]
+
+
+def test_a_claim_that_only_names_a_volume_is_not_bound() -> None:
+    cluster, named = Cluster(), unbound()
+    named["spec"]["volumeName"] = "pv"
+    cluster.learn(claims=(named,), volumes=(volume("pv"),), of=delayed())
+    cluster.create(user())
+    assert "unbound immediate PersistentVolumeClaims" in cluster.schedule()
+
+
+@pytest.mark.parametrize("label", ["topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"])
+def test_a_pod_goes_to_a_zone_in_its_volumes_label(label: str) -> None:
+    cluster, zonal = Cluster(), volume("pv")
+    zonal["metadata"]["labels"] = {label: "c__d"}
+    for name in ("n1", "n2", "n3"):
+        cluster.core.node_changed(node(name), node(name, labels={"topology.kubernetes.io/zone": "a"}), 0.0)
+    cluster.learn(claims=(claim(volumeName="pv"),), volumes=(zonal,))
+    cluster.create(user())
+    assert cluster.schedule() == "0/3 nodes are available: 3 node(s) had no available volume zone."
+    cluster.core.node_changed(None, node("n4", labels={"topology.kubernetes.io/zone": "d"}), 0.0)
+    assert cluster.schedule(100.0) == "n4"
+
+
+def test_a_new_volume_needs_storage_capacity_if_its_driver_reports_any() -> None:
+    def report(name: str, **amounts: str) -> None:
+        topology = {"matchLabels": {"kubernetes.io/hostname": name}}
+        cluster.core.volumes.capacity_changed(name, {"storageClassName": "local", "nodeTopology": topology, **amounts})
+        cluster.core.volumes_changed(0.0)
+
+    cluster = Cluster()
+    cluster.learn(claims=(unbound(),), of=delayed())
+    cluster.core.volumes.driver_changed("csi.example.com", {"spec": {"storageCapacity": True}})
+    report("n1", capacity="1Ti", maximumVolumeSize="1Mi")
+    cluster.create(user())
+    assert cluster.schedule() == "0/3 nodes are available: 3 node(s) did not have enough free storage."
+    report("n2", capacity="1Gi")
+    assert cluster.schedule(100.0) == "n2"
+
+
+def test_a_volume_does_not_hide_other_nodes_from_topology_spread() -> None:
+    cluster, labels = Cluster(), {"app": "db"}
+    spread = {"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}}
+    cluster.learn(claims=(claim(volumeName="pv"),), volumes=(volume("pv", on="n2"),))
+    cluster.create(pod("placed", on="n2", labels=labels))
+    cluster.create(user(labels=labels, topologySpreadConstraints=[spread]))
+    assert "1 node(s) didn't match pod topology spread constraints" in cluster.schedule()
 
 
 UNREACHABLE = {"key": "node.kubernetes.io/unreachable", "effect": "NoExecute"}

@@ -9,7 +9,9 @@ from tests.actors.scheduler.objects import Object, node
 
 def claim(name: str = "data", **spec: Any) -> Object:
     amount = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    return {"metadata": {"name": name, "namespace": "default"}, "spec": amount | spec}
+    annotations = {"pv.kubernetes.io/bind-completed": "yes"} if "volumeName" in spec else {}
+    metadata = {"name": name, "namespace": "default", "uid": f"uid-{name}", "annotations": annotations}
+    return {"metadata": metadata, "spec": amount | spec}
 
 
 def storage_class(provisioner: str, mode: str = "WaitForFirstConsumer") -> Object:

@@ -1,0 +1,166 @@
+"""The rule that matches PersistentVolumeClaims (PVCs) to PersistentVolumes, and the fields that it reads.
+
+The volume binder applies the rule to PVCs that bind immediately. The scheduler applies it to WaitForFirstConsumer PVCs,
+and also checks each volume's node affinity. Both bind a volume by writing its claimRef. The annotations are the same as
+in Kubernetes, so its documentation and tools apply.
+"""
+
+from collections.abc import Iterable
+from typing import Any
+
+from kubus.api.quantity import bytes_of
+from kubus.api.selectors import from_label_selector
+
+Object = dict[str, Any]
+
+CLAIMS, VOLUMES, CLASSES = "persistentvolumeclaims", "persistentvolumes", "storageclasses.storage.k8s.io"
+
+BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
+BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
+SELECTED_NODE = "volume.kubernetes.io/selected-node"
+CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"  # deprecated, but takes precedence over storageClassName
+NO_PROVISIONER = "kubernetes.io/no-provisioner"
+
+PENDING, AVAILABLE, BOUND, RELEASED, FAILED, LOST = "Pending", "Available", "Bound", "Released", "Failed", "Lost"
+
+
+def matching_volumes(claim: Object, volumes: Iterable[Object]) -> list[Object]:
+    """Return the volumes that the PVC can be bound to: those reserved for it, then the available ones, smallest first.
+
+    A volume whose claimRef names the PVC matches regardless of its StorageClass and labels.
+    """
+    spec, storage_class = claim["spec"], storage_class_name(claim)
+    selector = from_label_selector(spec.get("selector") or {})
+    reserved, available = [], []
+    for volume in volumes:
+        if volume["spec"].get("claimRef"):
+            if claim_ref_matches(volume, claim):
+                reserved.append(volume)
+        elif storage_class_name(volume) == storage_class and phase_of(volume) == AVAILABLE:
+            available.append(volume)
+    available = [volume for volume in available if selector.matches(volume["metadata"].get("labels") or {})]
+    ordered = (*sorted(reserved, key=_size_and_name), *sorted(available, key=_size_and_name))
+    return [volume for volume in ordered if not _incompatibility(claim, volume)]
+
+
+def mismatch_reason(claim: Object, volume: Object) -> str:
+    """Return why an unclaimed volume cannot satisfy a PVC that names it, or "" if it can."""
+    if storage_class_name(volume) != storage_class_name(claim):
+        return "storageClassName does not match"
+    return _incompatibility(claim, volume)
+
+
+def _incompatibility(claim: Object, volume: Object) -> str:
+    wanted, offered = claim["spec"], volume["spec"]
+    if is_deleting(volume):
+        return f'the volume is marked for deletion "{volume["metadata"]["name"]}"'
+    if capacity_bytes(volume) < requested_bytes(claim):
+        return "requested PV is too small"
+    if (wanted.get("volumeAttributesClassName") or "") != (offered.get("volumeAttributesClassName") or ""):
+        return "volumeAttributesClassName does not match"
+    if volume_mode(volume) != volume_mode(claim):
+        return "incompatible volumeMode"
+    if not set(wanted.get("accessModes") or ()) <= set(offered.get("accessModes") or ()):
+        return "incompatible accessMode"
+    return ""
+
+
+def _size_and_name(volume: Object) -> tuple[int, str]:
+    return capacity_bytes(volume), volume["metadata"]["name"]
+
+
+def claim_reference(claim: Object) -> Object:
+    """Return the claimRef of a volume that is bound to the PVC."""
+    fields = {name: claim["metadata"][name] for name in ("namespace", "name", "uid", "resourceVersion")}
+    return {"kind": "PersistentVolumeClaim", "apiVersion": "v1", **fields}
+
+
+def binding_patch(claim: Object, volume: Object) -> Object:
+    """Return the merge patch that binds a volume to a PVC. It conflicts if the volume has changed."""
+    metadata = {name: volume["metadata"][name] for name in ("uid", "resourceVersion")}
+    if not volume["spec"].get("claimRef"):
+        metadata["annotations"] = {BOUND_BY_CONTROLLER: "yes"}
+    return {"metadata": metadata, "spec": {"claimRef": claim_reference(claim)}}
+
+
+def claim_ref_matches(volume: Object, claim: Object) -> bool:
+    """Return whether the volume's claimRef matches the PVC by namespace, name and, if it is set, UID."""
+    reference, metadata = volume["spec"].get("claimRef") or {}, claim["metadata"]
+    if (reference.get("namespace"), reference.get("name")) != (metadata["namespace"], metadata["name"]):
+        return False
+    return not reference.get("uid") or reference["uid"] == metadata["uid"]
+
+
+def is_bound_to(volume: Object, claim: Object) -> bool:
+    """Return whether the volume's claimRef has the PVC's UID. Without a UID, a claimRef only reserves the volume."""
+    return bool((volume["spec"].get("claimRef") or {}).get("uid") == claim["metadata"]["uid"])
+
+
+def is_bound(claim: Object) -> bool:
+    """Return whether the volume binder has completed the PVC's binding. A volumeName alone is only a request."""
+    return bool(claim["spec"].get("volumeName")) and BIND_COMPLETED in annotations(claim)
+
+
+def waits_for_consumer(storage_class: Object | None) -> bool:
+    return storage_class is not None and storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
+
+
+def annotations(obj: Object) -> dict[str, str]:
+    return obj["metadata"].get("annotations") or {}
+
+
+def selected_node(claim: Object) -> str:
+    return annotations(claim).get(SELECTED_NODE) or ""
+
+
+def storage_class_name(obj: Object) -> str:
+    """Return the name of the StorageClass of a volume or PVC, or "" if it has none."""
+    return annotations(obj).get(CLASS_ANNOTATION, obj["spec"].get("storageClassName")) or ""
+
+
+def phase_of(obj: Object) -> str:
+    return str((obj.get("status") or {}).get("phase") or PENDING)
+
+
+def volume_mode(obj: Object) -> str:
+    return str(obj["spec"].get("volumeMode") or "Filesystem")
+
+
+def requested_bytes(claim: Object) -> int:
+    return bytes_of(((claim["spec"].get("resources") or {}).get("requests") or {}).get("storage") or 0)
+
+
+def capacity_bytes(volume: Object) -> int:
+    return bytes_of((volume["spec"].get("capacity") or {}).get("storage") or 0)
+
+
+def node_affinity_of(volume: Object) -> Object | None:
+    """Return the NodeSelector of the nodes that can access a volume, or None if all nodes can."""
+    return (volume["spec"].get("nodeAffinity") or {}).get("required")
+
+
+def is_deleting(obj: Object) -> bool:
+    return "deletionTimestamp" in obj["metadata"]
+
+
+def claim_key(volume: Object) -> str:
+    """Return the namespace/name of the PVC that a volume refers to, or "" if there is none."""
+    reference = volume["spec"].get("claimRef") or {}
+    return f"{reference.get('namespace', '')}/{reference['name']}" if reference.get("name") else ""
+
+
+def claims_of_pod(pod: Object) -> dict[str, bool]:
+    """Return the names of the PVCs that a Pod uses, each with whether it belongs to an ephemeral volume."""
+    found = {}
+    for volume in pod["spec"].get("volumes") or ():
+        if volume.get("persistentVolumeClaim"):
+            found.setdefault(volume["persistentVolumeClaim"]["claimName"], False)
+        elif volume.get("ephemeral"):
+            found[f"{pod['metadata']['name']}-{volume['name']}"] = True
+    return found
+
+
+def claim_keys_of_pod(pod: Object) -> list[str]:
+    """Return the namespace/name of each PVC that a Pod uses."""
+    names = claims_of_pod(pod)
+    return [f"{pod['metadata']['namespace']}/{name}" for name in names] if names else []
