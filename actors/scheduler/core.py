@@ -315,10 +315,10 @@ class SchedulerCore:
         nominated_node = self._nominations.nominated_node(key)
         attempt = self._preemption.try_preempt(pod, requirements, nominated_node, self._random, holders)
         self._limit.lift()
+        if attempt.is_hopeless and self._nominations.remove(key):
+            self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
         self.queue.mark_unschedulable(key, plugins, now_s, backs_off=not attempt.is_waiting)
         if not attempt.victims:
-            if attempt.is_hopeless and self._nominations.remove(key):
-                self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
             taken_back = "" if attempt.is_hopeless and (pod.get("status") or {}).get("nominatedNodeName") else None
             return NotScheduledDecision(key, pod, UNSCHEDULABLE, f"{message} preemption: {attempt.message}", taken_back)
         displaced = self._nominate_node(

@@ -138,7 +138,7 @@ class NodeRanking:
         total = self._usage + (self._node_scores if self._flat else self._normalized_scores(feasible))
         for score in POD_SCORES:
             if score.applies_to_pod(arrays, requirements):
-                total += score.WEIGHT * score.normalize(score.score(arrays, requirements, rows), feasible)
+                total += score.WEIGHT * score.normalize(score.score(arrays, requirements, feasible), feasible)
         return np.where(feasible, total, NO_FEASIBLE_NODE)
 
 

@@ -5,8 +5,8 @@
     unschedulable   waiting for a cluster event that affects a filter that rejected it, for at most 5 minutes
     gated           waiting for its scheduling gates to be removed
 
-An event moves a Pod to active, or to backoff if its backoff has not expired. A popped Pod is in flight until it is
-bound, removed or requeued.
+An event moves a Pod to active, or to backoff if its backoff has not expired. As in kube-scheduler, an idle
+scheduler retries such Pods early. A popped Pod is in flight until it is bound, removed or requeued.
 """
 
 import heapq
@@ -16,6 +16,7 @@ from enum import Enum
 
 INITIAL_BACKOFF_S = 1.0
 MAX_BACKOFF_S = 10.0
+EARLY_RETRY_INTERVAL_S = 0.1  # between retries that cut a backoff short; bounds their cost under constant change
 MAX_UNSCHEDULABLE_WAIT_S = 300.0  # limits how long a missed event can delay a Pod
 
 
@@ -52,6 +53,8 @@ class SchedulingQueue:
         self._unschedulable: dict[frozenset[str], set[str]] = {}
         self._counts = dict.fromkeys(QueueState, 0)
         self._tickets = 0
+        self._early: list[tuple[int, float, int, str]] = []  # Pods in backoff that an event may have helped
+        self._next_early_retry_s = 0.0
 
     def __contains__(self, key: str) -> bool:
         return key in self._pods
@@ -87,6 +90,9 @@ class SchedulingQueue:
     def pop(self, now_s: float) -> str | None:
         """Return the key of the next Pod to schedule and mark it as in flight, or return None if no Pod is active."""
         self.activate_expired(now_s)
+        if self._early and now_s >= self._next_early_retry_s and not self.ready and self._has_early():
+            self._activate(self._pods[heapq.heappop(self._early)[3]], now_s)
+            self._next_early_retry_s = now_s + EARLY_RETRY_INTERVAL_S
         while self._active:
             _, _, ticket, key = heapq.heappop(self._active)
             pod = self._pods.get(key)
@@ -158,7 +164,7 @@ class SchedulingQueue:
             at_s, ticket, key = self._waiting[0]
             pod = self._pods.get(key)
             if pod is not None and pod.ticket == ticket:
-                return at_s
+                return min(at_s, self._next_early_retry_s) if self._has_early() else at_s
             heapq.heappop(self._waiting)
         return None
 
@@ -183,9 +189,21 @@ class SchedulingQueue:
     def _event_affects_plugins(self, event: str, plugins: frozenset[str]) -> bool:
         return any(event in self._events_of[plugin] for plugin in plugins)
 
+    def _is_current(self, entry: tuple[int, float, int, str]) -> bool:
+        pod = self._pods.get(entry[3])
+        return pod is not None and pod.ticket == entry[2]
+
+    def _has_early(self) -> bool:
+        while self._early and not self._is_current(self._early[0]):
+            heapq.heappop(self._early)
+        return bool(self._early)
+
     def _requeue(self, pod: QueuedPod, now_s: float) -> None:
         if pod.backoff_until_s > now_s:
             self._back_off(pod, now_s)
+            if len(self._early) > 2 * len(self._pods):  # a busy scheduler never pops the outdated entries
+                self._early = sorted(entry for entry in self._early if self._is_current(entry))
+            heapq.heappush(self._early, (-pod.priority, pod.backoff_until_s, pod.ticket, pod.key))
         else:
             self._activate(pod, now_s)
 

@@ -20,6 +20,12 @@ class TopologyDomains:
         sums[0] = 0
         return sums
 
+    def count(self, nodes: np.ndarray) -> int:
+        """Return the number of domains that the nodes of a mask are in."""
+        if self._one_row_each:
+            return int(np.count_nonzero(nodes & self.present))
+        return int(np.count_nonzero(np.bincount(self.of_row[nodes], minlength=1)[1:]))
+
     def domain_sum_per_node(self, per_row: np.ndarray) -> np.ndarray:
         """Return, for each node, the sum of `per_row` over its topology domain, or 0 if it lacks the topology label."""
         if self._one_row_each:

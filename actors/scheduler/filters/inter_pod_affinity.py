@@ -1,6 +1,6 @@
 """The InterPodAffinity filter, which enforces required Pod affinity and anti-affinity.
 
-Each affinity term needs a matching Pod in the node's domain, unless no Pod matches anywhere and the incoming Pod
+Each affinity term needs a matching Pod in the node's domain, unless no domain has one and the incoming Pod
 matches its own terms. Anti-affinity applies in both directions, so the terms of placed Pods can also reject a node.
 """
 
@@ -45,8 +45,12 @@ def _affinity_mask(arrays: NodeArrays, requirements: Requirements) -> np.ndarray
         return allowed
     selectors = tuple(dict.fromkeys(term.selector for term in terms))
     wanted = arrays.pods.count_matching_pods(selectors)[: arrays.size]
-    first_of_its_kind = not wanted.any() and all(_selects_incoming_pod(arrays, s, requirements) for s in selectors)
-    for key in dict.fromkeys(term.topology_key for term in terms):
+    keys = dict.fromkeys(term.topology_key for term in terms)
+    if not all(any_node_has_topology_key(arrays, key) for key in keys):
+        return ~allowed
+    is_in_a_domain = any(wanted[topology_domains(arrays, key).present].any() for key in keys)
+    first_of_its_kind = not is_in_a_domain and all(_selects_incoming_pod(arrays, s, requirements) for s in selectors)
+    for key in keys:
         topology = topology_domains(arrays, key)
         allowed &= topology.present & (first_of_its_kind | (topology.domain_sum_per_node(wanted) > 0))
         if not allowed.any():

@@ -83,6 +83,8 @@ def _eligible_node_mask(
 
 
 def matching_pod_counts(arrays: NodeArrays, constraint: SpreadConstraint) -> np.ndarray:
+    if constraint.pods.labels.is_empty:  # in Kubernetes 1.36, an empty selector counts no Pod here
+        return np.zeros(arrays.size, dtype=np.int64)
     return arrays.pods.count_matching_pods((constraint.pods,), without_terminating=True)[: arrays.size]
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from kubus.actors.scheduler.cache.cache import PlacedPod
-from kubus.api.selectors import Selector, from_label_selector
+from kubus.api.selectors import NOTHING, Selector, from_label_selector
 
 Object = dict[str, Any]
 
@@ -27,6 +27,8 @@ class DisruptionBudgets:
         if budget is not None:
             status = budget.get("status") or {}
             selector = from_label_selector((budget.get("spec") or {}).get("selector"))
+            if selector.is_empty:  # unlike the Eviction API, kube-scheduler ignores a budget that selects all Pods
+                selector = NOTHING
             evicted = frozenset(status.get("disruptedPods") or ())
             found = DisruptionBudget(selector, status.get("disruptionsAllowed") or 0, evicted)
             self._by_namespace.setdefault(namespace, {})[key] = found

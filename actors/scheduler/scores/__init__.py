@@ -3,7 +3,8 @@
 Each plugin is a module with NAME, WEIGHT (the kube-scheduler default) and `score(arrays, requirements, rows)`, which
 returns an int64 per row. `USAGE_SCORES` and `NODE_SCORES` return 0 to 100, and usage scores also define `score_row` for
 a single node. `NORMALIZED_SCORES` return raw values, which `normalize(raw, feasible)` scales over the feasible nodes.
-`POD_SCORES` are also normalized, and depend on other Pods, so any placement can change them on all nodes.
+`POD_SCORES` are also normalized, and depend on other Pods, so any placement can change them on all nodes. They
+score all rows, and take the mask of the feasible nodes in place of `rows`.
 """
 
 from typing import Protocol
@@ -38,7 +39,12 @@ class NormalizedScore(Score, Protocol):
     def normalize(self, raw: np.ndarray, feasible: np.ndarray) -> np.ndarray: ...
 
 
-class PodScore(NormalizedScore, Protocol):
+class PodScore(Protocol):
+    NAME: str
+    WEIGHT: int
+
+    def score(self, arrays: NodeArrays, requirements: Requirements, feasible: np.ndarray) -> np.ndarray: ...
+    def normalize(self, raw: np.ndarray, feasible: np.ndarray) -> np.ndarray: ...
     def applies_to_pod(self, arrays: NodeArrays, requirements: Requirements) -> bool: ...
 
 

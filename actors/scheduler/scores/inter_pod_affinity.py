@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
+from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.cache.topology import any_node_has_topology_key, topology_domains
 from kubus.actors.scheduler.pod_info.requirements import Requirements
 
@@ -15,7 +15,7 @@ def applies_to_pod(arrays: NodeArrays, requirements: Requirements) -> bool:
     return bool(requirements.affinity.preferred or arrays.pods.weight_owners)
 
 
-def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
+def score(arrays: NodeArrays, requirements: Requirements, feasible: np.ndarray) -> np.ndarray:
     total = np.zeros(arrays.size, dtype=np.int64)
     for weight, term in requirements.affinity.preferred:
         if any_node_has_topology_key(arrays, term.topology_key):
@@ -28,7 +28,7 @@ def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndar
             total += topology_domains(arrays, term.topology_key).domain_sum_per_node(
                 weights.weights_per_node(arrays.capacity)[: arrays.size]
             )
-    return total[rows]
+    return total
 
 
 def normalize(raw: np.ndarray, feasible: np.ndarray) -> np.ndarray:

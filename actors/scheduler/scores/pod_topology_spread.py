@@ -1,14 +1,14 @@
 """The PodTopologySpread score for ScheduleAnyway constraints, which prefers domains with fewer matching Pods.
 
 Replicas without constraints are spread over hosts and zones by default. Each constraint is weighted by the logarithm of
-its number of domains. Nodes that lack a required topology key rank last.
+its number of domains with a feasible node. Nodes that lack a required topology key rank last.
 """
 
 import math
 
 import numpy as np
 
-from kubus.actors.scheduler.cache.arrays import NodeArrays, Rows
+from kubus.actors.scheduler.cache.arrays import NodeArrays
 from kubus.actors.scheduler.cache.topology import any_node_has_topology_key, topology_domains
 from kubus.actors.scheduler.filters.pod_topology_spread import eligible_nodes_and_domains, matching_pod_counts
 from kubus.actors.scheduler.pod_info.requirements import Requirements
@@ -23,24 +23,21 @@ def applies_to_pod(arrays: NodeArrays, requirements: Requirements) -> bool:
     return any(not c.hard for c in requirements.spread)
 
 
-def score(arrays: NodeArrays, requirements: Requirements, rows: Rows) -> np.ndarray:
+def score(arrays: NodeArrays, requirements: Requirements, feasible: np.ndarray) -> np.ndarray:
     soft = tuple(c for c in requirements.spread if not c.hard)
-    if not all(any_node_has_topology_key(arrays, c.topology_key) for c in soft if c.requires_key):
-        return np.full(arrays.size, MISSING_TOPOLOGY_KEY_SCORE, dtype=np.int64)[rows]
+    scored = feasible
+    for key in {c.topology_key for c in soft if c.requires_key}:
+        if not any_node_has_topology_key(arrays, key):
+            return np.full(arrays.size, MISSING_TOPOLOGY_KEY_SCORE, dtype=np.int64)
+        scored = scored & topology_domains(arrays, key).present
     total = np.zeros(arrays.size, dtype=np.float64)
-    ignored = None
     for constraint in soft:
         taking_part, existing = eligible_nodes_and_domains(arrays, requirements, constraint, soft)
-        topology = topology_domains(arrays, constraint.topology_key)
-        if constraint.requires_key and not topology.present.all():
-            ignored = ~topology.present if ignored is None else ignored | ~topology.present
         if existing.size:
+            topology = topology_domains(arrays, constraint.topology_key)
             pods = topology.domain_sum_per_node(matching_pod_counts(arrays, constraint) * taking_part)
-            total += (pods * math.log(existing.size + 2) + (constraint.max_skew - 1)) * topology.present
-    rounded = np.rint(total).astype(np.int64)
-    if ignored is not None:
-        rounded[ignored] = MISSING_TOPOLOGY_KEY_SCORE
-    return rounded[rows]
+            total += (pods * math.log(topology.count(scored) + 2) + (constraint.max_skew - 1)) * topology.present
+    return np.where(scored, np.rint(total).astype(np.int64), MISSING_TOPOLOGY_KEY_SCORE)
 
 
 def normalize(raw: np.ndarray, feasible: np.ndarray) -> np.ndarray:

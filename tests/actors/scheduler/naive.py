@@ -11,11 +11,9 @@ def tolerates(tolerations: list[Object], taint: Object) -> bool:
     for t in tolerations:
         if t.get("effect") not in (None, "", taint["effect"]):
             continue
-        if t.get("key") in (None, ""):
-            if t.get("operator") == "Exists":
-                return True
+        if t.get("key") not in (None, "", taint["key"]):
             continue
-        if t["key"] == taint["key"] and (t.get("operator") == "Exists" or t.get("value", "") == taint["value"]):
+        if t.get("operator") == "Exists" or t.get("value", "") == taint["value"]:
             return True
     return False
 

@@ -69,15 +69,18 @@ def test_only_relevant_event_requeues_unschedulable_pod():
     assert pop_all(queue, 61.0) == ["affinity"]
 
 
-def test_an_event_during_the_backoff_does_not_shorten_it():
+def test_an_idle_scheduler_retries_pods_in_backoff_early_by_priority_and_at_a_limited_rate():
     queue = make()
-    queue.add("a", 0, 0.0)
-    queue.pop(0.0)
-    queue.mark_unschedulable("a", frozenset({"Fit"}), 0.0)
+    for name, priority in (("low", 0), ("high", 1)):
+        queue.add(name, priority, 0.0)
+        queue.pop(0.0)
+        queue.mark_unschedulable(name, frozenset({"Fit"}), 0.0)
     queue.requeue_for_event(NODE_ADDED, 0.5)
-    assert queue.state("a") is QueueState.BACKOFF
-    assert queue.pop(0.9) is None
-    assert queue.pop(1.0) == "a"
+    queue.add("new", 0, 0.5)
+    assert pop_all(queue, 0.5) == ["new", "high"]
+    assert queue.state("low") is QueueState.BACKOFF
+    assert queue.next_wake_s() == 0.6
+    assert queue.pop(0.6) == "low"
 
 
 def test_unschedulable_pod_is_requeued_after_timeout():

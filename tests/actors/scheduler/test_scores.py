@@ -9,6 +9,7 @@ from kubus.actors.scheduler.plans import NodeRanking
 from kubus.actors.scheduler.pod_info.pod_requests import nonzero_requests, pod_requests
 from kubus.actors.scheduler.pod_info.requirements import compile_requirements, requirements_cache_key
 from kubus.actors.scheduler.scores import (
+    POD_SCORES,
     balanced_allocation,
     image_locality,
     inter_pod_affinity,
@@ -35,7 +36,7 @@ def arrays_of(*nodes: Object, placed: tuple[Object, ...] = ()) -> NodeArrays:
 
 def scores(score, arrays: NodeArrays, obj: Object) -> list[int]:
     requirements = compile_requirements(obj)
-    raw = score.score(arrays, requirements, arrays.all_rows)
+    raw = score.score(arrays, requirements, arrays.valid[arrays.all_rows] if score in POD_SCORES else arrays.all_rows)
     if hasattr(score, "normalize"):
         raw = score.normalize(raw, arrays.valid[arrays.all_rows])
     return raw.tolist()
