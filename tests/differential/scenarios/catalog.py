@@ -2,10 +2,10 @@
 
 import random
 
-from tests.differential.scenarios import workloads
+from tests.differential.scenarios import quotas, scheduling, volumes, workloads
 from tests.differential.scenarios.steps import Step
 
-MODULES = (workloads,)
+MODULES = (workloads, scheduling, volumes, quotas)
 GENERATORS = {name: generator for module in MODULES for name, generator in module.GENERATORS.items()}
 WRITTEN = {name: steps for module in MODULES for name, steps in module.WRITTEN.items()}
 

@@ -16,6 +16,7 @@ from functools import partial
 import orjson
 
 from kubus.api.meta import rfc3339
+from kubus.api.objects.volume_matching import claims_of_pod, selected_node
 from tests.differential import intended
 from tests.differential.scenarios import snapshot
 from tests.differential.scenarios.clusters import ControlPlane, View
@@ -179,7 +180,9 @@ class _Side:
             if kind in OBSERVING_KINDS and status.get("observedGeneration") != metadata["generation"]:
                 return False
             if kind == "Pod" and not obj["spec"].get("nodeName") and not status.get("conditions"):
-                return False
+                claims = [self.view.objects.get(("PersistentVolumeClaim", name)) for name in claims_of_pod(obj)]
+                if not any(claim and selected_node(claim) for claim in claims):  # else it waits for a provisioner
+                    return False
         return True
 
     async def execute(self, step: Step) -> list[tuple[int, str]]:
@@ -236,6 +239,9 @@ class _Side:
         else:
             found = [entry.original for entry in snapshot.entries(self.view, step["kind"])]
             found = [obj for obj in found if target["labels"].items() <= (obj["metadata"].get("labels") or {}).items()]
+            for path, value in target["where"].items():
+                part, name = path.split(".")
+                found = [obj for obj in found if (obj.get(part) or {}).get(name) == value]
         if step["do"] == "kubelet":
             found = [pod for pod in found if _kubelet_can_report(pod, step["state"])]
         if isinstance(target, str) or target["index"] is None or not found:

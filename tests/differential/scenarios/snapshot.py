@@ -38,6 +38,7 @@ RACE_EVENTS = {
     ("StatefulSet", "SuccessfulUpdate"),
     ("Node", "CIDRAssignmentFailed"),
     ("Pod", "FailedScheduling"),  # the PodScheduled condition is compared instead
+    ("PersistentVolumeClaim", "WaitForPodScheduled"),  # only if the claim is synced before the Pod is scheduled
 }
 ABSENT = "<absent>"
 

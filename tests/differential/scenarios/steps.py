@@ -46,6 +46,7 @@ RESOURCES = {
     "DaemonSet": Resource("apps/v1", "daemonsets"),
     "ControllerRevision": Resource("apps/v1", "controllerrevisions"),
     "Pod": Resource("v1", "pods"),
+    "ResourceClaim": Resource("resource.k8s.io/v1", "resourceclaims"),
     "ConfigMap": Resource("v1", "configmaps"),
     "PersistentVolumeClaim": Resource("v1", "persistentvolumeclaims"),
     "PersistentVolume": Resource("v1", "persistentvolumes", False),
@@ -84,12 +85,13 @@ def evict(target: Target) -> Step:
     return {"do": "evict", "kind": "Pod", "target": target}
 
 
-def pick(labels: dict[str, str] | None = None, index: int | None = 0) -> Target:
+def pick(labels: dict[str, str] | None = None, index: int | None = 0, where: Object | None = None) -> Target:
     """Select one of the objects with these labels, or all if `index` is None. The index wraps around.
 
     Objects are ordered by their content, so that both clusters select corresponding objects despite random names.
+    `where` also requires values in the spec or status, as in `{"spec.nodeName": None}`.
     """
-    return {"labels": labels or {}, "index": index}
+    return {"labels": labels or {}, "index": index, "where": where or {}}
 
 
 def uid_of(kind: str, name: str) -> str:
