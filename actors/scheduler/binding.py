@@ -65,7 +65,8 @@ def unschedulable_status_patch(
     if not before or (before.get("status"), before.get("reason"), before.get("message")) != ("False", reason, message):
         now = meta.now_rfc3339(clock)
         after = meta.set_condition(status.get("conditions"), POD_SCHEDULED, "False", reason, message, now)
-        told["conditions"] = [meta.get_condition(after, POD_SCHEDULED)]
+        generation = {"observedGeneration": pod["metadata"].get("generation", 0)}
+        told["conditions"] = [one | generation for one in after if one["type"] == POD_SCHEDULED]
     if nominated is not None and nominated != (status.get("nominatedNodeName") or ""):
         told["nominatedNodeName"] = nominated or None
     return {"status": told} if told else None

@@ -227,7 +227,9 @@ class SchedulerCore:
                 return self._mark_unschedulable(key, pod, device_claims.NAME, devices.why, now_s)
             for terms in devices.node_terms:
                 conflicts = self._with_devices_only_on(terms, conflicts)
-        requirements = self._requirements_of(devices.pod if devices else pod, self.volume_limits.volume_request_for_pod(pod), conflicts)
+        requirements = self._requirements_of(
+            devices.pod if devices else pod, self.volume_limits.volume_request_for_pod(pod), conflicts
+        )
         nominated_node = ""
         if len(self._nominations):
             with uninterrupted():
@@ -271,7 +273,15 @@ class SchedulerCore:
         if devices is None:
             return BindDecision(key, pod, node, choices)
         self.device_claims.add_pending_allocations(devices.reservations())
-        return BindDecision(key, pod, node, choices, devices.reservations(), devices.claim_to_create(), devices.extended_resource_claim_status())
+        return BindDecision(
+            key,
+            pod,
+            node,
+            choices,
+            devices.reservations(),
+            devices.claim_to_create(),
+            devices.extended_resource_claim_status(),
+        )
 
     def _with_devices_only_on(self, terms: list[Object], conflicts: bytes) -> bytes:
         elsewhere = matching_nodes(self.arrays, None) & ~matching_nodes(self.arrays, terms)

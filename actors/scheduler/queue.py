@@ -90,7 +90,7 @@ class SchedulingQueue:
     def pop(self, now_s: float) -> str | None:
         """Return the key of the next Pod to schedule and mark it as in flight, or return None if no Pod is active."""
         self.activate_expired(now_s)
-        if self._early and now_s >= self._next_early_retry_s and not self.ready and self._has_early():
+        if self._early and now_s >= self._next_early_retry_s and not self.has_active_pods and self._has_early():
             self._activate(self._pods[heapq.heappop(self._early)[3]], now_s)
             self._next_early_retry_s = now_s + EARLY_RETRY_INTERVAL_S
         while self._active:

@@ -96,6 +96,8 @@ async def admit_update(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj:
             _restore_admitted_fields(attrs, obj, old)
         if ALWAYS_PULL_IMAGES in attrs.deps.admission.plugins:
             await offload_if_large(attrs.size_bytes, pod_runtime.force_image_pulls, obj["spec"], old["spec"])
+    if attrs.subresource == limit_ranger.RESIZE:  # a resize cannot change the annotation that lists the defaults
+        await limit_ranger.apply_limit_range_defaults(attrs, {"metadata": {}, "spec": obj["spec"]})
     if hooks.mutates(attrs):
         await hooks.mutate(attrs, obj, old, None)
     if attrs.identity.nodes:

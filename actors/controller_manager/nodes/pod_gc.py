@@ -45,7 +45,7 @@ def reconcile(pod: Pod, node: Object | None, missing_for_s: float, now: float) -
         return [*_mark_pod_failed(pod), _force_delete_pod(pod)] if is_lost else []
     if missing_for_s < MISSING_NODE_GRACE_S:
         return [RequeueAfter(MISSING_NODE_GRACE_S - missing_for_s)]
-    gone = disruption_target(pod, "DeletionByPodGC", "PodGC: node no longer exists", now)
+    gone = disruption_target(pod, "DeletionByPodGC", "PodGC: node no longer exists", now, observed=True)
     return [ConfirmAbsent("nodes", None, name), *_mark_pod_failed(pod, gone), _force_delete_pod(pod)]
 
 

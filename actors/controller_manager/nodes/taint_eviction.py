@@ -52,7 +52,8 @@ def evict(pod: Pod, due: float, now: float, evictor: EvictorIdentity) -> list[Ac
         return [RequeueAfter(due - now)]
     metadata = pod["metadata"]
     event = EmitEvent(pod, "Normal", evictor.event, f"Marking for deletion Pod {key_of(pod)}")
-    status = disruption_target(pod, evictor.reason, f"{evictor.name}: deleting due to NoExecute taint", now)
+    message = f"{evictor.name}: deleting due to NoExecute taint"
+    status = disruption_target(pod, evictor.reason, message, now, observed=True)
     if status is None and is_terminating(pod):
         return []
     actions: list[Action] = [event]

@@ -30,7 +30,7 @@ def matching_nodes(arrays: NodeArrays, terms: list[dict[str, Any]] | None) -> np
     valid = arrays.valid[arrays.all_rows]
     if terms is None:
         return valid
-    masks: dict[bytes, np.ndarray] = arrays.remember(("node selectors",), dict)
+    masks: dict[bytes, np.ndarray] = arrays.memoize(("node selectors",), dict)
     key = orjson.dumps(terms)
     if key not in masks:
         if len(masks) >= MAX_CACHED_SELECTORS:

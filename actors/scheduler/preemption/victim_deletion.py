@@ -60,7 +60,7 @@ class VictimDeleter:
         self._recorder.event(pod, "Normal", "Preempted", message)
 
     async def _set_disruption_target(self, pod: Object) -> None:
-        status = disruption_target(pod, PREEMPTION_REASON, self._message, self._clock.wall())
+        status = disruption_target(pod, PREEMPTION_REASON, self._message, self._clock.wall(), observed=True)
         if status is None:
             return
         metadata, target = pod["metadata"], get_condition(status["conditions"], DISRUPTION_TARGET)

@@ -28,13 +28,18 @@ def set_disruption_allowed(status: Object, value: str, reason: str, message: str
     status["conditions"] = conditions
 
 
-def disruption_target(pod: Object, reason: str, message: str, now: float) -> Object | None:
-    """Return the status patch that sets a Pod's DisruptionTarget condition, or None if it is already set."""
+def disruption_target(pod: Object, reason: str, message: str, now: float, observed: bool = False) -> Object | None:
+    """Return the status patch that sets a Pod's DisruptionTarget condition, or None if it is already set.
+
+    With `observed`, the condition records the Pod's generation, as those of the controllers and the scheduler do.
+    """
     conditions = (pod.get("status") or {}).get("conditions")
     current = get_condition(conditions, DISRUPTION_TARGET)
     if current is not None and current.get("status") == "True" and current.get("reason") == reason:
         return None
-    return {"conditions": set_condition(conditions, DISRUPTION_TARGET, "True", reason, message, rfc3339(now))}
+    conditions = set_condition(conditions, DISRUPTION_TARGET, "True", reason, message, rfc3339(now))
+    generation = {"observedGeneration": pod["metadata"].get("generation", 0)} if observed else {}
+    return {"conditions": [one | generation if one["type"] == DISRUPTION_TARGET else one for one in conditions]}
 
 
 # Former names, kept for compatibility.

@@ -151,7 +151,7 @@ def claim_key(volume: Object) -> str:
 
 def claims_of_pod(pod: Object) -> dict[str, bool]:
     """Return the names of the PVCs that a Pod uses, each with whether it belongs to an ephemeral volume."""
-    found = {}
+    found: dict[str, bool] = {}
     for volume in pod["spec"].get("volumes") or ():
         if volume.get("persistentVolumeClaim"):
             found.setdefault(volume["persistentVolumeClaim"]["claimName"], False)

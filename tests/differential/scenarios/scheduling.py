@@ -294,8 +294,8 @@ def preemption(rng: Random) -> list[Step]:
     story = _Story(rng)
     story.is_limited = True
     steps = [step for _ in range(rng.randint(1, 3)) for step in story.add_node()]
-    for number in range(rng.choice((0, 1, 1, 2))):
-        selector = rng.choice(({"matchLabels": {"app": rng.choice(APPS)}}, {"matchLabels": EXACT_PLACEMENT}, {}))
+    by_app = [{"matchLabels": {"app": app}} for app in some(rng, APPS, 2)]  # overlapping budgets are undefined
+    for number, selector in enumerate(rng.choice((by_app, by_app, [{"matchLabels": EXACT_PLACEMENT}], [{}]))):
         budget = {"selector": selector, "minAvailable": rng.randint(0, 2)}
         steps.append(create({"kind": "PodDisruptionBudget", "metadata": {"name": f"b{number}"}, "spec": budget}))
     values = sorted(rng.sample(range(-5, 50), rng.randint(4, 7)), key=lambda value: value + rng.randint(0, 30))

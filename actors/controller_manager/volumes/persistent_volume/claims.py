@@ -159,7 +159,7 @@ def _provision(claim: Object, context: ClaimContext) -> list[Action]:
     if storage_class is None:
         message = f'storageclass.storage.k8s.io "{name}" not found'
         return [EmitEvent(claim, "Warning", "ProvisioningFailed", message)]
-    made_by = MIGRATED_PROVISIONERS.get(storage_class["provisioner"], storage_class["provisioner"])
+    made_by: str = MIGRATED_PROVISIONERS.get(storage_class["provisioner"]) or storage_class["provisioner"]
     node = selected_node(claim)
     if node and made_by == NO_PROVISIONER:
         return _clear_selected_node(claim, "no persistent volumes available for this claim on the selected node")
