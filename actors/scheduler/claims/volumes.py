@@ -198,7 +198,11 @@ class StorageCache:
         volume = self._volumes.get(volume_name)
         if volume is None:
             return f'persistentvolume "{volume_name}" not found'
-        if _is_pinned_to_nodes(volume) and not local_volumes.last_seen_nodes(volume) and node_affinity_of(volume) is None:
+        if (
+            _is_pinned_to_nodes(volume)
+            and not local_volumes.last_seen_nodes(volume)
+            and node_affinity_of(volume) is None
+        ):
             return (
                 f'the machine that holds volume "{volume_name}" is not known; '
                 f"see the events of PersistentVolumeClaim {key_of(claim)}"

@@ -18,7 +18,7 @@ from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.extra_writes import QuotaChangedError, QuotaCharge
 from kubus.actors.apiserver.storage.stored import encode_stored
 from kubus.api import errors
-from kubus.api.objects.quota.amounts import Amounts, add_amounts, amounts, masked, format_amounts, to_resource_list
+from kubus.api.objects.quota.amounts import Amounts, add_amounts, amounts, format_amounts, masked, to_resource_list
 from kubus.api.objects.quota.scopes import requirements
 from kubus.api.objects.quota.usage import (
     DEVICE_CLASSES,
@@ -27,10 +27,10 @@ from kubus.api.objects.quota.usage import (
     UNCOUNTED,
     DeviceContext,
     counted_resources,
+    describe_missing_resources,
     matching_resource_names,
     quota_applies,
     total,
-    describe_missing_resources,
     usage,
 )
 

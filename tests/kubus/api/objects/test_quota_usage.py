@@ -7,11 +7,11 @@ from kubus.api.objects.quota.pod_resources import pod_limits, pod_requests
 from kubus.api.objects.quota.usage import (
     RESOURCE_CLAIMS,
     DeviceContext,
+    describe_missing_resources,
     group_resource_of,
     matching_resource_names,
     quota_applies,
     total,
-    describe_missing_resources,
     usage,
 )
 
@@ -226,7 +226,10 @@ def test_the_total_has_zeros_and_only_what_the_quota_names():
 def test_pod_level_resources_replace_the_values_that_containers_must_specify():
     spec = {"containers": [{"name": "a"}]}
     assert describe_missing_resources({"spec": spec}, ["requests.cpu"]) == "requests.cpu for: a"
-    assert describe_missing_resources({"spec": spec | {"resources": {"limits": {"memory": "1Gi"}}}}, ["requests.cpu"]) == ""
+    assert (
+        describe_missing_resources({"spec": spec | {"resources": {"limits": {"memory": "1Gi"}}}}, ["requests.cpu"])
+        == ""
+    )
 
 
 def test_a_resource_claim_is_charged_for_its_worst_case():
