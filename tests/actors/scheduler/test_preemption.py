@@ -54,7 +54,7 @@ def test_preemptor_is_placed_after_victims_terminate():
     cluster.pod(pod("late", "1", priority=1))
     assert "Insufficient cpu" in cluster.schedule()["late"]  # the capacity is reserved
     cluster.delete_pod("lower")
-    assert cluster.schedule() == {"high": "n1"}
+    assert cluster.schedule() == {"high": "n1", "late": "0/1 nodes are available: 1 Insufficient cpu."}
 
 
 def test_nomination_blocks_only_same_or_lower_priority():
