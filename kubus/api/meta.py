@@ -110,7 +110,7 @@ def set_condition(
 ) -> list[Object]:
     """Return a copy of `conditions` with one condition set. `lastTransitionTime` changes only if the status changes."""
     before = get_condition(conditions, kind)
-    moved_at = before.get("lastTransitionTime", now) if before and before.get("status") == status else now
+    moved_at = (before.get("lastTransitionTime") or now) if before and before.get("status") == status else now
     condition = (before or {}) | {"type": kind, "status": status, "lastTransitionTime": moved_at}
     for field, value in (("reason", reason), ("message", message)):
         if value:

@@ -205,7 +205,7 @@ def parse_field_selector(text: str) -> tuple[FieldRequirement, ...]:
     """Parse a `fieldSelector` query parameter such as `a=b,c!=d`. A backslash escapes a backslash, comma or `=`."""
     found = []
     for term in re.split(r"(?<!\\),", text):
-        if not term:
+        if term in ("", "=", "==", "!="):  # Kubernetes ignores a term without a field and a value
             continue
         match = re.match(r"^((?:[^=!\\]|\\.)+)(==|!=|=)((?:[^=\\]|\\.)*)$", term)
         if match is None:

@@ -104,13 +104,6 @@
   evidence: Feature gate `RelaxedServiceNameValidation`
   patterns: ['^a Service \S+ metadata.(name|generateName) = "\d']
 
-- id: service-account-columns
-  suite: api
-  reason: version
-  summary: "`kubectl get serviceaccounts` has no SECRETS column."
-  evidence: "`pkg/printers/internalversion/printers.go`"
-  patterns: ['^d ServiceAccount .*(columnDefinitions|cells)']
-
 - id: custom-resource-integer-ranges
   suite: api
   reason: version

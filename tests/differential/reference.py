@@ -135,9 +135,9 @@ class Reference:
             f"--etcd-servers={clients} --secure-port={self.port} --bind-address=127.0.0.1 --cert-dir=certs "
             f"--advertise-address={ADVERTISED_ADDRESS} --service-cluster-ip-range={SERVICE_CIDR} "
             "--service-account-key-file=ca.crt --service-account-signing-key-file=ca.key "
-            "--service-account-issuer=https://kubernetes.default.svc --token-auth-file=tokens.csv "
-            "--client-ca-file=ca.crt --authorization-mode=Node,RBAC --allow-privileged=true "
-            "--max-requests-inflight=4000 --max-mutating-requests-inflight=2000",
+            "--service-account-issuer=https://kubernetes.default.svc.cluster.local "
+            "--token-auth-file=tokens.csv --client-ca-file=ca.crt --authorization-mode=Node,RBAC "
+            "--allow-privileged=true --max-requests-inflight=4000 --max-mutating-requests-inflight=2000",
         )
         self._wait_until_ready()
         client = "--kubeconfig=kubeconfig --secure-port=0 --leader-elect=false --kube-api-qps=5000 "
@@ -210,7 +210,7 @@ class Reference:
         pem, key_format = serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL
         (self.directory / "ca.key").write_bytes(key.private_bytes(pem, key_format, serialization.NoEncryption()))
         (self.directory / "ca.crt").write_bytes(authority.public_bytes(pem))
-        (self.directory / "tokens.csv").write_text(f'{self.token},admin,admin,"system:masters"\n')
+        (self.directory / "tokens.csv").write_text(f'{self.token},kubernetes-admin,,"system:masters"\n')
         kubeconfig = {
             "apiVersion": "v1",
             "kind": "Config",

@@ -21,7 +21,6 @@ Object = dict[str, Any]
 
 
 class APIServiceStrategy(StatusSubresourceStrategy):
-    metadata_with_status = ("annotations", "managedFields")
     finalizers_are_ours = False
     tracks_generation = False
 

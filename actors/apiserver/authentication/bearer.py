@@ -95,7 +95,7 @@ class BearerTokens:
         else:
             found = self.authenticate(token) or await self.authenticate_with_key_refresh(token)
             if found is None:
-                return _unauthenticated_status("[invalid bearer token, token lookup failed]")
+                return _unauthenticated_status("invalid bearer token")
             identity, meant = found, self._accounts.audiences
         shared = [audience for audience in wanted if audience in meant]
         if not shared:

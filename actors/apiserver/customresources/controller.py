@@ -14,9 +14,13 @@ from kubus.actors.apiserver.customresources.definition import CLEANUP_FINALIZER,
 from kubus.actors.apiserver.customresources.resources import build_resources, storage_prefix, storage_version
 from kubus.actors.apiserver.customresources.served import ServedResources
 from kubus.actors.apiserver.request.call import ApiCall
+from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
+from kubus.actors.apiserver.resources.apply.managers import FieldManager
+from kubus.actors.apiserver.resources.apply.tracking import track_update
 from kubus.actors.apiserver.resources.bootstrap.system_objects import APISERVER_USER
+from kubus.actors.apiserver.resources.prepare import reset_fields
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
@@ -143,8 +147,19 @@ class CrdController:
 
     async def _update(self, name: str, change: Any) -> None:
         """Update a CRD as the API server itself. Ignore a CRD that no longer exists."""
+
+        async def change_and_track(definition: Object, entry: Entry) -> Write:
+            write = await change(definition, entry)
+            if write.obj is not None:
+                resource, now = self._resource, now_rfc3339(self._server.clock)
+                manager = FieldManager(
+                    "kube-apiserver", resource.api_version, "status", now, reset_fields(resource, "status")
+                )
+                track_update(write.obj, await offload_if_large(len(entry.body), entry.decode), manager)
+            return write
+
         try:
-            await self._server.store.update(self._resource, "", name, change)
+            await self._server.store.update(self._resource, "", name, change_and_track)
         except ApiError as error:
             if error.reason != "NotFound":
                 raise

@@ -33,7 +33,6 @@ QUICK_BYTES, QUICK_RULES = 50_000, 10
 
 
 class CustomResourceDefinitionStrategy(StatusSubresourceStrategy):
-    metadata_with_status = ("annotations", "managedFields", "finalizers")
     may_take_long = True
     finalizers_are_ours = False
 

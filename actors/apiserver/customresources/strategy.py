@@ -19,7 +19,6 @@ class CustomStrategy(StatusSubresourceStrategy):
     finalizers_are_ours = False
     allow_create_on_update = False
     allow_unconditional_update = False
-    metadata_with_status = ("managedFields",)
 
     def __init__(self, shape: CustomShape, has_status: bool) -> None:
         self._shape = shape

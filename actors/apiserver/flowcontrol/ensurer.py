@@ -17,6 +17,7 @@ from kubus.runtime.clock import Clock
 RESYNC_INTERVAL_S = 60.0  # resync interval, as in Kubernetes
 POLL_INTERVAL_S = 1.0  # interval between checks for changed objects
 DANGLING = "Dangling"
+APPLY_OPTIONS = "fieldManager=api-priority-and-fairness-config-consumer-v1&force=true"
 
 Object = dict[str, Any]
 SendRequest = Callable[[str, str, Object], Coroutine[Any, Any, int]]  # (method, path, body) -> status code
@@ -42,7 +43,7 @@ def required_writes(present: dict[tuple[str, str], Object]) -> list[tuple[str, s
 
 
 def desired_status(schema: Object, levels: set[str], now: str) -> Object | None:
-    """Return the FlowSchema with an updated Dangling condition, or None if the condition is already correct."""
+    """Return an apply configuration for the Dangling condition, or None if the condition is already correct."""
     level = ((schema.get("spec") or {}).get("priorityLevelConfiguration") or {}).get("name", "")
     missing = level not in levels
     conditions = (schema.get("status") or {}).get("conditions") or []
@@ -59,8 +60,8 @@ def desired_status(schema: Object, levels: set[str], now: str) -> Object | None:
         return None
     if known is not None and known.get("status") == condition["status"]:
         condition["lastTransitionTime"] = known.get("lastTransitionTime", now)
-    others = [one for one in conditions if one.get("type") != DANGLING]
-    return {**schema, "status": {**(schema.get("status") or {}), "conditions": [*others, condition]}}
+    head = {name: schema[name] for name in ("apiVersion", "kind")}
+    return {**head, "metadata": {"name": schema["metadata"]["name"]}, "status": {"conditions": [condition]}}
 
 
 class ConfigEnsurer:
@@ -95,7 +96,7 @@ class ConfigEnsurer:
             if kind == "FlowSchema":
                 updated = desired_status(obj, levels, now_rfc3339(self._clock))
                 if updated is not None:
-                    await self._send("PUT", f"{PATHS[kind]}/{name}/status", updated)
+                    await self._send("PATCH", f"{PATHS[kind]}/{name}/status?{APPLY_OPTIONS}", updated)
 
     def _existing_objects(self) -> dict[tuple[str, str], Object]:
         found = {}

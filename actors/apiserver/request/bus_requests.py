@@ -38,6 +38,7 @@ class BusRequestHandler:
         call.content_type = request.content_type
         call.accept = request.accept
         call.body = request.body
+        call.over_bus = True
         response = await self._handler.handle(call)
         response = (
             await _read_whole_stream(response, call)

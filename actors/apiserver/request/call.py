@@ -88,6 +88,7 @@ class ApiCall:
         "impersonator",
         "method",
         "others",
+        "over_bus",
         "query",
         "raw_path",
         "response_headers",
@@ -129,6 +130,7 @@ class ApiCall:
         self.response_headers = b""  # additional response header lines, already encoded
         self.impersonator: Identity | None = None  # the real user if `identity` is impersonated
         self.source = ""  # the client's IP address
+        self.over_bus = False  # whether the client is an actor or the Python API
         self.unhurried = False  # watch events may be delayed by a few milliseconds
         self.encoding: ResponseEncoding | None = None  # response encoding; None for JSON as stored
         self.task: asyncio.Task[None] | None = None  # the task that handles the request, if known

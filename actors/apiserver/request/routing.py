@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, StreamResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
+from kubus.actors.apiserver.resources.prepare import PARTIAL_SUBRESOURCES
 from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS, Resource
 from kubus.actors.apiserver.verbs.computed_resources import serve_component_statuses, serve_resource_metrics
 from kubus.actors.apiserver.verbs.connect.connect import attach, exec_, port_forward
@@ -24,7 +25,7 @@ from kubus.actors.apiserver.verbs.subresources.finalize import finalize
 from kubus.actors.apiserver.verbs.subresources.log import serve_pod_log
 from kubus.actors.apiserver.verbs.subresources.scale import get_scale, patch_scale, update_scale
 from kubus.actors.apiserver.verbs.subresources.token import create_token
-from kubus.actors.apiserver.verbs.update import PARTIAL_UPDATE_SUBRESOURCES, update
+from kubus.actors.apiserver.verbs.update import update
 from kubus.actors.apiserver.verbs.watch import watch
 from kubus.api import errors
 
@@ -49,7 +50,7 @@ _SUBRESOURCES: Mapping[tuple[str, str], Verb] = {
     ("scale", "patch"): patch_scale,
     **{
         (part, verb): do
-        for part in PARTIAL_UPDATE_SUBRESOURCES
+        for part in PARTIAL_SUBRESOURCES
         for verb, do in (("get", get), ("update", update), ("patch", patch))
     },
     ("binding", "create"): bind,

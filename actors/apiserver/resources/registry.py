@@ -161,7 +161,7 @@ AUTOSCALING_RESOURCES: tuple[Resource, ...] = (
         columns=storage_columns.HORIZONTAL_POD_AUTOSCALER_COLUMNS),
     define_resource("autoscaling/v1", "HorizontalPodAutoscaler", "horizontalpodautoscalers", short_names=("hpa",),
         categories=CATEGORY_ALL, status=True, strategy=autoscaling.HorizontalPodAutoscalerV1Strategy(),
-        conversion=autoscaling.HPA_V1_CONVERSION, columns=storage_columns.HORIZONTAL_POD_AUTOSCALER_V1),
+        conversion=autoscaling.HPA_V1_CONVERSION, columns=storage_columns.HORIZONTAL_POD_AUTOSCALER_COLUMNS),
 )  # fmt: skip
 
 BATCH_RESOURCES: tuple[Resource, ...] = (

@@ -61,7 +61,8 @@ class Column:
 class Conversion:
     """The conversion for a resource that is stored in another version, such as events.k8s.io/v1 in core/v1.
 
-    Both functions return a new object. Responses for such a resource cannot reuse the stored bytes.
+    Both functions return a new object, which may share parts with its argument. Responses for such a resource cannot
+    reuse the stored bytes.
     """
 
     stored_group: str

@@ -1,6 +1,7 @@
 """Helpers for defining built-in resources and their common subresources."""
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Any
 
 from kubus.actors.apiserver.resources.resource import (
@@ -13,6 +14,7 @@ from kubus.actors.apiserver.resources.resource import (
     Strategy,
     Subresource,
 )
+from kubus.actors.apiserver.resources.schema import fill_zero_values
 from kubus.actors.apiserver.resources.selectable import FieldReader
 
 SCALE_SUBRESOURCE = Subresource("scale", "Scale", "autoscaling/v1", READ_WRITE_VERBS)
@@ -21,6 +23,15 @@ CATEGORY_ALL = ("all",)  # the category that `kubectl get all` shows
 
 def status_subresource(api_version: str, kind: str) -> Subresource:
     return Subresource("status", kind, api_version, READ_WRITE_VERBS)
+
+
+def _with_zero_values(conversion: Conversion) -> Conversion:
+    """Return a conversion whose results have the empty fields that Go serializes in their version."""
+    return replace(
+        conversion,
+        to_stored=lambda obj: fill_zero_values(conversion.to_stored(obj)),
+        from_stored=lambda obj: fill_zero_values(conversion.from_stored(obj)),
+    )
 
 
 def define_resource(
@@ -59,7 +70,7 @@ def define_resource(
         subresources={part.name: part for part in parts},
         columns=columns,
         selectable_fields=selectable or {},
-        conversion=conversion,
+        conversion=conversion and _with_zero_values(conversion),
         warning=warning,
         **settings,
     )

@@ -101,7 +101,7 @@ def _check_kind(data: Any, api_version: str, kind: str) -> None:
             f"error: json: cannot unmarshal {what} into an object"
         )
     found_kind, found_version = data.get("kind") or kind, data.get("apiVersion") or api_version
-    if found_kind == kind and found_version == api_version:
+    if found_kind == kind and found_version in (api_version, "/"):  # "/" is an empty group and version
         data["kind"], data["apiVersion"] = kind, api_version
         return
     for name, value in (("kind", found_kind), ("apiVersion", found_version)):

@@ -25,12 +25,24 @@ INCLUDE_OBJECT = ("None", "Metadata", "Object")
 
 
 class Representation:
-    """The form in which one request receives a resource's objects. Equal representations have the same `name`."""
+    """The form in which one request receives a resource's objects. Equal representations have the same `name`.
 
-    __slots__ = ("_clock", "_include", "_resource", "_wanted", "content_type", "is_plain", "name")
+    As in Kubernetes, the items of a list of built-in objects have no kind and apiVersion. `typed_items` keeps them.
+    """
 
-    def __init__(self, resource: Resource, wanted: NegotiatedFormat, query: Mapping[str, str], clock: Clock) -> None:
+    __slots__ = ("_clock", "_include", "_resource", "_typed_items", "_wanted", "content_type", "is_plain", "name")
+
+    def __init__(
+        self,
+        resource: Resource,
+        wanted: NegotiatedFormat,
+        query: Mapping[str, str],
+        clock: Clock,
+        *,
+        typed_items: bool = False,
+    ) -> None:
         self._resource = resource
+        self._typed_items = typed_items or resource.custom is not None
         self._wanted = wanted
         self._clock = clock
         self._include = query.get("includeObject") or "Metadata"
@@ -53,13 +65,16 @@ class Representation:
         """Return the response body for a list. `metadata` is its ListMeta."""
         resource = self._resource
         if self.is_plain:
-            return _encode_list(resource.list_kind or resource.kind + "List", resource.api_version, metadata, bodies)
+            head = _list_json_prefix(resource.list_kind or resource.kind + "List", resource.api_version, metadata)
+            return _join(head, bodies, self._skipped_bytes(bodies))
         objs = [self._decode_and_convert(body) for body in bodies]
         if self._wanted.form == TABLE:
             table = to_table(resource, objs, self._clock.wall(), self._include, metadata)
             return _encode_json(table | {"apiVersion": f"meta.k8s.io/{self._wanted.version}"})
         if self._wanted.form == OBJECT:
             kind, version, items = resource.list_kind or resource.kind + "List", resource.api_version, objs
+            for obj in () if self._typed_items else objs:
+                del obj["kind"], obj["apiVersion"]
         else:
             kind, version = METADATA_LIST, f"meta.k8s.io/{self._wanted.version}"
             items = [self._to_partial_metadata(obj) for obj in objs]
@@ -73,9 +88,19 @@ class Representation:
                 resource = self._resource
                 head = _list_json_prefix(resource.list_kind or resource.kind + "List", resource.api_version, metadata)
                 per_chunk = max(1, len(bodies) * CHUNK_BYTES // size_bytes)
-                size_bytes += len(head) + len(bodies) - 1 + len(_LIST_END)
-                return LargeResponse(partial(_iter_list_chunks, head, bodies, per_chunk), size_bytes, self.content_type)
+                skipped = self._skipped_bytes(bodies)
+                size_bytes += len(head) + len(bodies) * (2 - skipped if skipped else 1) - 1 + len(_LIST_END)
+                return LargeResponse(
+                    partial(_iter_list_chunks, head, bodies, per_chunk, skipped), size_bytes, self.content_type
+                )
         return ApiResponse(200, self.many(bodies, metadata), self.content_type)
+
+    def _skipped_bytes(self, bodies: Sequence[bytes]) -> int:
+        """Return the length of the prefix that a list leaves out of each object to drop its kind and apiVersion.
+
+        All objects of a resource start with the same kind and apiVersion, followed by their metadata.
+        """
+        return 0 if self._typed_items or not bodies else bodies[0].index(b'"metadata"')
 
     @property
     def of_events(self) -> Callable[[bytes], bytes] | None:
@@ -86,7 +111,7 @@ class Representation:
         """Return a BOOKMARK event line. Its object has the same form as in other events, because clients check the
         kind.
         """
-        metadata: dict[str, Any] = {"resourceVersion": str(revision), "creationTimestamp": None}
+        metadata: dict[str, Any] = {"resourceVersion": str(revision)}
         if annotations:
             metadata["annotations"] = annotations
         resource = self._resource
@@ -121,15 +146,14 @@ def _encode_json(obj: dict[str, Any]) -> bytes:
     return orjson.dumps(obj, option=orjson.OPT_APPEND_NEWLINE)
 
 
-def _encode_list(kind: str, api_version: str, metadata: dict[str, Any], bodies: Sequence[bytes]) -> bytes:
-    """Wrap encoded objects in a List, copying each only once."""
-    head = _list_json_prefix(kind, api_version, metadata)
+def _join(head: bytes, bodies: Sequence[bytes], skipped: int, tail: bytes = _LIST_END) -> bytes:
+    """Join encoded objects between `head` and `tail`. A brace replaces the first `skipped` bytes of each."""
     if not bodies:
-        return head + _LIST_END
-    parts = list(bodies)
-    parts[0] = head + parts[0]
-    parts[-1] += _LIST_END
-    return b",".join(parts)
+        return head + tail
+    parts, brace = ([body[skipped:] for body in bodies], b"{") if skipped else (list(bodies), b"")
+    parts[0] = head + brace + parts[0]
+    parts[-1] += tail
+    return (b"," + brace).join(parts)
 
 
 def _list_json_prefix(kind: str, api_version: str, metadata: dict[str, Any]) -> bytes:
@@ -140,10 +164,8 @@ def _list_json_prefix(kind: str, api_version: str, metadata: dict[str, Any]) -> 
     )
 
 
-def _iter_list_chunks(head: bytes, bodies: list[bytes], per_chunk: int) -> Iterator[bytes]:
+def _iter_list_chunks(head: bytes, bodies: list[bytes], per_chunk: int, skipped: int) -> Iterator[bytes]:
     """Yield a List in chunks of `per_chunk` objects."""
-    before = head
     for first in range(0, len(bodies), per_chunk):
-        yield before + b",".join(bodies[first : first + per_chunk])
-        before = b","
+        yield _join(b"," if first else head, bodies[first : first + per_chunk], skipped, b"")
     yield _LIST_END

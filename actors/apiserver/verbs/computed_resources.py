@@ -32,7 +32,7 @@ def respond_to_get_or_list(
 ) -> ApiResponse:
     """Respond to a get with the named object, or to a list with the selected objects. Raises ApiError."""
     wanted = negotiate(call.accept)
-    representation = Representation(resource, wanted, info.query, server.clock)
+    representation = Representation(resource, wanted, info.query, server.clock, typed_items=call.over_bus)
     if info.verb == "get":
         found = next((obj for obj in result if obj["metadata"]["name"] == info.name), None)
         if found is None:

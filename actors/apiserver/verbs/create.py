@@ -20,6 +20,7 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.tracking import track_create
 from kubus.actors.apiserver.resources.prepare import generate_name, new_uid, prepare_for_create
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.schema import fill_zero_values
 from kubus.actors.apiserver.resources.validation.metadata import remove_duplicate_owner_references
 from kubus.actors.apiserver.resources.validation.validation import validate
 from kubus.actors.apiserver.storage.allocation.allocator import Allocator, allocator_for
@@ -93,7 +94,7 @@ async def create_object(
     `is_tracked` means that its managedFields are already set. Warnings for the client are appended to `warnings`.
     """
     metadata = obj["metadata"]
-    given_version = resource_version_of(metadata)
+    given_version = metadata.get("resourceVersion", "")
     warnings += remove_duplicate_owner_references(metadata)
     if resource.namespaced and not namespace_lifecycle.is_active(server, info.namespace):
         await namespace_lifecycle.admit_create(server, resource, info.namespace, metadata.get("name", ""))
@@ -134,7 +135,7 @@ def _prepare_new_object(
 
     def set_managed_fields() -> None:
         if not is_tracked:
-            track_create(obj, writer, has_status="status" in resource.subresources)
+            track_create(obj, writer)
 
     prepare_for_create(resource, obj, new_uid(), writer.now, set_managed_fields)
 
@@ -149,7 +150,9 @@ def _finalize_and_validate(resource: Resource, obj: dict[str, Any]) -> list[str]
     """Finalize and validate an object after mutating admission, and return the warnings for the client."""
     resource.strategy.set_derived_fields(obj)
     validate(resource, obj)
-    return resource.strategy.warnings(obj)
+    warnings = resource.strategy.warnings(obj)
+    fill_zero_values(obj)
+    return warnings
 
 
 def _store_object(server: Server, attrs: AdmissionAttributes, obj: dict[str, Any]) -> Awaitable[Entry]:

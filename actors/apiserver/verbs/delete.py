@@ -18,7 +18,6 @@ from kubus.actors.apiserver.request.offload import offload_if_large
 from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
-from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.serializer.decode import decode_delete_options
 from kubus.actors.apiserver.serializer.negotiation import DEFAULT_FORMAT
 from kubus.actors.apiserver.serializer.representation import Representation
@@ -26,12 +25,11 @@ from kubus.actors.apiserver.storage.allocation.allocator import allocated_keys_o
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.cache.selection import parse
 from kubus.actors.apiserver.storage.store import Write
-from kubus.actors.apiserver.verbs.deletion import DeleteOptions, check_preconditions, mark_for_deletion
+from kubus.actors.apiserver.verbs.deletion import DeleteOptions, check_preconditions, mark_for_deletion, parse_options
 from kubus.actors.apiserver.verbs.list import find_page
-from kubus.actors.apiserver.verbs.write_requests import DRY_RUN_ALL, invalid_options, success_response, write_response
+from kubus.actors.apiserver.verbs.write_requests import success_response, write_response
 from kubus.api import errors
 
-PROPAGATION_POLICIES = ("Background", "Foreground", "Orphan")
 COLLECTION_WORKERS = 16  # concurrent deletions per deletecollection request
 
 
@@ -43,7 +41,8 @@ async def delete(server: Server, call: ApiCall, info: RequestInfo, resource: Res
         # so that a create sent after this response sees the namespace as terminating
         await server.cache.wait_for(entry.revision)
     if stays or resource.returns_deleted_object:
-        return write_response(server, call, info, resource, entry, 200, attrs.warnings)
+        status = 202 if stays and options.deletes_dependents else 200
+        return write_response(server, call, info, resource, entry, status, attrs.warnings)
     details = {"name": info.name, "kind": resource.plural, "uid": entry.decode()["metadata"].get("uid", "")}
     if resource.group:
         details["group"] = resource.group
@@ -70,7 +69,7 @@ async def delete_collection(server: Server, call: ApiCall, info: RequestInfo, re
                     raise
 
     await asyncio.gather(*(delete_worker() for _ in range(min(COLLECTION_WORKERS, len(page.entries)))))
-    representation = Representation(resource, DEFAULT_FORMAT, info.query, server.clock)
+    representation = Representation(resource, DEFAULT_FORMAT, info.query, server.clock, typed_items=call.over_bus)
     return ApiResponse(
         200, representation.many([e.body for e in page.entries], {"resourceVersion": str(page.revision)})
     )
@@ -106,7 +105,9 @@ async def delete_object(
         if tell is not None:
             tell(obj, now)
         left = mark_for_deletion(resource, obj, options, now)
-        return Write(left, releases=allocations if left is None else ())
+        if left is not None:
+            return Write(left)
+        return Write(None, releases=allocations, last=obj if "deletionTimestamp" in obj["metadata"] else None)
 
     return await server.store.update(resource, attrs.namespace, attrs.name, build_write, dry_run=options.dry_run)
 
@@ -120,28 +121,13 @@ async def _to_request_version(resource: Resource, obj: dict[str, Any], entry: En
 
 def read_delete_options(call: ApiCall, info: RequestInfo) -> DeleteOptions:
     """Parse DeleteOptions from the request body, or from the query if there is no body."""
-    body = decode_delete_options(call.body, call.content_type)
-    if body:
-        preconditions = body.get("preconditions") or {}
-        propagation = body.get("propagationPolicy", "")
-        orphan = body.get("orphanDependents")
-        grace = body.get("gracePeriodSeconds")
-        dry_run = body.get("dryRun") or []
-        dry_run = dry_run[0] if dry_run else info.query.get("dryRun", "")
-    else:
-        preconditions, propagation = {}, info.query.get("propagationPolicy", "")
-        orphan = is_true(info.query["orphanDependents"]) if "orphanDependents" in info.query else None
-        grace = parse_int_param("gracePeriodSeconds", info.query.get("gracePeriodSeconds", ""))
-        dry_run = info.query.get("dryRun", "")
-    if dry_run not in ("", DRY_RUN_ALL):
-        raise invalid_options(info, field.not_supported("dryRun", [dry_run], [DRY_RUN_ALL]))
-    if orphan is not None and propagation:
-        detail = "orphanDependents and deletionPropagation cannot be both set"
-        raise invalid_options(info, field.invalid("propagationPolicy", propagation, detail))
-    if propagation not in ("", *PROPAGATION_POLICIES):
-        raise invalid_options(info, field.not_supported("propagationPolicy", propagation, PROPAGATION_POLICIES))
-    if orphan is not None:
-        propagation = "Orphan" if orphan else "Background"
-    return DeleteOptions(
-        grace, propagation, preconditions.get("uid", ""), preconditions.get("resourceVersion", ""), bool(dry_run)
-    )
+    given, query = decode_delete_options(call.body, call.content_type), info.query
+    if not given:
+        given = {"gracePeriodSeconds": parse_int_param("gracePeriodSeconds", query.get("gracePeriodSeconds", ""))}
+        if "propagationPolicy" in query:
+            given["propagationPolicy"] = query["propagationPolicy"]
+        if "orphanDependents" in query:
+            given["orphanDependents"] = is_true(query["orphanDependents"])
+    if query.get("dryRun"):
+        given.setdefault("dryRun", [query["dryRun"]])
+    return parse_options(given)

@@ -9,11 +9,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.validation import field
 from kubus.api import errors
 from kubus.api.meta import parse_time, rfc3339
 
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"
+DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 MAX_DELETION_TIMESTAMP_S = 253_402_300_799  # 9999-12-31T23:59:59Z, the latest representable deletionTimestamp
 _FINALIZER_BY_POLICY = {"Foreground": FOREGROUND, "Orphan": ORPHAN, "Background": ""}
 ORPHAN_BY_DEFAULT_RESOURCES = frozenset(
@@ -28,6 +30,7 @@ class DeleteOptions:
     uid: str = ""
     resource_version: str = ""
     dry_run: bool = False
+    deletes_dependents: bool = False  # the deprecated `orphanDependents: false`
 
     def to_dict(self) -> dict[str, Any]:
         """Return the options as a DeleteOptions object for admission."""
@@ -42,6 +45,32 @@ class DeleteOptions:
         if self.dry_run:
             result["dryRun"] = ["All"]
         return result
+
+
+def parse_options(given: dict[str, Any]) -> DeleteOptions:
+    """Return the options in a DeleteOptions object. Raises ApiError (Invalid)."""
+    propagation, orphan, dry_run = given.get("propagationPolicy"), given.get("orphanDependents"), given.get("dryRun")
+    causes = []
+    if propagation is not None and orphan is not None:
+        detail = "orphanDependents and deletionPropagation cannot be both set"
+        causes.append(field.invalid("propagationPolicy", propagation, detail))
+    if propagation is not None and propagation not in _FINALIZER_BY_POLICY:
+        causes.append(field.not_supported("propagationPolicy", propagation, sorted(_FINALIZER_BY_POLICY)))
+    if any(value != "All" for value in dry_run or ()):
+        causes.append(field.not_supported("dryRun", dry_run, ["All"]))
+    if causes:
+        raise errors.invalid("DeleteOptions", "", causes, group="meta.k8s.io")
+    if orphan is not None:
+        propagation = "Orphan" if orphan else "Background"
+    preconditions = given.get("preconditions") or {}
+    return DeleteOptions(
+        given.get("gracePeriodSeconds"),
+        propagation or "",
+        preconditions.get("uid", ""),
+        preconditions.get("resourceVersion", ""),
+        bool(dry_run),
+        orphan is False,
+    )
 
 
 def can_be_removed(resource: Resource, obj: dict[str, Any]) -> bool:
@@ -74,13 +103,16 @@ def mark_for_deletion(
     """Return the object marked for deletion, or None if it is to be removed immediately. May modify `obj`."""
     metadata = obj["metadata"]
     resource.strategy.add_deletion_finalizers(obj, rfc3339(now_s))
+    if resource.group_resource == DEFINITIONS and not metadata.get("deletionTimestamp"):
+        metadata["deletionTimestamp"] = rfc3339(now_s)  # Kubernetes ignores the options, and only starts the cleanup
+        return None if can_be_removed(resource, obj) else obj
     finalizers = _finalizers_for_policy(resource, metadata.get("finalizers") or [], options.propagation)
     grace_s = _grace_period_s(resource, obj, options.grace_period_s)
     if grace_s is None and resource.group_resource == "namespaces":
         return _terminate_namespace(obj, finalizers, now_s)
     if metadata.get("deletionTimestamp"):
         _shorten_grace_period(metadata, grace_s, options.grace_period_s is not None)
-    elif grace_s or finalizers:
+    elif grace_s is not None or finalizers:
         metadata["deletionTimestamp"] = rfc3339(min(now_s + (grace_s or 0), MAX_DELETION_TIMESTAMP_S))
         metadata["deletionGracePeriodSeconds"] = grace_s or 0
         _increment_generation(metadata)
@@ -96,7 +128,6 @@ def _terminate_namespace(obj: dict[str, Any], finalizers: list[str], now_s: floa
         return None
     if not metadata.get("deletionTimestamp"):
         metadata["deletionTimestamp"] = rfc3339(now_s)
-        metadata["deletionGracePeriodSeconds"] = 0
     _set_finalizers(metadata, finalizers)
     obj["status"] = {**(obj.get("status") or {}), "phase": "Terminating"}
     return obj
@@ -127,10 +158,10 @@ def _shorten_grace_period(metadata: dict[str, Any], grace_s: int | None, asked: 
 
 def _finalizers_for_policy(resource: Resource, present: list[str], propagation: str) -> list[str]:
     """Return the finalizers, adjusted for the propagation policy."""
+    if resource.plural == "events" and resource.custom is None:  # the garbage collector ignores Events
+        return list(present)
     if propagation:
-        wanted = _FINALIZER_BY_POLICY.get(propagation)
-        if wanted is None:
-            raise errors.bad_request(f'propagationPolicy: Unsupported value: "{propagation}"')
+        wanted = _FINALIZER_BY_POLICY[propagation]
     elif ORPHAN in present or FOREGROUND in present:
         return list(present)
     else:

@@ -65,12 +65,14 @@ async def list_(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
         raise errors.not_acceptable("a list cannot be returned as PartialObjectMetadata")
     selection = parse(resource, info.query, server.cache.fields_of(resource))
     page = await find_page(server, info, resource, selection)
-    representation = Representation(resource, wanted, info.query, server.clock)
+    representation = Representation(resource, wanted, info.query, server.clock, typed_items=call.over_bus)
     metadata: dict = {"resourceVersion": str(page.revision)}
     if page.following:
         metadata["continue"] = _encode_token(page.revision, page.following)
         if page.remaining is not None:
             metadata["remainingItemCount"] = page.remaining
+    elif resource.custom is not None and representation.is_plain:
+        metadata["continue"] = ""
     bodies = [entry.body for entry in page.entries]
     if representation.is_plain:  # no re-encoding needed
         return representation.listed(bodies, metadata)

@@ -14,7 +14,6 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.request import (
     apply_configuration,
     custom_apply_error,
-    drop_unwritable_fields,
     empty_object,
     is_apply_content_type,
 )
@@ -34,8 +33,10 @@ from kubus.api import errors
 async def apply(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     check_apply_options(info, is_apply=True)
     config, warnings = await read_apply_configuration(call, info, resource.api_version, resource.kind)
-    update.check_name(resource, info, config)
-    config = drop_unwritable_fields(resource, config, info.subresource)
+    if "name" in config["metadata"]:  # an existing object supplies a missing name
+        update.check_name(resource, info, config)
+    else:
+        create.check_namespace(resource, info, config["metadata"])
     try:
         return await _apply_with_retries(server, call, info, resource, config, warnings)
     except errors.ApiError as error:
@@ -86,6 +87,7 @@ async def _create_by_apply(
     await server.authorizer.check_with_webhooks(call.identity, attrs)
     if "create" not in resource.verbs:
         raise errors.not_found(resource.group_resource, info.name)
+    update.check_name(resource, info, config)
     metadata = config["metadata"]
     if metadata.get("uid"):
         reason = f"uid mismatch: the provided object specified uid {metadata['uid']}, and no existing object was found"

@@ -8,16 +8,20 @@ from kubus.actors.apiserver.authorization.rules import Attributes
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, Identity, object_response
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
+from kubus.actors.apiserver.resources.apply.tracking import track_create
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.schema import fill_zero_values
 from kubus.actors.apiserver.serializer.negotiation import negotiate
 from kubus.actors.apiserver.storage.cache.selection import required_name
 from kubus.actors.apiserver.verbs.create import check_namespace
-from kubus.actors.apiserver.verbs.write_requests import read_object
-from kubus.api import errors
+from kubus.actors.apiserver.verbs.write_requests import field_manager_for_request, read_object
+from kubus.api import errors, selectors
 from kubus.api.meta import now_rfc3339
 
 Status = dict[str, Any]
 Reviewer = Callable[[Server, ApiCall, RequestInfo, dict[str, Any]], Status | Awaitable[Status]]
+
+_SYSTEM_METADATA = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink")
 
 
 async def serve_review(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
@@ -28,15 +32,18 @@ async def serve_review(server: Server, call: ApiCall, info: RequestInfo, resourc
     obj, warnings = await read_object(call, info, resource)
     metadata = obj.setdefault("metadata", {})
     check_namespace(resource, info, metadata)
-    metadata.setdefault("creationTimestamp", now_rfc3339(server.clock))
+    for name in _SYSTEM_METADATA:
+        metadata.pop(name, None)
     if causes := resource.strategy.validate(obj):
         raise errors.invalid(resource.kind, "", causes, group=resource.group)
+    track_create(obj, field_manager_for_request(server, call, info, resource))
     status = reviewer(server, call, info, obj)
-    obj["status"] = status if isinstance(status, dict) else await status
+    fill_zero_values(obj)["status"] = status if isinstance(status, dict) else await status
     return object_response(obj, 201, warnings)
 
 
 def _self_subject_review(server: Server, call: ApiCall, info: RequestInfo, obj: dict[str, Any]) -> dict[str, Any]:
+    obj["metadata"] = {"creationTimestamp": now_rfc3339(server.clock)}
     return {"userInfo": call.identity.user_info()}
 
 
@@ -73,19 +80,49 @@ def _evaluate_access(server: Server, identity: Identity, obj: dict[str, Any]) ->
             field_selector=_field_selector(resource),
             version=resource.get("version", ""),
         )
+    ignored = _ignored_selectors(resource or {})
     if server.authorizer.has_webhooks:
-        return _evaluate_access_with_webhooks(server, identity, attrs)
+        return _evaluate_access_with_webhooks(server, identity, attrs, ignored)
     allowed, reason = server.authorizer.decide(identity, attrs)
-    return {"allowed": allowed, "reason": reason} if reason else {"allowed": allowed}
+    return _access_status(allowed, reason=reason, evaluationError="; ".join(ignored))
 
 
-async def _evaluate_access_with_webhooks(server: Server, identity: Identity, attrs: Attributes) -> Status:
+async def _evaluate_access_with_webhooks(
+    server: Server, identity: Identity, attrs: Attributes, ignored: list[str]
+) -> Status:
     found = await server.authorizer.decide_with_webhooks(identity, attrs)
-    status: Status = {"allowed": bool(found.allowed)}
-    if found.allowed is False:
-        status["denied"] = True
-    said = {"reason": found.reason, "evaluationError": found.failure}
-    return status | {key: text for key, text in said.items() if text}
+    failures = "; ".join(filter(None, [found.failure, *ignored]))
+    denied = found.allowed is False
+    return _access_status(bool(found.allowed), denied=denied, reason=found.reason, evaluationError=failures)
+
+
+def _access_status(allowed: bool, **optional: Any) -> Status:
+    return {"allowed": allowed} | {name: value for name, value in optional.items() if value}
+
+
+def _ignored_selectors(resource: dict[str, Any]) -> list[str]:
+    """Return a message for each selector of resourceAttributes that authorization cannot use completely."""
+    messages = []
+    for name, parse in (
+        ("fieldSelector", selectors.parse_field_selector),
+        ("labelSelector", selectors.parse_label_selector),
+    ):
+        selector = resource.get(name) or {}
+        usable = [_is_usable(name, term) for term in selector.get("requirements") or ()]
+        try:
+            parse(selector.get("rawSelector", ""))
+        except selectors.SelectorError:
+            usable = [False]
+        if not all(usable):
+            extent = "partially ignored" if any(usable) else "ignored"
+            messages.append(f"spec.resourceAttributes.{name} {extent} due to parse error")
+    return messages
+
+
+def _is_usable(selector_name: str, term: dict[str, Any]) -> bool:
+    if selector_name == "labelSelector":
+        return term.get("operator") in ("In", "NotIn", "Exists", "DoesNotExist")
+    return term.get("operator") in ("In", "NotIn") and len(term.get("values") or ()) == 1
 
 
 def _field_selector(resource: dict[str, Any]) -> str:
@@ -105,6 +142,7 @@ def _self_subject_rules_review(server: Server, call: ApiCall, info: RequestInfo,
     namespace = (obj.get("spec") or {}).get("namespace", "")
     if not namespace:
         raise errors.bad_request("no namespace on request")
+    obj["metadata"], obj["spec"] = {}, {}  # Kubernetes returns only the status
     resources, paths = [], []
     if call.identity.is_master:
         resources.append({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]})

@@ -4,6 +4,7 @@ Both build the new object from the latest stored version, check it in the same w
 that removes the last finalizer of an object that is being deleted removes the object.
 """
 
+from functools import partial
 from typing import Any
 
 from kubus.actors.apiserver.admission.attributes import UPDATE, AdmissionAttributes
@@ -17,9 +18,9 @@ from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps, track_update
 from kubus.actors.apiserver.resources.patch.patch import apply_patch
 from kubus.actors.apiserver.resources.prepare import (
-    copy_server_owned_metadata,
-    prepare_for_status_update,
+    PARTIAL_SUBRESOURCES,
     prepare_for_update,
+    to_stored_form,
 )
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation.metadata import remove_duplicate_owner_references
@@ -49,9 +50,6 @@ from kubus.api import errors
 
 MAX_ATTEMPTS = 8  # switches between update and create; exhausted only if the object is constantly created and deleted
 STATUS = "status"
-PARTIAL_UPDATE_SUBRESOURCES = frozenset(
-    {"approval", "ephemeralcontainers", "resize"}
-)  # subresources that update part of the object
 
 
 async def update(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
@@ -115,7 +113,11 @@ async def patch(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
 def check_name(resource: Resource, info: RequestInfo, obj: dict[str, Any]) -> None:
     """Raise ApiError if the object's name or namespace differs from the URL path."""
     metadata = obj.setdefault("metadata", {})
-    name = metadata.setdefault("name", info.name)
+    name = metadata.get("name")
+    if not name:
+        raise errors.bad_request(
+            f"the name of the object ({info.name} based on URL) was undeterminable: name must be provided"
+        )
     if name != info.name:
         raise errors.bad_request(f"the name of the object ({name}) does not match the name on the URL ({info.name})")
     check_namespace(resource, info, metadata)
@@ -180,19 +182,19 @@ class ObjectUpdate:
     async def _build_write(self, make: Any, current: dict[str, Any], entry: Entry) -> Write:
         resource = self._resource
         conversion = resource.conversion
-        old = current if conversion is None else conversion.from_stored(current)
+        stored = current if conversion is None else conversion.from_stored(current)
         attrs = self._attrs
         size = attrs.size_bytes = max(len(entry.body), self._body_bytes)
-        obj = await offload_if_large(size, make, old)
-        check_preconditions(resource, obj, entry, old)
+        obj = await offload_if_large(size, make, stored)
+        check_preconditions(resource, obj, entry, stored)
         attrs.annotations.clear()
         self._charges = []
-        await offload_if_large(size, self._prepare, obj, old)
+        old = await offload_if_large(size, self._prepare, obj, stored)
         await admit_update(self._server.hooks, attrs, obj, old)
         attrs.warnings += await offload_if_large_or_slow(size, self._validate, obj, old)
         await run_validating_admission(self._server.hooks, attrs, obj, old)
-        obj["metadata"]["resourceVersion"] = ""
         if can_be_removed(resource, obj):
+            await offload_if_large(size, self._finish, obj, old, stored)
             return Write(
                 None, releases=allocated_keys_of(resource, old), last=self._to_storage_version(obj), size_bytes=size
             )
@@ -201,10 +203,10 @@ class ObjectUpdate:
         if self._allocator is not None:
             allocations = await self._allocator.fill_in(obj, old)
             releases = self._allocator.released(obj, old)
-        if await offload_if_large(size, differs_only_in_timestamps, obj, old):
+        if await offload_if_large(size, self._finish, obj, old, stored):
             return Write(current)
         if self._server.quotas.concerns(attrs):
-            self._charges = await resource_quota.compute_charges(self._server.quotas, attrs, obj, old)
+            self._charges = await resource_quota.compute_charges(self._server.quotas, attrs, obj, stored)
         return Write(self._to_storage_version(obj), allocations, releases, self._charges, size_bytes=size)
 
     def _to_storage_version(self, obj: dict[str, Any]) -> dict[str, Any]:
@@ -212,27 +214,29 @@ class ObjectUpdate:
         conversion = self._resource.conversion
         return obj if conversion is None else conversion.to_stored(obj)
 
-    def _prepare(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
-        """Restore the fields that the client may not change, apply defaults, and update managedFields."""
-        resource, part = self._resource, self._info.subresource
+    def _prepare(self, obj: dict[str, Any], stored: dict[str, Any]) -> dict[str, Any]:
+        """Set defaults, update managedFields, and restore the fields that the client may not change.
+
+        Return the stored object in the form in which the later steps compare it with `obj`.
+        """
         self._attrs.warnings[:] = remove_duplicate_owner_references(obj["metadata"])
-        if part == STATUS:
-            prepare_for_status_update(resource, obj, old)
-        elif part in PARTIAL_UPDATE_SUBRESOURCES:
-            copy_server_owned_metadata(obj, old)
-            resource.strategy.default(obj)
-            resource.strategy.prepare_for_subresource_update(part, obj, old)
-        else:
-            prepare_for_update(resource, obj, old)
-        if self._writer is not None:
-            track_update(obj, old, self._writer)
+        track = None if self._writer is None else partial(track_update, obj, writer=self._writer)
+        return prepare_for_update(self._resource, obj, stored, self._info.subresource, track)
+
+    def _finish(self, obj: dict[str, Any], old: dict[str, Any], stored: dict[str, Any]) -> bool:
+        """Bring an admitted object into its stored form, and return whether the write can be skipped."""
+        to_stored_form(obj, old, stored)
+        obj["metadata"]["resourceVersion"] = ""
+        if not self._dry_run:  # as in Kubernetes, where the storage layer removes it
+            obj["metadata"].pop("selfLink", None)
+        return differs_only_in_timestamps(obj, stored)
 
     def _validate(self, obj: dict[str, Any], old: dict[str, Any]) -> list[str]:
         """Validate the update and return the warnings for the client. Raises ApiError if it is invalid."""
         resource, part = self._resource, self._info.subresource
         if part == STATUS:
             validate_status(resource, obj, old)
-        elif part in PARTIAL_UPDATE_SUBRESOURCES:
+        elif part in PARTIAL_SUBRESOURCES:
             validate_subresource(resource, part, obj, old)
         else:
             validate(resource, obj, old)

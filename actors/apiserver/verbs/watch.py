@@ -45,6 +45,7 @@ async def watch(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
     initial = _parse_send_initial_events(info)
     version = query.get("resourceVersion", "")
     timeout_s = _timeout_s(query.get("timeoutSeconds", ""))
+    parse_int_param("limit", query.get("limit", ""))  # validated only
     bookmarks = is_true(query.get("allowWatchBookmarks"))
     if version in ("", "0") or initial:
         await wait_for_version(server, version, resource)
@@ -168,7 +169,8 @@ def _parse_send_initial_events(info: RequestInfo) -> bool | None:
         causes.append(forbidden(VERSION_MATCH_PARAM, detail))
     if match not in ("", NOT_OLDER_THAN):
         causes.append(not_supported(VERSION_MATCH_PARAM, match, [NOT_OLDER_THAN]))
-    if match and info.query.get("continue"):
+    # Kubernetes defaults the match of a watch that starts with the existing objects.
+    if info.query.get("continue") and (match or (given is None and info.query.get("resourceVersion", "") in ("", "0"))):
         causes.append(forbidden(VERSION_MATCH_PARAM, "resourceVersionMatch is forbidden when continue is provided"))
     if causes:
         raise invalid_options(info, *causes)

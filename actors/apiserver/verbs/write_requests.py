@@ -13,6 +13,7 @@ from kubus.actors.apiserver.request.request_info import RequestInfo, is_true
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.apply.managers import FieldManager, manager_name, validate_manager
 from kubus.actors.apiserver.resources.apply.request import decode_configuration
+from kubus.actors.apiserver.resources.prepare import reset_fields
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.serializer.decode import IGNORE, STRICT, WARN, decode_as_kind
@@ -31,7 +32,8 @@ def field_manager_for_request(server: Server, call: ApiCall, info: RequestInfo, 
     if manager and (causes := validate_manager(manager, "fieldManager")):
         raise errors.invalid(f"{info.verb.capitalize()}Options", "", causes, group=_META_GROUP)
     now = _format_time(int(server.clock.wall()))
-    return FieldManager(manager_name(manager, call.user_agent), resource.api_version, info.subresource, now)
+    name, subresource = manager_name(manager, call.user_agent), info.subresource
+    return FieldManager(name, resource.api_version, subresource, now, reset_fields(resource, subresource))
 
 
 @functools.lru_cache(maxsize=2)

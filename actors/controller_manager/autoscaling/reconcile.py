@@ -130,7 +130,8 @@ def _compute_desired_replicas(
     spec, current = autoscaler["spec"], status["currentReplicas"]
     least = spec.get("minReplicas")
     bounds = ReplicaBounds(1 if least is None else least, spec["maxReplicas"])
-    status.pop("currentMetrics", None)
+    if status.get("currentMetrics"):  # the API server stores an empty list as null
+        status["currentMetrics"] = None
     if not current and bounds.least:
         why = "scaling is disabled since the replica count of the target is zero"
         set_condition(status, SCALING_ACTIVE, "False", "ScalingDisabled", why, now)

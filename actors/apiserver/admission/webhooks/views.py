@@ -13,7 +13,7 @@ from typing import Any
 from kubus.actors.apiserver.admission.attributes import AdmissionAttributes
 from kubus.actors.apiserver.admission.webhooks.review import ReviewKinds
 from kubus.actors.apiserver.resources.kinds.scale import apply_scale, to_scale
-from kubus.actors.apiserver.resources.prepare import prepare_for_create, prepare_for_status_update, prepare_for_update
+from kubus.actors.apiserver.resources.prepare import prepare_for_create, prepare_for_update
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.serializer import decode
 from kubus.actors.apiserver.storage.cache.entry import Entry
@@ -107,10 +107,7 @@ async def _apply_mutation(attrs: AdmissionAttributes, obj: Object, changed: Obje
         prepare_for_create(resource, changed, metadata["uid"], metadata["creationTimestamp"])
     else:
         changed["metadata"].pop("uid", None)
-        if attrs.subresource == STATUS:
-            prepare_for_status_update(resource, changed, old)
-        else:
-            prepare_for_update(resource, changed, old)
+        prepare_for_update(resource, changed, old, attrs.subresource)
         for name in ("resourceVersion", "uid"):
             if name in metadata:
                 changed["metadata"][name] = metadata[name]

@@ -158,6 +158,33 @@ def _normalize_node(node: Fields) -> Fields | None:
     return LEAF_MEMBER if len(node) == 1 and SELF_ELEMENT in node else node
 
 
+def without_subtrees(fields: Fields, roots: Fields) -> Fields:
+    """Return `fields` without the members of `roots` and everything below them."""
+    if fields.keys().isdisjoint(roots):
+        return fields
+    kept = dict(fields)
+    for element in fields.keys() & roots.keys():
+        if not roots[element]:
+            del kept[element]
+        elif fields[element]:
+            rest = _normalize_node(without_subtrees(fields[element], roots[element]))
+            if rest is None:
+                del kept[element]
+            else:
+                kept[element] = rest
+    return kept
+
+
+def from_paths(*paths: str) -> Fields:
+    """Return the set of the fields at dotted paths, such as `metadata.labels`."""
+    found: Fields = {}
+    for path in paths:
+        node = found
+        for name in path.split("."):
+            node = node.setdefault(FIELD_PREFIX + name, {})
+    return found
+
+
 def intersection(a: Fields, b: Fields) -> Fields:
     """Return the fields that are in both sets."""
     found: Fields = {}

@@ -1,7 +1,8 @@
 """Build the merge type of each kind on first use, from the upstream schemas or from a CRD's schema.
 
-`KINDS.of(api_version, kind)` is the entry point. For an unknown kind the type is deduced: objects are granular and
-lists are atomic. No manager owns apiVersion, kind, or the metadata that identifies the object or is set by the server.
+`MERGE_TYPES.of(api_version, kind)` is the entry point. For an unknown kind the type is deduced: objects are granular
+and lists are atomic. No manager owns apiVersion, kind, or the metadata that identifies the object or that the server
+sets.
 """
 
 from collections.abc import Mapping
@@ -27,21 +28,9 @@ _UNTRACKED_METADATA = frozenset(
     }  # fmt: skip
 )
 
-# Default values of list map keys, because the packaged schemas have no defaults.
+# The packaged schemas have no defaults. These are the defaults of list map keys, other than their zero values.
 _KEY_DEFAULTS = {"protocol": "TCP"}
-
-# Fields that exist in the zero value of a Go object (structs held by value, lists without omitempty). The creator does
-# not own their presence. Inside list items they are owned together with the item.
-_GO_VALUE_STRUCTS = (
-    "metadata",
-    "spec",
-    "status",
-    "strategy",
-    "template",
-    "updateStrategy",
-    "jobTemplate",
-    "containers",
-)
+_LOCAL_REFERENCE = "io.k8s.api.core.v1.LocalObjectReference"  # its `name` is omitted when empty, and defaults to ""
 
 
 class MergeTypeCache:
@@ -75,21 +64,27 @@ class MergeTypeCache:
     def discard(self, api_version: str, kind: str) -> None:
         self._kinds.pop((api_version, kind), None)
 
+    def object_meta(self) -> GranularObject:
+        with self._lock:
+            return self._struct_type(OBJECT_META)
+
     def build_root_type(self, struct: GranularObject) -> GranularObject:
         """Return the merge type of a top-level object: `struct` plus metadata, with the untracked fields marked."""
-        meta = self._struct_type(OBJECT_META)
-        metadata = GranularObject(meta.fields, untracked=_UNTRACKED_METADATA)
+        metadata = GranularObject(self.object_meta().fields, untracked=_UNTRACKED_METADATA)
         fields = {**struct.fields, "metadata": metadata}
-        return GranularObject(fields, other=struct.other, is_open=struct.is_open, untracked=_UNTRACKED_FIELDS)
+        root = GranularObject(fields, other=struct.other, is_open=struct.is_open, untracked=_UNTRACKED_FIELDS)
+        root.set_zeros({**struct.zeros, "metadata": {}})
+        return root
 
     def _struct_type(self, name: str) -> GranularObject:
         struct = self._structs.get(name)
         if struct is None:
-            struct = self._structs[name] = (
-                GranularObject()
-            )  # registered before its fields, because types can be recursive
+            struct = self._structs[name] = GranularObject()  # before its fields, because types can be recursive
             definition = schema.SCHEMAS.compact_definition(name)
             struct.fields.update({field: self._merge_type_of(kind) for field, kind in definition["fields"].items()})
+            zeros: dict[str, Any] = {}
+            schema.SCHEMAS.shape_for_definition(name).fill_zero_values(zeros, nulls=True)
+            struct.set_zeros(zeros)
         return struct
 
     def _merge_type_of(self, compact: Any) -> MergeType:
@@ -106,7 +101,9 @@ class MergeTypeCache:
     def _list_type(self, compact: dict[str, Any]) -> AssociativeList | None:
         topology = compact.get("topology")
         if topology == "map":
-            return AssociativeList(self._merge_type_of(compact["list"]), tuple(compact["keys"]), _KEY_DEFAULTS)
+            name = compact["list"]["ref"]
+            zeros = {"name": ""} if name == _LOCAL_REFERENCE else schema.SCHEMAS.compact_definition(name)["zeros"]
+            return AssociativeList(self._merge_type_of(compact["list"]), tuple(compact["keys"]), zeros | _KEY_DEFAULTS)
         return AssociativeList(None) if topology == "set" else None
 
 
@@ -125,7 +122,7 @@ def _field_type_from_schema(structural: Mapping[str, Any]) -> MergeType:
         return DEDUCED_TYPE if structural.get("x-kubernetes-preserve-unknown-fields") else None
     fields = {name: _field_type_from_schema(part) for name, part in (structural.get("properties") or {}).items()}
     if structural.get("x-kubernetes-embedded-resource"):
-        fields.setdefault("metadata", DEDUCED_TYPE)
+        fields["metadata"] = MERGE_TYPES.object_meta()
     additional = structural.get("additionalProperties")
     if isinstance(additional, Mapping):
         return GranularObject(fields, other=_field_type_from_schema(additional), is_open=True)
@@ -141,16 +138,6 @@ def _list_type_from_schema(structural: Mapping[str, Any]) -> AssociativeList | N
         defaults = {key: properties[key]["default"] for key in keys if "default" in (properties.get(key) or {})}
         return AssociativeList(_field_type_from_schema(item), keys, defaults)
     return AssociativeList(None) if topology == "set" else None
-
-
-def zero_value(struct: GranularObject) -> dict[str, Any]:
-    """Return the equivalent of the Go zero value of a type."""
-    found: dict[str, Any] = {}
-    for name in _GO_VALUE_STRUCTS:
-        part = struct.fields.get(name)
-        if part is not None:
-            found[name] = zero_value(part) if isinstance(part, GranularObject) else []
-    return found
 
 
 MERGE_TYPES = MergeTypeCache()

@@ -27,12 +27,16 @@ Identity = tuple[str, str, str, str]  # operation, manager, API version ("" for 
 
 
 class FieldManager(NamedTuple):
-    """The field manager, API version, subresource and time (RFC 3339) of a write request."""
+    """The field manager, API version, subresource and time (RFC 3339) of a write request.
+
+    The manager never owns or conflicts on `reset_fields`, because the endpoint discards changes to them.
+    """
 
     manager: str
     api_version: str
     subresource: str
     now: str
+    reset_fields: Fields = field_set.EMPTY_SET
 
     def identity(self, operation: str) -> Identity:
         return (

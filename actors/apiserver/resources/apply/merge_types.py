@@ -24,10 +24,11 @@ class GranularObject:
     """The merge type of an object whose fields are owned individually.
 
     `fields` holds the types of the declared fields. If `is_open` is set, other fields are allowed and have the type
-    `other`. Fields in `untracked` are set by the server or identify the object, and have no owner.
+    `other`. Fields in `untracked` are set by the server or identify the object, and have no owner. `zeros` holds the
+    value that Go serializes for a field that is absent. Such a field is owned together with the object that has it.
     """
 
-    __slots__ = ("_elements", "fields", "is_open", "other", "untracked")
+    __slots__ = ("_elements", "_implied", "fields", "is_open", "other", "untracked", "zeros")
 
     def __init__(
         self,
@@ -41,7 +42,13 @@ class GranularObject:
         self.other = other
         self.is_open = is_open
         self.untracked = untracked
+        self.zeros: dict[str, Any] = {}
+        self._implied: Fields = {SELF_ELEMENT: LEAF_MEMBER}  # the field set node of the zero value
         self._elements: dict[str, tuple[str, MergeType]] = {}
+
+    def set_zeros(self, zeros: dict[str, Any]) -> None:
+        self.zeros = zeros
+        self._implied = self.fields_of_new_value(zeros) or self._implied
 
     def element_and_type(self, name: str) -> tuple[str, MergeType]:
         """Return the path element and the type of a field."""
@@ -54,9 +61,9 @@ class GranularObject:
 
     def fields_of_new_value(self, value: Any) -> Fields:
         """Return the field set node of a new value, with the value itself and all its children."""
-        if type(value) is not dict or not value:
+        if type(value) is not dict or not (value or self.zeros):
             return LEAF_MEMBER
-        found: Fields = {SELF_ELEMENT: LEAF_MEMBER}
+        found = self._implied.copy()
         if not self.fields and self.other is None:
             for name in value:
                 found["f:" + name] = LEAF_MEMBER
@@ -67,27 +74,24 @@ class GranularObject:
             found[element] = LEAF_MEMBER if inner is None else inner.fields_of_new_value(part)
         return found
 
-    def fields_set_on_create(self, blank: dict[str, Any], value: dict[str, Any]) -> Fields:
-        """Return the fields of a new object that differ from the zero value `blank`. This is a fast path of
-        `compare`.
-        """
+    def fields_set_on_create(self, value: dict[str, Any]) -> Fields:
+        """Return the fields in which a new object differs from the zero value. This is a fast path of `compare`."""
         taken: Fields = {}
-        untracked, known = self.untracked, self._elements
+        untracked, known, zeros = self.untracked, self._elements, self.zeros
         for name, part in value.items():
             if name in untracked:
                 continue
             element, inner = known.get(name) or self.element_and_type(name)
-            before = blank.get(name, _ABSENT)
-            if before is _ABSENT:
+            if name not in zeros:
                 taken[element] = LEAF_MEMBER if inner is None else inner.fields_of_new_value(part)
-            elif before == part:
+            elif (zero := zeros[name]) == part or (zero is None and part == []):
                 continue
             elif inner is None:
                 taken[element] = LEAF_MEMBER
-            elif type(inner) is GranularObject and type(part) is dict:
-                if (node := inner.fields_set_on_create(before, part)) is not EMPTY_SET:
+            elif type(inner) is GranularObject and zero is not None and type(part) is dict:
+                if node := inner.fields_set_on_create(part):
                     taken[element] = node
-            elif (change := inner.compare(before, part)[0]) is not None:
+            elif (change := inner.compare(zero, part)[0]) is not None:
                 taken[element] = change
         return taken or EMPTY_SET
 
@@ -97,6 +101,8 @@ class GranularObject:
             return _replacement_change(self, old, new)
         taken: Fields = {}
         removed: Fields = {}
+        if self.zeros:
+            old, new = self.zeros | old, self.zeros | new
         untracked, known, before_of = self.untracked, self._elements, old.get
         for name, part in new.items():
             before = before_of(name, _ABSENT)
@@ -189,7 +195,12 @@ def _record_change(element: str, change: FieldChanges, taken: Fields, removed: F
 
 def _replacement_change(of: GranularObject | AssociativeList, old: Any, new: Any) -> FieldChanges:
     """Return the change when the old or new value does not match its type, usually because it is null."""
-    lost = {element: node for element, node in of.fields_of_new_value(old).items() if element != SELF_ELEMENT}
+    lost, gained = (
+        {element: node for element, node in of.fields_of_new_value(value).items() if element != SELF_ELEMENT}
+        for value in (old, new)
+    )
+    if (old is None and gained) or (new is None and lost):  # the field itself exists in both
+        return gained or None, lost or None
     return of.fields_of_new_value(new), lost or None
 
 

@@ -1,7 +1,6 @@
 """Decode the YAML or JSON body of an apply request and apply it to the live object.
 
-Unknown fields are rejected regardless of `fieldValidation`, because no manager could own them. Fields that the endpoint
-cannot write are dropped: the status on the main resource, and everything else on the status subresource.
+Unknown fields are rejected regardless of `fieldValidation`, because no manager could own them.
 """
 
 from itertools import islice
@@ -70,13 +69,6 @@ def update_last_applied_annotation(obj: dict[str, Any], config: dict[str, Any]) 
 
 APPLY_MEDIA_TYPE = "application/apply-patch+yaml"
 
-_STATUS_FIELD = "status"
-_IDENTITY_FIELDS = (
-    "name",
-    "namespace",
-    "uid",
-    "resourceVersion",
-)  # identifies the object, so kept for every subresource
 _UNKNOWN_FIELD_PREFIX = 'unknown field "'
 
 
@@ -105,6 +97,7 @@ def decode_configuration(
         check_list_keys(of, config)
     except (ApiError, InvalidConfigurationError) as error:
         raise _typed_patch_error(data, shape if isinstance(shape, Struct) else None, of, error) from error
+    config["metadata"] = config.get("metadata") or {}
     return config, duplicates if field_validation == decode.WARN else []
 
 
@@ -162,21 +155,6 @@ def _typed_patch_error(
     name, namespace = (metadata.get(key) or "" for key in ("name", "namespace")) if type(metadata) is dict else ("", "")
     what = f"{namespace}/{name}; {_format_gvk(config['apiVersion'], config['kind'])}"
     return errors.bad_request(f"failed to create typed patch object ({what}): {why}")
-
-
-def drop_unwritable_fields(resource: Resource, config: dict[str, Any], subresource: str) -> dict[str, Any]:
-    """Return the part of a configuration that the main resource or the subresource may write."""
-    if subresource != _STATUS_FIELD:
-        if _STATUS_FIELD not in config or _STATUS_FIELD not in resource.subresources:
-            return config
-        return {name: part for name, part in config.items() if name != _STATUS_FIELD}
-    metadata = config["metadata"]
-    written = (*_IDENTITY_FIELDS, *getattr(resource.strategy, "metadata_with_status", ()))
-    kept = {"apiVersion": config["apiVersion"], "kind": config["kind"]}
-    kept["metadata"] = {name: part for name, part in metadata.items() if name in written}
-    if _STATUS_FIELD in config:
-        kept[_STATUS_FIELD] = config[_STATUS_FIELD]
-    return kept
 
 
 def apply_configuration(

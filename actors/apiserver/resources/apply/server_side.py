@@ -72,23 +72,26 @@ def apply(
     own = writer.identity(APPLY)
     before: Fields = next((entry["fieldsV1"] for entry in entries if managers.entry_identity(entry) == own), EMPTY_SET)
     others = [entry for entry in entries if managers.entry_identity(entry) != own]
-    wanted = to_field_set(of, config)
+    wanted = field_set.without_subtrees(to_field_set(of, config), writer.reset_fields)
+    wanted = field_set.difference(wanted, NEVER_PRUNED_FIELDS)
 
     merged = merge(of, live, config)
     applied = _prune_unapplied_fields(of, merged, before, wanted, others)
-    taken, removed = of.compare(live, applied)
+    taken, removed = tracking.changed_fields(of, live, applied, writer)
     if taken and not force:
         conflicts = [(entry, field_set.intersection(entry["fieldsV1"], taken)) for entry in others]
         if conflicts := [(entry, fields) for entry, fields in conflicts if fields]:
             raise ApplyConflictError(conflicts)
-    gone = field_set.union(taken or EMPTY_SET, removed or EMPTY_SET)
+    gone = field_set.union(taken, removed)
     after = [{**entry, "fieldsV1": field_set.difference(entry["fieldsV1"], gone)} for entry in others]
-    mine = [entry for entry in entries if managers.entry_identity(entry) == own]
-    if not mine or gone or wanted != before or mine[0].get("apiVersion") != writer.api_version:
-        mine = [writer.new_entry(APPLY, wanted)]
+    mine = writer.new_entry(APPLY, wanted)
+    if not gone and applied == live:  # the time is that of the manager's last change to the object
+        del mine["time"]
+        if time := next((entry.get("time") for entry in entries if managers.entry_identity(entry) == own), None):
+            mine["time"] = time
     metadata = {name: part for name, part in applied["metadata"].items() if name != tracking.MANAGED_FIELDS}
     found = {**applied, "metadata": metadata}
-    tracking.set_managed_fields(found, managers.sort_entries(entry for entry in [*mine, *after] if entry["fieldsV1"]))
+    tracking.set_managed_fields(found, managers.sort_entries(entry for entry in [mine, *after] if entry["fieldsV1"]))
     return found
 
 
@@ -98,7 +101,7 @@ def _managed_fields_entries(of: GranularObject, live: dict[str, Any], writer: Fi
     if entries or not live["metadata"].get("uid"):
         return entries or []
     first = FieldManager(BEFORE_FIRST_APPLY, writer.api_version, writer.subresource, writer.now)
-    fields = tracking.fields_set_on_create(live, has_status=False)
+    fields = tracking.fields_set_on_create(live, writer)
     return [first.new_entry(managers.UPDATE, fields)] if fields else []
 
 

@@ -1,8 +1,8 @@
 """Update managedFields for create and update requests. The writer takes ownership of the fields that it changes.
 
-Tracking runs on every write, after defaulting and the strategy's preparation but before admission. Fields that
-admission sets or that the endpoint cannot change therefore have no owner. An update that changes no field changes no
-entry. An object without entries is not tracked until the next apply, so a client can opt out with `managedFields: []`.
+Tracking runs on every write, after defaulting and before the strategy's preparation and admission, as in Kubernetes.
+Fields that those steps set therefore have no owner. An update that changes no field changes no entry. An object without
+entries is not tracked until the next apply, so a client can opt out with `managedFields: []`.
 """
 
 from typing import Any
@@ -11,19 +11,18 @@ import orjson
 
 from kubus.actors.apiserver.resources.apply import field_set, managers
 from kubus.actors.apiserver.resources.apply.field_set import EMPTY_SET, Fields
-from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES, zero_value
+from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
 from kubus.actors.apiserver.resources.apply.managers import UPDATE, Entry, FieldManager
 from kubus.actors.apiserver.resources.apply.merge_types import GranularObject
 from kubus.api import errors
 
 MANAGED_FIELDS = "managedFields"
-STATUS_FIELDS = frozenset({"status"})  # not owned by the creator if the kind has a status subresource
 
 
-def track_create(obj: dict[str, Any], writer: FieldManager, has_status: bool) -> None:
+def track_create(obj: dict[str, Any], writer: FieldManager) -> None:
     """Record the creator in the managedFields of a new object, merged with any entries that the client sent."""
     given = obj["metadata"].pop(MANAGED_FIELDS, None)
-    fields = fields_set_on_create(obj, has_status)
+    fields = fields_set_on_create(obj, writer)
     if given is None:
         set_managed_fields(obj, [writer.new_entry(UPDATE, fields)] if fields else [])
     else:
@@ -32,22 +31,11 @@ def track_create(obj: dict[str, Any], writer: FieldManager, has_status: bool) ->
         )
 
 
-def fields_set_on_create(obj: dict[str, Any], has_status: bool) -> Fields:
+def fields_set_on_create(obj: dict[str, Any], writer: FieldManager) -> Fields:
     """Return the fields that the creator of an object sets."""
-    of = MERGE_TYPES.for_kind(obj["apiVersion"], obj["kind"])
-    seen = {name: part for name, part in obj.items() if name not in STATUS_FIELDS} if has_status else obj
-    return of.fields_set_on_create(_cached_zero_value(obj, of), seen)
-
-
-def _cached_zero_value(obj: dict[str, Any], of: GranularObject) -> dict[str, Any]:
-    key = (obj["apiVersion"], obj["kind"])
-    found = _ZERO_VALUE_CACHE.get(key)
-    if found is None or found[0] is not of:
-        found = _ZERO_VALUE_CACHE[key] = (of, zero_value(of))
-    return found[1]
-
-
-_ZERO_VALUE_CACHE: dict[tuple[str, str], tuple[GranularObject, dict[str, Any]]] = {}
+    return field_set.without_subtrees(
+        MERGE_TYPES.for_kind(obj["apiVersion"], obj["kind"]).fields_set_on_create(obj), writer.reset_fields
+    )
 
 
 def track_update(obj: dict[str, Any], old: dict[str, Any], writer: FieldManager) -> None:
@@ -58,10 +46,21 @@ def track_update(obj: dict[str, Any], old: dict[str, Any], writer: FieldManager)
         before if writer.subresource or given is None or given == before else _decode_client_entries(obj, given, before)
     )
     if entries:
-        taken, removed = MERGE_TYPES.for_kind(obj["apiVersion"], obj["kind"]).compare(old, obj)
-        if taken is not None or removed is not None:
-            entries = entries_after_update(entries, taken or EMPTY_SET, removed or EMPTY_SET, writer)
+        taken, removed = changed_fields(MERGE_TYPES.for_kind(obj["apiVersion"], obj["kind"]), old, obj, writer)
+        if taken or removed:
+            entries = entries_after_update(entries, taken, removed, writer)
     set_managed_fields(obj, entries)
+
+
+def changed_fields(
+    of: GranularObject, old: dict[str, Any], new: dict[str, Any], writer: FieldManager
+) -> tuple[Fields, Fields]:
+    """Return the fields that a write adds or modifies, and those that it removes."""
+    taken, removed = of.compare(old, new)
+    return (
+        field_set.without_subtrees(taken or EMPTY_SET, writer.reset_fields),
+        field_set.without_subtrees(removed or EMPTY_SET, writer.reset_fields),
+    )
 
 
 def _decode_client_entries(obj: dict[str, Any], given: Any, before: list[Entry] | None = None) -> list[Entry]:

@@ -89,6 +89,8 @@ def merge(of: MergeType, live: Any, config: Any) -> Any:
         return merged
     if isinstance(of, AssociativeList) and type(live) is list and type(config) is list:
         return list(_merge_items(of, live, config))
+    if config is None and of is not None and live and type(live) is (dict if isinstance(of, GranularObject) else list):
+        return live  # null mentions none of the parts that are owned individually
     return config
 
 
@@ -129,7 +131,7 @@ def remove_fields(of: MergeType, value: Any, fields: Fields) -> Any:
         for name, part in value.items():
             element, inner = of.element_and_type(name)
             left = _remove_from_child(inner, part, fields.get(element))
-            if left is not None:
+            if left is not None or (part is None and element not in fields):
                 kept[name] = left
         return kept or None
     if isinstance(of, AssociativeList) and type(value) is list:

@@ -14,6 +14,7 @@ from kubus.actors.apiserver.admission.plugins.priority import PREEMPT_LOWER_PRIO
 from kubus.actors.apiserver.request.call import AUTHENTICATED, SYSTEM_MASTERS_GROUP, ApiCall, Identity, StreamResponse
 from kubus.actors.apiserver.request.handler import Handler
 from kubus.actors.apiserver.request.server import Server
+from kubus.actors.apiserver.resources.apply.request import APPLY_MEDIA_TYPE
 from kubus.actors.apiserver.resources.bootstrap import kubernetes_service, policy, rbac_reconciliation, service_network
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.storage.cache.entry import Entry
@@ -232,8 +233,18 @@ def _find_stored_entry(server: Server, obj: dict[str, Any]) -> Entry | None:
 
 
 async def send_loopback_request(handler: Handler, method: str, path: str, obj: dict[str, Any]) -> tuple[int, str]:
-    """Send a write request as the API server itself, and return (status code, response body)."""
-    call = ApiCall(APISERVER_USER, method, path, content_type="application/json", body=orjson.dumps(obj))
+    """Send a write request as the API server itself, and return (status code, response body). PATCH is an apply."""
+    path, _, query = path.partition("?")
+    media_type = APPLY_MEDIA_TYPE if method == "PATCH" else "application/json"
+    call = ApiCall(
+        APISERVER_USER,
+        method,
+        path,
+        query,
+        content_type=media_type,
+        body=orjson.dumps(obj),
+        user_agent="kube-apiserver",
+    )
     answer = await handler.handle(call)
     assert not isinstance(answer, StreamResponse), "a write request returned a stream"
     return answer.status, answer.body.decode()

@@ -11,6 +11,7 @@ from kubus.actors.apiserver.resources.columns.cells import (
     string_column,
 )
 from kubus.actors.apiserver.resources.columns.durations import human_duration
+from kubus.actors.apiserver.resources.kinds.scale import format_selector
 from kubus.actors.apiserver.resources.resource import Column
 
 
@@ -27,8 +28,9 @@ def _format_param_ref(obj: dict) -> str:
     reference = read_path(obj, "spec.paramRef")
     if not reference:
         return UNSET
-    name = reference.get("name") or "*"
-    return f"{reference['namespace']}/{name}" if reference.get("namespace") else name
+    if not reference.get("name"):
+        return format_selector(reference.get("selector")) or "*"
+    return f"{reference.get('namespace') or '*'}/{reference['name']}"
 
 
 WEBHOOK_CONFIGURATION_COLUMNS: tuple[Column, ...] = (NAME_COLUMN, _count_column("Webhooks", "webhooks"), AGE_COLUMN)
@@ -87,7 +89,7 @@ def _missing_priority_level_cell(obj: dict) -> str:
 FLOW_SCHEMA_COLUMNS: tuple[Column, ...] = (
     NAME_COLUMN,
     string_column("PriorityLevel", "spec.priorityLevelConfiguration.name"),
-    integer_column("MatchingPrecedence", "spec.matchingPrecedence"),
+    integer_column("MatchingPrecedence", "spec.matchingPrecedence", type="string"),
     string_column("DistinguisherMethod", "spec.distinguisherMethod.type"),
     AGE_COLUMN,
     computed_column("MissingPL", _missing_priority_level_cell),
@@ -95,11 +97,7 @@ FLOW_SCHEMA_COLUMNS: tuple[Column, ...] = (
 
 
 def _limited_spec_column(name: str, path: str) -> Column:
-    def read_cell(obj: dict) -> str:
-        found = read_path(obj, f"spec.limited.{path}")
-        return NONE if found is None else str(found)
-
-    return computed_column(name, read_cell)
+    return computed_column(name, lambda obj: read_path(obj, f"spec.limited.{path}", NONE))
 
 
 PRIORITY_LEVEL_COLUMNS: tuple[Column, ...] = (

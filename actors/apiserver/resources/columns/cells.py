@@ -35,7 +35,7 @@ def created_at_cell(obj: dict, now: float) -> str:
 
 NAME_COLUMN = Column("Name", _name_cell, format="name", description=NAME_DESCRIPTION)
 AGE_COLUMN = Column("Age", age_cell, description=AGE_DESCRIPTION)
-CREATED_AT_COLUMN = Column("Created At", created_at_cell, description=AGE_DESCRIPTION)
+CREATED_AT_COLUMN = Column("Created At", created_at_cell, type="date", description=AGE_DESCRIPTION)
 
 
 def read_path(obj: dict, path: str, default: Any = None) -> Any:
@@ -53,10 +53,9 @@ def string_column(name: str, path: str, default: str = NONE, priority: int = 0, 
     return Column(name, lambda obj, now: read_path(obj, path) or default, priority=priority, description=description)
 
 
-def integer_column(name: str, path: str, default: int = 0, priority: int = 0, description: str = "") -> Column:
-    return Column(
-        name, lambda obj, now: read_path(obj, path, default), type="integer", priority=priority, description=description
-    )
+def integer_column(name: str, path: str, type: str = "integer") -> Column:
+    """Return a column for an integer field. Kubernetes declares some of them with the type "string"."""
+    return Column(name, lambda obj, now: read_path(obj, path, 0), type=type)
 
 
 def computed_column(name: str, value: Callable[[dict], Any], priority: int = 0, type: str = "string") -> Column:

@@ -91,18 +91,18 @@ def _count_data_keys(obj: dict) -> int:
 
 CONFIG_MAP_COLUMNS: tuple[Column, ...] = (
     NAME_COLUMN,
-    computed_column("Data", _count_data_keys, type="integer"),
+    computed_column("Data", _count_data_keys),
     AGE_COLUMN,
 )
 SECRET_COLUMNS: tuple[Column, ...] = (
     NAME_COLUMN,
     string_column("Type", "type", ""),
-    computed_column("Data", _count_data_keys, type="integer"),
+    computed_column("Data", _count_data_keys),
     AGE_COLUMN,
 )
 SERVICE_ACCOUNT_COLUMNS: tuple[Column, ...] = (
     NAME_COLUMN,
-    computed_column("Secrets", lambda obj: len(obj.get("secrets") or ()), type="integer"),
+    computed_column("Secrets", lambda obj: len(obj.get("secrets") or ())),
     AGE_COLUMN,
 )
 LEASE_COLUMNS: tuple[Column, ...] = (NAME_COLUMN, string_column("Holder", "spec.holderIdentity", ""), AGE_COLUMN)
@@ -140,7 +140,7 @@ EVENT_COLUMNS: tuple[Column, ...] = (
     computed_column("Source", _format_event_source, WIDE_PRIORITY),
     computed_column("Message", lambda event: event.get("message", "").strip()),
     Column("First Seen", _event_first_seen, priority=WIDE_PRIORITY),
-    computed_column("Count", lambda e: read_path(e, "series.count") or e.get("count") or 1, WIDE_PRIORITY, "integer"),
+    computed_column("Count", lambda e: read_path(e, "series.count") or e.get("count") or 1, WIDE_PRIORITY),
     Column("Name", NAME_COLUMN.value, format="name", priority=WIDE_PRIORITY, description=NAME_COLUMN.description),
 )
 
@@ -176,5 +176,5 @@ PRIORITY_CLASS_COLUMNS: tuple[Column, ...] = (
     integer_column("Value", "value"),
     computed_column("Global-Default", lambda obj: bool(obj.get("globalDefault")), type="boolean"),
     AGE_COLUMN,
-    string_column("PreemptionPolicy", "preemptionPolicy", "", WIDE_PRIORITY),
+    string_column("PreemptionPolicy", "preemptionPolicy", ""),
 )

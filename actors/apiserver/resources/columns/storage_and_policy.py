@@ -13,12 +13,13 @@ from kubus.actors.apiserver.resources.columns.cells import (
     read_path,
     string_column,
 )
-from kubus.actors.apiserver.resources.kinds.workloads import autoscaling
 from kubus.actors.apiserver.resources.resource import Column
+
+MAX_SHOWN_METRICS = 2  # of a HorizontalPodAutoscaler; the rest appear as "+ N more..."
 
 
 def _boolean_column(name: str, path: str, default: bool = False) -> Column:
-    return computed_column(name, lambda obj: str(read_path(obj, path, default)).lower())
+    return computed_column(name, lambda obj: read_path(obj, path, default), type="boolean")
 
 
 CSI_DRIVER_COLUMNS: tuple[Column, ...] = (
@@ -36,18 +37,13 @@ CSI_DRIVER_COLUMNS: tuple[Column, ...] = (
 )
 CSI_NODE_COLUMNS: tuple[Column, ...] = (
     NAME_COLUMN,
-    computed_column("Drivers", lambda obj: len(read_path(obj, "spec.drivers", []))),
+    computed_column("Drivers", lambda obj: len(read_path(obj, "spec.drivers", [])), type="integer"),
     AGE_COLUMN,
 )
-CSI_STORAGE_CAPACITY_COLUMNS: tuple[Column, ...] = (
-    NAME_COLUMN,
-    string_column("StorageClassName", "storageClassName", ""),
-    string_column("Capacity", "capacity", UNSET),
-    AGE_COLUMN,
-)
+CSI_STORAGE_CAPACITY_COLUMNS: tuple[Column, ...] = (NAME_COLUMN, CREATED_AT_COLUMN)
 VOLUME_ATTACHMENT_COLUMNS: tuple[Column, ...] = (
     NAME_COLUMN,
-    string_column("Attacher", "spec.attacher", ""),
+    Column("Attacher", lambda obj, now: read_path(obj, "spec.attacher", ""), format="name"),
     string_column("PV", "spec.source.persistentVolumeName", ""),
     string_column("Node", "spec.nodeName", ""),
     _boolean_column("Attached", "status.attached"),
@@ -183,21 +179,27 @@ def _format_metric_value(target: dict[str, Any] | None) -> str:
     return target.get("averageValue") or target.get("value") or "<auto>"
 
 
-def _metric_name(part: dict[str, Any]) -> str:
-    return part.get("name") or (part.get("metric") or {}).get("name", "")
-
-
 def _format_hpa_targets(obj: dict) -> str:
-    """Return `cpu: 42%/80%` for each metric, with <unknown> if there is no current value."""
-    current = read_path(obj, "status.currentMetrics", [])
+    """Return `cpu: 42%/80%` for the first metrics, with <unknown> if there is no current value."""
+    current, metrics = read_path(obj, "status.currentMetrics", []), read_path(obj, "spec.metrics", [])
     shown = []
-    for i, metric in enumerate(read_path(obj, "spec.metrics", [])):
+    for i, metric in enumerate(metrics[:MAX_SHOWN_METRICS]):
         kind = metric.get("type", "")
-        part = metric.get(kind[:1].lower() + kind[1:]) or {}
-        now = (current[i] if i < len(current) else {}).get(kind[:1].lower() + kind[1:]) or {}
-        measured = _format_metric_value(now["current"]) if now.get("current") else "<unknown>"
-        shown.append(f"{_metric_name(part)}: {measured}/{_format_metric_value(part.get('target'))}")
-    return ", ".join(shown) or "<none>"
+        source = kind[:1].lower() + kind[1:]
+        part, now = metric.get(source) or {}, (current[i] if i < len(current) else {}).get(source) or {}
+        target = part.get("target") or {}
+        # The current value is shown in the same form as the target.
+        form = next((name for name in ("averageValue", "averageUtilization", "value") if name in target), "")
+        measured = (
+            _format_metric_value({form: value})
+            if (value := read_path(now, f"current.{form}")) is not None
+            else "<unknown>"
+        )
+        prefix = f"{part['name']}: " if "name" in part else ""
+        suffix = " (avg)" if form == "averageValue" and kind in ("External", "Object") else ""
+        shown.append(f"{prefix}{measured}/{_format_metric_value(target)}{suffix}")
+    more = f" + {len(metrics) - MAX_SHOWN_METRICS} more..." if len(metrics) > MAX_SHOWN_METRICS else ""
+    return ", ".join(shown) + more or "<none>"
 
 
 def _format_scale_target_ref(obj: dict) -> str:
@@ -210,14 +212,7 @@ HORIZONTAL_POD_AUTOSCALER_COLUMNS: tuple[Column, ...] = (
     computed_column("Reference", _format_scale_target_ref),
     computed_column("Targets", _format_hpa_targets),
     computed_column("MinPods", lambda obj: str(read_path(obj, "spec.minReplicas", UNSET))),
-    integer_column("MaxPods", "spec.maxReplicas"),
-    integer_column("Replicas", "status.currentReplicas"),
+    integer_column("MaxPods", "spec.maxReplicas", type="string"),
+    integer_column("Replicas", "status.currentReplicas", type="string"),
     AGE_COLUMN,
-)
-
-HORIZONTAL_POD_AUTOSCALER_V1: tuple[Column, ...] = tuple(
-    computed_column("Targets", lambda obj: _format_hpa_targets(autoscaling.convert_to_v2(obj)))
-    if column.name == "Targets"
-    else column
-    for column in HORIZONTAL_POD_AUTOSCALER_COLUMNS
 )

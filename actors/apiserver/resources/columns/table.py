@@ -46,8 +46,8 @@ def _build_row(
     row: dict[str, Any] = {"cells": [column.value(shown, now) for column in columns]}
     if include_object == "Metadata":
         row["object"] = partial_metadata(obj)
-    elif include_object == "Object":
-        row["object"] = obj
+    else:
+        row["object"] = obj if include_object == "Object" else None
     return row
 
 

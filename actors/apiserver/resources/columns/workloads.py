@@ -29,8 +29,8 @@ def _format_ready_replicas(obj: dict) -> str:
 DEPLOYMENT_COLUMNS: tuple[Column, ...] = (
     NAME_COLUMN,
     computed_column("Ready", _format_ready_replicas),
-    integer_column("Up-to-date", "status.updatedReplicas"),
-    integer_column("Available", "status.availableReplicas"),
+    integer_column("Up-to-date", "status.updatedReplicas", type="string"),
+    integer_column("Available", "status.availableReplicas", type="string"),
     AGE_COLUMN,
     CONTAINERS_COLUMN,
     IMAGES_COLUMN,
@@ -122,7 +122,9 @@ CRON_JOB_COLUMNS: tuple[Column, ...] = (
     NAME_COLUMN,
     string_column("Schedule", "spec.schedule"),
     string_column("Timezone", "spec.timeZone"),
-    computed_column("Suspend", lambda obj: {True: "True", False: "False"}.get(read_path(obj, "spec.suspend"), UNSET)),
+    computed_column(
+        "Suspend", lambda obj: {True: "True", False: "False"}.get(read_path(obj, "spec.suspend"), UNSET), type="boolean"
+    ),
     computed_column("Active", lambda obj: len(read_path(obj, "status.active", [])), type="integer"),
     Column("Last Schedule", _format_last_schedule),
     AGE_COLUMN,
@@ -145,7 +147,7 @@ CONTROLLER_REVISION_COLUMNS: tuple[Column, ...] = (
             NONE,
         ),
     ),
-    integer_column("Revision", "revision"),
+    integer_column("Revision", "revision", type="string"),
     AGE_COLUMN,
 )  # fmt: skip
 

@@ -90,7 +90,6 @@ class NodeStrategy(StatusSubresourceStrategy):
     """The strategy for Nodes. The status is kept on create, because kubelets register with one."""
 
     tracks_generation = False
-    metadata_with_status = ("annotations", "labels", "managedFields")
 
     def default(self, obj: dict[str, Any]) -> None:
         """Make podCIDR the first of podCIDRs. If they disagree, podCIDR wins, because older clients know only it."""

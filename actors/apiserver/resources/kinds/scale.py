@@ -31,8 +31,6 @@ def apply_scale(resource: Resource, obj: dict[str, Any], scale: dict[str, Any]) 
         return resource.custom.scale.apply_scale(obj, scale)
     metadata, replicas = scale.get("metadata") or {}, (scale.get("spec") or {}).get("replicas", 0)
     causes: list[Cause] = field.non_negative("spec.replicas", replicas)
-    if metadata.get("name", obj["metadata"]["name"]) != obj["metadata"]["name"]:
-        causes.append(field.immutable("metadata.name", metadata["name"]))
     if causes:
         raise errors.invalid("Scale", obj["metadata"]["name"], causes, group="autoscaling")
     changed = {**obj, "spec": {**obj["spec"], "replicas": replicas}, "metadata": dict(obj["metadata"])}

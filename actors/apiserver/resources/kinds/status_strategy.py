@@ -56,12 +56,10 @@ class StatusSubresourceStrategy(Strategy):
     """A strategy in which the status subresource writes the status and the main resource writes everything else.
 
     `tracks_generation`      whether a spec change increments metadata.generation
-    `metadata_with_status`   metadata fields that a status update may also change
     `counts`                 status fields that are always present and default to 0
     """
 
     tracks_generation = True
-    metadata_with_status: tuple[str, ...] = ("annotations", "managedFields")
     counts: tuple[str, ...] = ()
 
     def initial_status(self, obj: dict[str, Any]) -> dict[str, Any]:
@@ -83,15 +81,9 @@ class StatusSubresourceStrategy(Strategy):
 
     def prepare_for_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> None:
         metadata, status = obj["metadata"], obj.get("status")
-        kept = dict(old["metadata"])
-        for name in ("resourceVersion", "uid", "name", "namespace", *self.metadata_with_status):
-            if name in metadata:
-                kept[name] = metadata[name]
-            elif name in self.metadata_with_status:
-                kept.pop(name, None)
         obj.clear()
         obj.update(old)
-        obj["metadata"] = kept
+        obj["metadata"] = metadata
         obj["status"] = {**dict.fromkeys(self.counts, 0), **(status or {})}
 
 

@@ -29,14 +29,12 @@ class PatchMergeError(InvalidPatchError):
 
 def merge(original: dict[str, Any], patch: dict[str, Any], shape: Shape | None) -> dict[str, Any]:
     """Merge the patch into `original` in place and return the result. `shape` may be None. Raises InvalidPatchError."""
+    if PATCH_DIRECTIVE in patch:
+        if patch[PATCH_DIRECTIVE] not in ("replace", "delete"):
+            raise _unknown_directive_error(patch[PATCH_DIRECTIVE], patch)
+        rest = {key: value for key, value in patch.items() if key != PATCH_DIRECTIVE}
+        return rest if patch[PATCH_DIRECTIVE] == "replace" else {}
     patch = dict(patch)
-    directive = patch.pop(PATCH_DIRECTIVE, None)
-    if directive == "replace":
-        return without_directives(patch)
-    if directive == "delete":
-        return {}
-    if directive not in (None, "merge"):
-        raise _unknown_directive_error(directive, {PATCH_DIRECTIVE: directive, **patch})
     _retain_keys(original, patch)
     _merge_ordered_lists(original, patch, shape)
     for key, value in patch.items():
@@ -45,7 +43,10 @@ def merge(original: dict[str, Any], patch: dict[str, Any], shape: Shape | None) 
         elif value is None:
             original.pop(key, None)
         elif type(value) is not type(original.get(key)):
-            original[key] = without_directives(value)
+            if _has_directive(value):
+                original.pop(key, None)
+            else:
+                original[key] = without_directives(value)
         elif type(value) is dict:
             original[key] = merge_field(original[key], value, _lookup_field(shape, key))
         elif type(value) is list:
@@ -66,7 +67,7 @@ def _lookup_field(shape: Shape | None, key: str) -> Field | None:
 
 def merge_field(original: dict[str, Any], patch: dict[str, Any], field: Field | None) -> dict[str, Any]:
     if field is not None and "replace" in field.strategies:
-        return without_directives(patch)
+        return patch
     return merge(original, patch, None if field is None else field.shape)
 
 
@@ -79,7 +80,7 @@ def _retain_keys(original: dict[str, Any], patch: dict[str, Any]) -> None:
         raise InvalidPatchError("$retainKeys must be a list of keys")
     retained = set(retained)
     if missing := [k for k in patch if k not in retained and not k.startswith("$") and patch[k] is not None]:
-        raise PatchMergeError(f"patch contains keys that are not in its $retainKeys list: {', '.join(missing)}")
+        raise InvalidPatchError(f"patch contains keys that are not in its $retainKeys list: {', '.join(missing)}")
     for key in [key for key in original if key not in retained]:
         del original[key]
 
@@ -87,14 +88,22 @@ def _retain_keys(original: dict[str, Any], patch: dict[str, Any]) -> None:
 def merge_list(original: list, patch: list, field: Field | None) -> list:
     """Return the result of patching a list field."""
     if field is None or "merge" not in field.strategies:
-        return without_directives(patch)
-    if not any(type(item) is dict for item in (*original, *patch)):
-        if any(type(item) is list for item in patch):
-            raise PatchMergeError("a merged list of scalars must not contain a list")
+        return patch
+    if _item_type(original, patch) is not dict:
         merged = list(dict.fromkeys([*original, *patch]))
         return _sort_merged_items(merged, patch, original, "")
     item_shape = field.shape.item if isinstance(field.shape, ListOf) else None
     return _merge_object_lists(original, patch, field.merge_key, item_shape)
+
+
+def _item_type(original: list, patch: list) -> type | None:
+    """Return the type of all items in two lists, or None if both are empty. Raises PatchMergeError."""
+    types = {type(item) for item in (*original, *patch)}
+    if len(types) > 1:
+        raise PatchMergeError("list element types are not identical")
+    if list in types:
+        raise PatchMergeError("lists of lists are not supported")
+    return next(iter(types), None)
 
 
 def _merge_object_lists(original: list[dict], patch: list[dict], key: str, shape: Shape | None) -> list[dict]:
@@ -102,7 +111,7 @@ def _merge_object_lists(original: list[dict], patch: list[dict], key: str, shape
         raise PatchMergeError("cannot merge lists of objects without a merge key")
     kept, changes = _apply_list_directives(original, patch, key)
     if kept is None:  # a replacement list may repeat a key, such as two addresses of the same type
-        return [without_directives(change) for change in changes]
+        return changes
     merged = list(kept)
     places: dict[Hashable, int] = {}
     for i, item in enumerate(merged):
@@ -110,7 +119,7 @@ def _merge_object_lists(original: list[dict], patch: list[dict], key: str, shape
     for change in changes:
         at = places.setdefault(_to_hashable(_merge_key_value(change, key)), len(merged))
         if at == len(merged):
-            merged.append(without_directives(change))
+            merged.append(change)
         else:
             merged[at] = merge(merged[at], change, shape)
     return _sort_merged_items(merged, changes, original, key)
@@ -124,14 +133,12 @@ def _apply_list_directives(original: list[dict], patch: list[dict], key: str) ->
     deleted: set[Hashable] = set()
     changes, replace = [], False
     for item in patch:
-        if type(item) is not dict:
-            raise PatchMergeError(f"a list merged by {key!r} contains an item that is not an object")
         directive = item.get(PATCH_DIRECTIVE)
         if directive == "delete":
             deleted.add(_to_hashable(_merge_key_value(item, key)))
         elif directive == "replace":
             replace = True  # the items without a directive replace the whole list
-        elif directive is None:
+        elif PATCH_DIRECTIVE not in item:
             changes.append(item)
         else:
             raise _unknown_directive_error(directive, item)
@@ -156,6 +163,7 @@ def _delete_primitives(original: dict[str, Any], key: str, values: Any) -> None:
     if type(values) is not list:
         raise InvalidPatchError(f"{DELETE_FROM_LIST_PREFIX}{key} must be a list")
     if type(original.get(key)) is list:
+        _item_type(original[key], values)
         deleted = {_to_hashable(value) for value in values}
         original[key] = [item for item in original[key] if _to_hashable(item) not in deleted]
 
@@ -164,27 +172,32 @@ def _merge_ordered_lists(original: dict[str, Any], patch: dict[str, Any], shape:
     """Merge and reorder each list that has a `$setElementOrder`, and remove the list and directive from the patch."""
     for directive in [key for key in patch if key.startswith(SET_ELEMENT_ORDER_PREFIX)]:
         order, key = patch.pop(directive), directive.removeprefix(SET_ELEMENT_ORDER_PREFIX)
-        before, change = original.get(key), patch.pop(key, None)
-        if type(order) is not list or not isinstance(change, list | None):
-            raise InvalidPatchError(f"{directive} and {key} must be lists")
-        if type(before) is not list:
-            if change is not None:
-                original[key] = without_directives(change)
-            continue
         field = _lookup_field(shape, key)
+        lists = [order, *(side[key] for side in (original, patch) if key in side)]
+        is_list = shape is None or (field is not None and isinstance(field.shape, ListOf))
+        if not is_list or any(type(each) is not list for each in lists):
+            raise InvalidPatchError(f"{directive} and {key} must be lists")
+        before, change = original.get(key), patch.pop(key, None)
+        if before is None and change is None:
+            continue
         merge_key = field.merge_key if field is not None else ""
         _check_order(order, change or [], merge_key, directive)
-        merged = before if change is None else merge_list(before, change, field)
-        original[key] = _sort_merged_items(merged, order, before, merge_key)
+        if before is None:
+            merged = without_directives(change)
+        else:
+            merged = before if change is None else merge_list(before, change, field)
+        original[key] = _sort_merged_items(merged, order, before or [], merge_key)
 
 
 def _check_order(order: list, change: list, merge_key: str, directive: str) -> None:
-    """Check that every item in the patch's list appears in its `$setElementOrder`."""
-    listed = {_item_identity(item, merge_key) for item in order}
-    for item in change:
-        deletes = type(item) is dict and item.get(PATCH_DIRECTIVE) is not None
-        if not deletes and _item_identity(item, merge_key) not in listed:
-            raise PatchMergeError(f"The order in patch list doesn't match {directive} list: {item} is missing")
+    """Check that the items of a patch's list appear in its `$setElementOrder`, in the same order."""
+    if not merge_key and any(type(item) in (dict, list) for item in order):
+        raise PatchMergeError(f"{directive} cannot order a list of objects without a merge key")
+    remaining = iter([_merge_key_value(item, merge_key) if merge_key else item for item in order])
+    for item in change if order else ():
+        if not _has_directive(item) and (_merge_key_value(item, merge_key) if merge_key else item) not in remaining:
+            shown = format_truncated(go_format, item)
+            raise PatchMergeError(f"The order in patch list doesn't match {directive} list: {shown} is out of place")
 
 
 def _to_hashable(value: Any) -> Hashable:
@@ -225,19 +238,16 @@ def _sort_merged_items(merged: list, patch_order: list, server_order: list, key:
     return ordered + [item for _, item in theirs[at:]]
 
 
+def _has_directive(value: Any) -> bool:
+    return type(value) is dict and PATCH_DIRECTIVE in value
+
+
 def without_directives(value: Any) -> Any:
-    """Return a patch value without directives and nulls, for use where there is nothing to merge it with."""
+    """Return a patch value that has nothing to merge with, without its nulls and its objects that have `$patch`."""
     if type(value) is dict:
         return {
             key: without_directives(part)
             for key, part in value.items()
-            if part is not None
-            and key not in (PATCH_DIRECTIVE, RETAIN_KEYS)
-            and not key.startswith((DELETE_FROM_LIST_PREFIX, SET_ELEMENT_ORDER_PREFIX))
+            if part is not None and not _has_directive(part)
         }
-    if type(value) is list:
-        kept = [
-            item for item in value if not (type(item) is dict and item.get(PATCH_DIRECTIVE) in ("delete", "replace"))
-        ]
-        return [without_directives(item) for item in kept]
-    return value
+    return [without_directives(item) for item in value if not _has_directive(item)] if type(value) is list else value

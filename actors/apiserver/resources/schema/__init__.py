@@ -10,7 +10,23 @@ from typing import Any
 import msgspec
 
 from kubus.actors.apiserver.resources.schema.definitions import CompactDefinitions, read_compact_definitions
-from kubus.actors.apiserver.resources.schema.shapes import LEAF_SHAPES, CustomKindShape, ListOf, MapOf, Shape, Struct
+from kubus.actors.apiserver.resources.schema.shapes import (
+    LEAF_SHAPES,
+    CustomKindShape,
+    ListOf,
+    MapOf,
+    SchemaUnion,
+    Shape,
+    Struct,
+)
+
+CRD_SCHEMA = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
+_CRD_SCHEMA_UNIONS = {  # OpenAPI declares no type for these fields
+    "items": {"schemaOr": {"list": {"ref": CRD_SCHEMA}}},
+    "additionalItems": {"schemaOr": "bool"},
+    "additionalProperties": {"schemaOr": "bool"},
+    "dependencies": {"map": {"schemaOr": {"list": "string"}}},
+}
 
 
 class SchemaRegistry:
@@ -50,7 +66,10 @@ class SchemaRegistry:
     def shape_for_definition(self, name: str) -> Struct:
         struct = self._structs.get(name)
         if struct is None:
-            struct = self._structs[name] = Struct(name, self.compact_definition(name), self._build_shape)
+            compact = self.compact_definition(name)
+            if name == CRD_SCHEMA:
+                compact["fields"] |= _CRD_SCHEMA_UNIONS
+            struct = self._structs[name] = Struct(name, compact, self._build_shape)
         return struct
 
     def compact_definition(self, name: str) -> dict[str, Any]:
@@ -65,6 +84,8 @@ class SchemaRegistry:
     def _build_shape(self, compact: Any) -> Shape:
         if isinstance(compact, str):
             return LEAF_SHAPES[compact]
+        if "schemaOr" in compact:
+            return SchemaUnion(self.shape_for_definition(CRD_SCHEMA), self._build_shape(compact["schemaOr"]))
         if "ref" in compact:
             return self.shape_for_definition(compact["ref"])
         if "list" in compact:
@@ -83,3 +104,11 @@ def set_cache_dir(cache_dir: Path) -> None:
 def shape_for_kind(api_version: str, kind: str) -> Struct | CustomKindShape | None:
     """Return the compiled schema of a kind, or None if the kind has no schema."""
     return SCHEMAS.shape_for_kind(api_version, kind)
+
+
+def fill_zero_values(obj: dict[str, Any], *, nulls: bool = True) -> dict[str, Any]:
+    """Give a built-in object the empty fields that Go would serialize, in place, and return it. See `shapes`."""
+    shape = SCHEMAS.shape_for_kind(obj["apiVersion"], obj["kind"])
+    if type(shape) is Struct:
+        shape.fill_zero_values(obj, nulls)
+    return obj

@@ -8,8 +8,8 @@ A compact type is a leaf name ("string", "int32", "quantity", ...), {"ref": name
 dicts may also have "strategy" and "key" for strategic merge patch. For server-side apply they may have "topology"
 ("map" or "set" for lists, otherwise "atomic" or "granular") and "keys".
 
-A compact definition is {"fields": {name: type}, "required": [name], "omitted": [name]}, plus "topology" if it is
-atomic. "omitted" lists the fields that are dropped when empty.
+A compact definition is {"fields": {name: type}, "required": [name], "omitted": [name], "zeros": {name: value}}, plus
+"topology" if it is atomic. "omitted" lists the fields that are dropped when empty, and "zeros" those that never are.
 """
 
 import os
@@ -20,7 +20,7 @@ from typing import Any
 import msgspec
 import structlog
 
-from kubus.actors.apiserver.resources.schema.omitempty import omitempty_fields
+from kubus.actors.apiserver.resources.schema.omitempty import omitempty_fields, zero_values
 from kubus.runtime.system.files import atomic_write
 
 # After changing one of these versions, regenerate SOURCE with `python -m tests.vendor_schemas`.
@@ -28,7 +28,7 @@ SCHEMA_VERSION = "v1.36.0"
 SOURCE_VERSION = "1.37.0"  # the release of kubernetes-validate that SOURCE is taken from; part of every cache key
 DEFINITIONS_FILE = Path(__file__).with_name("definitions.json.gz")
 GZIP_FORMAT = 16 + zlib.MAX_WBITS
-CACHE_FORMAT_VERSION = 6  # increment whenever the output of `compact_definitions` changes, to invalidate caches
+CACHE_FORMAT_VERSION = 7  # increment whenever the output of `compact_definitions` changes, to invalidate caches
 
 LOG = structlog.get_logger("apiserver.schema")
 
@@ -120,6 +120,7 @@ def compact_definitions(full: dict[str, msgspec.Raw]) -> CompactDefinitions:
         fields = {key: compact_type(value, leaves) for key, value in schema["properties"].items()}
         required = schema.get("required", [])
         shape = {"fields": fields, "required": required, "omitted": omitempty_fields(name, fields, required)}
+        shape["zeros"] = zero_values(name, fields, required)
         if topology := schema.get("x-kubernetes-map-type"):
             shape["topology"] = topology
         definitions[name] = msgspec.Raw(msgspec.json.encode(shape))

@@ -27,6 +27,7 @@ _GO_JSON_TYPE_NAMES: dict[type, str] = {
 _match_time = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ").fullmatch
 _match_microtime = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z").fullmatch
 _RFC3339 = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)").fullmatch
+_ZERO_TIME = datetime.min.replace(tzinfo=UTC)  # Go serializes it as null
 
 
 class LeafTypeError(ValueError):
@@ -171,26 +172,31 @@ def parse_time(value: Any) -> datetime:
 
 def _is_valid_timestamp(value: str) -> bool:
     try:
-        datetime.fromisoformat(value)
+        return datetime.fromisoformat(value) != _ZERO_TIME
     except ValueError:
         return False
-    return True
 
 
 def _is_canonical_time(value: Any) -> bool:
     return type(value) is str and _match_time(value) is not None and _is_valid_timestamp(value)
 
 
-def _normalize_time(value: Any) -> str:
-    return parse_time(value).replace(microsecond=0, tzinfo=None).isoformat() + "Z"
+def _normalize_time(value: Any) -> str | None:
+    moment = parse_time(value).replace(microsecond=0)
+    return None if moment == _ZERO_TIME else moment.replace(tzinfo=None).isoformat() + "Z"
 
 
 def _is_canonical_microtime(value: Any) -> bool:
     return type(value) is str and _match_microtime(value) is not None and _is_valid_timestamp(value)
 
 
-def _normalize_microtime(value: Any) -> str:
-    return parse_time(value).replace(tzinfo=None).isoformat(timespec="microseconds") + "Z"
+def _normalize_microtime(value: Any) -> str | None:
+    moment = parse_time(value)
+    if len(fraction := _RFC3339(value)[1] or "") != len(".000000"):  # type: ignore[index]
+        rest = value[len("2006-01-02T15:04:05") :] if len(fraction) < len(".000000") else fraction[7:]
+        layout = "2006-01-02T15:04:05.000000Z07:00"
+        raise LeafTypeError(f'parsing time "{value}" as "{layout}": cannot parse "{rest}" as ".000000"')
+    return None if moment == _ZERO_TIME else moment.replace(tzinfo=None).isoformat(timespec="microseconds") + "Z"
 
 
 def _accept_any_value(value: Any) -> bool:
@@ -209,7 +215,7 @@ LEAF_TYPES: dict[str, Leaf] = {
         Leaf("int64", 0, _is_int64, _normalize_int64),
         Leaf("double", 0, _is_double, _normalize_double),
         Leaf("intstr", 0, _is_int_or_string, _normalize_int_or_string),
-        Leaf("bytes", None, _is_canonical_base64, _normalize_base64),
+        Leaf("bytes", "", _is_canonical_base64, _normalize_base64),
         Leaf("quantity", "0", _is_canonical_quantity, _normalize_quantity),
         Leaf("time", None, _is_canonical_time, _normalize_time),
         Leaf("microtime", None, _is_canonical_microtime, _normalize_microtime),

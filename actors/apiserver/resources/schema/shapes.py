@@ -8,6 +8,9 @@ scalars. It drops and reports unknown fields, and raises `TypeMismatchError` for
 indexes and keys and is used for unknown fields. Its `field` is the form in Go's type errors, such as
 `EnvVar.spec.containers.env.value`.
 
+`fill_zero_values` gives a conformed value the empty fields that Go would serialize. Objects are stored with them.
+Decoding leaves out those that are null, so that defaulting and validation never have to expect None.
+
 Structs are compiled on first use.
 """
 
@@ -15,7 +18,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 from kubus.actors.apiserver.resources.schema.leaves import LEAF_TYPES, Leaf, LeafTypeError, leaf_type_error
-from kubus.actors.apiserver.resources.schema.omitempty import ALWAYS_SERIALIZED_FIELDS, MAY_BE_EMPTY
+from kubus.actors.apiserver.resources.schema.omitempty import MAY_BE_EMPTY
 
 _NUMERIC_LEAF_NAMES = frozenset({"bool", "int32", "int64", "double"})
 
@@ -27,7 +30,7 @@ class TypeMismatchError(ValueError):
 class DecodeReport:
     """The paths of the unknown fields that `check_and_normalize` found, in order.
 
-    `keeps_empty` retains empty values and adds no zero values, as an applied configuration requires.
+    `keeps_empty` retains empty values and nulls, and adds no zero values, as an applied configuration requires.
     """
 
     __slots__ = ("keeps_empty", "unknown")
@@ -89,12 +92,13 @@ class LeafShape:
 class Struct:
     """The Shape of an object with declared fields. `name` is the definition name, which ends in the Go type name.
 
-    `omitted` lists the fields that are dropped when empty. After `resolve_fields`,
-    `zeros` holds the values for missing scalars that Go always serializes.
+    `omitted` lists the fields that are dropped when empty. `serialized` holds the zero value of each field that Go
+    always serializes. After `resolve_fields`, `zeros` holds those that decoding adds, because they are valid values.
     """
 
     __slots__ = (
-        "_compact", "_resolve", "fields", "fits", "go_name", "name", "omitted", "required", "zeros",
+        "_children", "_compact", "_resolve", "fields", "fits", "go_name", "name", "omitted", "required",
+        "serialized", "zeros",
     )  # fmt: skip
 
     fits: Callable[[Any], bool]
@@ -105,31 +109,54 @@ class Struct:
         self.required: tuple[str, ...] = tuple(compact["required"])
         self.omitted: frozenset[str] = frozenset(compact["omitted"])
         self.fields: dict[str, Field] = {}
+        self.serialized: dict[str, Any] = compact.get("zeros", {})
         self.zeros: dict[str, Any] = {}
+        self._children: dict[str, Any] = {}
         self._compact: dict | None = compact
         self._resolve = resolve
         self.fits = self._resolve_and_check
 
     def resolve_fields(self) -> "Struct":
-        """Build the fields if necessary and return self. Nested structs are resolved on use, which allows recursive
-        types.
-        """
+        """Build the fields if necessary and return self. Nested structs are resolved on use, to allow recursion."""
         compact = self._compact
         if compact is not None:
             for field, kind in compact["fields"].items():
                 self.fields[field] = Field(self._resolve(kind), kind if isinstance(kind, dict) else {})
-            always = (*self.required, *ALWAYS_SERIALIZED_FIELDS.get(self.name, ()))
-            self.zeros = {name: zero for name in always if (zero := self._zero_value(name)) is not None}
+            self._children = {
+                name: field.shape
+                for name, field in self.fields.items()
+                if _contains_structs(field.shape) and name != "managedFields"
+            }
+            self.zeros = {name: zero for name, zero in self.serialized.items() if self._has_valid_zero(name)}
             self.fits = _compile_struct_check(self.fields, self.omitted, tuple(self.zeros))
             self._compact = None  # last, so that a concurrent thread either repeats the work or sees it complete
         return self
 
-    def _zero_value(self, name: str) -> Any:
-        shape = self.fields[name].shape if name in self.fields else None
-        if not isinstance(shape, LeafShape):
-            return None
-        may_be_zero = shape.leaf.name in _NUMERIC_LEAF_NAMES or name in MAY_BE_EMPTY.get(self.name, ())
-        return shape.leaf.zero if may_be_zero else None
+    def _has_valid_zero(self, name: str) -> bool:
+        shape = self.fields[name].shape
+        if not isinstance(shape, LeafShape) or self.serialized[name] is None:
+            return False
+        return shape.leaf.name in _NUMERIC_LEAF_NAMES or name in MAY_BE_EMPTY.get(self.name, ())
+
+    def fill_zero_values(self, value: dict[str, Any], nulls: bool) -> None:
+        """Drop the empty fields that Go omits and add those that it serializes, in place and recursively.
+
+        Without `nulls`, only null fields are dropped, and none is added.
+        """
+        if self._compact is not None:
+            self.resolve_fields()
+        serialized, children = self.serialized, self._children
+        if not all(value.values()):
+            for name in [name for name, part in value.items() if not part]:
+                if value[name] is None or (nulls and name in self.omitted):
+                    del value[name]
+        for name in serialized:
+            if name not in value and ((zero := serialized[name]) is not None or nulls):
+                value[name] = {} if name in children and zero is not None else zero
+        if children:
+            for name, part in value.items():
+                if name in children and part is not None:
+                    children[name].fill_zero_values(part, nulls)
 
     def _resolve_and_check(self, value: Any) -> bool:
         return self.resolve_fields().fits(value)
@@ -145,10 +172,12 @@ class Struct:
             where = f"{path}.{key}" if path else key
             if known is None:
                 report.unknown.append(where)
-            elif part is not None:
-                found = known.shape.check_and_normalize(part, where, ".".join((*names, key)), report)
-                if found or key not in omitted or report.keeps_empty:
-                    conformed[key] = found
+                continue
+            found = (
+                None if part is None else known.shape.check_and_normalize(part, where, ".".join((*names, key)), report)
+            )
+            if found or report.keeps_empty or (found is not None and key not in omitted):
+                conformed[key] = found
         for key in self.zeros if not report.keeps_empty else ():
             conformed.setdefault(key, self.zeros[key])
         return conformed
@@ -174,6 +203,11 @@ class ListOf:
             item.value_for_null() if part is None else item.check_and_normalize(part, f"{path}[{i}]", field, report)
             for i, part in enumerate(value)
         ]
+
+    def fill_zero_values(self, value: list, nulls: bool) -> None:
+        fill = self.item.fill_zero_values  # type: ignore[attr-defined]  # called only for lists of structs
+        for part in value:
+            fill(part, nulls)
 
     def value_for_null(self) -> None:
         return None
@@ -201,6 +235,34 @@ class MapOf:
             for key, part in value.items()
         }
 
+    def fill_zero_values(self, value: dict, nulls: bool) -> None:
+        fill = self.value.fill_zero_values  # type: ignore[attr-defined]  # called only for maps of structs
+        for part in value.values():
+            fill(part, nulls)
+
+    def value_for_null(self) -> None:
+        return None
+
+
+class SchemaUnion:
+    """The Shape of a part of a CRD that is a schema, or else a boolean, a list of schemas or a list of names.
+
+    Kubernetes decodes these parts separately. It ignores their unknown fields, and a scalar in place of a list.
+    """
+
+    __slots__ = ("fits", "other", "schema")
+
+    def __init__(self, schema: Struct, other: Shape) -> None:
+        self.schema = schema
+        self.other = other
+        self.fits: Callable[[Any], bool] = lambda value: (schema if type(value) is dict else other).fits(value)
+
+    def check_and_normalize(self, value: Any, path: str, field: str, report: DecodeReport) -> Any:
+        if type(value) not in (dict, list) and isinstance(self.other, ListOf):
+            return None
+        shape = self.schema if type(value) is dict else self.other
+        return shape.check_and_normalize(value, path, field, DecodeReport(keeps_empty=report.keeps_empty))
+
     def value_for_null(self) -> None:
         return None
 
@@ -222,6 +284,12 @@ def _go_type(shape: Shape) -> str:
     if isinstance(shape, Struct):
         return f"v1.{shape.go_name}"
     return "[]..." if isinstance(shape, ListOf) else "map[string]..."
+
+
+def _contains_structs(shape: Shape) -> bool:
+    """Return whether the shape is a Struct, or a list or map of Structs."""
+    inner = shape.item if isinstance(shape, ListOf) else shape.value if isinstance(shape, MapOf) else shape
+    return isinstance(inner, Struct)
 
 
 def _compile_struct_check(

@@ -94,7 +94,9 @@ def _decode_field_into(made: dict[str, Any], field: Field, value: int | memoryvi
         decoded = _decode_value(field.kind, value, depth)
         if field.is_inline:
             made.update(decoded)
-        elif decoded is not None and (field.is_pointer or decoded not in ("", 0, {}, [])):
+        elif decoded is not None and (
+            field.is_pointer or field.kind == "RawExtension" or decoded not in ("", 0, {}, [])
+        ):
             made[field.name] = decoded
 
 
@@ -138,7 +140,7 @@ def _decode_time(data: memoryview) -> str | None:
     numbers = _decode_integer_fields(data)
     if not numbers:
         return None
-    return _to_datetime(numbers.get(1, 0)).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return _format_seconds(numbers.get(1, 0)) + "Z"
 
 
 def _decode_micro_time(data: memoryview) -> str | None:
@@ -146,12 +148,12 @@ def _decode_micro_time(data: memoryview) -> str | None:
     if not numbers:
         return None
     micros = numbers.get(2, 0) // 1000
-    return _to_datetime(numbers.get(1, 0)).strftime("%Y-%m-%dT%H:%M:%S.") + f"{micros:06d}Z"
+    return f"{_format_seconds(numbers.get(1, 0))}.{micros:06d}Z"
 
 
-def _to_datetime(seconds: int) -> datetime:
+def _format_seconds(seconds: int) -> str:
     try:
-        return datetime.fromtimestamp(seconds, UTC)
+        return datetime.fromtimestamp(seconds, UTC).replace(tzinfo=None).isoformat()
     except (ValueError, OverflowError, OSError) as error:
         raise MalformedProtobufError(f"{seconds} is not a valid timestamp") from error
 

@@ -9,6 +9,7 @@ from kubus.actors.apiserver.request.call import ApiCall, ApiResponse
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.schema import fill_zero_values
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
 from kubus.actors.apiserver.verbs.create import check_namespace
@@ -35,7 +36,7 @@ async def bind(server: Server, call: ApiCall, info: RequestInfo, pods: Resource)
 
     async def build_write(pod: dict[str, Any], entry: Entry) -> Write:
         _assign_node(pod, binding, now_rfc3339(server.clock))
-        return Write(pod)
+        return Write(fill_zero_values(pod))
 
     await server.store.update(pods, info.namespace, name, build_write, dry_run=dry_run)
     return success_response(code=201, warnings=attrs.warnings)
@@ -44,10 +45,8 @@ async def bind(server: Server, call: ApiCall, info: RequestInfo, pods: Resource)
 def _validate_binding(binding: dict[str, Any], name: str, metadata: dict[str, Any]) -> None:
     target = binding.get("target") or {}
     causes = []
-    if metadata.get("name") and metadata["name"] != name:
-        raise errors.bad_request(
-            f"the name of the object ({metadata['name']}) does not match the name on the URL ({name})"
-        )
+    if metadata.get("name", "") != name:
+        raise errors.bad_request("name in URL does not match name in Binding object")
     if target.get("kind") not in (None, "", "Node"):
         message = f'Unsupported value: "{target["kind"]}": supported values: "Node"'
         causes.append(Cause("FieldValueNotSupported", message, "target.kind"))

@@ -14,10 +14,13 @@ from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.resource_version import wait_for_version
 from kubus.actors.apiserver.request.server import Server
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.schema import fill_zero_values
+from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.storage.cache.entry import Entry
 from kubus.actors.apiserver.storage.store import Write
+from kubus.actors.apiserver.verbs.create import check_namespace
 from kubus.actors.apiserver.verbs.delete import delete_attributes, delete_object
-from kubus.actors.apiserver.verbs.deletion import DeleteOptions
+from kubus.actors.apiserver.verbs.deletion import DeleteOptions, parse_options
 from kubus.actors.apiserver.verbs.write_requests import create_options, is_dry_run, read_body_as_kind, success_response
 from kubus.api import errors, meta, selectors
 from kubus.api.objects.disruption import disruption_target, sync_disruption_allowed
@@ -31,13 +34,15 @@ MULTIPLE_PDBS_MESSAGE = (
     "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support."
 )
 PDB_VIOLATION_MESSAGE = "Cannot evict pod as it would violate the pod's disruption budget."
+_UNSAFE_DELETION = "ignoreStoreReadErrorWithClusterBreakingPotential"
 
 Object = dict[str, Any]
 
 
 async def evict(server: Server, call: ApiCall, info: RequestInfo, pods: Resource) -> ApiResponse:
     eviction, _ = await read_body_as_kind(call, info, "policy", "v1", "Eviction", older="policy/v1beta1")
-    name = eviction.get("metadata", {}).get("name") or info.name
+    check_namespace(pods, info, eviction["metadata"])
+    name = eviction["metadata"].get("name")
     if name != info.name:
         raise errors.bad_request("name in URL does not match name in Eviction object")
     options = _delete_options(eviction, info)
@@ -54,14 +59,13 @@ async def evict(server: Server, call: ApiCall, info: RequestInfo, pods: Resource
 
 def _delete_options(eviction: Object, info: RequestInfo) -> DeleteOptions:
     given = eviction.get("deleteOptions") or {}
-    preconditions = given.get("preconditions") or {}
-    return DeleteOptions(
-        given.get("gracePeriodSeconds"),
-        given.get("propagationPolicy", ""),
-        preconditions.get("uid", ""),
-        preconditions.get("resourceVersion", ""),
-        is_dry_run(info) or bool(given.get("dryRun")),
-    )
+    if given.get(_UNSAFE_DELETION):
+        detail = "can not be set for pod eviction, try after removing the option"
+        raise errors.invalid(
+            "Eviction", info.name, [field.invalid(f"deleteOptions.{_UNSAFE_DELETION}", True, detail)], group="policy"
+        )
+    options = parse_options(given)
+    return replace(options, dry_run=True) if is_dry_run(info) else options
 
 
 async def _try_evict(
@@ -103,6 +107,7 @@ def _mark_disruption_target(pod: Object, now: float) -> None:
     pod["status"] = (pod.get("status") or {}) | (
         disruption_target(pod, DISRUPTION_REASON, "Eviction API: evicting", now) or {}
     )
+    fill_zero_values({**pod, "spec": {}})  # only in the status, because the kubelet hashes the spec
 
 
 def _is_subject_to_pdb(pod: Object) -> bool:

@@ -1,5 +1,6 @@
 """The scale subresource, which reads and writes a replica count as an autoscaling/v1 Scale."""
 
+from dataclasses import replace
 from typing import Any
 
 import orjson
@@ -13,10 +14,13 @@ from kubus.actors.apiserver.resources.columns.cells import AGE_COLUMN, NAME_COLU
 from kubus.actors.apiserver.resources.kinds.scale import apply_scale, to_scale
 from kubus.actors.apiserver.resources.patch.patch import apply_patch_for_kind
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.schema import fill_zero_values
+from kubus.actors.apiserver.resources.validation.validation import validate_metadata
+from kubus.actors.apiserver.serializer.decode import IGNORE, normalize_to_schema
 from kubus.actors.apiserver.serializer.negotiation import negotiate
 from kubus.actors.apiserver.serializer.representation import Representation
 from kubus.actors.apiserver.storage.cache.entry import Entry
-from kubus.actors.apiserver.verbs.update import ObjectUpdate
+from kubus.actors.apiserver.verbs.update import ObjectUpdate, check_name
 from kubus.actors.apiserver.verbs.write_requests import (
     check_apply_options,
     field_manager_for_request,
@@ -30,7 +34,7 @@ from kubus.api.meta import deep_copy
 GROUP, VERSION, KIND = "autoscaling", "v1", "Scale"
 SCALE_RESOURCE = Resource(  # used to render a Scale
     group=GROUP, version=VERSION, kind=KIND, plural="scales", singular="scale", namespaced=True,
-    columns=(NAME_COLUMN, integer_column("Desired", "spec.replicas"),
+    columns=(replace(NAME_COLUMN, format=""), integer_column("Desired", "spec.replicas"),
              integer_column("Available", "status.replicas"), AGE_COLUMN),
 )  # fmt: skip
 
@@ -45,8 +49,10 @@ async def get_scale(server: Server, call: ApiCall, info: RequestInfo, resource: 
 
 async def update_scale(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     scale, warnings = await read_body_as_kind(call, info, GROUP, VERSION, KIND)
+    check_name(resource, info, scale)
 
     def build_object(current: dict[str, Any]) -> dict[str, Any]:
+        _validate_metadata(resource, scale)
         return apply_scale(resource, deep_copy(current), scale)
 
     entry = await ObjectUpdate(server, call, info, resource).run(build_object)
@@ -60,10 +66,12 @@ async def patch_scale(server: Server, call: ApiCall, info: RequestInfo, resource
     warnings: list[str] = []
 
     def build_object(current: dict[str, Any]) -> dict[str, Any]:
-        seen = to_scale(resource, current)
+        seen = fill_zero_values(to_scale(resource, current))
         scale, warnings[:] = apply_patch_for_kind(
             f"{GROUP}/{VERSION}", KIND, seen, call.body, call.content_type, field_validation(info)
         )
+        check_name(resource, info, scale)
+        _validate_metadata(resource, scale)
         return apply_scale(resource, deep_copy(current), scale)
 
     entry = await ObjectUpdate(server, call, info, resource).run(build_object)
@@ -73,8 +81,13 @@ async def patch_scale(server: Server, call: ApiCall, info: RequestInfo, resource
 async def _apply_scale(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     """Apply the replica count of a Scale to its parent object with server-side apply."""
     scale, warnings = await read_apply_configuration(call, info, f"{GROUP}/{VERSION}", KIND)
+    has_replicas = "replicas" in (scale.get("spec") or {})
     config: dict[str, Any] = {**empty_object(resource), "metadata": {"name": info.name}}
-    if "replicas" in (scale.get("spec") or {}):
+    scale, _ = normalize_to_schema(scale, f"{GROUP}/{VERSION}", KIND, IGNORE, [])
+    scale["metadata"].setdefault("name", info.name)
+    check_name(resource, info, scale)
+    _validate_metadata(resource, scale)
+    if has_replicas:
         config = apply_scale(resource, {**config, "spec": {}}, scale)
     force = is_true(info.query.get("force"))
 
@@ -83,6 +96,11 @@ async def _apply_scale(server: Server, call: ApiCall, info: RequestInfo, resourc
 
     entry = await ObjectUpdate(server, call, info, resource, is_tracked=True).run(build_object)
     return _scale_response(server, call, info, resource, entry, warnings)
+
+
+def _validate_metadata(resource: Resource, scale: dict[str, Any]) -> None:
+    if resource.custom is None:  # Kubernetes ignores the metadata of a custom resource's Scale
+        validate_metadata(SCALE_RESOURCE, scale)
 
 
 def _scale_response(
@@ -95,5 +113,5 @@ def _scale_response(
 ) -> ApiResponse:
     """Return the object's Scale in the format that the client accepts."""
     representation = Representation(SCALE_RESOURCE, negotiate(call.accept), info.query, server.clock)
-    scale = orjson.dumps(to_scale(resource, entry.decode()))
+    scale = orjson.dumps(fill_zero_values(to_scale(resource, entry.decode())))
     return ApiResponse(200, representation.one(scale), representation.content_type, warnings=warnings)

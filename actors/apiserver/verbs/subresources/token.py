@@ -9,21 +9,36 @@ from kubus.actors.apiserver.authentication.tokens import MAX_LIFETIME_S, MIN_LIF
 from kubus.actors.apiserver.request.call import ApiCall, ApiResponse, object_response
 from kubus.actors.apiserver.request.request_info import RequestInfo
 from kubus.actors.apiserver.request.server import Server
+from kubus.actors.apiserver.resources.apply.tracking import track_create
 from kubus.actors.apiserver.resources.resource import Resource
+from kubus.actors.apiserver.resources.schema import fill_zero_values
+from kubus.actors.apiserver.resources.validation import field
 from kubus.actors.apiserver.verbs.create import check_namespace
-from kubus.actors.apiserver.verbs.write_requests import create_options, is_dry_run, read_body_as_kind
+from kubus.actors.apiserver.verbs.write_requests import (
+    create_options,
+    field_manager_for_request,
+    is_dry_run,
+    read_body_as_kind,
+)
 from kubus.api import errors
 from kubus.api.errors import Cause
 from kubus.api.meta import now_rfc3339, rfc3339
 
 DEFAULT_LIFETIME_S = 3600
-BINDABLE_KINDS = {("v1", "Pod"): "pods", ("v1", "Secret"): "secrets", ("v1", "Node"): "nodes"}
+BINDABLE_KINDS = {"Pod": "pods", "Secret": "secrets", "Node": "nodes"}  # kinds of the core group
 
 
 async def create_token(server: Server, call: ApiCall, info: RequestInfo, accounts: Resource) -> ApiResponse:
     request, warnings = await read_body_as_kind(call, info, "authentication.k8s.io", "v1", "TokenRequest")
     metadata = request.setdefault("metadata", {})
     check_namespace(accounts, info, metadata)
+    if metadata.setdefault("name", info.name) != info.name:
+        detail = "must match the service account name if specified"
+        raise _invalid(field.invalid("metadata.name", metadata["name"], detail))
+    request.setdefault("spec", {}).setdefault("expirationSeconds", DEFAULT_LIFETIME_S)
+    track_create(
+        request, field_manager_for_request(server, call, info, accounts)._replace(api_version=request["apiVersion"])
+    )
     attrs = AdmissionAttributes(
         server, call.identity, accounts, info.namespace, info.name, "token", dry_run=is_dry_run(info),
         options=create_options(info), annotations=call.annotations,
@@ -36,34 +51,36 @@ async def create_token(server: Server, call: ApiCall, info: RequestInfo, account
     entry = await server.store.read(accounts.key(info.namespace, info.name))
     if entry is None:
         raise errors.not_found(accounts.group_resource, info.name)
+    account = entry.content()
+    metadata, uid = request["metadata"], account["metadata"]["uid"]
+    if metadata.setdefault("uid", uid) != uid:
+        reason = (
+            f"the UID in the token request ({metadata['uid']}) does not match the UID of the service account ({uid})"
+        )
+        raise errors.conflict("TokenRequest.authentication.k8s.io", info.name, reason)
     bound, node = await _resolve_bound_object(server, info, spec.get("boundObjectRef"))
     audiences = spec.get("audiences") or [server.tokens.issuer]
-    token, _ = server.tokens.issue(entry.content(), audiences, lifetime_s, bound, node)
+    token, _ = server.tokens.issue(account, audiences, lifetime_s, bound, node)
     expires = int(server.clock.wall()) + lifetime_s
-    response = {
-        "kind": "TokenRequest",
-        "apiVersion": "authentication.k8s.io/v1",
-        "metadata": {"name": info.name, "namespace": info.namespace, "creationTimestamp": now_rfc3339(server.clock)},
-        "spec": {
-            "audiences": audiences,
-            "expirationSeconds": lifetime_s,
-            "boundObjectRef": spec.get("boundObjectRef"),
-        },
-        "status": {"token": token, "expirationTimestamp": rfc3339(expires)},
-    }
-    return object_response(response, 201, warnings + attrs.warnings)
+    metadata["creationTimestamp"] = now_rfc3339(server.clock)
+    request["spec"] = {**spec, "audiences": audiences, "expirationSeconds": lifetime_s}
+    request["status"] = {"token": token, "expirationTimestamp": rfc3339(expires)}
+    return object_response(fill_zero_values(request), 201, warnings + attrs.warnings)
+
+
+def _invalid(cause: Cause) -> errors.ApiError:
+    return errors.invalid("TokenRequest", "", [cause], group="authentication.k8s.io")
 
 
 def _lifetime_s(spec: dict[str, Any]) -> int:
-    lifetime_s = spec.get("expirationSeconds") or DEFAULT_LIFETIME_S
+    lifetime_s = spec.get("expirationSeconds", DEFAULT_LIFETIME_S)
     reason = ""
     if lifetime_s < MIN_LIFETIME_S:
         reason = "may not specify a duration less than 10 minutes"
     elif lifetime_s > MAX_LIFETIME_S:
         reason = "may not specify a duration larger than 2^32 seconds"
     if reason:
-        cause = Cause("FieldValueInvalid", f"Invalid value: {lifetime_s}: {reason}", "spec.expirationSeconds")
-        raise errors.invalid("TokenRequest", "", [cause], group="authentication.k8s.io")
+        raise _invalid(field.invalid("spec.expirationSeconds", lifetime_s, reason))
     return lifetime_s
 
 
@@ -71,10 +88,12 @@ async def _resolve_bound_object(
     server: Server, info: RequestInfo, reference: dict[str, Any] | None
 ) -> tuple[dict[str, Any] | None, dict[str, str] | None]:
     """Return the reference to the token's bound object, with its UID, and the node if that object is a Pod."""
-    if not reference:
+    if reference is None:
         return None, None
     kind, name = reference.get("kind", ""), reference.get("name", "")
-    plural = BINDABLE_KINDS.get((reference.get("apiVersion") or "v1", kind))
+    api_version = reference.get("apiVersion", "")
+    has_group = api_version.count("/") == 1 and not api_version.startswith("/")
+    plural = None if has_group else BINDABLE_KINDS.get(kind)
     if plural is None:
         raise errors.bad_request(f"cannot bind token for serviceaccount to object of type {kind}")
     resource = server.registry.lookup("", "v1", plural)

@@ -72,9 +72,9 @@ def test_access_apis_support_every_operation(group, plural, made, parts):
             assert status == 200, answer
             current = await api.must("GET", f"{path}/a/{part}")
             assert kind in [one["type"] for one in current["status"]["conditions"]]
-            current["metadata"]["annotations"][part] = "updated"
+            next(one for one in current["status"]["conditions"] if one["type"] == kind)["message"] = "updated"
             updated = await api.must("PUT", f"{path}/a/{part}", current)
-            assert updated["metadata"]["annotations"][part] == "updated"
+            assert "updated" in [one["message"] for one in updated["status"]["conditions"]]
             await watch.names(2)
 
         await api.must("DELETE", f"{path}/a")

@@ -66,8 +66,7 @@ def updated(kind: str, old: dict[str, Any], **changes: Any) -> dict[str, Any]:
             at = at[int(step)] if isinstance(at, list) else at.setdefault(step, {})
         at[last] = value
     obj, _ = decode(row, orjson.dumps(obj), "application/json", "Strict")
-    prepare_for_update(row, obj, old)
-    validate(row, obj, old)
+    validate(row, obj, prepare_for_update(row, obj, old))
     return obj
 
 

@@ -16,7 +16,7 @@ from kubus.actors.apiserver.resources.apply.managers import FieldManager
 from kubus.actors.apiserver.resources.apply.tracking import track_create
 from kubus.actors.apiserver.resources.columns.table import to_table
 from kubus.actors.apiserver.resources.discovery.openapi import OpenApiDocuments
-from kubus.actors.apiserver.resources.prepare import prepare_for_create, prepare_for_status_update, prepare_for_update
+from kubus.actors.apiserver.resources.prepare import prepare_for_create, prepare_for_update
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.validation.validation import validate, validate_status
@@ -110,9 +110,7 @@ def made_of(resource: Resource, obj: dict[str, Any]) -> dict[str, Any] | None:
         return None
     strategy = resource.strategy
     strategy.warnings(made)
-    track_create(
-        copy.deepcopy(made), FieldManager("m", resource.api_version, "", NOW), "status" in resource.subresources
-    )
+    track_create(copy.deepcopy(made), FieldManager("m", resource.api_version, "", NOW))
     shown(resource, made)
     for read in resource.selectable_fields.values():
         assert isinstance(read(made), str)
@@ -131,10 +129,10 @@ def changed(resource: Resource, obj: dict[str, Any], old: dict[str, Any]) -> Non
         new, before = copy.deepcopy(obj), copy.deepcopy(old)
         try:
             if is_status:
-                prepare_for_status_update(resource, new, before)
+                before = prepare_for_update(resource, new, before, "status")
                 validate_status(resource, new, before)
             else:
-                prepare_for_update(resource, new, before)
+                before = prepare_for_update(resource, new, before)
                 validate(resource, new, before)
                 resource.strategy.update_warnings(new, before)
         except ApiError:

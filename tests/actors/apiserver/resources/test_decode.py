@@ -152,10 +152,12 @@ def test_scalar_values_are_normalized():
     assert requests == {"cpu": "500m", "memory": "1Gi", "x.y/z": "2"}
 
 
-def test_micro_time():
-    body = b'{"spec":{"renewTime":"2026-05-01T12:00:00Z","acquireTime":"2026-05-01T12:00:00.123456Z"}}'
-    obj, _ = decode(resource("Lease"), body, JSON, "Strict")
-    assert obj["spec"] == {"renewTime": "2026-05-01T12:00:00.000000Z", "acquireTime": "2026-05-01T12:00:00.123456Z"}
+def test_micro_time_needs_six_decimals():
+    obj, _ = decode(resource("Lease"), b'{"spec":{"renewTime":"2026-05-01T14:00:00.123456+02:00"}}', JSON, "Strict")
+    assert obj["spec"] == {"renewTime": "2026-05-01T12:00:00.123456Z"}
+    for time in (b"12:00:00Z", b"12:00:00.123Z", b"12:00:00.123456789Z"):
+        with pytest.raises(ApiError, match="cannot parse"):
+            decode(resource("Lease"), b'{"spec":{"renewTime":"2026-05-01T%b"}}' % time, JSON, "Strict")
 
 
 def test_base64():

@@ -11,11 +11,13 @@ from kubus.actors.apiserver.resources.patch.patch import JSON_PATCH, MERGE_PATCH
 from kubus.actors.apiserver.resources.prepare import prepare_for_create, prepare_for_update
 from kubus.actors.apiserver.resources.registry import REGISTRY
 from kubus.actors.apiserver.resources.resource import GET_LIST_VERBS
+from kubus.actors.apiserver.resources.schema import fill_zero_values
 from kubus.actors.apiserver.resources.schema.shapes import LeafShape, ListOf, MapOf, Shape, Struct
 from kubus.actors.apiserver.resources.validation.validation import validate
 from kubus.actors.apiserver.serializer.decode import decode
 from kubus.actors.apiserver.storage.stored import encode_stored, insert_resource_version
 from kubus.api.errors import ApiError
+from kubus.api.meta import copied
 from tests.actors.apiserver.resources.objects import MINIMAL, NOW, UID, created
 
 KINDS = sorted((r for r in REGISTRY if r.verbs != GET_LIST_VERBS), key=lambda r: (r.group, r.kind))
@@ -76,12 +78,11 @@ def test_random_create_succeeds_or_raises_api_error(sent):
     except ApiError as error:
         assert error.code in (400, 422), error.message
         return
-    stored = orjson.loads(insert_resource_version(encode_stored(made), 7))
+    stored = orjson.loads(insert_resource_version(encode_stored(fill_zero_values(made)), 7))
     again, warnings = decode(resource, orjson.dumps(stored), "application/json", "Strict")
-    assert (again, warnings) == (stored, []), "what is stored is in stored form"
+    assert (fill_zero_values(copied(again)), warnings) == (stored, []), "what is stored is in stored form"
     to_table(resource, [stored], 0.0)
-    prepare_for_update(resource, again, stored)
-    validate(resource, again, stored)
+    validate(resource, again, prepare_for_update(resource, again, stored))
     to_table(resource, [{**stored, "status": obj.get("status") or {}}], 0.0)
 
 

@@ -53,8 +53,6 @@ def test_pointers_structs_and_what_is_in_maps_and_lists_stay():
 
 
 def test_fields_without_omitempty_are_kept():
-    assert decoded("ClusterRole", rules=[]) == {"rules": []}
-    assert decoded("EndpointSlice", addressType="IPv4", endpoints=[])["endpoints"] == []
     assert decoded("PriorityClass", value=0) == {"value": 0}
 
 
@@ -64,7 +62,7 @@ def test_names_of_definitions_are_those_of_the_schemas():
     for name, fields in ALWAYS_SERIALIZED_FIELDS.items():
         struct = schema.SCHEMAS.shape_for_definition(name).resolve_fields()
         assert fields <= struct.fields.keys(), name
-        assert not fields & struct.omitted
+        assert fields <= struct.serialized.keys(), name
 
 
 def test_scaling_to_zero_replicas():

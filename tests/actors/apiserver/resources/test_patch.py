@@ -170,8 +170,19 @@ def test_patch_cannot_change_the_kind():
     [
         ({"spec": {"containers": [{"image": "x"}]}}, 422),
         ({"metadata": {"finalizers": [["a"]]}}, 422),
-        ({"spec": {"$retainKeys": ["a"], "nodeName": "b"}}, 422),
+        ({"spec": {"$retainKeys": ["a"], "nodeName": "b"}}, 400),
         ({"$patch": "explode"}, 422),
+        ({"spec": {"$patch": "merge"}}, 422),
+        ({"spec": {"$setElementOrder/nodeName": []}}, 400),
+        (
+            {
+                "spec": {
+                    "$setElementOrder/containers": [{"name": "a"}, {"name": "b"}],
+                    "containers": [{"name": "b"}, {"name": "a"}],
+                }
+            },
+            422,
+        ),
         ({"spec": {"$retainKeys": "x"}}, 400),
         ({"metadata": {"$deleteFromPrimitiveList/finalizers": "x"}}, 400),
         ({"spec": {"$setElementOrder/containers": "x"}}, 400),

@@ -134,7 +134,7 @@ CASES = yaml.safe_load("""
 - name: what was not there is taken over without directives and nulls
   kind: v1/Pod
   original: {}
-  patch: {spec: {nodeName: null, $setElementOrder/containers: [{name: a}], containers: [{name: a, image: null}, {name: b, $patch: delete}]}}
+  patch: {spec: {nodeName: null, os: {$patch: replace, name: linux}, containers: [{name: a, image: null}, {name: b, $patch: delete}]}}
   result: {spec: {containers: [{name: a}]}}
 
 - name: kubectl rollout restart

@@ -197,11 +197,12 @@ def test_both_event_apis_have_the_same_cells():
         "Source": "kubelet, n", "Message": "it failed", "First Seen": "60m", "Count": 4, "Name": "e",
     }  # fmt: skip
     new = resource("Event", "events.k8s.io/v1")
-    converted = new.conversion.from_stored(loaded(core))
+    converted = new.conversion.from_stored({"kind": "Event", **loaded(core)})
     assert converted["regarding"]["name"] == "p"
     assert to_table(new, [converted], NOW)["rows"][0]["cells"][2:4] == ["Failed", "pod/p"]
     back = new.conversion.to_stored(converted)
-    assert back == {**loaded(core), "apiVersion": "v1"}
+    zero_values = {"eventTime": None, "reportingComponent": "", "reportingInstance": ""}
+    assert back == {**loaded(core), "kind": "Event", "apiVersion": "v1"} | zero_values
 
 
 def test_events_with_only_an_event_time():

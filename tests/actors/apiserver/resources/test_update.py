@@ -3,7 +3,7 @@
 import pytest
 
 from kubus.actors.apiserver.resources.kinds.scale import apply_scale, format_selector, to_scale
-from kubus.actors.apiserver.resources.prepare import prepare_for_status_update
+from kubus.actors.apiserver.resources.prepare import prepare_for_update
 from kubus.actors.apiserver.resources.validation.validation import validate_status
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.objects import NOW, UID, causes, created, loaded, refusal, resource, updated
@@ -47,8 +47,7 @@ class TestGeneration:
 class TestStatus:
     def changed(self, kind: str, old: dict, new: dict) -> dict:
         obj = loaded(new)
-        prepare_for_status_update(resource(kind), obj, old)
-        validate_status(resource(kind), obj, old)
+        validate_status(resource(kind), obj, prepare_for_update(resource(kind), obj, old, "status"))
         return obj
 
     def test_only_the_status_changes(self):

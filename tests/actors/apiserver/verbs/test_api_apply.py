@@ -35,8 +35,10 @@ async def test_apply_creates_a_missing_object(api):
 
 
 @with_api()
-async def test_the_name_may_be_left_to_the_path(api):
+async def test_only_an_existing_object_supplies_a_missing_name(api):
     body = b"{apiVersion: v1, kind: ConfigMap, data: {a: b}}"
+    assert (await apply(api, f"{CMS}/a", body))[0] == 400
+    await apply(api, f"{CMS}/a", config_map("a"))
     assert (await apply(api, f"{CMS}/a", body))[1]["metadata"]["name"] == "a"
     assert (await apply(api, f"{CMS}/b", config_map("a")))[0] == 400
 

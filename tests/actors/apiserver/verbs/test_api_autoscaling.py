@@ -37,7 +37,8 @@ async def test_object_written_in_one_version_is_readable_in_the_other(api):
     assert second["spec"]["behavior"]["scaleDown"]["stabilizationWindowSeconds"] == 60
     assert second["spec"]["maxReplicas"] == 4 and "annotations" not in second["metadata"]
     listed = await api.must("GET", V1)
-    assert [item["apiVersion"] for item in listed["items"]] == ["autoscaling/v1"]
+    assert listed["apiVersion"] == "autoscaling/v1"
+    assert ["metrics" in item["spec"] for item in listed["items"]] == [False]
 
 
 @with_api()

@@ -327,9 +327,7 @@ async def test_watch_pinned_to_a_node_sees_its_pods_only(api):
     watch = await api.watch(f"/api/v1/pods?watch=1&resourceVersion={api.cache.revision}&fieldSelector=spec.nodeName=w1")
     await api.must("POST", PODS, pod("a", "w2"))
     await api.must("POST", PODS, pod("b"))
-    await api.must(
-        "POST", f"{PODS}/b/binding", {"kind": "Binding", "apiVersion": "v1", "target": {"kind": "Node", "name": "w1"}}
-    )
+    await api.must("POST", f"{PODS}/b/binding", {"metadata": {"name": "b"}, "target": {"kind": "Node", "name": "w1"}})
     await api.must("DELETE", f"{PODS}/b?gracePeriodSeconds=0")
     assert await watch.names(2) == [("ADDED", "b"), ("DELETED", "b")]
     await watch.close()

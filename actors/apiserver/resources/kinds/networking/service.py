@@ -94,7 +94,6 @@ class ServiceStrategy(StatusSubresourceStrategy):
     tracks_generation = False
     allow_create_on_update = True
     # Cloud controllers add their finalizer through the status subresource.
-    metadata_with_status = ("annotations", "finalizers", "labels", "managedFields", "ownerReferences")
 
     def __init__(self, families: Sequence[str] = service_families.DEFAULT_FAMILIES) -> None:
         self._families = families  # the cluster's IP families; the first is the default

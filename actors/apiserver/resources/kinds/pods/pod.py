@@ -40,8 +40,6 @@ _ANNOTATIONS_PATH = "metadata.annotations"
 
 
 class PodStrategy(StatusSubresourceStrategy):
-    metadata_with_status = ("annotations", "labels", "managedFields")
-
     def default(self, obj: dict[str, Any]) -> None:
         set_pod_defaults(obj)
         if status := obj.get("status"):

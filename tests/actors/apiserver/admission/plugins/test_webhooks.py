@@ -209,12 +209,15 @@ async def test_built_in_steps_see_what_a_webhook_added(api):
 async def test_patch_cannot_add_unknown_fields_or_change_server_owned_ones(api):
     hooks = install(api)
     hooks.answers["a.b.c"] = patch(
-        add("/metadata/uid", "mine"), add("/metadata/generation", 7), add("/nonsense", {}), add("/data/x", "y")
+        add("/metadata/uid", "mine"),
+        add("/metadata/deletionGracePeriodSeconds", 7),
+        add("/nonsense", {}),
+        add("/data/x", "y"),
     )
     await configure(api, "Mutating", "m", webhook("a.b.c"))
     made = await api.must("POST", CMS, config_map("one"))
     assert made["metadata"]["uid"] != "mine"
-    assert "generation" not in made["metadata"]
+    assert "deletionGracePeriodSeconds" not in made["metadata"]
     assert "nonsense" not in made
     assert made["data"]["x"] == "y"
 

@@ -11,9 +11,9 @@ from kubus.actors.apiserver.resources.apply.managers import FieldManager
 from kubus.actors.apiserver.resources.apply.request import (
     apply_configuration,
     decode_configuration,
-    drop_unwritable_fields,
 )
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps, track_create, track_update
+from kubus.actors.apiserver.resources.prepare import reset_fields
 from tests.actors.apiserver.resources.objects import UID, resource
 
 WIDGET = ("example.com/v1", "Widget")
@@ -74,7 +74,9 @@ class Applied:
 
     def _writer(self, manager: str, subresource: str = "") -> FieldManager:
         self.now += 1
-        return writer(manager, self.now, subresource, self.api_version)
+        return writer(manager, self.now, subresource, self.api_version)._replace(
+            reset_fields=reset_fields(self.resource, subresource)
+        )
 
     def _whole(self, text: str | dict[str, Any]) -> dict[str, Any]:
         obj = {"kind": self.kind, "apiVersion": self.api_version, **parsed(text)}
@@ -86,14 +88,13 @@ class Applied:
     ) -> dict[str, Any]:
         body = orjson.dumps(self._whole(text))
         config, _ = decode_configuration(self.api_version, self.kind, body)
-        config = drop_unwritable_fields(self.resource, config, subresource)
         live = self.obj or {"kind": self.kind, "apiVersion": self.api_version, "metadata": {}}
         self._take(apply_configuration(live, config, self._writer(manager, subresource), force))
         return self.obj or {}
 
     def create(self, manager: str, text: str | dict[str, Any]) -> dict[str, Any]:
         obj = self._whole(text)
-        track_create(obj, self._writer(manager), has_status="status" in self.resource.subresources)
+        track_create(obj, self._writer(manager))
         self._take(obj)
         return obj
 

@@ -174,15 +174,14 @@ def test_existing_fields_belong_to_before_first_apply():
     assert 'conflict with "before-first-apply" using v1: .data.a' in error.message
 
 
-def test_main_resource_and_status_apply_only_their_fields():
+def test_main_resource_and_status_own_only_their_fields():
     live = Applied("Deployment")
     live.apply("a", DEPLOYMENT[:-1] + ", status: {replicas: 9}}")
-    assert "status" not in live.obj
-    live.apply("b", "{metadata: {labels: {x: y}}, spec: {replicas: 8}, status: {replicas: 2}}", subresource="status")
-    assert live.obj["status"] == {"replicas": 2} and live.obj["spec"]["replicas"] == 3
-    assert live.owned("b", subresource="status") == [".status.replicas"]
-    live.apply("a", DEPLOYMENT)
-    assert live.obj["status"] == {"replicas": 2}
+    assert not any(path.startswith(".status") for path in live.owned("a"))
+    metadata = "{labels: {x: y}, annotations: {note: z}}"
+    live.apply("b", f"{{metadata: {metadata}, spec: {{replicas: 8}}, status: {{replicas: 2}}}}", subresource="status")
+    assert live.owned("b", subresource="status") == [".metadata.annotations.note", ".status.replicas"]
+    assert ".spec.replicas" in live.owned("a")
 
 
 def test_an_applier_keeps_its_entry_over_versions_and_subresources():

@@ -3,7 +3,7 @@
 import pytest
 
 from kubus.actors.apiserver.resources.apply import managers
-from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES, zero_value
+from kubus.actors.apiserver.resources.apply.kind_types import MERGE_TYPES
 from kubus.actors.apiserver.resources.apply.tracking import differs_only_in_timestamps
 from kubus.api.errors import ApiError
 from tests.actors.apiserver.resources.apply.appliers import Applied
@@ -102,6 +102,8 @@ def test_a_subresource_has_entries_of_its_own():
     assert live.owned("kube-controller-manager", "Update", "status") == [
         ".status.conditions",
         '.status.conditions[type="Available"]',
+        '.status.conditions[type="Available"].lastTransitionTime',
+        '.status.conditions[type="Available"].lastUpdateTime',
         '.status.conditions[type="Available"].status',
         '.status.conditions[type="Available"].type',
         ".status.replicas",
@@ -193,7 +195,7 @@ def test_creator_owns_fields_that_differ_from_a_blank_object(kind):
     obj["metadata"] |= {"labels": {"a": "b"}, "finalizers": ["x/y"], "annotations": {}}
     obj["status"] = {"conditions": [{"type": "Ready"}]}
     of = MERGE_TYPES.for_kind(obj["apiVersion"], kind)
-    assert of.fields_set_on_create(zero_value(of), obj) == of.compare(zero_value(of), obj)[0]
-    assert of.fields_set_on_create(zero_value(of), zero_value(of)) == {}
+    assert of.fields_set_on_create(obj) == of.compare({}, obj)[0]
+    assert of.fields_set_on_create(of.zeros) == {}
     odd = {**obj, "metadata": {**obj["metadata"], "labels": None}, "status": 1}
-    assert of.fields_set_on_create(zero_value(of), odd) == of.compare(zero_value(of), odd)[0]
+    assert of.fields_set_on_create(odd) == of.compare({}, odd)[0]

@@ -38,7 +38,7 @@ def test_built_in_merge_types_match_the_schemas():
     containers = pod["spec"].fields["containers"]
     assert isinstance(containers, AssociativeList) and containers.keys == ("name",)
     assert containers.item.fields["ports"].keys == ("containerPort", "protocol")
-    assert containers.item.fields["ports"].defaults == {"protocol": "TCP"}
+    assert containers.item.fields["ports"].defaults == {"containerPort": 0, "protocol": "TCP"}
     assert containers.item.fields["command"] is None, "an atomic list is a leaf"
     assert pod["spec"].fields["nodeSelector"] is None, "an atomic map is a leaf"
     assert isinstance(pod["metadata"].fields["labels"], GranularObject)
@@ -91,7 +91,7 @@ def test_list_types_come_from_structural_schemas():
             '.spec.ports[port=80,protocol="TCP"]', '.spec.ports[port=80,protocol="TCP"].port'], []),
         (spec(free={"x": {"y": 1}}), spec(free={"x": 1}), [".spec.free.x"], [".spec.free.x.y"]),
         (spec(tags=["a"]), spec(tags=["a", "a"]), ['.spec.tags[="a"]'], ['.spec.tags[="a"]']),
-        (spec(labels=None), spec(labels={"a": "b"}), [".spec.labels", ".spec.labels.a"], []),
+        (spec(labels=None), spec(labels={"a": "b"}), [".spec.labels.a"], []),
     ],
 )  # fmt: skip
 def test_compare_returns_taken_and_removed_fields(old, new, took, lost):
@@ -181,4 +181,4 @@ def test_an_item_without_its_keys():
     with pytest.raises(
         InvalidConfigurationError, match="element 0: associative list with keys has an element that omits all"
     ):
-        check_list_keys(MERGE_TYPES.for_kind("v1", "Pod"), {"spec": {"containers": [{"image": "nginx"}]}})
+        check_list_keys(MERGE_TYPES.for_kind("v1", "ServiceAccount"), {"secrets": [{"kind": "Secret"}]})
