@@ -18,7 +18,6 @@ from kubus.actors.state import errors
 from kubus.actors.state.core import Applied, Core
 from kubus.actors.state.group.group import superseded_message
 from kubus.actors.state.group.peers import Peers
-from kubus.actors.state.proposals import Answer, Proposals
 from kubus.actors.state.raft import recovering
 from kubus.actors.state.raft.ready import Ready
 from kubus.actors.state.raft.records import Envelope, InstallSnapshot, Message
@@ -26,14 +25,57 @@ from kubus.actors.state.reads import Reads
 from kubus.actors.state.snapshots.image import Restored
 from kubus.actors.state.snapshots.snapshots import Received, Snapshots
 from kubus.actors.state.state_machine.commands import Command
+from kubus.actors.state.state_machine.machine import Outcome
 from kubus.actors.state.wal.batch_writer import BatchWriter
 from kubus.actors.state.wal.damage import NoSpaceError
 from kubus.actors.state.wal.data_dir import Storage
-from kubus.bus.errors import Unavailable
+from kubus.bus.errors import BusError, RemoteError, Unavailable
 from kubus.bus.record import Record
 from kubus.runtime import failpoint
 from kubus.runtime.actor import CannotServe
 from kubus.runtime.clock import Clock
+
+Answer = Callable[[Outcome], Record]
+
+
+class Proposals:
+    """The pending proposals of one member, in log order."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._waiting: dict[int, tuple[int, asyncio.Future[Record], Answer]] = {}
+
+    def __len__(self) -> int:
+        return len(self._waiting)
+
+    def add(self, index: int, term: int, answer: Answer) -> "asyncio.Future[Record]":
+        future: asyncio.Future[Record] = self._loop.create_future()
+        self._waiting[index] = term, future, answer
+        return future
+
+    def answer(self, applied: Applied) -> None:
+        """Complete the future of an applied command, if there is one."""
+        found = self._waiting.pop(applied.index, None)
+        if found is None:
+            return
+        term, future, answer = found
+        if future.done():  # the caller cancelled; the command was still applied
+            return
+        result = applied.outcome.result
+        if term != applied.term:
+            future.set_exception(Unavailable("another leader's entry took this one's place"))
+        elif isinstance(result, RemoteError):
+            future.set_exception(result)
+        else:
+            future.set_result(answer(applied.outcome))
+
+    def give_up(self, error: Callable[[], BusError]) -> None:
+        """Fail all pending proposals with the given error."""
+        waiting, self._waiting = self._waiting, {}
+        for _, future, _ in waiting.values():
+            if not future.done():
+                future.set_exception(error())
+
 
 TICK_S = 0.02  # length of a Raft tick
 # A single-member group needs no heartbeats and only checks for new members and timeouts. At the normal rate, ticks

@@ -17,9 +17,8 @@ import msgspec
 from kubus.actors.state import errors
 from kubus.actors.state.messages import MAX_REQUEST_BYTES
 from kubus.actors.state.raft.node import Node
-from kubus.actors.state.raft.ready import NotLeaderError, Ready, UncommittedLimitError
+from kubus.actors.state.raft.ready import NotLeaderError, Ready, Role, UncommittedLimitError
 from kubus.actors.state.raft.records import Entry, Envelope, Message
-from kubus.actors.state.raft.role import Role
 from kubus.actors.state.snapshots import image
 from kubus.actors.state.snapshots.image import Restored
 from kubus.actors.state.state_machine import commands

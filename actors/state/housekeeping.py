@@ -5,17 +5,46 @@ own memory. All tasks yield to client requests.
 """
 
 import asyncio
+from collections import deque
 from typing import Any
 
 from kubus.actors.state.core import Applied
 from kubus.actors.state.messages import LEASE_NOT_FOUND
-from kubus.actors.state.mvcc.compactor import Compactor
 from kubus.actors.state.mvcc.history import PRUNE_CHANGES
 from kubus.actors.state.service import Service
 from kubus.actors.state.state_machine.commands import CompactCommand, RevokeCommand
 from kubus.bus.errors import BusError, RemoteError
 from kubus.bus.record import Empty
 from kubus.runtime.clock import Clock
+
+CROWDED_BYTES = 256 << 20  # above this size of superseded versions, only the last CROWDED_KEEP_S are retained
+CROWDED_KEEP_S = 30.0  # longer than the lag of a healthy reader
+FULL_BYTES = 2 * CROWDED_BYTES  # above this size, no history is retained
+
+
+class Compactor:
+    """A record of the store's revision over time. Times are seconds on a monotonic clock."""
+
+    def __init__(self, interval_s: float, now_s: float, revision: int):
+        self._interval_s = interval_s
+        self._next_s = now_s + interval_s
+        self._seen: deque[tuple[float, int]] = deque([(now_s, revision)])
+
+    def tick(self, now_s: float, revision: int, compact_revision: int, superseded_bytes: int) -> int | None:
+        """Return the revision to compact to, or None. Call it regularly, more often than CROWDED_KEEP_S."""
+        self._seen.append((now_s, revision))
+        if superseded_bytes > CROWDED_BYTES:
+            keep_s = 0.0 if superseded_bytes > FULL_BYTES else min(CROWDED_KEEP_S, self._interval_s)
+        elif now_s >= self._next_s:
+            keep_s = self._interval_s
+            self._next_s = now_s + self._interval_s
+        else:
+            return None
+        wanted = compact_revision
+        while self._seen and self._seen[0][0] <= now_s - keep_s:
+            wanted = self._seen.popleft()[1]
+        return wanted if wanted > compact_revision else None
+
 
 LEASE_TICK_S = 0.5  # maximum delay of a lease expiry, as in etcd
 MAX_REVOKES = 500  # revocations proposed at a time, so that other writes are not starved

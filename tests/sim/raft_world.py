@@ -14,10 +14,9 @@ from dataclasses import dataclass, field, replace
 from kubus.actors.state.raft.entries import Entries
 from kubus.actors.state.raft.members import Members, MembershipChangeError
 from kubus.actors.state.raft.node import Node, Timing
-from kubus.actors.state.raft.ready import NotLeaderError, Ready, UncommittedLimitError
+from kubus.actors.state.raft.ready import NotLeaderError, Ready, Role, UncommittedLimitError
 from kubus.actors.state.raft.records import Entry, Envelope, HardState, InstallSnapshot
 from kubus.actors.state.raft.recovering import Recovery
-from kubus.actors.state.raft.role import Role
 
 
 @dataclass

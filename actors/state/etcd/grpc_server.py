@@ -15,14 +15,41 @@ import grpc
 from google.protobuf.message import DecodeError
 from grpc import StatusCode, aio
 
-from kubus.actors.state.etcd.authentication import AuthHandler
 from kubus.actors.state.etcd.fault import EtcdError, fault_of
 from kubus.actors.state.etcd.health import HealthHandler
 from kubus.actors.state.messages import MAX_REQUEST_BYTES
 from kubus.api.addresses import Address, is_loopback
-from kubus.api.etcd.rpc import SERVICES, Method, methods_of
+from kubus.api.etcd import faults
+from kubus.api.etcd.rpc import PACKAGE, SERVICES, Method, methods_of
 from kubus.bus.errors import BusError
 from kubus.runtime.system.files import file_fingerprint
+
+PREFIX = f"/{PACKAGE}.Auth/"
+REFUSAL = "etcdserver: users and roles are not supported: clients are told apart by their certificates"
+
+
+class AuthHandler(grpc.GenericRpcHandler):
+    """The handler for all methods of the Auth service."""
+
+    def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
+        method = handler_call_details.method
+        if not method.startswith(PREFIX):
+            return None
+        answers = {"AuthStatus": _status, "Authenticate": _authenticate, "AuthDisable": _authenticate}
+        return grpc.unary_unary_rpc_method_handler(answers.get(method.removeprefix(PREFIX), _refuse))
+
+
+async def _status(request: bytes, context: Any) -> bytes:
+    return b""  # all fields at their defaults, which means disabled
+
+
+async def _authenticate(request: bytes, context: Any) -> None:
+    await context.abort(*faults.AUTH_NOT_ENABLED)
+
+
+async def _refuse(request: bytes, context: Any) -> None:
+    await context.abort(grpc.StatusCode.UNIMPLEMENTED, REFUSAL)
+
 
 OVERHEAD_BYTES = 512 * 1024  # allowed per message in addition to keys and values, as in etcd
 MAX_STREAMS = 10_000  # per connection

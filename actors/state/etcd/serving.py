@@ -6,22 +6,123 @@ which is reused after a restart if it is still free.
 gRPC uses threads, so this package must not be imported before the actor's process is forked.
 """
 
+import asyncio
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+from kubus.actors.state import messages as m
+from kubus.actors.state.etcd import translate
+from kubus.actors.state.etcd.fault import EtcdError
 from kubus.actors.state.etcd.forwarding import Forwarding
 from kubus.actors.state.etcd.grpc_server import GrpcServer, ListenError
 from kubus.actors.state.etcd.header import Headers
-from kubus.actors.state.etcd.key_value import KV
-from kubus.actors.state.etcd.leases import Lease
 from kubus.actors.state.etcd.maintenance import Maintenance
 from kubus.actors.state.etcd.members import Cluster
 from kubus.actors.state.etcd.watching import Watch
 from kubus.actors.state.group.membership import Membership
+from kubus.actors.state.mvcc.lease import MAX_TTL_S, MIN_TTL_S
+from kubus.actors.state.mvcc.store import Store
 from kubus.actors.state.service import Service
 from kubus.api.addresses import Address, client_address, etcd_bind
 from kubus.api.config import ClusterConfig, EtcdConfig
+from kubus.api.etcd import faults
+from kubus.api.etcd.proto import rpc_pb2
+from kubus.bus.errors import RemoteError
 from kubus.runtime.actor import Actor, CannotServe
+
+
+class Lease:
+    def __init__(self, forwarding: Forwarding, headers: Headers):
+        self._forwarding = forwarding
+        self._headers = headers
+
+    async def LeaseGrant(self, request: rpc_pb2.LeaseGrantRequest, context: Any) -> rpc_pb2.LeaseGrantResponse:
+        if request.TTL > MAX_TTL_S:
+            raise EtcdError(faults.LEASE_TTL_TOO_LARGE)
+        reply = await self._forwarding.ask(m.LeaseGrantRequest(max(MIN_TTL_S, request.TTL), request.ID))
+        return rpc_pb2.LeaseGrantResponse(header=self._headers.now(), ID=reply.lease, TTL=reply.ttl_s)
+
+    async def LeaseRevoke(self, request: rpc_pb2.LeaseRevokeRequest, context: Any) -> rpc_pb2.LeaseRevokeResponse:
+        reply = await self._forwarding.ask(m.LeaseRevokeRequest(request.ID))
+        return rpc_pb2.LeaseRevokeResponse(header=self._headers.now(reply.revision))
+
+    async def LeaseKeepAlive(
+        self, requests: AsyncIterator[rpc_pb2.LeaseKeepAliveRequest], context: Any
+    ) -> AsyncIterator[rpc_pb2.LeaseKeepAliveResponse]:
+        """Renew each requested lease and return its TTL, or 0 if the lease does not exist."""
+        async for request in requests:
+            try:
+                ttl_s = (await self._forwarding.ask(m.LeaseKeepAliveRequest(request.ID))).ttl_s
+            except RemoteError as error:
+                if error.kind != m.LEASE_NOT_FOUND:
+                    raise
+                ttl_s = 0
+            yield rpc_pb2.LeaseKeepAliveResponse(header=self._headers.now(), ID=request.ID, TTL=ttl_s)
+
+    async def LeaseTimeToLive(
+        self, request: rpc_pb2.LeaseTimeToLiveRequest, context: Any
+    ) -> rpc_pb2.LeaseTimeToLiveResponse:
+        reply = await self._forwarding.ask(m.LeaseTimeToLiveRequest(request.ID, request.keys))
+        return rpc_pb2.LeaseTimeToLiveResponse(
+            header=self._headers.now(),
+            ID=request.ID,
+            TTL=reply.ttl_s,
+            grantedTTL=reply.granted_ttl_s,
+            keys=reply.keys,
+        )
+
+    async def LeaseLeases(self, request: rpc_pb2.LeaseLeasesRequest, context: Any) -> rpc_pb2.LeaseLeasesResponse:
+        reply = await self._forwarding.ask(m.LeaseListRequest())
+        leases = [rpc_pb2.LeaseStatus(ID=lease) for lease in reply.leases]
+        return rpc_pb2.LeaseLeasesResponse(header=self._headers.now(), leases=leases)
+
+
+PRUNE_CHANGES = 1_000  # changes freed per step of a physical compaction, about 1 ms of work
+
+
+class KV:
+    def __init__(self, forwarding: Forwarding, headers: Headers, store: Store):
+        self._forwarding = forwarding
+        self._headers = headers
+        self._store = store
+
+    async def Range(self, request: rpc_pb2.RangeRequest, context: Any) -> rpc_pb2.RangeResponse:
+        reply = await self._forwarding.ask(m.RangeRequest(translate.range_of(request), request.serializable))
+        response = translate.range_to(reply.result, request)
+        response.header.CopyFrom(self._headers.now(reply.revision))
+        return response
+
+    async def Put(self, request: rpc_pb2.PutRequest, context: Any) -> rpc_pb2.PutResponse:
+        revision, result = await self._one(translate.put_of(request))
+        response = translate.put_to(result)
+        response.header.CopyFrom(self._headers.now(revision))
+        return response
+
+    async def DeleteRange(self, request: rpc_pb2.DeleteRangeRequest, context: Any) -> rpc_pb2.DeleteRangeResponse:
+        revision, result = await self._one(translate.delete_of(request))
+        response = translate.delete_to(result)
+        response.header.CopyFrom(self._headers.now(revision))
+        return response
+
+    async def Txn(self, request: rpc_pb2.TxnRequest, context: Any) -> rpc_pb2.TxnResponse:
+        reply = await self._forwarding.ask(m.TxnRequest(translate.txn_of(request)))
+        response = translate.txn_to(reply.result, request, reply.revision)
+        response.header.CopyFrom(self._headers.now(reply.revision))
+        return response
+
+    async def Compact(self, request: rpc_pb2.CompactionRequest, context: Any) -> rpc_pb2.CompactionResponse:
+        reply = await self._forwarding.ask(m.CompactRequest(request.revision))
+        if request.physical:
+            while self._store.history.prune(PRUNE_CHANGES):  # noqa: ASYNC110 - it is the work, not a wait
+                await asyncio.sleep(0)
+        return rpc_pb2.CompactionResponse(header=self._headers.now(reply.revision))
+
+    async def _one(self, operation: m.Operation) -> tuple[int, Any]:
+        """Run one operation as a transaction, and return the new revision and the result."""
+        reply = await self._forwarding.ask(m.TxnRequest(m.Txn([], [operation])))
+        return reply.revision, reply.result.responses[0]
+
 
 KEYS = Path("pki") / "etcd"  # in the cluster's data dir
 ENDPOINT = "etcd-endpoint"  # file in the actor's directory with the port of the previous run

@@ -6,8 +6,8 @@ the group when it reconnects.
 
 from typing import TYPE_CHECKING
 
+from kubus.actors.state.raft.ready import Role
 from kubus.actors.state.raft.records import RequestVote, RequestVoteResponse
-from kubus.actors.state.raft.role import Role
 
 if TYPE_CHECKING:
     from kubus.actors.state.raft.node import Node

@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING
 
+from kubus.actors.state.raft.ready import Role
 from kubus.actors.state.raft.records import (
     AppendEntries,
     AppendEntriesResponse,
@@ -9,7 +10,6 @@ from kubus.actors.state.raft.records import (
     ReadIndex,
     ReadIndexResponse,
 )
-from kubus.actors.state.raft.role import Role
 
 if TYPE_CHECKING:
     from kubus.actors.state.raft.node import Node

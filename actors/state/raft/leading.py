@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from kubus.actors.state.raft.entries import CompactedError, size_bytes
 from kubus.actors.state.raft.progress import Mode, Progress
+from kubus.actors.state.raft.ready import Role
 from kubus.actors.state.raft.records import (
     AppendEntries,
     AppendEntriesResponse,
@@ -15,7 +16,6 @@ from kubus.actors.state.raft.records import (
     ReadIndexResponse,
     TimeoutNow,
 )
-from kubus.actors.state.raft.role import Role
 
 if TYPE_CHECKING:
     from kubus.actors.state.raft.node import Node

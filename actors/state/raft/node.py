@@ -21,7 +21,7 @@ from kubus.actors.state.raft import electing, following, leading, recovering, te
 from kubus.actors.state.raft.entries import Entries
 from kubus.actors.state.raft.members import History, Members, MembershipChangeError
 from kubus.actors.state.raft.progress import Progress
-from kubus.actors.state.raft.ready import NotLeaderError, Ready, UncommittedLimitError
+from kubus.actors.state.raft.ready import NotLeaderError, Ready, Role, UncommittedLimitError
 from kubus.actors.state.raft.records import (
     AppendEntries,
     AppendEntriesResponse,
@@ -36,7 +36,6 @@ from kubus.actors.state.raft.records import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from kubus.actors.state.raft.role import Role
 
 PERSIST_BYTES = 4 << 20  # entries persisted per Ready: 10 to 40 ms on a slow disk
 APPLY_BYTES = 1 << 20  # committed entries per Ready: about 30 ms of work

@@ -1,8 +1,16 @@
 """The `Ready` batch of work that a Raft node returns to its driver, and the errors that proposals raise."""
 
+import enum
 from dataclasses import dataclass, field
 
 from kubus.actors.state.raft.records import Entry, Envelope, HardState, InstallSnapshot
+
+
+class Role(enum.Enum):
+    FOLLOWER = "follower"
+    PRE_CANDIDATE = "pre-candidate"
+    CANDIDATE = "candidate"
+    LEADER = "leader"
 
 
 @dataclass(slots=True)

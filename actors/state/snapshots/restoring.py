@@ -4,7 +4,11 @@ The new cluster ID is derived from the snapshot and the member names. Each machi
 independently, and members of the old group cannot take part.
 """
 
+import contextlib
+import errno
 import hashlib
+import os
+import secrets
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -12,9 +16,25 @@ from kubus.actors.state.group import group
 from kubus.actors.state.group.group import Group
 from kubus.actors.state.snapshots import image, snapshot
 from kubus.actors.state.snapshots.archive import Archive
+from kubus.actors.state.snapshots.offline import StoppedMember
 from kubus.actors.state.wal.damage import NoSpaceError
 from kubus.actors.state.wal.data_dir import write_format
 from kubus.actors.state.wal.disk import DirectoryDisk
+
+
+def write_group_of_one(directory: Path, survivor: StoppedMember) -> None:
+    """Write the new group into an empty directory. Advances `survivor.machine`. Raises OSError."""
+    replaced_ids = [each for each in (*survivor.group.replaced_ids, survivor.group.cluster_id) if each]
+    new = Group(secrets.token_hex(8), {survivor.name: True}, begun=True, replaced_ids=replaced_ids)
+    survivor.machine.store.jump_ahead()
+    taken = image.capture(survivor.machine, survivor.term, new.founders, new.cluster_id)
+    with contextlib.closing(DirectoryDisk(directory)) as disk:
+        try:
+            write_format(disk)
+            group.write(disk, new)
+            snapshot.write(disk, taken.head.applied, taken.chunks())
+        except NoSpaceError as error:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(directory)) from error
 
 
 class DiskFullError(Exception):

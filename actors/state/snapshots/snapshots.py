@@ -6,6 +6,7 @@ only when Raft accepts it, so an earlier failure changes nothing.
 """
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator, Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeVar
@@ -20,7 +21,6 @@ from kubus.actors.state.raft.progress import Mode
 from kubus.actors.state.raft.records import InstallSnapshot
 from kubus.actors.state.snapshots import image, snapshot
 from kubus.actors.state.snapshots.image import Restored
-from kubus.actors.state.snapshots.throttle import Throttle
 from kubus.actors.state.wal.damage import NoSpaceError, UnusableDataError
 from kubus.actors.state.wal.data_dir import Storage
 from kubus.actors.state.wal.disk_thread import DiskThread
@@ -29,6 +29,29 @@ from kubus.bus.record import Empty, Record
 from kubus.bus.server import Context, Server
 from kubus.runtime.clock import Clock
 from kubus.runtime.system.full_disk import is_disk_full_error
+
+RESTS = 4  # sleep time as a multiple of work time, so the thread works a fifth of the time
+MAX_REST_S = 0.05  # a long step may have been waiting for the disk
+
+
+class Throttle:
+    """The throttle for one thread's work, which is timed from construction."""
+
+    def __init__(self, clock: Clock):
+        self._clock = clock
+        self._hurried = threading.Event()
+        self._begin_s = clock.monotonic()
+
+    def rest(self) -> None:
+        """Sleep in proportion to the time since the previous call."""
+        took_s = self._clock.monotonic() - self._begin_s
+        self._hurried.wait(min(RESTS * took_s, MAX_REST_S))
+        self._begin_s = self._clock.monotonic()
+
+    def hurry(self) -> None:
+        """Stop throttling and interrupt the current sleep, because a caller is waiting for the work."""
+        self._hurried.set()
+
 
 Result = TypeVar("Result")
 

@@ -13,9 +13,31 @@ from kubus.actors.state.raft.ready import Ready
 from kubus.actors.state.snapshots.snapshots import Received
 from kubus.actors.state.wal.data_dir import Storage
 from kubus.actors.state.wal.disk_thread import DiskThread, outcome_of
-from kubus.actors.state.wal.inline_sync import InlineSync
 from kubus.runtime import failpoint
 from kubus.runtime.clock import Clock
+
+FEW_ENTRIES = 8  # with more entries, overlapping other work saves more than the wakeups cost
+SMALL_BYTES = 32 << 10  # of an entry
+QUICK_S = 0.004  # limit for a fast sync; longer than a normal sync on a busy machine
+QUICK_IN_A_ROW = 16  # consecutive fast syncs required before syncing inline
+
+
+class InlineSync:
+    """A tracker of recent sync durations."""
+
+    def __init__(self) -> None:
+        self._quick = 0
+
+    def took(self, seconds: float) -> None:
+        """Record the duration of a sync in either thread."""
+        self._quick = self._quick + 1 if seconds < QUICK_S else 0
+
+    def is_worth(self, sizes_bytes: list[int], waiting: int) -> bool:
+        """Return whether to sync entries of these sizes inline while `waiting` commands are pending."""
+        if self._quick < QUICK_IN_A_ROW or waiting != len(sizes_bytes) or waiting > FEW_ENTRIES:
+            return False
+        return max(sizes_bytes, default=SMALL_BYTES) < SMALL_BYTES
+
 
 HUNG_S = 1.0  # a write that takes longer counts as hung; a busy disk was measured at 0.09 s
 SYNC_BUCKETS_S = (0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1.0)

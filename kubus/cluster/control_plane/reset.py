@@ -20,7 +20,7 @@ import msgspec
 from kubus.actors.state.group.group import RETIRED_ROLE, superseded_message
 from kubus.actors.state.messages import StatusReply
 from kubus.actors.state.snapshots.offline import StoppedMember, UnreadableStateError, read_stopped
-from kubus.actors.state.snapshots.reset import write_group_of_one
+from kubus.actors.state.snapshots.restoring import write_group_of_one
 from kubus.api.addresses import bus_endpoints, nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.bus import keys

@@ -7,8 +7,8 @@ import pytest
 
 from kubus.actors.state import core as core_module
 from kubus.actors.state.core import Core
+from kubus.actors.state.housekeeping import CROWDED_BYTES, FULL_BYTES, Compactor
 from kubus.actors.state.messages import MAX_REQUEST_BYTES, Compare, Put, Txn
-from kubus.actors.state.mvcc.compactor import CROWDED_BYTES, FULL_BYTES, Compactor
 from kubus.actors.state.raft import node as node_module
 from kubus.actors.state.raft.entries import Entries
 from kubus.actors.state.raft.node import Node

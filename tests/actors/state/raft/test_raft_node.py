@@ -4,6 +4,7 @@ import random
 
 from kubus.actors.state.raft.entries import Entries
 from kubus.actors.state.raft.node import Node, Timing
+from kubus.actors.state.raft.ready import Role
 from kubus.actors.state.raft.records import (
     AppendEntries,
     AppendEntriesResponse,
@@ -13,7 +14,6 @@ from kubus.actors.state.raft.records import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from kubus.actors.state.raft.role import Role
 
 NAMES = ["a", "b", "c"]
 TIMING = Timing(election=16, heartbeat=4)

@@ -8,8 +8,8 @@ import pytest
 
 from kubus.actors.state.messages import Compare, Put, Range, Txn
 from kubus.actors.state.raft.records import Entry
-from kubus.actors.state.snapshots import image, snapshot, throttle
-from kubus.actors.state.snapshots.throttle import Throttle
+from kubus.actors.state.snapshots import image, snapshot, snapshots
+from kubus.actors.state.snapshots.snapshots import Throttle
 from kubus.actors.state.state_machine.commands import TxnCommand
 from kubus.actors.state.state_machine.machine import Machine
 from kubus.actors.state.wal.data_dir import Storage
@@ -38,7 +38,7 @@ def filled(count):
     return core, storage
 
 
-@pytest.mark.parametrize("took_s, rests_s", [(0.0005, 0.002), (0.002, 0.008), (10.0, throttle.MAX_REST_S)])
+@pytest.mark.parametrize("took_s, rests_s", [(0.0005, 0.002), (0.002, 0.008), (10.0, snapshots.MAX_REST_S)])
 def test_a_rest_is_some_times_as_long_as_the_work_before_it(took_s, rests_s, monkeypatch):
     waited = []
     monkeypatch.setattr(threading.Event, "wait", lambda event, timeout: waited.append(timeout))
@@ -51,7 +51,7 @@ def test_a_rest_is_some_times_as_long_as_the_work_before_it(took_s, rests_s, mon
 
 
 def test_hurry_ends_a_rest_that_has_begun_and_all_after_it(monkeypatch):
-    monkeypatch.setattr(throttle, "MAX_REST_S", 60.0)
+    monkeypatch.setattr(snapshots, "MAX_REST_S", 60.0)
     clock = ManualClock()
     paced = Throttle(clock)
     clock.advance(100)

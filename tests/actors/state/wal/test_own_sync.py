@@ -7,8 +7,8 @@ import time
 import pytest
 
 from kubus.actors.state import messages as m
+from kubus.actors.state.wal.batch_writer import FEW_ENTRIES, QUICK_IN_A_ROW, QUICK_S, SMALL_BYTES, InlineSync
 from kubus.actors.state.wal.disk import DirectoryFile
-from kubus.actors.state.wal.inline_sync import FEW_ENTRIES, QUICK_IN_A_ROW, QUICK_S, SMALL_BYTES, InlineSync
 from kubus.bus import Client, RemoteError
 from tests.actors.state.state_group import StateGroup
 from tests.actors.state.state_process import StateProcess
