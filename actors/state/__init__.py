@@ -6,7 +6,6 @@ mvcc/            multi-version key store with transactions, watches and leases
 raft/            the Raft algorithm, without I/O
 state_machine/   log commands, which every member applies identically
 core             Raft and the state machine of one member; `committer` does the I/O for it
-proposals        callers that wait for a command to be applied
 reads            linearizable reads, using Raft's read index
 housekeeping     lease expiry and history compaction
 wal/             the write-ahead log and the data directory

@@ -167,7 +167,7 @@ class StateActor(Actor):
             raise CannotServe(f"the data directory cannot be used: {error}{restart}") from error
         if (cut := recovered.cut) is not None:
             self.log.warning(
-                "an interrupted write was cut off the log; nothing that was answered is lost",
+                "truncated an interrupted write at the end of the log; no acknowledged write was lost",
                 file=cut.file,
                 offset=cut.offset,
                 damaged_bytes=cut.damaged_bytes,
@@ -200,7 +200,7 @@ class StateActor(Actor):
                 raise CannotServe(advice_for_member(error, self.name)) from error
             raise
         if damage_marker.is_set(disk) and self._node(recovered).is_alone and not storage.incarnations.names:
-            self.log.warning("the log was repaired, and writes may be lost; all clients list again")
+            self.log.warning("the log was repaired, and writes may be lost; all clients must relist")
             recovered = storage.jump_ahead(recovered)
             damage_marker.remove(disk)
         return storage, recovered
@@ -211,7 +211,7 @@ class StateActor(Actor):
         while not await committer.until(lambda: node.recovery is None, RECOVERY_REPORT_S):
             self.log.warning("still recovering", alarm=committer.recovery_alarm)
         await asyncio.to_thread(damage_marker.remove, committer.storage.disk)
-        self.log.info("this member has caught up, and votes again")
+        self.log.info("this member has caught up and is voting again")
 
     async def _bootstrap(self, bootstrap: Bootstrap, committer: Committer) -> None:
         """Start Raft after all initial members have confirmed the cluster ID."""
@@ -231,10 +231,10 @@ class StateActor(Actor):
         if members.lacks_quorum_of(configured):
             missing = ", ".join(sorted(members.voters.difference(configured)))
             raise CannotServe(
-                f"the config has {', '.join(configured)} only, and no majority of the group that this data belongs to "
-                f"without {missing}: use the config that has all of them, or shrink the group first, while it has a "
-                "majority, by `kubus member remove`. If the others are lost for good, run `kubus down`, then "
-                "`kubus member reset`"
+                f"the config lists only {', '.join(configured)}, which cannot form a quorum of this datastore "
+                f"without {missing}. Use the config that lists all members, or first remove members with `kubus "
+                "member remove` while the datastore has a quorum. If the other members are permanently lost, run "
+                "`kubus down`, then `kubus member reset`"
             )
 
     def _node(self, recovered: Recovered) -> Node:
@@ -264,9 +264,13 @@ def _register_metrics(service: Service, registry: CollectorRegistry) -> None:
     for name, text, value in (
         ("state_revision", "Revision of the store", lambda: store.revision),
         ("state_keys", "Keys that exist", lambda: len(store)),
-        ("state_live_bytes", "Keys and values that exist", lambda: store.live_bytes),
-        ("state_history_bytes", "Superseded keys and values", lambda: store.history.superseded_bytes),
+        ("state_live_bytes", "Size of the current keys and values", lambda: store.live_bytes),
+        (
+            "state_history_bytes",
+            "Size of the superseded versions kept as history",
+            lambda: store.history.superseded_bytes,
+        ),
         ("state_watchers", "Open watches", lambda: len(service.hub)),
-        ("state_log_bytes", "Size of the log", lambda: log.size_bytes),
+        ("state_log_bytes", "Size of the write-ahead log", lambda: log.size_bytes),
     ):
         Gauge(name, text, registry=registry).set_function(value)

@@ -39,7 +39,10 @@ Answer = Callable[[Outcome], Record]
 
 
 class Proposals:
-    """The pending proposals of one member, in log order."""
+    """The futures of a member's pending proposals, in log order.
+
+    An entry is identified by index and term. If another leader's entry replaces it, the command's outcome is unknown.
+    """
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -63,7 +66,9 @@ class Proposals:
             return
         result = applied.outcome.result
         if term != applied.term:
-            future.set_exception(Unavailable("another leader's entry took this one's place"))
+            future.set_exception(
+                Unavailable("the write's log entry was replaced by another leader; its outcome is unknown")
+            )
         elif isinstance(result, RemoteError):
             future.set_exception(result)
         else:
@@ -168,7 +173,7 @@ class Committer:
         return self.reads.wait()
 
     async def until(self, condition: Callable[[], bool], limit_s: float) -> bool:
-        """Wait until `condition`, which is checked after each turn, is true. Return False on timeout."""
+        """Wait until `condition` is true, checking it after each pass over pending work. Return False on timeout."""
         waiter: tuple[Callable[[], bool], asyncio.Future[None]] = condition, self._loop.create_future()
         self._waiters.append(waiter)
         self.turn_soon()
@@ -204,7 +209,7 @@ class Committer:
     def barred_by(self, peer: str, reason: str) -> None:
         """Record a peer's report that this member lost its data. An empty reason clears the report.
 
-        This member is excluded from elections while any report stands.
+        This member is excluded from elections while any peer's report is active.
         """
         if reason:
             self.barred[peer] = reason
@@ -251,10 +256,10 @@ class Committer:
             self._connect_feeds()
 
     def _connect_feeds(self) -> None:
-        """Subscribe to the message feeds of all members.
+        """Open a Raft message stream from each member.
 
-        An outdated log may not name the current members. Until a leader is known, also subscribe to every peer that
-        reads this member's feed.
+        An outdated log may not name the current members. Until a leader is known, also connect to every peer that has
+        connected to this member.
         """
         node = self.core.node
         names = set(node.members.votes or self._known)
@@ -276,7 +281,10 @@ class Committer:
         if not node.awaits_reports:
             return "its log was repaired, and it is fetching the lost entries"
         missing = ", ".join(recovering.awaited(node, node.recovery))
-        return f"its log was repaired, and it takes no part until it has reached {missing}; start them"
+        return (
+            f"its log was repaired, and it cannot vote or replicate until it has contacted {missing}; start these "
+            "members"
+        )
 
     async def poll_disk_space(self) -> None:
         """Check periodically whether a full disk has free space again, and resume writes if it has."""
@@ -324,7 +332,7 @@ class Committer:
         if not (self._writer.hangs and self.core.is_leader) or node.leading.transferee:
             return
         if successors := node.successors():
-            self._log.warning("the disk hangs: handing the lead over", to=successors[0])
+            self._log.warning("a disk write is hanging; transferring leadership", to=successors[0])
             node.transfer(successors[0])
 
     # A turn
@@ -392,9 +400,10 @@ class Committer:
         self._to_store = ready
 
     def _hand_to_disk(self) -> None:
-        """Start the pending write. This must be last in a turn, so that the disk thread gets the GIL without delay.
+        """Start the pending disk write.
 
-        Any work after it adds about 10% to the latency of a single put.
+        Call this last in each pass over pending work, so that the disk thread gets the GIL without delay. Any work
+        after it adds about 10% to the latency of a single put.
         """
         ready, self._to_store = self._to_store, None
         if ready is not None:
@@ -424,7 +433,9 @@ class Committer:
         restored: Restored = received.restored
         before = self.core.machine.store.revision
         self.core.install(restored)
-        self._log.info("took a snapshot from the leader", index=restored.machine.applied, bytes=received.size_bytes)
+        self._log.info(
+            "installed a snapshot from the leader", index=restored.machine.applied, bytes=received.size_bytes
+        )
         for listener in self.on_install:
             listener(before)
 
@@ -446,13 +457,15 @@ class Committer:
 
     def _give_up(self) -> None:
         self.core.give_up()
-        self._proposals.give_up(lambda: Unavailable("the lead was lost before this was stored; it may still happen"))
+        self._proposals.give_up(
+            lambda: Unavailable("leadership was lost before the write was committed; it may still be applied")
+        )
 
     # Failures
 
     def _on_no_space(self, ready: Ready, reason: str) -> None:
         self.alarm = reason
-        self._log.error("no space: refusing writes", reason=reason, refused=len(self._proposals))
+        self._log.error("the disk is full; rejecting writes", reason=reason, refused=len(self._proposals))
         if self.core.node.is_alone and ready.snapshot is None:
             self.core.abandon(ready)
             self._proposals.give_up(lambda: errors.no_space(reason))
@@ -464,7 +477,7 @@ class Committer:
 
     def _clear_space_alarm(self) -> None:
         self.alarm = None
-        self._log.info("there is room again: taking writes")
+        self._log.info("disk space is available again; accepting writes")
         if self.core.node.is_alone and not self.core.is_leader:
             self.core.node.campaign()
         self.turn_soon()

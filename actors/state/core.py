@@ -81,7 +81,9 @@ class Core:
         except NotLeaderError as error:
             raise errors.not_leader(error.leader) from error
         except UncommittedLimitError as error:
-            raise Overloaded("too many writes wait to be stored", {"retry_after_ms": RETRY_AFTER_MS}) from error
+            raise Overloaded(
+                "too many writes are waiting to be committed; retry later", {"retry_after_ms": RETRY_AFTER_MS}
+            ) from error
         self._commands[entry.index] = entry.term, command
         return entry.index, entry.term
 

@@ -46,7 +46,10 @@ def request_too_large(size_bytes: int) -> RemoteError:
 
 
 def reply_too_large(what: str, most_bytes: int) -> RemoteError:
-    return _error(m.REQUEST_TOO_LARGE, f"the answer is too large: {what} exceed {most_bytes} bytes; read less at once")
+    return _error(
+        m.REQUEST_TOO_LARGE,
+        f"the response is too large: {what} exceed {most_bytes} bytes; request a smaller range or set a limit",
+    )
 
 
 def duplicate_key(key: bytes) -> RemoteError:
@@ -54,19 +57,17 @@ def duplicate_key(key: bytes) -> RemoteError:
 
 
 def no_space(reason: str) -> RemoteError:
-    return _error(m.NO_SPACE, f"no space: writes are refused until there is room again ({reason})")
+    return _error(m.NO_SPACE, f"no space: writes are rejected until space is available ({reason})")
 
 
 def not_leader(leader: str) -> RemoteError:
-    return _error(
-        m.NOT_LEADER, f"not the leader; the leader is {leader or 'not known at the moment'}", {"leader": leader}
-    )
+    return _error(m.NOT_LEADER, f"not the leader; the leader is {leader or 'currently unknown'}", {"leader": leader})
 
 
 def unknown_outcome() -> RemoteError:
     return _error(
         m.UNKNOWN_OUTCOME,
-        "this request repeats one that may have been done; it is too long ago to tell, so it was not done",
+        "the retry was rejected: the original request may have been applied, but its result is no longer cached",
     )
 
 
@@ -75,15 +76,15 @@ def wrong_cluster(found: str, own: str) -> RemoteError:
 
 
 def superseded() -> RemoteError:
-    return _error(m.SUPERSEDED, "the caller belongs to a group that a reset has replaced")
+    return _error(m.SUPERSEDED, "the caller belongs to a Raft group that was replaced by a cluster reset")
 
 
 def lost_data(name: str) -> RemoteError:
     return _error(
         m.LOST_DATA,
-        f"{name} has lost its data: the group knows it with another data directory, and lets it neither vote nor lead."
-        f" Bring its directory back, or run `kubus member remove {name}`, then `kubus member add {name}`. If that"
-        " leaves no quorum, reset the cluster on a member that has its data, or restore a snapshot",
+        f"{name} has lost its data: its data directory is not the one that the other members recorded, so it cannot "
+        f"vote or lead. Restore its original directory, or run `kubus member remove {name}`, then `kubus member add "
+        f"{name}`. If that leaves no quorum, reset the cluster on a member that has its data, or restore a snapshot",
     )
 
 

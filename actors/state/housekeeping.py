@@ -23,7 +23,12 @@ FULL_BYTES = 2 * CROWDED_BYTES  # above this size, no history is retained
 
 
 class Compactor:
-    """A record of the store's revision over time. Times are seconds on a monotonic clock."""
+    """The policy that decides when to compact history, and up to which revision.
+
+    As in kube-apiserver, each interval compacts to the revision of one interval ago, so a watch or list younger than
+    that never loses its revision. If history grows too large, less of it is retained. Lagging readers then get
+    COMPACTED and relist, which keeps memory bounded. Times are seconds on a monotonic clock.
+    """
 
     def __init__(self, interval_s: float, now_s: float, revision: int):
         self._interval_s = interval_s
@@ -100,7 +105,7 @@ class Housekeeping:
             try:
                 await self._committer.propose(CompactCommand(wanted), lambda outcome: Empty())
             except BusError as error:
-                self._log.warning("history was not compacted", revision=wanted, reason=error.message)
+                self._log.warning("history compaction failed", revision=wanted, reason=error.message)
             else:
                 self._log.info("history compacted", revision=wanted)
 

@@ -103,4 +103,4 @@ class Reads:
 def _fail(waiting: Waiting) -> None:
     for future in waiting:
         if not future.done():
-            future.set_exception(Unavailable("the state has no leader at the moment"))
+            future.set_exception(Unavailable("the datastore currently has no leader"))

@@ -273,10 +273,10 @@ async def outcomes_of(answers: "list[Answer | BusError]") -> list[m.TxnOutcome]:
             if isinstance(answer, BusError):
                 raise answer
             reply = answer if isinstance(answer, Record) else await answer
-            assert isinstance(reply, m.TxnReply), "what a txn is answered with"
+            assert isinstance(reply, m.TxnReply), "the results of the transaction"
             size_bytes += sum(len(kv.key) + len(kv.value) for kv in _read_by(reply.result))
             if size_bytes > MAX_REPLY_BYTES:
-                raise Unavailable("the answers together are too long for a message")
+                raise Unavailable("the combined responses are too large for one message")
             outcomes.append(m.TxnOutcome(reply))
         except BusError as error:
             outcomes.append(m.TxnOutcome(None, to_wire(error)))
@@ -294,7 +294,7 @@ def _derive_lease_id(message_id: str) -> int:
 
 
 def _txn_reply(outcome: Outcome) -> m.TxnReply:
-    assert isinstance(outcome.result, m.TxnResult), "a refusal is no answer"
+    assert isinstance(outcome.result, m.TxnResult), "a rejected transaction has no result to reply with"
     return m.TxnReply(outcome.revision, outcome.result)
 
 

@@ -278,6 +278,6 @@ def test_a_config_without_the_lost_members_starts_after_a_reset(three: Cluster):
         shutil.rmtree(state_directory(three, node))
     three.config.write_text(ONE)
     message = error_of(three, "up", "--detach", "--config", str(three.config))
-    output = run(three, *commands_in(message.rpartition("If the others are lost for good")[2])[:2])
+    output = run(three, *commands_in(message.rpartition("If the other members are permanently lost")[2])[:2])
     run(three, *commands_in(output))
     check_healthy(three)

@@ -41,7 +41,7 @@ def test_interrupted_last_write_is_truncated_and_logged(stopped: Cluster):
     path.write_bytes(data[: end - 20] + b"\0" * (len(data) - end + 20))
     stopped.up()
     assert {item["metadata"]["name"] for item in stopped.get("configmaps")["items"]} >= set(NAMES)
-    assert "an interrupted write was cut off the log" in stopped.log_of("state@m1")
+    assert "truncated an interrupted write at the end of the log" in stopped.log_of("state@m1")
 
 
 def test_damage_in_the_middle_is_refused_and_nothing_is_lost(stopped: Cluster):

@@ -132,8 +132,8 @@ def test_invalid_snapshot_files_are_rejected(saved, tmp_path):
     damaged = bytearray(good)
     damaged[len(good) // 2] ^= 1
     refused = {
-        "not a snapshot of Kubus": b"x" * 5000,
-        "the checksum at its end does not fit": bytes(damaged),
+        "not a Kubus snapshot": b"x" * 5000,
+        "checksum mismatch": bytes(damaged),
     }
     for words, content in refused.items():
         bad = tmp_path / "bad"

@@ -102,7 +102,7 @@ class Forwarding:
             async with asyncio.timeout(timeout_s):
                 return await answer
         except TimeoutError:
-            raise DeadlineExceeded("the group has not answered in time") from None
+            raise DeadlineExceeded("the datastore did not respond in time") from None
 
 
 def _retry_request(request: Request, since: int) -> Request | None:

@@ -25,11 +25,15 @@ from kubus.bus.errors import BusError
 from kubus.runtime.system.files import file_fingerprint
 
 PREFIX = f"/{PACKAGE}.Auth/"
-REFUSAL = "etcdserver: users and roles are not supported: clients are told apart by their certificates"
+REFUSAL = "etcdserver: users and roles are not supported: clients authenticate with certificates"
 
 
 class AuthHandler(grpc.GenericRpcHandler):
-    """The handler for all methods of the Auth service."""
+    """A stub of etcd's Auth service. Clients authenticate with certificates; users and roles are not supported.
+
+    AuthStatus reports that authentication is disabled, and all other methods return an error. Requests are never
+    decoded, so the `.proto` file does not define them.
+    """
 
     def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
         method = handler_call_details.method
@@ -105,7 +109,7 @@ class GrpcServer:
             elif is_loopback(address.host):
                 found = server.add_insecure_port(str(address))
             else:
-                raise ListenError(f"{address}: without TLS only on loopback")
+                raise ListenError(f"{address}: without TLS, the server can listen only on a loopback address")
         except RuntimeError as error:
             raise ListenError(f"{address}: {error}") from error
         await server.start()
@@ -167,7 +171,9 @@ def _request_decoder(method: Method) -> Decode:
         try:
             return method.decode_request(data)
         except DecodeError as error:
-            raise EtcdError((StatusCode.INVALID_ARGUMENT, f"etcdserver: not a request of {method.name}")) from error
+            raise EtcdError(
+                (StatusCode.INVALID_ARGUMENT, f"etcdserver: cannot decode the {method.name} request")
+            ) from error
 
     return decode
 

@@ -67,7 +67,12 @@ class Maintenance:
 
     async def Alarm(self, request: rpc_pb2.AlarmRequest, context: Any) -> rpc_pb2.AlarmResponse:
         if request.action == rpc_pb2.AlarmRequest.ACTIVATE:
-            raise EtcdError((StatusCode.UNIMPLEMENTED, "etcdserver: alarms are raised by what they tell of alone"))
+            raise EtcdError(
+                (
+                    StatusCode.UNIMPLEMENTED,
+                    "etcdserver: clients cannot activate alarms; an alarm is active only while its cause persists",
+                )
+            )
         alarms: list[rpc_pb2.AlarmMember] = []
         if request.action == rpc_pb2.AlarmRequest.GET:
             reply = await self._forwarding.ask(m.MemberListRequest())
@@ -136,7 +141,12 @@ class Maintenance:
         return rpc_pb2.MoveLeaderResponse(header=self._headers.now())
 
     async def Downgrade(self, request: rpc_pb2.DowngradeRequest, context: Any) -> rpc_pb2.DowngradeResponse:
-        raise EtcdError((StatusCode.UNIMPLEMENTED, "etcdserver: this is not etcd: it cannot be downgraded to one"))
+        raise EtcdError(
+            (
+                StatusCode.UNIMPLEMENTED,
+                "etcdserver: downgrade is not supported, because this server is Kubus and not etcd",
+            )
+        )
 
 
 def _blobs(pieces):

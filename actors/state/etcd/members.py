@@ -97,7 +97,7 @@ class Cluster:
         try:
             await self._forwarding.ask(m.MemberAddRequest(name), CATCH_UP_S)
         except BusError as error:
-            self._log.warning("a member that was added does not vote yet", member=name, reason=error.message)
+            self._log.warning("could not promote a new member to voter", member=name, reason=error.message)
 
 
 def name_of(peer_urls: Iterable[str]) -> str:

@@ -1,9 +1,8 @@
-"""Startup of a state actor's etcd API server.
+"""Assembles and starts a state actor's etcd API server, including the KV and Lease services.
 
 State actors on the same machine use consecutive ports, starting at the configured one. Port 0 selects a free port,
-which is reused after a restart if it is still free.
-
-gRPC uses threads, so this package must not be imported before the actor's process is forked.
+which is reused after a restart if it is still free. gRPC uses threads, so this package must not be imported before the
+actor's process is forked.
 """
 
 import asyncio
@@ -33,6 +32,8 @@ from kubus.runtime.actor import Actor, CannotServe
 
 
 class Lease:
+    """etcd's Lease service. Leases expire by the leader's clock, so requests are forwarded to the leader."""
+
     def __init__(self, forwarding: Forwarding, headers: Headers):
         self._forwarding = forwarding
         self._headers = headers
@@ -82,6 +83,8 @@ PRUNE_CHANGES = 1_000  # changes freed per step of a physical compaction, about 
 
 
 class KV:
+    """etcd's KV service: Range, Put, DeleteRange, Txn and Compact."""
+
     def __init__(self, forwarding: Forwarding, headers: Headers, store: Store):
         self._forwarding = forwarding
         self._headers = headers
@@ -149,7 +152,7 @@ async def serve_etcd(
     try:
         port = await _listen(front, bound, actor.dir / ENDPOINT, tls)
     except (ListenError, OSError) as error:
-        raise CannotServe(f"etcd's clients cannot be served: {error}") from error
+        raise CannotServe(f"cannot start the etcd API server: {error}") from error
     address = client_address(config, actor.setup.node, bound._replace(port=port))
     service.etcd_url = f"{'https' if tls else 'http'}://{address}"
     actor.log.info("serving etcd's API", address=service.etcd_url)

@@ -63,7 +63,7 @@ class Bootstrap:
         except ExceptionGroup as failures:
             raise failures.exceptions[0] from None  # the first error is enough
         self._storage.begin()
-        self._log.info("the group is founded", members=list(self._storage.group.founders))
+        self._log.info("the Raft group is bootstrapped", members=list(self._storage.group.founders))
 
     async def _meet(self, other: str) -> None:
         pause_s = PAUSE_S
@@ -76,7 +76,7 @@ class Bootstrap:
                     raise
                 raise CannotServe(_founded_without(self._name, other)) from error
             except BusError as error:
-                self._log.info("waiting for a founder", founder=other, error=error.message)
+                self._log.info("waiting for another initial member to start", founder=other, error=error.message)
             else:
                 return
             await asyncio.sleep(pause_s)
@@ -85,6 +85,6 @@ class Bootstrap:
 
 def _founded_without(name: str, other: str) -> str:
     return (
-        f"{other} is of a group that was not founded with {name}; so this one would begin a second cluster. To add it "
-        "to the cluster that is there, run `kubus down`, then `kubus up --join`"
+        f"{other} belongs to a cluster that was bootstrapped without {name}, so {name} would start a second cluster. "
+        "To add it to the existing cluster, run `kubus down`, then `kubus up --join`"
     )

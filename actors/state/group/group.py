@@ -73,9 +73,7 @@ def read(disk: Disk) -> Group | None:
     try:
         return msgspec.json.decode(disk.read(NAME), type=Group)
     except msgspec.DecodeError as error:
-        raise UnusableDataError(
-            disk.describe(NAME), f"it does not say which group this is: {error}", RESTORE
-        ) from error
+        raise UnusableDataError(disk.describe(NAME), f"the group file cannot be parsed: {error}", RESTORE) from error
 
 
 def write(disk: Disk, group: Group) -> None:

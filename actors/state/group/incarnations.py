@@ -69,5 +69,5 @@ def _read(disk: Disk) -> dict[str, str]:
         return msgspec.json.decode(disk.read(NAME), type=dict[str, str])
     except msgspec.DecodeError as error:
         raise UnusableDataError(
-            disk.describe(NAME), f"it does not say who the other members are: {error}", RESTORE
+            disk.describe(NAME), f"the file with the other members' incarnation IDs cannot be parsed: {error}", RESTORE
         ) from error

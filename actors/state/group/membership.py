@@ -52,7 +52,7 @@ class Membership:
             or not ACTOR_NAME_PATTERN.fullmatch(request.name)
             or len(request.name) > MAX_NAME
         ):
-            raise errors.invalid(f"a member is named state@NODE, not {request.name!r}")
+            raise errors.invalid(f"a member name must have the form state@NODE, not {request.name!r}")
         if request.name not in self._members or request.as_learner:
             await self._change(lambda members: members.with_learner(request.name))
         if not request.as_learner:
@@ -79,7 +79,9 @@ class Membership:
             await self._hand_over(successors[0])  # the caller retries the removal at the new leader
             self._require_leader()
         if not await self._committer.until(lambda: not self._is_needed_for_quorum(request.name), ANSWER_S):
-            raise errors.unhealthy(f"re-configuration failed: without {request.name} no majority would answer")
+            raise errors.unhealthy(
+                f"re-configuration failed: without {request.name}, the active members would not form a quorum"
+            )
         await self._change(lambda members: members.without(request.name))
         return self._reply()
 
@@ -131,7 +133,7 @@ class Membership:
         self._require_leader()
         while not self._node.may_change_members:
             if not await self._committer.until(self._may_change_or_leads_no_more, CHANGE_S):
-                raise errors.unhealthy("the change before this one is not committed yet")
+                raise errors.unhealthy("the previous membership change is not committed yet")
             self._require_leader()
         try:
             entry = self._node.propose_members(change(self._node.members))
@@ -141,9 +143,11 @@ class Membership:
             raise errors.not_leader(error.leader) from error
         node, term = self._node, self._node.term
         if not await self._committer.until(lambda: node.log.commit >= entry.index or node.term != term, CHANGE_S):
-            raise DeadlineExceeded("the change is not committed yet; it may still be")
+            raise DeadlineExceeded("the membership change is not committed yet; it may still take effect")
         if node.log.term(entry.index) not in (term, None) or node.log.commit < entry.index:
-            raise Unavailable("the lead was lost before the change was committed; it may still be")
+            raise Unavailable(
+                "leadership was lost before the membership change was committed; it may still take effect"
+            )
 
     def _may_change_or_leads_no_more(self) -> bool:
         return self._node.may_change_members or not self._committer.core.is_leader
@@ -151,7 +155,7 @@ class Membership:
     async def _hand_over(self, to: str) -> None:
         self._node.transfer(to)
         if not await self._committer.until(lambda: self._committer.core.leader == to, TRANSFER_S):
-            raise errors.unhealthy(f"{to} did not take the lead in time")
+            raise errors.unhealthy(f"{to} did not become the leader in time")
 
     def _reply(self) -> Record:
         node = self._node

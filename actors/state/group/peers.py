@@ -135,7 +135,7 @@ class Peers:
         server.register(RaftFeedRequest, self.feed)
 
     def connect(self, names: Iterable[str]) -> None:
-        """Read the feeds of these members, and of no others."""
+        """Receive Raft messages from exactly these members, closing the streams from all others."""
         wanted = {name for name in names if name != self.name}
         for name in wanted - self._readers.keys():
             self._readers[name] = self._spawn(self._read_for_ever(name), f"feed of {name}")
@@ -144,7 +144,7 @@ class Peers:
 
     @property
     def subscribers(self) -> set[str]:
-        """The members that read this member's feed."""
+        """The members that have a stream open to receive this member's Raft messages."""
         return set(self._outboxes)
 
     def keep_only(self, names: Iterable[str]) -> None:
@@ -192,7 +192,7 @@ class Peers:
                 await self._read(peer)
             except _PeerLostDataError as rejected:
                 if not complained:
-                    self._log.error("a member is refused", peer=peer, reason=rejected.error.message)
+                    self._log.error("rejected a peer that has lost its data", peer=peer, reason=rejected.error.message)
                 complained, pause_s = True, REFUSED_PAUSE_S
             except (RemoteError, Refused) as error:
                 assert self._receiver is not None
@@ -200,7 +200,7 @@ class Peers:
                     self._receiver.superseded_by(peer)
                     return
                 if not complained:
-                    self._log.error("a member refuses this one", peer=peer, reason=error.message)
+                    self._log.error("a peer rejected this member", peer=peer, reason=error.message)
                 complained, pause_s = True, REFUSED_PAUSE_S
                 if isinstance(error, RemoteError) and error.kind == LOST_DATA:
                     self._receiver.barred_by(peer, error.message)
@@ -224,7 +224,7 @@ class Peers:
                     self._receiver.receive(peer, batch.messages)
 
     async def _verify_peer(self, peer: str, birth: str) -> None:
-        """Handle the first batch of a feed: clear the peer's data-loss report and verify its incarnation ID."""
+        """Handle the first batch from a peer: clear its data-loss report and verify its incarnation ID."""
         assert self._receiver is not None
         self._receiver.barred_by(peer, "")
         try:
@@ -241,7 +241,7 @@ class Peers:
         except OSError as error:
             if not is_disk_full_error(error):
                 raise
-            raise Unavailable(f"no space to remember {name}: {error}") from error
+            raise Unavailable(f"no disk space to record the incarnation ID of {name}: {error}") from error
 
     async def _on_incarnations(self, change: Callable[..., None], *arguments: Any) -> None:
         async with self._writing_incarnations:

@@ -50,9 +50,11 @@ class DeleteRange(Record, frozen=True, array_like=True, gc=False, tag="delete"):
 
 
 class Compare(Record, frozen=True, array_like=True, gc=False):
-    """`target` is value | version | create | mod | lease; `result` is = | != | < | >. A missing key is all zeros.
+    """A transaction condition, as in etcd.
 
-    A value compare of a missing key never holds. With a `range_end` the compare must hold for every key of the range.
+    `target` is value, version, create, mod or lease, and `result` is =, !=, < or >. All numeric targets of a missing
+    key are zero, and a value comparison with a missing key is always false. With a `range_end`, the condition must be
+    true for every key in the range.
     """
 
     key: bytes
@@ -63,7 +65,10 @@ class Compare(Record, frozen=True, array_like=True, gc=False):
 
 
 class Txn(Record, frozen=True, array_like=True, gc=False, tag="txn"):
-    """If every compare holds, run `success`, else `failure`; all under one revision. Txns may nest."""
+    """A transaction that runs `success` if every comparison is true, and otherwise `failure`.
+
+    All writes share one revision. Transactions can be nested.
+    """
 
     compare: list[Compare]
     success: list["Operation"]

@@ -62,7 +62,7 @@ class History:
 
     @property
     def last_revision(self) -> int:
-        """The revision of the newest change, also when that revision is still open; 0 when there is none."""
+        """The revision of the newest change, even if it is not committed yet, or 0 if there are no changes."""
         return self._changes[-1].mod_revision if self._changes else 0
 
     def version_at(self, key: bytes, revision: int) -> KeyValue | None:
@@ -96,7 +96,7 @@ class History:
         return changes[bisect_left(changes, revision, key=_mod_revision) :]
 
     def changes_between(self, revision: int, limit: int) -> list[KeyValue]:
-        """Return changes from a revision on: about `limit`, and more only to finish a revision."""
+        """Return about `limit` changes starting at `revision`. The limit is exceeded only to complete a revision."""
         changes = self._changes
         first = bisect_left(changes, revision, key=_mod_revision)
         last = first + limit
@@ -133,9 +133,9 @@ class History:
         return self._pruned < self.compact_revision
 
     def _prune_key(self, change: KeyValue) -> None:
-        """Free what a compacted change superseded; and the change too when it is a tombstone.
+        """Free the version that a compacted change superseded, and the change itself if it is a tombstone.
 
-        A tombstone of the compaction revision itself stays for a watch of its key that starts there.
+        A tombstone at the compaction revision is kept, because a watch can still start at that revision.
         """
         versions = self._past.get(change.key)
         if versions is None:
@@ -161,7 +161,7 @@ class History:
 
     def load(self, compact_revision: int, changes: list[KeyValue]) -> None:
         """Initialize an empty history with a snapshot's compaction revision and the changes at that revision."""
-        assert not self._changes, "a history is loaded once, when it is empty"
+        assert not self._changes, "only an empty history can be loaded"
         self.compact_revision = self._pruned = compact_revision
         self._changes = changes
         for kv in changes:

@@ -223,7 +223,7 @@ class Store:
         self.history.compact(revision)
 
     def jump_ahead(self) -> None:
-        """Skip the revisions that lost writes may have had, and compact, so that every watcher has to list again."""
+        """Skip the revisions that lost writes may have used, and compact, so that every watcher must relist."""
         self.revision += REVISION_JUMP
         self.history.compact(self.revision)
 
@@ -250,7 +250,9 @@ class Store:
         """
         for kv in base:
             if not is_of_base(kv, compact_revision):
-                raise InconsistentImageError(f"the base has a version of {kv.key!r} that is deleted or too new")
+                raise InconsistentImageError(
+                    f"the snapshot's base has a version of {kv.key!r} that is deleted or too new"
+                )
             self._live[kv.key] = kv
             self.live_bytes += len(kv.key) + len(kv.value)
         self._keys.update(self._live)
@@ -276,7 +278,7 @@ class Store:
         self.revision = change.mod_revision - 1
         if change.version == 0:
             if change.key not in self._live:
-                raise InconsistentImageError(f"{change.key!r} is deleted, but does not exist")
+                raise InconsistentImageError(f"the snapshot deletes {change.key!r}, which does not exist")
             self._erase(change.key)
             return
         self._write(change.key, change.value, change.lease)

@@ -237,7 +237,9 @@ def _put(store: Store, put: Put) -> KeyValue | None:
     if not (put.ignore_value or put.ignore_lease):
         return store.put(put.key, put.value, put.lease)
     kept = store.get(put.key)
-    assert kept is not None, "it was there when the transaction was decided, and nothing else in it writes the key"
+    assert kept is not None, (
+        "the key existed when the transaction was validated, and no other operation in it writes the key"
+    )
     return store.put(
         put.key, kept.value if put.ignore_value else put.value, kept.lease if put.ignore_lease else put.lease
     )

@@ -57,7 +57,7 @@ class Watcher:
 
     def progress(self) -> WatchBatch:
         """Return an empty batch with the current revision. Call it only after `take` returned None."""
-        assert self._reread_from is None and not self._queue, "there is still something to take"
+        assert self._reread_from is None and not self._queue, "the watcher still has undelivered events"
         return WatchBatch(self._hub.store.revision, [])
 
     def push(self, revision: int, events: list[Event], size_bytes: int) -> None:

@@ -46,17 +46,17 @@ class Members:
 
     def with_learner(self, name: str) -> "Members":
         if name in self.votes:
-            raise MembershipChangeError(f"{name} is a member already")
+            raise MembershipChangeError(f"{name} is already a member")
         if len(self.votes) >= MAX_MEMBERS:
-            raise MembershipChangeError(f"a group has at most {MAX_MEMBERS} members")
+            raise MembershipChangeError(f"a Raft group can have at most {MAX_MEMBERS} members")
         return Members(self.votes | {name: False})
 
     def with_voter(self, name: str) -> "Members":
         """Add a voter, or promote a learner."""
         if self.votes.get(name):
-            raise MembershipChangeError(f"{name} votes already")
+            raise MembershipChangeError(f"{name} is already a voter")
         if name not in self.votes and len(self.votes) >= MAX_MEMBERS:
-            raise MembershipChangeError(f"a group has at most {MAX_MEMBERS} members")
+            raise MembershipChangeError(f"a Raft group can have at most {MAX_MEMBERS} members")
         return Members(self.votes | {name: True})
 
     def without(self, name: str) -> "Members":

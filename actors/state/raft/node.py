@@ -186,9 +186,11 @@ class Node:
         if self.role is not Role.LEADER or self.leading.transferee:
             raise NotLeaderError("" if self.role is Role.LEADER else self.leader)
         if not self.may_change_members:
-            raise MembershipChangeError("the last change, or the first entry of this leader, is not committed yet")
+            raise MembershipChangeError(
+                "the previous membership change or this leader's first entry is not committed yet"
+            )
         if not members.is_one_step_from(self.members):
-            raise MembershipChangeError("only one voter can come or go at a time")
+            raise MembershipChangeError("only one voter can be added or removed at a time")
         return leading.append(self, b"", members.votes)
 
     def read(self, context: int) -> None:
@@ -226,7 +228,7 @@ class Node:
 
     def persisted(self, ready: Ready) -> list[Envelope]:
         """Mark `ready` as persisted and return the messages that can now be sent."""
-        assert ready is self._persisting, "only the persistence under way can be done"
+        assert ready is self._persisting, "only the write in progress can be marked as persisted"
         self._persisting = None
         if ready.hard_state is not None:
             self._durable_state = ready.hard_state
@@ -241,8 +243,8 @@ class Node:
 
     def abandon(self, ready: Ready) -> None:
         """Discard all unpersisted entries after a failed write. This is safe only in a single-member group."""
-        assert ready is self._persisting, "only the persistence under way can be abandoned"
-        assert self.is_alone and ready.snapshot is None, "others may have seen these entries"
+        assert ready is self._persisting, "only the write in progress can be abandoned"
+        assert self.is_alone and ready.snapshot is None, "cannot abandon entries that other members may have received"
         self._persisting = None
         self._persisted_state = self._durable_state
         self.log.cut(self.log.stable)
@@ -310,7 +312,9 @@ class Node:
 
     @property
     def awaits_reports(self) -> bool:
-        """Whether this member is in the first phase of a recovery, in which it ignores leaders and candidates."""
+        """Whether this member is recovering from log loss and ignores all Raft messages until its peers report their
+        logs.
+        """
         return self.recovery is not None and self.recovery.floor is None
 
     @property

@@ -1,4 +1,4 @@
-"""The `Ready` batch of work that a Raft node returns to its driver, and the errors that proposals raise."""
+"""The types that a Raft node exposes to its driver: its role, the `Ready` batch of work, and proposal errors."""
 
 import enum
 from dataclasses import dataclass, field

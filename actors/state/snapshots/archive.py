@@ -232,16 +232,18 @@ def read(path: Path) -> Archive:
     with _parts(path) as parts:
         manifest = next(parts, None)
         if not isinstance(manifest, Manifest):
-            raise InvalidArchiveError(f"{path}: it does not begin with a description of what it is")
+            raise InvalidArchiveError(f"{path}: the file does not begin with a manifest")
         chunks = _chunks(path, parts, files)
         if not manifest.inventory.has_state:
             if next(chunks, None) is not None:
-                raise InvalidArchiveError(f"{path}: it contains a state image that its description does not list")
+                raise InvalidArchiveError(
+                    f"{path}: the file contains datastore content that its manifest does not list"
+                )
             return Archive(path, manifest, files, None, digest)
         try:
             return Archive(path, manifest, files, image.restore(chunks), digest)
         except image.InvalidImageError as error:
-            raise InvalidArchiveError(f"{path}: the state in it cannot be read: {error}") from error
+            raise InvalidArchiveError(f"{path}: the datastore content cannot be read: {error}") from error
 
 
 def _chunks(path: Path, parts: Iterator[Part], files: list[StoredFile]) -> Iterator[bytes]:
@@ -253,7 +255,7 @@ def _chunks(path: Path, parts: Iterator[Part], files: list[StoredFile]) -> Itera
             case StoredFile():
                 files.append(part)
             case Manifest():
-                raise InvalidArchiveError(f"{path}: it describes itself twice")
+                raise InvalidArchiveError(f"{path}: the file contains two manifests")
             case _:
                 return
 
@@ -278,9 +280,9 @@ def _decoded(path: Path, payloads: Iterator[bytes]) -> Iterator[Part]:
         try:
             yield _decoder.decode(payload)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            raise InvalidArchiveError(f"{path}: a part of it cannot be decoded: {error}") from error
+            raise InvalidArchiveError(f"{path}: a part of the file cannot be decoded: {error}") from error
     if not is_empty:
-        raise InvalidArchiveError(f"{path}: it ends before its end")
+        raise InvalidArchiveError(f"{path}: the file ends before its end marker")
 
 
 def _parse_head(path: Path, data: bytes) -> frames.Head:
@@ -288,11 +290,11 @@ def _parse_head(path: Path, data: bytes) -> frames.Head:
     version, salt, first_sequence = struct.unpack_from("<IIQ", data.ljust(frames.HEAD_BYTES), len(MAGIC))
     head = frames.Head(MAGIC, salt, first_sequence, version)
     if head.pack() != data:
-        raise InvalidArchiveError(f"{path}: the checksum of its first bytes is wrong")
+        raise InvalidArchiveError(f"{path}: the header checksum is wrong")
     if version > MACHINE_FORMAT:
         raise InvalidArchiveError(
-            f"{path}: it has format {version}; this program knows formats up to {MACHINE_FORMAT}. Restore it with the "
-            "release of Kubus that saved it, or a newer one"
+            f"{path}: it has format {version}; this release supports formats up to {MACHINE_FORMAT}. Restore it with "
+            "the release of Kubus that saved it, or a newer one"
         )
     return head
 
@@ -302,11 +304,11 @@ def _check_digest(path: Path) -> str:
     size_bytes = path.stat().st_size
     content_bytes = size_bytes - DIGEST_BYTES
     if content_bytes < frames.HEAD_BYTES:
-        raise InvalidArchiveError(f"{path}: {size_bytes} bytes are too few for a snapshot")
+        raise InvalidArchiveError(f"{path}: the file is too short to be a snapshot ({size_bytes} bytes)")
     digest = hashlib.sha256()
     with path.open("rb") as file:
         if not file.read(len(MAGIC)).startswith(MAGIC):
-            raise InvalidArchiveError(f"{path}: this is not a snapshot of Kubus")
+            raise InvalidArchiveError(f"{path}: this is not a Kubus snapshot")
         file.seek(0)
         left = content_bytes
         while left and (piece := file.read(min(left, READ_BYTES))):
@@ -314,7 +316,5 @@ def _check_digest(path: Path) -> str:
             left -= len(piece)
         expected = file.read()
     if digest.digest() != expected:
-        raise InvalidArchiveError(
-            f"{path}: the checksum at its end does not fit what is before it: the file is damaged or not whole"
-        )
+        raise InvalidArchiveError(f"{path}: checksum mismatch: the file is damaged or incomplete")
     return digest.hexdigest()

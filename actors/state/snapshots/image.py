@@ -129,10 +129,10 @@ def restore(chunks: Iterable[bytes]) -> Restored:
     stream = (_decode(chunk) for chunk in chunks)
     head = next(stream, None)
     if not isinstance(head, Head):
-        raise InvalidImageError("the first chunk is not a head")
+        raise InvalidImageError("the first chunk is not a header")
     machine = Machine(Store(), head.applied)
     if len(dict(head.leases)) != len(head.leases):
-        raise InvalidImageError("it lists a lease twice")
+        raise InvalidImageError("the snapshot lists a lease twice")
     for lease, ttl_s in head.leases:
         machine.store.leases.grant(lease, ttl_s)
     base: list[KeyValue] = []
@@ -141,7 +141,7 @@ def restore(chunks: Iterable[bytes]) -> Restored:
     for chunk in stream:
         match chunk:
             case Head():
-                raise InvalidImageError("there is a second head")
+                raise InvalidImageError("the snapshot has a second header")
             case Answers():
                 machine.answers.load(chunk.answers, chunk.forgotten_revision)
                 answer_count = len(machine.answers) + 1
@@ -151,14 +151,15 @@ def restore(chunks: Iterable[bytes]) -> Restored:
                 changes += chunk.kvs
     if (len(base), len(changes)) != (head.base_count, head.change_count):
         raise InvalidImageError(
-            f"it should hold {head.base_count} keys and {head.change_count} changes, not {len(base)} and {len(changes)}"
+            f"the snapshot should contain {head.base_count} keys and {head.change_count} changes, not {len(base)} "
+            f"and {len(changes)}"
         )
     if answer_count != head.answer_count:
-        raise InvalidImageError("its answers are missing")
+        raise InvalidImageError("the snapshot's cached responses are missing")
     try:
         machine.store.restore(head.revision, head.compact_revision, base, changes)
     except InconsistentImageError as error:
-        raise InvalidImageError(f"it contradicts itself: {error}") from error
+        raise InvalidImageError(f"the snapshot is inconsistent: {error}") from error
     return Restored(machine, head.term, head.members, head.cluster_id)
 
 
@@ -166,7 +167,7 @@ def head_of(chunk: bytes) -> Head:
     """Decode the first chunk of an image. Raises InvalidImageError if it is not a header."""
     head = _decode(chunk)
     if not isinstance(head, Head):
-        raise InvalidImageError("the first chunk is not a head")
+        raise InvalidImageError("the first chunk is not a header")
     return head
 
 

@@ -29,7 +29,7 @@ class UnreadableStateError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class StoppedMember:
-    """Everything that a member's directory holds."""
+    """The state that was read from a stopped member's data directory."""
 
     name: str
     group: Group

@@ -1,7 +1,7 @@
-"""Creation of data directories for a new group from a snapshot file.
+"""Creation of data directories for a new Raft group, from a snapshot file or from a surviving member.
 
-The new cluster ID is derived from the snapshot and the member names. Each machine can therefore restore its own members
-independently, and members of the old group cannot take part.
+For a snapshot file, the new cluster ID is derived from the snapshot and the member names. Each machine can therefore
+restore its own members independently, and members of the old group cannot take part.
 """
 
 import contextlib
@@ -23,7 +23,14 @@ from kubus.actors.state.wal.disk import DirectoryDisk
 
 
 def write_group_of_one(directory: Path, survivor: StoppedMember) -> None:
-    """Write the new group into an empty directory. Advances `survivor.machine`. Raises OSError."""
+    """Write a single-member group with a survivor's data into an empty directory, like etcd's `--force-new-cluster`.
+
+    The new group has a random cluster ID, so no member of the old group can take part in it. The survivor may have
+    missed the last writes of the old group, while clients have seen their revisions. The revision of `survivor.machine`
+    therefore jumps ahead, and all history is compacted. A watch that resumes from any old revision fails as expired,
+    and its client relists. This corresponds to `etcdutl snapshot restore --bump-revision --mark-compacted`. Raises
+    OSError.
+    """
     replaced_ids = [each for each in (*survivor.group.replaced_ids, survivor.group.cluster_id) if each]
     new = Group(secrets.token_hex(8), {survivor.name: True}, begun=True, replaced_ids=replaced_ids)
     survivor.machine.store.jump_ahead()
@@ -53,7 +60,7 @@ def restore_member(directory: Path, archive: Archive, begun: Group) -> None:
     taken = image.capture(restored.machine, restored.term, begun.founders, begun.cluster_id)
     disk = DirectoryDisk(directory)
     try:
-        assert not disk.names(), f"{directory} is not new"
+        assert not disk.names(), f"{directory} is not empty"
         write_format(disk)
         group.write(disk, begun)
         snapshot.write(disk, taken.head.applied, taken.chunks())

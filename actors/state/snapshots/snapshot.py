@@ -32,7 +32,7 @@ def indexes(disk: Disk) -> list[int]:
             try:
                 found.append(int(name.removesuffix(SUFFIX), 16))
             except ValueError as error:
-                what = "this is not the name of a snapshot"
+                what = "the file name is not a valid snapshot name"
                 raise RepairableError(disk.describe(name), what, "Move it away") from error
     return sorted(found)
 
@@ -67,7 +67,7 @@ class Writer:
         self._offset = self._synced = frames.HEAD_BYTES
 
     def write(self, chunk: bytes) -> None:
-        assert self._file is not None, "the snapshot is finished"
+        assert self._file is not None, "the snapshot file is already closed"
         frame = frames.pack_frame(self._head.salt, self._sequence, chunk)
         self._file.write_at(self._offset, frame)
         self._offset += len(frame)

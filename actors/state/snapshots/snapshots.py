@@ -35,7 +35,12 @@ MAX_REST_S = 0.05  # a long step may have been waiting for the disk
 
 
 class Throttle:
-    """The throttle for one thread's work, which is timed from construction."""
+    """Slows down one background thread, so that it does not delay the actor's event loop.
+
+    A busy thread takes the GIL whenever the event loop does I/O, and uses a core that other members may need. The
+    thread therefore sleeps after each step, for a multiple of that step's duration. On a loaded machine, both get
+    longer. The first step is timed from construction.
+    """
 
     def __init__(self, clock: Clock):
         self._clock = clock
@@ -142,17 +147,17 @@ class Snapshots:
             await current
         applied = machine.applied
         if not await committer.until(lambda: storage.log.last_index >= applied, CATCH_UP_S):
-            raise Unavailable("this member's log is behind")
+            raise Unavailable("cannot defragment: this member's log is not up to date")
         try:
             sealed = max(applied, await self._disk.do(storage.log.seal))
         except NoSpaceError as error:
             raise errors.no_space(str(error)) from error
         if not await committer.until(lambda: machine.applied >= sealed, CATCH_UP_S):
-            raise Unavailable("this member's log is not committed")
+            raise Unavailable("cannot defragment: this member's log has uncommitted entries")
         if self._taking is not None:
             await self.take()  # it was captured too early
         if not await self.take():
-            raise errors.no_space("there is no space for a snapshot")
+            raise errors.no_space("there is no disk space for a snapshot")
         return Empty()
 
     def _begin(self) -> None:
@@ -177,7 +182,9 @@ class Snapshots:
             size_bytes = await self._loop.run_in_executor(None, storage.save, taken, self._throttle.rest)
         except NoSpaceError as error:
             self._due_bytes = storage.log.size_bytes + self._every_bytes // 4
-            self._log.warning("no space for a snapshot; the log grows meanwhile", reason=str(error))
+            self._log.warning(
+                "no disk space for a snapshot; the log keeps growing until one can be written", reason=str(error)
+            )
             self._had_space = False
             return
         self._had_space = True
@@ -307,7 +314,7 @@ class Snapshots:
             received = await self._receive(leader)
         except (BusError, NoSpaceError, UnusableDataError, image.InvalidImageError) as error:
             self._fetch_after_s = self._clock.monotonic() + FETCH_AGAIN_S
-            self._log.warning("no snapshot from the leader", leader=leader, reason=str(error))
+            self._log.warning("could not fetch a snapshot from the leader", leader=leader, reason=str(error))
             return
         self._committer.install(leader, offer, received)
 

@@ -23,7 +23,13 @@ QUICK_IN_A_ROW = 16  # consecutive fast syncs required before syncing inline
 
 
 class InlineSync:
-    """A tracker of recent sync durations."""
+    """The policy for syncing a write directly on the event loop, which saves two thread wakeups.
+
+    The wakeups add about 10% to a single put on an idle machine, and exceed the sync time on a busy one. An inline sync
+    blocks the event loop, so it is used only by a single-member group (which sends no heartbeats), for a few small
+    writes with no others waiting, and while the disk is fast. If the disk suddenly stalls, all requests wait, including
+    reads. Writes then use the disk thread until the disk has been fast for a while.
+    """
 
     def __init__(self) -> None:
         self._quick = 0
@@ -56,9 +62,11 @@ class BatchWriter:
         self._is_writing_inline = False  # prevents recursive inline writes from the `done` callback
         self._begin_s = 0.0  # start of the current or last write
         self._is_writing = False
-        self._sync_s = Histogram("state_sync_seconds", "Write and sync of a batch", buckets=SYNC_BUCKETS_S,
+        self._sync_s = Histogram("state_sync_seconds", "Seconds to write and sync a batch", buckets=SYNC_BUCKETS_S,
                                  registry=metrics)  # fmt: skip
-        self._batch = Histogram("state_batch_entries", "Entries of a batch", buckets=BATCH_BUCKETS, registry=metrics)
+        self._batch = Histogram(
+            "state_batch_entries", "Number of log entries per batch", buckets=BATCH_BUCKETS, registry=metrics
+        )
 
     @property
     def hangs(self) -> bool:
@@ -86,7 +94,7 @@ class BatchWriter:
         """Write a batch. Runs in the disk thread, or on the event loop while that thread is idle."""
         if ready.snapshot is not None:
             received = self.received
-            assert received is not None, "Raft took a snapshot that did not come"
+            assert received is not None, "Raft accepted a snapshot whose data was not received"
             if not received.is_adopted:
                 self._storage.adopt(ready.snapshot.index, received.size_bytes)
                 received.is_adopted = True

@@ -23,7 +23,7 @@ class NewerFormatError(UnusableDataError):
     """A newer release wrote the files."""
 
     def __init__(self, file: str, what: str):
-        super().__init__(file, what, "Run a Kubus at least as new as the one that wrote it")
+        super().__init__(file, what, "Use the Kubus release that wrote this file, or a newer one")
 
 
 class RepairableError(UnusableDataError):
@@ -36,7 +36,7 @@ class DamagedLogError(RepairableError):
     def __init__(self, file: str, what: str, end: int, later: list[str]):
         also = f" and move {', '.join(later)} away" if later else ""
         self.repair = f"truncate this file to {end} bytes{also}"
-        super().__init__(file, what, f"{RESTORE}; or, to give up every write from there on, {self.repair}", end)
+        super().__init__(file, what, f"{RESTORE}; or, to discard all writes from that point on, {self.repair}", end)
 
 
 class NoSpaceError(Exception):
@@ -48,7 +48,7 @@ def advice_for_member(error: UnusableDataError, name: str) -> str:
     if isinstance(error, DamagedLogError):
         return (
             f"{error.finding}. Nothing was changed. To repair it, {error.repair}, then run `kubus restart {name}`. "
-            "The member fetches the rest from the others"
+            "The member then fetches the missing entries from the other members"
         )
     return (
         f"{error.finding}. Nothing was changed. To rebuild this member from the others, run `kubus member remove "

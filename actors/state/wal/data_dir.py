@@ -107,7 +107,7 @@ class Storage:
         )
 
     def jump_ahead(self, recovered: Recovered) -> Recovered:
-        """Make the only member of a group continue after lost writes, without using their revisions again."""
+        """Advance the revision of a single-member group after lost writes, so that their revisions are not reused."""
         machine = recovered.machine
         machine.store.jump_ahead()
         machine.skip(machine.applied + 1)  # a new index, so that the snapshot supersedes the whole log
@@ -211,13 +211,15 @@ def read_format(disk: Disk) -> int | None:
     file = disk.describe(FORMAT_NAME)
     if FORMAT_NAME not in disk.names():
         if has_data(disk):
-            raise UnusableDataError(file, "there is data, but not this file that says which format it has", RESTORE)
+            raise UnusableDataError(file, "the directory contains data, but this format file is missing", RESTORE)
         return None
     words = disk.read(FORMAT_NAME).decode("ascii", "replace").split()
     if len(words) != 2 or words[0] != _FORMAT_WORD or not words[1].isdigit():
-        raise UnusableDataError(file, f"it should say '{_FORMAT_WORD} {FORMAT_VERSION}', not {words}", RESTORE)
+        raise UnusableDataError(
+            file, f"the file should contain '{_FORMAT_WORD} {FORMAT_VERSION}', not {words}", RESTORE
+        )
     if int(words[1]) > FORMAT_VERSION:
-        raise NewerFormatError(file, f"the data has format {words[1]}; this program knows up to {FORMAT_VERSION}")
+        raise NewerFormatError(file, f"the data has format {words[1]}; this release supports up to {FORMAT_VERSION}")
     return int(words[1])
 
 

@@ -31,7 +31,7 @@ class DiskFullFault:
         if self._end is not None:
             self._end.cancel()
         elif request.for_s:
-            self._log.warning("from now on the disk is full by request", for_s=request.for_s)
+            self._log.warning("simulating a full disk, as requested", for_s=request.for_s)
         if request.for_s:
             resource.setrlimit(resource.RLIMIT_FSIZE, (0, self._limits[1]))
             self._end = asyncio.get_running_loop().call_later(request.for_s, self._free)

@@ -50,14 +50,14 @@ class Head:
 def parse_head(data: bytes, magic: bytes) -> Head:
     """Parse a file header. Raises InvalidHeaderError or NewerFormatError if it is unusable."""
     if len(data) < HEAD_BYTES:
-        raise InvalidHeaderError(f"it is only {len(data)} bytes long")
+        raise InvalidHeaderError(f"the file is only {len(data)} bytes long")
     found_magic, version, salt, first_sequence, checksum = _HEAD.unpack_from(data)
     if found_magic != magic:
-        raise InvalidHeaderError(f"it begins with {found_magic!r} instead of {magic!r}")
+        raise InvalidHeaderError(f"the file begins with {found_magic!r} instead of {magic!r}")
     if crc32c(data[: _HEAD.size - _CRC.size]) != checksum:
-        raise InvalidHeaderError("the checksum of its first bytes is wrong")
+        raise InvalidHeaderError("the header checksum is wrong")
     if version > FORMAT_VERSION:
-        raise NewerFormatError(f"it has format {version}; this program knows formats up to {FORMAT_VERSION}")
+        raise NewerFormatError(f"it has format {version}; this release supports formats up to {FORMAT_VERSION}")
     return Head(found_magic, salt, first_sequence, version)
 
 

@@ -276,7 +276,10 @@ def _read_segments(disk: Disk) -> list[Segment]:
     segments = [_read_segment(disk, name, names[position + 1 :]) for position, name in enumerate(names)]
     for before, after in zip(segments, segments[1:], strict=False):
         if after.head.first_sequence != before.next_sequence:
-            what = f"frame {before.next_sequence} should follow {before.name}, but this begins with another"
+            what = (
+                f"frame {before.next_sequence} should follow {before.name}, but this segment begins with a different "
+                "frame"
+            )
             raise UnusableDataError(disk.describe(after.name), what, RESTORE)
     return segments
 
@@ -290,13 +293,17 @@ def _read_segment(disk: Disk, name: str, later: list[str]) -> Segment:
     except frames.NewerFormatError as error:
         raise NewerFormatError(file, str(error)) from error
     except frames.InvalidHeaderError as error:
-        raise UnusableDataError(file, f"this is not a segment of the log: {error}", RESTORE, 0) from error
+        raise UnusableDataError(file, f"this is not a valid log segment: {error}", RESTORE, 0) from error
     if name != f"{head.first_sequence:016x}{SUFFIX}":
-        raise UnusableDataError(file, f"it begins with frame {head.first_sequence:016x}, unlike its name", RESTORE)
+        raise UnusableDataError(
+            file,
+            f"the segment begins with frame {head.first_sequence:016x}, which does not match its file name",
+            RESTORE,
+        )
     found = frames.scan(data, head)
     if found.valid_again_at is not None or (found.damaged_bytes and later):
         behind = f"byte {found.valid_again_at}" if found.valid_again_at is not None else later[0]
-        what = f"the log is damaged (what was stored after it, from {behind} on, is valid)"
+        what = f"the log is damaged (the data after the damage, from {behind} on, is valid)"
         raise DamagedLogError(file, what, found.end, later)
     segment = Segment(name, head, found.end, head.first_sequence + len(found.frames))
     for payload in reversed(found.frames):

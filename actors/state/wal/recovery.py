@@ -92,7 +92,7 @@ class Replay:
             self._seen_start_term = entries[self._start - first].term if last >= self._start else None
         due = self.machine.applied + len(self._tail) + 1
         if first > due:
-            raise LogGapError(f"entries {due} to {first - 1}, which should be before it, are missing")
+            raise LogGapError(f"the preceding entries {due} to {first - 1} are missing")
         kept = max(0, first - 1 - self.machine.applied)
         del self._tail[kept:]
         self._tail += entries[max(0, self.machine.applied + 1 - first) :]

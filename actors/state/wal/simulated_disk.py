@@ -176,7 +176,7 @@ class SimulatedDisk:
         return f"simulated:{name}"
 
     def close(self) -> None:
-        """Nothing to release."""
+        """Do nothing, because an in-memory disk holds no resources."""
 
 
 class SimulatedFile:
@@ -214,4 +214,4 @@ class SimulatedFile:
         self._inode.sync()
 
     def close(self) -> None:
-        """Nothing to release."""
+        """Do nothing, because an in-memory file holds no resources."""

@@ -136,7 +136,7 @@ _FEATURE_PURPOSE = {
     "veth": ("veth", "Pods have no network"),
     "bridge": ("bridge", "Pods on the same node cannot reach each other"),
     "nf_tables": ("nftables", "Services do not work"),
-    "br_netfilter": ("br_netfilter", ("a Pod cannot reach Pods on the same node through a Service")),
+    "br_netfilter": ("br_netfilter", "a Pod cannot reach Pods on the same node through a Service"),
 }
 
 

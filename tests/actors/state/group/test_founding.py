@@ -27,7 +27,7 @@ def read(member):
 
 def waits(member):
     """Return how often a member has said that it waits for another founder."""
-    return member.log.count("waiting for a founder") if member.log_path.exists() else 0
+    return member.log.count("waiting for another initial member") if member.log_path.exists() else 0
 
 
 def refusal(member):
@@ -44,7 +44,7 @@ def test_members_that_come_late_do_not_found_a_second_group(group, tmp_path):
     for member in group.members.values():
         member.launch()
     for late in NAMES[1:]:
-        assert "not founded with" in refusal(group.members[late])
+        assert "bootstrapped without" in refusal(group.members[late])
     assert read(group.members["state@m1"]) == b"old"
 
 

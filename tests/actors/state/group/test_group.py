@@ -99,7 +99,7 @@ def test_a_member_that_was_away_for_long_is_given_a_snapshot(tmp_path):
         before = read(leader, b"\0", b"\0")
         away.start()
         eventually(group.agree)
-        assert "took a snapshot from the leader" in away.log
+        assert "installed a snapshot from the leader" in away.log
         assert away.ask(m.RangeRequest(m.Range(b"\0", b"\0"), serializable=True)).result.kvs == before
         away.kill()
         away.start()
@@ -177,7 +177,7 @@ def test_whoever_votes_already_is_not_waited_for_the_leader_least_of_all(group):
     for name in group.names:
         reply = leader.ask(m.MemberAddRequest(name), "cli@m1")
         assert [member.votes for member in reply.members] == [True] * 3
-        with pytest.raises(RemoteError, match="votes already") as refused:
+        with pytest.raises(RemoteError, match="is already a voter") as refused:
             leader.ask(m.MemberPromoteRequest(name), "cli@m1")
         assert refused.value.kind == "unhealthy"
 
@@ -253,7 +253,7 @@ def test_a_config_without_a_majority_of_the_group_is_refused(tmp_path):
     group = StateGroup(tmp_path).start()
     group.stop()
     alone = StateProcess(tmp_path, name="state@m1", names=["state@m1"])
-    with pytest.raises(AssertionError, match="no majority of the group .* without state@m2, state@m3"):
+    with pytest.raises(AssertionError, match="cannot form a quorum .* without state@m2, state@m3"):
         alone.start()
     two = [StateProcess(tmp_path, name=name, names=["state@m1", "state@m2"]) for name in ("state@m1", "state@m2")]
     for member in two:

@@ -104,9 +104,9 @@ def test_what_is_whole_and_yet_no_snapshot_is_refused(tmp_path):
     newer = frames.Head(archive.MAGIC, 0, 1, archive.MACHINE_FORMAT + 1).pack()
     cut = content[: len(content) // 2 // 8 * 8]
     for bad, words in (
-        (newer + content[32:], "this program knows formats up to"),
+        (newer + content[32:], "this release supports formats up to"),
         (cut, "ends before its end"),
-        (frames.Head(archive.MAGIC, 0, 1).pack(), "does not begin with a description"),
+        (frames.Head(archive.MAGIC, 0, 1).pack(), "does not begin with a manifest"),
         (frames.Head(archive.MAGIC, 0, 1).pack() + frames.pack_frame(0, 1, b"\xc1"), "cannot be decoded"),
     ):
         path.write_bytes(sealed(bad))

@@ -49,7 +49,7 @@ def test_a_leader_whose_disk_hangs_gives_the_lead_to_another_and_follows_once_it
         leader.ask(put(b"/unknown"), timeout_s=20.0)
     successor = group.wait_for_leader(besides=leader.name)
     successor.ask(put(b"/meanwhile"))
-    assert "the disk hangs: handing the lead over" in leader.log
+    assert "a disk write is hanging; transferring leadership" in leader.log
     hangs(leader).unlink()
     eventually(group.agree)
     keys = [kv.key for kv in leader.ask(m.RangeRequest(m.Range(b"/", prefix_end(b"/")))).result.kvs]

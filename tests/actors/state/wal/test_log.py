@@ -222,14 +222,14 @@ def test_a_value_that_looks_like_a_frame_is_no_frame():
 def test_a_foreign_file_is_refused():
     disk = filled()
     disk.create("0000000000000099.log").write_at(0, b"something else entirely, and long enough")
-    with pytest.raises(UnusableDataError, match="not a segment of the log"):
+    with pytest.raises(UnusableDataError, match="not a valid log segment"):
         Storage(disk, SEGMENT_BYTES)
 
 
 def test_a_newer_format_is_refused_clearly():
     disk = filled()
     disk.corrupt("format", 0, b"kubus-state 3\n")
-    with pytest.raises(NewerFormatError, match="has format 3; this program knows up to 2"):
+    with pytest.raises(NewerFormatError, match="has format 3; this release supports up to 2"):
         Storage(disk, SEGMENT_BYTES)
     disk = filled()
     newer = frames.Head(b"KUBUSLOG", 1, 1, format_version=3).pack()
@@ -249,7 +249,7 @@ def test_an_unreadable_format_file_is_refused(content):
 def test_data_without_a_format_file_is_refused():
     disk = filled()
     disk.remove("format")
-    with pytest.raises(UnusableDataError, match="which format"):
+    with pytest.raises(UnusableDataError, match="format file is missing"):
         Storage(disk, SEGMENT_BYTES)
 
 
