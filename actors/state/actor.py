@@ -16,20 +16,20 @@ from typing import Any
 from prometheus_client import CollectorRegistry, Gauge
 
 from kubus.actors.state.committer import Committer
-from kubus.actors.state.core import Applied, Core
+from kubus.actors.state.core import AppliedCommand, MemberCore
 from kubus.actors.state.group import incarnations
 from kubus.actors.state.group.bootstrap import Bootstrap
 from kubus.actors.state.group.group import Group, superseded_message
 from kubus.actors.state.group.membership import Membership
-from kubus.actors.state.group.peers import Peers
+from kubus.actors.state.group.peers import PeerTransport
 from kubus.actors.state.housekeeping import Housekeeping
 from kubus.actors.state.raft.members import Members
 from kubus.actors.state.raft.node import Node, Timing
 from kubus.actors.state.raft.recovering import Recovery
-from kubus.actors.state.service import Service
+from kubus.actors.state.service import DatastoreService
 from kubus.actors.state.wal import damage_marker
 from kubus.actors.state.wal.damage import NoSpaceError, RepairableError, UnusableDataError, advice_for_member
-from kubus.actors.state.wal.data_dir import Recovered, Storage
+from kubus.actors.state.wal.data_dir import RecoveredState, Storage
 from kubus.actors.state.wal.disk import DataDirInUseError, DirectoryDisk
 from kubus.actors.state.wal.disk_full_fault import DiskFullFault
 from kubus.api.config import ClusterConfig, cluster_config_from_settings
@@ -37,9 +37,9 @@ from kubus.runtime.actor import Actor, CannotServe, Setup
 
 # In ticks of 20 ms. A hung or partitioned leader is detected after 320 to 640 ms, a killed one as soon as its
 # connections close. A shorter timeout would trigger elections on a machine that is only busy.
-TIMING = Timing(election=16, heartbeat=4)
-RECOVERY_REPORT_S = 30.0  # between warnings while a member with a repaired log has not caught up
-HINT_EVERY_S = 0.05  # minimum interval between `state.commits` events
+RAFT_TIMING = Timing(election=16, heartbeat=4)
+RECOVERY_LOG_INTERVAL_S = 30.0  # between warnings while a member with a repaired log has not caught up
+COMMIT_EVENT_INTERVAL_S = 0.05  # minimum interval between `state.commits` events
 
 
 class StateActor(Actor):
@@ -48,7 +48,7 @@ class StateActor(Actor):
     def __init__(self, setup: Setup):
         super().__init__(setup)
         self._committed = asyncio.Event()
-        self._service: Service | None = None  # once the data directory has been read
+        self._service: DatastoreService | None = None  # once the data directory has been read
         self._etcd: Any = None  # the gRPC server, if configured
 
     async def start(self) -> None:
@@ -62,7 +62,7 @@ class StateActor(Actor):
             node.recovery = Recovery(storage.incarnations.names)
         else:
             self._check_config(node.members)
-        peers = Peers(
+        peers = PeerTransport(
             self.name,
             storage.group.cluster_id,
             client=self.client,
@@ -75,7 +75,7 @@ class StateActor(Actor):
             log=self.log,
         )
         committer = Committer(
-            Core(recovered.machine, node),
+            MemberCore(recovered.machine, node),
             storage,
             peers,
             known=self.setup.directory.of_role("state"),
@@ -86,7 +86,7 @@ class StateActor(Actor):
             clock=self.clock,
             metrics=self.metrics,
         )
-        service = Service(self.name, committer, self.clock)
+        service = DatastoreService(self.name, committer, self.clock)
         service.register(self.server)
         membership = Membership(committer)
         membership.register(self.server)
@@ -114,7 +114,7 @@ class StateActor(Actor):
         self.spawn(housekeeping.end_leases(), "leases")
         self.spawn(housekeeping.compact(config.compact_every_s), "compaction")
         self.spawn(housekeeping.prune(), "pruning")
-        self.spawn(self._publish_hints(service), "hints")
+        self.spawn(self._publish_commit_events(service), "hints")
         if config.etcd is not None:
             # Imported late: gRPC must not be loaded before the fork, and most clusters do not use it.
             from kubus.actors.state.etcd.serving import serve_etcd
@@ -156,7 +156,7 @@ class StateActor(Actor):
             "alarms": self._service.alarms,
         }
 
-    def _open(self) -> tuple[Storage, Recovered]:
+    def _open(self) -> tuple[Storage, RecoveredState]:
         """Open and read the data directory. Runs in a thread, so that the control socket stays responsive."""
         begin_s = self.clock.monotonic()
         config = cluster_config_from_settings(self.setup.settings)
@@ -185,9 +185,9 @@ class StateActor(Actor):
         )
         return storage, recovered
 
-    def _read(self, disk: DirectoryDisk, config: ClusterConfig) -> tuple[Storage, Recovered]:
+    def _read(self, disk: DirectoryDisk, config: ClusterConfig) -> tuple[Storage, RecoveredState]:
         """Recover from the data directory, and set or clear its damage marker."""
-        if damage_marker.log_was_cut(disk, config.state.segment_bytes):
+        if damage_marker.was_log_truncated(disk, config.state.segment_bytes):
             damage_marker.write(disk)
         try:
             storage = Storage(disk, config.state.segment_bytes, self.name, self._initial_group(config))
@@ -196,7 +196,7 @@ class StateActor(Actor):
             if not error.is_damage:
                 raise
             damage_marker.write(disk)
-            if len(self.setup.directory.of_role("state")) > 1 and incarnations.has_met_others(disk):
+            if len(self.setup.directory.of_role("state")) > 1 and incarnations.has_recorded_peers(disk):
                 raise CannotServe(advice_for_member(error, self.name)) from error
             raise
         if damage_marker.is_set(disk) and self._node(recovered).is_alone and not storage.incarnations.names:
@@ -208,7 +208,7 @@ class StateActor(Actor):
     async def _finish_recovery(self, committer: Committer) -> None:
         self.log.warning("the log was repaired; this member does not vote until it has caught up")
         node = committer.core.node
-        while not await committer.until(lambda: node.recovery is None, RECOVERY_REPORT_S):
+        while not await committer.until(lambda: node.recovery is None, RECOVERY_LOG_INTERVAL_S):
             self.log.warning("still recovering", alarm=committer.recovery_alarm)
         await asyncio.to_thread(damage_marker.remove, committer.storage.disk)
         self.log.info("this member has caught up and is voting again")
@@ -237,29 +237,29 @@ class StateActor(Actor):
                 "`kubus down`, then `kubus member reset`"
             )
 
-    def _node(self, recovered: Recovered) -> Node:
+    def _node(self, recovered: RecoveredState) -> Node:
         return Node(
             self.name,
             recovered.members,
             recovered.entries,
             recovered.hard,
             randomness=random.Random(),
-            timing=TIMING,
+            timing=RAFT_TIMING,
         )
 
-    def _on_applied(self, applied: Applied) -> None:
+    def _on_applied(self, applied: AppliedCommand) -> None:
         if applied.outcome.changes:
             self._committed.set()
 
-    async def _publish_hints(self, service: Service) -> None:
+    async def _publish_commit_events(self, service: DatastoreService) -> None:
         while True:
             await self._committed.wait()
             self._committed.clear()
             self.publisher.publish("state.commits", {"revision": service.store.revision, "keys": len(service.store)})
-            await asyncio.sleep(HINT_EVERY_S)
+            await asyncio.sleep(COMMIT_EVENT_INTERVAL_S)
 
 
-def _register_metrics(service: Service, registry: CollectorRegistry) -> None:
+def _register_metrics(service: DatastoreService, registry: CollectorRegistry) -> None:
     store, log = service.store, service.committer.storage.log
     for name, text, value in (
         ("state_revision", "Revision of the store", lambda: store.revision),

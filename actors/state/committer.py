@@ -1,4 +1,4 @@
-"""The I/O loop around a member's `Core`: persists entries, sends messages, applies commands and completes requests.
+"""The I/O loop around a `MemberCore`: persists entries, sends messages, applies commands and completes requests.
 
 Commands that arrive during a sync are written together in the next one, in a thread. Responses follow log order. A turn
 is one pass over all pending work, within one event-loop iteration.
@@ -15,17 +15,17 @@ from typing import Any
 from prometheus_client import CollectorRegistry
 
 from kubus.actors.state import errors
-from kubus.actors.state.core import Applied, Core
+from kubus.actors.state.core import AppliedCommand, MemberCore
 from kubus.actors.state.group.group import superseded_message
-from kubus.actors.state.group.peers import Peers
+from kubus.actors.state.group.peers import PeerTransport
 from kubus.actors.state.raft import recovering
 from kubus.actors.state.raft.ready import Ready
 from kubus.actors.state.raft.records import Envelope, InstallSnapshot, Message
-from kubus.actors.state.reads import Reads
-from kubus.actors.state.snapshots.image import Restored
-from kubus.actors.state.snapshots.snapshots import Received, Snapshots
+from kubus.actors.state.reads import LinearizableReads
+from kubus.actors.state.snapshots.image import RestoredState
+from kubus.actors.state.snapshots.snapshots import ReceivedSnapshot, SnapshotManager
 from kubus.actors.state.state_machine.commands import Command
-from kubus.actors.state.state_machine.machine import Outcome
+from kubus.actors.state.state_machine.machine import CommandOutcome
 from kubus.actors.state.wal.batch_writer import BatchWriter
 from kubus.actors.state.wal.damage import NoSpaceError
 from kubus.actors.state.wal.data_dir import Storage
@@ -35,10 +35,10 @@ from kubus.runtime import failpoint
 from kubus.runtime.actor import CannotServe
 from kubus.runtime.clock import Clock
 
-Answer = Callable[[Outcome], Record]
+ReplyBuilder = Callable[[CommandOutcome], Record]
 
 
-class Proposals:
+class PendingProposals:
     """The futures of a member's pending proposals, in log order.
 
     An entry is identified by index and term. If another leader's entry replaces it, the command's outcome is unknown.
@@ -46,17 +46,17 @@ class Proposals:
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._waiting: dict[int, tuple[int, asyncio.Future[Record], Answer]] = {}
+        self._waiting: dict[int, tuple[int, asyncio.Future[Record], ReplyBuilder]] = {}
 
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def add(self, index: int, term: int, answer: Answer) -> "asyncio.Future[Record]":
+    def add(self, index: int, term: int, answer: ReplyBuilder) -> "asyncio.Future[Record]":
         future: asyncio.Future[Record] = self._loop.create_future()
         self._waiting[index] = term, future, answer
         return future
 
-    def answer(self, applied: Applied) -> None:
+    def answer(self, applied: AppliedCommand) -> None:
         """Complete the future of an applied command, if there is one."""
         found = self._waiting.pop(applied.index, None)
         if found is None:
@@ -85,13 +85,15 @@ class Proposals:
 TICK_S = 0.02  # length of a Raft tick
 # A single-member group needs no heartbeats and only checks for new members and timeouts. At the normal rate, ticks
 # would be four fifths of an idle state actor's work.
-ALONE_TICK_S = 0.2
+SINGLE_MEMBER_TICK_S = 0.2
 DISK_SPACE_POLL_S = 1.0  # while the disk is full; an operator has to free the space, so this is often enough
-HAND_OVER_S = 1.0  # timeout for the leadership transfer before shutdown
-TURN_PROPOSALS = 32  # proposals after which a turn runs early, so that replication overlaps with reading more
-TURN_READIES = 4  # Ready batches handled per turn before yielding to the event loop
+LEADERSHIP_TRANSFER_TIMEOUT_S = 1.0  # timeout for the leadership transfer before shutdown
+MAX_PROPOSALS_PER_ITERATION = (
+    32  # proposals after which a turn runs early, so that replication overlaps with reading more
+)
+MAX_READY_BATCHES_PER_ITERATION = 4  # Ready batches handled per turn before yielding to the event loop
 
-Spawn = Callable[[Coroutine[Any, Any, None], str], "asyncio.Task[None]"]
+TaskSpawner = Callable[[Coroutine[Any, Any, None], str], "asyncio.Task[None]"]
 
 
 class Committer:
@@ -99,13 +101,13 @@ class Committer:
 
     def __init__(
         self,
-        core: Core,
+        core: MemberCore,
         storage: Storage,
-        peers: Peers,
+        peers: PeerTransport,
         *,
         known: list[str],
         snapshot_every_bytes: int,
-        spawn: Spawn,
+        spawn: TaskSpawner,
         fail: Callable[[BaseException], None],
         log: Any,
         clock: Clock,
@@ -115,17 +117,19 @@ class Committer:
         self.storage = storage
         self.alarm: str | None = None  # the reason why writes are rejected
         self.barred: dict[str, str] = {}  # peers that report that this member lost its data, with the reason
-        self.listeners: list[Callable[[Applied], None]] = []  # called for each applied command, before the response
+        self.listeners: list[
+            Callable[[AppliedCommand], None]
+        ] = []  # called for each applied command, before the response
         self.on_lead: list[Callable[[bool], None]] = []  # called when this member gains or loses leadership
         self.on_install: list[Callable[[int], None]] = []  # called with the revision before a snapshot install
-        self.reads = Reads(core, clock)
+        self.reads = LinearizableReads(core, clock)
         self._peers = peers
         self._known = known  # configured members, used while the log names none
         self._feeds: set[str] = set()  # the members whose feeds are read
         self._fail = fail
         self._log = log
         self._clock = clock
-        self._proposals = Proposals()
+        self._proposals = PendingProposals()
         self._lead = False, core.node.term
         self._leader = ""
         self._turn_is_due = False
@@ -140,11 +144,13 @@ class Committer:
         self._loop = asyncio.get_running_loop()
         self._writer = BatchWriter(storage, self._on_stored, clock, metrics)
         self._disk = self._writer.disk
-        self.snapshots = Snapshots(self, peers, self._disk, snapshot_every_bytes, spawn=spawn, log=log, clock=clock)
+        self.snapshots = SnapshotManager(
+            self, peers, self._disk, snapshot_every_bytes, spawn=spawn, log=log, clock=clock
+        )
 
     # Interface for handlers and peers
 
-    def propose(self, command: Command, answer: Answer, *, more_follow: bool = False) -> asyncio.Future[Record]:
+    def propose(self, command: Command, answer: ReplyBuilder, *, more_follow: bool = False) -> asyncio.Future[Record]:
         """Propose a command and return the future of its response.
 
         Raises NOT_LEADER, NO_SPACE, REQUEST_TOO_LARGE, Overloaded or Unavailable. If leadership is lost later, the
@@ -159,7 +165,7 @@ class Committer:
         future = self._proposals.add(index, term, answer)
         self._idle.clear()
         self._proposed += 1
-        if self._proposed >= TURN_PROPOSALS and not more_follow:
+        if self._proposed >= MAX_PROPOSALS_PER_ITERATION and not more_follow:
             self._turn()
         else:
             self.turn_soon()
@@ -223,7 +229,7 @@ class Committer:
             self._break(CannotServe(superseded_message(self.core.node.name, peer)))
             self.storage.supersede(peer)
 
-    def install(self, sender: str, offer: InstallSnapshot, received: Received) -> None:
+    def install(self, sender: str, offer: InstallSnapshot, received: ReceivedSnapshot) -> None:
         """Pass a fully received snapshot to Raft, which ignores it if it is no longer needed."""
         self._writer.received = received
         restored = received.restored
@@ -248,14 +254,14 @@ class Committer:
         """Advance Raft's clock until the committer is closed or fails."""
         while not self._is_broken:
             self.turn_soon()
-            await asyncio.sleep(ALONE_TICK_S if self.core.is_alone else TICK_S)
+            await asyncio.sleep(SINGLE_MEMBER_TICK_S if self.core.is_alone else TICK_S)
             self.core.tick()
             self.reads.tick()
             self.snapshots.tick()
             self._step_down_if_disk_hangs()
-            self._connect_feeds()
+            self._connect_to_peers()
 
-    def _connect_feeds(self) -> None:
+    def _connect_to_peers(self) -> None:
         """Open a Raft message stream from each member.
 
         An outdated log may not name the current members. Until a leader is known, also connect to every peer that has
@@ -264,7 +270,7 @@ class Committer:
         node = self.core.node
         names = set(node.members.votes or self._known)
         if node.recovery is not None:
-            names |= recovering.required(node, node.recovery)
+            names |= recovering.members_that_must_report(node, node.recovery)
         names |= {node.leader} if node.leader else self._peers.subscribers
         if names != self._feeds:
             self._feeds = names
@@ -280,7 +286,7 @@ class Committer:
             return ""
         if not node.awaits_reports:
             return "its log was repaired, and it is fetching the lost entries"
-        missing = ", ".join(recovering.awaited(node, node.recovery))
+        missing = ", ".join(recovering.members_without_report(node, node.recovery))
         return (
             f"its log was repaired, and it cannot vote or replicate until it has contacted {missing}; start these "
             "members"
@@ -320,7 +326,7 @@ class Committer:
         if not core.is_leader or not (successors := core.node.successors()):
             return
         core.node.transfer(successors[0])
-        await self.until(lambda: not core.is_leader, HAND_OVER_S)
+        await self.until(lambda: not core.is_leader, LEADERSHIP_TRANSFER_TIMEOUT_S)
 
     def _step_down_if_disk_hangs(self) -> None:
         """Transfer leadership if the disk hangs.
@@ -344,7 +350,7 @@ class Committer:
             return
         try:
             self._work()
-            self._hand_to_disk()
+            self._start_pending_write()
         except Exception as error:  # noqa: BLE001 - it ends the process, which a callback's exception would not
             self._break(error)
 
@@ -352,7 +358,7 @@ class Committer:
         if self.alarm is not None and self.core.node.is_alone:
             return  # no progress is possible while the disk is full
         self.reads.ask()
-        for _ in range(TURN_READIES):
+        for _ in range(MAX_READY_BATCHES_PER_ITERATION):
             ready = self.core.ready()
             if ready is None:
                 break
@@ -399,7 +405,7 @@ class Committer:
             return
         self._to_store = ready
 
-    def _hand_to_disk(self) -> None:
+    def _start_pending_write(self) -> None:
         """Start the pending disk write.
 
         Call this last in each pass over pending work, so that the disk thread gets the GIL without delay. Any work
@@ -423,14 +429,14 @@ class Committer:
             self._clear_space_alarm()
         self._send(self.core.persisted(ready))
         if ready.snapshot is not None:
-            self._installed()
+            self._on_snapshot_persisted()
         self.snapshots.take_if_due()
         self._turn()
 
-    def _installed(self) -> None:
+    def _on_snapshot_persisted(self) -> None:
         received, self._writer.received = self._writer.received, None
         assert received is not None
-        restored: Restored = received.restored
+        restored: RestoredState = received.restored
         before = self.core.machine.store.revision
         self.core.install(restored)
         self._log.info(
@@ -450,12 +456,12 @@ class Committer:
             self._lead = lead
             return
         if self._lead[0]:
-            self._give_up()
+            self._fail_pending_proposals()
         self._lead = lead
         for listener in self.on_lead:
             listener(lead[0])
 
-    def _give_up(self) -> None:
+    def _fail_pending_proposals(self) -> None:
         self.core.give_up()
         self._proposals.give_up(
             lambda: Unavailable("leadership was lost before the write was committed; it may still be applied")

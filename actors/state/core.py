@@ -2,7 +2,7 @@
 
     index = core.propose(command)          or core.read(context), core.step(sender, message), core.tick()
     ready = core.ready()                   at any time; None when there is nothing to do
-    send ready.messages; persist ready.entries and ready.hard_state, then send core.persisted(ready)
+    send ready.messages; persist ready.entries and ready.hard_state, then send core.mark_persisted(ready)
     core.apply(ready.committed)            yields the outcomes in order
     ready.reads                            may be served once `machine.applied` reaches their index
 
@@ -20,38 +20,38 @@ from kubus.actors.state.raft.node import Node
 from kubus.actors.state.raft.ready import NotLeaderError, Ready, Role, UncommittedLimitError
 from kubus.actors.state.raft.records import Entry, Envelope, Message
 from kubus.actors.state.snapshots import image
-from kubus.actors.state.snapshots.image import Restored
+from kubus.actors.state.snapshots.image import RestoredState
 from kubus.actors.state.state_machine import commands
 from kubus.actors.state.state_machine.commands import Command
-from kubus.actors.state.state_machine.machine import Machine, Outcome
+from kubus.actors.state.state_machine.machine import CommandOutcome, StateMachine
 from kubus.bus.errors import Overloaded
 
 RETRY_AFTER_MS = 50  # about the time of a few syncs
-KEPT_BYTES = 8 << 20  # applied entries retained in memory for followers that lag slightly
-KEPT_ENTRY_BYTES = 256  # memory overhead per entry
-TRIM_BYTES = 2 << 20  # minimum to trim at a time, because trimming moves all remaining entries
+RETAINED_LOG_BYTES = 8 << 20  # applied entries retained in memory for followers that lag slightly
+ENTRY_OVERHEAD_BYTES = 256  # memory overhead per entry
+MIN_TRIM_BYTES = 2 << 20  # minimum to trim at a time, because trimming moves all remaining entries
 
 
-class Applied(msgspec.Struct, frozen=True):
+class AppliedCommand(msgspec.Struct, frozen=True):
     """A command that is committed and applied."""
 
     index: int
     term: int
     command: Command
-    outcome: Outcome
+    outcome: CommandOutcome
 
 
-class Core:
+class MemberCore:
     """The Raft node and state machine of one member."""
 
-    def __init__(self, machine: Machine, node: Node):
+    def __init__(self, machine: StateMachine, node: Node):
         self.machine = machine
         self.node = node
         self.pinned: dict[object, int] = {}  # entries after these indexes stay in memory during a snapshot transfer
         self._commands: dict[int, tuple[int, Command]] = {}  # proposed here and not applied: (term, command)
         log = node.log
         kept = log.between(log.offset, log.applied)
-        self._kept_bytes = sum(len(entry.data) + KEPT_ENTRY_BYTES for entry in kept)
+        self._kept_bytes = sum(len(entry.data) + ENTRY_OVERHEAD_BYTES for entry in kept)
 
     @property
     def is_leader(self) -> bool:
@@ -112,40 +112,40 @@ class Core:
         """Drop the pending commands after losing leadership. The next leader may still commit them."""
         self._commands.clear()
 
-    def apply(self, committed: Iterable[Entry]) -> Iterator[Applied]:
+    def apply(self, committed: Iterable[Entry]) -> Iterator[AppliedCommand]:
         """Apply committed entries lazily and yield each command's outcome. The caller must exhaust the iterator."""
         machine = self.machine
         for entry in committed:
-            self._kept_bytes += len(entry.data) + KEPT_ENTRY_BYTES
+            self._kept_bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
             if not entry.data:
                 machine.skip(entry.index)
                 continue
             term, command = self._commands.pop(entry.index, (0, None))
             if command is None or term != entry.term:
                 command = commands.decode(entry.data)
-            yield Applied(entry.index, entry.term, command, machine.apply(entry.index, command))
+            yield AppliedCommand(entry.index, entry.term, command, machine.apply(entry.index, command))
         self.node.applied(machine.applied)
-        self._trim()
+        self._trim_log()
 
-    def capture(self, cluster_id: str) -> image.Image:
+    def capture(self, cluster_id: str) -> image.StateImage:
         """Return a snapshot image of the applied state."""
         index = self.machine.applied
         term = self.node.log.term(index)
         assert term is not None, f"entry {index} is applied and not in the log"
         return image.capture(self.machine, term, self.node.history.at(index).votes, cluster_id)
 
-    def install(self, restored: Restored) -> None:
+    def install(self, restored: RestoredState) -> None:
         """Replace the state machine's content with a snapshot that has been persisted."""
         self.machine.become(restored.machine)
         self._commands.clear()
         self._kept_bytes = 0
 
-    def _trim(self) -> None:
+    def _trim_log(self) -> None:
         """Drop old applied entries from memory. A follower that still needs them gets a snapshot."""
-        if self._kept_bytes <= TRIM_BYTES:
+        if self._kept_bytes <= MIN_TRIM_BYTES:
             return
-        keep_bytes = 0 if self.node.is_alone else KEPT_BYTES
-        if self._kept_bytes <= keep_bytes + TRIM_BYTES:
+        keep_bytes = 0 if self.node.is_alone else RETAINED_LOG_BYTES
+        if self._kept_bytes <= keep_bytes + MIN_TRIM_BYTES:
             return
         log = self.node.log
         through = min((log.applied, *self.pinned.values()))
@@ -154,7 +154,7 @@ class Core:
         for entry in log.between(log.offset, max(log.offset, through)):
             if self._kept_bytes - freed_bytes <= keep_bytes:
                 break
-            freed_bytes += len(entry.data) + KEPT_ENTRY_BYTES
+            freed_bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
             index = entry.index
         self._kept_bytes -= freed_bytes
         self.node.compact(index)

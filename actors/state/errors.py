@@ -9,12 +9,12 @@ from kubus.actors.state import messages as m
 from kubus.bus.errors import RemoteError
 
 
-def _error(kind: str, message: str, detail: Any = None) -> RemoteError:
+def _remote_error(kind: str, message: str, detail: Any = None) -> RemoteError:
     return RemoteError(message, detail, kind=kind)
 
 
 def compacted(wanted: int, compact_revision: int) -> RemoteError:
-    return _error(
+    return _remote_error(
         m.COMPACTED,
         f"required revision {wanted} has been compacted; the oldest that can be read is {compact_revision}",
         {"compact_revision": compact_revision},
@@ -22,65 +22,73 @@ def compacted(wanted: int, compact_revision: int) -> RemoteError:
 
 
 def future_revision(wanted: int, revision: int) -> RemoteError:
-    return _error(m.FUTURE_REVISION, f"required revision {wanted} is a future revision; the store is at {revision}")
+    return _remote_error(
+        m.FUTURE_REVISION, f"required revision {wanted} is a future revision; the store is at {revision}"
+    )
 
 
 def key_not_found(key: bytes) -> RemoteError:
-    return _error(m.KEY_NOT_FOUND, f"key not found: {key!r}")
+    return _remote_error(m.KEY_NOT_FOUND, f"key not found: {key!r}")
 
 
 def lease_not_found(lease: int) -> RemoteError:
-    return _error(m.LEASE_NOT_FOUND, f"requested lease {lease} not found")
+    return _remote_error(m.LEASE_NOT_FOUND, f"requested lease {lease} not found")
 
 
 def lease_exists(lease: int) -> RemoteError:
-    return _error(m.LEASE_EXISTS, f"lease {lease} already exists")
+    return _remote_error(m.LEASE_EXISTS, f"lease {lease} already exists")
 
 
 def too_many_operations(count: int) -> RemoteError:
-    return _error(m.TOO_MANY_OPERATIONS, f"too many operations in txn request: {count}, at most {m.MAX_TXN_OPERATIONS}")
+    return _remote_error(
+        m.TOO_MANY_OPERATIONS, f"too many operations in txn request: {count}, at most {m.MAX_TXN_OPERATIONS}"
+    )
 
 
 def request_too_large(size_bytes: int) -> RemoteError:
-    return _error(m.REQUEST_TOO_LARGE, f"request is too large: {size_bytes} bytes, at most {m.MAX_REQUEST_BYTES}")
+    return _remote_error(
+        m.REQUEST_TOO_LARGE, f"request is too large: {size_bytes} bytes, at most {m.MAX_REQUEST_BYTES}"
+    )
 
 
 def reply_too_large(what: str, most_bytes: int) -> RemoteError:
-    return _error(
+    return _remote_error(
         m.REQUEST_TOO_LARGE,
         f"the response is too large: {what} exceed {most_bytes} bytes; request a smaller range or set a limit",
     )
 
 
 def duplicate_key(key: bytes) -> RemoteError:
-    return _error(m.DUPLICATE_KEY, f"duplicate key given in txn request: {key!r} is written twice")
+    return _remote_error(m.DUPLICATE_KEY, f"duplicate key given in txn request: {key!r} is written twice")
 
 
 def no_space(reason: str) -> RemoteError:
-    return _error(m.NO_SPACE, f"no space: writes are rejected until space is available ({reason})")
+    return _remote_error(m.NO_SPACE, f"no space: writes are rejected until space is available ({reason})")
 
 
 def not_leader(leader: str) -> RemoteError:
-    return _error(m.NOT_LEADER, f"not the leader; the leader is {leader or 'currently unknown'}", {"leader": leader})
+    return _remote_error(
+        m.NOT_LEADER, f"not the leader; the leader is {leader or 'currently unknown'}", {"leader": leader}
+    )
 
 
 def unknown_outcome() -> RemoteError:
-    return _error(
+    return _remote_error(
         m.UNKNOWN_OUTCOME,
         "the retry was rejected: the original request may have been applied, but its result is no longer cached",
     )
 
 
 def wrong_cluster(found: str, own: str) -> RemoteError:
-    return _error(m.WRONG_CLUSTER, f"cluster ID mismatch: this member belongs to {own}, not to {found}")
+    return _remote_error(m.WRONG_CLUSTER, f"cluster ID mismatch: this member belongs to {own}, not to {found}")
 
 
 def superseded() -> RemoteError:
-    return _error(m.SUPERSEDED, "the caller belongs to a Raft group that was replaced by a cluster reset")
+    return _remote_error(m.SUPERSEDED, "the caller belongs to a Raft group that was replaced by a cluster reset")
 
 
 def lost_data(name: str) -> RemoteError:
-    return _error(
+    return _remote_error(
         m.LOST_DATA,
         f"{name} has lost its data: its data directory is not the one that the other members recorded, so it cannot "
         f"vote or lead. Restore its original directory, or run `kubus member remove {name}`, then `kubus member add "
@@ -89,12 +97,12 @@ def lost_data(name: str) -> RemoteError:
 
 
 def member_not_found(name: str) -> RemoteError:
-    return _error(m.MEMBER_NOT_FOUND, f"member not found: {name}")
+    return _remote_error(m.MEMBER_NOT_FOUND, f"member not found: {name}")
 
 
 def unhealthy(message: str) -> RemoteError:
-    return _error(m.UNHEALTHY, message)
+    return _remote_error(m.UNHEALTHY, message)
 
 
 def invalid(message: str) -> RemoteError:
-    return _error(m.INVALID, message)
+    return _remote_error(m.INVALID, message)

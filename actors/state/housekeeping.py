@@ -8,18 +8,20 @@ import asyncio
 from collections import deque
 from typing import Any
 
-from kubus.actors.state.core import Applied
+from kubus.actors.state.core import AppliedCommand
 from kubus.actors.state.messages import LEASE_NOT_FOUND
-from kubus.actors.state.mvcc.history import PRUNE_CHANGES
-from kubus.actors.state.service import Service
+from kubus.actors.state.mvcc.history import PRUNE_BATCH_SIZE
+from kubus.actors.state.service import DatastoreService
 from kubus.actors.state.state_machine.commands import CompactCommand, RevokeCommand
 from kubus.bus.errors import BusError, RemoteError
 from kubus.bus.record import Empty
 from kubus.runtime.clock import Clock
 
-CROWDED_BYTES = 256 << 20  # above this size of superseded versions, only the last CROWDED_KEEP_S are retained
-CROWDED_KEEP_S = 30.0  # longer than the lag of a healthy reader
-FULL_BYTES = 2 * CROWDED_BYTES  # above this size, no history is retained
+HISTORY_SOFT_LIMIT_BYTES = (
+    256 << 20
+)  # above this size of superseded versions, only the last SHORT_HISTORY_RETENTION_S are retained
+SHORT_HISTORY_RETENTION_S = 30.0  # longer than the lag of a healthy reader
+HISTORY_HARD_LIMIT_BYTES = 2 * HISTORY_SOFT_LIMIT_BYTES  # above this size, no history is retained
 
 
 class Compactor:
@@ -36,10 +38,12 @@ class Compactor:
         self._seen: deque[tuple[float, int]] = deque([(now_s, revision)])
 
     def tick(self, now_s: float, revision: int, compact_revision: int, superseded_bytes: int) -> int | None:
-        """Return the revision to compact to, or None. Call it regularly, more often than CROWDED_KEEP_S."""
+        """Return the revision to compact to, or None. Call it regularly, more often than SHORT_HISTORY_RETENTION_S."""
         self._seen.append((now_s, revision))
-        if superseded_bytes > CROWDED_BYTES:
-            keep_s = 0.0 if superseded_bytes > FULL_BYTES else min(CROWDED_KEEP_S, self._interval_s)
+        if superseded_bytes > HISTORY_SOFT_LIMIT_BYTES:
+            keep_s = (
+                0.0 if superseded_bytes > HISTORY_HARD_LIMIT_BYTES else min(SHORT_HISTORY_RETENTION_S, self._interval_s)
+            )
         elif now_s >= self._next_s:
             keep_s = self._interval_s
             self._next_s = now_s + self._interval_s
@@ -52,14 +56,14 @@ class Compactor:
 
 
 LEASE_TICK_S = 0.5  # maximum delay of a lease expiry, as in etcd
-MAX_REVOKES = 500  # revocations proposed at a time, so that other writes are not starved
+MAX_CONCURRENT_REVOCATIONS = 500  # revocations proposed at a time, so that other writes are not starved
 COMPACTION_TICK_S = 1.0  # interval between checks for a due compaction
 
 
 class Housekeeping:
     """The background loops of one member. Each runs until it is cancelled."""
 
-    def __init__(self, service: Service, clock: Clock, log: Any):
+    def __init__(self, service: DatastoreService, clock: Clock, log: Any):
         self._service = service
         self._store = service.store
         self._committer = service.committer
@@ -68,7 +72,7 @@ class Housekeeping:
         self._compacted = asyncio.Event()
         self._compacted.set()  # a compaction before the restart may have left something to free
 
-    def on_applied(self, applied: Applied) -> None:
+    def on_applied(self, applied: AppliedCommand) -> None:
         if isinstance(applied.command, CompactCommand):
             self._compacted.set()
 
@@ -79,10 +83,12 @@ class Housekeeping:
             if not self._committer.core.is_leader:
                 continue
             expired = self._service.lessor.expired(self._clock.monotonic())
-            for position in range(0, len(expired), MAX_REVOKES):
-                await asyncio.gather(*map(self._end_lease, expired[position : position + MAX_REVOKES]))
+            for position in range(0, len(expired), MAX_CONCURRENT_REVOCATIONS):
+                await asyncio.gather(
+                    *map(self._revoke_lease, expired[position : position + MAX_CONCURRENT_REVOCATIONS])
+                )
 
-    async def _end_lease(self, lease: int) -> None:
+    async def _revoke_lease(self, lease: int) -> None:
         try:
             await self._committer.propose(RevokeCommand(lease), lambda outcome: Empty())
         except BusError as error:
@@ -114,6 +120,6 @@ class Housekeeping:
         while True:
             await self._compacted.wait()
             self._compacted.clear()
-            if self._store.history.prune(PRUNE_CHANGES):
+            if self._store.history.prune(PRUNE_BATCH_SIZE):
                 self._compacted.set()
                 await asyncio.sleep(0)

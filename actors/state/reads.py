@@ -9,34 +9,34 @@ import asyncio
 import itertools
 from dataclasses import dataclass
 
-from kubus.actors.state.core import Core
+from kubus.actors.state.core import MemberCore
 from kubus.bus.errors import Unavailable
 from kubus.runtime.clock import Clock
 
 RETRY_S = 0.3  # retry interval: longer than a heartbeat round, shorter than an election
 READ_TIMEOUT_S = 1.5  # longer than an election takes if a quorum is available
-Waiting = list["asyncio.Future[None]"]
+ReadFutures = list["asyncio.Future[None]"]
 
 
 @dataclass(slots=True)
 class _ReadBatch:
-    waiting: Waiting
+    waiting: ReadFutures
     since_s: float  # arrival time of the first read
     asked_s: float = 0.0
 
 
-class Reads:
+class LinearizableReads:
     """The pending linearizable reads of one member."""
 
-    def __init__(self, core: Core, clock: Clock):
+    def __init__(self, core: MemberCore, clock: Clock):
         self._core = core
         self._clock = clock
         self._loop = asyncio.get_running_loop()
         self._contexts = itertools.count(1)
-        self._new: Waiting = []
+        self._new: ReadFutures = []
         self._unasked: list[_ReadBatch] = []
         self._asked: dict[int, _ReadBatch] = {}
-        self._applying: list[tuple[int, Waiting]] = []  # (read index, futures), unordered
+        self._applying: list[tuple[int, ReadFutures]] = []  # (read index, futures), unordered
 
     def wait(self) -> "asyncio.Future[None]":
         """Return a future that completes when a read that starts now can be served."""
@@ -63,7 +63,7 @@ class Reads:
         again, self._unasked = self._unasked, []
         for batch in again:
             if now_s - batch.since_s > READ_TIMEOUT_S:
-                _fail(batch.waiting)
+                _fail_with_no_leader(batch.waiting)
             else:
                 self._ask(batch)
 
@@ -100,7 +100,7 @@ class Reads:
         self._core.read(context)
 
 
-def _fail(waiting: Waiting) -> None:
+def _fail_with_no_leader(waiting: ReadFutures) -> None:
     for future in waiting:
         if not future.done():
             future.set_exception(Unavailable("the datastore currently has no leader"))

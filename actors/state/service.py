@@ -12,12 +12,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from kubus.actors.state import errors
 from kubus.actors.state import messages as m
 from kubus.actors.state.committer import Committer
-from kubus.actors.state.core import Applied
+from kubus.actors.state.core import AppliedCommand
 from kubus.actors.state.mvcc import lease, txn
 from kubus.actors.state.mvcc.store import Store
 from kubus.actors.state.mvcc.watch import WatchHub, event_bytes
 from kubus.actors.state.state_machine.commands import CompactCommand, GrantCommand, RevokeCommand, TxnCommand
-from kubus.actors.state.state_machine.machine import Outcome
+from kubus.actors.state.state_machine.machine import CommandOutcome
 from kubus.actors.state.wal.frames import FORMAT_VERSION
 from kubus.bus.errors import BusError, Unavailable, to_wire
 from kubus.bus.record import Record
@@ -25,12 +25,12 @@ from kubus.bus.server import Context, Server
 from kubus.runtime.clock import Clock
 
 MAX_REPLY_BYTES = 48 << 20  # keys and values per reply, because bus frames are limited to 64 MiB
-MAX_LIVE_BYTES = 2 << 30  # etcd's default quota for keys and values; above it, puts are rejected
-Answer = Record | Awaitable[Record]
-QUOTA_ALARM = f"the keys and values exceed {MAX_LIVE_BYTES} bytes"
+STORAGE_QUOTA_BYTES = 2 << 30  # etcd's default quota for keys and values; above it, puts are rejected
+ReplyOrAwaitable = Record | Awaitable[Record]
+QUOTA_ALARM = f"the keys and values exceed {STORAGE_QUOTA_BYTES} bytes"
 
 
-class Service:
+class DatastoreService:
     """The request handlers for one member's store."""
 
     def __init__(self, member: str, committer: Committer, clock: Clock):
@@ -67,7 +67,7 @@ class Service:
         self.hub.resume(revision)
         self.lessor.renew_all(self.store.leases.items(), self._clock.monotonic())
 
-    def on_applied(self, applied: Applied) -> None:
+    def on_applied(self, applied: AppliedCommand) -> None:
         """Notify watchers of an applied command's changes, and start or stop lease timers."""
         outcome = applied.outcome
         if outcome.changes:
@@ -83,74 +83,78 @@ class Service:
         found = [] if self.committer.alarm is None else [f"NOSPACE: {self.committer.alarm}"]
         found += [f"LOSTDATA: {reason}" for reason in list(self.committer.barred.values())[:1]]
         found += [f"RECOVERING: {reason}" for reason in (self.committer.recovery_alarm,) if reason]
-        return [*found, f"NOSPACE: {QUOTA_ALARM}"] if self.store.live_bytes > MAX_LIVE_BYTES else found
+        return [*found, f"NOSPACE: {QUOTA_ALARM}"] if self.store.live_bytes > STORAGE_QUOTA_BYTES else found
 
     # Keys
 
-    def range(self, request: m.RangeRequest, context: Context) -> Answer:
+    def range(self, request: m.RangeRequest, context: Context) -> ReplyOrAwaitable:
         txn.check_range(request.range)
         if request.serializable:
             return self._range(request.range)
-        return self._when_current(lambda: self._range(request.range))
+        return self._read_linearizably(lambda: self._range(request.range))
 
     def _range(self, wanted: m.Range) -> Record:
         result = self.store.range(wanted)
-        _check_reply(result.kvs)
+        _check_reply_size(result.kvs)
         return m.RangeReply(self.store.revision, result)
 
-    def txn(self, request: m.TxnRequest, context: Context) -> Answer:
+    def txn(self, request: m.TxnRequest, context: Context) -> ReplyOrAwaitable:
         return self._txn(request.txn, context.message_id, request.repeats_since)
 
-    def txns(self, request: m.TxnsRequest, context: Context) -> Answer:
+    def txns(self, request: m.TxnsRequest, context: Context) -> ReplyOrAwaitable:
         self._require_leader()  # otherwise each transaction would be rejected and retried separately
         if len(request.txns) == 1 and not txn.is_read_only(request.txns[0]):
             txn.check(request.txns[0])
-            return self._write(request.txns[0], m.id_among(context.message_id, 0), self._reply_of_one)
-        answers: list[Answer | BusError] = []
+            return self._write(
+                request.txns[0], m.batch_item_message_id(context.message_id, 0), self._single_txn_batch_reply
+            )
+        answers: list[ReplyOrAwaitable | BusError] = []
         last = len(request.txns) - 1
         for number, wanted in enumerate(request.txns):
             try:
-                message_id = m.id_among(context.message_id, number)
+                message_id = m.batch_item_message_id(context.message_id, number)
                 answers.append(self._txn(wanted, message_id, more_follow=number < last))
             except BusError as error:
                 answers.append(error)
         return self._all(answers)
 
-    async def _all(self, answers: "list[Answer | BusError]") -> Record:
+    async def _all(self, answers: "list[ReplyOrAwaitable | BusError]") -> Record:
         """Wait for all transactions of a batch and return their outcomes."""
-        return m.TxnsReply(await outcomes_of(answers), self.store.revision)
+        return m.TxnsReply(await batch_outcomes(answers), self.store.revision)
 
-    def _txn(self, wanted: m.Txn, message_id: str, repeats_since: int = -1, *, more_follow: bool = False) -> Answer:
+    def _txn(
+        self, wanted: m.Txn, message_id: str, repeats_since: int = -1, *, more_follow: bool = False
+    ) -> ReplyOrAwaitable:
         txn.check(wanted)
         if txn.is_read_only(wanted):
-            return self._when_current(lambda: self._read_txn(wanted))
+            return self._read_linearizably(lambda: self._read_txn(wanted))
         return self._write(wanted, message_id, _txn_reply, repeats_since, more_follow=more_follow)
 
     def _write(
         self,
         wanted: m.Txn,
         message_id: str,
-        reply: Callable[[Outcome], Record],
+        reply: Callable[[CommandOutcome], Record],
         repeats_since: int = -1,
         *,
         more_follow: bool = False,
     ) -> "asyncio.Future[Record]":
-        if self.store.live_bytes > MAX_LIVE_BYTES and txn.has_put(wanted):
+        if self.store.live_bytes > STORAGE_QUOTA_BYTES and txn.has_put(wanted):
             raise errors.no_space(QUOTA_ALARM)
         command = TxnCommand(wanted, message_id, repeats_since)
         return self.committer.propose(command, reply, more_follow=more_follow)
 
-    def _reply_of_one(self, outcome: Outcome) -> Record:
+    def _single_txn_batch_reply(self, outcome: CommandOutcome) -> Record:
         """Build the reply to a batch with one transaction. If that transaction fails, the whole request fails."""
         return m.TxnsReply([m.TxnOutcome(_txn_reply(outcome))], self.store.revision)
 
     def _read_txn(self, wanted: m.Txn) -> Record:
         result = txn.run(self.store, wanted)
-        _check_reply(_read_by(result))
+        _check_reply_size(_key_values_in_result(result))
         return m.TxnReply(self.store.revision, result)
 
-    def revision(self, request: m.RevisionRequest, context: Context) -> Answer:
-        return self._when_current(self._revision_reply)
+    def revision(self, request: m.RevisionRequest, context: Context) -> ReplyOrAwaitable:
+        return self._read_linearizably(self._revision_reply)
 
     def compact(self, request: m.CompactRequest, context: Context) -> "asyncio.Future[Record]":
         return self.committer.propose(CompactCommand(request.revision), lambda outcome: self._revision_reply())
@@ -167,10 +171,10 @@ class Service:
         try:
             awake = asyncio.Event()
             watcher.wake = awake.set
-            yield m.WatchBatch(_seen_at_start(request.start_revision, self.store.revision), [])
+            yield m.WatchBatch(_initial_watch_revision(request.start_revision, self.store.revision), [])
             while True:
                 if (batch := watcher.take()) is not None:
-                    _check_batch(batch)
+                    _check_watch_batch_size(batch)
                     if batch.events:
                         yield batch
                     await asyncio.sleep(0)  # yield to other tasks while a watcher catches up
@@ -192,9 +196,9 @@ class Service:
         return self.committer.propose(command, lambda outcome: m.LeaseReply(command.lease, command.ttl_s,
                                                                              command.ttl_s))  # fmt: skip
 
-    def lease_keep_alive(self, request: m.LeaseKeepAliveRequest, context: Context) -> Answer:
+    def lease_keep_alive(self, request: m.LeaseKeepAliveRequest, context: Context) -> ReplyOrAwaitable:
         self._require_leader()
-        return self._when_current(lambda: self._keep_alive(request.lease))
+        return self._read_linearizably(lambda: self._keep_alive(request.lease))
 
     def _keep_alive(self, lease_id: int) -> Record:
         self._require_leader()
@@ -207,9 +211,9 @@ class Service:
         self.store.leases.ttl_s(request.lease)  # rejects an unknown lease without a log entry
         return self.committer.propose(RevokeCommand(request.lease), lambda outcome: self._revision_reply())
 
-    def lease_time_to_live(self, request: m.LeaseTimeToLiveRequest, context: Context) -> Answer:
+    def lease_time_to_live(self, request: m.LeaseTimeToLiveRequest, context: Context) -> ReplyOrAwaitable:
         self._require_leader()
-        return self._when_current(lambda: self._time_to_live(request))
+        return self._read_linearizably(lambda: self._time_to_live(request))
 
     def _time_to_live(self, request: m.LeaseTimeToLiveRequest) -> Record:
         self._require_leader()
@@ -219,8 +223,8 @@ class Service:
         keys = self.store.leases.keys(request.lease) if request.keys else []
         return m.LeaseReply(request.lease, int(left_s), self.store.leases.ttl_s(request.lease), keys)
 
-    def lease_list(self, request: m.LeaseListRequest, context: Context) -> Answer:
-        return self._when_current(lambda: m.LeaseListReply(self.lessor.by_end(self.store.leases.ids())))
+    def lease_list(self, request: m.LeaseListRequest, context: Context) -> ReplyOrAwaitable:
+        return self._read_linearizably(lambda: m.LeaseListReply(self.lessor.by_end(self.store.leases.ids())))
 
     # The member
 
@@ -252,16 +256,16 @@ class Service:
         if not self.committer.core.is_leader:
             raise errors.not_leader(self.committer.core.leader)
 
-    def _when_current(self, read: Callable[[], Record]) -> Answer:
+    def _read_linearizably(self, read: Callable[[], Record]) -> ReplyOrAwaitable:
         """Run `read` linearizably. Return its result, or an awaitable if the read index is needed first."""
         current = self.committer.barrier()
-        return read() if current is None else _after(current, read)
+        return read() if current is None else _read_after_barrier(current, read)
 
     def _revision_reply(self) -> Record:
         return m.RevisionReply(self.store.revision, self.store.compact_revision)
 
 
-async def outcomes_of(answers: "list[Answer | BusError]") -> list[m.TxnOutcome]:
+async def batch_outcomes(answers: "list[ReplyOrAwaitable | BusError]") -> list[m.TxnOutcome]:
     """Return the outcome of each transaction in a batch.
 
     Results beyond the reply size limit are reported as Unavailable. The client can retry them individually by ID.
@@ -274,7 +278,7 @@ async def outcomes_of(answers: "list[Answer | BusError]") -> list[m.TxnOutcome]:
                 raise answer
             reply = answer if isinstance(answer, Record) else await answer
             assert isinstance(reply, m.TxnReply), "the results of the transaction"
-            size_bytes += sum(len(kv.key) + len(kv.value) for kv in _read_by(reply.result))
+            size_bytes += sum(len(kv.key) + len(kv.value) for kv in _key_values_in_result(reply.result))
             if size_bytes > MAX_REPLY_BYTES:
                 raise Unavailable("the combined responses are too large for one message")
             outcomes.append(m.TxnOutcome(reply))
@@ -283,7 +287,7 @@ async def outcomes_of(answers: "list[Answer | BusError]") -> list[m.TxnOutcome]:
     return outcomes
 
 
-async def _after(current: "asyncio.Future[None]", read: Callable[[], Record]) -> Record:
+async def _read_after_barrier(current: "asyncio.Future[None]", read: Callable[[], Record]) -> Record:
     await current
     return read()
 
@@ -293,12 +297,12 @@ def _derive_lease_id(message_id: str) -> int:
     return int.from_bytes(hashlib.blake2b(message_id.encode(), digest_size=8).digest()) >> 1 or 1
 
 
-def _txn_reply(outcome: Outcome) -> m.TxnReply:
+def _txn_reply(outcome: CommandOutcome) -> m.TxnReply:
     assert isinstance(outcome.result, m.TxnResult), "a rejected transaction has no result to reply with"
     return m.TxnReply(outcome.revision, outcome.result)
 
 
-def _seen_at_start(start_revision: int, revision: int) -> int:
+def _initial_watch_revision(start_revision: int, revision: int) -> int:
     """Return the revision up to which a new watch has no events to deliver."""
     return min(start_revision - 1, revision) if start_revision else revision
 
@@ -316,7 +320,7 @@ async def _wait_for_event(event: asyncio.Event, timeout_s: float | None) -> bool
     return True
 
 
-def _check_reply(kvs: Sequence[m.KeyValue]) -> None:
+def _check_reply_size(kvs: Sequence[m.KeyValue]) -> None:
     """Reject a reply that is too large for the bus, because sending it would break the connection."""
     if len(kvs) * m.MAX_REQUEST_BYTES <= MAX_REPLY_BYTES:
         return
@@ -324,18 +328,18 @@ def _check_reply(kvs: Sequence[m.KeyValue]) -> None:
         raise errors.reply_too_large(f"{len(kvs)} keys with their values", MAX_REPLY_BYTES)
 
 
-def _check_batch(batch: m.WatchBatch) -> None:
+def _check_watch_batch_size(batch: m.WatchBatch) -> None:
     """Reject a watch batch that is too large for one bus frame. The client must then relist."""
     if sum(map(event_bytes, batch.events)) > MAX_REPLY_BYTES:
         raise errors.reply_too_large(f"the changes of revision {batch.revision}", MAX_REPLY_BYTES)
 
 
-def _read_by(result: m.TxnResult) -> list[m.KeyValue]:
+def _key_values_in_result(result: m.TxnResult) -> list[m.KeyValue]:
     """Return the key-value pairs that a transaction read."""
     kvs: list[m.KeyValue] = []
     for each in result.responses:
         if isinstance(each, m.RangeResult):
             kvs += each.kvs
         elif isinstance(each, m.TxnResult):
-            kvs += _read_by(each)
+            kvs += _key_values_in_result(each)
     return kvs

@@ -6,7 +6,7 @@ the target adds valid checksums.
 
 from kubus.actors.state.messages import Compare, DeleteRange, Put, Range, Txn
 from kubus.actors.state.state_machine.commands import Command, CompactCommand, GrantCommand, RevokeCommand, TxnCommand
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.wal import frames
 
 SEPARATOR = b"<|>"
@@ -22,8 +22,8 @@ COMMANDS: list[Command] = [
 ]
 
 
-def sample_machine() -> Machine:
-    machine = Machine()
+def sample_machine() -> StateMachine:
+    machine = StateMachine()
     for index, command in enumerate(COMMANDS, 1):
         machine.apply(index, command)
     return machine
@@ -31,8 +31,8 @@ def sample_machine() -> Machine:
 
 def framed(magic: bytes, payloads: list[bytes]) -> bytes:
     packed = (frames.pack_frame(SALT, sequence, payload) for sequence, payload in enumerate(payloads, 1))
-    return frames.Head(magic, SALT, 1).pack() + b"".join(packed)
+    return frames.FileHeader(magic, SALT, 1).pack() + b"".join(packed)
 
 
 def payloads_of(file: bytes, magic: bytes) -> list[bytes]:
-    return frames.scan(file, frames.parse_head(file, magic)).frames
+    return frames.scan(file, frames.parse_header(file, magic)).frames

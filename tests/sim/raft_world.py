@@ -11,7 +11,7 @@ import itertools
 import random
 from dataclasses import dataclass, field, replace
 
-from kubus.actors.state.raft.entries import Entries
+from kubus.actors.state.raft.entries import RaftLog
 from kubus.actors.state.raft.members import Members, MembershipChangeError
 from kubus.actors.state.raft.node import Node, Timing
 from kubus.actors.state.raft.ready import NotLeaderError, Ready, Role, UncommittedLimitError
@@ -307,7 +307,7 @@ class World:
 
     def revive(self, member: Member) -> None:
         disk = member.disk
-        entries = Entries(disk.offset, disk.offset_term, disk.entries)
+        entries = RaftLog(disk.offset, disk.offset_term, disk.entries)
         member.applied = list(disk.snapshot_state)
         member.node = Node(
             member.name,

@@ -7,14 +7,14 @@ must match the model's, and so must the visible state after each recovery and sn
 import random
 from dataclasses import dataclass, field
 
-from kubus.actors.state.core import Core
+from kubus.actors.state.core import MemberCore
 from kubus.actors.state.group.group import Group
 from kubus.actors.state.messages import Compare, DeleteRange, Put, Range, Txn
 from kubus.actors.state.raft.node import Node, Timing
 from kubus.actors.state.raft.ready import Ready
 from kubus.actors.state.raft.records import Entry, Envelope, InstallSnapshot
 from kubus.actors.state.snapshots import image, snapshot
-from kubus.actors.state.snapshots.image import Restored
+from kubus.actors.state.snapshots.image import RestoredState
 from kubus.actors.state.state_machine.commands import (
     Command,
     CompactCommand,
@@ -23,9 +23,9 @@ from kubus.actors.state.state_machine.commands import (
     TxnCommand,
     decode,
 )
-from kubus.actors.state.state_machine.machine import Machine, Outcome
+from kubus.actors.state.state_machine.machine import CommandOutcome, StateMachine
 from kubus.actors.state.wal.data_dir import Storage
-from kubus.actors.state.wal.simulated_disk import Crashed, SimulatedDisk
+from kubus.actors.state.wal.simulated_disk import SimulatedCrash, SimulatedDisk
 from kubus.bus.errors import RemoteError
 from tests.sim.raft_world import Member, World
 
@@ -38,11 +38,11 @@ REPEATS = 0.1  # of commands repeat an earlier request
 class StateMember(Member):
     group: Group = field(default_factory=Group.joining)
     storage: Storage | None = None
-    core: Core | None = None
-    incoming: tuple[Restored, int] | None = None  # a snapshot that Raft has taken and that is being stored
+    core: MemberCore | None = None
+    incoming: tuple[RestoredState, int] | None = None  # a snapshot that Raft has taken and that is being stored
 
 
-def seen_by_readers(machine: Machine) -> tuple[object, ...]:
+def seen_by_readers(machine: StateMachine) -> tuple[object, ...]:
     """Return the state of a state machine that clients can observe."""
     store = machine.store
     first = max(1, store.compact_revision)
@@ -54,7 +54,7 @@ def seen_by_readers(machine: Machine) -> tuple[object, ...]:
     return machine.applied, store.revision, store.compact_revision, everything, changes, leases, answers
 
 
-def comparable(outcome: Outcome) -> tuple[object, ...]:
+def comparable(outcome: CommandOutcome) -> tuple[object, ...]:
     result = outcome.result
     return result.kind if isinstance(result, RemoteError) else result, outcome.revision, outcome.changes
 
@@ -63,7 +63,7 @@ class StateWorld(World):
     """A Raft simulation whose members are StateMembers."""
 
     def __init__(self, seed: int, size: int = 3, faults=None):
-        self.model = Machine()
+        self.model = StateMachine()
         self.outcomes: list[tuple[object, ...] | None] = []  # of each entry of the one true log
         self.requests = [f"r{number}" for number in range(1, 5)]
         self.recoveries = self.installs = self.torn = 0
@@ -86,7 +86,7 @@ class StateWorld(World):
             randomness=random.Random(self.random.random()),
             timing=Timing(election=10, heartbeat=2),
         )
-        member.storage, member.node, member.core = storage, node, Core(recovered.machine, node)
+        member.storage, member.node, member.core = storage, node, MemberCore(recovered.machine, node)
         log = recovered.entries
         for entry in log.between(log.offset, recovered.machine.applied):
             self.learn(member, entry)
@@ -100,7 +100,7 @@ class StateWorld(World):
             member.disk.crash_after = self.random.randrange(0, 12)
             try:
                 self.store(member, member.writing)
-            except Crashed:
+            except SimulatedCrash:
                 self.torn += 1
         member.disk.restart()
         member.node = member.core = member.storage = member.writing = member.incoming = None
@@ -156,11 +156,11 @@ class StateWorld(World):
         member.write_done_at = self.step_count + self.random.randrange(0, 8)
         if ready.snapshot is not None:
             chunks = self.arrived.pop((member.name, ready.snapshot.index, ready.snapshot.last_term))
-            writer = snapshot.Writer(member.disk, snapshot.INCOMING)
+            writer = snapshot.SnapshotWriter(member.disk, snapshot.INCOMING_FILE_NAME)
             for chunk in chunks:
                 writer.write(chunk)
             size_bytes = writer.finish()
-            member.incoming = image.restore(snapshot.read(member.disk, snapshot.INCOMING)), size_bytes
+            member.incoming = image.restore(snapshot.read(member.disk, snapshot.INCOMING_FILE_NAME)), size_bytes
 
     def store(self, member, ready: Ready):
         if ready.snapshot is not None:
@@ -208,7 +208,7 @@ class StateWorld(World):
 
     def check_machine(self, member):
         """Check that this member's visible state matches the committed log."""
-        model = Machine()
+        model = StateMachine()
         for entry in self.committed[: member.core.machine.applied]:
             model.apply(entry.index, decode(entry.data)) if entry.data else model.skip(entry.index)
         assert seen_by_readers(member.core.machine) == seen_by_readers(model), f"{member.name} holds something else"

@@ -9,7 +9,7 @@ import dataclasses
 import pytest
 
 from kubus.actors.state.raft import electing, following, leading
-from kubus.actors.state.raft.entries import Entries
+from kubus.actors.state.raft.entries import RaftLog
 from kubus.actors.state.raft.node import Node
 from kubus.actors.state.raft.records import AppendEntriesResponse, RequestVoteResponse
 from tests.sim.raft_runs import CRASHING, lived_through
@@ -26,11 +26,11 @@ def vote_for_everybody(monkeypatch):
         term = request.term if request.pre else node.term
         node.send_when_persisted(sender, RequestVoteResponse(term, True, pre=request.pre))
 
-    monkeypatch.setattr(electing, "on_request", on_request)
+    monkeypatch.setattr(electing, "on_vote_request", on_request)
 
 
 def vote_whatever_the_log_holds(monkeypatch):
-    monkeypatch.setattr(Entries, "may_follow", lambda self, last_index, last_term: True)
+    monkeypatch.setattr(RaftLog, "may_follow", lambda self, last_index, last_term: True)
 
 
 def promise_before_it_is_on_disk(monkeypatch):
@@ -54,7 +54,7 @@ def commit_without_a_majority(monkeypatch):
         if index > node.log.commit and node.log.term(index) == node.term:
             node.log.commit_to(index)
 
-    monkeypatch.setattr(leading, "_commit", commit)
+    monkeypatch.setattr(leading, "_advance_commit_index", commit)
 
 
 def append_without_looking_at_what_came_before(monkeypatch):
@@ -81,13 +81,13 @@ def read_without_asking_whether_it_still_leads(monkeypatch):
 
 def read_before_an_entry_of_its_own_is_committed(monkeypatch):
     """Let a new leader serve reads before it knows the commit index (section 6.4 of the Raft thesis)."""
-    begin = leading.begin
+    begin = leading.start_leader_term
 
     def hasty(node):
         begin(node)
         node.leading.first_index = 0
 
-    monkeypatch.setattr(leading, "begin", hasty)
+    monkeypatch.setattr(leading, "start_leader_term", hasty)
 
 
 def acknowledge_a_beat_for_more_than_is_on_disk(monkeypatch):

@@ -15,5 +15,5 @@ SEEDS_OFFSET = 100_000  # other worlds than those of the gentler faults
 @pytest.mark.parametrize("first", seeds("0:600", SEEDS_A_TEST))
 def test_invariants_hold_when_members_crash_after_acknowledging(first, monkeypatch):
     for seed in range(first, first + SEEDS_A_TEST):
-        monkeypatch.setattr(leading, "MESSAGE_BYTES", (1, 1 << 20)[seed // 2 % 2])
+        monkeypatch.setattr(leading, "MAX_MESSAGE_BYTES", (1, 1 << 20)[seed // 2 % 2])
         lived_through(SEEDS_OFFSET + seed, CRASHING, size=(3, 5)[seed % 2])

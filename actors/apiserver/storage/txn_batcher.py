@@ -10,7 +10,7 @@ import asyncio
 import functools
 from collections.abc import Awaitable, Callable
 
-from kubus.actors.state.messages import NOT_LEADER, Put, Txn, TxnReply, TxnsReply, id_among
+from kubus.actors.state.messages import NOT_LEADER, Put, Txn, TxnReply, TxnsReply, batch_item_message_id
 from kubus.bus import BusError, DeadlineExceeded, Overloaded, ProtocolViolation, RemoteError, Unavailable
 from kubus.bus.errors import from_wire
 from kubus.bus.frames import new_id
@@ -86,12 +86,14 @@ class TxnBatcher:
         if reply is None:
             error = error or from_wire(*NO_REPLY)
             for number, (txn, waiter) in enumerate(zip(txns, waiters, strict=True)):
-                self._fail_or_retry(txn, id_among(message_id, number), waiter, error, known_revision)
+                self._fail_or_retry(txn, batch_item_message_id(message_id, number), waiter, error, known_revision)
             return
         for number, (outcome, waiter) in enumerate(zip(reply.outcomes, waiters, strict=True)):
             if outcome.reply is None:
                 refusal = from_wire(*(outcome.error or NO_REPLY))
-                self._fail_or_retry(txns[number], id_among(message_id, number), waiter, refusal, known_revision)
+                self._fail_or_retry(
+                    txns[number], batch_item_message_id(message_id, number), waiter, refusal, known_revision
+                )
             elif not waiter.done():
                 waiter.set_result(outcome.reply)
 

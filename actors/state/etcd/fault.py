@@ -15,7 +15,7 @@ class EtcdError(Exception):
         self.code, self.text = fault
 
 
-def fault_of(error: BusError) -> EtcdError:
+def to_etcd_error(error: BusError) -> EtcdError:
     """Convert a bus error to the equivalent etcd error."""
     match error:
         case RemoteError(kind=kind) if kind in faults.BY_KIND:

@@ -12,26 +12,26 @@ import msgspec
 
 from kubus.actors.state import messages as m
 from kubus.actors.state.group.membership import Membership
-from kubus.actors.state.service import Service
+from kubus.actors.state.service import DatastoreService
 from kubus.bus import Client, Context, DeadlineExceeded, RemoteError, Unavailable
 from kubus.bus.frames import new_id
 from kubus.bus.record import Record, Request
 from kubus.runtime.clock import Clock
 
-REQUEST_S = 7.0  # as etcd: five seconds, and time for an election
-ATTEMPT_S = 2.0  # timeout per attempt of a retryable request
-PAUSE_S = 0.02  # initial backoff while there is no leader; doubles
-MAX_PAUSE_S = 0.2
+REQUEST_TIMEOUT_S = 7.0  # as etcd: five seconds, and time for an election
+ATTEMPT_TIMEOUT_S = 2.0  # timeout per attempt of a retryable request
+INITIAL_RETRY_DELAY_S = 0.02  # initial backoff while there is no leader; doubles
+MAX_RETRY_DELAY_S = 0.2
 
 Handler = Callable[[Any, Context], Record | Awaitable[Record]]
 
 
-class Forwarding:
+class RequestForwarder:
     """A client of the Raft group that tries the local member first."""
 
     def __init__(
         self,
-        service: Service,
+        service: DatastoreService,
         membership: Membership,
         client: Client,
         endpoint_of: Callable[[str], str],
@@ -59,17 +59,19 @@ class Forwarding:
             m.MoveLeaderRequest: membership.move_leader,
         }
 
-    async def ask(self, request: Request, timeout_s: float = REQUEST_S) -> Any:
+    async def ask(self, request: Request, timeout_s: float = REQUEST_TIMEOUT_S) -> Any:
         """Send a request to the group and return the reply. Raises BusError (NOT_LEADER if none is elected in time)."""
         end_s = self._clock.monotonic() + timeout_s
         message_id = new_id()
         since = self._service.store.revision
-        target, pause_s = self.member, PAUSE_S
+        target, pause_s = self.member, INITIAL_RETRY_DELAY_S
         while True:
             left_s = end_s - self._clock.monotonic()
             repeat = _retry_request(request, since)
             try:
-                return await self._attempt(target, request, message_id, min(left_s, ATTEMPT_S if repeat else left_s))
+                return await self._attempt(
+                    target, request, message_id, min(left_s, ATTEMPT_TIMEOUT_S if repeat else left_s)
+                )
             except RemoteError as error:
                 if error.kind != m.NOT_LEADER or left_s <= pause_s:
                     raise
@@ -83,7 +85,7 @@ class Forwarding:
                     raise
                 request, target = repeat, self.member
             await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, MAX_PAUSE_S)
+            pause_s = min(2 * pause_s, MAX_RETRY_DELAY_S)
 
     async def ask_member(self, name: str, request: Request, timeout_s: float) -> Any:
         """Send a request to one member, without forwarding or retries."""

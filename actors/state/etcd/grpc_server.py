@@ -15,7 +15,7 @@ import grpc
 from google.protobuf.message import DecodeError
 from grpc import StatusCode, aio
 
-from kubus.actors.state.etcd.fault import EtcdError, fault_of
+from kubus.actors.state.etcd.fault import EtcdError, to_etcd_error
 from kubus.actors.state.etcd.health import HealthHandler
 from kubus.actors.state.messages import MAX_REQUEST_BYTES
 from kubus.api.addresses import Address, is_loopback
@@ -24,8 +24,8 @@ from kubus.api.etcd.rpc import PACKAGE, SERVICES, Method, methods_of
 from kubus.bus.errors import BusError
 from kubus.runtime.system.files import file_fingerprint
 
-PREFIX = f"/{PACKAGE}.Auth/"
-REFUSAL = "etcdserver: users and roles are not supported: clients authenticate with certificates"
+AUTH_METHOD_PREFIX = f"/{PACKAGE}.Auth/"
+AUTH_UNSUPPORTED_MESSAGE = "etcdserver: users and roles are not supported: clients authenticate with certificates"
 
 
 class AuthHandler(grpc.GenericRpcHandler):
@@ -37,32 +37,38 @@ class AuthHandler(grpc.GenericRpcHandler):
 
     def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
         method = handler_call_details.method
-        if not method.startswith(PREFIX):
+        if not method.startswith(AUTH_METHOD_PREFIX):
             return None
-        answers = {"AuthStatus": _status, "Authenticate": _authenticate, "AuthDisable": _authenticate}
-        return grpc.unary_unary_rpc_method_handler(answers.get(method.removeprefix(PREFIX), _refuse))
+        answers = {
+            "AuthStatus": _handle_auth_status,
+            "Authenticate": _handle_authenticate,
+            "AuthDisable": _handle_authenticate,
+        }
+        return grpc.unary_unary_rpc_method_handler(
+            answers.get(method.removeprefix(AUTH_METHOD_PREFIX), _reject_auth_method)
+        )
 
 
-async def _status(request: bytes, context: Any) -> bytes:
+async def _handle_auth_status(request: bytes, context: Any) -> bytes:
     return b""  # all fields at their defaults, which means disabled
 
 
-async def _authenticate(request: bytes, context: Any) -> None:
+async def _handle_authenticate(request: bytes, context: Any) -> None:
     await context.abort(*faults.AUTH_NOT_ENABLED)
 
 
-async def _refuse(request: bytes, context: Any) -> None:
-    await context.abort(grpc.StatusCode.UNIMPLEMENTED, REFUSAL)
+async def _reject_auth_method(request: bytes, context: Any) -> None:
+    await context.abort(grpc.StatusCode.UNIMPLEMENTED, AUTH_UNSUPPORTED_MESSAGE)
 
 
-OVERHEAD_BYTES = 512 * 1024  # allowed per message in addition to keys and values, as in etcd
+REQUEST_OVERHEAD_BYTES = 512 * 1024  # allowed per message in addition to keys and values, as in etcd
 MAX_STREAMS = 10_000  # per connection
 MAX_CONNECTIONS = 4096  # limits clients, so that they cannot exhaust the file descriptors that the log needs
-HANDSHAKE_MS = 10_000  # for a client to complete TLS and begin HTTP/2; gRPC's default is two minutes
-STOP_S = 0.2  # grace period for running calls at shutdown; streams never finish on their own
+HANDSHAKE_TIMEOUT_MS = 10_000  # for a client to complete TLS and begin HTTP/2; gRPC's default is two minutes
+STOP_GRACE_S = 0.2  # grace period for running calls at shutdown; streams never finish on their own
 
-_OPTIONS = [
-    ("grpc.max_receive_message_length", MAX_REQUEST_BYTES + OVERHEAD_BYTES),
+_SERVER_OPTIONS = [
+    ("grpc.max_receive_message_length", MAX_REQUEST_BYTES + REQUEST_OVERHEAD_BYTES),
     ("grpc.max_send_message_length", -1),
     ("grpc.max_concurrent_streams", MAX_STREAMS),
     ("grpc.so_reuseport", 0),  # fail if the port is in use
@@ -73,7 +79,7 @@ _OPTIONS = [
 ]
 
 
-Decode = Callable[[Any], Any]  # takes a request's bytes, or a stream of them
+RequestDecoder = Callable[[Any], Any]  # takes a request's bytes, or a stream of them
 
 
 class ListenError(Exception):
@@ -94,9 +100,9 @@ class GrpcServer:
         """Start listening and return the port. `tls` is the certificate directory. Raises ListenError or OSError."""
         server = aio.server(
             options=[
-                *_OPTIONS,
+                *_SERVER_OPTIONS,
                 ("grpc.max_allowed_incoming_connections", MAX_CONNECTIONS),
-                ("grpc.server_handshake_timeout_ms", HANDSHAKE_MS),
+                ("grpc.server_handshake_timeout_ms", HANDSHAKE_TIMEOUT_MS),
             ]
         )
         server.add_generic_rpc_handlers((AuthHandler(), HealthHandler(self._is_serving)))
@@ -105,7 +111,7 @@ class GrpcServer:
             server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(f"etcdserverpb.{name}", handlers),))
         try:
             if tls is not None:
-                found = server.add_secure_port(str(address), _credentials(tls))
+                found = server.add_secure_port(str(address), _server_credentials(tls))
             elif is_loopback(address.host):
                 found = server.add_insecure_port(str(address))
             else:
@@ -118,55 +124,61 @@ class GrpcServer:
 
     async def stop(self) -> None:
         if self._server is not None:
-            await self._server.stop(STOP_S)
+            await self._server.stop(STOP_GRACE_S)
 
     def _handler(self, service: Any, method: Method) -> grpc.RpcMethodHandler:
         function = getattr(service, method.name)
         # Decode requests here, because gRPC would report a malformed request as an internal error.
         encode = {"response_serializer": method.encode_response}
         if method.takes_stream:
-            return grpc.stream_stream_rpc_method_handler(self._streaming(function, _stream_decoder(method)), **encode)
+            return grpc.stream_stream_rpc_method_handler(
+                self._wrap_streaming_method(function, _stream_decoder(method)), **encode
+            )
         if method.gives_stream:
-            return grpc.unary_stream_rpc_method_handler(self._streaming(function, _request_decoder(method)), **encode)
-        return grpc.unary_unary_rpc_method_handler(self._unary(function, _request_decoder(method)), **encode)
+            return grpc.unary_stream_rpc_method_handler(
+                self._wrap_streaming_method(function, _request_decoder(method)), **encode
+            )
+        return grpc.unary_unary_rpc_method_handler(
+            self._wrap_unary_method(function, _request_decoder(method)), **encode
+        )
 
-    def _unary(self, function: Callable[..., Any], decode: Decode) -> Callable[..., Any]:
-        async def answer(request: Any, context: Any) -> Any:
+    def _wrap_unary_method(self, function: Callable[..., Any], decode: RequestDecoder) -> Callable[..., Any]:
+        async def handle_unary_call(request: Any, context: Any) -> Any:
             try:
                 return await function(decode(request), context)
             except EtcdError as fault:
                 await context.abort(fault.code, fault.text)
             except BusError as error:
-                converted = fault_of(error)
+                converted = to_etcd_error(error)
                 await context.abort(converted.code, converted.text)
             except Exception as error:  # noqa: BLE001 - it ends the process, which gRPC would keep alive
                 await self._break(error, context)
 
-        return answer
+        return handle_unary_call
 
-    def _streaming(self, function: Callable[..., Any], decode: Decode) -> Callable[..., Any]:
-        async def answer(request: Any, context: Any) -> AsyncIterator[Any]:
+    def _wrap_streaming_method(self, function: Callable[..., Any], decode: RequestDecoder) -> Callable[..., Any]:
+        async def handle_streaming_call(request: Any, context: Any) -> AsyncIterator[Any]:
             try:
                 async for item in function(decode(request), context):
                     yield item
             except EtcdError as fault:
                 await context.abort(fault.code, fault.text)
             except BusError as error:
-                converted = fault_of(error)
+                converted = to_etcd_error(error)
                 await context.abort(converted.code, converted.text)
             except (aio.AbortError, aio.UsageError, asyncio.InvalidStateError):
                 raise  # raised by gRPC when the client disconnects
             except Exception as error:  # noqa: BLE001 - it ends the process, which gRPC would keep alive
                 await self._break(error, context)
 
-        return answer
+        return handle_streaming_call
 
     async def _break(self, error: Exception, context: Any) -> None:
         self._fail(error)
         await context.abort(StatusCode.INTERNAL, "etcdserver: internal error")
 
 
-def _request_decoder(method: Method) -> Decode:
+def _request_decoder(method: Method) -> RequestDecoder:
     def decode(data: bytes) -> Any:
         try:
             return method.decode_request(data)
@@ -178,30 +190,32 @@ def _request_decoder(method: Method) -> Decode:
     return decode
 
 
-def _stream_decoder(method: Method) -> Decode:
+def _stream_decoder(method: Method) -> RequestDecoder:
     decode = _request_decoder(method)
 
-    async def decoded(requests: AsyncIterator[bytes]) -> AsyncIterator[Any]:
+    async def decode_requests(requests: AsyncIterator[bytes]) -> AsyncIterator[Any]:
         async for data in requests:
             yield decode(data)
 
-    return decoded
+    return decode_requests
 
 
-def _credentials(tls: Path) -> grpc.ServerCredentials:
+def _server_credentials(tls: Path) -> grpc.ServerCredentials:
     """Return server credentials that reload a renewed certificate at the next handshake."""
     authority = (tls / "ca.crt").read_bytes()
     known = file_fingerprint(tls / "server.crt")
 
-    def pair() -> grpc.ServerCertificateConfiguration:
+    def load_certificate_config() -> grpc.ServerCertificateConfiguration:
         own = (tls / "server.key").read_bytes(), (tls / "server.crt").read_bytes()
         return grpc.ssl_server_certificate_configuration([own], authority)
 
-    def renewed() -> grpc.ServerCertificateConfiguration | None:
+    def reload_if_renewed() -> grpc.ServerCertificateConfiguration | None:
         nonlocal known
         if (mark := file_fingerprint(tls / "server.crt")) == known or mark is None:
             return None
         known = mark
-        return pair()
+        return load_certificate_config()
 
-    return grpc.dynamic_ssl_server_credentials(pair(), renewed, require_client_authentication=True)
+    return grpc.dynamic_ssl_server_credentials(
+        load_certificate_config(), reload_if_renewed, require_client_authentication=True
+    )

@@ -2,21 +2,21 @@
 
 import hashlib
 
-from kubus.actors.state.service import Service
+from kubus.actors.state.service import DatastoreService
 from kubus.api.etcd.proto import rpc_pb2
 
 
-def id_of(name: str) -> int:
+def member_id(name: str) -> int:
     """Return the numeric etcd member ID, which is derived from the member's name."""
     return int.from_bytes(hashlib.sha256(name.encode()).digest()[:8]) or 1
 
 
-class Headers:
+class ResponseHeaderFactory:
     """A factory for one member's response headers."""
 
-    def __init__(self, service: Service):
+    def __init__(self, service: DatastoreService):
         self._service = service
-        self.member_id = id_of(service.member)
+        self.member_id = member_id(service.member)
 
     @property
     def cluster_id(self) -> int:

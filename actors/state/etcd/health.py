@@ -10,7 +10,7 @@ from typing import Any
 
 import grpc
 
-PREFIX = "/grpc.health.v1.Health/"
+HEALTH_METHOD_PREFIX = "/grpc.health.v1.Health/"
 SERVICE_FIELD = b"\x0a"  # field 1, a string: the service name
 SERVING, NOT_SERVING = b"\x08\x01", b"\x08\x02"  # field 1, an enum
 POLL_S = 1.0
@@ -21,9 +21,9 @@ class HealthHandler(grpc.GenericRpcHandler):
         self._is_serving = is_serving
 
     def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
-        if handler_call_details.method == PREFIX + "Check":
+        if handler_call_details.method == HEALTH_METHOD_PREFIX + "Check":
             return grpc.unary_unary_rpc_method_handler(self._check)
-        if handler_call_details.method == PREFIX + "Watch":
+        if handler_call_details.method == HEALTH_METHOD_PREFIX + "Watch":
             return grpc.unary_stream_rpc_method_handler(self._watch)
         return None
 

@@ -13,11 +13,11 @@ from grpc import StatusCode
 
 from kubus.actors.state import messages as m
 from kubus.actors.state.etcd.fault import EtcdError
-from kubus.actors.state.etcd.forwarding import Forwarding
-from kubus.actors.state.etcd.header import Headers, id_of
-from kubus.actors.state.etcd.members import STATUS_S, Cluster
+from kubus.actors.state.etcd.forwarding import RequestForwarder
+from kubus.actors.state.etcd.header import ResponseHeaderFactory, member_id
+from kubus.actors.state.etcd.members import STATUS_TIMEOUT_S, Cluster
 from kubus.actors.state.mvcc import keyspace_hash
-from kubus.actors.state.service import MAX_LIVE_BYTES, Service
+from kubus.actors.state.service import STORAGE_QUOTA_BYTES, DatastoreService
 from kubus.actors.state.snapshots import archive
 from kubus.api.etcd import faults
 from kubus.api.etcd.proto import rpc_pb2
@@ -26,15 +26,15 @@ from kubus.api.meta import now_rfc3339
 from kubus.bus.errors import BusError
 from kubus.runtime.clock import Clock
 
-BLOB_BYTES = 64 * 1024  # approximate snapshot data per message; a single chunk may be larger
+SNAPSHOT_BLOB_BYTES = 64 * 1024  # approximate snapshot data per message; a single chunk may be larger
 
 
 class Maintenance:
     def __init__(
         self,
-        forwarding: Forwarding,
-        headers: Headers,
-        service: Service,
+        forwarding: RequestForwarder,
+        headers: ResponseHeaderFactory,
+        service: DatastoreService,
         cluster: Cluster,
         cluster_name: str,
         clock: Clock,
@@ -47,14 +47,14 @@ class Maintenance:
         self._clock = clock
 
     async def Status(self, request: rpc_pb2.StatusRequest, context: Any) -> rpc_pb2.StatusResponse:
-        status = await self._forwarding.ask_member(self._forwarding.member, m.StatusRequest(), STATUS_S)
+        status = await self._forwarding.ask_member(self._forwarding.member, m.StatusRequest(), STATUS_TIMEOUT_S)
         storage = self._service.committer.storage
         errors = list(status.alarms) if status.leader else [*status.alarms, faults.NO_LEADER[1]]
         return rpc_pb2.StatusResponse(
             header=self._headers.now(),
             version=API_VERSION,
             dbSize=status.log_bytes + storage.snapshot_bytes,
-            leader=id_of(status.leader) if status.leader else 0,
+            leader=member_id(status.leader) if status.leader else 0,
             raftIndex=status.commit_index,
             raftTerm=status.term,
             raftAppliedIndex=status.applied_index,
@@ -62,7 +62,7 @@ class Maintenance:
             dbSizeInUse=status.live_bytes,
             isLearner=status.is_learner,
             storageVersion=API_VERSION.rpartition(".")[0],
-            dbSizeQuota=MAX_LIVE_BYTES,
+            dbSizeQuota=STORAGE_QUOTA_BYTES,
         )
 
     async def Alarm(self, request: rpc_pb2.AlarmRequest, context: Any) -> rpc_pb2.AlarmResponse:
@@ -87,11 +87,11 @@ class Maintenance:
 
     async def _alarms_of(self, member: str) -> list[rpc_pb2.AlarmMember]:
         try:
-            status = await self._forwarding.ask_member(member, m.StatusRequest(), STATUS_S)
+            status = await self._forwarding.ask_member(member, m.StatusRequest(), STATUS_TIMEOUT_S)
         except BusError:
             return []  # the member is unreachable
         kinds = {rpc_pb2.NOSPACE if alarm.startswith("NOSPACE") else rpc_pb2.CORRUPT for alarm in status.alarms}
-        return [rpc_pb2.AlarmMember(memberID=id_of(member), alarm=kind) for kind in sorted(kinds)]
+        return [rpc_pb2.AlarmMember(memberID=member_id(member), alarm=kind) for kind in sorted(kinds)]
 
     async def Defragment(self, request: rpc_pb2.DefragmentRequest, context: Any) -> rpc_pb2.DefragmentResponse:
         await self._service.committer.snapshots.take()
@@ -99,13 +99,13 @@ class Maintenance:
 
     async def Hash(self, request: rpc_pb2.HashRequest, context: Any) -> rpc_pb2.HashResponse:
         """Return a hash of all keys and leases."""
-        versions = keyspace_hash.versions_of(self._service.store)
+        versions = keyspace_hash.collect_versions(self._service.store)
         leases = repr(sorted(self._service.store.leases.items())).encode()
         checksum = crc32c(leases, await asyncio.to_thread(versions.hash))
         return rpc_pb2.HashResponse(header=self._headers.now(), hash=checksum)
 
     async def HashKV(self, request: rpc_pb2.HashKVRequest, context: Any) -> rpc_pb2.HashKVResponse:
-        versions = keyspace_hash.versions_of(self._service.store, max(0, request.revision))
+        versions = keyspace_hash.collect_versions(self._service.store, max(0, request.revision))
         header = self._headers.now()
         return rpc_pb2.HashKVResponse(
             header=header,
@@ -122,10 +122,10 @@ class Maintenance:
         taken = committer.core.capture(committer.storage.group.cluster_id)
         header = self._headers.now(taken.head.revision)
         now = now_rfc3339(self._clock)
-        manifest = archive.manifest_of(taken.head, self._cluster_name, self._forwarding.member, now)
+        manifest = archive.manifest_from_header(taken.head, self._cluster_name, self._forwarding.member, now)
         store = self._service.store
         left_bytes = store.live_bytes + store.history.superseded_bytes  # an estimate
-        for blob in _blobs(archive.pieces(manifest, [], taken.chunks())):
+        for blob in _join_into_blobs(archive.encode_archive(manifest, [], taken.chunks())):
             left_bytes = max(0, left_bytes - len(blob))
             yield rpc_pb2.SnapshotResponse(header=header, remaining_bytes=left_bytes, blob=blob, version=API_VERSION)
 
@@ -149,14 +149,14 @@ class Maintenance:
         )
 
 
-def _blobs(pieces):
+def _join_into_blobs(pieces):
     """Join small chunks into blobs of about BLOB_BYTES."""
     held: list[bytes] = []
     size_bytes = 0
     for piece in pieces:
         held.append(piece)
         size_bytes += len(piece)
-        if size_bytes >= BLOB_BYTES:
+        if size_bytes >= SNAPSHOT_BLOB_BYTES:
             yield b"".join(held)
             held, size_bytes = [], 0
     if held:

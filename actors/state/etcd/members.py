@@ -12,20 +12,20 @@ from urllib.parse import urlsplit
 
 from kubus.actors.state import messages as m
 from kubus.actors.state.etcd.fault import EtcdError
-from kubus.actors.state.etcd.forwarding import Forwarding
-from kubus.actors.state.etcd.header import Headers, id_of
-from kubus.actors.state.group.membership import CATCH_UP_S
+from kubus.actors.state.etcd.forwarding import RequestForwarder
+from kubus.actors.state.etcd.header import ResponseHeaderFactory, member_id
+from kubus.actors.state.group.membership import CATCH_UP_TIMEOUT_S
 from kubus.api.etcd import faults
 from kubus.api.etcd.proto import rpc_pb2
 from kubus.bus.errors import BusError
 
 PEER_PORT = 2380  # etcd's default, used only for display in peer URLs
-STATUS_S = 0.5  # timeout for a member's status; a learner that does not respond is listed as unstarted
-Spawn = Callable[[Coroutine[Any, Any, None], str], Any]
+STATUS_TIMEOUT_S = 0.5  # timeout for a member's status; a learner that does not respond is listed as unstarted
+TaskSpawner = Callable[[Coroutine[Any, Any, None], str], Any]
 
 
 class Cluster:
-    def __init__(self, forwarding: Forwarding, headers: Headers, spawn: Spawn, log: Any):
+    def __init__(self, forwarding: RequestForwarder, headers: ResponseHeaderFactory, spawn: TaskSpawner, log: Any):
         self._forwarding = forwarding
         self._headers = headers
         self._spawn = spawn
@@ -36,7 +36,7 @@ class Cluster:
         return rpc_pb2.MemberListResponse(header=self._headers.now(), members=members)
 
     async def MemberAdd(self, request: rpc_pb2.MemberAddRequest, context: Any) -> rpc_pb2.MemberAddResponse:
-        name = name_of(request.peerURLs)
+        name = member_name_from_urls(request.peerURLs)
         reply = await self._forwarding.ask(m.MemberAddRequest(name, as_learner=True))
         if not request.isLearner:
             self._spawn(self._promote(name), f"promotion of {name}")
@@ -52,7 +52,7 @@ class Cluster:
 
     async def MemberUpdate(self, request: rpc_pb2.MemberUpdateRequest, context: Any) -> rpc_pb2.MemberUpdateResponse:
         """Accept only an unchanged peer URL, because a member's address is derived from its name."""
-        if name_of(request.peerURLs) != await self.name_by_id(request.ID):
+        if member_name_from_urls(request.peerURLs) != await self.name_by_id(request.ID):
             raise EtcdError(faults.BAD_MEMBER_URLS)
         return rpc_pb2.MemberUpdateResponse(header=self._headers.now(), members=await self._members())
 
@@ -69,7 +69,7 @@ class Cluster:
         """Return the name of the member with this ID. Raises EtcdError if there is none."""
         reply = await self._forwarding.ask(m.MemberListRequest())
         for member in reply.members:
-            if id_of(member.name) == number:
+            if member_id(member.name) == number:
                 return member.name
         raise EtcdError(faults.MEMBER_NOT_FOUND)
 
@@ -81,10 +81,10 @@ class Cluster:
 
     async def _describe_member(self, member: m.Member) -> rpc_pb2.Member:
         described = rpc_pb2.Member(
-            ID=id_of(member.name), peerURLs=[url_of(member.name)], isLearner=not member.votes, name=member.name
+            ID=member_id(member.name), peerURLs=[peer_url(member.name)], isLearner=not member.votes, name=member.name
         )
         try:
-            status = await self._forwarding.ask_member(member.name, m.StatusRequest(), STATUS_S)
+            status = await self._forwarding.ask_member(member.name, m.StatusRequest(), STATUS_TIMEOUT_S)
         except BusError:
             if described.isLearner:
                 described.name = ""  # etcd lists an unstarted member without a name
@@ -95,12 +95,12 @@ class Cluster:
 
     async def _promote(self, name: str) -> None:
         try:
-            await self._forwarding.ask(m.MemberAddRequest(name), CATCH_UP_S)
+            await self._forwarding.ask(m.MemberAddRequest(name), CATCH_UP_TIMEOUT_S)
         except BusError as error:
             self._log.warning("could not promote a new member to voter", member=name, reason=error.message)
 
 
-def name_of(peer_urls: Iterable[str]) -> str:
+def member_name_from_urls(peer_urls: Iterable[str]) -> str:
     """Return the member name for a list of peer URLs, which must all have the same host."""
     hosts = {_host_of(url) for url in peer_urls}
     if len(hosts) != 1 or not (host := hosts.pop()):
@@ -108,7 +108,7 @@ def name_of(peer_urls: Iterable[str]) -> str:
     return f"state@{host}"
 
 
-def url_of(name: str) -> str:
+def peer_url(name: str) -> str:
     return f"http://{name.partition('@')[2]}:{PEER_PORT}"
 
 

@@ -13,16 +13,16 @@ from typing import Any
 from kubus.actors.state import messages as m
 from kubus.actors.state.etcd import translate
 from kubus.actors.state.etcd.fault import EtcdError
-from kubus.actors.state.etcd.forwarding import Forwarding
+from kubus.actors.state.etcd.forwarding import RequestForwarder
 from kubus.actors.state.etcd.grpc_server import GrpcServer, ListenError
-from kubus.actors.state.etcd.header import Headers
+from kubus.actors.state.etcd.header import ResponseHeaderFactory
 from kubus.actors.state.etcd.maintenance import Maintenance
 from kubus.actors.state.etcd.members import Cluster
 from kubus.actors.state.etcd.watching import Watch
 from kubus.actors.state.group.membership import Membership
 from kubus.actors.state.mvcc.lease import MAX_TTL_S, MIN_TTL_S
 from kubus.actors.state.mvcc.store import Store
-from kubus.actors.state.service import Service
+from kubus.actors.state.service import DatastoreService
 from kubus.api.addresses import Address, client_address, etcd_bind
 from kubus.api.config import ClusterConfig, EtcdConfig
 from kubus.api.etcd import faults
@@ -34,7 +34,7 @@ from kubus.runtime.actor import Actor, CannotServe
 class Lease:
     """etcd's Lease service. Leases expire by the leader's clock, so requests are forwarded to the leader."""
 
-    def __init__(self, forwarding: Forwarding, headers: Headers):
+    def __init__(self, forwarding: RequestForwarder, headers: ResponseHeaderFactory):
         self._forwarding = forwarding
         self._headers = headers
 
@@ -79,64 +79,64 @@ class Lease:
         return rpc_pb2.LeaseLeasesResponse(header=self._headers.now(), leases=leases)
 
 
-PRUNE_CHANGES = 1_000  # changes freed per step of a physical compaction, about 1 ms of work
+PRUNE_BATCH_SIZE = 1_000  # changes freed per step of a physical compaction, about 1 ms of work
 
 
 class KV:
     """etcd's KV service: Range, Put, DeleteRange, Txn and Compact."""
 
-    def __init__(self, forwarding: Forwarding, headers: Headers, store: Store):
+    def __init__(self, forwarding: RequestForwarder, headers: ResponseHeaderFactory, store: Store):
         self._forwarding = forwarding
         self._headers = headers
         self._store = store
 
     async def Range(self, request: rpc_pb2.RangeRequest, context: Any) -> rpc_pb2.RangeResponse:
-        reply = await self._forwarding.ask(m.RangeRequest(translate.range_of(request), request.serializable))
-        response = translate.range_to(reply.result, request)
+        reply = await self._forwarding.ask(m.RangeRequest(translate.range_from_proto(request), request.serializable))
+        response = translate.range_to_proto(reply.result, request)
         response.header.CopyFrom(self._headers.now(reply.revision))
         return response
 
     async def Put(self, request: rpc_pb2.PutRequest, context: Any) -> rpc_pb2.PutResponse:
-        revision, result = await self._one(translate.put_of(request))
-        response = translate.put_to(result)
+        revision, result = await self._run_single_operation(translate.put_from_proto(request))
+        response = translate.put_to_proto(result)
         response.header.CopyFrom(self._headers.now(revision))
         return response
 
     async def DeleteRange(self, request: rpc_pb2.DeleteRangeRequest, context: Any) -> rpc_pb2.DeleteRangeResponse:
-        revision, result = await self._one(translate.delete_of(request))
-        response = translate.delete_to(result)
+        revision, result = await self._run_single_operation(translate.delete_from_proto(request))
+        response = translate.delete_to_proto(result)
         response.header.CopyFrom(self._headers.now(revision))
         return response
 
     async def Txn(self, request: rpc_pb2.TxnRequest, context: Any) -> rpc_pb2.TxnResponse:
-        reply = await self._forwarding.ask(m.TxnRequest(translate.txn_of(request)))
-        response = translate.txn_to(reply.result, request, reply.revision)
+        reply = await self._forwarding.ask(m.TxnRequest(translate.txn_from_proto(request)))
+        response = translate.txn_to_proto(reply.result, request, reply.revision)
         response.header.CopyFrom(self._headers.now(reply.revision))
         return response
 
     async def Compact(self, request: rpc_pb2.CompactionRequest, context: Any) -> rpc_pb2.CompactionResponse:
         reply = await self._forwarding.ask(m.CompactRequest(request.revision))
         if request.physical:
-            while self._store.history.prune(PRUNE_CHANGES):  # noqa: ASYNC110 - it is the work, not a wait
+            while self._store.history.prune(PRUNE_BATCH_SIZE):  # noqa: ASYNC110 - it is the work, not a wait
                 await asyncio.sleep(0)
         return rpc_pb2.CompactionResponse(header=self._headers.now(reply.revision))
 
-    async def _one(self, operation: m.Operation) -> tuple[int, Any]:
+    async def _run_single_operation(self, operation: m.Operation) -> tuple[int, Any]:
         """Run one operation as a transaction, and return the new revision and the result."""
         reply = await self._forwarding.ask(m.TxnRequest(m.Txn([], [operation])))
         return reply.revision, reply.result.responses[0]
 
 
-KEYS = Path("pki") / "etcd"  # in the cluster's data dir
-ENDPOINT = "etcd-endpoint"  # file in the actor's directory with the port of the previous run
+ETCD_PKI_DIR = Path("pki") / "etcd"  # in the cluster's data dir
+ENDPOINT_FILE = "etcd-endpoint"  # file in the actor's directory with the port of the previous run
 
 
 async def serve_etcd(
-    actor: Actor, service: Service, membership: Membership, config: ClusterConfig, wanted: EtcdConfig
+    actor: Actor, service: DatastoreService, membership: Membership, config: ClusterConfig, wanted: EtcdConfig
 ) -> GrpcServer:
     """Serve etcd's API. Raises CannotServe."""
-    forwarding = Forwarding(service, membership, actor.client, actor.setup.directory.work, actor.clock)
-    headers = Headers(service)
+    forwarding = RequestForwarder(service, membership, actor.client, actor.setup.directory.work, actor.clock)
+    headers = ResponseHeaderFactory(service)
     cluster = Cluster(forwarding, headers, actor.spawn, actor.log)
     services: dict[str, Any] = {
         "KV": KV(forwarding, headers, service.store),
@@ -147,10 +147,10 @@ async def serve_etcd(
     }
     core = service.committer.core
     front = GrpcServer(services, lambda: bool(core.leader) and not service.alarms, actor.fail)
-    tls = Path(actor.setup.data_dir) / KEYS if wanted.tls else None
+    tls = Path(actor.setup.data_dir) / ETCD_PKI_DIR if wanted.tls else None
     bound = etcd_bind(config, actor.setup.node)
     try:
-        port = await _listen(front, bound, actor.dir / ENDPOINT, tls)
+        port = await _listen(front, bound, actor.dir / ENDPOINT_FILE, tls)
     except (ListenError, OSError) as error:
         raise CannotServe(f"cannot start the etcd API server: {error}") from error
     address = client_address(config, actor.setup.node, bound._replace(port=port))
@@ -162,14 +162,14 @@ async def serve_etcd(
 async def _listen(front: GrpcServer, bound: Address, endpoint: Path, tls: Path | None) -> int:
     if bound.port:
         return await front.start(bound, tls)
-    port = await _listen_again(front, bound, endpoint, tls) or await front.start(bound, tls)
-    beside = endpoint.with_name(f"{ENDPOINT}.new")
+    port = await _listen_on_previous_port(front, bound, endpoint, tls) or await front.start(bound, tls)
+    beside = endpoint.with_name(f"{ENDPOINT_FILE}.new")
     beside.write_text(f"{port}\n")
     beside.replace(endpoint)
     return port
 
 
-async def _listen_again(front: GrpcServer, bound: Address, endpoint: Path, tls: Path | None) -> int:
+async def _listen_on_previous_port(front: GrpcServer, bound: Address, endpoint: Path, tls: Path | None) -> int:
     """Listen on the port of the previous run and return it. Return 0 if it is unknown or in use."""
     if not endpoint.exists():
         return 0

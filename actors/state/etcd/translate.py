@@ -18,7 +18,7 @@ _SORT_TARGETS = {
     rpc_pb2.RangeRequest.MOD: "mod",
     rpc_pb2.RangeRequest.VALUE: "value",
 }
-_FIELDS = {
+_FIELD_BY_SORT_TARGET = {
     rpc_pb2.RangeRequest.VERSION: "version",
     rpc_pb2.RangeRequest.CREATE: "create_revision",
     rpc_pb2.RangeRequest.MOD: "mod_revision",
@@ -37,10 +37,10 @@ _COMPARE_RESULTS = {
     rpc_pb2.Compare.LESS: "<",
     rpc_pb2.Compare.NOT_EQUAL: "!=",
 }
-MAX_NESTING = 32  # maximum depth of nested transactions; guards against malicious requests
+MAX_TXN_NESTING = 32  # maximum depth of nested transactions; guards against malicious requests
 
 
-def kv_to(kv: m.KeyValue) -> kv_pb2.KeyValue:
+def kv_to_proto(kv: m.KeyValue) -> kv_pb2.KeyValue:
     return kv_pb2.KeyValue(
         key=kv.key,
         value=kv.value,
@@ -51,20 +51,20 @@ def kv_to(kv: m.KeyValue) -> kv_pb2.KeyValue:
     )
 
 
-def event_to(event: m.Event) -> kv_pb2.Event:
+def event_to_proto(event: m.Event) -> kv_pb2.Event:
     kind = kv_pb2.Event.DELETE if event.deleted else kv_pb2.Event.PUT
-    previous = kv_to(event.prev_kv) if event.prev_kv is not None else None
-    return kv_pb2.Event(type=kind, kv=kv_to(event.kv), prev_kv=previous)
+    previous = kv_to_proto(event.prev_kv) if event.prev_kv is not None else None
+    return kv_pb2.Event(type=kind, kv=kv_to_proto(event.kv), prev_kv=previous)
 
 
 # Requests
 
 
-def range_of(request: rpc_pb2.RangeRequest) -> m.Range:
+def range_from_proto(request: rpc_pb2.RangeRequest) -> m.Range:
     if not request.key:
         raise EtcdError(faults.EMPTY_KEY)
-    limit = 0 if _is_filtered(request) else max(0, request.limit)
-    if _is_sorted_last(request):
+    limit = 0 if _has_revision_filters(request) else max(0, request.limit)
+    if _is_sorted_after_limit(request):
         return m.Range(request.key, request.range_end, limit=limit + 1, revision=max(0, request.revision))
     return m.Range(
         request.key,
@@ -73,12 +73,12 @@ def range_of(request: rpc_pb2.RangeRequest) -> m.Range:
         revision=max(0, request.revision),
         keys_only=request.keys_only,
         count_only=request.count_only,
-        sort_target=_known(_SORT_TARGETS, request.sort_target),
+        sort_target=_lookup_enum_value(_SORT_TARGETS, request.sort_target),
         descending=request.sort_order == rpc_pb2.RangeRequest.DESCEND,
     )
 
 
-def put_of(request: rpc_pb2.PutRequest) -> m.Put:
+def put_from_proto(request: rpc_pb2.PutRequest) -> m.Put:
     if not request.key:
         raise EtcdError(faults.EMPTY_KEY)
     if request.ignore_value and request.value:
@@ -88,44 +88,46 @@ def put_of(request: rpc_pb2.PutRequest) -> m.Put:
     return m.Put(request.key, request.value, request.lease, request.prev_kv, request.ignore_value, request.ignore_lease)
 
 
-def delete_of(request: rpc_pb2.DeleteRangeRequest) -> m.DeleteRange:
+def delete_from_proto(request: rpc_pb2.DeleteRangeRequest) -> m.DeleteRange:
     if not request.key:
         raise EtcdError(faults.EMPTY_KEY)
     return m.DeleteRange(request.key, request.range_end, request.prev_kv)
 
 
-def txn_of(request: rpc_pb2.TxnRequest, depth: int = 0) -> m.Txn:
-    if depth > MAX_NESTING:
+def txn_from_proto(request: rpc_pb2.TxnRequest, depth: int = 0) -> m.Txn:
+    if depth > MAX_TXN_NESTING:
         raise EtcdError(faults.BY_KIND[m.TOO_MANY_OPERATIONS])
     return m.Txn(
-        [_compare_of(each) for each in request.compare],
-        [_operation_of(each, depth) for each in request.success],
-        [_operation_of(each, depth) for each in request.failure],
+        [_compare_from_proto(each) for each in request.compare],
+        [_operation_from_proto(each, depth) for each in request.success],
+        [_operation_from_proto(each, depth) for each in request.failure],
     )
 
 
-def _operation_of(request: rpc_pb2.RequestOp, depth: int) -> m.Operation:
+def _operation_from_proto(request: rpc_pb2.RequestOp, depth: int) -> m.Operation:
     match request.WhichOneof("request"):
         case "request_range":
-            return range_of(request.request_range)
+            return range_from_proto(request.request_range)
         case "request_put":
-            return put_of(request.request_put)
+            return put_from_proto(request.request_put)
         case "request_delete_range":
-            return delete_of(request.request_delete_range)
+            return delete_from_proto(request.request_delete_range)
         case "request_txn":
-            return txn_of(request.request_txn, depth + 1)
+            return txn_from_proto(request.request_txn, depth + 1)
     raise EtcdError(faults.EMPTY_KEY)  # etcd's error for an empty operation
 
 
-def _compare_of(request: rpc_pb2.Compare) -> m.Compare:
+def _compare_from_proto(request: rpc_pb2.Compare) -> m.Compare:
     if not request.key:
         raise EtcdError(faults.EMPTY_KEY)
-    target, field = _known(_COMPARE_TARGETS, request.target)
+    target, field = _lookup_enum_value(_COMPARE_TARGETS, request.target)
     operand = getattr(request, field)  # zero or empty if the oneof holds another field
-    return m.Compare(request.key, target, _known(_COMPARE_RESULTS, request.result), operand, request.range_end)
+    return m.Compare(
+        request.key, target, _lookup_enum_value(_COMPARE_RESULTS, request.result), operand, request.range_end
+    )
 
 
-def _known(table: dict, value: int):
+def _lookup_enum_value(table: dict, value: int):
     try:
         return table[value]
     except KeyError:
@@ -135,38 +137,38 @@ def _known(table: dict, value: int):
 # Results
 
 
-def range_to(result: m.RangeResult, request: rpc_pb2.RangeRequest) -> rpc_pb2.RangeResponse:
+def range_to_proto(result: m.RangeResult, request: rpc_pb2.RangeRequest) -> rpc_pb2.RangeResponse:
     kvs, more = result.kvs, result.more
-    if _is_sorted_last(request):
-        field = _FIELDS[request.sort_target]
+    if _is_sorted_after_limit(request):
+        field = _FIELD_BY_SORT_TARGET[request.sort_target]
         kvs, more = sorted(kvs, key=lambda kv: getattr(kv, field))[: request.limit], len(kvs) > request.limit
         if request.keys_only:
             kvs = [msgspec.structs.replace(kv, value=b"") for kv in kvs]
-    elif _is_filtered(request):
-        kvs, more = [kv for kv in kvs if _passes(kv, request)], False
+    elif _has_revision_filters(request):
+        kvs, more = [kv for kv in kvs if _passes_revision_filters(kv, request)], False
         if 0 < request.limit < len(kvs):
             kvs, more = kvs[: request.limit], True
-    return rpc_pb2.RangeResponse(kvs=map(kv_to, kvs), more=more and not request.count_only, count=result.count)
+    return rpc_pb2.RangeResponse(kvs=map(kv_to_proto, kvs), more=more and not request.count_only, count=result.count)
 
 
-def put_to(result: m.PutResult) -> rpc_pb2.PutResponse:
-    return rpc_pb2.PutResponse(prev_kv=kv_to(result.prev_kv) if result.prev_kv is not None else None)
+def put_to_proto(result: m.PutResult) -> rpc_pb2.PutResponse:
+    return rpc_pb2.PutResponse(prev_kv=kv_to_proto(result.prev_kv) if result.prev_kv is not None else None)
 
 
-def delete_to(result: m.DeleteRangeResult) -> rpc_pb2.DeleteRangeResponse:
-    return rpc_pb2.DeleteRangeResponse(deleted=result.deleted, prev_kvs=map(kv_to, result.prev_kvs))
+def delete_to_proto(result: m.DeleteRangeResult) -> rpc_pb2.DeleteRangeResponse:
+    return rpc_pb2.DeleteRangeResponse(deleted=result.deleted, prev_kvs=map(kv_to_proto, result.prev_kvs))
 
 
-def txn_to(result: m.TxnResult, request: rpc_pb2.TxnRequest, revision: int) -> rpc_pb2.TxnResponse:
+def txn_to_proto(result: m.TxnResult, request: rpc_pb2.TxnRequest, revision: int) -> rpc_pb2.TxnResponse:
     """Convert a transaction result. `revision` is the store's revision after the transaction.
 
     As in etcd, each nested response carries the revision that its operation saw.
     """
     writes = _has_changes(result)
-    return _txn_to(result, request, _Revisions(revision - writes, revision))
+    return _build_txn_response(result, request, _TxnRevisionTracker(revision - writes, revision))
 
 
-class _Revisions:
+class _TxnRevisionTracker:
     """The revision that each operation of a transaction sees. It advances at the first write."""
 
     def __init__(self, before: int, after: int) -> None:
@@ -185,44 +187,48 @@ def _has_changes(result: m.Result) -> bool:
     return isinstance(result, m.PutResult) or (isinstance(result, m.DeleteRangeResult) and result.deleted > 0)
 
 
-def _txn_to(result: m.TxnResult, request: rpc_pb2.TxnRequest, revisions: _Revisions) -> rpc_pb2.TxnResponse:
+def _build_txn_response(
+    result: m.TxnResult, request: rpc_pb2.TxnRequest, revisions: _TxnRevisionTracker
+) -> rpc_pb2.TxnResponse:
     asked = request.success if result.succeeded else request.failure
     pairs = zip(result.responses, asked, strict=True)
-    responses = [_response(each, request, revisions) for each, request in pairs]
+    responses = [_build_response_op(each, request, revisions) for each, request in pairs]
     return rpc_pb2.TxnResponse(header=rpc_pb2.ResponseHeader(), succeeded=result.succeeded, responses=responses)
 
 
-def _response(result: m.Result, request: rpc_pb2.RequestOp, revisions: _Revisions) -> rpc_pb2.ResponseOp:
+def _build_response_op(
+    result: m.Result, request: rpc_pb2.RequestOp, revisions: _TxnRevisionTracker
+) -> rpc_pb2.ResponseOp:
     if isinstance(result, m.TxnResult):
-        return rpc_pb2.ResponseOp(response_txn=_txn_to(result, request.request_txn, revisions))
+        return rpc_pb2.ResponseOp(response_txn=_build_txn_response(result, request.request_txn, revisions))
     header = rpc_pb2.ResponseHeader(revision=revisions.after(result))
     made: rpc_pb2.RangeResponse | rpc_pb2.PutResponse | rpc_pb2.DeleteRangeResponse
     match result:
         case m.RangeResult():
-            made = range_to(result, request.request_range)
+            made = range_to_proto(result, request.request_range)
             made.header.CopyFrom(header)
             return rpc_pb2.ResponseOp(response_range=made)
         case m.PutResult():
-            made = put_to(result)
+            made = put_to_proto(result)
             made.header.CopyFrom(header)
             return rpc_pb2.ResponseOp(response_put=made)
-    made = delete_to(result)
+    made = delete_to_proto(result)
     made.header.CopyFrom(header)
     return rpc_pb2.ResponseOp(response_delete_range=made)
 
 
-def _is_sorted_last(request: rpc_pb2.RangeRequest) -> bool:
+def _is_sorted_after_limit(request: rpc_pb2.RangeRequest) -> bool:
     """Return whether to sort after applying the limit, as etcd does for a sort target without a sort order."""
     return (
         request.limit > 0
         and request.sort_order == rpc_pb2.RangeRequest.NONE
         and request.sort_target != rpc_pb2.RangeRequest.KEY
         and not request.count_only
-        and not _is_filtered(request)
+        and not _has_revision_filters(request)
     )
 
 
-def _is_filtered(request: rpc_pb2.RangeRequest) -> bool:
+def _has_revision_filters(request: rpc_pb2.RangeRequest) -> bool:
     return bool(
         request.min_mod_revision
         or request.max_mod_revision
@@ -231,7 +237,7 @@ def _is_filtered(request: rpc_pb2.RangeRequest) -> bool:
     )
 
 
-def _passes(kv: m.KeyValue, request: rpc_pb2.RangeRequest) -> bool:
+def _passes_revision_filters(kv: m.KeyValue, request: rpc_pb2.RangeRequest) -> bool:
     return (
         (not request.min_mod_revision or kv.mod_revision >= request.min_mod_revision)
         and (not request.max_mod_revision or kv.mod_revision <= request.max_mod_revision)

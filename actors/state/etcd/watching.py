@@ -15,7 +15,7 @@ from kubus.actors.state import messages as m
 from kubus.actors.state.committer import Committer
 from kubus.actors.state.etcd import translate
 from kubus.actors.state.etcd.fault import EtcdError
-from kubus.actors.state.etcd.header import Headers
+from kubus.actors.state.etcd.header import ResponseHeaderFactory
 from kubus.actors.state.mvcc.watch import Watcher, WatchHub, event_bytes
 from kubus.api.etcd import faults
 from kubus.api.etcd.proto import kv_pb2, rpc_pb2
@@ -52,7 +52,7 @@ class StreamWatch:
 class Watch:
     """The Watch service. A stream with `hasleader` metadata fails while there is no leader."""
 
-    def __init__(self, hub: WatchHub, committer: Committer, headers: Headers, progress_notify_s: float):
+    def __init__(self, hub: WatchHub, committer: Committer, headers: ResponseHeaderFactory, progress_notify_s: float):
         self.hub = hub
         self.committer = committer
         self.headers = headers
@@ -61,7 +61,7 @@ class Watch:
     async def Watch(
         self, requests: AsyncIterator[rpc_pb2.WatchRequest], context: Any
     ) -> AsyncIterator[rpc_pb2.WatchResponse]:
-        stream = _Stream(self, _requires_leader(context))
+        stream = _WatchStream(self, _requires_leader(context))
         reading = asyncio.ensure_future(stream.read(requests))
         reading.add_done_callback(stream.on_end)
         try:
@@ -73,7 +73,7 @@ class Watch:
             stream.close()
 
 
-class _Stream:
+class _WatchStream:
     def __init__(self, service: Watch, requires_leader: bool):
         self._service = service
         self._requires_leader = requires_leader
@@ -103,18 +103,18 @@ class _Stream:
         hub = self._service.hub
         key = request.key or b"\0"
         start = max(0, request.start_revision)
-        number = request.watch_id or self._free_id()
+        number = request.watch_id or self._allocate_watch_id()
         if number in self._watches or len(self._watches) >= MAX_WATCHES:
-            self._refuse("mvcc: duplicate watch ID provided on the WatchStream")
+            self._reject_watch("mvcc: duplicate watch ID provided on the WatchStream")
             return
         if request.range_end and request.range_end != b"\0" and request.range_end <= key:
-            self._refuse("mvcc: watcher range is empty")
+            self._reject_watch("mvcc: watcher range is empty")
             return
         if not start and (current := self._service.committer.barrier()) is not None:
             try:
                 await current  # start at the leader's current revision
             except BusError:
-                self._refuse(faults.NO_LEADER[1])
+                self._reject_watch(faults.NO_LEADER[1])
                 return
         try:
             watcher = hub.watch(key, request.range_end, start, request.prev_kv)
@@ -136,7 +136,7 @@ class _Stream:
         if self._forget(number):
             self._send_control(number, canceled=True)
 
-    def _free_id(self) -> int:
+    def _allocate_watch_id(self) -> int:
         while self._next_id in self._watches:
             self._next_id += 1
         self._next_id += 1
@@ -179,7 +179,7 @@ class _Stream:
             yield self._control.popleft()
         elif self._progress_is_wanted:
             self._progress_is_wanted = False
-            yield self._progress()
+            yield self._progress_notification()
         elif self._due:
             yield from self._take(self._due.popleft())
 
@@ -201,17 +201,17 @@ class _Stream:
         events = watch.wanted(batch.events)
         if events:
             watch.sent_s = self._loop.time()
-            yield from self._responses_of(watch, events)
+            yield from self._build_event_responses(watch, events)
         watch.seen = max(watch.seen, batch.revision)
 
-    def _responses_of(self, watch: StreamWatch, events: list[m.Event]) -> Iterator[rpc_pb2.WatchResponse]:
-        pieces = list(_fragments(events)) if watch.request.fragment else [events]
+    def _build_event_responses(self, watch: StreamWatch, events: list[m.Event]) -> Iterator[rpc_pb2.WatchResponse]:
+        pieces = list(_split_into_fragments(events)) if watch.request.fragment else [events]
         for position, piece in enumerate(pieces):
-            made: list[kv_pb2.Event] = [translate.event_to(event) for event in piece]
+            made: list[kv_pb2.Event] = [translate.event_to_proto(event) for event in piece]
             is_part = position < len(pieces) - 1
             yield self._response(watch.id, events=made, fragment=is_part)
 
-    def _progress(self) -> rpc_pb2.WatchResponse:
+    def _progress_notification(self) -> rpc_pb2.WatchResponse:
         """Return a progress notification with the revision that all watches have reached."""
         revision = self._service.hub.store.revision
         seen = min((watch.seen for watch in self._watches.values() if watch.is_queued), default=revision)
@@ -234,7 +234,7 @@ class _Stream:
             self._due.append(watch)
             self._awake.set()
 
-    def _refuse(self, reason: str) -> None:
+    def _reject_watch(self, reason: str) -> None:
         self._send_control(NO_WATCH_ID, created=True, canceled=True, cancel_reason=reason)
 
     def _end(self, number: int, error: RemoteError) -> None:
@@ -251,7 +251,7 @@ class _Stream:
         return rpc_pb2.WatchResponse(header=self._service.headers.now(), watch_id=number, **fields)
 
 
-def _fragments(events: list[m.Event]) -> Iterator[list[m.Event]]:
+def _split_into_fragments(events: list[m.Event]) -> Iterator[list[m.Event]]:
     piece: list[m.Event] = []
     size_bytes = 0
     for event in events:

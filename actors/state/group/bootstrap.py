@@ -21,9 +21,9 @@ from kubus.bus.record import Empty
 from kubus.bus.server import Context, Server
 from kubus.runtime.actor import CannotServe
 
-ASK_S = 1.0  # timeout per request
-PAUSE_S = 0.05  # initial backoff between attempts; doubles
-MAX_PAUSE_S = 1.0
+REQUEST_TIMEOUT_S = 1.0  # timeout per request
+INITIAL_RETRY_DELAY_S = 0.05  # initial backoff between attempts; doubles
+MAX_RETRY_DELAY_S = 1.0
 
 
 class Bootstrap:
@@ -59,31 +59,31 @@ class Bootstrap:
         try:
             async with asyncio.TaskGroup() as asking:
                 for name in others:
-                    asking.create_task(self._meet(name))
+                    asking.create_task(self._confirm_cluster_id(name))
         except ExceptionGroup as failures:
             raise failures.exceptions[0] from None  # the first error is enough
         self._storage.begin()
         self._log.info("the Raft group is bootstrapped", members=list(self._storage.group.founders))
 
-    async def _meet(self, other: str) -> None:
-        pause_s = PAUSE_S
+    async def _confirm_cluster_id(self, other: str) -> None:
+        pause_s = INITIAL_RETRY_DELAY_S
         while True:
             try:
                 request = FoundingRequest(self._storage.group.cluster_id)
-                await self._client.request(self._endpoint_of(other), request, timeout_s=ASK_S)
+                await self._client.request(self._endpoint_of(other), request, timeout_s=REQUEST_TIMEOUT_S)
             except RemoteError as error:
                 if error.kind != WRONG_CLUSTER:
                     raise
-                raise CannotServe(_founded_without(self._name, other)) from error
+                raise CannotServe(_cluster_id_mismatch_message(self._name, other)) from error
             except BusError as error:
                 self._log.info("waiting for another initial member to start", founder=other, error=error.message)
             else:
                 return
             await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, MAX_PAUSE_S)
+            pause_s = min(2 * pause_s, MAX_RETRY_DELAY_S)
 
 
-def _founded_without(name: str, other: str) -> str:
+def _cluster_id_mismatch_message(name: str, other: str) -> str:
     return (
         f"{other} belongs to a cluster that was bootstrapped without {name}, so {name} would start a second cluster. "
         "To add it to the existing cluster, run `kubus down`, then `kubus up --join`"

@@ -10,11 +10,11 @@ from collections.abc import Sequence
 
 import msgspec
 
-from kubus.actors.state.wal.damage import RESTORE, UnusableDataError
+from kubus.actors.state.wal.damage import RESTORE_ADVICE, UnusableDataError
 from kubus.actors.state.wal.disk import Disk, closing_file
 
-NAME = "group"
-TEMPORARY = "group.tmp"
+FILE_NAME = "group"
+TEMP_FILE_NAME = "group.tmp"
 RETIRED_ROLE = "retired-state"  # after a reset, the role under which the old bus key of a lost member is known
 
 
@@ -68,18 +68,20 @@ def superseded_message(name: str, reported_by: str) -> str:
 
 def read(disk: Disk) -> Group | None:
     """Return the group of a directory; None when it has not been written yet."""
-    if NAME not in disk.names():
+    if FILE_NAME not in disk.names():
         return None
     try:
-        return msgspec.json.decode(disk.read(NAME), type=Group)
+        return msgspec.json.decode(disk.read(FILE_NAME), type=Group)
     except msgspec.DecodeError as error:
-        raise UnusableDataError(disk.describe(NAME), f"the group file cannot be parsed: {error}", RESTORE) from error
+        raise UnusableDataError(
+            disk.describe(FILE_NAME), f"the group file cannot be parsed: {error}", RESTORE_ADVICE
+        ) from error
 
 
 def write(disk: Disk, group: Group) -> None:
     """Write the group file atomically and durably."""
-    with closing_file(disk.create(TEMPORARY)) as file:
+    with closing_file(disk.create(TEMP_FILE_NAME)) as file:
         file.write_at(0, msgspec.json.encode(group) + b"\n")
         file.sync()
-    disk.rename(TEMPORARY, NAME)
+    disk.rename(TEMP_FILE_NAME, FILE_NAME)
     disk.sync_names()

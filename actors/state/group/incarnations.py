@@ -10,11 +10,11 @@ A loss goes undetected if no peer has ever connected to the member. Members conn
 import msgspec
 
 from kubus.actors.state import errors
-from kubus.actors.state.wal.damage import RESTORE, UnusableDataError
+from kubus.actors.state.wal.damage import RESTORE_ADVICE, UnusableDataError
 from kubus.actors.state.wal.disk import Disk, closing_file
 
-NAME = "births"
-TEMPORARY = "births.tmp"
+FILE_NAME = "births"
+TEMP_FILE_NAME = "births.tmp"
 
 
 class Incarnations:
@@ -49,25 +49,27 @@ class Incarnations:
         return not self._known.keys() <= names
 
     def _save(self, known: dict[str, str]) -> None:
-        with closing_file(self._disk.create(TEMPORARY)) as file:
+        with closing_file(self._disk.create(TEMP_FILE_NAME)) as file:
             file.write_at(0, msgspec.json.encode(known) + b"\n")
             file.sync()
-        self._disk.rename(TEMPORARY, NAME)
+        self._disk.rename(TEMP_FILE_NAME, FILE_NAME)
         self._disk.sync_names()
         self._known = known
 
 
-def has_met_others(disk: Disk) -> bool:
+def has_recorded_peers(disk: Disk) -> bool:
     """Return whether a directory, damaged or not, belongs to a group with other members."""
-    return NAME in disk.names() and disk.read(NAME).strip() != b"{}"
+    return FILE_NAME in disk.names() and disk.read(FILE_NAME).strip() != b"{}"
 
 
 def _read(disk: Disk) -> dict[str, str]:
-    if NAME not in disk.names():
+    if FILE_NAME not in disk.names():
         return {}
     try:
-        return msgspec.json.decode(disk.read(NAME), type=dict[str, str])
+        return msgspec.json.decode(disk.read(FILE_NAME), type=dict[str, str])
     except msgspec.DecodeError as error:
         raise UnusableDataError(
-            disk.describe(NAME), f"the file with the other members' incarnation IDs cannot be parsed: {error}", RESTORE
+            disk.describe(FILE_NAME),
+            f"the file with the other members' incarnation IDs cannot be parsed: {error}",
+            RESTORE_ADVICE,
         ) from error

@@ -10,7 +10,7 @@ from kubus.actors.state import errors
 from kubus.actors.state import messages as m
 from kubus.actors.state.committer import Committer
 from kubus.actors.state.raft.members import Members, MembershipChangeError
-from kubus.actors.state.raft.progress import Mode
+from kubus.actors.state.raft.progress import ReplicationMode
 from kubus.actors.state.raft.ready import NotLeaderError
 from kubus.bus.address import role_of
 from kubus.bus.errors import DeadlineExceeded, Unavailable
@@ -18,12 +18,12 @@ from kubus.bus.keys import ACTOR_NAME_PATTERN
 from kubus.bus.record import Record
 from kubus.bus.server import Context, Server
 
-MAX_NAME = 64  # characters; configured names are shorter, so that socket paths fit
-CATCH_UP_S = 600.0  # timeout for a learner to catch up; the caller's deadline is usually shorter
-CHANGE_S = 30.0  # timeout for committing a change
-CAUGHT_UP_ENTRIES = 1_000  # a learner that lags by fewer entries can be promoted
-TRANSFER_S = 2.0  # timeout for a leadership transfer
-ANSWER_S = 5.0  # timeout for a quorum to become active, including members that have just started
+MAX_MEMBER_NAME_LENGTH = 64  # characters; configured names are shorter, so that socket paths fit
+CATCH_UP_TIMEOUT_S = 600.0  # timeout for a learner to catch up; the caller's deadline is usually shorter
+CHANGE_COMMIT_TIMEOUT_S = 30.0  # timeout for committing a change
+MAX_LAG_ENTRIES = 1_000  # a learner that lags by fewer entries can be promoted
+TRANSFER_TIMEOUT_S = 2.0  # timeout for a leadership transfer
+ACTIVE_QUORUM_TIMEOUT_S = 5.0  # timeout for a quorum to become active, including members that have just started
 
 
 class Membership:
@@ -50,13 +50,13 @@ class Membership:
         if (
             role_of(request.name) != "state"
             or not ACTOR_NAME_PATTERN.fullmatch(request.name)
-            or len(request.name) > MAX_NAME
+            or len(request.name) > MAX_MEMBER_NAME_LENGTH
         ):
             raise errors.invalid(f"a member name must have the form state@NODE, not {request.name!r}")
         if request.name not in self._members or request.as_learner:
             await self._change(lambda members: members.with_learner(request.name))
         if not request.as_learner:
-            await self._committer.until(lambda: not self._is_awaited(request.name), CATCH_UP_S)
+            await self._committer.until(lambda: not self._is_learner_catching_up(request.name), CATCH_UP_TIMEOUT_S)
             if not self._is_caught_up(request.name):
                 raise errors.unhealthy(f"{request.name} was added as a learner and has not caught up yet")
             if request.name not in self._members.voters:
@@ -78,7 +78,9 @@ class Membership:
         if request.name == self._node.name and (successors := self._node.successors()):
             await self._hand_over(successors[0])  # the caller retries the removal at the new leader
             self._require_leader()
-        if not await self._committer.until(lambda: not self._is_needed_for_quorum(request.name), ANSWER_S):
+        if not await self._committer.until(
+            lambda: not self._is_needed_for_quorum(request.name), ACTIVE_QUORUM_TIMEOUT_S
+        ):
             raise errors.unhealthy(
                 f"re-configuration failed: without {request.name}, the active members would not form a quorum"
             )
@@ -99,7 +101,7 @@ class Membership:
         self._require_leader()
         return self._node.members
 
-    def _is_awaited(self, name: str) -> bool:
+    def _is_learner_catching_up(self, name: str) -> bool:
         """Return whether a learner is still catching up. Must not raise, because the committer polls it."""
         return self._committer.core.is_leader and name in self._node.progress and not self._is_caught_up(name)
 
@@ -126,13 +128,15 @@ class Membership:
             raise errors.member_not_found(name)
         if name == self._node.name:
             return True
-        return progress.mode is Mode.REPLICATE and self._node.log.last_index - progress.match < CAUGHT_UP_ENTRIES
+        return (
+            progress.mode is ReplicationMode.REPLICATE and self._node.log.last_index - progress.match < MAX_LAG_ENTRIES
+        )
 
     async def _change(self, change: Callable[[Members], Members]) -> None:
         """Wait for the previous membership change to commit, then propose this one and wait for it to commit."""
         self._require_leader()
         while not self._node.may_change_members:
-            if not await self._committer.until(self._may_change_or_leads_no_more, CHANGE_S):
+            if not await self._committer.until(self._can_change_or_lost_leadership, CHANGE_COMMIT_TIMEOUT_S):
                 raise errors.unhealthy("the previous membership change is not committed yet")
             self._require_leader()
         try:
@@ -142,19 +146,21 @@ class Membership:
         except NotLeaderError as error:
             raise errors.not_leader(error.leader) from error
         node, term = self._node, self._node.term
-        if not await self._committer.until(lambda: node.log.commit >= entry.index or node.term != term, CHANGE_S):
+        if not await self._committer.until(
+            lambda: node.log.commit >= entry.index or node.term != term, CHANGE_COMMIT_TIMEOUT_S
+        ):
             raise DeadlineExceeded("the membership change is not committed yet; it may still take effect")
         if node.log.term(entry.index) not in (term, None) or node.log.commit < entry.index:
             raise Unavailable(
                 "leadership was lost before the membership change was committed; it may still take effect"
             )
 
-    def _may_change_or_leads_no_more(self) -> bool:
+    def _can_change_or_lost_leadership(self) -> bool:
         return self._node.may_change_members or not self._committer.core.is_leader
 
     async def _hand_over(self, to: str) -> None:
         self._node.transfer(to)
-        if not await self._committer.until(lambda: self._committer.core.leader == to, TRANSFER_S):
+        if not await self._committer.until(lambda: self._committer.core.leader == to, TRANSFER_TIMEOUT_S):
             raise errors.unhealthy(f"{to} did not become the leader in time")
 
     def _reply(self) -> Record:

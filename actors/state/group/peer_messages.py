@@ -9,7 +9,7 @@ from typing import ClassVar
 from kubus.actors.state.raft.records import Message
 from kubus.bus.record import Empty, Record, Request
 
-PEERS = frozenset({"state"})
+PEER_ROLES = frozenset({"state"})
 
 
 class RaftBatch(Record, frozen=True, array_like=True, gc=False):
@@ -27,7 +27,7 @@ class RaftFeedRequest(Request, frozen=True, array_like=True, gc=False):
     """
 
     method: ClassVar[str] = "state.raft_feed"
-    roles: ClassVar[frozenset[str]] = PEERS
+    roles: ClassVar[frozenset[str]] = PEER_ROLES
     reply: ClassVar[type[Record]] = RaftBatch
     stream: ClassVar[bool] = True
 
@@ -39,7 +39,7 @@ class FoundingRequest(Request, frozen=True, array_like=True, gc=False):
     """A bootstrap check that another initial member has the same cluster ID. Fails with WRONG_CLUSTER if not."""
 
     method: ClassVar[str] = "state.founding"
-    roles: ClassVar[frozenset[str]] = PEERS
+    roles: ClassVar[frozenset[str]] = PEER_ROLES
     reply: ClassVar[type[Record]] = Empty
 
     cluster_id: str
@@ -53,7 +53,7 @@ class SnapshotRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to stream the leader's applied state, which may be newer than the snapshot that it offered."""
 
     method: ClassVar[str] = "state.snapshot"
-    roles: ClassVar[frozenset[str]] = PEERS
+    roles: ClassVar[frozenset[str]] = PEER_ROLES
     reply: ClassVar[type[Record]] = SnapshotChunk
     stream: ClassVar[bool] = True
 

@@ -27,16 +27,16 @@ from kubus.bus.record import Record
 from kubus.bus.server import Context, Server
 from kubus.runtime.system.full_disk import is_disk_full_error
 
-MAX_WAITING_BYTES = 32 << 20  # entry data queued per peer; larger than Raft's own window
-MAX_WAITING = 4_096  # messages queued per peer
+MAX_OUTBOX_BYTES = 32 << 20  # entry data queued per peer; larger than Raft's own window
+MAX_OUTBOX_MESSAGES = 4_096  # messages queued per peer
 BATCH_BYTES = 4 << 20  # per bus frame; takes the receiver tens of milliseconds to store
 WINDOW_BYTES = 16 << 20  # flow-control window of an incoming feed
-CONNECT_S = 2.0  # timeout for opening a feed
-PAUSE_S = 0.05  # between reconnects; well below the election timeout
-REFUSED_PAUSE_S = 1.0  # after a rejection, which a retry is unlikely to change
+CONNECT_TIMEOUT_S = 2.0  # timeout for opening a feed
+RECONNECT_DELAY_S = 0.05  # between reconnects; well below the election timeout
+RECONNECT_DELAY_AFTER_REJECTION_S = 1.0  # after a rejection, which a retry is unlikely to change
 
 
-class Receiver(Protocol):
+class PeerEventHandler(Protocol):
     """The consumer of incoming Raft messages and connection events."""
 
     def receive(self, sender: str, messages: list[Message]) -> None: ...
@@ -68,7 +68,7 @@ class Outbox:
     def put(self, message: Message) -> bool:
         """Queue a message. On overflow, drop all queued messages and return False."""
         self._bytes += _size_bytes(message)
-        if self._bytes > MAX_WAITING_BYTES or len(self._messages) >= MAX_WAITING:
+        if self._bytes > MAX_OUTBOX_BYTES or len(self._messages) >= MAX_OUTBOX_MESSAGES:
             self._messages.clear()
             self._bytes = 0
             return False
@@ -97,7 +97,7 @@ class Outbox:
         return taken
 
 
-class Peers:
+class PeerTransport:
     """The incoming and outgoing message streams of one member."""
 
     def __init__(
@@ -122,7 +122,7 @@ class Peers:
         self._writing_incarnations = asyncio.Lock()
         self.client = client
         self.endpoint_of = endpoint_of
-        self._receiver: Receiver | None = None
+        self._receiver: PeerEventHandler | None = None
         self._spawn = spawn
         self._join = join
         self._log = log
@@ -130,7 +130,7 @@ class Peers:
         self._readers: dict[str, asyncio.Task[None]] = {}
         self._unreachable: set[str] = set()
 
-    def serve(self, server: Server, receiver: Receiver) -> None:
+    def serve(self, server: Server, receiver: PeerEventHandler) -> None:
         self._receiver = receiver
         server.register(RaftFeedRequest, self.feed)
 
@@ -138,7 +138,7 @@ class Peers:
         """Receive Raft messages from exactly these members, closing the streams from all others."""
         wanted = {name for name in names if name != self.name}
         for name in wanted - self._readers.keys():
-            self._readers[name] = self._spawn(self._read_for_ever(name), f"feed of {name}")
+            self._readers[name] = self._spawn(self._receive_with_reconnect(name), f"feed of {name}")
         for name in self._readers.keys() - wanted:
             self._readers.pop(name).cancel()
 
@@ -151,7 +151,7 @@ class Peers:
         """Delete the incarnation IDs of removed members, so that they can rejoin with an empty disk."""
         members = frozenset(names)
         if self._incarnations.knows_others_than(members):
-            self._spawn(self._on_incarnations(self._incarnations.keep_only, members), "forget a member")
+            self._spawn(self._update_incarnations(self._incarnations.keep_only, members), "forget a member")
 
     def send(self, envelopes: Iterable[Envelope]) -> None:
         """Queue messages for sending, and report peers whose messages were dropped as unreachable."""
@@ -184,24 +184,24 @@ class Peers:
             if self._outboxes.get(context.sender) is outbox:
                 del self._outboxes[context.sender]
 
-    async def _read_for_ever(self, peer: str) -> None:
+    async def _receive_with_reconnect(self, peer: str) -> None:
         complained = False
         while True:
-            pause_s = PAUSE_S
+            pause_s = RECONNECT_DELAY_S
             try:
                 await self._read(peer)
             except _PeerLostDataError as rejected:
                 if not complained:
                     self._log.error("rejected a peer that has lost its data", peer=peer, reason=rejected.error.message)
-                complained, pause_s = True, REFUSED_PAUSE_S
+                complained, pause_s = True, RECONNECT_DELAY_AFTER_REJECTION_S
             except (RemoteError, Refused) as error:
                 assert self._receiver is not None
-                if _reports_reset(error):
+                if _is_reset_error(error):
                     self._receiver.superseded_by(peer)
                     return
                 if not complained:
                     self._log.error("a peer rejected this member", peer=peer, reason=error.message)
-                complained, pause_s = True, REFUSED_PAUSE_S
+                complained, pause_s = True, RECONNECT_DELAY_AFTER_REJECTION_S
                 if isinstance(error, RemoteError) and error.kind == LOST_DATA:
                     self._receiver.barred_by(peer, error.message)
             except BusError as error:
@@ -214,9 +214,11 @@ class Peers:
         assert self._receiver is not None
         request = RaftFeedRequest(self.cluster_id, self._birth)
         endpoint = self.endpoint_of(peer)
-        async with self.client.stream(endpoint, request, timeout_s=CONNECT_S, window_bytes=WINDOW_BYTES) as batches:
+        async with self.client.stream(
+            endpoint, request, timeout_s=CONNECT_TIMEOUT_S, window_bytes=WINDOW_BYTES
+        ) as batches:
             async for batch in batches:
-                if not self._is_ours(batch):
+                if not self._is_from_this_cluster(batch):
                     raise errors.wrong_cluster(batch.cluster_id, self.cluster_id)
                 if batch.birth:
                     await self._verify_peer(peer, batch.birth)
@@ -237,17 +239,17 @@ class Peers:
         if self._incarnations.is_known(name, birth):
             return
         try:
-            await self._on_incarnations(self._incarnations.meet, name, birth)
+            await self._update_incarnations(self._incarnations.meet, name, birth)
         except OSError as error:
             if not is_disk_full_error(error):
                 raise
             raise Unavailable(f"no disk space to record the incarnation ID of {name}: {error}") from error
 
-    async def _on_incarnations(self, change: Callable[..., None], *arguments: Any) -> None:
+    async def _update_incarnations(self, change: Callable[..., None], *arguments: Any) -> None:
         async with self._writing_incarnations:
             await asyncio.to_thread(change, *arguments)
 
-    def _is_ours(self, batch: RaftBatch) -> bool:
+    def _is_from_this_cluster(self, batch: RaftBatch) -> bool:
         """Return whether a batch belongs to this cluster. A joining member adopts the first sender's cluster ID."""
         if batch.cluster_id == self.cluster_id:
             return True
@@ -273,7 +275,7 @@ class Peers:
             self._receiver.unreachable(name)
 
 
-def _reports_reset(error: BusError) -> bool:
+def _is_reset_error(error: BusError) -> bool:
     """Return whether an error means that a reset has replaced this member's group."""
     if isinstance(error, RemoteError):
         return error.kind == SUPERSEDED

@@ -67,7 +67,7 @@ from kubus.actors.state.messages.keyspace import (
     TxnResult,
     TxnsReply,
     TxnsRequest,
-    id_among,
+    batch_item_message_id,
 )
 from kubus.actors.state.messages.leases import (
     LeaseGrantRequest,
@@ -78,7 +78,7 @@ from kubus.actors.state.messages.leases import (
     LeaseRevokeRequest,
     LeaseTimeToLiveRequest,
 )
-from kubus.actors.state.messages.senders import OPERATORS, READERS, WRITERS
+from kubus.actors.state.messages.senders import OPERATOR_ROLES, READER_ROLES, WRITER_ROLES
 from kubus.actors.state.messages.watches import Event, WatchBatch, WatchRequest
 
 __all__ = [
@@ -96,14 +96,14 @@ __all__ = [
     "MEMBER_NOT_FOUND",
     "NOT_LEADER",
     "NO_SPACE",
-    "OPERATORS",
-    "READERS",
+    "OPERATOR_ROLES",
+    "READER_ROLES",
     "REQUEST_TOO_LARGE",
     "SUPERSEDED",
     "TOO_MANY_OPERATIONS",
     "UNHEALTHY",
     "UNKNOWN_OUTCOME",
-    "WRITERS",
+    "WRITER_ROLES",
     "WRONG_CLUSTER",
     "CompactRequest",
     "Compare",
@@ -150,5 +150,5 @@ __all__ = [
     "TxnsRequest",
     "WatchBatch",
     "WatchRequest",
-    "id_among",
+    "batch_item_message_id",
 ]

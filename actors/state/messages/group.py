@@ -2,7 +2,7 @@
 
 from typing import ClassVar
 
-from kubus.actors.state.messages.senders import OPERATORS, READERS
+from kubus.actors.state.messages.senders import OPERATOR_ROLES, READER_ROLES
 from kubus.bus.record import Empty, Record, Request
 
 
@@ -31,7 +31,7 @@ class StatusRequest(Request, frozen=True, array_like=True, gc=False):
     """A request for one member's local view of the group."""
 
     method: ClassVar[str] = "state.status"
-    roles: ClassVar[frozenset[str]] = READERS
+    roles: ClassVar[frozenset[str]] = READER_ROLES
     reply: ClassVar[type[Record]] = StatusReply
 
 
@@ -82,7 +82,7 @@ class MemberListRequest(Request, frozen=True, array_like=True, gc=False):
     """A request for the leader's list of members. Other members return NOT_LEADER."""
 
     method: ClassVar[str] = "state.member_list"
-    roles: ClassVar[frozenset[str]] = READERS
+    roles: ClassVar[frozenset[str]] = READER_ROLES
     reply: ClassVar[type[Record]] = MembersReply
 
 
@@ -90,7 +90,7 @@ class MemberAddRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to add a learner. Unless `as_learner` is set, the reply follows its promotion to voter."""
 
     method: ClassVar[str] = "state.member_add"
-    roles: ClassVar[frozenset[str]] = OPERATORS
+    roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
     reply: ClassVar[type[Record]] = MembersReply
 
     name: str
@@ -101,7 +101,7 @@ class MemberPromoteRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to promote a learner to voter. Fails with UNHEALTHY if it has not caught up."""
 
     method: ClassVar[str] = "state.member_promote"
-    roles: ClassVar[frozenset[str]] = OPERATORS
+    roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
     reply: ClassVar[type[Record]] = MembersReply
 
     name: str
@@ -109,7 +109,7 @@ class MemberPromoteRequest(Request, frozen=True, array_like=True, gc=False):
 
 class MemberRemoveRequest(Request, frozen=True, array_like=True, gc=False):
     method: ClassVar[str] = "state.member_remove"
-    roles: ClassVar[frozenset[str]] = OPERATORS
+    roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
     reply: ClassVar[type[Record]] = MembersReply
 
     name: str
@@ -119,7 +119,7 @@ class MoveLeaderRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to transfer leadership to a voter. Fails with UNHEALTHY if the transfer does not complete."""
 
     method: ClassVar[str] = "state.move_leader"
-    roles: ClassVar[frozenset[str]] = OPERATORS
+    roles: ClassVar[frozenset[str]] = OPERATOR_ROLES
     reply: ClassVar[type[Record]] = MembersReply
 
     to: str

@@ -6,7 +6,7 @@ on, and any other value selects the half-open range [key, range_end).
 
 from typing import Any, ClassVar
 
-from kubus.actors.state.messages.senders import READERS, WRITERS
+from kubus.actors.state.messages.senders import READER_ROLES, WRITER_ROLES
 from kubus.bus.record import Record, Request
 
 
@@ -110,7 +110,7 @@ class RangeRequest(Request, frozen=True, array_like=True, gc=False):
     """Read keys. Linearizable unless `serializable`."""
 
     method: ClassVar[str] = "state.range"
-    roles: ClassVar[frozenset[str]] = READERS
+    roles: ClassVar[frozenset[str]] = READER_ROLES
     reply: ClassVar[type[Record]] = RangeReply
 
     range: Range
@@ -131,7 +131,7 @@ class TxnRequest(Request, frozen=True, array_like=True, gc=False):
     """
 
     method: ClassVar[str] = "state.txn"
-    roles: ClassVar[frozenset[str]] = WRITERS
+    roles: ClassVar[frozenset[str]] = WRITER_ROLES
     reply: ClassVar[type[Record]] = TxnReply
 
     txn: Txn
@@ -158,13 +158,13 @@ class TxnsRequest(Request, frozen=True, array_like=True, gc=False):
     """
 
     method: ClassVar[str] = "state.txns"
-    roles: ClassVar[frozenset[str]] = WRITERS
+    roles: ClassVar[frozenset[str]] = WRITER_ROLES
     reply: ClassVar[type[Record]] = TxnsReply
 
     txns: list[Txn]
 
 
-def id_among(message_id: str, number: int) -> str:
+def batch_item_message_id(message_id: str, number: int) -> str:
     """Return the message ID of one transaction in a TxnsRequest."""
     return f"{message_id}.{number}"
 
@@ -178,7 +178,7 @@ class RevisionRequest(Request, frozen=True, array_like=True, gc=False):
     """A linearizable read of the current revision, used as a barrier for reads from a watch cache."""
 
     method: ClassVar[str] = "state.revision"
-    roles: ClassVar[frozenset[str]] = READERS
+    roles: ClassVar[frozenset[str]] = READER_ROLES
     reply: ClassVar[type[Record]] = RevisionReply
 
 
@@ -186,7 +186,7 @@ class CompactRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to discard the versions that were superseded at or before `revision`."""
 
     method: ClassVar[str] = "state.compact"
-    roles: ClassVar[frozenset[str]] = WRITERS
+    roles: ClassVar[frozenset[str]] = WRITER_ROLES
     reply: ClassVar[type[Record]] = RevisionReply
 
     revision: int

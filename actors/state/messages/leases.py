@@ -3,7 +3,7 @@
 from typing import ClassVar
 
 from kubus.actors.state.messages.keyspace import RevisionReply
-from kubus.actors.state.messages.senders import READERS, WRITERS
+from kubus.actors.state.messages.senders import READER_ROLES, WRITER_ROLES
 from kubus.bus.record import Record, Request
 
 
@@ -18,7 +18,7 @@ class LeaseGrantRequest(Request, frozen=True, array_like=True, gc=False):
     """A request for a lease of `ttl_s` seconds. With `lease` 0, the store picks the ID. Retries are deduplicated."""
 
     method: ClassVar[str] = "state.lease_grant"
-    roles: ClassVar[frozenset[str]] = WRITERS
+    roles: ClassVar[frozenset[str]] = WRITER_ROLES
     reply: ClassVar[type[Record]] = LeaseReply
 
     ttl_s: int
@@ -27,7 +27,7 @@ class LeaseGrantRequest(Request, frozen=True, array_like=True, gc=False):
 
 class LeaseKeepAliveRequest(Request, frozen=True, array_like=True, gc=False):
     method: ClassVar[str] = "state.lease_keep_alive"
-    roles: ClassVar[frozenset[str]] = WRITERS
+    roles: ClassVar[frozenset[str]] = WRITER_ROLES
     reply: ClassVar[type[Record]] = LeaseReply
 
     lease: int
@@ -37,7 +37,7 @@ class LeaseRevokeRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to revoke a lease and delete its keys."""
 
     method: ClassVar[str] = "state.lease_revoke"
-    roles: ClassVar[frozenset[str]] = WRITERS
+    roles: ClassVar[frozenset[str]] = WRITER_ROLES
     reply: ClassVar[type[Record]] = RevisionReply
 
     lease: int
@@ -45,7 +45,7 @@ class LeaseRevokeRequest(Request, frozen=True, array_like=True, gc=False):
 
 class LeaseTimeToLiveRequest(Request, frozen=True, array_like=True, gc=False):
     method: ClassVar[str] = "state.lease_time_to_live"
-    roles: ClassVar[frozenset[str]] = READERS
+    roles: ClassVar[frozenset[str]] = READER_ROLES
     reply: ClassVar[type[Record]] = LeaseReply
 
     lease: int
@@ -58,5 +58,5 @@ class LeaseListReply(Record, frozen=True, array_like=True, gc=False):
 
 class LeaseListRequest(Request, frozen=True, array_like=True, gc=False):
     method: ClassVar[str] = "state.lease_list"
-    roles: ClassVar[frozenset[str]] = READERS
+    roles: ClassVar[frozenset[str]] = READER_ROLES
     reply: ClassVar[type[Record]] = LeaseListReply

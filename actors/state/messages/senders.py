@@ -1,5 +1,5 @@
 """The roles that may call the state actor's read, write and membership methods."""
 
-READERS = frozenset({"apiserver", "cli", "state"})
-WRITERS = frozenset({"apiserver", "state"})
-OPERATORS = frozenset({"cli", "state", "apiserver"})
+READER_ROLES = frozenset({"apiserver", "cli", "state"})
+WRITER_ROLES = frozenset({"apiserver", "state"})
+OPERATOR_ROLES = frozenset({"cli", "state", "apiserver"})

@@ -3,7 +3,7 @@
 from typing import ClassVar
 
 from kubus.actors.state.messages.keyspace import KeyValue
-from kubus.actors.state.messages.senders import READERS
+from kubus.actors.state.messages.senders import READER_ROLES
 from kubus.bus.record import Record, Request
 
 
@@ -33,7 +33,7 @@ class WatchRequest(Request, frozen=True, array_like=True, gc=False):
     """
 
     method: ClassVar[str] = "state.watch"
-    roles: ClassVar[frozenset[str]] = READERS
+    roles: ClassVar[frozenset[str]] = READER_ROLES
     reply: ClassVar[type[Record]] = WatchBatch
     stream: ClassVar[bool] = True
 

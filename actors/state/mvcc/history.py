@@ -14,10 +14,10 @@ from sortedcontainers import SortedList
 
 from kubus.actors.state.messages import KeyValue
 
-PRUNE_CHANGES = 1_000  # changes freed per step, about 1 ms of work
+PRUNE_BATCH_SIZE = 1_000  # changes freed per step, about 1 ms of work
 
 _mod_revision = attrgetter("mod_revision")
-_first = itemgetter(0)
+_first_item = itemgetter(0)
 
 
 class History:
@@ -157,7 +157,7 @@ class History:
     def oldest(self) -> Iterator[KeyValue]:
         """Return the oldest retained version or tombstone of each key. Pruning must be complete."""
         assert self._pruned == self.compact_revision, "not pruned yet"
-        return map(_first, self._past.values())
+        return map(_first_item, self._past.values())
 
     def load(self, compact_revision: int, changes: list[KeyValue]) -> None:
         """Initialize an empty history with a snapshot's compaction revision and the changes at that revision."""

@@ -16,7 +16,7 @@ from kubus.actors.state.mvcc.store import Store
 
 
 @dataclass(frozen=True, slots=True)
-class Versions:
+class VersionsToHash:
     """References to the versions to hash, which stay valid while the store changes."""
 
     revision: int
@@ -27,21 +27,21 @@ class Versions:
     def hash(self) -> int:
         """Return the CRC32C of the versions. This is slow for a large store, so call it in a thread."""
         checksum = 0
-        for kv in _all(self.base, self.changes):
+        for kv in _versions_in_hash_order(self.base, self.changes):
             checksum = crc32c(msgspec.msgpack.encode(kv), checksum)
         return checksum
 
 
-def versions_of(store: Store, revision: int = 0) -> Versions:
+def collect_versions(store: Store, revision: int = 0) -> VersionsToHash:
     """Return the versions up to `revision` (0 means all). Raises FUTURE_REVISION or COMPACTED."""
     store.check_readable(revision)
     compact_revision = store.compact_revision
     changes = store.history.changes_since(compact_revision + 1)
     if 0 < revision < store.revision:
         changes = [kv for kv in changes if kv.mod_revision <= revision]
-    return Versions(revision or store.revision, compact_revision, store.base(), changes)
+    return VersionsToHash(revision or store.revision, compact_revision, store.base(), changes)
 
 
-def _all(base: list[KeyValue], changes: list[KeyValue]) -> Iterable[KeyValue]:
+def _versions_in_hash_order(base: list[KeyValue], changes: list[KeyValue]) -> Iterable[KeyValue]:
     yield from sorted(base, key=attrgetter("key"))
     yield from changes

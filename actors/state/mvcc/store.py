@@ -17,10 +17,10 @@ from kubus.actors.state.mvcc.history import History
 from kubus.actors.state.mvcc.lease import LeaseTable
 
 FIRST_REVISION = 1  # of an empty store, as in etcd; 0 means "now" in requests and "does not exist" in compares
-REVISION_JUMP = 1_000_000_000  # more than a member can have missed: eleven days at 1,000 writes per second
-TO_THE_END = b"\0"  # as a range_end: everything from the key on
+REVISION_BUMP = 1_000_000_000  # more than a member can have missed: eleven days at 1,000 writes per second
+RANGE_END_ALL_KEYS = b"\0"  # as a range_end: everything from the key on
 
-Bounds = tuple[bytes, bytes | None]  # [from, to); to None: no end
+KeyBounds = tuple[bytes, bytes | None]  # [from, to); to None: no end
 
 _SORT_KEYS = {
     "version": lambda kv: kv.version,
@@ -31,17 +31,17 @@ _SORT_KEYS = {
 SORT_TARGETS = frozenset(_SORT_KEYS) | {"key"}
 
 
-def bounds_of(key: bytes, range_end: bytes) -> Bounds:
+def key_bounds(key: bytes, range_end: bytes) -> KeyBounds:
     """Return the half-open interval of a key and a range_end that is not empty."""
-    return key, None if range_end == TO_THE_END else range_end
+    return key, None if range_end == RANGE_END_ALL_KEYS else range_end
 
 
-def within(key: bytes, bounds: Bounds) -> bool:
+def is_within_bounds(key: bytes, bounds: KeyBounds) -> bool:
     start, end = bounds
     return start <= key and (end is None or key < end)
 
 
-class InconsistentImageError(Exception):
+class InconsistentSnapshotError(Exception):
     """The keys, changes and leases of a snapshot contradict each other."""
 
 
@@ -73,7 +73,7 @@ class Store:
         """Return the keys that exist now in a range, in order."""
         if not range_end:
             return [key] if key in self._live else []
-        return list(self._between(bounds_of(key, range_end)))
+        return list(self._keys_in_bounds(key_bounds(key, range_end)))
 
     def live(self) -> list[KeyValue]:
         """Return the latest version of every key, in key order."""
@@ -83,9 +83,9 @@ class Store:
         """Read a key range. Raises COMPACTED or FUTURE_REVISION if the revision is not readable."""
         self.check_readable(wanted.revision)
         if 0 < wanted.revision < max(self.revision, self.history.last_revision):
-            found, count = self._range_past(wanted)
+            found, count = self._range_at_past_revision(wanted)
         else:
-            found, count = self._range_now(wanted)
+            found, count = self._range_at_current_revision(wanted)
         if wanted.count_only:
             return RangeResult([], count)
         if wanted.sort_target != "key":
@@ -102,53 +102,53 @@ class Store:
         if 0 < revision < self.compact_revision:
             raise errors.compacted(revision, self.compact_revision)
 
-    def _between(self, bounds: Bounds, descending: bool = False):
+    def _keys_in_bounds(self, bounds: KeyBounds, descending: bool = False):
         return self._keys.irange(*bounds, inclusive=(True, False), reverse=descending)
 
-    def _range_now(self, wanted: Range) -> tuple[list[KeyValue], int]:
+    def _range_at_current_revision(self, wanted: Range) -> tuple[list[KeyValue], int]:
         if not wanted.range_end:
             kv = self._live.get(wanted.key)
             return ([kv], 1) if kv is not None else ([], 0)
-        bounds = bounds_of(wanted.key, wanted.range_end)
+        bounds = key_bounds(wanted.key, wanted.range_end)
         count = self._count(bounds)
         if wanted.count_only or count == 0:
             return [], count
         live = self._live
         if wanted.sort_target != "key":
-            return [live[key] for key in self._between(bounds)], count
-        keys = self._between(bounds, wanted.descending)
+            return [live[key] for key in self._keys_in_bounds(bounds)], count
+        keys = self._keys_in_bounds(bounds, wanted.descending)
         return [live[key] for key in (islice(keys, wanted.limit) if wanted.limit else keys)], count
 
-    def _count(self, bounds: Bounds) -> int:
+    def _count(self, bounds: KeyBounds) -> int:
         start, end = bounds
         upper = len(self._keys) if end is None else self._keys.bisect_left(end)
         return max(0, upper - self._keys.bisect_left(start))
 
-    def _range_past(self, wanted: Range) -> tuple[list[KeyValue], int]:
+    def _range_at_past_revision(self, wanted: Range) -> tuple[list[KeyValue], int]:
         """Read at a past revision. A limited read stops early and derives its count from the later changes."""
         if not wanted.range_end:
             kv = self._at(wanted.key, wanted.revision)
             return ([kv], 1) if kv is not None else ([], 0)
-        bounds = bounds_of(wanted.key, wanted.range_end)
+        bounds = key_bounds(wanted.key, wanted.range_end)
         stop_early = wanted.count_only or (wanted.limit and wanted.sort_target == "key")
         if not stop_early:
-            found = self._scan_past(wanted, bounds, 0)
+            found = self._scan_at_past_revision(wanted, bounds, 0)
             return found, len(found)
         if self.history.count_since(wanted.revision + 1) > len(self._keys):
-            found = self._scan_past(wanted, bounds, 0)
+            found = self._scan_at_past_revision(wanted, bounds, 0)
             return ([] if wanted.count_only else found[: wanted.limit]), len(found)
-        count = self._count_past(bounds, wanted.revision)
-        return ([] if wanted.count_only else self._scan_past(wanted, bounds, wanted.limit)), count
+        count = self._count_at_past_revision(bounds, wanted.revision)
+        return ([] if wanted.count_only else self._scan_at_past_revision(wanted, bounds, wanted.limit)), count
 
-    def _scan_past(self, wanted: Range, bounds: Bounds, limit: int) -> list[KeyValue]:
+    def _scan_at_past_revision(self, wanted: Range, bounds: KeyBounds, limit: int) -> list[KeyValue]:
         descending = wanted.descending and wanted.sort_target == "key"
-        keys = self.history.merge_gone(self._between(bounds, descending), bounds, descending)
+        keys = self.history.merge_gone(self._keys_in_bounds(bounds, descending), bounds, descending)
         found = (kv for key in keys if (kv := self._at(key, wanted.revision)) is not None)
         return list(islice(found, limit) if limit else found)
 
-    def _count_past(self, bounds: Bounds, revision: int) -> int:
+    def _count_at_past_revision(self, bounds: KeyBounds, revision: int) -> int:
         count = self._count(bounds)
-        for key in {kv.key for kv in self.history.changes_since(revision + 1) if within(kv.key, bounds)}:
+        for key in {kv.key for kv in self.history.changes_since(revision + 1) if is_within_bounds(kv.key, bounds)}:
             count += (self._at(key, revision) is not None) - (key in self._live)
         return count
 
@@ -224,7 +224,7 @@ class Store:
 
     def jump_ahead(self) -> None:
         """Skip the revisions that lost writes may have used, and compact, so that every watcher must relist."""
-        self.revision += REVISION_JUMP
+        self.revision += REVISION_BUMP
         self.history.compact(self.revision)
 
     # Snapshots
@@ -232,7 +232,7 @@ class Store:
     def base(self) -> list[KeyValue]:
         """Prune, then return the versions that were current at the compaction revision (the base), unordered."""
         compact_revision = self.compact_revision
-        return [kv for kv in self.oldest() if is_of_base(kv, compact_revision)]
+        return [kv for kv in self.oldest() if was_current_at_compaction(kv, compact_revision)]
 
     def oldest(self) -> list[KeyValue]:
         """Prune, then return the latest and the oldest retained version of each key, a superset of the base.
@@ -249,8 +249,8 @@ class Store:
         InconsistentImageError, after which the store must not be used.
         """
         for kv in base:
-            if not is_of_base(kv, compact_revision):
-                raise InconsistentImageError(
+            if not was_current_at_compaction(kv, compact_revision):
+                raise InconsistentSnapshotError(
                     f"the snapshot's base has a version of {kv.key!r} that is deleted or too new"
                 )
             self._live[kv.key] = kv
@@ -264,7 +264,7 @@ class Store:
         for kv in self._live.values():
             if kv.lease:
                 if kv.lease not in self.leases:
-                    raise InconsistentImageError(f"{kv.key!r} is attached to lease {kv.lease}, which does not exist")
+                    raise InconsistentSnapshotError(f"{kv.key!r} is attached to lease {kv.lease}, which does not exist")
                 self.leases.attach(kv.lease, kv.key)
 
     def become(self, other: "Store") -> None:
@@ -278,15 +278,15 @@ class Store:
         self.revision = change.mod_revision - 1
         if change.version == 0:
             if change.key not in self._live:
-                raise InconsistentImageError(f"the snapshot deletes {change.key!r}, which does not exist")
+                raise InconsistentSnapshotError(f"the snapshot deletes {change.key!r}, which does not exist")
             self._erase(change.key)
             return
         self._write(change.key, change.value, change.lease)
         if self._live[change.key] != change:
-            raise InconsistentImageError(f"a version of {change.key!r} does not follow the version before it")
+            raise InconsistentSnapshotError(f"a version of {change.key!r} does not follow the version before it")
 
 
-def is_of_base(kv: KeyValue, compact_revision: int) -> bool:
+def was_current_at_compaction(kv: KeyValue, compact_revision: int) -> bool:
     """Return whether a version from `Store.oldest` was current at the compaction revision."""
     return kv.version > 0 and kv.mod_revision <= compact_revision
 

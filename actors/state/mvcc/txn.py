@@ -26,23 +26,23 @@ from kubus.actors.state.messages import (
     Txn,
     TxnResult,
 )
-from kubus.actors.state.mvcc.store import SORT_TARGETS, Bounds, Store, bounds_of, within
+from kubus.actors.state.mvcc.store import SORT_TARGETS, KeyBounds, Store, is_within_bounds, key_bounds
 
-_FIELDS: dict[str, Callable[[KeyValue], int | bytes]] = {
+_COMPARE_FIELD_GETTERS: dict[str, Callable[[KeyValue], int | bytes]] = {
     "value": operator.attrgetter("value"),
     "version": operator.attrgetter("version"),
     "create": operator.attrgetter("create_revision"),
     "mod": operator.attrgetter("mod_revision"),
     "lease": operator.attrgetter("lease"),
 }
-_RESULTS: dict[str, Callable[[int | bytes, int | bytes], bool]] = {
+_COMPARE_OPERATORS: dict[str, Callable[[int | bytes, int | bytes], bool]] = {
     "=": operator.eq,
     "!=": operator.ne,
     "<": operator.lt,
     ">": operator.gt,
 }
-_MISSING = KeyValue(b"", b"", 0, 0, 0)
-_PUT = PutResult(None)
+_MISSING_KEY_VALUE = KeyValue(b"", b"", 0, 0, 0)
+_EMPTY_PUT_RESULT = PutResult(None)
 
 
 # Checking, without a store
@@ -50,11 +50,11 @@ _PUT = PutResult(None)
 
 def check(txn: Txn) -> None:
     """Raise if a transaction is invalid regardless of the store's content."""
-    _check_counts(txn, MAX_TXN_OPERATIONS)
+    _check_operation_counts(txn, MAX_TXN_OPERATIONS)
     _check_fields(txn)
     for branch in (txn.success, txn.failure):
         if len(branch) > 1:
-            _writes_of(branch)
+            _collect_writes(branch)
         elif branch and isinstance(branch[0], Txn):
             check(branch[0])
 
@@ -85,14 +85,14 @@ def check_range(wanted: Range) -> None:
         raise errors.invalid(f"limit and revision must not be negative: {wanted.limit}, {wanted.revision}")
 
 
-def _check_counts(txn: Txn, most: int) -> None:
+def _check_operation_counts(txn: Txn, most: int) -> None:
     count = max(len(txn.compare), len(txn.success), len(txn.failure))
     if count > most:
         raise errors.too_many_operations(MAX_TXN_OPERATIONS - most + count)
     for branch in (txn.success, txn.failure):
         for each in branch:
             if type(each) is Txn:
-                _check_counts(each, most - count)
+                _check_operation_counts(each, most - count)
 
 
 def _check_fields(txn: Txn) -> None:
@@ -111,18 +111,18 @@ def _check_fields(txn: Txn) -> None:
 def _check_compare(compare: Compare) -> None:
     if not compare.key:
         raise errors.invalid("key of a compare is not provided")
-    if compare.target not in _FIELDS:
-        raise errors.invalid(f"compare target must be one of {', '.join(_FIELDS)}, not {compare.target}")
-    if compare.result not in _RESULTS:
-        raise errors.invalid(f"compare result must be one of {' '.join(_RESULTS)}, not {compare.result}")
+    if compare.target not in _COMPARE_FIELD_GETTERS:
+        raise errors.invalid(f"compare target must be one of {', '.join(_COMPARE_FIELD_GETTERS)}, not {compare.target}")
+    if compare.result not in _COMPARE_OPERATORS:
+        raise errors.invalid(f"compare result must be one of {' '.join(_COMPARE_OPERATORS)}, not {compare.result}")
     if isinstance(compare.operand, bytes) != (compare.target == "value"):
         raise errors.invalid(f"a compare of {compare.target} cannot take {compare.operand!r}")
 
 
-def _writes_of(operations: list[Operation]) -> tuple[set[bytes], list[Bounds]]:
+def _collect_writes(operations: list[Operation]) -> tuple[set[bytes], list[KeyBounds]]:
     """Return the keys that a branch may put and the ranges that it may delete. Raises DUPLICATE_KEY on overlap."""
     puts: set[bytes] = set()
-    deletes: list[Bounds] = []
+    deletes: list[KeyBounds] = []
     for each in operations:
         if isinstance(each, Put):
             _add_writes(puts, deletes, {each.key}, [])
@@ -130,26 +130,28 @@ def _writes_of(operations: list[Operation]) -> tuple[set[bytes], list[Bounds]]:
             _add_writes(puts, deletes, set(), [_delete_bounds(each)])
         elif isinstance(each, Txn):
             # Only one branch runs, so the branches may overlap each other but not the surrounding operations.
-            then_puts, then_deletes = _writes_of(each.success)
-            else_puts, else_deletes = _writes_of(each.failure)
+            then_puts, then_deletes = _collect_writes(each.success)
+            else_puts, else_deletes = _collect_writes(each.failure)
             _add_writes(puts, deletes, then_puts | else_puts, then_deletes + else_deletes)
     return puts, deletes
 
 
-def _add_writes(puts: set[bytes], deletes: list[Bounds], more_puts: set[bytes], more_deletes: list[Bounds]) -> None:
+def _add_writes(
+    puts: set[bytes], deletes: list[KeyBounds], more_puts: set[bytes], more_deletes: list[KeyBounds]
+) -> None:
     for key in more_puts:
-        if key in puts or any(within(key, bounds) for bounds in deletes):
+        if key in puts or any(is_within_bounds(key, bounds) for bounds in deletes):
             raise errors.duplicate_key(key)
     for bounds in more_deletes:
         for key in puts:
-            if within(key, bounds):
+            if is_within_bounds(key, bounds):
                 raise errors.duplicate_key(key)
     puts |= more_puts
     deletes += more_deletes
 
 
-def _delete_bounds(delete: DeleteRange) -> Bounds:
-    return bounds_of(delete.key, delete.range_end) if delete.range_end else (delete.key, delete.key + b"\0")
+def _delete_bounds(delete: DeleteRange) -> KeyBounds:
+    return key_bounds(delete.key, delete.range_end) if delete.range_end else (delete.key, delete.key + b"\0")
 
 
 # Execution against a store
@@ -158,35 +160,37 @@ def _delete_bounds(delete: DeleteRange) -> Bounds:
 # This runs for every write on every member, so it uses `type() is` and avoids allocations.
 
 
-class _Decided(NamedTuple):
+class _EvaluatedTxn(NamedTuple):
     """A transaction whose compares are evaluated, with the operations and nested transactions that will run."""
 
     succeeded: bool
     operations: list[Operation]
-    nested: "Sequence[_Decided]"
+    nested: "Sequence[_EvaluatedTxn]"
 
 
 def run(store: Store, txn: Txn) -> TxnResult:
     """Run a checked transaction. The caller must commit. If it raises, the store is unchanged."""
-    decided = _decide(store, txn)
+    decided = _evaluate_compares(store, txn)
     _check_against_store(store, decided)
     return _execute(store, decided)
 
 
-def _decide(store: Store, txn: Txn) -> _Decided:
+def _evaluate_compares(store: Store, txn: Txn) -> _EvaluatedTxn:
     succeeded = True
     for compare in txn.compare:
-        if not _holds(store, compare):
+        if not _is_compare_true(store, compare):
             succeeded = False
             break
     operations = txn.success if succeeded else txn.failure
     for each in operations:
         if type(each) is Txn:
-            return _Decided(succeeded, operations, [_decide(store, each) for each in operations if type(each) is Txn])
-    return _Decided(succeeded, operations, ())
+            return _EvaluatedTxn(
+                succeeded, operations, [_evaluate_compares(store, each) for each in operations if type(each) is Txn]
+            )
+    return _EvaluatedTxn(succeeded, operations, ())
 
 
-def _check_against_store(store: Store, decided: _Decided) -> None:
+def _check_against_store(store: Store, decided: _EvaluatedTxn) -> None:
     """Raise if an operation names a missing lease, a missing key or an unreadable revision."""
     for each in decided.operations:
         if type(each) is Put:
@@ -200,7 +204,7 @@ def _check_against_store(store: Store, decided: _Decided) -> None:
         _check_against_store(store, nested)
 
 
-def _holds(store: Store, compare: Compare) -> bool:
+def _is_compare_true(store: Store, compare: Compare) -> bool:
     """Return whether a compare is true. For a range, it must be true for every key."""
     if compare.range_end:
         found = [kv for key in store.keys_in(compare.key, compare.range_end) if (kv := store.get(key)) is not None]
@@ -209,20 +213,20 @@ def _holds(store: Store, compare: Compare) -> bool:
     elif (kv := store.get(compare.key)) is not None:
         return _compare(compare, kv)
     # A value compare on a missing key is always false.
-    return compare.target != "value" and _compare(compare, _MISSING)
+    return compare.target != "value" and _compare(compare, _MISSING_KEY_VALUE)
 
 
 def _compare(compare: Compare, kv: KeyValue) -> bool:
-    return _RESULTS[compare.result](_FIELDS[compare.target](kv), compare.operand)
+    return _COMPARE_OPERATORS[compare.result](_COMPARE_FIELD_GETTERS[compare.target](kv), compare.operand)
 
 
-def _execute(store: Store, decided: _Decided) -> TxnResult:
+def _execute(store: Store, decided: _EvaluatedTxn) -> TxnResult:
     nested = iter(decided.nested)
     responses: list[Result] = []
     for each in decided.operations:
         if type(each) is Put:
             old = _put(store, each)
-            responses.append(PutResult(old) if each.prev_kv else _PUT)
+            responses.append(PutResult(old) if each.prev_kv else _EMPTY_PUT_RESULT)
         elif type(each) is Range:
             responses.append(store.range(each))
         elif type(each) is DeleteRange:

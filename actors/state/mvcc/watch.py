@@ -1,8 +1,8 @@
 """Watches, which deliver each change of a key or range once and in order, or fail with an error.
 
-The reader calls `take` when it is ready for another batch, so a slow reader costs almost nothing. Changes are queued by
-reference. When a queue overflows, it is dropped and the watcher catches up from the store's history. If that history
-has been compacted, `take` raises COMPACTED and the reader must relist.
+The reader calls `next_batch` when it is ready for another batch, so a slow reader costs almost nothing. Changes are
+queued by reference. When a queue overflows, it is dropped and the watcher catches up from the store's history. If that
+history has been compacted, `next_batch` raises COMPACTED and the reader must relist.
 
 Events of one revision are never split. The cost of a put depends only on the watchers of its key.
 """
@@ -12,17 +12,17 @@ from collections.abc import Callable, Iterable
 
 from kubus.actors.state import errors
 from kubus.actors.state.messages import Event, KeyValue, WatchBatch
-from kubus.actors.state.mvcc.store import Store, bounds_of, within
+from kubus.actors.state.mvcc.store import Store, is_within_bounds, key_bounds
 from kubus.actors.state.mvcc.watch_index import WatchIndex
 
 MAX_QUEUED_EVENTS = 1_024  # per watcher; above this, the watcher scans history instead
 MAX_QUEUED_BYTES = 1_048_576  # keys and values per watcher; limits how much compacted data a queue keeps alive
 MAX_BATCH_EVENTS = 1_000  # as in etcd's own sync; a batch is longer only to keep a revision whole
 MAX_BATCH_BYTES = 1_048_576  # of keys and values; longer only to keep a revision whole
-SCAN_CHANGES = 4_096  # changes scanned per `take` while catching up, about 1 ms of work
+MAX_CHANGES_PER_SCAN = 4_096  # changes scanned per `next_batch` while catching up, about 1 ms of work
 
 
-def _nothing() -> None:
+def _no_op() -> None:
     """Do nothing. This is the default `wake` callback."""
 
 
@@ -37,7 +37,7 @@ class Watcher:
         self.range_end = range_end
         self.start_revision = start_revision  # earlier events are skipped; may be a future revision
         self.prev_kv = prev_kv
-        self.wake: Callable[[], None] = _nothing  # called when `take` may have a new batch
+        self.wake: Callable[[], None] = _no_op  # called when `next_batch` may have a new batch
         self._hub = hub
         self._queue: deque[tuple[int, list[Event], int]] = deque()
         self._queued_events = 0
@@ -56,7 +56,7 @@ class Watcher:
         return None
 
     def progress(self) -> WatchBatch:
-        """Return an empty batch with the current revision. Call it only after `take` returned None."""
+        """Return an empty batch with the current revision. Call it only after `next_batch` returned None."""
         assert self._reread_from is None and not self._queue, "the watcher still has undelivered events"
         return WatchBatch(self._hub.store.revision, [])
 
@@ -112,7 +112,7 @@ class Watcher:
         if wanted < store.compact_revision:
             raise errors.compacted(wanted, store.compact_revision)
         changes, seen = self._read_key(wanted) if not self.range_end else self._read_range(wanted)
-        changes, cut_before = _cut_to_batch(changes)
+        changes, cut_before = _limit_to_one_batch(changes)
         revision = cut_before - 1 if cut_before else seen
         self._reread_from = revision + 1 if revision < store.revision else None
         return WatchBatch(revision, [self._hub.event(kv, self.prev_kv) for kv in changes])
@@ -129,10 +129,10 @@ class Watcher:
     def _read_range(self, wanted: int) -> tuple[list[KeyValue], int]:
         """Scan about SCAN_CHANGES changes, and return those in the range and the last revision scanned."""
         store = self._hub.store
-        changes = store.history.changes_between(wanted, SCAN_CHANGES)
-        bounds = bounds_of(self.key, self.range_end)
-        seen = changes[-1].mod_revision if len(changes) >= SCAN_CHANGES else store.revision
-        return [kv for kv in changes if within(kv.key, bounds)], seen
+        changes = store.history.changes_between(wanted, MAX_CHANGES_PER_SCAN)
+        bounds = key_bounds(self.key, self.range_end)
+        seen = changes[-1].mod_revision if len(changes) >= MAX_CHANGES_PER_SCAN else store.revision
+        return [kv for kv in changes if is_within_bounds(kv.key, bounds)], seen
 
 
 class WatchHub:
@@ -200,7 +200,7 @@ def event_bytes(event: Event) -> int:
     return size_bytes
 
 
-def _cut_to_batch(changes: list[KeyValue]) -> tuple[list[KeyValue], int]:
+def _limit_to_one_batch(changes: list[KeyValue]) -> tuple[list[KeyValue], int]:
     """Return the changes that fit in one batch, and the first revision left out (0 if none)."""
     size_bytes = 0
     for position, kv in enumerate(changes):

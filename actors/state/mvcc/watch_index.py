@@ -9,28 +9,28 @@ from collections import Counter
 from collections.abc import Hashable, Iterator
 from typing import Generic, TypeVar
 
-from kubus.actors.state.mvcc.store import TO_THE_END, Bounds, bounds_of
+from kubus.actors.state.mvcc.store import RANGE_END_ALL_KEYS, KeyBounds, key_bounds
 
-Member = TypeVar("Member", bound=Hashable)
+WatcherT = TypeVar("WatcherT", bound=Hashable)
 
 
 def prefix_end(prefix: bytes) -> bytes:
     """Return the range_end that makes a range of all keys with a prefix, as etcd's clients compute it."""
     kept = prefix.rstrip(b"\xff")
-    return kept[:-1] + bytes([kept[-1] + 1]) if kept else TO_THE_END
+    return kept[:-1] + bytes([kept[-1] + 1]) if kept else RANGE_END_ALL_KEYS
 
 
-class WatchIndex(Generic[Member]):
+class WatchIndex(Generic[WatcherT]):
     """A collection of watchers, indexed by the key, prefix or range that each one watches."""
 
     def __init__(self) -> None:
-        self._by_key: dict[bytes, set[Member]] = {}
-        self._by_prefix: dict[bytes, set[Member]] = {}
+        self._by_key: dict[bytes, set[WatcherT]] = {}
+        self._by_prefix: dict[bytes, set[WatcherT]] = {}
         self._prefix_lengths: Counter[int] = Counter()
-        self._by_range: dict[Bounds, set[Member]] = {}
+        self._by_range: dict[KeyBounds, set[WatcherT]] = {}
         self._tree: _IntervalTree | None = None
 
-    def add(self, key: bytes, range_end: bytes, member: Member) -> None:
+    def add(self, key: bytes, range_end: bytes, member: WatcherT) -> None:
         if not range_end:
             self._by_key.setdefault(key, set()).add(member)
         elif range_end == prefix_end(key):
@@ -38,12 +38,12 @@ class WatchIndex(Generic[Member]):
                 self._prefix_lengths[len(key)] += 1
             self._by_prefix.setdefault(key, set()).add(member)
         else:
-            bounds = bounds_of(key, range_end)
+            bounds = key_bounds(key, range_end)
             if bounds not in self._by_range:
                 self._tree = None
             self._by_range.setdefault(bounds, set()).add(member)
 
-    def remove(self, key: bytes, range_end: bytes, member: Member) -> None:
+    def remove(self, key: bytes, range_end: bytes, member: WatcherT) -> None:
         if not range_end:
             _discard(self._by_key, key, member)
         elif range_end == prefix_end(key):
@@ -51,10 +51,10 @@ class WatchIndex(Generic[Member]):
                 self._prefix_lengths[len(key)] -= 1
                 if not self._prefix_lengths[len(key)]:
                     del self._prefix_lengths[len(key)]
-        elif _discard(self._by_range, bounds_of(key, range_end), member):
+        elif _discard(self._by_range, key_bounds(key, range_end), member):
             self._tree = None
 
-    def matching(self, key: bytes) -> Iterator[Member]:
+    def matching(self, key: bytes) -> Iterator[WatcherT]:
         """Yield each watcher whose key, prefix or range contains `key`."""
         yield from self._by_key.get(key, ())
         for length in self._prefix_lengths:
@@ -79,7 +79,7 @@ def _discard(sets: dict, place: Hashable, member: Hashable) -> bool:
 class _IntervalTree:
     """A tree of half-open byte intervals that finds those containing a key in O(log n + matches)."""
 
-    def __init__(self, intervals: list[Bounds]):
+    def __init__(self, intervals: list[KeyBounds]):
         self._intervals = sorted(intervals, key=lambda bounds: bounds[0])
         # The greatest interval end in each subtree, indexed by its root. None means unbounded.
         self._greatest: list[bytes | None] = [b""] * len(intervals)
@@ -94,7 +94,7 @@ class _IntervalTree:
         self._greatest[middle] = greatest
         return greatest
 
-    def containing(self, key: bytes) -> Iterator[Bounds]:
+    def containing(self, key: bytes) -> Iterator[KeyBounds]:
         stretches = [(0, len(self._intervals))]
         while stretches:
             low, high = stretches.pop()

@@ -31,7 +31,7 @@ def campaign(node: "Node", *, pre: bool, transfer: bool = False) -> None:
         (node.send if pre else node.send_when_persisted)(voter, request)
 
 
-def on_request(node: "Node", sender: str, request: RequestVote) -> None:
+def on_vote_request(node: "Node", sender: str, request: RequestVote) -> None:
     """Grant or deny a vote. `request.term` is the current term, or a later one for a pre-vote."""
     if node.is_barred:
         return  # this member lost data and may have acknowledged entries that it no longer has
@@ -48,7 +48,7 @@ def on_request(node: "Node", sender: str, request: RequestVote) -> None:
     node.send_when_persisted(sender, RequestVoteResponse(node.term, granted))
 
 
-def on_vote(node: "Node", sender: str, vote: RequestVoteResponse) -> None:
+def on_vote_response(node: "Node", sender: str, vote: RequestVoteResponse) -> None:
     """Count a vote."""
     asked = {Role.PRE_CANDIDATE: True, Role.CANDIDATE: False}.get(node.role)
     if asked is not vote.pre or (vote.pre and vote.granted and vote.term != node.term + 1):

@@ -8,19 +8,19 @@ from operator import attrgetter
 
 from kubus.actors.state.raft.records import Entry
 
-ENTRY_BYTES = 512  # fixed cost per applied entry, which also bounds batches of many small entries
+ENTRY_OVERHEAD_BYTES = 512  # fixed cost per applied entry, which also bounds batches of many small entries
 
 
-SLICE_ENTRIES = 4_096  # maximum entries examined per call
-_data = attrgetter("data")
+MAX_ENTRIES_PER_SLICE = 4_096  # maximum entries examined per call
+_entry_data = attrgetter("data")
 
 
 def size_bytes(entries: list[Entry]) -> int:
     """Return the size of the entries' data."""
-    return sum(map(len, map(_data, entries)))
+    return sum(map(len, map(_entry_data, entries)))
 
 
-def _within(entries: list[Entry], limit_bytes: int, entry_bytes: int) -> list[Entry]:
+def _limit_by_size(entries: list[Entry], limit_bytes: int, entry_bytes: int) -> list[Entry]:
     """Return the leading entries that fit in `limit_bytes`, at least one. Each costs `entry_bytes` plus its data."""
     if len(entries) <= 1 or size_bytes(entries) + entry_bytes * len(entries) <= limit_bytes:
         return entries
@@ -36,7 +36,7 @@ class CompactedError(LookupError):
     """The requested entries were compacted, so a snapshot must be sent instead."""
 
 
-class Entries:
+class RaftLog:
     def __init__(self, offset: int = 0, offset_term: int = 0, entries: list[Entry] | None = None):
         self.offset = offset
         self.offset_term = offset_term
@@ -66,7 +66,7 @@ class Entries:
         if index < self.offset:
             raise CompactedError(index)
         first = index - self.offset
-        return _within(self._entries[first : first + SLICE_ENTRIES], limit_bytes, 0)
+        return _limit_by_size(self._entries[first : first + MAX_ENTRIES_PER_SLICE], limit_bytes, 0)
 
     def between(self, after: int, to: int) -> list[Entry]:
         """Return the entries in (after, to]."""
@@ -113,7 +113,9 @@ class Entries:
         upto = min(self.commit, self.stable)
         if upto <= self.handed:
             return []
-        found = _within(self.between(self.handed, min(upto, self.handed + SLICE_ENTRIES)), limit_bytes, ENTRY_BYTES)
+        found = _limit_by_size(
+            self.between(self.handed, min(upto, self.handed + MAX_ENTRIES_PER_SLICE)), limit_bytes, ENTRY_OVERHEAD_BYTES
+        )
         self.handed = found[-1].index
         return found
 

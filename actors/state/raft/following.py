@@ -27,7 +27,7 @@ class PendingReads:
         return lost
 
 
-def on_leader(node: "Node", sender: str, message: AppendEntries | InstallSnapshot) -> None:
+def on_leader_message(node: "Node", sender: str, message: AppendEntries | InstallSnapshot) -> None:
     """Handle entries, a heartbeat or a snapshot from the current term's leader."""
     if node.role is not Role.FOLLOWER or node.leader != sender:
         assert node.role is not Role.LEADER, f"two leaders in term {node.term}: {node.name} and {sender}"
@@ -48,7 +48,7 @@ def on_read_index_response(node: "Node", message: ReadIndexResponse) -> None:
             node.lose_read(message.context)
 
 
-def read(node: "Node", context: int) -> None:
+def request_read_index(node: "Node", context: int) -> None:
     """Request a read index from the leader."""
     if not node.leader:
         node.lose_read(context)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from kubus.actors.state.raft.entries import CompactedError, size_bytes
-from kubus.actors.state.raft.progress import Mode, Progress
+from kubus.actors.state.raft.progress import Progress, ReplicationMode
 from kubus.actors.state.raft.ready import Role
 from kubus.actors.state.raft.records import (
     AppendEntries,
@@ -20,12 +20,12 @@ from kubus.actors.state.raft.records import (
 if TYPE_CHECKING:
     from kubus.actors.state.raft.node import Node
 
-MESSAGE_BYTES = 1 << 20  # entry data per message
-MAX_READS = 10_000  # reads waiting for a heartbeat round; more are dropped and retried
+MAX_MESSAGE_BYTES = 1 << 20  # entry data per message
+MAX_PENDING_READS = 10_000  # reads waiting for a heartbeat round; more are dropped and retried
 
 
 @dataclass(slots=True)
-class Leadership:
+class LeaderState:
     """The leader's volatile state, apart from follower progress."""
 
     first_index: int = 0  # first entry of this term; reads wait until it is committed
@@ -39,9 +39,9 @@ class Leadership:
     reads: deque[tuple[int, int, list[tuple[str, int]]]] = field(default_factory=deque)  # (round, index, reads)
 
 
-def begin(node: "Node") -> None:
+def start_leader_term(node: "Node") -> None:
     """Start a term as leader with an empty entry, whose commit also commits earlier terms' entries (paper, 5.4.2)."""
-    node.leading = Leadership()
+    node.leading = LeaderState()
     node.progress = {name: Progress(node.log.last_index + 1) for name in node.members.votes}
     for name, progress in node.progress.items():
         progress.was_heard = node.votes.get(name, False)
@@ -56,7 +56,7 @@ def append(node: "Node", data: bytes, votes: dict[str, bool] | None = None) -> E
         node.log.push(entry)
     else:
         node.append_entries([entry])
-        _on_members(node)
+        _on_membership_changed(node)
     return entry
 
 
@@ -78,18 +78,18 @@ def tick(node: "Node") -> None:
     node.elapsed = 0
     heard = {name for name, progress in node.progress.items() if progress.look()} | {node.name}
     if not node.members.is_quorum(heard):
-        term, heir = node.term, _most_up_to_date(node)
+        term, heir = node.term, _most_up_to_date_voter(node)
         node.become_follower(term, "")
         node.send(heir, TimeoutNow(term))
 
 
-def _most_up_to_date(node: "Node") -> str:
+def _most_up_to_date_voter(node: "Node") -> str:
     """Return the other voter with the highest match index."""
     others = {name: progress.match for name, progress in node.progress.items() if name != node.name}
     return max(others.keys() & node.members.voters, key=lambda name: (others[name], name))
 
 
-def on_appended(node: "Node", sender: str, message: AppendEntriesResponse) -> None:
+def on_append_response(node: "Node", sender: str, message: AppendEntriesResponse) -> None:
     """Handle a follower's AppendEntries response."""
     progress = node.progress.get(sender)
     if node.role is not Role.LEADER or progress is None:
@@ -99,21 +99,21 @@ def on_appended(node: "Node", sender: str, message: AppendEntriesResponse) -> No
         progress.round = message.round
         _confirm_reads(node)
     if message.refused:
-        progress.refused(message.index, _best_guess(node, message))
+        progress.refused(message.index, _next_probe_index(node, message))
         return
     news = progress.agreed(message.index)
     if news:
-        _commit(node)
+        _advance_commit_index(node)
     if node.leading.transferee == sender and progress.match == node.log.last_index:
         node.send(sender, TimeoutNow(node.term))
 
 
-def on_own_progress(node: "Node") -> None:
+def on_entries_persisted(node: "Node") -> None:
     """Advance the commit index after the leader has persisted more entries."""
-    _commit(node)
+    _advance_commit_index(node)
 
 
-def _on_members(node: "Node") -> None:
+def _on_membership_changed(node: "Node") -> None:
     """Update follower progress after a membership change."""
     for name in node.members.votes:
         if name not in node.progress:
@@ -128,7 +128,7 @@ def _on_members(node: "Node") -> None:
 def read(node: "Node", who: str, context: int) -> None:
     """Queue a read. It gets the commit index once a heartbeat round confirms leadership (thesis, 6.4)."""
     leadership = node.leading
-    if len(leadership.new_reads) + len(leadership.reads) >= MAX_READS:
+    if len(leadership.new_reads) + len(leadership.reads) >= MAX_PENDING_READS:
         _reject_read(node, who, context)
     else:
         leadership.new_reads.append((who, context))
@@ -145,7 +145,7 @@ def abandon_reads(node: "Node") -> list[int]:
     """Reject the followers' pending reads when leadership ends, and return the contexts of the local ones."""
     leadership = node.leading
     asked = leadership.new_reads + [one for _, _, who in leadership.reads for one in who]
-    node.leading = Leadership()
+    node.leading = LeaderState()
     node.progress = {}
     for who, context in asked:
         if who != node.name:
@@ -161,7 +161,7 @@ def transfer(node: "Node", to: str) -> None:
         node.send(to, TimeoutNow(node.term))
 
 
-def send_what_is_due(node: "Node") -> None:
+def send_entries_and_heartbeats(node: "Node") -> None:
     """Send entries to followers that can accept them, and a heartbeat to the rest if one is due or a read waits."""
     leadership = node.leading
     if leadership.new_reads and node.log.commit >= leadership.first_index:
@@ -175,12 +175,12 @@ def send_what_is_due(node: "Node") -> None:
     last_index = node.log.last_index
     for name, progress in node.progress.items():
         if (beat or progress.next <= last_index) and name != node.name:
-            _send_to(node, name, progress, beat=beat)
+            _send_to_follower(node, name, progress, beat=beat)
     if leadership.reads:
         _confirm_reads(node)
 
 
-def _send_to(node: "Node", name: str, progress: Progress, *, beat: bool) -> None:
+def _send_to_follower(node: "Node", name: str, progress: Progress, *, beat: bool) -> None:
     if beat:
         progress.beat()
     sent = False
@@ -196,7 +196,7 @@ def _send_entries(node: "Node", name: str, progress: Progress) -> bool:
     prev_index = progress.next - 1
     prev_term = node.log.term(prev_index)
     try:
-        entries = node.log.after(prev_index, MESSAGE_BYTES)
+        entries = node.log.after(prev_index, MAX_MESSAGE_BYTES)
     except CompactedError:
         prev_term = None
         entries = []
@@ -214,7 +214,7 @@ def _send_heartbeat(node: "Node", name: str, progress: Progress) -> None:
 
     If that entry is compacted or a snapshot is in transit, refer to index 0, which matches every log.
     """
-    prev_index = 0 if progress.mode is Mode.SNAPSHOT else progress.next - 1
+    prev_index = 0 if progress.mode is ReplicationMode.SNAPSHOT else progress.next - 1
     prev_term = node.log.term(prev_index)
     if prev_term is None:
         prev_index = prev_term = 0
@@ -230,14 +230,14 @@ def _send_snapshot(node: "Node", name: str, progress: Progress) -> None:
     node.send(name, InstallSnapshot(node.term, node.log.offset, node.log.offset_term, votes))
 
 
-def _best_guess(node: "Node", message: AppendEntriesResponse) -> int:
+def _next_probe_index(node: "Node", message: AppendEntriesResponse) -> int:
     """Return the last index at which the logs may match, skipping entries of later terms than the follower's hint."""
     if not message.hint_term:
         return message.hint_index
     return node.log.last_of_term_upto(message.hint_term, message.hint_index)
 
 
-def _commit(node: "Node") -> None:
+def _advance_commit_index(node: "Node") -> None:
     """Commit the highest entry that a quorum has persisted, if it belongs to the current term (paper, 5.4.2)."""
     if node.is_alone:
         index = node.log.stable

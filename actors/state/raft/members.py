@@ -72,7 +72,7 @@ class Members:
         return len(self.voters ^ other.voters) <= 1
 
 
-class History:
+class MembershipHistory:
     """The memberships in a log by index, and the one in force where the log begins."""
 
     def __init__(self, offset: int, members: Members):

@@ -6,7 +6,7 @@ The interface enforces the order: persist, send the messages that depend on it, 
     send ready.messages          # immediately: they do not depend on the disk
     persist ready.hard_state and ready.entries, with one sync; then
     send node.persisted(ready)   # votes and acknowledgements
-    apply ready.committed in order, then node.applied(index)
+    apply ready.committed in order, then node.mark_applied(index)
     serve ready.reads, each once its index is applied
 
 Only one write is in progress at a time, during which `ready` still returns messages, commits and reads. Proposals may
@@ -18,8 +18,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from kubus.actors.state.raft import electing, following, leading, recovering, terms
-from kubus.actors.state.raft.entries import Entries
-from kubus.actors.state.raft.members import History, Members, MembershipChangeError
+from kubus.actors.state.raft.entries import RaftLog
+from kubus.actors.state.raft.members import Members, MembershipChangeError, MembershipHistory
 from kubus.actors.state.raft.progress import Progress
 from kubus.actors.state.raft.ready import NotLeaderError, Ready, Role, UncommittedLimitError
 from kubus.actors.state.raft.records import (
@@ -37,10 +37,10 @@ from kubus.actors.state.raft.records import (
     TimeoutNow,
 )
 
-PERSIST_BYTES = 4 << 20  # entries persisted per Ready: 10 to 40 ms on a slow disk
-APPLY_BYTES = 1 << 20  # committed entries per Ready: about 30 ms of work
-MAX_DOUBLINGS = 8  # of the wait between campaigns
-UNCOMMITTED_BYTES = 64 << 20  # limit on uncommitted data; further proposals are rejected
+MAX_PERSIST_BATCH_BYTES = 4 << 20  # entries persisted per Ready: 10 to 40 ms on a slow disk
+MAX_APPLY_BATCH_BYTES = 1 << 20  # committed entries per Ready: about 30 ms of work
+MAX_CAMPAIGN_BACKOFF_DOUBLINGS = 8  # of the wait between campaigns
+MAX_UNCOMMITTED_BYTES = 64 << 20  # limit on uncommitted data; further proposals are rejected
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,14 +58,14 @@ class Node:
         self,
         name: str,
         members: Mapping[str, bool],
-        entries: Entries,
+        entries: RaftLog,
         hard_state: HardState,
         *,
         randomness: random.Random,
         timing: Timing | None = None,
     ):
         self.name = name
-        self.history = History(entries.offset, Members(members))
+        self.history = MembershipHistory(entries.offset, Members(members))
         self.log = entries
         self.term = hard_state.term
         self.vote = hard_state.vote
@@ -80,7 +80,7 @@ class Node:
         self.recovery: recovering.Recovery | None = None  # set by the driver at startup after data loss
         self.campaigns = 0  # campaigns since the last known leader
         self.progress: dict[str, Progress] = {}
-        self.leading = leading.Leadership()
+        self.leading = leading.LeaderState()
         self.following = following.PendingReads()
         self._persisted_state = hard_state
         self._durable_state = hard_state
@@ -134,29 +134,29 @@ class Node:
 
     def step(self, sender: str, message: Message) -> None:
         """Process a message from another member."""
-        if type(message) is RequestVote and message == recovering.QUERY:
-            recovering.on_query(self, sender)
+        if type(message) is RequestVote and message == recovering.STATUS_QUERY:
+            recovering.on_status_query(self, sender)
             return
         if type(message) is RequestVoteResponse and message.members is not None:
-            recovering.on_report(self, sender, message)
+            recovering.on_status_report(self, sender, message)
             return
         if self.awaits_reports:
             return
         if message.term > self.term:
-            if terms.on_later(self, sender, message):
+            if terms.on_higher_term(self, sender, message):
                 return
         elif message.term < self.term:
-            terms.on_earlier(self, sender, message)
+            terms.on_lower_term(self, sender, message)
             return
         match message:
             case RequestVote():
-                electing.on_request(self, sender, message)
+                electing.on_vote_request(self, sender, message)
             case RequestVoteResponse():
-                electing.on_vote(self, sender, message)
+                electing.on_vote_response(self, sender, message)
             case AppendEntries() | InstallSnapshot():
-                following.on_leader(self, sender, message)
+                following.on_leader_message(self, sender, message)
             case AppendEntriesResponse():
-                leading.on_appended(self, sender, message)
+                leading.on_append_response(self, sender, message)
             case TimeoutNow():
                 if self.may_campaign:
                     electing.campaign(self, pre=False, transfer=True)
@@ -169,7 +169,7 @@ class Node:
         """Append a command to the log and return its entry, which can still be lost until it is committed."""
         if self.role is not Role.LEADER or self.leading.transferee:
             raise NotLeaderError("" if self.role is Role.LEADER else self.leader)
-        if self.leading.uncommitted_bytes + len(data) > UNCOMMITTED_BYTES:
+        if self.leading.uncommitted_bytes + len(data) > MAX_UNCOMMITTED_BYTES:
             raise UncommittedLimitError
         return leading.append(self, data)
 
@@ -198,7 +198,7 @@ class Node:
         if self.role is Role.LEADER:
             leading.read(self, self.name, context)
         else:
-            following.read(self, context)
+            following.request_read_index(self, context)
 
     def forget_read(self, context: int) -> None:
         """Discard a pending read request."""
@@ -212,7 +212,7 @@ class Node:
     def ready(self) -> Ready | None:
         """Return the next batch of work for the driver, or None."""
         if self.role is Role.LEADER and self.durable_term == self.term:
-            leading.send_what_is_due(self)  # needs a durable term, or a crash could repeat that term
+            leading.send_entries_and_heartbeats(self)  # needs a durable term, or a crash could repeat that term
         if not self._has_work():
             return None
         ready = Ready()
@@ -220,9 +220,9 @@ class Node:
         ready.reads, self._reads = self._reads, []
         ready.lost_reads, self._lost_reads = self._lost_reads, []
         if self._persisting is None:
-            self._fill_persistent(ready)
+            self._add_unpersisted_state(ready)
         if self._snapshot is None and (self._persisting is None or self._persisting.snapshot is None):
-            ready.committed = self.log.take_committed(APPLY_BYTES)
+            ready.committed = self.log.take_committed(MAX_APPLY_BATCH_BYTES)
         something = ready.messages or ready.must_persist or ready.committed or ready.reads or ready.lost_reads
         return ready if something else None
 
@@ -237,7 +237,7 @@ class Node:
             last = ready.entries[-1]
             self.log.persisted(last.index, last.term)
             if self.role is Role.LEADER:
-                leading.on_own_progress(self)
+                leading.on_entries_persisted(self)
         messages, self._persisting_messages = self._persisting_messages, []
         return messages
 
@@ -369,7 +369,7 @@ class Node:
         self.leader = self.name
         self.campaigns = 0
         self._reset_election_timeout()
-        leading.begin(self)
+        leading.start_leader_term(self)
 
     def answer_read(self, context: int, index: int) -> None:
         self._reads.append((context, index))
@@ -380,7 +380,7 @@ class Node:
     def install(self, snapshot: InstallSnapshot) -> None:
         """Replace the log with a snapshot."""
         self.log.restore(snapshot.index, snapshot.last_term)
-        self.history = History(snapshot.index, Members(snapshot.members))
+        self.history = MembershipHistory(snapshot.index, Members(snapshot.members))
         self._snapshot = snapshot
 
     def _process_deferred_votes(self) -> None:
@@ -400,7 +400,7 @@ class Node:
         """Choose a new random election timeout. It is shorter during a campaign, which needs only one round trip."""
         wait = self.timing.election
         if self.campaigns:
-            wait = min(wait, self.timing.campaign << min(self.campaigns - 1, MAX_DOUBLINGS))
+            wait = min(wait, self.timing.campaign << min(self.campaigns - 1, MAX_CAMPAIGN_BACKOFF_DOUBLINGS))
         self.elapsed = 0
         self.election_timeout = wait + self.randomness.randrange(wait)
 
@@ -416,10 +416,10 @@ class Node:
         before = self._persisted_state
         return self.term != before.term or self.vote != before.vote
 
-    def _fill_persistent(self, ready: Ready) -> None:
+    def _add_unpersisted_state(self, ready: Ready) -> None:
         state = HardState(self.term, self.vote, self.log.commit)
         before = self._persisted_state
-        ready.entries = self.log.unstable(PERSIST_BYTES)
+        ready.entries = self.log.unstable(MAX_PERSIST_BATCH_BYTES)
         ready.snapshot, self._snapshot = self._snapshot, None
         changed = (state.term, state.vote) != (before.term, before.vote)
         if not (changed or ready.entries or ready.snapshot or self._after_persist):

@@ -8,11 +8,11 @@ SNAPSHOT   the required entries are compacted: send none until the snapshot is i
 import enum
 from collections import deque
 
-WINDOW_MESSAGES = 256  # unacknowledged messages per follower
-WINDOW_BYTES = 8 << 20  # unacknowledged entry data per follower
+MAX_IN_FLIGHT_MESSAGES = 256  # unacknowledged messages per follower
+MAX_IN_FLIGHT_BYTES = 8 << 20  # unacknowledged entry data per follower
 
 
-class Mode(enum.Enum):
+class ReplicationMode(enum.Enum):
     PROBE = "probe"
     REPLICATE = "replicate"
     SNAPSHOT = "snapshot"
@@ -22,7 +22,7 @@ class Progress:
     def __init__(self, next_index: int):
         self.match = 0  # the highest entry known to be on its disk
         self.next = next_index  # the next to send
-        self.mode = Mode.PROBE
+        self.mode = ReplicationMode.PROBE
         self.is_heard = False  # responded since the last quorum check
         self.was_heard = False  # responded in the previous check interval, or voted for this leader
         self.round = 0  # the latest heartbeat round that it acknowledged
@@ -44,15 +44,15 @@ class Progress:
     @property
     def may_send(self) -> bool:
         """Whether a message with entries may go out now."""
-        if self.mode is Mode.PROBE:
+        if self.mode is ReplicationMode.PROBE:
             return not self._waits
-        if self.mode is Mode.SNAPSHOT:
+        if self.mode is ReplicationMode.SNAPSHOT:
             return False
-        return len(self._in_flight) < WINDOW_MESSAGES and self._in_flight_bytes < WINDOW_BYTES
+        return len(self._in_flight) < MAX_IN_FLIGHT_MESSAGES and self._in_flight_bytes < MAX_IN_FLIGHT_BYTES
 
     def sent(self, last_index: int, size_bytes: int) -> None:
         """Record that a message with entries up to `last_index` was sent."""
-        if self.mode is Mode.PROBE:
+        if self.mode is ReplicationMode.PROBE:
             self._waits = True
             return
         self._in_flight.append((last_index, size_bytes))
@@ -64,8 +64,10 @@ class Progress:
         while self._in_flight and self._in_flight[0][0] <= index:
             self._in_flight_bytes -= self._in_flight.popleft()[1]
         self.next = max(self.next, index + 1)
-        if self.mode is Mode.PROBE or (self.mode is Mode.SNAPSHOT and index >= self.snapshot_index):
-            self._become(Mode.REPLICATE)
+        if self.mode is ReplicationMode.PROBE or (
+            self.mode is ReplicationMode.SNAPSHOT and index >= self.snapshot_index
+        ):
+            self._set_mode(ReplicationMode.REPLICATE)
             self.next = index + 1
         if index <= self.match:
             return False
@@ -76,9 +78,9 @@ class Progress:
         """Record that the follower rejected entries at `index`. Return False if the rejection is stale."""
         if 0 < index <= self.match:
             self.match = 0  # it lost acknowledged entries; a stale rejection costs only a probe
-        if index <= self.match or (self.mode is Mode.PROBE and index != self.next - 1):
+        if index <= self.match or (self.mode is ReplicationMode.PROBE and index != self.next - 1):
             return False
-        if self.mode is Mode.SNAPSHOT:
+        if self.mode is ReplicationMode.SNAPSHOT:
             return False
         self.probe()
         self.next = max(self.match + 1, min(index, try_index + 1))
@@ -87,30 +89,30 @@ class Progress:
     def probe(self) -> None:
         """Switch to PROBE mode to find the match index again."""
         next_index = self.match + 1
-        if self.mode is Mode.SNAPSHOT:
+        if self.mode is ReplicationMode.SNAPSHOT:
             next_index = max(next_index, self.snapshot_index + 1)
-        self._become(Mode.PROBE)
+        self._set_mode(ReplicationMode.PROBE)
         self.next = next_index
 
     def lost(self) -> None:
         """Return to probing, because messages in flight may have been lost."""
-        if self.mode is Mode.REPLICATE:
+        if self.mode is ReplicationMode.REPLICATE:
             self.probe()
 
     def send_snapshot(self, index: int) -> None:
-        self._become(Mode.SNAPSHOT)
+        self._set_mode(ReplicationMode.SNAPSHOT)
         self.snapshot_index = index
 
     def snapshot_failed(self) -> None:
         self.snapshot_index = 0
-        self._become(Mode.PROBE)
+        self._set_mode(ReplicationMode.PROBE)
         self.next = self.match + 1
 
     def beat(self) -> None:
         """Allow another probe, because a heartbeat is due."""
         self._waits = False
 
-    def _become(self, mode: Mode) -> None:
+    def _set_mode(self, mode: ReplicationMode) -> None:
         self.mode = mode
         self._waits = False
         self._in_flight.clear()

@@ -21,9 +21,9 @@ from kubus.actors.state.raft.records import RequestVote, RequestVoteResponse
 if TYPE_CHECKING:
     from kubus.actors.state.raft.node import Node
 
-QUERY = RequestVote(0, 0, 0, pre=True)
+STATUS_QUERY = RequestVote(0, 0, 0, pre=True)
 
-Position = tuple[int, int]  # term and index of the last entry of a log
+LogPosition = tuple[int, int]  # term and index of the last entry of a log
 
 
 class Recovery:
@@ -31,23 +31,23 @@ class Recovery:
 
     def __init__(self, contacts: Collection[str] = ()):
         self.contacts = frozenset(contacts)
-        self.floor: Position | None = None  # None during the first phase
+        self.floor: LogPosition | None = None  # None during the first phase
         self.terms: dict[str, int] = {}
-        self.positions: dict[str, Position] = {}
-        self.memberships: dict[str, tuple[Position, frozenset[str]]] = {}  # the latest report of each member
+        self.positions: dict[str, LogPosition] = {}
+        self.memberships: dict[str, tuple[LogPosition, frozenset[str]]] = {}  # the latest report of each member
         self.since_query = 0  # ticks
 
-    def permits_vote_for(self, position: Position) -> bool:
+    def permits_vote_for(self, position: LogPosition) -> bool:
         return self.floor is not None and position >= self.floor
 
 
-def on_query(node: "Node", sender: str) -> None:
+def on_status_query(node: "Node", sender: str) -> None:
     log = node.log
     report = RequestVoteResponse(node.term, False, True, log.last_index, log.last_term, list(node.members.votes))
     node.send(sender, report)
 
 
-def on_report(node: "Node", sender: str, report: RequestVoteResponse) -> None:
+def on_status_report(node: "Node", sender: str, report: RequestVoteResponse) -> None:
     recovery = node.recovery
     if recovery is None or report.members is None:
         return
@@ -56,18 +56,18 @@ def on_report(node: "Node", sender: str, report: RequestVoteResponse) -> None:
     # Any report is a valid bound. The lowest one stays within reach under load, and if that member loses its tail.
     recovery.positions[sender] = min(position, recovery.positions.get(sender, position))
     recovery.memberships[sender] = position, frozenset(report.members)
-    _advance(node, recovery)
+    _advance_recovery_phase(node, recovery)
 
 
 def tick(node: "Node", recovery: Recovery) -> None:
     if recovery.since_query % node.timing.election == 0:
-        for name in sorted(required(node, recovery)):
-            node.send(name, QUERY)
+        for name in sorted(members_that_must_report(node, recovery)):
+            node.send(name, STATUS_QUERY)
     recovery.since_query += 1
-    _advance(node, recovery)
+    _advance_recovery_phase(node, recovery)
 
 
-def required(node: "Node", recovery: Recovery) -> frozenset[str]:
+def members_that_must_report(node: "Node", recovery: Recovery) -> frozenset[str]:
     """Return the members whose reports are needed: those of the newest log, and all that these consider members."""
     own = (node.log.last_term, node.log.last_index), frozenset(node.members.votes)
     if not recovery.memberships:
@@ -77,14 +77,14 @@ def required(node: "Node", recovery: Recovery) -> frozenset[str]:
     return newest.union(*known_to_them) - {node.name}
 
 
-def awaited(node: "Node", recovery: Recovery) -> list[str]:
+def members_without_report(node: "Node", recovery: Recovery) -> list[str]:
     """Return the members whose reports are still missing."""
-    return sorted(required(node, recovery) - recovery.positions.keys())
+    return sorted(members_that_must_report(node, recovery) - recovery.positions.keys())
 
 
-def _advance(node: "Node", recovery: Recovery) -> None:
+def _advance_recovery_phase(node: "Node", recovery: Recovery) -> None:
     if recovery.floor is None:
-        if awaited(node, recovery):
+        if members_without_report(node, recovery):
             return
         node.become_follower(max((node.term, node.log.last_term, *recovery.terms.values())), "")
         node.vote = node.vote or node.name

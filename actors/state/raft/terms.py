@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from kubus.actors.state.raft.node import Node
 
 
-def on_later(node: "Node", sender: str, message: Message) -> bool:
+def on_higher_term(node: "Node", sender: str, message: Message) -> bool:
     """Adopt a message's later term, except for pre-votes and disruptive vote requests. Return whether to drop it."""
     if isinstance(message, RequestVote):
         if not message.transfer and node.hears_leader:
@@ -31,7 +31,7 @@ def on_later(node: "Node", sender: str, message: Message) -> bool:
     return False
 
 
-def on_earlier(node: "Node", sender: str, message: Message) -> None:
+def on_lower_term(node: "Node", sender: str, message: Message) -> None:
     """Reject a message from an earlier term, so that its sender learns the current term."""
     if isinstance(message, AppendEntries | InstallSnapshot):
         node.send(sender, AppendEntriesResponse(node.term, 0, refused=True))

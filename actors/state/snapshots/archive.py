@@ -21,16 +21,16 @@ from typing import Annotated
 import msgspec
 
 from kubus.actors.state.snapshots import image
-from kubus.actors.state.snapshots.image import Restored
+from kubus.actors.state.snapshots.image import RestoredState
 from kubus.actors.state.wal import frames
 
 MAGIC = b"KUBUSARC"
-STATE_FORMAT = 2
+DATASTORE_ONLY_FORMAT = 2
 MACHINE_FORMAT = 3
-END = b"end"
+END_MARKER = b"end"
 BLOCK_BYTES = 512  # etcd clients expect a file size that is a multiple of this, plus a checksum
 DIGEST_BYTES = hashlib.sha256().digest_size
-READ_BYTES = 1 << 20
+READ_CHUNK_BYTES = 1 << 20
 
 
 class InvalidArchiveError(Exception):
@@ -64,15 +64,15 @@ class Manifest(msgspec.Struct, frozen=True, tag="manifest"):
     @property
     def format(self) -> int:
         held = self.inventory
-        return MACHINE_FORMAT if held.has_volumes or held.has_images or not held.has_state else STATE_FORMAT
+        return MACHINE_FORMAT if held.has_volumes or held.has_images or not held.has_state else DATASTORE_ONLY_FORMAT
 
 
-def manifest_of_chunk(first: bytes, cluster: str, member: str, saved_at: str) -> Manifest:
+def manifest_from_first_chunk(first: bytes, cluster: str, member: str, saved_at: str) -> Manifest:
     """Build a manifest from the first chunk of a state image. Raises InvalidImageError if the chunk is invalid."""
-    return manifest_of(image.head_of(first), cluster, member, saved_at)
+    return manifest_from_header(image.decode_header(first), cluster, member, saved_at)
 
 
-def manifest_of(head: image.Head, cluster: str, member: str, saved_at: str) -> Manifest:
+def manifest_from_header(head: image.Head, cluster: str, member: str, saved_at: str) -> Manifest:
     return Manifest(cluster, head.cluster_id, member, head.revision, head.applied, saved_at)
 
 
@@ -126,53 +126,53 @@ class ImageData(msgspec.Struct, frozen=True, tag="image-data"):
     is_waiting: bool = False  # no node has these images: a removed node left them for the next new one
 
 
-Bulk = Entry | Extent | ImageData
-Part = Manifest | StoredFile | Chunk | Bulk
+VolumeOrImagePart = Entry | Extent | ImageData
+ArchivePart = Manifest | StoredFile | Chunk | VolumeOrImagePart
 
 _encoder = msgspec.msgpack.Encoder()
-_decoder: msgspec.msgpack.Decoder[Part] = msgspec.msgpack.Decoder(Part)
+_decoder: msgspec.msgpack.Decoder[ArchivePart] = msgspec.msgpack.Decoder(ArchivePart)
 
 
-class Packer:
+class ArchiveEncoder:
     """An incremental encoder of snapshot files. Call `begin`, then `add` for each part, then `end`."""
 
     def __init__(self) -> None:
-        self._head = frames.Head(MAGIC, secrets.randbits(32), 1, STATE_FORMAT)
+        self._head = frames.FileHeader(MAGIC, secrets.randbits(32), 1, DATASTORE_ONLY_FORMAT)
         self._sequence = self._head.first_sequence
         self._digest = hashlib.sha256()
         self._size_bytes = 0
 
     def begin(self, manifest: Manifest) -> bytes:
-        head = frames.Head(MAGIC, self._head.salt, self._head.first_sequence, manifest.format)
-        return self._sealed(head.pack()) + self.add(manifest)
+        head = frames.FileHeader(MAGIC, self._head.salt, self._head.first_sequence, manifest.format)
+        return self._add_to_digest(head.pack()) + self.add(manifest)
 
-    def copy(self) -> "Packer":
+    def copy(self) -> "ArchiveEncoder":
         """Return a packer that continues from this point, for a writer that may have to go back to it."""
         twin = copy.copy(self)
         twin._digest = self._digest.copy()
         return twin
 
-    def add(self, part: Part) -> bytes:
-        return self._frame(_encoder.encode(part))
+    def add(self, part: ArchivePart) -> bytes:
+        return self._encode_frame(_encoder.encode(part))
 
     def end(self) -> bytes:
-        last = self._frame(END)
-        return last + self._sealed(bytes(-self._size_bytes % BLOCK_BYTES)) + self._digest.digest()
+        last = self._encode_frame(END_MARKER)
+        return last + self._add_to_digest(bytes(-self._size_bytes % BLOCK_BYTES)) + self._digest.digest()
 
-    def _frame(self, payload: bytes) -> bytes:
+    def _encode_frame(self, payload: bytes) -> bytes:
         frame = frames.pack_frame(self._head.salt, self._sequence, payload)
         self._sequence += 1
-        return self._sealed(frame)
+        return self._add_to_digest(frame)
 
-    def _sealed(self, data: bytes) -> bytes:
+    def _add_to_digest(self, data: bytes) -> bytes:
         self._digest.update(data)
         self._size_bytes += len(data)
         return data
 
 
-def pieces(manifest: Manifest, files: Iterable[StoredFile], chunks: Iterable[bytes]) -> Iterator[bytes]:
+def encode_archive(manifest: Manifest, files: Iterable[StoredFile], chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the bytes of a snapshot file in chunks."""
-    packer = Packer()
+    packer = ArchiveEncoder()
     yield packer.begin(manifest)
     for file in files:
         yield packer.add(file)
@@ -181,7 +181,7 @@ def pieces(manifest: Manifest, files: Iterable[StoredFile], chunks: Iterable[byt
     yield packer.end()
 
 
-class LiveValues:
+class PrefixValueCollector:
     """Collects the current values under a key prefix from the chunks of an image, without building a store."""
 
     def __init__(self, prefix: bytes):
@@ -202,7 +202,9 @@ class LiveValues:
 class Archive:
     """A snapshot whose checksum has been verified. The bulk parts stay on disk until `bulk` reads them."""
 
-    def __init__(self, path: Path, manifest: Manifest, files: list[StoredFile], state: Restored | None, digest: str):
+    def __init__(
+        self, path: Path, manifest: Manifest, files: list[StoredFile], state: RestoredState | None, digest: str
+    ):
         self.path = path
         self.manifest = manifest
         self.files = files
@@ -210,30 +212,30 @@ class Archive:
         self._state = state
 
     @property
-    def restored(self) -> Restored:
+    def restored(self) -> RestoredState:
         if self._state is None:
             raise InvalidArchiveError(
                 f"{self.path} contains no API objects: it was saved on a machine without a state actor"
             )
         return self._state
 
-    def bulk(self) -> Iterator[Bulk]:
+    def bulk(self) -> Iterator[VolumeOrImagePart]:
         """Yield the volume and image data, one frame at a time. Raises InvalidArchiveError and OSError."""
-        with _parts(self.path) as parts:
+        with _open_parts(self.path) as parts:
             if next(parts, None) != self.manifest:
                 raise InvalidArchiveError(f"{self.path} was replaced while it was being read")
-            yield from (part for part in parts if isinstance(part, Bulk))
+            yield from (part for part in parts if isinstance(part, VolumeOrImagePart))
 
 
 def read(path: Path) -> Archive:
     """Verify a snapshot file and return its content. Raises InvalidArchiveError and OSError."""
     digest = _check_digest(path)
     files: list[StoredFile] = []
-    with _parts(path) as parts:
+    with _open_parts(path) as parts:
         manifest = next(parts, None)
         if not isinstance(manifest, Manifest):
             raise InvalidArchiveError(f"{path}: the file does not begin with a manifest")
-        chunks = _chunks(path, parts, files)
+        chunks = _read_state_chunks(path, parts, files)
         if not manifest.inventory.has_state:
             if next(chunks, None) is not None:
                 raise InvalidArchiveError(
@@ -246,7 +248,7 @@ def read(path: Path) -> Archive:
             raise InvalidArchiveError(f"{path}: the datastore content cannot be read: {error}") from error
 
 
-def _chunks(path: Path, parts: Iterator[Part], files: list[StoredFile]) -> Iterator[bytes]:
+def _read_state_chunks(path: Path, parts: Iterator[ArchivePart], files: list[StoredFile]) -> Iterator[bytes]:
     """Yield the chunks of the state image and collect the stored files, up to the first bulk part."""
     for part in parts:
         match part:
@@ -261,20 +263,20 @@ def _chunks(path: Path, parts: Iterator[Part], files: list[StoredFile]) -> Itera
 
 
 @contextmanager
-def _parts(path: Path) -> Iterator[Iterator[Part]]:
+def _open_parts(path: Path) -> Iterator[Iterator[ArchivePart]]:
     with path.open("rb") as file:
 
-        def at(offset: int, size_bytes: int) -> bytes:
+        def read_at(offset: int, size_bytes: int) -> bytes:
             file.seek(offset)
             return file.read(size_bytes)
 
-        yield _decoded(path, frames.frames_of(at, _parse_head(path, at(0, frames.HEAD_BYTES))))
+        yield _decode_parts(path, frames.read_frames(read_at, _parse_header(path, read_at(0, frames.HEADER_BYTES))))
 
 
-def _decoded(path: Path, payloads: Iterator[bytes]) -> Iterator[Part]:
+def _decode_parts(path: Path, payloads: Iterator[bytes]) -> Iterator[ArchivePart]:
     is_empty = True
     for payload in payloads:
-        if payload == END:
+        if payload == END_MARKER:
             return
         is_empty = False
         try:
@@ -285,10 +287,10 @@ def _decoded(path: Path, payloads: Iterator[bytes]) -> Iterator[Part]:
         raise InvalidArchiveError(f"{path}: the file ends before its end marker")
 
 
-def _parse_head(path: Path, data: bytes) -> frames.Head:
+def _parse_header(path: Path, data: bytes) -> frames.FileHeader:
     """Parse the file header. Snapshot files are versioned separately from the files of a data directory."""
-    version, salt, first_sequence = struct.unpack_from("<IIQ", data.ljust(frames.HEAD_BYTES), len(MAGIC))
-    head = frames.Head(MAGIC, salt, first_sequence, version)
+    version, salt, first_sequence = struct.unpack_from("<IIQ", data.ljust(frames.HEADER_BYTES), len(MAGIC))
+    head = frames.FileHeader(MAGIC, salt, first_sequence, version)
     if head.pack() != data:
         raise InvalidArchiveError(f"{path}: the header checksum is wrong")
     if version > MACHINE_FORMAT:
@@ -303,7 +305,7 @@ def _check_digest(path: Path) -> str:
     """Verify the SHA-256 at the end of the file and return it in hexadecimal. Raises InvalidArchiveError."""
     size_bytes = path.stat().st_size
     content_bytes = size_bytes - DIGEST_BYTES
-    if content_bytes < frames.HEAD_BYTES:
+    if content_bytes < frames.HEADER_BYTES:
         raise InvalidArchiveError(f"{path}: the file is too short to be a snapshot ({size_bytes} bytes)")
     digest = hashlib.sha256()
     with path.open("rb") as file:
@@ -311,7 +313,7 @@ def _check_digest(path: Path) -> str:
             raise InvalidArchiveError(f"{path}: this is not a Kubus snapshot")
         file.seek(0)
         left = content_bytes
-        while left and (piece := file.read(min(left, READ_BYTES))):
+        while left and (piece := file.read(min(left, READ_CHUNK_BYTES))):
             digest.update(piece)
             left -= len(piece)
         expected = file.read()

@@ -15,14 +15,14 @@ from itertools import islice
 import msgspec
 
 from kubus.actors.state.messages import KeyValue
-from kubus.actors.state.mvcc.store import InconsistentImageError, Store, is_of_base
+from kubus.actors.state.mvcc.store import InconsistentSnapshotError, Store, was_current_at_compaction
 from kubus.actors.state.state_machine.answers import Answer
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.bus.record import Record
 
 CHUNK_BYTES = 256 * 1024  # approximate; small enough that encoding a chunk does not noticeably block the event loop
-CHUNK_ANSWERS = 2_048  # cached responses per chunk
-SORTED_AT_ONCE = 4_096  # versions filtered per step, about 0.5 ms of work
+RESPONSES_PER_CHUNK = 2_048  # cached responses per chunk
+VERSIONS_PER_FILTER_STEP = 4_096  # versions filtered per step, about 0.5 ms of work
 
 
 class InvalidImageError(Exception):
@@ -64,7 +64,7 @@ _decoder: msgspec.msgpack.Decoder[Chunk] = msgspec.msgpack.Decoder(Chunk)
 
 
 @dataclass(frozen=True, slots=True)
-class Image:
+class StateImage:
     """The content of the state machine at one log index."""
 
     head: Head  # `base_count` is filled in during encoding
@@ -75,26 +75,28 @@ class Image:
     def chunks(self, rest: Callable[[], None] = lambda: None) -> Iterator[bytes]:
         """Yield the encoded chunks. `rest` is called after each step, so that the caller can throttle."""
         base: list[KeyValue] = []
-        for at in range(0, len(self.oldest), SORTED_AT_ONCE):
-            some = self.oldest[at : at + SORTED_AT_ONCE]
-            base += [kv for kv in some if is_of_base(kv, self.head.compact_revision)]
+        for at in range(0, len(self.oldest), VERSIONS_PER_FILTER_STEP):
+            some = self.oldest[at : at + VERSIONS_PER_FILTER_STEP]
+            base += [kv for kv in some if was_current_at_compaction(kv, self.head.compact_revision)]
             rest()
-        for chunk in self._encoded(base):
+        for chunk in self._encode_chunks(base):
             yield chunk
             rest()
 
-    def _encoded(self, base: list[KeyValue]) -> Iterator[bytes]:
+    def _encode_chunks(self, base: list[KeyValue]) -> Iterator[bytes]:
         yield _encoder.encode(msgspec.structs.replace(self.head, base_count=len(base)))
-        for kvs in _sliced(base):
+        for kvs in _split_by_size(base):
             yield _encoder.encode(Base(kvs))
-        for kvs in _sliced(self.changes):
+        for kvs in _split_by_size(self.changes):
             yield _encoder.encode(Changes(kvs))
         answers = self.answers.answers
-        for at in range(0, max(1, len(answers)), CHUNK_ANSWERS):
-            yield _encoder.encode(Answers(answers[at : at + CHUNK_ANSWERS], self.answers.forgotten_revision))
+        for at in range(0, max(1, len(answers)), RESPONSES_PER_CHUNK):
+            yield _encoder.encode(Answers(answers[at : at + RESPONSES_PER_CHUNK], self.answers.forgotten_revision))
 
 
-def capture(machine: Machine, term: int, members: dict[str, bool] | None = None, cluster_id: str = "") -> Image:
+def capture(
+    machine: StateMachine, term: int, members: dict[str, bool] | None = None, cluster_id: str = ""
+) -> StateImage:
     """Return an image of the state machine. `term` is the term of its last applied entry."""
     store = machine.store
     oldest = store.oldest()
@@ -111,26 +113,26 @@ def capture(machine: Machine, term: int, members: dict[str, bool] | None = None,
         cluster_id,
         len(machine.answers) + 1,  # plus the eviction marker; 0 in format 1, which has no cached responses
     )
-    return Image(head, oldest, changes, Answers(machine.answers.all(), machine.answers.forgotten_revision))
+    return StateImage(head, oldest, changes, Answers(machine.answers.all(), machine.answers.forgotten_revision))
 
 
 @dataclass(frozen=True, slots=True)
-class Restored:
+class RestoredState:
     """The state restored from an image, up to log index `machine.applied`."""
 
-    machine: Machine
+    machine: StateMachine
     term: int  # of that entry
     members: dict[str, bool]
     cluster_id: str = ""
 
 
-def restore(chunks: Iterable[bytes]) -> Restored:
+def restore(chunks: Iterable[bytes]) -> RestoredState:
     """Rebuild the state machine from an image's chunks. Raises InvalidImageError if they are incomplete or invalid."""
     stream = (_decode(chunk) for chunk in chunks)
     head = next(stream, None)
     if not isinstance(head, Head):
         raise InvalidImageError("the first chunk is not a header")
-    machine = Machine(Store(), head.applied)
+    machine = StateMachine(Store(), head.applied)
     if len(dict(head.leases)) != len(head.leases):
         raise InvalidImageError("the snapshot lists a lease twice")
     for lease, ttl_s in head.leases:
@@ -158,12 +160,12 @@ def restore(chunks: Iterable[bytes]) -> Restored:
         raise InvalidImageError("the snapshot's cached responses are missing")
     try:
         machine.store.restore(head.revision, head.compact_revision, base, changes)
-    except InconsistentImageError as error:
+    except InconsistentSnapshotError as error:
         raise InvalidImageError(f"the snapshot is inconsistent: {error}") from error
-    return Restored(machine, head.term, head.members, head.cluster_id)
+    return RestoredState(machine, head.term, head.members, head.cluster_id)
 
 
-def head_of(chunk: bytes) -> Head:
+def decode_header(chunk: bytes) -> Head:
     """Decode the first chunk of an image. Raises InvalidImageError if it is not a header."""
     head = _decode(chunk)
     if not isinstance(head, Head):
@@ -178,7 +180,7 @@ def _decode(chunk: bytes) -> Chunk:
         raise InvalidImageError(f"a chunk cannot be decoded: {error}") from error
 
 
-def _sliced(kvs: list[KeyValue]) -> Iterator[list[KeyValue]]:
+def _split_by_size(kvs: list[KeyValue]) -> Iterator[list[KeyValue]]:
     """Cut a list into slices of about CHUNK_BYTES."""
     rest = iter(kvs)
     while first := list(islice(rest, 1)):

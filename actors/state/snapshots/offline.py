@@ -15,9 +15,9 @@ from kubus.actors.state.group import group
 from kubus.actors.state.group.group import Group
 from kubus.actors.state.group.incarnations import Incarnations
 from kubus.actors.state.snapshots import image, snapshot
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.wal import damage_marker, data_dir
-from kubus.actors.state.wal.damage import RESTORE, UnusableDataError
+from kubus.actors.state.wal.damage import RESTORE_ADVICE, UnusableDataError
 from kubus.actors.state.wal.disk import DataDirInUseError, DirectoryDisk, Disk
 from kubus.actors.state.wal.log import Log
 from kubus.actors.state.wal.recovery import LogGapError, SnapshotConflictError
@@ -34,7 +34,7 @@ class StoppedMember:
     name: str
     group: Group
     members: dict[str, bool]  # by name, whether the member votes
-    machine: Machine
+    machine: StateMachine
     term: int  # of the last entry
     unconfirmed_entries: int  # applied, although this member had not recorded them as committed
     is_repaired: bool  # the log may lack writes that this member acknowledged
@@ -45,18 +45,18 @@ class StoppedMember:
         return image.capture(self.machine, self.term, self.members, self.group.cluster_id).chunks()
 
 
-def read_stopped(directory: Path) -> StoppedMember:
+def read_stopped_member(directory: Path) -> StoppedMember:
     """Read `DATA/actors/state@NODE`. Raises UnreadableStateError."""
     try:
         with contextlib.closing(DirectoryDisk(directory, read_only=True)) as disk:
-            return read_disk(disk, directory.name)
+            return read_member_from_disk(disk, directory.name)
     except (UnusableDataError, DataDirInUseError) as error:
         raise UnreadableStateError(str(error)) from error
     except OSError as error:
         raise UnreadableStateError(f"cannot read {error.filename or directory}: {error.strerror}") from error
 
 
-def read_disk(disk: Disk, name: str) -> StoppedMember:
+def read_member_from_disk(disk: Disk, name: str) -> StoppedMember:
     """Read the member `name` from a disk that the caller has locked.
 
     Raises UnusableDataError or UnreadableStateError.
@@ -70,7 +70,7 @@ def read_disk(disk: Disk, name: str) -> StoppedMember:
         replay.take(log.batches())
         unconfirmed_entries = replay.apply_tail()
     except LogGapError as error:
-        raise UnusableDataError(disk.describe(log.reading), str(error), RESTORE) from error
+        raise UnusableDataError(disk.describe(log.reading), str(error), RESTORE_ADVICE) from error
     except SnapshotConflictError:  # the snapshot came from a leader, and replaces the log
         replay, unconfirmed_entries = data_dir.begin_replay(disk, snapshot_index, own_group, name), 0
     if not replay.machine.applied:

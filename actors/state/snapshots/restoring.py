@@ -22,7 +22,7 @@ from kubus.actors.state.wal.data_dir import write_format
 from kubus.actors.state.wal.disk import DirectoryDisk
 
 
-def write_group_of_one(directory: Path, survivor: StoppedMember) -> None:
+def write_single_member_group(directory: Path, survivor: StoppedMember) -> None:
     """Write a single-member group with a survivor's data into an empty directory, like etcd's `--force-new-cluster`.
 
     The new group has a random cluster ID, so no member of the old group can take part in it. The survivor may have

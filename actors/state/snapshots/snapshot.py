@@ -8,19 +8,25 @@ import secrets
 from collections.abc import Iterable, Iterator
 
 from kubus.actors.state.wal import frames
-from kubus.actors.state.wal.damage import RESTORE, NewerFormatError, NoSpaceError, RepairableError, UnusableDataError
+from kubus.actors.state.wal.damage import (
+    RESTORE_ADVICE,
+    NewerFormatError,
+    NoSpaceError,
+    RepairableError,
+    UnusableDataError,
+)
 from kubus.actors.state.wal.disk import Disk, File
 from kubus.runtime.system.full_disk import is_disk_full_error
 
 MAGIC = b"KUBUSSNP"
 SUFFIX = ".snapshot"
-TEMPORARY = "snapshot.tmp"
-INCOMING = "incoming.tmp"  # from the leader
-SYNC_BYTES = 2 << 20  # sync interval, so that a commit's sync waits only 2 to 3 ms behind a snapshot's
-END = b"end"  # payload of the last frame, which marks the file as complete
+TEMP_FILE_NAME = "snapshot.tmp"
+INCOMING_FILE_NAME = "incoming.tmp"  # from the leader
+SYNC_INTERVAL_BYTES = 2 << 20  # sync interval, so that a commit's sync waits only 2 to 3 ms behind a snapshot's
+END_MARKER = b"end"  # payload of the last frame, which marks the file as complete
 
 
-def name_of(index: int) -> str:
+def file_name_for_index(index: int) -> str:
     return f"{index:016x}{SUFFIX}"
 
 
@@ -39,12 +45,12 @@ def indexes(disk: Disk) -> list[int]:
 
 def write(disk: Disk, index: int, chunks: Iterable[bytes]) -> int:
     """Write the snapshot for a log index and return its size. Raises NoSpaceError if the disk is full."""
-    writer = Writer(disk, TEMPORARY)
+    writer = SnapshotWriter(disk, TEMP_FILE_NAME)
     try:
         for chunk in chunks:
             writer.write(chunk)
         size_bytes = writer.finish()
-        disk.rename(TEMPORARY, name_of(index))
+        disk.rename(TEMP_FILE_NAME, file_name_for_index(index))
         disk.sync_names()
     except OSError as error:
         if not is_disk_full_error(error):
@@ -54,17 +60,17 @@ def write(disk: Disk, index: int, chunks: Iterable[bytes]) -> int:
     return size_bytes
 
 
-class Writer:
+class SnapshotWriter:
     """A snapshot that is being written under a temporary name."""
 
     def __init__(self, disk: Disk, name: str):
         self._disk = disk
         self._name = name
-        self._head = frames.Head(MAGIC, secrets.randbits(32), 1)
+        self._head = frames.FileHeader(MAGIC, secrets.randbits(32), 1)
         self._sequence = self._head.first_sequence
         self._file: File | None = disk.create(name)
         self._file.write_at(0, self._head.pack())
-        self._offset = self._synced = frames.HEAD_BYTES
+        self._offset = self._synced = frames.HEADER_BYTES
 
     def write(self, chunk: bytes) -> None:
         assert self._file is not None, "the snapshot file is already closed"
@@ -72,13 +78,13 @@ class Writer:
         self._file.write_at(self._offset, frame)
         self._offset += len(frame)
         self._sequence += 1
-        if self._offset - self._synced >= SYNC_BYTES:
+        if self._offset - self._synced >= SYNC_INTERVAL_BYTES:
             self._file.sync()
             self._synced = self._offset
 
     def finish(self) -> int:
         """Write the end marker, sync the file and return its size."""
-        self.write(END)
+        self.write(END_MARKER)
         assert self._file is not None
         self._file.sync()
         self._close()
@@ -100,22 +106,22 @@ def read(disk: Disk, name: str) -> Iterator[bytes]:
     """Yield the chunks of a snapshot. Raises UnusableDataError if it is damaged."""
     file = disk.describe(name)
     try:
-        head = frames.parse_head(disk.read(name, 0, frames.HEAD_BYTES), MAGIC)
+        head = frames.parse_header(disk.read(name, 0, frames.HEADER_BYTES), MAGIC)
     except frames.NewerFormatError as error:
         raise NewerFormatError(file, str(error)) from error
     except frames.InvalidHeaderError as error:
-        raise UnusableDataError(file, f"this is not a snapshot: {error}", RESTORE, 0) from error
-    read_bytes = frames.HEAD_BYTES
-    for payload in frames.frames_of(lambda offset, size_bytes: disk.read(name, offset, size_bytes), head):
-        if payload == END:
+        raise UnusableDataError(file, f"this is not a snapshot: {error}", RESTORE_ADVICE, 0) from error
+    read_bytes = frames.HEADER_BYTES
+    for payload in frames.read_frames(lambda offset, size_bytes: disk.read(name, offset, size_bytes), head):
+        if payload == END_MARKER:
             return
-        read_bytes += frames.FRAME_BYTES + len(payload) + -len(payload) % 8
+        read_bytes += frames.FRAME_HEADER_BYTES + len(payload) + -len(payload) % 8
         yield payload
-    raise UnusableDataError(file, "the snapshot is damaged", RESTORE, read_bytes)
+    raise UnusableDataError(file, "the snapshot is damaged", RESTORE_ADVICE, read_bytes)
 
 
 def remove_older(disk: Disk, index: int) -> None:
     """Remove the snapshots before an index."""
     for older in indexes(disk):
         if older < index:
-            disk.remove(name_of(older))
+            disk.remove(file_name_for_index(older))

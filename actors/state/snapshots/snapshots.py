@@ -12,15 +12,15 @@ from dataclasses import dataclass
 from typing import Any, Protocol, TypeVar
 
 from kubus.actors.state import errors
-from kubus.actors.state.core import Core
+from kubus.actors.state.core import MemberCore
 from kubus.actors.state.group.peer_messages import SnapshotChunk, SnapshotRequest
-from kubus.actors.state.group.peers import Peers
+from kubus.actors.state.group.peers import PeerTransport
 from kubus.actors.state.messages import DefragmentRequest, SaveChunk, SaveRequest
-from kubus.actors.state.mvcc.history import PRUNE_CHANGES
-from kubus.actors.state.raft.progress import Mode
+from kubus.actors.state.mvcc.history import PRUNE_BATCH_SIZE
+from kubus.actors.state.raft.progress import ReplicationMode
 from kubus.actors.state.raft.records import InstallSnapshot
 from kubus.actors.state.snapshots import image, snapshot
-from kubus.actors.state.snapshots.image import Restored
+from kubus.actors.state.snapshots.image import RestoredState
 from kubus.actors.state.wal.damage import NoSpaceError, UnusableDataError
 from kubus.actors.state.wal.data_dir import Storage
 from kubus.actors.state.wal.disk_thread import DiskThread
@@ -30,8 +30,8 @@ from kubus.bus.server import Context, Server
 from kubus.runtime.clock import Clock
 from kubus.runtime.system.full_disk import is_disk_full_error
 
-RESTS = 4  # sleep time as a multiple of work time, so the thread works a fifth of the time
-MAX_REST_S = 0.05  # a long step may have been waiting for the disk
+SLEEP_TO_WORK_RATIO = 4  # sleep time as a multiple of work time, so the thread works a fifth of the time
+MAX_THROTTLE_SLEEP_S = 0.05  # a long step may have been waiting for the disk
 
 
 class Throttle:
@@ -50,7 +50,7 @@ class Throttle:
     def rest(self) -> None:
         """Sleep in proportion to the time since the previous call."""
         took_s = self._clock.monotonic() - self._begin_s
-        self._hurried.wait(min(RESTS * took_s, MAX_REST_S))
+        self._hurried.wait(min(SLEEP_TO_WORK_RATIO * took_s, MAX_THROTTLE_SLEEP_S))
         self._begin_s = self._clock.monotonic()
 
     def hurry(self) -> None:
@@ -61,19 +61,19 @@ class Throttle:
 Result = TypeVar("Result")
 
 WINDOW_BYTES = 4 << 20  # flow-control window of a transfer
-CONNECT_S = 2.0
-FETCH_AGAIN_S = 1.0  # backoff after a failed fetch; the leader offers more often
-INSTALL_S = 60.0  # timeout for a follower to install a snapshot, after which the leader retries
-FETCH_S = 3.0  # timeout for a follower to start fetching an offered snapshot
-CATCH_UP_S = 10.0  # timeout for the log to be stored and applied before defragmentation
-SPREAD = 2  # the members' snapshot thresholds differ by less than 1/SPREAD
+CONNECT_TIMEOUT_S = 2.0
+FETCH_RETRY_DELAY_S = 1.0  # backoff after a failed fetch; the leader offers more often
+INSTALL_TIMEOUT_S = 60.0  # timeout for a follower to install a snapshot, after which the leader retries
+FETCH_START_TIMEOUT_S = 3.0  # timeout for a follower to start fetching an offered snapshot
+CATCH_UP_TIMEOUT_S = 10.0  # timeout for the log to be stored and applied before defragmentation
+THRESHOLD_JITTER_DIVISOR = 2  # the members' snapshot thresholds differ by less than 1/SPREAD
 
 
 @dataclass(slots=True)
-class Received:
+class ReceivedSnapshot:
     """A fully received snapshot, on disk and restored in memory."""
 
-    restored: Restored
+    restored: RestoredState
     size_bytes: int
     is_adopted: bool = False  # the file has been renamed to its final name
 
@@ -81,23 +81,23 @@ class Received:
 class SnapshotHost(Protocol):
     """The part of `committer.Committer` that the snapshot manager uses."""
 
-    core: Core
+    core: MemberCore
     storage: Storage
 
     def barrier(self) -> "asyncio.Future[None] | None": ...
 
     async def until(self, condition: Callable[[], bool], limit_s: float) -> bool: ...
 
-    def install(self, sender: str, offer: InstallSnapshot, received: Received) -> None: ...
+    def install(self, sender: str, offer: InstallSnapshot, received: ReceivedSnapshot) -> None: ...
 
 
-class Snapshots:
+class SnapshotManager:
     """The snapshot manager of one member."""
 
     def __init__(
         self,
         committer: SnapshotHost,
-        peers: Peers,
+        peers: PeerTransport,
         disk: DiskThread,
         every_bytes: int,
         *,
@@ -113,7 +113,7 @@ class Snapshots:
         self._log = log
         self._clock = clock
         self._loop = asyncio.get_running_loop()
-        self._due_bytes = self._next_due_bytes()
+        self._due_bytes = self._next_snapshot_threshold_bytes()
         self._taking: asyncio.Task[None] | None = None
         self._had_space = True  # whether the last snapshot fit on the disk
         self._throttle = Throttle(clock)  # of the snapshot in progress
@@ -146,13 +146,13 @@ class Snapshots:
         if (current := committer.barrier()) is not None:
             await current
         applied = machine.applied
-        if not await committer.until(lambda: storage.log.last_index >= applied, CATCH_UP_S):
+        if not await committer.until(lambda: storage.log.last_index >= applied, CATCH_UP_TIMEOUT_S):
             raise Unavailable("cannot defragment: this member's log is not up to date")
         try:
             sealed = max(applied, await self._disk.do(storage.log.seal))
         except NoSpaceError as error:
             raise errors.no_space(str(error)) from error
-        if not await committer.until(lambda: machine.applied >= sealed, CATCH_UP_S):
+        if not await committer.until(lambda: machine.applied >= sealed, CATCH_UP_TIMEOUT_S):
             raise Unavailable("cannot defragment: this member's log has uncommitted entries")
         if self._taking is not None:
             await self.take()  # it was captured too early
@@ -163,7 +163,7 @@ class Snapshots:
     def _begin(self) -> None:
         self._throttle = Throttle(self._clock)
         self._taking = self._spawn(self._take(), "snapshot")
-        self._taking.add_done_callback(self._on_taken)
+        self._taking.add_done_callback(self._on_snapshot_task_done)
 
     async def close(self) -> None:
         if self._fetching is not None:
@@ -189,7 +189,7 @@ class Snapshots:
             return
         self._had_space = True
         released = await self._disk.do(storage.release, taken, size_bytes)
-        self._due_bytes = self._next_due_bytes()
+        self._due_bytes = self._next_snapshot_threshold_bytes()
         await self._loop.run_in_executor(None, storage.remove, released, self._throttle.rest)
         took_s = round(self._clock.monotonic() - begin_s, 3)
         fields = {"index": taken.head.applied, "bytes": size_bytes, "held_ms": round(held_s * 1000, 1)}
@@ -198,10 +198,10 @@ class Snapshots:
     async def _free_history(self) -> None:
         """Prune compacted history in small steps, because a capture would otherwise prune all of it in one."""
         history = self._committer.core.machine.store.history
-        while history.prune(PRUNE_CHANGES):  # noqa: ASYNC110 - it is the work, not a wait
+        while history.prune(PRUNE_BATCH_SIZE):  # noqa: ASYNC110 - it is the work, not a wait
             await asyncio.sleep(0)
 
-    def _next_due_bytes(self) -> int:
+    def _next_snapshot_threshold_bytes(self) -> int:
         """Return the log size at which the next snapshot is due.
 
         The threshold grows with the snapshot size. It differs per member, so that only one member is slowed at a time
@@ -210,9 +210,9 @@ class Snapshots:
         worth_bytes = max(self._every_bytes, self._committer.storage.snapshot_bytes // 2)
         node = self._committer.core.node
         names = sorted({*node.members.votes, node.name})
-        return worth_bytes + worth_bytes * names.index(node.name) // (SPREAD * len(names))
+        return worth_bytes + worth_bytes * names.index(node.name) // (THRESHOLD_JITTER_DIVISOR * len(names))
 
-    def _on_taken(self, task: "asyncio.Task[None]") -> None:
+    def _on_snapshot_task_done(self, task: "asyncio.Task[None]") -> None:
         self._taking = None
 
     # Sending
@@ -231,17 +231,17 @@ class Snapshots:
 
     def offered(self, to: str) -> None:
         """Start the timeout for a follower to fetch the snapshot that Raft offered it."""
-        self._deadlines[to] = self._clock.monotonic() + FETCH_S
+        self._deadlines[to] = self._clock.monotonic() + FETCH_START_TIMEOUT_S
 
     def tick(self) -> None:
         """Retry a pending fetch, and report timed-out snapshot transfers to Raft."""
-        self._begin_to_fetch()
+        self._start_pending_fetch()
         if not self._deadlines:
             return
         now_s = self._clock.monotonic()
         progress = self._committer.core.node.progress
         for name in list(self._deadlines):
-            if name not in progress or progress[name].mode is not Mode.SNAPSHOT:
+            if name not in progress or progress[name].mode is not ReplicationMode.SNAPSHOT:
                 self._done(name)
         for name in [name for name, end_s in self._deadlines.items() if now_s > end_s]:
             self._failed(name)
@@ -270,7 +270,7 @@ class Snapshots:
             for chunk in taken.chunks():
                 yield SnapshotChunk(chunk)
             is_whole = True
-            self._deadlines[context.sender] = self._clock.monotonic() + INSTALL_S
+            self._deadlines[context.sender] = self._clock.monotonic() + INSTALL_TIMEOUT_S
             self._log.info("gave a snapshot", to=context.sender, index=taken.head.applied)
         finally:
             if not is_whole:
@@ -294,9 +294,9 @@ class Snapshots:
             self._fetch_after_s = 0.0
             if self._fetching is not None:
                 self._fetching.cancel()
-        self._begin_to_fetch()
+        self._start_pending_fetch()
 
-    def _begin_to_fetch(self) -> None:
+    def _start_pending_fetch(self) -> None:
         if self._offer is None or self._fetching is not None or self._clock.monotonic() < self._fetch_after_s:
             return
         (leader, offer), self._offer = self._offer, None
@@ -313,25 +313,27 @@ class Snapshots:
         try:
             received = await self._receive(leader)
         except (BusError, NoSpaceError, UnusableDataError, image.InvalidImageError) as error:
-            self._fetch_after_s = self._clock.monotonic() + FETCH_AGAIN_S
+            self._fetch_after_s = self._clock.monotonic() + FETCH_RETRY_DELAY_S
             self._log.warning("could not fetch a snapshot from the leader", leader=leader, reason=str(error))
             return
         self._committer.install(leader, offer, received)
 
-    async def _receive(self, leader: str) -> Received:
+    async def _receive(self, leader: str) -> ReceivedSnapshot:
         disk = self._committer.storage.disk
         request = SnapshotRequest(self._peers.cluster_id)
         endpoint = self._peers.endpoint_of(leader)
-        writer = await _in_thread(snapshot.Writer, disk, snapshot.INCOMING)
+        writer = await _run_in_thread_uninterrupted(snapshot.SnapshotWriter, disk, snapshot.INCOMING_FILE_NAME)
         is_whole = False
         try:
             async with self._peers.client.stream(
-                endpoint, request, timeout_s=CONNECT_S, window_bytes=WINDOW_BYTES
+                endpoint, request, timeout_s=CONNECT_TIMEOUT_S, window_bytes=WINDOW_BYTES
             ) as chunks:
                 async for chunk in chunks:
-                    await _in_thread(writer.write, chunk.data)
-            size_bytes = await _in_thread(writer.finish)
-            restored = await _in_thread(lambda: image.restore(snapshot.read(disk, snapshot.INCOMING)))
+                    await _run_in_thread_uninterrupted(writer.write, chunk.data)
+            size_bytes = await _run_in_thread_uninterrupted(writer.finish)
+            restored = await _run_in_thread_uninterrupted(
+                lambda: image.restore(snapshot.read(disk, snapshot.INCOMING_FILE_NAME))
+            )
             self._peers.check(restored.cluster_id)
             is_whole = True
         except OSError as error:
@@ -341,15 +343,15 @@ class Snapshots:
         finally:
             if not is_whole:
                 writer.abandon()
-        return Received(restored, size_bytes)
+        return ReceivedSnapshot(restored, size_bytes)
 
     def _on_fetched(self, task: "asyncio.Task[None]") -> None:
         self._fetching = None
         if task.cancelled():
-            self._begin_to_fetch()
+            self._start_pending_fetch()
 
 
-async def _in_thread(call: Callable[..., Result], *arguments: Any) -> Result:
+async def _run_in_thread_uninterrupted(call: Callable[..., Result], *arguments: Any) -> Result:
     """Run a call in a thread. Wait for it even when cancelled, because it still uses the file."""
     running = asyncio.ensure_future(asyncio.to_thread(call, *arguments))
     try:

@@ -9,9 +9,9 @@ from collections import OrderedDict
 from kubus.actors.state.messages import DeleteRangeResult, KeyValue, PutResult, RangeResult, TxnResult
 from kubus.bus.record import Record
 
-MAX_ANSWERS = 16_384  # about a second of writes at full load; nothing is evicted while there is no leader
-MAX_ANSWER_BYTES = 8 << 20  # keys and values in the cached responses
-ANSWER_BYTES = 64  # overhead per response
+MAX_CACHED_RESPONSES = 16_384  # about a second of writes at full load; nothing is evicted while there is no leader
+MAX_CACHE_BYTES = 8 << 20  # keys and values in the cached responses
+RESPONSE_OVERHEAD_BYTES = 64  # overhead per response
 
 
 class Answer(Record, frozen=True, array_like=True, gc=False):
@@ -22,7 +22,7 @@ class Answer(Record, frozen=True, array_like=True, gc=False):
     result: TxnResult | None
 
 
-class Answers:
+class ResponseCache:
     """The cached responses, oldest first."""
 
     def __init__(self) -> None:
@@ -41,7 +41,7 @@ class Answers:
 
     def remember(self, request_id: str, revision: int, result: TxnResult | None) -> None:
         self._add(Answer(request_id, revision, result))
-        while len(self._answers) > MAX_ANSWERS or self._bytes > MAX_ANSWER_BYTES:
+        while len(self._answers) > MAX_CACHED_RESPONSES or self._bytes > MAX_CACHE_BYTES:
             _, gone = self._answers.popitem(last=False)
             self._bytes -= _size_bytes(gone.result)
             self.forgotten_revision = gone.revision
@@ -58,7 +58,7 @@ class Answers:
 
 
 def _size_bytes(result: TxnResult | None) -> int:
-    size_bytes = ANSWER_BYTES
+    size_bytes = RESPONSE_OVERHEAD_BYTES
     if result is None:
         return size_bytes
     for each in result.responses:
@@ -76,4 +76,4 @@ def _size_bytes(result: TxnResult | None) -> int:
 
 
 def _kv_bytes(kv: KeyValue) -> int:
-    return len(kv.key) + len(kv.value) + ANSWER_BYTES
+    return len(kv.key) + len(kv.value) + RESPONSE_OVERHEAD_BYTES

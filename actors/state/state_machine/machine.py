@@ -10,12 +10,12 @@ from kubus.actors.state import errors
 from kubus.actors.state.messages import KeyValue, TxnResult
 from kubus.actors.state.mvcc import txn
 from kubus.actors.state.mvcc.store import Store
-from kubus.actors.state.state_machine.answers import Answers
+from kubus.actors.state.state_machine.answers import ResponseCache
 from kubus.actors.state.state_machine.commands import Command, CompactCommand, GrantCommand, RevokeCommand, TxnCommand
 from kubus.bus.errors import RemoteError
 
 
-class Outcome(msgspec.Struct, frozen=True):
+class CommandOutcome(msgspec.Struct, frozen=True):
     """The outcome of a command. `result` is a TxnResult, an error, or None for other successful commands."""
 
     result: TxnResult | RemoteError | None
@@ -23,36 +23,36 @@ class Outcome(msgspec.Struct, frozen=True):
     changes: list[KeyValue]  # under `revision`, in order; tombstones have version 0
 
 
-class Machine:
+class StateMachine:
     """The store and the response cache. `applied` is the index of the last applied entry."""
 
     def __init__(self, store: Store | None = None, applied: int = 0):
         self.store = store if store is not None else Store()
         self.applied = applied
-        self.answers = Answers()
+        self.answers = ResponseCache()
 
-    def apply(self, index: int, command: Command) -> Outcome:
+    def apply(self, index: int, command: Command) -> CommandOutcome:
         """Apply the next entry of the log."""
         assert index == self.applied + 1, f"entry {index} cannot follow entry {self.applied}"
         self.applied = index
         request_id = command.id if type(command) is TxnCommand or type(command) is GrantCommand else ""
         if request_id and (known := self.answers.of(request_id)) is not None:
-            return Outcome(known.result, known.revision, [])
+            return CommandOutcome(known.result, known.revision, [])
         try:
             result = self._run(command)
         except RemoteError as refusal:
-            return Outcome(refusal, self.store.revision, [])
+            return CommandOutcome(refusal, self.store.revision, [])
         changes = self.store.commit()
         if request_id and (changes or result is None):  # a transaction without changes is safe to run again
             self.answers.remember(request_id, self.store.revision, result)
-        return Outcome(result, self.store.revision, changes)
+        return CommandOutcome(result, self.store.revision, changes)
 
     def skip(self, index: int) -> None:
         """Advance past a log entry that has no command."""
         assert index == self.applied + 1, f"entry {index} cannot follow entry {self.applied}"
         self.applied = index
 
-    def become(self, other: "Machine") -> None:
+    def become(self, other: "StateMachine") -> None:
         """Take over another machine's state. The store object is reused, so references to it stay valid."""
         self.store.become(other.store)
         self.applied, self.answers = other.applied, other.answers

@@ -10,19 +10,19 @@ from collections.abc import Callable
 from prometheus_client import CollectorRegistry, Histogram
 
 from kubus.actors.state.raft.ready import Ready
-from kubus.actors.state.snapshots.snapshots import Received
+from kubus.actors.state.snapshots.snapshots import ReceivedSnapshot
 from kubus.actors.state.wal.data_dir import Storage
-from kubus.actors.state.wal.disk_thread import DiskThread, outcome_of
+from kubus.actors.state.wal.disk_thread import DiskThread, call_and_capture
 from kubus.runtime import failpoint
 from kubus.runtime.clock import Clock
 
-FEW_ENTRIES = 8  # with more entries, overlapping other work saves more than the wakeups cost
-SMALL_BYTES = 32 << 10  # of an entry
-QUICK_S = 0.004  # limit for a fast sync; longer than a normal sync on a busy machine
-QUICK_IN_A_ROW = 16  # consecutive fast syncs required before syncing inline
+MAX_INLINE_ENTRIES = 8  # with more entries, overlapping other work saves more than the wakeups cost
+MAX_INLINE_ENTRY_BYTES = 32 << 10  # of an entry
+FAST_SYNC_LIMIT_S = 0.004  # limit for a fast sync; longer than a normal sync on a busy machine
+REQUIRED_FAST_SYNCS = 16  # consecutive fast syncs required before syncing inline
 
 
-class InlineSync:
+class InlineSyncPolicy:
     """The policy for syncing a write directly on the event loop, which saves two thread wakeups.
 
     The wakeups add about 10% to a single put on an idle machine, and exceed the sync time on a busy one. An inline sync
@@ -36,29 +36,29 @@ class InlineSync:
 
     def took(self, seconds: float) -> None:
         """Record the duration of a sync in either thread."""
-        self._quick = self._quick + 1 if seconds < QUICK_S else 0
+        self._quick = self._quick + 1 if seconds < FAST_SYNC_LIMIT_S else 0
 
     def is_worth(self, sizes_bytes: list[int], waiting: int) -> bool:
         """Return whether to sync entries of these sizes inline while `waiting` commands are pending."""
-        if self._quick < QUICK_IN_A_ROW or waiting != len(sizes_bytes) or waiting > FEW_ENTRIES:
+        if self._quick < REQUIRED_FAST_SYNCS or waiting != len(sizes_bytes) or waiting > MAX_INLINE_ENTRIES:
             return False
-        return max(sizes_bytes, default=SMALL_BYTES) < SMALL_BYTES
+        return max(sizes_bytes, default=MAX_INLINE_ENTRY_BYTES) < MAX_INLINE_ENTRY_BYTES
 
 
-HUNG_S = 1.0  # a write that takes longer counts as hung; a busy disk was measured at 0.09 s
+HUNG_WRITE_THRESHOLD_S = 1.0  # a write that takes longer counts as hung; a busy disk was measured at 0.09 s
 SYNC_BUCKETS_S = (0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1.0)
 BATCH_BUCKETS = (1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024)
 
-Stored = Callable[[Ready, Exception | None], None]
+WriteCallback = Callable[[Ready, Exception | None], None]
 
 
 class BatchWriter:
-    def __init__(self, storage: Storage, done: Stored, clock: Clock, metrics: CollectorRegistry):
+    def __init__(self, storage: Storage, done: WriteCallback, clock: Clock, metrics: CollectorRegistry):
         """Create the writer. `done` is called on the event loop with each batch and its error, if any."""
         self.disk = DiskThread()
-        self.received: Received | None = None  # a fetched snapshot that is not installed yet
+        self.received: ReceivedSnapshot | None = None  # a fetched snapshot that is not installed yet
         self._storage, self._done, self._clock = storage, done, clock
-        self._inline_sync = InlineSync()
+        self._inline_sync = InlineSyncPolicy()
         self._is_writing_inline = False  # prevents recursive inline writes from the `done` callback
         self._begin_s = 0.0  # start of the current or last write
         self._is_writing = False
@@ -70,8 +70,8 @@ class BatchWriter:
 
     @property
     def hangs(self) -> bool:
-        """Whether the current write has taken longer than HUNG_S."""
-        return self._is_writing and self._clock.monotonic() - self._begin_s > HUNG_S
+        """Whether the current write has taken longer than HUNG_WRITE_THRESHOLD_S."""
+        return self._is_writing and self._clock.monotonic() - self._begin_s > HUNG_WRITE_THRESHOLD_S
 
     def begin(self, ready: Ready, *, is_alone: bool, waiting: int) -> None:
         """Start writing a batch. `waiting` counts pending commands, and `is_alone` marks a single-member group."""
@@ -80,7 +80,7 @@ class BatchWriter:
         self._is_writing = True
         if is_alone and self._should_write_inline(ready, waiting):
             self._is_writing_inline = True
-            self._on_stored(ready, *outcome_of(self._write, ready))
+            self._on_stored(ready, *call_and_capture(self._write, ready))
             self._is_writing_inline = False
         else:
             self.disk.then(functools.partial(self._on_stored, ready), self._write, ready)

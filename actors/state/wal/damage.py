@@ -4,7 +4,7 @@ No data has been changed when one is raised. The actor stays down until an opera
 sufficient to act on.
 """
 
-RESTORE = "Nothing was changed. Restore the data directory from a backup"
+RESTORE_ADVICE = "Nothing was changed. Restore the data directory from a backup"
 
 
 class UnusableDataError(Exception):
@@ -14,7 +14,7 @@ class UnusableDataError(Exception):
         where = f" at byte {offset}" if offset is not None else ""
         super().__init__(f"{file}: {what}{where}. {advice}")
         self.finding = f"{file}: {what}{where}"
-        self.is_damage = advice.startswith(RESTORE)  # otherwise, no data is lost
+        self.is_damage = advice.startswith(RESTORE_ADVICE)  # otherwise, no data is lost
         self.file = file
         self.offset = offset
 
@@ -36,7 +36,9 @@ class DamagedLogError(RepairableError):
     def __init__(self, file: str, what: str, end: int, later: list[str]):
         also = f" and move {', '.join(later)} away" if later else ""
         self.repair = f"truncate this file to {end} bytes{also}"
-        super().__init__(file, what, f"{RESTORE}; or, to discard all writes from that point on, {self.repair}", end)
+        super().__init__(
+            file, what, f"{RESTORE_ADVICE}; or, to discard all writes from that point on, {self.repair}", end
+        )
 
 
 class NoSpaceError(Exception):

@@ -10,25 +10,25 @@ from kubus.actors.state.group import incarnations
 from kubus.actors.state.wal import frames, log
 from kubus.actors.state.wal.disk import Disk, closing_file
 
-NAME = "damaged"
+FILE_NAME = "damaged"
 
 
 def is_set(disk: Disk) -> bool:
-    return NAME in disk.names()
+    return FILE_NAME in disk.names()
 
 
 def write(disk: Disk) -> None:
-    with closing_file(disk.create(NAME)) as file:
+    with closing_file(disk.create(FILE_NAME)) as file:
         file.sync()
     disk.sync_names()
 
 
 def remove(disk: Disk) -> None:
-    disk.remove(NAME)
+    disk.remove(FILE_NAME)
     disk.sync_names()
 
 
-def log_was_cut(disk: Disk, segment_bytes: int) -> bool:
+def was_log_truncated(disk: Disk, segment_bytes: int) -> bool:
     """Return whether the log was truncated or deleted by hand. Call it before the log is opened.
 
     A segment is allocated in full, so one that is shorter and does not end in unused space has been truncated.
@@ -36,8 +36,8 @@ def log_was_cut(disk: Disk, segment_bytes: int) -> bool:
     names = disk.names()
     segments = [name for name in names if name.endswith(log.SUFFIX)]
     if not segments:
-        return incarnations.NAME in names
+        return incarnations.FILE_NAME in names
     size_bytes = disk.size_bytes(segments[-1])
     if size_bytes >= segment_bytes or not hasattr(os, "posix_fallocate"):
         return False
-    return any(disk.read(segments[-1], max(0, size_bytes - frames.HEAD_BYTES)))
+    return any(disk.read(segments[-1], max(0, size_bytes - frames.HEADER_BYTES)))

@@ -18,37 +18,37 @@ import msgspec
 from kubus.actors.state.group import group, incarnations
 from kubus.actors.state.group.group import Group
 from kubus.actors.state.group.incarnations import Incarnations
-from kubus.actors.state.raft.entries import Entries
+from kubus.actors.state.raft.entries import RaftLog
 from kubus.actors.state.raft.records import Entry, HardState
 from kubus.actors.state.snapshots import image, snapshot
-from kubus.actors.state.snapshots.image import Image, Restored
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.snapshots.image import RestoredState, StateImage
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.wal import log
-from kubus.actors.state.wal.damage import RESTORE, NewerFormatError, NoSpaceError, UnusableDataError
+from kubus.actors.state.wal.damage import RESTORE_ADVICE, NewerFormatError, NoSpaceError, UnusableDataError
 from kubus.actors.state.wal.disk import Disk, closing_file
 from kubus.actors.state.wal.frames import FORMAT_VERSION
 from kubus.actors.state.wal.log import Log
-from kubus.actors.state.wal.recovery import NOTHING_YET, LogGapError, Replay, SnapshotConflictError
+from kubus.actors.state.wal.recovery import EMPTY_HARD_STATE, LogGapError, LogReplay, SnapshotConflictError
 from kubus.runtime.system.full_disk import is_disk_full_error
 
-FORMAT_NAME = "format"
-_FORMAT_TEMPORARY = "format.tmp"
-_FORMAT_WORD = "kubus-state"
+FORMAT_FILE_NAME = "format"
+_FORMAT_TEMP_FILE_NAME = "format.tmp"
+_FORMAT_FILE_PREFIX = "kubus-state"
 
-Rest = Callable[[], None]
+ThrottleCallback = Callable[[], None]
 
 
 @dataclass(frozen=True, slots=True)
-class Recovered:
+class RecoveredState:
     """The state machine and Raft state that were recovered from a data directory."""
 
-    machine: Machine
+    machine: StateMachine
     hard: HardState
-    entries: Entries
+    entries: RaftLog
     members: dict[str, bool]  # in force where `entries` begins
     snapshot_index: int  # 0: there was none
     replayed: int  # entries that were applied after the snapshot
-    cut: log.Cut | None  # an interrupted write that was cut off
+    cut: log.TruncatedWrite | None  # an interrupted write that was cut off
 
 
 class Storage:
@@ -61,11 +61,11 @@ class Storage:
         """
         is_new = _check_format(disk)
         for temporary in (
-            log.TEMPORARY,
-            snapshot.TEMPORARY,
-            snapshot.INCOMING,
-            group.TEMPORARY,
-            incarnations.TEMPORARY,
+            log.TEMP_FILE_NAME,
+            snapshot.TEMP_FILE_NAME,
+            snapshot.INCOMING_FILE_NAME,
+            group.TEMP_FILE_NAME,
+            incarnations.TEMP_FILE_NAME,
         ):
             if temporary in disk.names():
                 disk.remove(temporary)
@@ -76,16 +76,18 @@ class Storage:
         self._removing = threading.Lock()
         self.log = Log.open(disk, segment_bytes)
         self.snapshot_index = max(snapshot.indexes(disk), default=0)
-        self.snapshot_bytes = disk.size_bytes(snapshot.name_of(self.snapshot_index)) if self.snapshot_index else 0
+        self.snapshot_bytes = (
+            disk.size_bytes(snapshot.file_name_for_index(self.snapshot_index)) if self.snapshot_index else 0
+        )
         snapshot.remove_older(disk, self.snapshot_index)
 
-    def recover(self) -> Recovered:
+    def recover(self) -> RecoveredState:
         """Load the snapshot and apply every later entry that is known to be committed."""
         replay = self._replay()
         try:
             replay.take(self.log.batches())
         except LogGapError as error:
-            raise UnusableDataError(self.disk.describe(self.log.reading), str(error), RESTORE) from error
+            raise UnusableDataError(self.disk.describe(self.log.reading), str(error), RESTORE_ADVICE) from error
         except SnapshotConflictError:
             self.log.restart_after(self.snapshot_index)
             hard = replay.hard
@@ -94,9 +96,9 @@ class Storage:
         self.log.skip_to(self.snapshot_index)
         hard = replay.hard
         entries = replay.entries()
-        if hard == NOTHING_YET and entries.last_index:  # a log of format 1, whose only member never voted
+        if hard == EMPTY_HARD_STATE and entries.last_index:  # a log of format 1, whose only member never voted
             hard = HardState(entries.last_term, "", entries.commit)
-        return Recovered(
+        return RecoveredState(
             replay.machine,
             hard,
             entries,
@@ -106,7 +108,7 @@ class Storage:
             self.log.cut,
         )
 
-    def jump_ahead(self, recovered: Recovered) -> Recovered:
+    def jump_ahead(self, recovered: RecoveredState) -> RecoveredState:
         """Advance the revision of a single-member group after lost writes, so that their revisions are not reused."""
         machine = recovered.machine
         machine.store.jump_ahead()
@@ -122,29 +124,29 @@ class Storage:
 
     def adopt(self, index: int, size_bytes: int) -> None:
         """Replace the local snapshot and log with the snapshot received from the leader. Raises NoSpaceError."""
-        self.disk.rename(snapshot.INCOMING, snapshot.name_of(index))
+        self.disk.rename(snapshot.INCOMING_FILE_NAME, snapshot.file_name_for_index(index))
         self.disk.sync_names()
         self.snapshot_index, self.snapshot_bytes = index, size_bytes
         self.log.restart_after(index)
         with self._removing:
             snapshot.remove_older(self.disk, index)
 
-    def save(self, taken: Image, rest: Rest = lambda: None) -> int:
+    def save(self, taken: StateImage, rest: ThrottleCallback = lambda: None) -> int:
         """Write a snapshot and return its size.
 
         Raises NoSpaceError. `rest` is called after each step, for throttling.
         """
         return snapshot.write(self.disk, taken.head.applied, taken.chunks(rest))
 
-    def release(self, taken: Image, size_bytes: int) -> list[str]:
+    def release(self, taken: StateImage, size_bytes: int) -> list[str]:
         """Make a saved snapshot the current one, and return the obsolete files to pass to `remove`."""
         if taken.head.applied < self.snapshot_index:
             return []  # a newer snapshot from the leader has already replaced the log
         self.snapshot_index, self.snapshot_bytes = taken.head.applied, size_bytes
         older = [index for index in snapshot.indexes(self.disk) if index < self.snapshot_index]
-        return [*map(snapshot.name_of, older), *self.log.release(self.snapshot_index)]
+        return [*map(snapshot.file_name_for_index, older), *self.log.release(self.snapshot_index)]
 
-    def remove(self, names: list[str], rest: Rest = lambda: None) -> None:
+    def remove(self, names: list[str], rest: ThrottleCallback = lambda: None) -> None:
         """Delete released files in order. This is slow, and may run while the log is being written."""
         for name in names:
             with self._removing:
@@ -183,24 +185,24 @@ class Storage:
         try:
             group.write(self.disk, begun)
         except OSError as error:
-            raise _no_space(self.disk.describe(group.NAME), error) from error
+            raise _translate_disk_full_error(self.disk.describe(group.FILE_NAME), error) from error
         return begun
 
-    def _replay(self) -> Replay:
+    def _replay(self) -> LogReplay:
         return begin_replay(self.disk, self.snapshot_index, self.group, self.name)
 
 
-def begin_replay(disk: Disk, snapshot_index: int, own_group: Group, name: str) -> Replay:
+def begin_replay(disk: Disk, snapshot_index: int, own_group: Group, name: str) -> LogReplay:
     """Return a replay that starts at a snapshot, or at an empty store for index 0. Raises UnusableDataError."""
     if not snapshot_index:
-        return Replay(Restored(Machine(), 0, own_group.founders), name)
+        return LogReplay(RestoredState(StateMachine(), 0, own_group.founders), name)
     try:
-        restored = image.restore(snapshot.read(disk, snapshot.name_of(snapshot_index)))
+        restored = image.restore(snapshot.read(disk, snapshot.file_name_for_index(snapshot_index)))
     except image.InvalidImageError as error:
-        file = disk.describe(snapshot.name_of(snapshot_index))
-        raise UnusableDataError(file, f"the snapshot cannot be read: {error}", RESTORE) from error
+        file = disk.describe(snapshot.file_name_for_index(snapshot_index))
+        raise UnusableDataError(file, f"the snapshot cannot be read: {error}", RESTORE_ADVICE) from error
     members = restored.members or own_group.founders
-    return Replay(Restored(restored.machine, restored.term, members), name)
+    return LogReplay(RestoredState(restored.machine, restored.term, members), name)
 
 
 def read_format(disk: Disk) -> int | None:
@@ -208,15 +210,17 @@ def read_format(disk: Disk) -> int | None:
 
     Raises UnusableDataError for one that cannot be read.
     """
-    file = disk.describe(FORMAT_NAME)
-    if FORMAT_NAME not in disk.names():
+    file = disk.describe(FORMAT_FILE_NAME)
+    if FORMAT_FILE_NAME not in disk.names():
         if has_data(disk):
-            raise UnusableDataError(file, "the directory contains data, but this format file is missing", RESTORE)
+            raise UnusableDataError(
+                file, "the directory contains data, but this format file is missing", RESTORE_ADVICE
+            )
         return None
-    words = disk.read(FORMAT_NAME).decode("ascii", "replace").split()
-    if len(words) != 2 or words[0] != _FORMAT_WORD or not words[1].isdigit():
+    words = disk.read(FORMAT_FILE_NAME).decode("ascii", "replace").split()
+    if len(words) != 2 or words[0] != _FORMAT_FILE_PREFIX or not words[1].isdigit():
         raise UnusableDataError(
-            file, f"the file should contain '{_FORMAT_WORD} {FORMAT_VERSION}', not {words}", RESTORE
+            file, f"the file should contain '{_FORMAT_FILE_PREFIX} {FORMAT_VERSION}', not {words}", RESTORE_ADVICE
         )
     if int(words[1]) > FORMAT_VERSION:
         raise NewerFormatError(file, f"the data has format {words[1]}; this release supports up to {FORMAT_VERSION}")
@@ -237,15 +241,15 @@ def has_data(disk: Disk) -> bool:
 
 def write_format(disk: Disk) -> None:
     try:
-        with closing_file(disk.create(_FORMAT_TEMPORARY)) as handle:
-            handle.write_at(0, f"{_FORMAT_WORD} {FORMAT_VERSION}\n".encode("ascii"))
+        with closing_file(disk.create(_FORMAT_TEMP_FILE_NAME)) as handle:
+            handle.write_at(0, f"{_FORMAT_FILE_PREFIX} {FORMAT_VERSION}\n".encode("ascii"))
             handle.sync()
-        disk.rename(_FORMAT_TEMPORARY, FORMAT_NAME)
+        disk.rename(_FORMAT_TEMP_FILE_NAME, FORMAT_FILE_NAME)
         disk.sync_names()
     except OSError as error:
-        raise _no_space(disk.describe(FORMAT_NAME), error) from error
+        raise _translate_disk_full_error(disk.describe(FORMAT_FILE_NAME), error) from error
 
 
-def _no_space(file: str, error: OSError) -> Exception:
+def _translate_disk_full_error(file: str, error: OSError) -> Exception:
     """Return NoSpaceError if `error` means that the disk is full, otherwise `error` itself."""
     return NoSpaceError(f"{file}: {error}") if is_disk_full_error(error) else error

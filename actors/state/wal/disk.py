@@ -1,8 +1,8 @@
 """The file interface of the log and snapshots: a flat directory with explicit durability.
 
 `Disk` is the interface, and `DirectoryDisk` implements it for a real directory. Data is durable only after the file's
-`sync`. A creation, rename or removal is durable only after `sync_names`. Before that, a crash may preserve all, some or
-none of it.
+`sync`. A creation, rename or removal is durable only after `sync_directory`. Before that, a crash may preserve all,
+some or none of it.
 
 Errors are `OSError`s. `full_disk.is_disk_full_error` distinguishes a full disk, which is recoverable, from a failed
 one.
@@ -15,11 +15,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Protocol
 
-LOCK_NAME = "lock"
-BLANK_BYTES = 256 << 10  # zeros written ahead in a preallocated file; adds about 0.3 ms to an occasional sync
-SMALL_BYTES = 32 << 10  # for larger writes, the cost of the journal commit is negligible
+LOCK_FILE_NAME = "lock"
+ZERO_FILL_AHEAD_BYTES = 256 << 10  # zeros written ahead in a preallocated file; adds about 0.3 ms to an occasional sync
+SMALL_WRITE_LIMIT_BYTES = 32 << 10  # for larger writes, the cost of the journal commit is negligible
 
-_BLANK = bytes(BLANK_BYTES)
+_ZERO_BLOCK = bytes(ZERO_FILL_AHEAD_BYTES)
 
 
 class DataDirInUseError(Exception):
@@ -73,13 +73,13 @@ class DirectoryDisk:
         self.path = path
         self._directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            self._lock = _lock_shared(path / LOCK_NAME) if read_only else _lock(path / LOCK_NAME)
+            self._lock = _lock_shared(path / LOCK_FILE_NAME) if read_only else _lock(path / LOCK_FILE_NAME)
         except BaseException:
             os.close(self._directory)
             raise
 
     def names(self) -> list[str]:
-        return sorted(name for name in os.listdir(self._directory) if name != LOCK_NAME)
+        return sorted(name for name in os.listdir(self._directory) if name != LOCK_FILE_NAME)
 
     def read(self, name: str, offset: int = 0, size_bytes: int | None = None) -> bytes:
         with open(self.path / name, "rb", buffering=0) as file:
@@ -133,9 +133,9 @@ class DirectoryFile:
 
     def write_at(self, offset: int, data: bytes) -> None:
         end = offset + len(data)
-        if self._blank_until < end < self._reserved_bytes and len(data) <= SMALL_BYTES:
-            self._blank_until = min(end + BLANK_BYTES, self._reserved_bytes)
-            data += _BLANK[: self._blank_until - end]
+        if self._blank_until < end < self._reserved_bytes and len(data) <= SMALL_WRITE_LIMIT_BYTES:
+            self._blank_until = min(end + ZERO_FILL_AHEAD_BYTES, self._reserved_bytes)
+            data += _ZERO_BLOCK[: self._blank_until - end]
         rest = memoryview(data)
         while rest:
             written = os.pwrite(self._descriptor, rest, offset)

@@ -13,7 +13,7 @@ from kubus.actors.state.messages import DiskFullRequest
 from kubus.bus.record import Empty
 from kubus.bus.server import Context, Server
 
-LONGEST_S = 3600.0
+MAX_DURATION_S = 3600.0
 
 
 class DiskFullFault:
@@ -26,8 +26,8 @@ class DiskFullFault:
         server.register(DiskFullRequest, self.fill)
 
     def fill(self, request: DiskFullRequest, context: Context) -> Empty:
-        if not 0 <= request.for_s <= LONGEST_S:
-            raise errors.invalid(f"for_s must be from 0 to {LONGEST_S:g}: {request.for_s}")
+        if not 0 <= request.for_s <= MAX_DURATION_S:
+            raise errors.invalid(f"for_s must be from 0 to {MAX_DURATION_S:g}: {request.for_s}")
         if self._end is not None:
             self._end.cancel()
         elif request.for_s:

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Any
 
-Done = Callable[[Any, Exception | None], None]
-Call = tuple[Done, Callable[..., Any], tuple[Any, ...]]
+CompletionCallback = Callable[[Any, Exception | None], None]
+QueuedCall = tuple[CompletionCallback, Callable[..., Any], tuple[Any, ...]]
 
 
 class DiskThread:
@@ -20,7 +20,7 @@ class DiskThread:
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._calls: SimpleQueue[Call | None] = SimpleQueue()
+        self._calls: SimpleQueue[QueuedCall | None] = SimpleQueue()
         self._in_flight = 0  # calls whose results have not reached the loop
         # A daemon thread, so that a hung disk cannot keep a failing process from exiting.
         self._thread = threading.Thread(target=self._run, name="disk", daemon=True)
@@ -29,10 +29,10 @@ class DiskThread:
     def do(self, call: Callable[..., Any], *arguments: Any) -> "asyncio.Future[Any]":
         """Run a call in the thread and return the future of its result."""
         future = self._loop.create_future()
-        self.then(functools.partial(_settle, future), call, *arguments)
+        self.then(functools.partial(_complete_future, future), call, *arguments)
         return future
 
-    def then(self, done: Done, call: Callable[..., Any], *arguments: Any) -> None:
+    def then(self, done: CompletionCallback, call: Callable[..., Any], *arguments: Any) -> None:
         """Run a call in the thread, then call `done(result, exception)` directly on the event loop."""
         self._in_flight += 1
         self._calls.put((done, call, arguments))
@@ -49,16 +49,16 @@ class DiskThread:
     def _run(self) -> None:
         while (given := self._calls.get()) is not None:
             done, call, arguments = given
-            result, failure = outcome_of(call, *arguments)
+            result, failure = call_and_capture(call, *arguments)
             with contextlib.suppress(RuntimeError):  # the event loop is closed
                 self._loop.call_soon_threadsafe(self._deliver, done, result, failure)
 
-    def _deliver(self, done: Done, result: Any, failure: Exception | None) -> None:
+    def _deliver(self, done: CompletionCallback, result: Any, failure: Exception | None) -> None:
         self._in_flight -= 1
         done(result, failure)
 
 
-def outcome_of(call: Callable[..., Any], *arguments: Any) -> tuple[Any, Exception | None]:
+def call_and_capture(call: Callable[..., Any], *arguments: Any) -> tuple[Any, Exception | None]:
     """Run a call and return (result, None) or (None, exception)."""
     try:
         return call(*arguments), None
@@ -66,7 +66,7 @@ def outcome_of(call: Callable[..., Any], *arguments: Any) -> tuple[Any, Exceptio
         return None, error
 
 
-def _settle(future: "asyncio.Future[Any]", result: Any, failure: Exception | None) -> None:
+def _complete_future(future: "asyncio.Future[Any]", result: Any, failure: Exception | None) -> None:
     if future.done():  # cancelled
         return
     if failure is not None:

@@ -20,15 +20,21 @@ import msgspec
 
 from kubus.actors.state.raft.records import Entry, HardState
 from kubus.actors.state.wal import frames
-from kubus.actors.state.wal.damage import RESTORE, DamagedLogError, NewerFormatError, NoSpaceError, UnusableDataError
+from kubus.actors.state.wal.damage import (
+    RESTORE_ADVICE,
+    DamagedLogError,
+    NewerFormatError,
+    NoSpaceError,
+    UnusableDataError,
+)
 from kubus.actors.state.wal.disk import Disk, File
 from kubus.bus.record import Record
 from kubus.runtime.system.full_disk import is_disk_full_error
 
 MAGIC = b"KUBUSLOG"
 SUFFIX = ".log"
-TEMPORARY = "segment.tmp"
-PROBE_BYTES = 4 << 20  # free space required before writes resume; more than one batch
+TEMP_FILE_NAME = "segment.tmp"
+MIN_FREE_SPACE_BYTES = 4 << 20  # free space required before writes resume; more than one batch
 
 
 class Batch(Record, frozen=True, array_like=True, gc=False):
@@ -47,14 +53,14 @@ class Segment:
     """A log file. `last_index` is the index of its last entry, even if that was replaced later, or 0 if it has none."""
 
     name: str
-    head: frames.Head
+    head: frames.FileHeader
     end: int  # offset after the last frame
     next_sequence: int
     last_index: int = 0
 
 
 @dataclass(frozen=True, slots=True)
-class Cut:
+class TruncatedWrite:
     """An interrupted write that `open` truncated."""
 
     file: str
@@ -73,7 +79,7 @@ class Log:
         self._is_tail_dirty = False  # a partial write has not been truncated yet
         self.last_index = next((segment.last_index for segment in reversed(segments) if segment.last_index), 0)
         self._hard: HardState | None = None  # the last that was written
-        self.cut: Cut | None = None
+        self.cut: TruncatedWrite | None = None
         self.reading = ""  # the segment that `batches` is reading, for error messages
         self._file: File | None = None
 
@@ -105,8 +111,8 @@ class Log:
         """Reserve space for further writes after the disk was full. Raises NoSpaceError if it still is."""
         try:
             self._repair_tail()
-            if self._reserved_bytes - self._segments[-1].end < PROBE_BYTES:
-                self._begin_segment(PROBE_BYTES)
+            if self._reserved_bytes - self._segments[-1].end < MIN_FREE_SPACE_BYTES:
+                self._begin_segment(MIN_FREE_SPACE_BYTES)
         except OSError as error:
             if not is_disk_full_error(error):
                 raise
@@ -150,7 +156,7 @@ class Log:
     def restart_after(self, index: int) -> None:
         """Discard the log and continue after `index`, which a snapshot covers. On NoSpaceError, the old log remains."""
         try:
-            self._begin_segment(PROBE_BYTES)
+            self._begin_segment(MIN_FREE_SPACE_BYTES)
         except OSError as error:
             if not is_disk_full_error(error):
                 raise
@@ -200,19 +206,19 @@ class Log:
     def _begin_segment(self, room_bytes: int) -> Segment:
         """Create the next segment and switch writes to it. The file is allocated and synced before it is renamed."""
         sequence = self._segments[-1].next_sequence if self._segments else 1
-        head = frames.Head(MAGIC, secrets.randbits(32), sequence)
-        segment = Segment(f"{sequence:016x}{SUFFIX}", head, frames.HEAD_BYTES, sequence)
+        head = frames.FileHeader(MAGIC, secrets.randbits(32), sequence)
+        segment = Segment(f"{sequence:016x}{SUFFIX}", head, frames.HEADER_BYTES, sequence)
         start = head.pack()
         if self._hard is not None:
             start += frames.pack_frame(head.salt, sequence, _encoder.encode(Batch([], self._hard)))
             segment.end, segment.next_sequence = len(start), sequence + 1
         size_bytes = max(self._segment_bytes, segment.end + room_bytes)
-        file = self._disk.create(TEMPORARY)
+        file = self._disk.create(TEMP_FILE_NAME)
         try:
             file.reserve(size_bytes)
             file.write_at(0, start)
             file.sync()
-            self._disk.rename(TEMPORARY, segment.name)
+            self._disk.rename(TEMP_FILE_NAME, segment.name)
             self._disk.sync_names()
         except OSError:
             file.close()
@@ -232,7 +238,7 @@ class Log:
         segments = _read_segments(disk)
         log = cls(disk, segment_bytes, segments)
         if segments:
-            log._reopen_last()
+            log._reopen_last_segment()
         else:
             log._begin_segment(0)
         return log
@@ -242,13 +248,13 @@ class Log:
         """Open the log for `batches` only. No file changes; an interrupted last write is skipped."""
         return cls(disk, 0, _read_segments(disk))
 
-    def _reopen_last(self) -> None:
+    def _reopen_last_segment(self) -> None:
         """Open the last segment for appending, and truncate any interrupted write at its end."""
         last = self._segments[-1]
         found = frames.scan(self._disk.read(last.name), last.head)
         self._file = self._disk.open(last.name)
         if found.damaged_bytes:
-            self.cut = Cut(self._disk.describe(last.name), found.end, found.damaged_bytes)
+            self.cut = TruncatedWrite(self._disk.describe(last.name), found.end, found.damaged_bytes)
             self._file.truncate(found.end)
             self._file.sync()
         self._reserved_bytes = max(self._segment_bytes, self._disk.size_bytes(last.name))
@@ -267,7 +273,7 @@ def _decode_batch(disk: Disk, name: str, payload: bytes) -> Batch:
     try:
         return _decoder.decode(payload)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise UnusableDataError(disk.describe(name), f"a batch cannot be decoded: {error}", RESTORE) from error
+        raise UnusableDataError(disk.describe(name), f"a batch cannot be decoded: {error}", RESTORE_ADVICE) from error
 
 
 def _read_segments(disk: Disk) -> list[Segment]:
@@ -280,7 +286,7 @@ def _read_segments(disk: Disk) -> list[Segment]:
                 f"frame {before.next_sequence} should follow {before.name}, but this segment begins with a different "
                 "frame"
             )
-            raise UnusableDataError(disk.describe(after.name), what, RESTORE)
+            raise UnusableDataError(disk.describe(after.name), what, RESTORE_ADVICE)
     return segments
 
 
@@ -289,16 +295,16 @@ def _read_segment(disk: Disk, name: str, later: list[str]) -> Segment:
     file = disk.describe(name)
     data = disk.read(name)
     try:
-        head = frames.parse_head(data, MAGIC)
+        head = frames.parse_header(data, MAGIC)
     except frames.NewerFormatError as error:
         raise NewerFormatError(file, str(error)) from error
     except frames.InvalidHeaderError as error:
-        raise UnusableDataError(file, f"this is not a valid log segment: {error}", RESTORE, 0) from error
+        raise UnusableDataError(file, f"this is not a valid log segment: {error}", RESTORE_ADVICE, 0) from error
     if name != f"{head.first_sequence:016x}{SUFFIX}":
         raise UnusableDataError(
             file,
             f"the segment begins with frame {head.first_sequence:016x}, which does not match its file name",
-            RESTORE,
+            RESTORE_ADVICE,
         )
     found = frames.scan(data, head)
     if found.valid_again_at is not None or (found.damaged_bytes and later):

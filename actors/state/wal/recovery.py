@@ -10,17 +10,17 @@ from collections.abc import Iterable
 import msgspec
 
 from kubus.actors.state.mvcc import txn
-from kubus.actors.state.raft.entries import Entries
+from kubus.actors.state.raft.entries import RaftLog
 from kubus.actors.state.raft.members import Members
 from kubus.actors.state.raft.records import Entry, HardState
-from kubus.actors.state.snapshots.image import Restored
+from kubus.actors.state.snapshots.image import RestoredState
 from kubus.actors.state.state_machine.commands import TxnCommand, decode
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.wal.log import Batch
 from kubus.bus.errors import RemoteError
 
-KEPT_BYTES = 8 << 20  # applied entries retained in memory for followers that lag slightly
-NOTHING_YET = HardState(0, "", 0)
+RETAINED_LOG_BYTES = 8 << 20  # applied entries retained in memory for followers that lag slightly
+EMPTY_HARD_STATE = HardState(0, "", 0)
 
 
 class LogGapError(Exception):
@@ -31,12 +31,12 @@ class SnapshotConflictError(Exception):
     """The log contradicts the snapshot. The snapshot came from a leader and takes precedence."""
 
 
-class Replay:
+class LogReplay:
     """A log replay that applies the entries known to be committed."""
 
-    def __init__(self, restored: Restored, name: str):
+    def __init__(self, restored: RestoredState, name: str):
         self.machine = restored.machine
-        self.hard = NOTHING_YET
+        self.hard = EMPTY_HARD_STATE
         self.replayed = 0
         self._name = name
         self._start = restored.machine.applied
@@ -72,10 +72,10 @@ class Replay:
         self._apply(self.machine.applied + count)
         return count
 
-    def entries(self) -> Entries:
+    def entries(self) -> RaftLog:
         """Return the in-memory log, with the most recent applied entries and all unapplied ones."""
         offset, term = self._before_kept
-        entries = Entries(offset, term, [*self._kept, *self._tail])
+        entries = RaftLog(offset, term, [*self._kept, *self._tail])
         entries.commit = entries.handed = entries.applied = self.machine.applied
         return entries
 
@@ -108,20 +108,20 @@ class Replay:
                 self.machine.skip(entry.index)
             if entry.votes is not None:
                 self._members.append((entry.index, entry.votes))
-            self._keep(entry)
+            self._retain_applied_entry(entry)
         self.replayed += count
         del self._tail[:count]
 
-    def _keep(self, entry: Entry) -> None:
+    def _retain_applied_entry(self, entry: Entry) -> None:
         self._kept.append(entry)
         self._kept_bytes += len(entry.data)
-        while self._kept_bytes > KEPT_BYTES:
+        while self._kept_bytes > RETAINED_LOG_BYTES:
             gone = self._kept.popleft()
             self._kept_bytes -= len(gone.data)
             self._before_kept = gone.index, gone.term
 
 
-def _apply_entry(machine: Machine, entry: Entry) -> None:
+def _apply_entry(machine: StateMachine, entry: Entry) -> None:
     """Apply an entry. A transaction was checked before it was logged, so it is checked again only if it fails."""
     try:
         command = decode(entry.data)

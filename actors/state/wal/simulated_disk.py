@@ -1,8 +1,8 @@
 """An in-memory disk for tests that simulates crashes. A seed decides whether unsynced data is lost, kept or torn.
 
 A crash preserves an arbitrary subset of the unsynced sectors, because disks reorder writes. It preserves a prefix of
-the unsynced directory changes, as a journaling file system does. `crash_after` makes a later operation raise `Crashed`
-midway, and all further ones until `restart`. `capacity_bytes` makes writes fail with ENOSPC.
+the unsynced directory changes, as a journaling file system does. `crash_after` makes a later operation raise
+`SimulatedCrash` midway, and all further ones until `restart`. `capacity_bytes` makes writes fail with ENOSPC.
 """
 
 import errno
@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 SECTOR_BYTES = 512
 
 
-class Crashed(BaseException):
+class SimulatedCrash(BaseException):
     """The simulated machine crashed. This is a BaseException, so that only the simulation catches it."""
 
 
@@ -25,7 +25,7 @@ class _Inode:
     unsynced: list[tuple[int, bytes] | int] = field(default_factory=list)  # (offset, data), or a new size
 
     def do(self, change: tuple[int, bytes] | int) -> None:
-        _change(self.seen, change)
+        _apply_change(self.seen, change)
         self.unsynced.append(change)
 
     def sync(self) -> None:
@@ -37,17 +37,17 @@ class _Inode:
         for change in self.unsynced:
             if isinstance(change, int):
                 if rng.random() < keep:
-                    _change(self.synced, change)
+                    _apply_change(self.synced, change)
                 continue
             offset, data = change
-            for sector in _sectors(offset, data):
+            for sector in _split_into_sectors(offset, data):
                 if rng.random() < keep:
-                    _change(self.synced, sector)
+                    _apply_change(self.synced, sector)
         self.seen = bytearray(self.synced)
         self.unsynced.clear()
 
 
-def _change(content: bytearray, change: tuple[int, bytes] | int) -> None:
+def _apply_change(content: bytearray, change: tuple[int, bytes] | int) -> None:
     if isinstance(change, int):
         if change < len(content):
             del content[change:]
@@ -60,7 +60,7 @@ def _change(content: bytearray, change: tuple[int, bytes] | int) -> None:
     content[offset : offset + len(data)] = data
 
 
-def _sectors(offset: int, data: bytes):
+def _split_into_sectors(offset: int, data: bytes):
     """Split a write at sector boundaries."""
     position = 0
     while position < len(data):
@@ -99,22 +99,22 @@ class SimulatedDisk:
 
     def corrupt(self, name: str, offset: int, data: bytes) -> None:
         """Overwrite stored bytes to simulate corruption."""
-        _change(self._seen[name].seen, (offset, data))
+        _apply_change(self._seen[name].seen, (offset, data))
         self._seen[name].sync()
 
-    def _operate(self) -> bool:
+    def _count_operation(self) -> bool:
         """Count an operation and return whether the simulated machine crashes during it."""
         if self._is_down:
-            raise Crashed
+            raise SimulatedCrash
         self.operations += 1
         if self.crash_after is not None:
             self.crash_after -= 1
             self._is_down = self.crash_after < 0
         return self._is_down
 
-    def _operate_whole(self) -> None:
-        if self._operate():
-            raise Crashed
+    def _crash_if_due(self) -> None:
+        if self._count_operation():
+            raise SimulatedCrash
 
     def _check_room(self, inode: _Inode, size_bytes: int) -> None:
         if self.capacity_bytes is None or size_bytes <= len(inode.seen):
@@ -126,11 +126,11 @@ class SimulatedDisk:
     # Disk
 
     def names(self) -> list[str]:
-        self._operate_whole()
+        self._crash_if_due()
         return sorted(self._seen)
 
     def read(self, name: str, offset: int = 0, size_bytes: int | None = None) -> bytes:
-        self._operate_whole()
+        self._crash_if_due()
         content = self._seen[name].seen
         return bytes(content[offset:] if size_bytes is None else content[offset : offset + size_bytes])
 
@@ -138,7 +138,7 @@ class SimulatedDisk:
         return len(self._seen[name].seen)
 
     def create(self, name: str) -> "SimulatedFile":
-        self._operate_whole()
+        self._crash_if_due()
         inode = self._seen.get(name)
         if inode is None:
             inode = _Inode()
@@ -148,17 +148,17 @@ class SimulatedDisk:
         return SimulatedFile(self, inode)
 
     def open(self, name: str) -> "SimulatedFile":
-        self._operate_whole()
+        self._crash_if_due()
         return SimulatedFile(self, self._seen[name])
 
     def rename(self, old: str, new: str) -> None:
-        self._operate_whole()
+        self._crash_if_due()
         names = dict(self._seen)
         names[new] = names.pop(old)
         self._rename(names)
 
     def remove(self, name: str) -> None:
-        self._operate_whole()
+        self._crash_if_due()
         names = dict(self._seen)
         del names[name]
         self._rename(names)
@@ -168,7 +168,7 @@ class SimulatedDisk:
         self._unsynced.append(names)
 
     def sync_names(self) -> None:
-        self._operate_whole()
+        self._crash_if_due()
         self._synced = dict(self._seen)
         self._unsynced.clear()
 
@@ -187,7 +187,7 @@ class SimulatedFile:
         self._inode = inode
 
     def write_at(self, offset: int, data: bytes) -> None:
-        goes_down = self._disk._operate()
+        goes_down = self._disk._count_operation()
         try:
             self._disk._check_room(self._inode, offset + len(data))
         except OSError:
@@ -195,21 +195,21 @@ class SimulatedFile:
             raise
         self._inode.do((offset, data))
         if goes_down:
-            raise Crashed
+            raise SimulatedCrash
 
     def reserve(self, size_bytes: int) -> None:
-        self._disk._operate_whole()
+        self._disk._crash_if_due()
         self._disk._check_room(self._inode, size_bytes)
         if size_bytes > len(self._inode.seen):
             self._inode.do(size_bytes)
 
     def truncate(self, size_bytes: int) -> None:
-        self._disk._operate_whole()
+        self._disk._crash_if_due()
         self._inode.do(size_bytes)
 
     def sync(self) -> None:
-        if self._disk._operate():
-            raise Crashed  # nothing was synced
+        if self._disk._count_operation():
+            raise SimulatedCrash  # nothing was synced
         self._disk.syncs += 1
         self._inode.sync()
 

@@ -191,7 +191,11 @@ def _check_state(wanted: RestorePlan, options: RestoreOptions) -> None:
         raise RestoreError(
             f"{wanted.state.path} contains no API objects; use --state-from with a snapshot of a control-plane machine"
         )
-    if manifest.format != archive.STATE_FORMAT and wanted.here != wanted.members and options.state_from is None:
+    if (
+        manifest.format != archive.DATASTORE_ONLY_FORMAT
+        and wanted.here != wanted.members
+        and options.state_from is None
+    ):
         # Members that start from different files form different clusters, and never reach quorum.
         raise RestoreError(
             "all state actors must start from the same objects. Choose the snapshot of one control-plane machine, "

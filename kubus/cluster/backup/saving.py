@@ -19,8 +19,8 @@ from msgspec.structs import replace
 from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.state.messages import SaveRequest
 from kubus.actors.state.snapshots import archive
-from kubus.actors.state.snapshots.archive import Chunk, ImageData, Inventory, Manifest, Part, StoredFile
-from kubus.actors.state.snapshots.offline import UnreadableStateError, read_stopped
+from kubus.actors.state.snapshots.archive import ArchivePart, Chunk, ImageData, Inventory, Manifest, StoredFile
+from kubus.actors.state.snapshots.offline import UnreadableStateError, read_stopped_member
 from kubus.api.addresses import MASTER_ROLES
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import added_nodes
@@ -96,14 +96,14 @@ class _SnapshotWriter:
 
     def __init__(self, file: BinaryIO):
         self._file = file
-        self._packer = archive.Packer()
+        self._packer = archive.ArchiveEncoder()
 
     def begin(self, manifest: Manifest) -> None:
         """Start the snapshot file, discarding anything written before."""
-        self._roll_back(0, archive.Packer())
+        self._roll_back(0, archive.ArchiveEncoder())
         self._file.write(self._packer.begin(manifest))
 
-    def add(self, parts: Iterable[Part]) -> None:
+    def add(self, parts: Iterable[ArchivePart]) -> None:
         for part in parts:
             self._file.write(self._packer.add(part))
 
@@ -115,7 +115,7 @@ class _SnapshotWriter:
     def end(self) -> None:
         self._file.write(self._packer.end())
 
-    def _roll_back(self, offset: int, packer: archive.Packer) -> None:
+    def _roll_back(self, offset: int, packer: archive.ArchiveEncoder) -> None:
         self._file.seek(offset)
         self._file.truncate()
         self._packer = packer
@@ -183,7 +183,7 @@ class _SaveJob:
     def __init__(self, data_dir: Path, config: ClusterConfig, output: _SnapshotWriter):
         self.here = recorded_local_nodes(data_dir)
         self.output = output
-        self.volume_objects = archive.LiveValues(inventory.PV_PREFIX)
+        self.volume_objects = archive.PrefixValueCollector(inventory.PV_PREFIX)
         self.warnings: list[str] = []
         self._data_dir = data_dir
         self._config = config
@@ -230,7 +230,7 @@ class _SaveJob:
         members, errors = [], []
         for name in members_with_data(self._data_dir):
             try:
-                members.append(read_stopped(self._data_dir / "actors" / name))
+                members.append(read_stopped_member(self._data_dir / "actors" / name))
             except UnreadableStateError as error:
                 errors.append(str(error))
         if not members:
@@ -277,7 +277,7 @@ class _SaveJob:
 
     def _write_chunk(self, chunk: bytes, manifest: Manifest | None, member: str, held: Inventory) -> Manifest:
         if manifest is None:
-            manifest = archive.manifest_of_chunk(chunk, self._config.name, member, now_rfc3339(SystemClock()))
+            manifest = archive.manifest_from_first_chunk(chunk, self._config.name, member, now_rfc3339(SystemClock()))
             manifest = replace(manifest, inventory=held)
             self._begin(manifest)
         self.volume_objects.add(chunk)

@@ -100,13 +100,13 @@ def _replace_initial_members(config: ClusterConfig, names: list[str]) -> Cluster
 def _has_data(data_dir: Path, name: str) -> bool:
     directory = data_dir / "actors" / name
     return directory.is_dir() and any(
-        path.name == group.NAME or path.suffix in (".log", ".snapshot") for path in directory.iterdir()
+        path.name == group.FILE_NAME or path.suffix in (".log", ".snapshot") for path in directory.iterdir()
     )
 
 
 def _initial_members(data_dir: Path, name: str) -> Collection[str]:
     """Return the initial members of a state actor's group. Data without a group file belongs to a single member."""
-    if not (data_dir / "actors" / name / group.NAME).exists():
+    if not (data_dir / "actors" / name / group.FILE_NAME).exists():
         return [name]
     found = read_group(data_dir, name)
     return found.founders if found is not None else []
@@ -115,6 +115,6 @@ def _initial_members(data_dir: Path, name: str) -> Collection[str]:
 def read_group(data_dir: Path, name: str) -> group.Group | None:
     """Return a state actor's group record, or None if it is unreadable. The actor reports that error itself."""
     try:
-        return msgspec.json.decode((data_dir / "actors" / name / group.NAME).read_bytes(), type=group.Group)
+        return msgspec.json.decode((data_dir / "actors" / name / group.FILE_NAME).read_bytes(), type=group.Group)
     except (FileNotFoundError, msgspec.DecodeError):
         return None

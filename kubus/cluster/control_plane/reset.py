@@ -19,8 +19,8 @@ import msgspec
 
 from kubus.actors.state.group.group import RETIRED_ROLE, superseded_message
 from kubus.actors.state.messages import StatusReply
-from kubus.actors.state.snapshots.offline import StoppedMember, UnreadableStateError, read_stopped
-from kubus.actors.state.snapshots.restoring import write_group_of_one
+from kubus.actors.state.snapshots.offline import StoppedMember, UnreadableStateError, read_stopped_member
+from kubus.actors.state.snapshots.restoring import write_single_member_group
 from kubus.api.addresses import bus_endpoints, nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.bus import keys
@@ -93,10 +93,10 @@ def begin_reset(data_dir: Path, wanted: ResetPlan) -> ResetRecord:
 def finish_reset(data_dir: Path, record: ResetRecord) -> None:
     """Carry out a recorded reset. Idempotent. Raises OSError, BadKeys or UnreadableStateError."""
     copy = data_dir / record.copy
-    survivor = read_stopped(copy / "actors" / record.survivor)
+    survivor = read_stopped_member(copy / "actors" / record.survivor)
     for name in (record.survivor, *record.lost):
         state_copies.empty_state_directory(data_dir, name)
-    write_group_of_one(data_dir / "actors" / record.survivor, survivor)
+    write_single_member_group(data_dir / "actors" / record.survivor, survivor)
     for node in record.fenced_nodes:
         previous = keys.node_public_keys(bus_keys.key_directory(copy), node)
         _replace_keys(bus_keys.key_directory(data_dir), node, previous, was_member=f"state@{node}" in record.lost)
@@ -116,7 +116,7 @@ def _read_local_members(data_dir: Path) -> list[StoppedMember]:
     members, errors = [], []
     for name in founders.members_with_data(data_dir):
         try:
-            member = read_stopped(data_dir / "actors" / name)
+            member = read_stopped_member(data_dir / "actors" / name)
         except UnreadableStateError as error:
             errors.append(str(error))
             continue

@@ -44,8 +44,8 @@ def empty_state_directory(data_dir: Path, member: str) -> None:
     if not directory.is_dir():
         return
     for path in directory.iterdir():
-        if path.name not in (group.NAME, *NEW_FILESYSTEM_ENTRIES):
+        if path.name not in (group.FILE_NAME, *NEW_FILESYSTEM_ENTRIES):
             shutil.rmtree(path) if path.is_dir() else path.unlink()
     sync_directory(directory)
-    (directory / group.NAME).unlink(missing_ok=True)
+    (directory / group.FILE_NAME).unlink(missing_ok=True)
     sync_directory(directory)

@@ -19,7 +19,7 @@ from kubus.actors.state.mvcc import txn
 from kubus.actors.state.mvcc.watch import WatchHub
 from kubus.actors.state.state_machine import commands
 from kubus.actors.state.state_machine.commands import CompactCommand, GrantCommand, RevokeCommand, TxnCommand
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.bus import Client, DeadlineExceeded, StreamLost, Unavailable
 
 REACH_S = 20.0  # for a connection to the store, on a machine that is busy
@@ -38,7 +38,7 @@ class MemoryState:
     """The state actor's machine, without a process around it."""
 
     def __init__(self) -> None:
-        self.machine = Machine()
+        self.machine = StateMachine()
         self.hub = WatchHub(self.machine.store)
 
     async def range(self, range_: Range) -> RangeReply:

@@ -2,17 +2,17 @@
 
 import random
 
-from kubus.actors.state.core import Core
-from kubus.actors.state.raft.entries import Entries
+from kubus.actors.state.core import MemberCore
+from kubus.actors.state.raft.entries import RaftLog
 from kubus.actors.state.raft.node import Node
 from kubus.actors.state.raft.records import HardState
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.state_machine.machine import StateMachine
 
 
 def core_of(recovered, name="alone"):
     """Return the core of a member that leads, with its first entry still to be stored."""
     node = Node(name, recovered.members, recovered.entries, recovered.hard, randomness=random.Random(0))
-    core = Core(recovered.machine, node)
+    core = MemberCore(recovered.machine, node)
     node.campaign()
     assert core.is_alone
     return core
@@ -20,7 +20,9 @@ def core_of(recovered, name="alone"):
 
 def new_core():
     """Return the core of a group of one that has never stored anything but the entry with which it leads."""
-    core = Core(Machine(), Node("alone", {"alone": True}, Entries(), HardState(0, "", 0), randomness=random.Random(0)))
+    core = MemberCore(
+        StateMachine(), Node("alone", {"alone": True}, RaftLog(), HardState(0, "", 0), randomness=random.Random(0))
+    )
     core.node.campaign()
     work(core)
     return core

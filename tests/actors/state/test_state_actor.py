@@ -93,7 +93,7 @@ def test_txns_in_one_message_stand_each_for_itself_and_are_repeated_alone(state)
         client = Client("apiserver@m1")
         reply = await client.request(state.endpoint, m.TxnsRequest(txns), message_id="turn-1")
         repeat = m.TxnRequest(txns[0], repeats_since=1)
-        again = await client.request(state.endpoint, repeat, message_id=m.id_among("turn-1", 0))
+        again = await client.request(state.endpoint, repeat, message_id=m.batch_item_message_id("turn-1", 0))
         client.close()
         return reply, again
 

@@ -6,17 +6,17 @@ import msgspec
 import pytest
 
 from kubus.actors.state import core as core_module
-from kubus.actors.state.core import Core
-from kubus.actors.state.housekeeping import CROWDED_BYTES, FULL_BYTES, Compactor
+from kubus.actors.state.core import MemberCore
+from kubus.actors.state.housekeeping import HISTORY_HARD_LIMIT_BYTES, HISTORY_SOFT_LIMIT_BYTES, Compactor
 from kubus.actors.state.messages import MAX_REQUEST_BYTES, Compare, Put, Txn
 from kubus.actors.state.raft import node as node_module
-from kubus.actors.state.raft.entries import Entries
+from kubus.actors.state.raft.entries import RaftLog
 from kubus.actors.state.raft.node import Node
 from kubus.actors.state.raft.records import AppendEntries, HardState
 from kubus.actors.state.snapshots import image
 from kubus.actors.state.state_machine import answers
 from kubus.actors.state.state_machine.commands import GrantCommand, TxnCommand, decode
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.bus.errors import Overloaded, RemoteError
 from tests.actors.state.alone import new_core, work
 
@@ -53,7 +53,7 @@ def test_what_is_proposed_while_a_batch_is_written_goes_into_the_next():
 
 
 def test_a_batch_is_bounded_and_the_rest_follows(monkeypatch):
-    monkeypatch.setattr(node_module, "PERSIST_BYTES", 1000)
+    monkeypatch.setattr(node_module, "MAX_PERSIST_BATCH_BYTES", 1000)
     core = new_core()
     for number in range(10):
         core.propose(put(b"%d" % number, 300))
@@ -72,7 +72,7 @@ def test_too_much_at_once_is_refused(monkeypatch):
     with pytest.raises(RemoteError) as refused:
         core.propose(put(b"k", MAX_REQUEST_BYTES))
     assert refused.value.kind == "request_too_large"
-    monkeypatch.setattr(node_module, "UNCOMMITTED_BYTES", 2000)
+    monkeypatch.setattr(node_module, "MAX_UNCOMMITTED_BYTES", 2000)
     core.propose(put(b"a", 1500))
     with pytest.raises(Overloaded) as overloaded:
         core.propose(put(b"b", 1500))
@@ -94,7 +94,9 @@ def test_what_the_disk_refused_has_not_happened():
 
 
 def test_who_does_not_lead_refuses_and_says_who_does():
-    core = Core(Machine(), Node("a", {"a": True, "b": True}, Entries(), HardState(0, "", 0), randomness=Random(0)))
+    core = MemberCore(
+        StateMachine(), Node("a", {"a": True, "b": True}, RaftLog(), HardState(0, "", 0), randomness=Random(0))
+    )
     with pytest.raises(RemoteError) as refused:
         core.propose(put(b"k"))
     assert (refused.value.kind, refused.value.detail) == ("not_leader", {"leader": ""})
@@ -105,7 +107,7 @@ def test_who_does_not_lead_refuses_and_says_who_does():
 
 
 def test_little_of_what_is_applied_stays_in_memory(monkeypatch):
-    monkeypatch.setattr(core_module, "TRIM_BYTES", 10_000)
+    monkeypatch.setattr(core_module, "MIN_TRIM_BYTES", 10_000)
     core = new_core()
     for number in range(200):
         core.propose(put(b"%d" % number, 1000))
@@ -132,7 +134,7 @@ def test_a_repeated_command_is_answered_and_not_done_again():
 
 
 def test_a_repeat_too_old_to_tell_is_refused(monkeypatch):
-    monkeypatch.setattr(answers, "MAX_ANSWERS", 3)
+    monkeypatch.setattr(answers, "MAX_CACHED_RESPONSES", 3)
     core = new_core()
     commands = [TxnCommand(Txn([], [Put(b"k", b"%d" % number)]), f"id-{number}") for number in range(5)]
     for command in commands:
@@ -167,5 +169,5 @@ def test_too_much_history_is_cut_shorter():
     compactor = Compactor(300, now_s=0.0, revision=1)
     for second in range(1, 100):
         assert compactor.tick(float(second), second, 0, 0) is None
-    assert compactor.tick(100.0, 100, 0, CROWDED_BYTES + 1) == 70
-    assert compactor.tick(101.0, 101, 70, FULL_BYTES + 1) == 101
+    assert compactor.tick(100.0, 100, 0, HISTORY_SOFT_LIMIT_BYTES + 1) == 70
+    assert compactor.tick(101.0, 101, 70, HISTORY_HARD_LIMIT_BYTES + 1) == 101

@@ -12,8 +12,10 @@ from tests.fuzz.stored_state import SEPARATOR, framed, payloads_of, sample_machi
 
 def seeds() -> list[bytes]:
     taken = image.capture(sample_machine(), 1, {"state@m1": True}, "c1")
-    manifest = archive.manifest_of(taken.head, "kubus", "state@m1", "2024-01-01T00:00:00Z")
-    file = b"".join(archive.pieces(manifest, [archive.StoredFile("pki/ca.crt", 0o644, b"text")], taken.chunks()))
+    manifest = archive.manifest_from_header(taken.head, "kubus", "state@m1", "2024-01-01T00:00:00Z")
+    file = b"".join(
+        archive.encode_archive(manifest, [archive.StoredFile("pki/ca.crt", 0o644, b"text")], taken.chunks())
+    )
     *state, end = payloads_of(file, archive.MAGIC)
     bulk = [
         archive.Entry(0, b"pv-1", 0o40755, 0, 0, 1, 1, xattrs=[(b"user.a", b"b")]),

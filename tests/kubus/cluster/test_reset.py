@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from kubus.actors.state import messages as m
-from kubus.actors.state.snapshots.offline import read_stopped
+from kubus.actors.state.snapshots.offline import read_stopped_member
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.bus import RemoteError, keys
 from kubus.cluster.control_plane import reset, reset_record
@@ -45,7 +45,7 @@ def data_dir(tmp_path):
 
 
 def check_is_reset(data_dir, before, old_keys):
-    after = read_stopped(data_dir / "actors" / "state@m2")
+    after = read_stopped_member(data_dir / "actors" / "state@m2")
     assert after.members == {"state@m2": True}
     assert after.machine.store.live() == before.machine.store.live()
     assert after.group.replaced_ids == [before.group.cluster_id] != [after.group.cluster_id]
@@ -60,12 +60,12 @@ def check_is_reset(data_dir, before, old_keys):
     assert keys.trusted_keys(directory)["retired-state@m1"] == old_keys["state@m1"]
 
     copy = data_dir / reset_record.read(data_dir).copy
-    assert list(read_stopped(copy / "actors" / "state@m2").chunks()) == list(before.chunks())
+    assert list(read_stopped_member(copy / "actors" / "state@m2").chunks()) == list(before.chunks())
     assert keys.trusted_keys(bus_keys.key_directory(copy)) == old_keys
 
 
 def test_a_reset_that_is_killed_at_any_file_operation_can_be_run_again(data_dir, tmp_path, monkeypatch):
-    before = read_stopped(data_dir / "actors" / "state@m2")
+    before = read_stopped_member(data_dir / "actors" / "state@m2")
     old_keys = keys.trusted_keys(bus_keys.key_directory(data_dir))
     monkeypatch.setattr(os, "fdatasync", lambda descriptor: None)
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
@@ -92,7 +92,7 @@ def test_a_reset_that_is_killed_at_any_file_operation_can_be_run_again(data_dir,
             run(directory)
             break
         if reset_record.read(directory) is None:
-            assert list(read_stopped(directory / "actors" / "state@m2").chunks()) == list(before.chunks())
+            assert list(read_stopped_member(directory / "actors" / "state@m2").chunks()) == list(before.chunks())
         else:
             with pytest.raises(ConfigChangeError, match="Run `kubus member reset` again"):
                 start(directory)
@@ -104,20 +104,20 @@ def test_a_reset_that_is_killed_at_any_file_operation_can_be_run_again(data_dir,
 
 
 def test_a_reachable_quorum_prevents_the_reset(data_dir):
-    survivor = read_stopped(data_dir / "actors" / "state@m2")
+    survivor = read_stopped_member(data_dir / "actors" / "state@m2")
     with pytest.raises(ResetError, match="state@m1, state@m2 form a quorum"):
         reset.check_quorum_is_lost(survivor, [survivor], status_of(survivor, "state@m1"))
 
 
 @pytest.mark.parametrize("fields", [{"last_index": 0}, {"cluster_id": "another"}, {"can_vote": False}])
 def test_a_running_member_that_cannot_vote_does_not_prevent_the_reset(data_dir, fields):
-    survivor = read_stopped(data_dir / "actors" / "state@m2")
+    survivor = read_stopped_member(data_dir / "actors" / "state@m2")
     reset.check_quorum_is_lost(survivor, [survivor], status_of(survivor, "state@m1", **fields))
 
 
 def test_a_running_member_with_newer_data_prevents_the_reset(tmp_path):
     write_follower(tmp_path / "state@m2", names=[*NAMES, "state@m4", "state@m5"])
-    survivor = read_stopped(tmp_path / "state@m2")
+    survivor = read_stopped_member(tmp_path / "state@m2")
     reset.check_quorum_is_lost(survivor, [survivor], status_of(survivor, "state@m4", commit_index=5))
     with pytest.raises(ResetError, match="`kubus member reset` on m4 instead"):
         reset.check_quorum_is_lost(survivor, [survivor], status_of(survivor, "state@m4", commit_index=6))
@@ -152,7 +152,7 @@ def test_directories_of_the_old_group_that_reappear_are_refused_until_they_join(
     start(data_dir, join=True)
     assert list((data_dir / "actors" / "state@m1").iterdir()) == []
     (copy,) = data_dir.glob("replaced/*/actors/state@m3")
-    assert read_stopped(copy).machine.applied == 5
+    assert read_stopped_member(copy).machine.applied == 5
 
 
 def test_a_repaired_log_that_predates_the_other_members_can_be_reset(tmp_path):

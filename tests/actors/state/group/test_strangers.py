@@ -11,11 +11,11 @@ import structlog
 from kubus.actors.state import messages as m
 from kubus.actors.state.group.incarnations import Incarnations
 from kubus.actors.state.group.peer_messages import RaftBatch, RaftFeedRequest, SnapshotChunk, SnapshotRequest
-from kubus.actors.state.group.peers import Peers
+from kubus.actors.state.group.peers import PeerTransport
 from kubus.actors.state.raft.records import Envelope, TimeoutNow
 from kubus.actors.state.snapshots import image, snapshot
-from kubus.actors.state.snapshots.snapshots import Snapshots
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.snapshots.snapshots import SnapshotManager
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.wal.simulated_disk import SimulatedDisk
 from kubus.bus import Client, RemoteError
 from kubus.runtime.clock import ManualClock
@@ -47,7 +47,7 @@ class Answers:
 def peers_with(client, received=(), cluster_id=OURS):
     receiver = SimpleNamespace(receive=lambda sender, messages: received.extend(messages), barred_by=lambda *_: None)
     incarnations = Incarnations(SimulatedDisk(0))
-    made = Peers("state@m1", cluster_id, client=client, endpoint_of=str, birth="b", incarnations=incarnations,
+    made = PeerTransport("state@m1", cluster_id, client=client, endpoint_of=str, birth="b", incarnations=incarnations,
                  spawn=None, join=None, log=structlog.get_logger())  # fmt: skip
     made._receiver = receiver
     return made
@@ -98,7 +98,7 @@ def test_who_joins_while_nothing_is_to_be_said_speaks_as_a_member_then():
 
 @pytest.mark.parametrize("cluster_id, is_ours", [(OURS, True), (THEIRS, False)])
 def test_a_snapshot_of_another_cluster_is_not_taken(cluster_id, is_ours):
-    chunks = image.capture(Machine(), 1, {"state@m1": True}, cluster_id).chunks()
+    chunks = image.capture(StateMachine(), 1, {"state@m1": True}, cluster_id).chunks()
     peers = peers_with(Answers(*map(SnapshotChunk, chunks)), [])
     disk = SimulatedDisk(0)
     node = SimpleNamespace(name="state@m1", members=SimpleNamespace(votes={"state@m1": True}))
@@ -107,7 +107,7 @@ def test_a_snapshot_of_another_cluster_is_not_taken(cluster_id, is_ours):
 
     async def receive():
         log, clock = structlog.get_logger(), ManualClock()
-        return await Snapshots(committer, peers, None, 1, spawn=None, log=log, clock=clock)._receive("state@m2")
+        return await SnapshotManager(committer, peers, None, 1, spawn=None, log=log, clock=clock)._receive("state@m2")
 
     if is_ours:
         assert asyncio.run(receive()).restored.cluster_id == OURS
@@ -115,7 +115,7 @@ def test_a_snapshot_of_another_cluster_is_not_taken(cluster_id, is_ours):
         with pytest.raises(RemoteError) as refused:
             asyncio.run(receive())
         assert refused.value.kind == m.WRONG_CLUSTER
-    assert (snapshot.INCOMING in disk.names()) is is_ours
+    assert (snapshot.INCOMING_FILE_NAME in disk.names()) is is_ours
 
 
 def test_a_member_that_comes_with_the_data_of_another_cluster_is_left_out_and_does_no_harm(tmp_path):

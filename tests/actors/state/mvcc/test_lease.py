@@ -5,7 +5,7 @@ import pytest
 from kubus.actors.state.messages import Put, Txn
 from kubus.actors.state.mvcc.lease import Lessor, check_ttl
 from kubus.actors.state.state_machine.commands import GrantCommand, RevokeCommand, TxnCommand
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.bus.errors import RemoteError
 
 
@@ -18,7 +18,7 @@ def put(key, lease):
 
 
 def test_a_revoked_lease_takes_its_keys_along_under_one_revision():
-    machine = Machine()
+    machine = StateMachine()
     for command in (GrantCommand(7, 60), put(b"b", 7), put(b"a", 7), put(b"c", 0)):
         apply(machine, command)
     outcome = apply(machine, RevokeCommand(7))
@@ -29,7 +29,7 @@ def test_a_revoked_lease_takes_its_keys_along_under_one_revision():
 
 
 def test_a_key_leaves_its_lease_when_it_is_put_without_it_or_deleted():
-    machine = Machine()
+    machine = StateMachine()
     for command in (GrantCommand(7, 60), GrantCommand(8, 60), put(b"a", 7), put(b"b", 7), put(b"a", 8), put(b"b", 0)):
         apply(machine, command)
     assert machine.store.leases.keys(7) == []
@@ -39,7 +39,7 @@ def test_a_key_leaves_its_lease_when_it_is_put_without_it_or_deleted():
 
 
 def test_a_lease_is_granted_once():
-    machine = Machine()
+    machine = StateMachine()
     apply(machine, GrantCommand(7, 60))
     assert apply(machine, GrantCommand(7, 5)).result.kind == "lease_exists"
     assert machine.store.leases.ttl_s(7) == 60

@@ -17,7 +17,7 @@ from kubus.actors.state.state_machine.commands import (
     decode,
     encode,
 )
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.bus import record
 from kubus.bus.errors import ProtocolViolation, RemoteError
 from tests.actors.state.state_model import ModelStore, comparable
@@ -68,7 +68,7 @@ class Pair:
     """The real machine and the model, fed with the same steps."""
 
     def __init__(self):
-        self.machine = Machine()
+        self.machine = StateMachine()
         self.model = ModelStore()
 
     def apply(self, command):
@@ -176,7 +176,7 @@ def test_pruning_frees_all_that_is_compacted(sequence):
 
 
 def machine_with(*txns_in_order):
-    machine = Machine()
+    machine = StateMachine()
     for each in txns_in_order:
         machine.apply(machine.applied + 1, TxnCommand(each))
     return machine
@@ -324,7 +324,7 @@ def calls_of(work):
 
 
 def test_a_put_costs_the_same_however_much_history_there_is():
-    machine = Machine()
+    machine = StateMachine()
     wanted = Txn([Compare(b"hot", "mod", ">", 0)], [Put(b"hot", b"x" * 100)], [Range(b"hot")])
 
     def put():

@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from kubus.actors.state import service
 from kubus.actors.state.messages import KeyValue
 from kubus.actors.state.mvcc import watch
-from kubus.actors.state.mvcc.store import Store, bounds_of, within
+from kubus.actors.state.mvcc.store import Store, is_within_bounds, key_bounds
 from kubus.actors.state.mvcc.watch import WatchHub
 from kubus.actors.state.mvcc.watch_index import WatchIndex, prefix_end
 from kubus.actors.state.snapshots import image
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.bus.errors import RemoteError
 
 KEYS = [b"a", b"ab", b"abc", b"b", b"c"]
@@ -72,7 +72,7 @@ class Reader:
         self.was_woken = True
 
     def concerns(self, key):
-        return within(key, bounds_of(self.key, self.range_end)) if self.range_end else key == self.key
+        return is_within_bounds(key, key_bounds(self.key, self.range_end)) if self.range_end else key == self.key
 
     def owed(self, revision):
         return [
@@ -138,7 +138,7 @@ steps = st.lists(
 def small_limits(monkeypatch):
     monkeypatch.setattr(watch, "MAX_QUEUED_EVENTS", 3)
     monkeypatch.setattr(watch, "MAX_BATCH_EVENTS", 2)
-    monkeypatch.setattr(watch, "SCAN_CHANGES", 4)
+    monkeypatch.setattr(watch, "MAX_CHANGES_PER_SCAN", 4)
 
 
 @settings(
@@ -228,7 +228,7 @@ def test_a_deletion_at_the_compaction_revision_can_still_be_watched(range_end, i
     world.store.compact(3)
     world.store.history.prune(100)
     if is_restored:
-        machine = image.restore(list(image.capture(Machine(world.store), 1).chunks())).machine
+        machine = image.restore(list(image.capture(StateMachine(world.store), 1).chunks())).machine
         world.hub = WatchHub(machine.store)
     watcher = world.hub.watch(b"k", range_end, start_revision=3)
     assert [(event.kv.mod_revision, event.deleted) for event in watcher.take().events] == [(3, True)]
@@ -270,7 +270,7 @@ def test_the_index_finds_what_a_scan_finds(added, looked_up, data):
         expected = [
             member
             for member, (start, end) in members.items()
-            if (within(key, bounds_of(start, end)) if end else key == start)
+            if (is_within_bounds(key, key_bounds(start, end)) if end else key == start)
         ]
         assert sorted(index.matching(key)) == expected
 

@@ -2,7 +2,7 @@
 
 import random
 
-from kubus.actors.state.raft.entries import Entries
+from kubus.actors.state.raft.entries import RaftLog
 from kubus.actors.state.raft.node import Node, Timing
 from kubus.actors.state.raft.ready import Role
 from kubus.actors.state.raft.records import (
@@ -20,7 +20,7 @@ TIMING = Timing(election=16, heartbeat=4)
 
 
 def follower(name="b", term=1):
-    node = Node(name, dict.fromkeys(NAMES, True), Entries(), HardState(term, "", 0), randomness=random.Random(0),
+    node = Node(name, dict.fromkeys(NAMES, True), RaftLog(), HardState(term, "", 0), randomness=random.Random(0),
                 timing=TIMING)  # fmt: skip
     node.step("a", AppendEntries(term, 0, 0, [], 0))
     work(node)
@@ -98,7 +98,7 @@ def test_a_campaign_that_nobody_won_is_tried_again_soon_then_less_often():
 
 def test_what_an_earlier_leader_left_is_not_committed_by_counting():
     """The paper's figure 8: until an entry of its own term is on a majority, a leader commits nothing."""
-    entries = Entries(0, 0, [Entry(1, 2, b"old")])
+    entries = RaftLog(0, 0, [Entry(1, 2, b"old")])
     node = Node("a", dict.fromkeys(NAMES, True), entries, HardState(3, "", 0), randomness=random.Random(0))
     node.campaign()
     work(node)
@@ -115,7 +115,7 @@ def test_what_an_earlier_leader_left_is_not_committed_by_counting():
 
 def leader():
     """The node "a", which "b" voted for and which has not heard anything else yet."""
-    node = Node("a", dict.fromkeys(NAMES, True), Entries(), HardState(0, "", 0), randomness=random.Random(0),
+    node = Node("a", dict.fromkeys(NAMES, True), RaftLog(), HardState(0, "", 0), randomness=random.Random(0),
                 timing=TIMING)  # fmt: skip
     node.campaign()
     for _ in range(2):  # what is asked before the vote, and the vote
@@ -143,7 +143,7 @@ def test_a_member_is_active_until_it_was_silent_from_one_look_to_the_next():
 
 
 def test_a_leader_that_hears_nobody_and_may_be_heard_names_who_should_be_next():
-    node = Node("a", dict.fromkeys(NAMES, True), Entries(), HardState(0, "", 0), randomness=random.Random(0),
+    node = Node("a", dict.fromkeys(NAMES, True), RaftLog(), HardState(0, "", 0), randomness=random.Random(0),
                 timing=TIMING)  # fmt: skip
     node.campaign()
     work(node)

@@ -36,8 +36,8 @@ def a_core():
 
 def save(path, core, files=()):
     taken = core.capture("0123456789abcdef")
-    manifest = archive.manifest_of(taken.head, "c", "alone", "2026-01-01T00:00:00Z")
-    path.write_bytes(b"".join(archive.pieces(manifest, files, taken.chunks())))
+    manifest = archive.manifest_from_header(taken.head, "c", "alone", "2026-01-01T00:00:00Z")
+    path.write_bytes(b"".join(archive.encode_archive(manifest, files, taken.chunks())))
     return path
 
 
@@ -101,13 +101,13 @@ def sealed(content):
 def test_what_is_whole_and_yet_no_snapshot_is_refused(tmp_path):
     path = save(tmp_path / "s", a_core())
     content = path.read_bytes()[: -archive.DIGEST_BYTES]
-    newer = frames.Head(archive.MAGIC, 0, 1, archive.MACHINE_FORMAT + 1).pack()
+    newer = frames.FileHeader(archive.MAGIC, 0, 1, archive.MACHINE_FORMAT + 1).pack()
     cut = content[: len(content) // 2 // 8 * 8]
     for bad, words in (
         (newer + content[32:], "this release supports formats up to"),
         (cut, "ends before its end"),
-        (frames.Head(archive.MAGIC, 0, 1).pack(), "does not begin with a manifest"),
-        (frames.Head(archive.MAGIC, 0, 1).pack() + frames.pack_frame(0, 1, b"\xc1"), "cannot be decoded"),
+        (frames.FileHeader(archive.MAGIC, 0, 1).pack(), "does not begin with a manifest"),
+        (frames.FileHeader(archive.MAGIC, 0, 1).pack() + frames.pack_frame(0, 1, b"\xc1"), "cannot be decoded"),
     ):
         path.write_bytes(sealed(bad))
         with pytest.raises(InvalidArchiveError, match=words):

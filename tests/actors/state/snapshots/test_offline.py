@@ -5,7 +5,7 @@ import pytest
 from kubus.actors.state import messages as m
 from kubus.actors.state.group.group import Group
 from kubus.actors.state.snapshots import image
-from kubus.actors.state.snapshots.offline import UnreadableStateError, read_stopped
+from kubus.actors.state.snapshots.offline import UnreadableStateError, read_stopped_member
 from kubus.bus import BlockingClient
 from tests.actors.state.state_process import StateProcess
 from tests.actors.state.stopped_member import NAMES, write_follower
@@ -24,7 +24,7 @@ def follower(tmp_path):
 
 
 def test_entries_beyond_the_recorded_commit_index_are_included(follower):
-    member = read_stopped(follower)
+    member = read_stopped_member(follower)
     restored = image.restore(member.chunks())
     assert [kv.key for kv in restored.machine.store.live()] == [b"key-%d" % index for index in range(1, 6)]
     assert member.unconfirmed_entries == 2
@@ -40,7 +40,7 @@ def test_no_file_changes_even_after_an_interrupted_write(follower):
     (follower / "snapshot.tmp").write_bytes(b"unfinished")
     (follower / "lock").unlink()
     before = contents(follower)
-    assert read_stopped(follower).machine.applied == 5
+    assert read_stopped_member(follower).machine.applied == 5
     assert contents(follower) == before
 
 
@@ -50,15 +50,15 @@ def test_a_damaged_log_is_reported(follower):
         file.seek(60)
         file.write(b"XXXX")
     with pytest.raises(UnreadableStateError, match="the log is damaged"):
-        read_stopped(follower)
+        read_stopped_member(follower)
 
 
 def test_a_missing_or_empty_directory_is_reported(tmp_path):
     with pytest.raises(UnreadableStateError, match="No such file"):
-        read_stopped(tmp_path / "state@m1")
+        read_stopped_member(tmp_path / "state@m1")
     (tmp_path / "state@m1").mkdir()
     with pytest.raises(UnreadableStateError, match="holds no data"):
-        read_stopped(tmp_path / "state@m1")
+        read_stopped_member(tmp_path / "state@m1")
     assert list((tmp_path / "state@m1").iterdir()) == []
 
 
@@ -71,8 +71,8 @@ def test_the_chunks_equal_those_of_a_live_save(tmp_path):
         with BlockingClient("cli@test") as client:
             live = [chunk.data for chunk in client.stream(state.endpoint, m.SaveRequest())]
         with pytest.raises(UnreadableStateError, match="in use by another process"):
-            read_stopped(directory)
+            read_stopped_member(directory)
     finally:
         state.stop()
     assert list(directory.glob("*.snapshot"))
-    assert list(read_stopped(directory).chunks()) == live
+    assert list(read_stopped_member(directory).chunks()) == live

@@ -7,12 +7,12 @@ import structlog
 
 from kubus.actors.state.raft.records import InstallSnapshot
 from kubus.actors.state.snapshots import snapshots
-from kubus.actors.state.snapshots.snapshots import Snapshots
+from kubus.actors.state.snapshots.snapshots import SnapshotManager
 from kubus.bus import Unavailable
 from kubus.runtime.clock import ManualClock
 
 
-class Fetches(Snapshots):
+class Fetches(SnapshotManager):
     """Records whom it asks; what becomes of a fetch is the test's to say."""
 
     def __init__(self, clock, name="m3", every_bytes=1):
@@ -76,7 +76,7 @@ def test_a_fetch_that_failed_is_tried_again_after_a_pause_but_at_once_from_a_new
         fetches.tick()
         await turns()
         assert fetches.asked == ["m1"]
-        clock.advance(snapshots.FETCH_AGAIN_S)
+        clock.advance(snapshots.FETCH_RETRY_DELAY_S)
         fetches.tick()
         await turns()
         assert fetches.asked == ["m1", "m1"], "the offer was remembered, though the leader does not repeat it"

@@ -11,9 +11,9 @@ from kubus.actors.state.raft.records import Entry
 from kubus.actors.state.snapshots import image, snapshot, snapshots
 from kubus.actors.state.snapshots.snapshots import Throttle
 from kubus.actors.state.state_machine.commands import TxnCommand
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.actors.state.wal.data_dir import Storage
-from kubus.actors.state.wal.simulated_disk import Crashed, SimulatedDisk
+from kubus.actors.state.wal.simulated_disk import SimulatedCrash, SimulatedDisk
 from kubus.runtime.clock import ManualClock
 from tests.actors.state.alone import lead, work
 
@@ -21,7 +21,7 @@ SEGMENT_BYTES = 4096
 
 
 def machine_of(count):
-    machine = Machine()
+    machine = StateMachine()
     for number in range(1, count + 1):
         key = b"%06d" % number
         wanted = Txn([Compare(key, "mod", "=", 0)], [Put(key, b"")], [Range(key)])
@@ -38,7 +38,7 @@ def filled(count):
     return core, storage
 
 
-@pytest.mark.parametrize("took_s, rests_s", [(0.0005, 0.002), (0.002, 0.008), (10.0, snapshots.MAX_REST_S)])
+@pytest.mark.parametrize("took_s, rests_s", [(0.0005, 0.002), (0.002, 0.008), (10.0, snapshots.MAX_THROTTLE_SLEEP_S)])
 def test_a_rest_is_some_times_as_long_as_the_work_before_it(took_s, rests_s, monkeypatch):
     waited = []
     monkeypatch.setattr(threading.Event, "wait", lambda event, timeout: waited.append(timeout))
@@ -51,7 +51,7 @@ def test_a_rest_is_some_times_as_long_as_the_work_before_it(took_s, rests_s, mon
 
 
 def test_hurry_ends_a_rest_that_has_begun_and_all_after_it(monkeypatch):
-    monkeypatch.setattr(snapshots, "MAX_REST_S", 60.0)
+    monkeypatch.setattr(snapshots, "MAX_THROTTLE_SLEEP_S", 60.0)
     clock = ManualClock()
     paced = Throttle(clock)
     clock.advance(100)
@@ -70,7 +70,7 @@ def test_work_on_an_image_rests_after_each_short_piece():
     machine = machine_of(20_000)
     rests = []
     chunks = list(image.capture(machine, 1).chunks(lambda: rests.append(1)))
-    assert len(rests) >= len(chunks) + 20_000 // image.SORTED_AT_ONCE
+    assert len(rests) >= len(chunks) + 20_000 // image.VERSIONS_PER_FILTER_STEP
     assert max(map(len, chunks)) < 2 * image.CHUNK_BYTES, "remembered answers are cut into chunks, too"
     restored = image.restore(chunks).machine
     assert (restored.answers.all(), len(restored.store)) == (machine.answers.all(), 20_000)
@@ -89,7 +89,7 @@ def test_files_that_a_snapshot_covers_are_removed_beside_the_log_and_a_snapshot_
             storage.remove(released)
     assert any(name.endswith(snapshot.SUFFIX) for name in released)
     index = taken.head.applied + 10
-    disk.create(snapshot.INCOMING)
+    disk.create(snapshot.INCOMING_FILE_NAME)
     storage.adopt(index, 1)
     storage.remove(released)
     storage.append([Entry(index + 1, 9, b"")])
@@ -104,7 +104,7 @@ def test_a_crash_while_released_files_are_removed_loses_nothing():
         released = storage.release(taken, storage.save(taken))
         assert len(released) > 2
         storage.disk.crash_after = crash_at
-        with contextlib.suppress(Crashed):
+        with contextlib.suppress(SimulatedCrash):
             storage.remove(released)
         storage.disk.restart()
         assert Storage(storage.disk, SEGMENT_BYTES).recover().machine.applied == taken.head.applied

@@ -2,9 +2,9 @@
 
 import random
 
-from kubus.actors.state.wal.disk import BLANK_BYTES, SMALL_BYTES, DirectoryDisk
+from kubus.actors.state.wal.disk import SMALL_WRITE_LIMIT_BYTES, ZERO_FILL_AHEAD_BYTES, DirectoryDisk
 
-RESERVED = 4 * BLANK_BYTES
+RESERVED = 4 * ZERO_FILL_AHEAD_BYTES
 
 
 def test_a_reserved_file_holds_what_was_written_and_is_blank_beyond(tmp_path):
@@ -12,8 +12,8 @@ def test_a_reserved_file_holds_what_was_written_and_is_blank_beyond(tmp_path):
     file = disk.create("segment")
     file.reserve(RESERVED)
     written = b""
-    while len(written) < RESERVED - 2 * SMALL_BYTES:
-        data = choose.randbytes(choose.choice((10, 1_500, SMALL_BYTES, SMALL_BYTES + 1)))
+    while len(written) < RESERVED - 2 * SMALL_WRITE_LIMIT_BYTES:
+        data = choose.randbytes(choose.choice((10, 1_500, SMALL_WRITE_LIMIT_BYTES, SMALL_WRITE_LIMIT_BYTES + 1)))
         file.write_at(len(written), data)
         written += data
         assert disk.read("segment") == written + bytes(RESERVED - len(written))

@@ -60,7 +60,7 @@ def test_a_follower_whose_disk_hangs_holds_up_nobody(group):
     leader = group.wait_for_leader()
     follower = next(member for member in group.members.values() if member is not leader)
     hangs(follower).touch()
-    end_s = time.monotonic() + 1.2 * batch_writer.HUNG_S  # in which a leader would have given up
+    end_s = time.monotonic() + 1.2 * batch_writer.HUNG_WRITE_THRESHOLD_S  # in which a leader would have given up
     while time.monotonic() < end_s:
         leader.ask(put(b"/k"))
     assert group.wait_for_leader(besides=follower.name) is leader

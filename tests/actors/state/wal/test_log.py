@@ -19,7 +19,7 @@ from kubus.actors.state.wal.damage import NewerFormatError, NoSpaceError, Unusab
 from kubus.actors.state.wal.data_dir import Storage
 from kubus.actors.state.wal.disk import DataDirInUseError, DirectoryDisk
 from kubus.actors.state.wal.log import Entry, Log
-from kubus.actors.state.wal.simulated_disk import Crashed, SimulatedDisk
+from kubus.actors.state.wal.simulated_disk import SimulatedCrash, SimulatedDisk
 from tests.actors.state.alone import core_of, lead, save, work
 
 SEGMENT_BYTES = 4096
@@ -98,7 +98,7 @@ def test_what_was_acknowledged_survives_any_crash(seed):
     for _ in range(6):
         member.disk.crash_after = member.rng.choice([3, 10, 30, 100, 200])
         member.disk.crash_after = member.rng.randint(0, member.disk.crash_after)
-        with pytest.raises(Crashed):
+        with pytest.raises(SimulatedCrash):
             member.live()
         member.disk.restart()
     member.settle(Storage(member.disk, SEGMENT_BYTES).recover().machine)
@@ -132,10 +132,10 @@ def filled(count=10, size_bytes=100):
 
 def frame_offsets(disk, name):
     data = disk.read(name)
-    offsets, offset = [], frames.HEAD_BYTES
-    for payload in frames.scan(data, frames.parse_head(data, b"KUBUSLOG")).frames:
+    offsets, offset = [], frames.HEADER_BYTES
+    for payload in frames.scan(data, frames.parse_header(data, b"KUBUSLOG")).frames:
         offsets.append(offset)
-        offset += frames.FRAME_BYTES + len(payload) + -len(payload) % 8
+        offset += frames.FRAME_HEADER_BYTES + len(payload) + -len(payload) % 8
     return [*offsets, offset]
 
 
@@ -232,7 +232,7 @@ def test_a_newer_format_is_refused_clearly():
     with pytest.raises(NewerFormatError, match="has format 3; this release supports up to 2"):
         Storage(disk, SEGMENT_BYTES)
     disk = filled()
-    newer = frames.Head(b"KUBUSLOG", 1, 1, format_version=3).pack()
+    newer = frames.FileHeader(b"KUBUSLOG", 1, 1, format_version=3).pack()
     disk.corrupt(logs(disk)[0], 0, newer)
     with pytest.raises(NewerFormatError, match="has format 3"):
         Storage(disk, SEGMENT_BYTES)
@@ -276,7 +276,7 @@ def test_a_damaged_snapshot_is_refused(offset):
     storage = Storage(disk, SEGMENT_BYTES)
     taken = image.capture(storage.recover().machine, 1)
     storage.save(taken)
-    name = snapshot.name_of(101)
+    name = snapshot.file_name_for_index(101)
     disk.corrupt(name, offset % disk.size_bytes(name), b"\xff\xff\xff"[: 3 if offset >= 0 else 1])
     if offset == -3:  # the padding of the last frame, which nobody reads
         disk.open(name).truncate(disk.size_bytes(name) - 8)
@@ -320,7 +320,7 @@ def test_a_snapshot_on_a_full_disk_leaves_all_as_it_was():
     disk.capacity_bytes = sum(disk.size_bytes(name) for name in disk.names()) + 1000
     with pytest.raises(NoSpaceError):
         storage.save(image.capture(machine, 1))
-    assert snapshot.TEMPORARY not in disk.names()
+    assert snapshot.TEMP_FILE_NAME not in disk.names()
     assert state_of(Storage(disk, SEGMENT_BYTES).recover().machine) == state_of(machine)
 
 
@@ -442,7 +442,7 @@ def write_format_1(disk):
     encode = msgspec.msgpack.encode
     frames_of_1 = [[[1, 1, encode_command(put(b"a"))]], [[2, 1, encode_command(put(b"b"))]]]
     disk.create("format").write_at(0, b"kubus-state 1\n")
-    head = frames.Head(b"KUBUSLOG", 5, 1, format_version=1)
+    head = frames.FileHeader(b"KUBUSLOG", 5, 1, format_version=1)
     file = disk.create("0000000000000001.log")
     file.write_at(0, head.pack() + b"".join(
         frames.pack_frame(5, number, encode([each])) for number, each in enumerate(frames_of_1, 1)
@@ -469,7 +469,7 @@ def received(disk, index, term):
     """Put a snapshot where one that came from the leader is put."""
     core = write(Storage(SimulatedDisk(1), SEGMENT_BYTES), index - 1)
     taken = image.capture(core.machine, term, {"a": True, "b": True}, "c")
-    writer = snapshot.Writer(disk, snapshot.INCOMING)
+    writer = snapshot.SnapshotWriter(disk, snapshot.INCOMING_FILE_NAME)
     for chunk in taken.chunks():
         writer.write(chunk)
     return writer.finish()
@@ -484,7 +484,7 @@ def test_a_snapshot_of_the_leader_takes_the_place_of_everything(last, crash_afte
     storage.append(entries(1, *range(1, last + 1)), HardState(1, "a", 3))
     size_bytes = received(disk, 20, 4)
     disk.crash_after = crash_after
-    with contextlib.suppress(Crashed):
+    with contextlib.suppress(SimulatedCrash):
         storage.adopt(20, size_bytes)
         storage.append([], HardState(4, "", 20))
         assert crash_after is None or disk.crash_after >= 0

@@ -7,7 +7,13 @@ import time
 import pytest
 
 from kubus.actors.state import messages as m
-from kubus.actors.state.wal.batch_writer import FEW_ENTRIES, QUICK_IN_A_ROW, QUICK_S, SMALL_BYTES, InlineSync
+from kubus.actors.state.wal.batch_writer import (
+    FAST_SYNC_LIMIT_S,
+    MAX_INLINE_ENTRIES,
+    MAX_INLINE_ENTRY_BYTES,
+    REQUIRED_FAST_SYNCS,
+    InlineSyncPolicy,
+)
 from kubus.actors.state.wal.disk import DirectoryFile
 from kubus.bus import Client, RemoteError
 from tests.actors.state.state_group import StateGroup
@@ -19,26 +25,26 @@ def put(key):
 
 
 def after(*took_s):
-    own = InlineSync()
+    own = InlineSyncPolicy()
     for each in took_s:
         own.took(each)
     return own
 
 
-QUICK = (QUICK_S / 2,) * QUICK_IN_A_ROW
+QUICK = (FAST_SYNC_LIMIT_S / 2,) * REQUIRED_FAST_SYNCS
 
 
 @pytest.mark.parametrize(
     "took_s, sizes_bytes, waiting, is_worth",
     [
         (QUICK, [1000], 1, True),
-        (QUICK, [1000] * FEW_ENTRIES, FEW_ENTRIES, True),
+        (QUICK, [1000] * MAX_INLINE_ENTRIES, MAX_INLINE_ENTRIES, True),
         (QUICK[1:], [1000], 1, False),  # not known well enough
-        ((*QUICK, QUICK_S), [1000], 1, False),  # it was slow just now
-        ((*QUICK, QUICK_S, *QUICK), [1000], 1, True),
+        ((*QUICK, FAST_SYNC_LIMIT_S), [1000], 1, False),  # it was slow just now
+        ((*QUICK, FAST_SYNC_LIMIT_S, *QUICK), [1000], 1, True),
         (QUICK, [1000], 2, False),  # another one waits
-        (QUICK, [1000] * (FEW_ENTRIES + 1), FEW_ENTRIES + 1, False),
-        (QUICK, [SMALL_BYTES], 1, False),
+        (QUICK, [1000] * (MAX_INLINE_ENTRIES + 1), MAX_INLINE_ENTRIES + 1, False),
+        (QUICK, [MAX_INLINE_ENTRY_BYTES], 1, False),
         (QUICK, [], 0, False),  # nobody waits for it
     ],
 )
@@ -50,7 +56,7 @@ def told_syncs(path):
     """Have a member tell in which threads it syncs, and find its disk slow while a file says so, whatever it is."""
 
     def tell():
-        sync, took = DirectoryFile.sync, InlineSync.took
+        sync, took = DirectoryFile.sync, InlineSyncPolicy.took
 
         def told(file):
             sync(file)
@@ -58,7 +64,7 @@ def told_syncs(path):
                 out.write(threading.current_thread().name + "\n")
 
         DirectoryFile.sync = told
-        InlineSync.took = lambda own, seconds: took(own, QUICK_S if (path / "slow").exists() else 0.0)
+        InlineSyncPolicy.took = lambda own, seconds: took(own, FAST_SYNC_LIMIT_S if (path / "slow").exists() else 0.0)
 
     return tell
 
@@ -91,7 +97,7 @@ def test_a_group_of_one_syncs_lone_writes_in_its_loop_and_others_beside_it(state
     state.ask(put(b"slow"))
     (tmp_path / "slow").unlink()
     syncs(tmp_path)
-    for _ in range(QUICK_IN_A_ROW - 1):
+    for _ in range(REQUIRED_FAST_SYNCS - 1):
         state.ask(put(b"k"))
     assert set(syncs(tmp_path)) <= {"disk"}, "not before the disk has been quick for a while"
     assert own_syncs_of(3) == 3
@@ -116,7 +122,7 @@ def test_members_that_owe_others_a_sign_of_life_never_sync_in_their_loops(tmp_pa
         group.start()
         leader = group.wait_for_leader()
         syncs(tmp_path)
-        for number in range(3 * QUICK_IN_A_ROW):
+        for number in range(3 * REQUIRED_FAST_SYNCS):
             leader.ask(put(b"/%d" % number))
         found = syncs(tmp_path)
         assert "disk" in found and "MainThread" not in found

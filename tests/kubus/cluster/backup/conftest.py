@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from kubus.actors.state.messages import Put, Txn
 from kubus.actors.state.snapshots import archive, image
 from kubus.actors.state.state_machine.commands import TxnCommand
-from kubus.actors.state.state_machine.machine import Machine
+from kubus.actors.state.state_machine.machine import StateMachine
 from kubus.api import shared_keys
 from kubus.api.config import ClusterConfig, NodeConfig
 from kubus.cli import main
@@ -58,14 +58,14 @@ def stopped(tmp_path, kubus):
     """
 
     def create(node: str = "") -> Path:
-        machine = Machine()
+        machine = StateMachine()
         volumes = [
             *(_volume(f"pv-{name}", "kubus.dev/hostpath") for name in ("m1", "m2", "w1")),
             _volume("pv-csi", "csi"),
         ]
         machine.apply(1, TxnCommand(Txn([], volumes)))
         taken = image.capture(machine, 1)
-        manifest = archive.manifest_of(taken.head, "kubus", "state@m1", "2026-01-01T00:00:00Z")
+        manifest = archive.manifest_from_header(taken.head, "kubus", "state@m1", "2026-01-01T00:00:00Z")
         manifest = msgspec.structs.replace(manifest, inventory=archive.Inventory([node] if node else []))
         encryption = shared_keys.render_encryption_file(
             "", [{"name": f"key-of-{node}", "secret": "c2VjcmV0"}], writes=True
@@ -76,7 +76,7 @@ def stopped(tmp_path, kubus):
             archive.StoredFile("pki/own.key", 0o600, node.encode()),
             archive.StoredFile("pki/encryption.yaml", 0o600, encryption.encode()),
         ]
-        (tmp_path / "seed").write_bytes(b"".join(archive.pieces(manifest, files, taken.chunks())))
+        (tmp_path / "seed").write_bytes(b"".join(archive.encode_archive(manifest, files, taken.chunks())))
         data_dir, name = tmp_path / (node or "data"), f"pv-{node or 'm1'}"
         kubus(f"snapshot restore seed --data-dir {data_dir}")
         (data_dir / "volumes" / name).mkdir(parents=True)

@@ -86,7 +86,7 @@ def test_a_file_that_changes_after_its_verification_leaves_nothing(stopped, kubu
     stopped()
     kubus("snapshot save file --volumes")
     plan = restoring.plan(Path("file"), tmp_path / "new", restoring.RestoreOptions())
-    os.truncate("file", Path("file").read_bytes().index(b"xxxx") + frames.FRAME_BYTES)
+    os.truncate("file", Path("file").read_bytes().index(b"xxxx") + frames.FRAME_HEADER_BYTES)
     with pytest.raises(restoring.RestoreError, match="ends before its end"):
         restoring.execute_restore(plan)
     assert not Path("new").exists()
