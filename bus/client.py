@@ -144,7 +144,7 @@ class Client:
     ) -> AsyncIterator["Duplex"]:
         """Open a bidirectional stream. Read with `async for`, and write `request.input` records with `send`."""
         if request.input is None:
-            raise Refused(f"{request.method} takes no input")
+            raise Refused(f"{request.method} takes no input stream; use request() or stream()")
         stream, sender = await self._open(endpoints, request, timeout_s, cause, window_bytes)
         assert sender is not None, "a bidirectional stream request must declare an input type"
         try:
@@ -182,7 +182,7 @@ class Client:
         self, connection: Connection, message_id: str, request: Request, body: bytes, cause: str, timeout_s: float
     ) -> bytes:
         if request.stream:
-            raise Refused(f"{request.method} is a stream")
+            raise Refused(f"{request.method} is a streaming method; use stream()")
         if timeout_s <= 0:
             raise DeadlineExceeded(f"{request.method}: deadline exceeded before sending to {connection.endpoint}")
         answer = connection.request(message_id, self._request_header(request, message_id, cause, timeout_s), body)

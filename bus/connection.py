@@ -131,7 +131,7 @@ class Connection:
     def _on_frames(self, message: list[bytes]) -> None:
         try:
             if len(message) != 2:
-                raise ProtocolViolation(f"{len(message)} frames; a message has 2")
+                raise ProtocolViolation(f"expected 2 frames in a message, got {len(message)}")
             self._dispatch(frames.unpack(message[0]), message[1])
         except ProtocolViolation:
             self.violations += 1

@@ -193,10 +193,10 @@ class Subscriber:
 
     def _read(self, message: list[bytes]) -> Hint:
         if len(message) != 3:
-            raise ProtocolViolation(f"{len(message)} frames; a hint has 3")
+            raise ProtocolViolation(f"expected 3 frames in a notification, got {len(message)}")
         kind, topic, epoch, sequence, sender = frames.unpack(message[1])
         if kind not in (Kind.HINT, Kind.BOOKMARK):
-            raise ProtocolViolation(f"kind {kind!r} is not published")
+            raise ProtocolViolation(f"a subscriber cannot receive messages of kind {kind!r}")
         self._registered_by.add(str(sender))
         if len(self._registered_by) >= self._publishers:
             self._all_registered.set()

@@ -274,7 +274,7 @@ class Server:
         """Handle an incoming message. `name` is the authenticated sender on an encrypted socket."""
         try:
             if len(message) != 3:
-                raise ProtocolViolation(f"{len(message) - 1} frames; a message has 2")
+                raise ProtocolViolation(f"expected 2 frames in a message, got {len(message) - 1}")
             peer, header, body = message
             fields = frames.unpack(header)
             self._dispatch(peer, fields, body, name)
@@ -437,7 +437,10 @@ class Server:
         if context.message_id in of_peer:
             raise ProtocolViolation(f"stream {context.message_id} is open already")
         if len(of_peer) >= MAX_STREAMS_PER_PEER:
-            raise Overloaded(f"{context.sender} has {MAX_STREAMS_PER_PEER} streams", {"retry_after_ms": RETRY_AFTER_MS})
+            raise Overloaded(
+                f"{context.sender} has reached the limit of {MAX_STREAMS_PER_PEER} streams",
+                {"retry_after_ms": RETRY_AFTER_MS},
+            )
         message_id = context.message_id
         if request.input is None:
             items = handler(request, context)

@@ -69,7 +69,7 @@ class SimulatedTransport:
 
     def listen(self, endpoint: str, on_frames: OnFrames) -> tuple[Port, str]:
         if endpoint in self._network._listeners:
-            raise EndpointTaken(f"cannot bind {endpoint}: taken")
+            raise EndpointTaken(f"cannot bind {endpoint}: address already in use")
         listener = _Listener(self._network, self._host, endpoint, on_frames)
         self._network._listeners[endpoint] = listener
         return listener, endpoint

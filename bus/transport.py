@@ -97,7 +97,7 @@ class _ZmqPort:
         try:
             self._socket.send(frames)
         except zmq.ZMQError as error:
-            raise CannotSend(f"not sent: {error}") from error
+            raise CannotSend(f"cannot send the message: {error}") from error
 
     def drain_now(self) -> None:
         self._socket.drain_now()

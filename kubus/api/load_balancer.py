@@ -49,7 +49,7 @@ def address_range(text: str) -> range:
     if begin.version != end.version:
         raise ValueError(f"{first} and {last} belong to different IP families")
     if int(begin) > int(end):
-        raise ValueError(f"{first} comes after {last}")
+        raise ValueError(f"the range's start {first} comes after its end {last}")
     return range(int(begin), int(end) + 1)
 
 

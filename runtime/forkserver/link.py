@@ -94,7 +94,7 @@ class ForkServerLink:
 
     def send(self, message: StartActor | StartCommand) -> None:
         """Queue a message. If the fork server dies before handling it, `on_lost` is called."""
-        assert self._writer is not None, "send before attach"
+        assert self._writer is not None, "attach() must be called before send()"
         self._writer.write(pack(message))
 
     def kill(self) -> None:

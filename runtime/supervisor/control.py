@@ -123,7 +123,7 @@ class ControlSocket:
     def _require_child(self, name: str) -> None:
         children = self._supervisor.core.children
         if name not in children:
-            raise RemoteError(f"no {name} here", {"names": list(children)}, kind=NO_SUCH_CHILD)
+            raise RemoteError(f"no actor {name} on this machine", {"names": list(children)}, kind=NO_SUCH_CHILD)
 
 
 def _memory_mb(pids: list[int]) -> list[float]:

@@ -126,7 +126,7 @@ class SupervisorStateMachine:
                 asked = self.children.get(name)  # None if it has been removed
                 return asked.probed(event, now) if asked and incarnation == asked.incarnation else []
             case _:
-                raise AssertionError(f"no such event: {event!r}")
+                raise AssertionError(f"unknown supervisor event: {event!r}")
 
     def _add(self, specs: Sequence[ChildSpec]) -> None:
         check_specs([*(child.spec for child in self.children.values()), *specs])

@@ -89,7 +89,7 @@ def test_a_hostile_file_is_refused():
     laughs = "".join(f"l{n}: &l{n} [{', '.join([f'*l{n - 1}'] * 9)}]\n" for n in range(1, 9))
     with pytest.raises(ConfigError, match="more than 100000 values"):
         read(f"name: x\nl0: &l0 [1]\n{laughs}")
-    with pytest.raises(ConfigError, match="at most"):
+    with pytest.raises(ConfigError, match="size limit"):
         read("name: x\n" + "#" * 2_000_000)
 
 

@@ -116,7 +116,7 @@ class Servers:
         """Connect without sending anything, or raise Unavailable. With only one server, wait until the deadline."""
         connect_s = left_s if len(self._endpoints) == 1 else min(CONNECT_S, left_s)
         if not await self._client.reaches(endpoint, max(0.0, connect_s)):
-            raise Unavailable(f"nobody listens at {endpoint}")
+            raise Unavailable(f"cannot connect to the API server at {endpoint}")
 
     async def _send(self, endpoint: str, request: Request, left_s: float) -> Any:
         """Send a request to one API server, and wait for the reply as long as the server passes health checks."""
@@ -158,7 +158,7 @@ class Servers:
             return
         self._streams[records] = endpoint
         if self._monitor is None or self._monitor.done():
-            self._monitor = spawn(self._monitor_streams(), "signs of API servers")
+            self._monitor = spawn(self._monitor_streams(), "API server health checks")
 
     async def _monitor_streams(self) -> None:
         """Abort the streams of any API server that fails a health check. Runs while streams are open."""
@@ -167,7 +167,7 @@ class Servers:
             for endpoint in set(self._streams.values()):
                 if not await self._health_check(endpoint):
                     for records in [each for each, where in self._streams.items() if where == endpoint]:
-                        records.give_up(f"{endpoint} hangs")
+                        records.give_up(f"API server {endpoint} is unresponsive")
 
 
 # Former names, kept for compatibility.

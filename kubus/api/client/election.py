@@ -118,7 +118,7 @@ class LeaderElector:
             finally:
                 await _cancel_and_wait(work)
             self._renewed_at = None
-            self._log.warning("lost the lead", lease=self._name)
+            self._log.warning("lost leadership", lease=self._name)
 
     async def _wait_for_retry(self) -> None:
         """Wait for the retry period, or until the Lease is released."""
@@ -169,7 +169,7 @@ class LeaderElector:
                     self._renewed_at = began  # the time before the write, so the local deadline errs on the early side
                     return True
         except (ApiError, BusError, TimeoutError) as error:
-            self._log.debug("could not renew", lease=self._name, error=str(error))
+            self._log.debug("could not renew or acquire the leader Lease", lease=self._name, error=str(error))
         return False
 
     async def _step(self) -> bool:

@@ -128,7 +128,7 @@ class Reader:
             return True if length else Data(self._data_id, b"", self._data_fin)
         version, kind = first >> 16 & 0x7FFF, first & 0xFFFF
         if version != VERSION:
-            raise FrameError(f"SPDY version {version}; this side speaks {VERSION}")
+            raise FrameError(f"unsupported SPDY version {version}; expected {VERSION}")
         if length > MAX_CONTROL_BYTES:
             raise FrameError(f"control frame of {length} bytes; at most {MAX_CONTROL_BYTES} are allowed")
         if len(self._buffer) < _FRAME_HEADER.size + length:

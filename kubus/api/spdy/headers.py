@@ -44,7 +44,7 @@ _DICTIONARY_TAIL = (
 DICTIONARY = (
     b"".join(_LENGTH.pack(len(text)) + text.encode() for text in _LENGTH_PREFIXED_WORDS) + _DICTIONARY_TAIL.encode()
 )
-assert zlib.adler32(DICTIONARY) == DICTIONARY_ADLER32, "SPDY/3's dictionary"
+assert zlib.adler32(DICTIONARY) == DICTIONARY_ADLER32, "wrong SPDY/3 dictionary checksum"
 
 
 class HeaderError(Exception):

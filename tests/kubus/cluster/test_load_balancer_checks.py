@@ -34,7 +34,7 @@ def test_a_dual_stack_cluster_may_have_addresses_of_both_families():
     ("text", "complaint"),
     [
         ("{addresses: [here]}", r"load_balancer.addresses\[0\]: expected IP addresses, such as 10.0.0.200-10.0.0.220"),
-        ("{addresses: [10.0.0.9-10.0.0.3]}", "10.0.0.9 comes after 10.0.0.3"),
+        ("{addresses: [10.0.0.9-10.0.0.3]}", "10.0.0.9 comes after its end 10.0.0.3"),
         ("{addresses: ['fd00::/120']}", "fd00::/120 is IPv6, but Services do not use that IP family"),
         ("{addresses: [10.1.0.1, 10.96.0.0/28]}", r"addresses\[1\]: 10.96.0.0/28 overlaps network.service_cidr"),
         ("{addresses: [10.0.0.2-10.0.0.9]}", "overlaps the address of node w1"),

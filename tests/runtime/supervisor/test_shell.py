@@ -227,7 +227,7 @@ def test_restart_is_graceful_and_unknown_names_are_rejected(play):
         async with asyncio.timeout(LIMIT_S):
             while running.pid("a@n") in (0, pid):
                 await asyncio.sleep(0.005)
-        with pytest.raises(RemoteError, match="no z@n here") as refusal:
+        with pytest.raises(RemoteError, match="no actor z@n on this machine") as refusal:
             await running.ask(KillRequest("z@n"))
         assert refusal.value.kind == "no_such_child"
 

@@ -87,7 +87,7 @@ def test_one_that_stops_has_done_nothing_so_a_write_is_repeated(world):
 def test_one_that_hangs_is_left_and_a_write_is_not_repeated(world):
     async def test(servers, first, second):
         first.hangs = True
-        with pytest.raises(Unavailable, match="hangs"):
+        with pytest.raises(Unavailable, match="is unresponsive"):
             await ask(servers, "POST")
         assert second.asked == []
         assert await ask(servers, "POST") == "m2"
@@ -123,7 +123,7 @@ def test_a_stream_of_one_that_hangs_ends_and_the_next_one_is_elsewhere(world):
 
     async def test(servers, first, second):
         first.hangs = True
-        with pytest.raises(StreamLost, match="hangs"):
+        with pytest.raises(StreamLost, match="is unresponsive"):
             await read(servers, until_lost=True)
         assert await read(servers, until_lost=False) == b"m2"
 
