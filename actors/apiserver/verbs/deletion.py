@@ -107,11 +107,12 @@ def mark_for_deletion(
         metadata["deletionTimestamp"] = rfc3339(now_s)  # Kubernetes ignores the options, and only starts the cleanup
         return None if can_be_removed(resource, obj) else obj
     finalizers = _finalizers_for_policy(resource, metadata.get("finalizers") or [], options.propagation)
-    grace_s = _grace_period_s(resource, obj, options.grace_period_s)
-    if grace_s is None and resource.group_resource == "namespaces":
+    if resource.group_resource == "namespaces":
         return _terminate_namespace(obj, finalizers, now_s)
+    grace_s = _grace_period_s(resource, obj, options.grace_period_s)
     if metadata.get("deletionTimestamp"):
-        _shorten_grace_period(metadata, grace_s, options.grace_period_s is not None)
+        if metadata.get("deletionGracePeriodSeconds") and not _shorten_grace_period(metadata, options, now_s):
+            return obj
     elif grace_s is not None or finalizers:
         metadata["deletionTimestamp"] = rfc3339(min(now_s + (grace_s or 0), MAX_DELETION_TIMESTAMP_S))
         metadata["deletionGracePeriodSeconds"] = grace_s or 0
@@ -145,15 +146,17 @@ def _grace_period_s(resource: Resource, obj: dict[str, Any], wanted_s: int | Non
     return wanted_s if wanted_s >= 0 else 1
 
 
-def _shorten_grace_period(metadata: dict[str, Any], grace_s: int | None, asked: bool) -> None:
-    """Apply the grace period of a repeated delete, which can only shorten the existing one."""
-    before_s = metadata.get("deletionGracePeriodSeconds") or 0
-    if grace_s is None or (not asked and grace_s) or grace_s >= before_s:
-        return
-    began_s = parse_time(metadata["deletionTimestamp"]) - before_s
-    metadata["deletionTimestamp"] = rfc3339(min(max(began_s, 0) + grace_s, MAX_DELETION_TIMESTAMP_S))
+def _shorten_grace_period(metadata: dict[str, Any], options: DeleteOptions, now_s: float) -> bool:
+    """Apply the grace period of a repeated delete if it is explicit and shorter, and return whether it was."""
+    before_s, grace_s = metadata["deletionGracePeriodSeconds"], options.grace_period_s
+    if grace_s is None or (grace_s := grace_s if grace_s >= 0 else 1) >= before_s:
+        return False
+    end_s = parse_time(metadata["deletionTimestamp"]) - before_s + grace_s
+    if end_s < int(now_s):  # the deadline never moves into the past
+        end_s, grace_s = now_s, min(grace_s, 1)
+    metadata["deletionTimestamp"] = rfc3339(min(end_s, MAX_DELETION_TIMESTAMP_S))
     metadata["deletionGracePeriodSeconds"] = grace_s
-    _increment_generation(metadata)
+    return True
 
 
 def _finalizers_for_policy(resource: Resource, present: list[str], propagation: str) -> list[str]:

@@ -15,7 +15,7 @@ from kubus.actors.apiserver.resources.kinds.scale import apply_scale, to_scale
 from kubus.actors.apiserver.resources.patch.patch import apply_patch_for_kind
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema import fill_zero_values
-from kubus.actors.apiserver.resources.validation.validation import validate_metadata
+from kubus.actors.apiserver.resources.validation.metadata import validate_object_meta
 from kubus.actors.apiserver.serializer.decode import IGNORE, normalize_to_schema
 from kubus.actors.apiserver.serializer.negotiation import negotiate
 from kubus.actors.apiserver.serializer.representation import Representation
@@ -99,8 +99,9 @@ async def _apply_scale(server: Server, call: ApiCall, info: RequestInfo, resourc
 
 
 def _validate_metadata(resource: Resource, scale: dict[str, Any]) -> None:
-    if resource.custom is None:  # Kubernetes ignores the metadata of a custom resource's Scale
-        validate_metadata(SCALE_RESOURCE, scale)
+    """Raise ApiError (Invalid) for invalid metadata. Kubernetes does not check that of a custom resource's Scale."""
+    if resource.custom is None and (causes := validate_object_meta(SCALE_RESOURCE, scale)):
+        raise errors.invalid(KIND, scale["metadata"]["name"], causes, group=GROUP)
 
 
 def _scale_response(
