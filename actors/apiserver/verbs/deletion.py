@@ -151,7 +151,8 @@ def _shorten_grace_period(metadata: dict[str, Any], options: DeleteOptions, now_
     before_s, grace_s = metadata["deletionGracePeriodSeconds"], options.grace_period_s
     if grace_s is None or (grace_s := grace_s if grace_s >= 0 else 1) >= before_s:
         return False
-    end_s = parse_time(metadata["deletionTimestamp"]) - before_s + grace_s
+    deadline_s = parse_time(metadata["deletionTimestamp"])
+    end_s = (now_s if deadline_s == MAX_DELETION_TIMESTAMP_S else deadline_s - before_s) + grace_s
     if end_s < int(now_s):  # the deadline never moves into the past
         end_s, grace_s = now_s, min(grace_s, 1)
     metadata["deletionTimestamp"] = rfc3339(min(end_s, MAX_DELETION_TIMESTAMP_S))
