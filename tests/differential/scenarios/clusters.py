@@ -45,7 +45,10 @@ controllers:
   node_monitor_grace_period_s: 86400
 """
 # These gates are off in 1.34 and on in 1.36. With them, the features are compared instead of listed as differences.
-FEATURE_GATES = "--feature-gates=DeploymentReplicaSetTerminatingReplicas=true,PodTopologyLabelsAdmission=true"
+FEATURE_GATES = (
+    "--feature-gates=DeploymentReplicaSetTerminatingReplicas=true,PodTopologyLabelsAdmission=true,"
+    "ClearingNominatedNodeNameAfterBinding=true"
+)
 REFERENCE_FLAGS = {
     "kube-apiserver": [FEATURE_GATES, "--enable-priority-and-fairness=false"],
     "kube-controller-manager": [

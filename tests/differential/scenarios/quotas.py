@@ -221,8 +221,8 @@ def object_quotas(rng: Random) -> list[Step]:
             steps.append(patch(kind, name, {"spec": _service_type(rng)}))
         elif rng.random() < 0.25:
             steps.append(delete(kind, name))
-    for quota in quotas:
-        steps.insert(rng.choice((0, 0, 3)), quota)
+    for quota in quotas:  # never first, because Kubernetes would miss the ConfigMap that it is just creating
+        steps.insert(rng.choice((1, 1, 3)), quota)
     return steps
 
 

@@ -98,6 +98,8 @@ class Runner:
         for step in steps:
             outcome.steps += 1
             ours, theirs = await asyncio.gather(*(side.execute(step) for side in sides))
+            if not ours and not theirs and step["do"] != "wait" and outcome.steps < len(steps):
+                continue  # the step had no target, so nothing has changed
             if [code for code, _ in ours] != [code for code, _ in theirs]:
                 response = f"Response/{step['kind']} {step['do']}: kubus={ours} reference={theirs}"
                 outcome.differences = _unintended([response], outcome)
