@@ -134,6 +134,12 @@
   summary: While a Job waits to replace a failed Pod, `status.active` still counts its other Pods.
   evidence: "`manageJob` in `pkg/controller/job/job_controller.go` returns 0; corrected by kubernetes/kubernetes#139457"
 
+- id: revision-during-deletion
+  suite: scenarios
+  reason: upstream-bug
+  summary: A StatefulSet in foreground deletion does not create a collected ControllerRevision again.
+  evidence: "`performUpdate` in `pkg/controller/statefulset/stateful_set_control.go` checks for deletion too late"
+
 - id: daemon-set-status-after-taint
   suite: scenarios
   reason: upstream-bug

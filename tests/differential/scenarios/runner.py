@@ -26,6 +26,7 @@ POLL_S = 0.2  # for looking at the views; it causes no requests
 QUIET_S = 0.3
 BATCHING_QUIET_S = 1.3  # for Jobs, whose controller collects changes for a second, and after the last step
 PATIENCE_S = 6.0  # exceeds the delays of the garbage collector and the scheduler's first backoffs
+BACKLOG_PATIENCE = 5  # multiplies the patience while a controller has not observed a change yet
 RESTLESS_S = 90.0  # a control plane that still writes this long after a step is in a loop
 ATTEMPTS = 3
 OBSERVING_KINDS = {"Deployment", "ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet"}
@@ -128,9 +129,10 @@ class Runner:
                 continue
             if changes != compared:
                 compared, found = changes, _unintended(snapshot.differences(*(side.view for side in sides)), outcome)
-            if not found and all(side.is_settled() for side in sides):
+            is_settled = all(side.is_settled() for side in sides)
+            if is_settled and not found:
                 return []
-            if all(side.is_quiet(patience_s) for side in sides):
+            if all(side.is_quiet(patience_s * (1 if is_settled else BACKLOG_PATIENCE)) for side in sides):
                 return found
 
     async def _compare_events(self, sides: list["_Side"], patience_s: float, outcome: Outcome) -> list[str]:

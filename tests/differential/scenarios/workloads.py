@@ -94,7 +94,10 @@ def _deletion(rng: Random, creation: Step) -> list[Step]:
     propagation = rng.choice([*PROPAGATIONS, None, None])
     if propagation is None:
         return []
-    return [delete(creation["kind"], "app", propagation), creation if propagation == "Orphan" else kubelet("gone")]
+    deletion = delete(creation["kind"], "app", propagation)
+    if (creation["kind"], propagation) == ("StatefulSet", "Foreground"):
+        deletion = uncompared(deletion)  # see revision-during-deletion in the list of intended differences
+    return [deletion, creation if propagation == "Orphan" else kubelet("gone")]
 
 
 def deployments(rng: Random) -> list[Step]:
@@ -187,8 +190,8 @@ def stateful_sets(rng: Random) -> list[Step]:
         persistentVolumeClaimRetentionPolicy=retention() if has_claims else None,
     )
     changes: list[tuple[float, Change]] = [
-        (5, lambda: set_image("StatefulSet", _image(rng))),
-        (4, lambda: kubelet("ready")),
+        (5, lambda: set_image("StatefulSet", _image(rng), priorityClassName=None)),
+        (0.5, lambda: set_image("StatefulSet", _image(rng), priorityClassName="absent")),
         (3, lambda: patch("StatefulSet", "app", {"spec": {"replicas": rng.randint(0, 4)}}, "scale")),
         (1.5, lambda: edit("StatefulSet", updateStrategy=strategy())),
         (0.5, lambda: edit("StatefulSet", ordinals={"start": rng.randint(0, 2)})),
@@ -196,7 +199,7 @@ def stateful_sets(rng: Random) -> list[Step]:
         (has_claims, lambda: edit("StatefulSet", persistentVolumeClaimRetentionPolicy=retention())),
     ]
     start = [node("n"), creation, kubelet("ready"), kubelet("ready")]
-    return [*start, *_changes(rng, changes + _pod_changes(rng), 12), *_deletion(rng, creation)]
+    return [*start, *_changes(rng, changes + _pod_changes(rng)), *_deletion(rng, creation)]
 
 
 def daemon_sets(rng: Random) -> list[Step]:
@@ -239,7 +242,7 @@ def daemon_sets(rng: Random) -> list[Step]:
     start = [*(node(next(names), labels) for _ in range(rng.randint(2, 3))), creation, kubelet("ready")]
     steps = _changes(rng, changes + _pod_changes(rng))
     if surge:  # the older Pod on a Node counts in the status, and two Pods of the same second are ordered by name
-        steps = [each for step in steps for each in (wait(1), step)]
+        steps = [each for step in steps for each in (uncompared(wait(1)), step)]
     return [*start, *steps, *_deletion(rng, creation)]
 
 

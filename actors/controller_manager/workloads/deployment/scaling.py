@@ -68,7 +68,7 @@ def _scale_in_proportion(rollout: Rollout) -> None:
     wanted = replicas_of(rollout.deployment)
     allowed = wanted + max_surge(rollout.deployment) if wanted > 0 else 0
     change = allowed - rollout.total_replicas(active)
-    if change == 0:
+    if change == 0 or not active:
         for replica_set in active:
             rollout.annotate(replica_set, size_annotations(rollout.deployment))
         return

@@ -71,12 +71,11 @@ def reconcile(stateful_set: Object, observed: ObservedState, now: float) -> list
     actions = list(observed.next.actions)
     planner = _PodPlanner(stateful_set, observed, current, update, now)
     steps, replacements = ([], []) if is_terminating(stateful_set) else planner.plan()
-    actions += steps
     wanted = observed_status(stateful_set, observed.pods, *names, now, replaced=len(replacements))
     if wanted != status:
         actions.append(Update(STATEFUL_SETS, {**stateful_set, "status": wanted}, subresource="status"))
-    if replacements:  # after the status, because its currentReplicas can decide the revision of the next Pod
-        actions.append(Batch(tuple(replacements)))
+    # The status comes first. A rejected Pod must not block it, and its currentReplicas can decide a new Pod's revision.
+    actions += [*steps, Batch(tuple(replacements))] if replacements else steps
     live = {*names, *map(revision_of, observed.pods)}
     actions += prune_revisions(stateful_set, observed.revisions, live)
     wait_s = seconds_until_next_available(stateful_set, observed.pods, now)

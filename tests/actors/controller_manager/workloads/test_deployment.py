@@ -329,3 +329,9 @@ def test_recreate_deployment_is_available_only_with_all_replicas():
         status = status_of(decide(found, rs_of(found, "web-a", 2, status={"availableReplicas": available})))
         assert condition({"status": status}, "Available")["status"] == expected
         assert status["terminatingReplicas"] == 0
+
+
+def test_deployment_that_is_created_paused_gets_a_status():
+    status = status_of(decide(deployment(spec={"paused": True})))
+    assert status["observedGeneration"] == 1
+    assert condition({"status": status}, "Progressing")["reason"] == "DeploymentPaused"

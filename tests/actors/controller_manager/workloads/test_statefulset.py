@@ -7,6 +7,7 @@ from kubus.actors.controller_manager.objects.pods import is_ready, is_terminatin
 from kubus.actors.controller_manager.workloads.history import template_of
 from kubus.actors.controller_manager.workloads.statefulset.controller import StatefulSetController
 from kubus.actors.controller_manager.workloads.statefulset.identity import ordinal_of, revision_of
+from kubus.api import errors
 from kubus.api.meta import deep_copy
 from tests.actors.controller_manager.objects import Object, metadata, template
 from tests.actors.controller_manager.simulation import Simulation
@@ -285,3 +286,17 @@ def test_stateful_set_controls_its_claims_unless_they_have_another_controller():
         [("Other", True)],
     ]
     assert world.pods[0]["metadata"]["generateName"] == "db-"
+
+
+def test_status_is_written_although_pods_are_rejected():
+    world = World(0, stateful_set(1), {})
+    create = world.world.create
+
+    async def reject_pods(resource: str, *arguments) -> Object:
+        if resource == "pods":
+            raise errors.forbidden("pods", "db-0", "exceeded quota")
+        return await create(resource, *arguments)
+
+    world.world.create = reject_pods
+    world.run_long(50)
+    assert world.pods == {} and world.set["status"]["observedGeneration"] == 1
