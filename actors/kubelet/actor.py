@@ -32,7 +32,7 @@ from kubus.actors.kubelet.stats.handlers import StatsHandlers
 from kubus.actors.kubelet.stats.metrics import ApiMetrics, MetricsHandlers
 from kubus.actors.kubelet.streaming.handlers import StreamHandlers
 from kubus.actors.kubelet.streaming.node_router import NodeRouter
-from kubus.actors.kubelet.volumes.removal import VolumeRemoval
+from kubus.actors.kubelet.volumes.removal import HostPathRemovalHandler
 from kubus.actors.kubelet.volumes.store_requests import StoreRequests
 from kubus.api.client import ApiClient
 from kubus.api.client.events import EventBroadcaster
@@ -98,7 +98,7 @@ class KubeletActor(Actor):
         self._container_serving = ContainerHandlers(self._find, self.clock)
         self._container_serving.register(self.server)
         StreamHandlers(self._find).register(self.server)
-        VolumeRemoval(self.setup.data_dir / "volumes").register(self.server)
+        HostPathRemovalHandler(self.setup.data_dir / "volumes").register(self.server)
         if not self._simulated:
             StoreRequests(self._kubelets[self.setup.node].store).register(self.server)
         self._paths = self._serve_paths(api)

@@ -222,11 +222,11 @@ class ContainerdDriver:
         if not self._is_external:
             used = await self._host_ports.find(state)
             await self._network_repair.make(self._pod_network(pod_cidrs), used)
-            await leases.delete_stale(self._call, self.socket)
+            await leases.delete_stale_leases(self._call, self.socket)
             known = {item.id for item in state.sandboxes} | {item.id for item in state.containers}
             await self._orphaned_shims.sweep(known)
             await self._node_images.drop_doubtful()
-            await asyncio.to_thread(cni_records.drop_empty_leases, self.places.cni_addresses)
+            await asyncio.to_thread(cni_records.delete_empty_ipam_leases, self.places.cni_addresses)
         await self._node_images.ensure()
         await self.streams.sweep()
         await _wait_for_network(self.status)
@@ -331,7 +331,7 @@ class ContainerdDriver:
         try:
             await self._call(method, request, WORK_S)
         except RuntimeRejectedError:
-            if not await asyncio.to_thread(cni_records.drop_broken, request.pod_sandbox_id):
+            if not await asyncio.to_thread(cni_records.delete_corrupt_cni_cache, request.pod_sandbox_id):
                 raise
             await self._call(method, request, WORK_S)
 

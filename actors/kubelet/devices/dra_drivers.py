@@ -5,8 +5,8 @@ from typing import Any
 
 from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError, PluginRejectedError
 
-SERVICE = "v1.DRAPlugin"  # the service version that drivers must advertise
-CALL_TIMEOUT_S = 45.0  # the call timeout; the Kubernetes default
+DRA_SERVICE_VERSION = "v1.DRAPlugin"  # the service version that drivers must advertise
+DRA_CALL_TIMEOUT_S = 45.0  # the call timeout; the Kubernetes default
 
 
 class DraDrivers:
@@ -17,8 +17,10 @@ class DraDrivers:
 
     async def register(self, plugin: Plugin) -> None:
         """Register a driver. It replaces an older one with the same name, as during a driver upgrade."""
-        if SERVICE not in plugin.versions:
-            raise PluginRejectedError(f"DRA driver {plugin.name} does not support the required gRPC service {SERVICE}")
+        if DRA_SERVICE_VERSION not in plugin.versions:
+            raise PluginRejectedError(
+                f"DRA driver {plugin.name} does not support the required gRPC service {DRA_SERVICE_VERSION}"
+            )
         self._drivers[plugin.name] = plugin
         self._on_register(plugin.name)
 
@@ -38,4 +40,4 @@ class DraDrivers:
 
         self.check(name)
         async with PluginConnection(self._drivers[name].endpoint, dra_pb2) as driver:
-            return await driver.call(method, request, CALL_TIMEOUT_S)
+            return await driver.call(method, request, DRA_CALL_TIMEOUT_S)

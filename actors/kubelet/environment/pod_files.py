@@ -27,7 +27,7 @@ from kubus.actors.kubelet.stats.histograms import Durations
 from kubus.actors.kubelet.volumes import content
 from kubus.actors.kubelet.volumes.claims import CLAIMS, Claims, claim_volumes
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeys
-from kubus.actors.kubelet.volumes.csi.expansion import is_pending
+from kubus.actors.kubelet.volumes.csi.expansion import is_resize_pending
 from kubus.actors.kubelet.volumes.image_volumes import ImageVolumes
 from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
 from kubus.api.cluster_dns import DNS_SERVICE_KEY as DNS_SERVICE
@@ -108,7 +108,7 @@ class PodFiles:
         uid, failures = pods.uid(pod), []
         for volume, (name, _) in claim_volumes(pod).items():
             location, claim = self._claims.location(uid, volume), self._objects.get(CLAIMS, pods.namespace(pod), name)
-            if location is None or location.csi is None or claim is None or not is_pending(claim):
+            if location is None or location.csi is None or claim is None or not is_resize_pending(claim):
                 continue
             try:
                 await self._csi.expand(uid, location.csi, claim)

@@ -188,14 +188,16 @@ class EvictionManager:
         if self._driver.images_dir is None:
             return False
         limited = {
-            item.uid: item for item in self._workers() if not item.is_terminating and local_storage.is_limited(item.pod)
+            item.uid: item
+            for item in self._workers()
+            if not item.is_terminating and local_storage.has_ephemeral_storage_limit(item.pod)
         }
         if not limited:
             return False
         acted = False
         for usage in (await self._sampler.with_disk()).pods:
             worker = limited.get(usage.uid)
-            broken = local_storage.exceeded_limit(worker.pod, usage) if worker is not None else None
+            broken = local_storage.find_exceeded_storage_limit(worker.pod, usage) if worker is not None else None
             if worker is not None and broken is not None and not worker.is_terminating:
                 worker.terminate(Termination(EVICTED, broken.message, HARD_EVICTION_GRACE_S))
                 self.evictions[broken.signal] += 1

@@ -11,31 +11,31 @@ from urllib.parse import quote
 from kubus.actors.kubelet.logs.system import SYSTEM_LOGS
 from kubus.actors.kubelet.messages import NodeReply
 
-PREFIX = "/logs"
-MAX_BYTES = 16 << 20  # larger files must be read on the node
+NODE_LOGS_URL_PREFIX = "/logs"
+MAX_NODE_LOG_BYTES = 16 << 20  # larger files must be read on the node
 TEXT, HTML = "text/plain; charset=utf-8", "text/html; charset=utf-8"
 
 
 def is_logs_path(path: str) -> bool:
-    return path == PREFIX or path.startswith(PREFIX + "/")
+    return path == NODE_LOGS_URL_PREFIX or path.startswith(NODE_LOGS_URL_PREFIX + "/")
 
 
 def serve_node_logs(path: str, root: Path = SYSTEM_LOGS) -> NodeReply:
     """Return the response for a `/logs` path: a directory listing or a file's content."""
     try:
-        found = (root / path.removeprefix(PREFIX).strip("/")).resolve()
+        found = (root / path.removeprefix(NODE_LOGS_URL_PREFIX).strip("/")).resolve()
         if not found.is_relative_to(root.resolve()):
             return NodeReply(404, TEXT, b"404 page not found\n")
         if found.is_dir():
-            return NodeReply(200, HTML, _listing(found))
-        if found.stat().st_size > MAX_BYTES:
-            return NodeReply(413, TEXT, f"{found.name} has more than {MAX_BYTES >> 20} MiB\n".encode())
+            return NodeReply(200, HTML, _directory_listing_html(found))
+        if found.stat().st_size > MAX_NODE_LOG_BYTES:
+            return NodeReply(413, TEXT, f"{found.name} has more than {MAX_NODE_LOG_BYTES >> 20} MiB\n".encode())
         return NodeReply(200, TEXT, found.read_bytes() if found.is_file() else b"")
     except (OSError, ValueError):  # a missing file or an invalid name
         return NodeReply(404, TEXT, b"404 page not found\n")
 
 
-def _listing(folder: Path) -> bytes:
+def _directory_listing_html(folder: Path) -> bytes:
     names = sorted(entry.name + ("/" if entry.is_dir() else "") for entry in folder.iterdir())
     return "\n".join(
         ["<pre>", *(f'<a href="{quote(name)}">{html.escape(name)}</a>' for name in names), "</pre>", ""]

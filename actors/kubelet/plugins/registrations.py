@@ -11,36 +11,36 @@ from pathlib import Path
 from kubus.actors.kubelet.plugins.plugin import Plugin
 from kubus.runtime.workqueue import RetryLimiter
 
-RETRY_S = (0.5, 122.0)  # initial and maximum retry delay, as in Kubernetes
+RETRY_DELAY_RANGE_S = (0.5, 122.0)  # initial and maximum retry delay, as in Kubernetes
 
-Identity = tuple[int, int]  # inode, and time of the last change in ns
+SocketIdentity = tuple[int, int]  # inode, and time of the last change in ns
 
 
 @dataclass(frozen=True, slots=True)
-class Register:
+class RegisterAction:
     socket: Path
 
 
 @dataclass(frozen=True, slots=True)
-class Deregister:
+class DeregisterAction:
     socket: Path
     plugin: Plugin
 
 
 @dataclass(slots=True)
-class _Socket:
-    identity: Identity
+class _SocketState:
+    identity: SocketIdentity
     plugin: Plugin | None = None  # once it is registered
     is_busy: bool = False
     due_s: float = 0.0
 
 
-class Registrations:
+class PluginRegistrationTracker:
     def __init__(self) -> None:
-        self._sockets: dict[Path, _Socket] = {}
-        self._limiter = RetryLimiter(*RETRY_S)
+        self._sockets: dict[Path, _SocketState] = {}
+        self._limiter = RetryLimiter(*RETRY_DELAY_RANGE_S)
 
-    def reconcile(self, found: Mapping[Path, Identity], now_s: float) -> list[Register | Deregister]:
+    def reconcile(self, found: Mapping[Path, SocketIdentity], now_s: float) -> list[RegisterAction | DeregisterAction]:
         """Return the operations to run for the sockets that currently exist, and mark them as in progress."""
         actions = [*self._deregistrations(found, now_s), *self._new_registrations(found, now_s)]
         for action in actions:
@@ -60,7 +60,9 @@ class Registrations:
     def deregistered(self, socket: Path) -> None:
         self._forget(socket)
 
-    def _deregistrations(self, found: Mapping[Path, Identity], now_s: float) -> list[Register | Deregister]:
+    def _deregistrations(
+        self, found: Mapping[Path, SocketIdentity], now_s: float
+    ) -> list[RegisterAction | DeregisterAction]:
         changed = [
             (path, known)
             for path, known in self._sockets.items()
@@ -70,16 +72,18 @@ class Registrations:
             if known.plugin is None:
                 self._forget(path)
         return [
-            Deregister(path, known.plugin)
+            DeregisterAction(path, known.plugin)
             for path, known in changed
             if known.plugin is not None and known.due_s <= now_s
         ]
 
-    def _new_registrations(self, found: Mapping[Path, Identity], now_s: float) -> list[Register | Deregister]:
+    def _new_registrations(
+        self, found: Mapping[Path, SocketIdentity], now_s: float
+    ) -> list[RegisterAction | DeregisterAction]:
         for path, identity in found.items():
-            self._sockets.setdefault(path, _Socket(identity))
+            self._sockets.setdefault(path, _SocketState(identity))
         return [
-            Register(path)
+            RegisterAction(path)
             for path, known in self._sockets.items()
             if known.plugin is None and not known.is_busy and known.due_s <= now_s
         ]

@@ -14,7 +14,12 @@ from typing import Any
 
 from kubus.actors.kubelet.node.paths import KUBELET_ROOT, KubeletPaths
 from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError, PluginHandler, PluginRejectedError
-from kubus.actors.kubelet.plugins.registrations import Deregister, Identity, Register, Registrations
+from kubus.actors.kubelet.plugins.registrations import (
+    DeregisterAction,
+    PluginRegistrationTracker,
+    RegisterAction,
+    SocketIdentity,
+)
 from kubus.runtime.clock import Clock
 
 POLL_INTERVAL_S = 1.0  # the polling interval, as in Kubernetes
@@ -30,7 +35,7 @@ class PluginWatcher:
         """`handlers` is keyed by plugin type: CSIPlugin, DRAPlugin or DevicePlugin."""
         self._places, self._handlers = places, handlers
         self._spawn, self._clock, self._log = spawn, clock, log
-        self._registrations = Registrations()
+        self._registrations = PluginRegistrationTracker()
 
     async def run(self) -> None:
         """Poll the directory until cancelled."""
@@ -38,11 +43,11 @@ class PluginWatcher:
         while True:
             found = dict(sockets_in(self._places.plugins_registry))
             for action in self._registrations.reconcile(found, self._clock.monotonic()):
-                work = self._register(action) if isinstance(action, Register) else self._deregister(action)
+                work = self._register(action) if isinstance(action, RegisterAction) else self._deregister(action)
                 self._spawn(work, f"driver at {action.socket.name}")
             await asyncio.sleep(POLL_INTERVAL_S)
 
-    async def _register(self, action: Register) -> None:
+    async def _register(self, action: RegisterAction) -> None:
         try:
             plugin = await self._handshake(action.socket)
         except (PluginCallError, PluginRejectedError) as error:
@@ -52,7 +57,7 @@ class PluginWatcher:
             self._log.info("registered a plugin", kind=plugin.kind, name=plugin.name)
             self._registrations.registered(action.socket, plugin)
 
-    async def _deregister(self, action: Deregister) -> None:
+    async def _deregister(self, action: DeregisterAction) -> None:
         plugin = action.plugin
         try:
             await self._handlers[plugin.kind].deregister(plugin)
@@ -104,7 +109,7 @@ def create_plugin_directories(places: KubeletPaths) -> None:
         folder.mkdir(parents=True, exist_ok=True)
 
 
-def sockets_in(folder: Path) -> Iterator[tuple[Path, Identity]]:
+def sockets_in(folder: Path) -> Iterator[tuple[Path, SocketIdentity]]:
     """Yield the sockets in a directory tree, skipping names that start with a dot."""
     try:
         entries = sorted(os.scandir(folder), key=lambda entry: entry.name)

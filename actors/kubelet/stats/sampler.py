@@ -18,7 +18,7 @@ from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, Containe
 from kubus.actors.kubelet.runtime.simulated.rules import PREFIX
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.actors.kubelet.stats.machine import directory_bytes, node_usage
-from kubus.actors.kubelet.stats.network import interfaces
+from kubus.actors.kubelet.stats.network import read_interface_stats
 from kubus.actors.kubelet.stats.usage import (
     NS_PER_S,
     ClaimUsage,
@@ -82,10 +82,10 @@ class KernelReader:
         if sandbox is None or sandbox.host_network:
             return ()
         pid = self._cgroups.process(self._cgroup_of(sandbox.sandbox.pod_uid, sandbox.sandbox.id))
-        return interfaces(pid) if pid else ()
+        return read_interface_stats(pid) if pid else ()
 
     def node(self) -> NodeUsage:
-        return replace(node_usage(self._node_fs), interfaces=interfaces("self"))
+        return replace(node_usage(self._node_fs), interfaces=read_interface_stats("self"))
 
     def rates(self, sample: Sample) -> dict[str, int] | None:
         return None

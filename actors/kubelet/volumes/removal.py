@@ -12,10 +12,10 @@ from kubus.actors.kubelet.messages import BAD_REQUEST, FAILED, RemoveVolumeReque
 from kubus.api.machine.volume_store import STORES
 from kubus.bus import Context, Empty, RemoteError, Server
 
-TEMPORARY = Path("/tmp")
+REMOVABLE_VOLUME_ROOT = Path("/tmp")
 
 
-class VolumeRemoval:
+class HostPathRemovalHandler:
     def __init__(self, volumes: Path):
         """`volumes` is the directory of the built-in provisioner's volumes."""
         self._volumes = volumes
@@ -27,17 +27,17 @@ class VolumeRemoval:
         path = Path(request.path)
         folder = path.parent.resolve()  # so that a symlink cannot escape the allowed directories
         # A restored cluster's PersistentVolumes have the paths of the original, whose data directory can be in /tmp.
-        is_temporary = folder.is_relative_to(TEMPORARY.resolve()) and not (folder / STORES).is_dir()
+        is_temporary = folder.is_relative_to(REMOVABLE_VOLUME_ROOT.resolve()) and not (folder / STORES).is_dir()
         if (folder != self._volumes.resolve() and not is_temporary) or path.name == "..":
             raise RemoteError(f"{path} cannot be removed: it is not a volume under /tmp", kind=BAD_REQUEST)
         try:
-            await asyncio.to_thread(_remove, path)
+            await asyncio.to_thread(_remove_directory, path)
         except OSError as error:
             raise RemoteError(f"{path}: {error.strerror}", kind=FAILED) from error
         return Empty()
 
 
-def _remove(directory: Path) -> None:
+def _remove_directory(directory: Path) -> None:
     if directory.is_symlink():
         directory.unlink()
     elif directory.exists():

@@ -7,7 +7,7 @@ length and sort order, and a script with the old name calls it.
 from collections.abc import Sequence
 
 
-def renamed(busybox: bytes, applets: Sequence[str], applet: bytes, other: bytes) -> bytes | None:
+def with_applet_renamed(busybox: bytes, applets: Sequence[str], applet: bytes, other: bytes) -> bytes | None:
     """Return the busybox binary with an applet renamed, or None if the name table is not as expected."""
     at = applets.index(applet.decode()) if applet.decode() in applets else 0
     if not 0 < at < len(applets) - 1:

@@ -75,7 +75,7 @@ def _toolbox(busybox: Path) -> ImageDescription:
     """Describe the toolbox image, with wrapper scripts for the busybox applets that lack expected features."""
     program, names, scripts = busybox.read_bytes(), applets_of(busybox), {}
     for applet in (nslookup, wget) if wget.lacks_timeout(busybox) else (nslookup,):
-        mended = applets.renamed(program, names, applet.APPLET, applet.RENAMED)
+        mended = applets.with_applet_renamed(program, names, applet.APPLET, applet.RENAMED)
         if mended is not None:
             program = mended
             scripts[f"bin/{applet.APPLET.decode()}"] = File(applet.SCRIPT)

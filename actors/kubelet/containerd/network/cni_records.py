@@ -10,18 +10,18 @@ import fcntl
 import json
 from pathlib import Path
 
-RECORDS = Path("/var/lib/cni/results")  # NETWORK-SANDBOX-INTERFACE
+CNI_RESULT_CACHE_DIR = Path("/var/lib/cni/results")  # NETWORK-SANDBOX-INTERFACE
 
 
-def drop_broken(sandbox_id: str, records: Path = RECORDS) -> bool:
+def delete_corrupt_cni_cache(sandbox_id: str, records: Path = CNI_RESULT_CACHE_DIR) -> bool:
     """Delete a sandbox's corrupt CNI cache files, and return whether there were any."""
-    broken = [path for path in records.glob(f"*-{sandbox_id}-*") if not _is_valid(path)]
+    broken = [path for path in records.glob(f"*-{sandbox_id}-*") if not _is_valid_cni_result(path)]
     for path in broken:
         path.unlink(missing_ok=True)
     return bool(broken)
 
 
-def drop_empty_leases(addresses: Path) -> None:
+def delete_empty_ipam_leases(addresses: Path) -> None:
     """Delete the empty lease files of the host-local IPAM plugin.
 
     After a power loss, a lease file can lack its sandbox ID, so its address would never be released. `addresses` holds
@@ -35,7 +35,7 @@ def drop_empty_leases(addresses: Path) -> None:
                     lease.unlink()
 
 
-def _is_valid(path: Path) -> bool:
+def _is_valid_cni_result(path: Path) -> bool:
     with contextlib.suppress(FileNotFoundError):  # a file that was just removed is harmless
         try:
             return isinstance(json.loads(path.read_bytes()), dict)

@@ -14,12 +14,12 @@ from typing import Any
 from kubus.actors.kubelet.containerd.proto import tasks_pb2
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError
 
-CALL_S = 10.0  # the call returns as soon as the signal is sent
+SIGNAL_CALL_TIMEOUT_S = 10.0  # the call returns as soon as the signal is sent
 
 Call = Callable[[str, Any, float | None], Awaitable[Any]]
 
 
-def number_of(name: str) -> int:
+def signal_number(name: str) -> int:
     """Return the number of a Linux signal such as SIGTERM or SIGRTMIN+3. Raises ValueError for an unknown name."""
     found = re.fullmatch(r"(SIG[A-Z0-9]+)([+-]\d+)?", name)
     if found is None or found[1] not in signal.Signals.__members__:
@@ -29,7 +29,9 @@ def number_of(name: str) -> int:
 
 async def stop_with_signal(call: Call, container_id: str, name: str, grace_s: float) -> None:
     """Send the signal and wait up to `grace_s` for the container to exit. Raises NotInRuntimeError if it is gone."""
-    await call("Kill", tasks_pb2.KillRequest(container_id=container_id, signal=number_of(name)), CALL_S)
+    await call(
+        "Kill", tasks_pb2.KillRequest(container_id=container_id, signal=signal_number(name)), SIGNAL_CALL_TIMEOUT_S
+    )
     with contextlib.suppress(TimeoutError, NotInRuntimeError):
         async with asyncio.timeout(grace_s):
             await call("Wait", tasks_pb2.WaitRequest(container_id=container_id), None)

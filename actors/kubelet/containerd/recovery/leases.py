@@ -13,22 +13,22 @@ from typing import Any
 from kubus.actors.kubelet.containerd.proto import leases_pb2 as leases
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError, RuntimeUnreachableError
 
-DEADLINE_S = 60.0  # the last deletion waits for garbage collection
+LEASE_DELETION_TIMEOUT_S = 60.0  # the last deletion waits for garbage collection
 
 Call = Callable[[str, Any, float | None], Awaitable[Any]]
 
 
-async def delete_stale(call: Call, socket: Path) -> list[str]:
+async def delete_stale_leases(call: Call, socket: Path) -> list[str]:
     """Delete the leases of previous containerd processes and return their IDs. Raises ContainerRuntimeError."""
     try:
         begun_ns = socket.stat().st_mtime_ns
     except FileNotFoundError as error:
         raise RuntimeUnreachableError(f"containerd does not listen at {socket}") from error
-    found = await call("List", leases.ListRequest(), DEADLINE_S)
+    found = await call("List", leases.ListRequest(), LEASE_DELETION_TIMEOUT_S)
     left = stale_lease_ids(found.leases, begun_ns)
     for identity in left:
         with contextlib.suppress(NotInRuntimeError):  # it has expired
-            await call("Delete", leases.DeleteRequest(id=identity, sync=identity == left[-1]), DEADLINE_S)
+            await call("Delete", leases.DeleteRequest(id=identity, sync=identity == left[-1]), LEASE_DELETION_TIMEOUT_S)
     return left
 
 

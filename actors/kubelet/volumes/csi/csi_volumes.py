@@ -145,7 +145,7 @@ class CsiVolumes:
         """Expand a resized volume's file system and update the PVC's status. Raises `VolumeError` on failure."""
         try:
             found = await self._api.get("persistentvolumes", volume.name)
-            size = expansion.pending_size(claim, found)
+            size = expansion.pending_resize_capacity(claim, found)
             if size:
                 driver = self.drivers.find(volume.driver)
                 secrets = await self._inputs.secrets("NodeExpandSecretRef", volume.expand_secret)

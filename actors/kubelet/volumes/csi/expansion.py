@@ -8,18 +8,22 @@ from typing import Any
 
 from kubus.api.quantity import parse_quantity
 
-PENDING = "FileSystemResizePending"
-RESIZE_CONDITIONS = frozenset({PENDING, "Resizing", "ControllerResizeError", "NodeResizeError"})  # PVC conditions
+RESIZE_PENDING_CONDITION = "FileSystemResizePending"
+RESIZE_CONDITIONS = frozenset(
+    {RESIZE_PENDING_CONDITION, "Resizing", "ControllerResizeError", "NodeResizeError"}
+)  # PVC conditions
 
 Object = dict[str, Any]
 
 
-def is_pending(claim: Object | None) -> bool:
+def is_resize_pending(claim: Object | None) -> bool:
     status = (claim or {}).get("status") or {}
-    return any(item["type"] == PENDING and item["status"] == "True" for item in status.get("conditions") or ())
+    return any(
+        item["type"] == RESIZE_PENDING_CONDITION and item["status"] == "True" for item in status.get("conditions") or ()
+    )
 
 
-def pending_size(claim: Object, volume: Object) -> str:
+def pending_resize_capacity(claim: Object, volume: Object) -> str:
     """Return the PersistentVolume's capacity if it exceeds the PVC's, or else an empty string."""
     size = volume["spec"]["capacity"]["storage"]
     had = ((claim.get("status") or {}).get("capacity") or {}).get("storage") or "0"

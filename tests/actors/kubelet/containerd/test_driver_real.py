@@ -330,7 +330,7 @@ def test_corrupt_cni_cache_file_does_not_block_sandbox_removal(node, torn):
     async def scenario():
         async with node.driver() as driver:
             sandbox_id = await driver.run_sandbox(sandbox(node, "torn"))
-            (record,) = cni_records.RECORDS.glob(f"*-{sandbox_id}-eth0")
+            (record,) = cni_records.CNI_RESULT_CACHE_DIR.glob(f"*-{sandbox_id}-eth0")
             record.write_text(torn)
             await driver.stop_sandbox(sandbox_id)
             assert not record.exists()

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.devices.dra_drivers import SERVICE
+from kubus.actors.kubelet.devices.dra_drivers import DRA_SERVICE_VERSION
 from kubus.actors.kubelet.devices.pod_claims import DevicePreparationError
 from kubus.actors.kubelet.plugins.plugin import DRA, Plugin, PluginCallError, PluginRejectedError
 from kubus.actors.kubelet.plugins.proto import dra_pb2
@@ -94,7 +94,7 @@ def test_driver_with_unsupported_version_is_rejected(tmp_path: Path) -> None:
         old = Plugin(DRA, NAME, tmp_path / "dra.sock", ("v1alpha4.Node",))
         with pytest.raises(PluginRejectedError, match="does not support the required gRPC service"):
             await node.drivers.register(old)
-        newer = Plugin(DRA, NAME, tmp_path / "newer.sock", (SERVICE,))
+        newer = Plugin(DRA, NAME, tmp_path / "newer.sock", (DRA_SERVICE_VERSION,))
         await node.drivers.register(node.plugin)
         await node.drivers.register(newer)
         await node.drivers.deregister(node.plugin)

@@ -15,7 +15,7 @@ from kubus.actors.kubelet.eviction.garbage_collection import (
     dead_sandboxes,
     is_removable,
 )
-from kubus.actors.kubelet.eviction.local_storage import exceeded_limit, is_limited
+from kubus.actors.kubelet.eviction.local_storage import find_exceeded_storage_limit, has_ephemeral_storage_limit
 from kubus.actors.kubelet.eviction.ranking import eviction_message, rank_for_eviction
 from kubus.actors.kubelet.eviction.thresholds import (
     MEMORY,
@@ -235,19 +235,19 @@ def test_evicted_pod_fails_with_a_disruption_condition() -> None:
 
 def test_exceeded_ephemeral_storage_limits_are_detected() -> None:
     limited = pod(container("c", resources={"limits": {"ephemeral-storage": "10Mi"}}))
-    assert is_limited(limited)
-    assert not is_limited(pod())
-    broken = exceeded_limit(limited, usage("p", disk_bytes=11 << 20))
+    assert has_ephemeral_storage_limit(limited)
+    assert not has_ephemeral_storage_limit(pod())
+    broken = find_exceeded_storage_limit(limited, usage("p", disk_bytes=11 << 20))
     assert broken is not None and broken.signal == "ephemeralpodfs.limit"
     assert "exceeds the total limit" in broken.message
-    assert exceeded_limit(limited, usage("p", disk_bytes=9 << 20)) is None
+    assert find_exceeded_storage_limit(limited, usage("p", disk_bytes=9 << 20)) is None
     volumes = [{"name": "v", "emptyDir": {"sizeLimit": "1Mi"}}]
     full = PodUsage("p", "default", "p", Usage(), volumes={"v": 2 << 20})
-    broken = exceeded_limit(pod(volumes=volumes), full)
+    broken = find_exceeded_storage_limit(pod(volumes=volumes), full)
     assert broken is not None and broken.signal == "emptydirfs.limit"
     assert 'EmptyDir volume "v" exceeds the limit "1Mi"' in broken.message
     memory = [{"name": "v", "emptyDir": {"sizeLimit": "1Mi", "medium": "Memory"}}]
-    assert not is_limited(pod(volumes=memory)), "the kernel bounds those"
+    assert not has_ephemeral_storage_limit(pod(volumes=memory)), "the kernel bounds those"
 
 
 # -- garbage collection

@@ -36,7 +36,7 @@ def test_path_outside_the_log_directory_is_not_found(root: Path, path: str) -> N
 
 
 def test_oversized_file_is_rejected(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_logs, "MAX_BYTES", 5)
+    monkeypatch.setattr(node_logs, "MAX_NODE_LOG_BYTES", 5)
     assert serve_node_logs("/logs/syslog", root).status == 413
 
 

@@ -3,15 +3,15 @@
 from pathlib import Path
 
 from kubus.actors.kubelet.plugins.plugin import CSI, Plugin
-from kubus.actors.kubelet.plugins.registrations import Deregister, Register, Registrations
+from kubus.actors.kubelet.plugins.registrations import DeregisterAction, PluginRegistrationTracker, RegisterAction
 
 A, B = Path("/r/a-reg.sock"), Path("/r/b-reg.sock")
 DISK = Plugin(CSI, "disk.example.com", Path("/p/csi.sock"))
 
 
 def test_each_socket_is_registered_once():
-    registrations = Registrations()
-    assert registrations.reconcile({A: (1, 1), B: (2, 2)}, 0) == [Register(A), Register(B)]
+    registrations = PluginRegistrationTracker()
+    assert registrations.reconcile({A: (1, 1), B: (2, 2)}, 0) == [RegisterAction(A), RegisterAction(B)]
     assert registrations.reconcile({A: (1, 1), B: (2, 2)}, 100) == [], "both are being asked"
     registrations.registered(A, DISK)
     registrations.registered(B, DISK)
@@ -19,7 +19,7 @@ def test_each_socket_is_registered_once():
 
 
 def test_failed_registration_is_retried_with_backoff():
-    registrations, tries, now_s = Registrations(), [], 0.0
+    registrations, tries, now_s = PluginRegistrationTracker(), [], 0.0
     while now_s < 600:
         if registrations.reconcile({A: (1, 1)}, now_s):
             tries.append(now_s)
@@ -30,34 +30,34 @@ def test_failed_registration_is_retried_with_backoff():
 
 
 def test_recreated_socket_is_registered_without_backoff():
-    registrations = Registrations()
+    registrations = PluginRegistrationTracker()
     for _ in range(5):
         registrations.reconcile({A: (1, 1)}, 1000)
         registrations.failed(A, 0)
     registrations.reconcile({A: (1, 1)}, 1000)
     registrations.failed(A, 1000)
     assert registrations.reconcile({A: (1, 1)}, 1001) == []
-    assert registrations.reconcile({A: (1, 2)}, 1001) == [Register(A)]
+    assert registrations.reconcile({A: (1, 2)}, 1001) == [RegisterAction(A)]
 
 
 def test_plugin_is_deregistered_with_its_socket_and_can_return():
-    registrations = Registrations()
+    registrations = PluginRegistrationTracker()
     registrations.reconcile({A: (1, 1)}, 0)
     registrations.registered(A, DISK)
-    assert registrations.reconcile({A: (1, 2)}, 1) == [Deregister(A, DISK)], "it was away between two looks"
+    assert registrations.reconcile({A: (1, 2)}, 1) == [DeregisterAction(A, DISK)], "it was away between two looks"
     assert registrations.reconcile({A: (1, 2)}, 2) == [], "it is being let go"
     registrations.deregistered(A)
-    assert registrations.reconcile({A: (1, 2)}, 3) == [Register(A)]
+    assert registrations.reconcile({A: (1, 2)}, 3) == [RegisterAction(A)]
     registrations.registered(A, DISK)
-    assert registrations.reconcile({}, 4) == [Deregister(A, DISK)]
+    assert registrations.reconcile({}, 4) == [DeregisterAction(A, DISK)]
     registrations.deregistered(A)
     assert registrations.reconcile({}, 5) == []
 
 
 def test_socket_removed_during_registration_is_deregistered_afterwards():
-    registrations = Registrations()
+    registrations = PluginRegistrationTracker()
     registrations.reconcile({A: (1, 1), B: (2, 2)}, 0)
     assert registrations.reconcile({}, 1) == []
     registrations.registered(A, DISK)
     registrations.failed(B, 1)
-    assert registrations.reconcile({}, 2) == [Deregister(A, DISK)]
+    assert registrations.reconcile({}, 2) == [DeregisterAction(A, DISK)]

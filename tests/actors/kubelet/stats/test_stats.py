@@ -10,7 +10,7 @@ from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.actors.kubelet.stats.exposition import cadvisor_metrics, resource_metrics
 from kubus.actors.kubelet.stats.handlers import node_stat
 from kubus.actors.kubelet.stats.machine import directory_bytes, node_usage
-from kubus.actors.kubelet.stats.network import interfaces, parse
+from kubus.actors.kubelet.stats.network import parse_net_dev, read_interface_stats
 from kubus.actors.kubelet.stats.summary import summary
 from kubus.actors.kubelet.stats.usage import (
     ContainerUsage,
@@ -130,9 +130,9 @@ def test_network_interfaces_are_read_from_proc() -> None:
     lo:  100       1    0    0    0     0          0         0      100       1    0    0    0     0       0          0
   eth0:1936     24    2    0    0     0          0         0     1286      17    5    0    0     0       0          0
 """
-    assert parse(text) == (Interface("eth0", 1936, 2, 1286, 5, 24, 0, 17, 0),)
-    assert all(item.name != "lo" for item in interfaces("self"))
-    assert interfaces(0) == ()
+    assert parse_net_dev(text) == (Interface("eth0", 1936, 2, 1286, 5, 24, 0, 17, 0),)
+    assert all(item.name != "lo" for item in read_interface_stats("self"))
+    assert read_interface_stats(0) == ()
 
 
 @pytest.mark.parametrize("text", ["", "x y\n"])

@@ -11,14 +11,14 @@ from kubus.bus import RemoteError
 
 @pytest.fixture
 def volumes(tmp_path, monkeypatch):
-    monkeypatch.setattr(removal, "TEMPORARY", tmp_path / "tmp")
+    monkeypatch.setattr(removal, "REMOVABLE_VOLUME_ROOT", tmp_path / "tmp")
     for folder in ("data/volumes/pvc-1/mysql", "data/pki", "tmp/scratch/a"):
         (tmp_path / folder).mkdir(parents=True)
     return tmp_path / "data/volumes"
 
 
 def remove(volumes, path):
-    asyncio.run(removal.VolumeRemoval(volumes).remove(RemoveVolumeRequest(str(path)), None))
+    asyncio.run(removal.HostPathRemovalHandler(volumes).remove(RemoveVolumeRequest(str(path)), None))
 
 
 def test_volume_is_removed_with_its_contents(volumes, tmp_path):
