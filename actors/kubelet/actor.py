@@ -17,7 +17,7 @@ from typing import Any
 
 from prometheus_client import ProcessCollector
 
-from kubus.actors.kubelet.node import node_views
+from kubus.actors.kubelet.node import debug_endpoints
 from kubus.actors.kubelet.node.machine import detect_machine, simulated_machine
 from kubus.actors.kubelet.node.node import Machine
 from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
@@ -32,8 +32,7 @@ from kubus.actors.kubelet.stats.handlers import StatsHandlers
 from kubus.actors.kubelet.stats.metrics import ApiMetrics, MetricsHandlers
 from kubus.actors.kubelet.streaming.handlers import StreamHandlers
 from kubus.actors.kubelet.streaming.node_router import NodeRouter
-from kubus.actors.kubelet.volumes.removal import HostPathRemovalHandler
-from kubus.actors.kubelet.volumes.store_requests import StoreRequests
+from kubus.actors.kubelet.volumes.store_requests import HostPathRemovalHandler, StoreRequests
 from kubus.api.client import ApiClient
 from kubus.api.client.events import EventBroadcaster
 from kubus.api.config import ClusterConfig, NodeConfig, cluster_config_from_settings, node_config_from_settings
@@ -153,7 +152,7 @@ class KubeletActor(Actor):
         process = (self.metrics, ApiMetrics(api.answers))
         metrics = MetricsHandlers(process, {name: kubelet.metrics for name, kubelet in self._kubelets.items()})
         plegs = {name: kubelet.pleg for name, kubelet in self._kubelets.items()}
-        views = node_views.paths(self._cluster, self._config, plegs)
+        views = debug_endpoints.paths(self._cluster, self._config, plegs)
         for path, answer in (stats.paths() | metrics.paths() | views).items():
             paths.serve(path, answer)
         return paths

@@ -249,7 +249,7 @@ def _containerd_child(config: ClusterConfig, data_dir: Path, run_dir: Path, node
 
 
 def _build_images(data_dir: Path) -> None:
-    from kubus.actors.kubelet.containerd.images.images import build_archives
+    from kubus.actors.kubelet.containerd.images.image_commands import build_archives
 
     build_archives(data_dir / "cache" / "images")
 

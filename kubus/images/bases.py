@@ -10,8 +10,8 @@ from pathlib import Path
 
 from kubus.actors.kubelet.containerd.images import importer
 from kubus.actors.kubelet.containerd.images.archive import TOOLBOX_IMAGE
+from kubus.actors.kubelet.containerd.images.image_commands import called, nodes_of
 from kubus.actors.kubelet.containerd.images.image_store import ImageStore
-from kubus.actors.kubelet.containerd.images.images import called, nodes_of
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.images.image_names import full_name_of
 from kubus.actors.kubelet.images.pull_secrets import auths_for

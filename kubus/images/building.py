@@ -5,7 +5,7 @@ import shutil
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.images.images import ImagesError, import_archive
+from kubus.actors.kubelet.containerd.images.image_commands import ImagesError, import_archive
 from kubus.actors.kubelet.containerd.images.stale_builds import scratch_directory
 from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES
 from kubus.actors.kubelet.containerd.paths import containerd_paths

@@ -18,10 +18,10 @@ from types import TracebackType
 from typing import Any
 
 from kubus.actors.kubelet.containerd.images import stale_builds
-from kubus.actors.kubelet.containerd.images.images import nodes_of
+from kubus.actors.kubelet.containerd.images.image_commands import nodes_of
 from kubus.actors.kubelet.containerd.oci import handlers
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
-from kubus.actors.kubelet.containerd.recovery.orphaned_shims import listener
+from kubus.actors.kubelet.containerd.recovery.crash_cleanup import listener
 from kubus.actors.kubelet.volumes import mounting
 from kubus.images import container
 from kubus.images.container import Command

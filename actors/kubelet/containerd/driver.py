@@ -11,23 +11,25 @@ shows whether a timed-out call took effect.
 import asyncio
 import contextlib
 import functools
+import re
+import signal
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
 from pathlib import Path
 from typing import Any
 
 from kubus.actors.kubelet.containerd import existing
 from kubus.actors.kubelet.containerd.cri import library_memory, replies, requests
-from kubus.actors.kubelet.containerd.cri.sandbox_creation import make_sandbox
+from kubus.actors.kubelet.containerd.cri.errors import name_holder
 from kubus.actors.kubelet.containerd.cri.subscription import subscribe
 from kubus.actors.kubelet.containerd.images.image_layers import ImageLayers
 from kubus.actors.kubelet.containerd.images.image_store import ImageStore
 from kubus.actors.kubelet.containerd.images.node_images import NodeImages
 from kubus.actors.kubelet.containerd.machine import CAP_SYS_RESOURCE, holds_capability
-from kubus.actors.kubelet.containerd.network import cni_records, network
+from kubus.actors.kubelet.containerd.network import network, network_repair
 from kubus.actors.kubelet.containerd.network.host_ports import HostPorts
 from kubus.actors.kubelet.containerd.network.network_repair import NetworkRepair
 from kubus.actors.kubelet.containerd.network.podnetwork import PodNetwork
-from kubus.actors.kubelet.containerd.oci import cdi, pause_profile, stop_signal
+from kubus.actors.kubelet.containerd.oci import cdi, pause_profile
 from kubus.actors.kubelet.containerd.oci.cgroups import Cgroups, pods_memory
 from kubus.actors.kubelet.containerd.oci.crun_script import ReadOnlyMount
 from kubus.actors.kubelet.containerd.oci.handlers import CRUN, Handlers, recorded, user_namespace_handler
@@ -35,11 +37,11 @@ from kubus.actors.kubelet.containerd.oci.sandbox_configs import SandboxConfigs
 from kubus.actors.kubelet.containerd.oci.slices import Slices
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
-from kubus.actors.kubelet.containerd.recovery import leases
+from kubus.actors.kubelet.containerd.proto import tasks_pb2
+from kubus.actors.kubelet.containerd.recovery import crash_cleanup
+from kubus.actors.kubelet.containerd.recovery.crash_cleanup import OrphanedShims
 from kubus.actors.kubelet.containerd.recovery.detached_calls import DetachedCalls
-from kubus.actors.kubelet.containerd.recovery.orphaned_shims import OrphanedShims
-from kubus.actors.kubelet.containerd.streaming.exec_sync import exec_sync
-from kubus.actors.kubelet.containerd.streaming.streaming import ContainerdStreams
+from kubus.actors.kubelet.containerd.streaming.streaming import ContainerdStreams, exec_sync
 from kubus.actors.kubelet.runtime.runtime import (
     ContainerRuntimeError,
     ContainerSpec,
@@ -57,6 +59,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     RuntimeRejectedError,
     RuntimeState,
     RuntimeStatus,
+    RuntimeUnreachableError,
     RuntimeVersion,
     SandboxSpec,
     SandboxStatus,
@@ -69,6 +72,57 @@ from kubus.api.machine.network import bridge_name, node_suffix
 from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import passing
 from kubus.runtime.system.command import find_program
+
+MAKING_POLL_S = 0.1  # poll interval while a previous kubelet's sandbox is being created
+
+
+async def make_sandbox(
+    run: Callable[[str, Any], Awaitable[Any]],
+    status: Callable[[str], Awaitable[SandboxStatus]],
+    request: cri.RunPodSandboxRequest,
+    limit_s: float,
+) -> str:
+    """Create a sandbox, or wait for the one that holds its name, and return the ID. Raises ContainerRuntimeError."""
+    try:
+        async with asyncio.timeout(limit_s):
+            while True:
+                try:
+                    return str((await run("RunPodSandbox", request)).pod_sandbox_id)
+                except RuntimeRejectedError as fault:
+                    other = name_holder(str(fault))
+                    if not other:
+                        raise
+                with contextlib.suppress(NotInRuntimeError):  # still being created, or its creation just failed
+                    if (await status(other)).sandbox.ready:
+                        return other
+                    raise RuntimeRejectedError(f"sandbox {other} already uses the name and is not ready")
+                await asyncio.sleep(MAKING_POLL_S)
+    except TimeoutError as error:
+        raise RuntimeUnreachableError("timed out waiting for a sandbox that a previous kubelet requested") from error
+
+
+SIGNAL_CALL_TIMEOUT_S = 10.0  # the call returns as soon as the signal is sent
+
+Call = Callable[[str, Any, float | None], Awaitable[Any]]
+
+
+def signal_number(name: str) -> int:
+    """Return the number of a Linux signal such as SIGTERM or SIGRTMIN+3. Raises ValueError for an unknown name."""
+    found = re.fullmatch(r"(SIG[A-Z0-9]+)([+-]\d+)?", name)
+    if found is None or found[1] not in signal.Signals.__members__:
+        raise ValueError(f"{name!r} is not a valid signal name")
+    return int(signal.Signals[found[1]]) + int(found[2] or 0)
+
+
+async def stop_with_signal(call: Call, container_id: str, name: str, grace_s: float) -> None:
+    """Send the signal and wait up to `grace_s` for the container to exit. Raises NotInRuntimeError if it is gone."""
+    await call(
+        "Kill", tasks_pb2.KillRequest(container_id=container_id, signal=signal_number(name)), SIGNAL_CALL_TIMEOUT_S
+    )
+    with contextlib.suppress(TimeoutError, NotInRuntimeError):
+        async with asyncio.timeout(grace_s):
+            await call("Wait", tasks_pb2.WaitRequest(container_id=container_id), None)
+
 
 # Call timeouts. A healthy containerd needs about 1 % of each, but a machine that swaps is much slower.
 READ_S = 10.0  # calls served from containerd's memory
@@ -222,11 +276,11 @@ class ContainerdDriver:
         if not self._is_external:
             used = await self._host_ports.find(state)
             await self._network_repair.make(self._pod_network(pod_cidrs), used)
-            await leases.delete_stale_leases(self._call, self.socket)
+            await crash_cleanup.delete_stale_leases(self._call, self.socket)
             known = {item.id for item in state.sandboxes} | {item.id for item in state.containers}
             await self._orphaned_shims.sweep(known)
             await self._node_images.drop_doubtful()
-            await asyncio.to_thread(cni_records.delete_empty_ipam_leases, self.places.cni_addresses)
+            await asyncio.to_thread(network_repair.delete_empty_ipam_leases, self.places.cni_addresses)
         await self._node_images.ensure()
         await self.streams.sweep()
         await _wait_for_network(self.status)
@@ -331,7 +385,7 @@ class ContainerdDriver:
         try:
             await self._call(method, request, WORK_S)
         except RuntimeRejectedError:
-            if not await asyncio.to_thread(cni_records.delete_corrupt_cni_cache, request.pod_sandbox_id):
+            if not await asyncio.to_thread(network_repair.delete_corrupt_cni_cache, request.pod_sandbox_id):
                 raise
             await self._call(method, request, WORK_S)
 
@@ -363,7 +417,7 @@ class ContainerdDriver:
     async def stop_container(self, container_id: str, grace_s: float, signal: str = "") -> None:
         if signal and grace_s > 0:
             with contextlib.suppress(NotInRuntimeError):
-                await stop_signal.stop_with_signal(self._call, container_id, signal, grace_s)
+                await stop_with_signal(self._call, container_id, signal, grace_s)
             grace_s = 0.0
         request = cri.StopContainerRequest(container_id=container_id, timeout=requests.whole_seconds(grace_s))
         with contextlib.suppress(NotInRuntimeError):

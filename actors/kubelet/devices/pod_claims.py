@@ -12,13 +12,110 @@ from typing import Any
 
 import msgspec
 
-from kubus.actors.kubelet.devices.dra_drivers import DraDrivers
-from kubus.actors.kubelet.devices.prepared_claims import PreparedClaim, PreparedClaims, PreparedDevice
-from kubus.actors.kubelet.plugins.plugin import PluginCallError
+from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError, PluginRejectedError
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.api.errors import ApiError
 from kubus.api.meta import is_controlled_by
 from kubus.runtime.failpoint import passing
+from kubus.runtime.system.files import atomic_write, make_directory
+
+
+class PreparedDevice(msgspec.Struct, frozen=True):
+    """A prepared device. Empty `requests` matches all requests. Older releases stored only the first two fields."""
+
+    requests: Sequence[str]
+    cdi_ids: Sequence[str]
+    driver: str = ""
+    pool: str = ""
+    name: str = ""
+    share_id: str = ""  # set if several claims share the device
+
+
+class PreparedClaim(msgspec.Struct, frozen=True):
+    """A claim's checkpoint. `pods` holds the UIDs of its users, and `is_ready` is set once it is fully prepared."""
+
+    uid: str
+    namespace: str
+    name: str
+    drivers: Sequence[str]
+    pods: Sequence[str]
+    is_ready: bool = False
+    devices: Sequence[PreparedDevice] = ()
+
+
+class PreparedClaims:
+    """The checkpoints of all claims on a node. Methods raise `OSError` on disk errors."""
+
+    def __init__(self, folder: Path):
+        self._folder = folder
+        files = sorted(folder.glob("*.json")) if folder.is_dir() else []
+        found = [msgspec.json.decode(file.read_bytes(), type=PreparedClaim) for file in files]
+        self._claims = {claim.uid: claim for claim in found}
+
+    def get(self, uid: str) -> PreparedClaim | None:
+        return self._claims.get(uid)
+
+    def of_pod(self, uid: str) -> Iterator[PreparedClaim]:
+        yield from [claim for claim in self._claims.values() if uid in claim.pods]
+
+    def named(self, namespace: str, name: str) -> PreparedClaim | None:
+        found = (claim for claim in self._claims.values() if (claim.namespace, claim.name) == (namespace, name))
+        return next(found, None)
+
+    def pods(self) -> set[str]:
+        return {uid for claim in self._claims.values() for uid in claim.pods}
+
+    def put(self, claim: PreparedClaim) -> None:
+        if self._claims.get(claim.uid) != claim:
+            make_directory(self._folder)
+            atomic_write(self._file(claim), msgspec.json.encode(claim))
+            self._claims[claim.uid] = claim
+
+    def remove(self, claim: PreparedClaim) -> None:
+        self._file(claim).unlink(missing_ok=True)
+        self._claims.pop(claim.uid, None)
+
+    def _file(self, claim: PreparedClaim) -> Path:
+        return self._folder / f"{claim.uid}.json"
+
+
+DRA_SERVICE_VERSION = "v1.DRAPlugin"  # the service version that drivers must advertise
+DRA_CALL_TIMEOUT_S = 45.0  # the call timeout; the Kubernetes default
+
+
+class DraDrivers:
+    def __init__(self, on_register: Callable[[str], None]):
+        """`on_register` is called with the name of each newly registered driver, because Pods may be waiting for it."""
+        self._drivers: dict[str, Plugin] = {}
+        self._on_register = on_register
+
+    async def register(self, plugin: Plugin) -> None:
+        """Register a driver. It replaces an older one with the same name, as during a driver upgrade."""
+        if DRA_SERVICE_VERSION not in plugin.versions:
+            raise PluginRejectedError(
+                f"DRA driver {plugin.name} does not support the required gRPC service {DRA_SERVICE_VERSION}"
+            )
+        self._drivers[plugin.name] = plugin
+        self._on_register(plugin.name)
+
+    async def deregister(self, plugin: Plugin) -> None:
+        if self._drivers.get(plugin.name) == plugin:
+            del self._drivers[plugin.name]
+
+    def check(self, name: str) -> None:
+        """Raise `PluginCallError` if the driver is not registered."""
+        if name not in self._drivers:
+            raise PluginCallError("UNAVAILABLE", f"DRA driver {name} is not registered")
+
+    async def call(self, name: str, method: str, request: Any) -> Any:
+        """Call a method of a driver. Raises `PluginCallError` on failure."""
+        from kubus.actors.kubelet.plugins.connection import PluginConnection  # gRPC must not load before the fork
+        from kubus.actors.kubelet.plugins.proto import dra_pb2
+
+        self.check(name)
+        async with PluginConnection(self._drivers[name].endpoint, dra_pb2) as driver:
+            return await driver.call(method, request, DRA_CALL_TIMEOUT_S)
+
 
 CLAIMS = "resourceclaims.resource.k8s.io"
 EXTENDED = "<extended-resources>"  # not a valid claim name, so it cannot collide

@@ -10,8 +10,7 @@ from typing import Any
 
 from kubus.actors.kubelet.devices.device_plugins import DevicePlugins
 from kubus.actors.kubelet.devices.plugin_devices import PluginDevices
-from kubus.actors.kubelet.devices.pod_claims import PodClaims
-from kubus.actors.kubelet.devices.prepared_claims import PreparedClaim, PreparedDevice
+from kubus.actors.kubelet.devices.pod_claims import PodClaims, PreparedClaim, PreparedDevice
 from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.plugins.proto import pod_resources_pb2 as messages
 from kubus.actors.kubelet.pods import pod as pods

@@ -4,9 +4,8 @@ import asyncio
 import random
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import Any, NamedTuple
 
-from kubus.actors.kubelet.eviction import local_storage
 from kubus.actors.kubelet.eviction.garbage_collection import ImageGC, ImageGCThresholds, dead_containers, dead_sandboxes
 from kubus.actors.kubelet.eviction.ranking import eviction_message, rank_for_eviction
 from kubus.actors.kubelet.eviction.thresholds import (
@@ -26,11 +25,63 @@ from kubus.actors.kubelet.pods.pod_workers.pod_worker import PodWorker
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, RuntimeDriver
 from kubus.actors.kubelet.stats.machine import disk_of
 from kubus.actors.kubelet.stats.sampler import Sampler
-from kubus.actors.kubelet.stats.usage import Disk
+from kubus.actors.kubelet.stats.usage import Disk, PodUsage
 from kubus.actors.kubelet.status.pod_status import EVICTED, Termination
 from kubus.actors.kubelet.volumes import image_volumes
 from kubus.api.config import KubeletConfig
+from kubus.api.quantity import bytes_of
 from kubus.runtime.clock import Clock
+
+EPHEMERAL_STORAGE = "ephemeral-storage"
+# The signal names under which these evictions are counted in metrics.
+EMPTY_DIR_LIMIT_SIGNAL, POD_LIMIT_SIGNAL, CONTAINER_LIMIT_SIGNAL = (
+    "emptydirfs.limit",
+    "ephemeralpodfs.limit",
+    "ephemeralcontainerfs.limit",
+)
+
+
+class LimitViolation(NamedTuple):
+    signal: str
+    message: str
+
+
+def has_ephemeral_storage_limit(pod: pods.Pod) -> bool:
+    """Return whether a Pod has any ephemeral storage limit, so that its disk usage must be measured."""
+    volumes = pod["spec"].get("volumes") or ()
+    if any((volume.get("emptyDir") or {}).get("sizeLimit") for volume in volumes if _is_disk_backed(volume)):
+        return True
+    return any(_ephemeral_storage_limit(container) for container in pods.containers(pod))
+
+
+def find_exceeded_storage_limit(pod: pods.Pod, usage: PodUsage) -> LimitViolation | None:
+    """Return the first ephemeral storage limit that the Pod exceeds, or None."""
+    for volume in pod["spec"].get("volumes") or ():
+        limit = (volume.get("emptyDir") or {}).get("sizeLimit")
+        if limit and _is_disk_backed(volume) and usage.volumes.get(volume["name"], 0) > bytes_of(limit) > 0:
+            text = f'Usage of EmptyDir volume "{volume["name"]}" exceeds the limit "{limit}". '
+            return LimitViolation(EMPTY_DIR_LIMIT_SIGNAL, text)
+    limits = {container["name"]: _ephemeral_storage_limit(container) for container in pods.containers(pod)}
+    if limits and all(limits.values()):
+        total = sum(map(bytes_of, limits.values()))
+        if usage.disk_bytes > total:
+            text = f"Pod ephemeral local storage usage exceeds the total limit of containers {total}. "
+            return LimitViolation(POD_LIMIT_SIGNAL, text)
+    for item in usage.containers:
+        limit = limits.get(item.name)
+        if limit and item.rootfs_bytes + item.logs_bytes > bytes_of(limit):
+            text = f'Container {item.name} exceeded its local ephemeral storage limit "{limit}". '
+            return LimitViolation(CONTAINER_LIMIT_SIGNAL, text)
+    return None
+
+
+def _is_disk_backed(volume: dict) -> bool:
+    return (volume.get("emptyDir") or {}).get("medium") != "Memory"
+
+
+def _ephemeral_storage_limit(container: pods.ContainerDict) -> str:
+    return str(((container.get("resources") or {}).get("limits") or {}).get(EPHEMERAL_STORAGE) or "")
+
 
 MONITORING_INTERVAL_S = 10.0  # Kubernetes' housekeeping interval
 SANDBOX_GC_INTERVAL_S = 60.0
@@ -190,14 +241,14 @@ class EvictionManager:
         limited = {
             item.uid: item
             for item in self._workers()
-            if not item.is_terminating and local_storage.has_ephemeral_storage_limit(item.pod)
+            if not item.is_terminating and has_ephemeral_storage_limit(item.pod)
         }
         if not limited:
             return False
         acted = False
         for usage in (await self._sampler.with_disk()).pods:
             worker = limited.get(usage.uid)
-            broken = local_storage.find_exceeded_storage_limit(worker.pod, usage) if worker is not None else None
+            broken = find_exceeded_storage_limit(worker.pod, usage) if worker is not None else None
             if worker is not None and broken is not None and not worker.is_terminating:
                 worker.terminate(Termination(EVICTED, broken.message, HARD_EVICTION_GRACE_S))
                 self.evictions[broken.signal] += 1

@@ -3,21 +3,23 @@
 A kubelet process runs one node, or many with the simulated runtime.
 """
 
+import asyncio
 import functools
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kubus.actors.kubelet.devices.device_plugins import DevicePlugins
-from kubus.actors.kubelet.devices.dra_drivers import DraDrivers
 from kubus.actors.kubelet.devices.node_devices import NodeDevices
 from kubus.actors.kubelet.devices.plugin_devices import PluginDevices
-from kubus.actors.kubelet.devices.pod_claims import PodClaims
+from kubus.actors.kubelet.devices.pod_claims import DraDrivers, PodClaims
 from kubus.actors.kubelet.environment.files import NoopFileManager, PodFileManager
 from kubus.actors.kubelet.environment.name_servers import cluster_domain_of, name_servers
 from kubus.actors.kubelet.environment.objects import ObjectCache
 from kubus.actors.kubelet.environment.pod_files import PodFiles
 from kubus.actors.kubelet.environment.tokens import Tokens
 from kubus.actors.kubelet.eviction.eviction import EvictionManager
+from kubus.actors.kubelet.eviction.ranking import is_critical
 from kubus.actors.kubelet.images.images import Images
 from kubus.actors.kubelet.images.pull_records import PullRecords, VerificationPolicy
 from kubus.actors.kubelet.logs.rotation import run_rotation_loop
@@ -30,7 +32,6 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.node.registration import Registration, ignore_event
 from kubus.actors.kubelet.node.runtime_health import RuntimeHealth
 from kubus.actors.kubelet.node.shared import BY_NODE, SharedDependencies
-from kubus.actors.kubelet.node.shutdown import terminate_all_pods
 from kubus.actors.kubelet.plugins.plugin import CSI, DEVICE, DRA, PluginHandler
 from kubus.actors.kubelet.plugins.watcher import PluginWatcher
 from kubus.actors.kubelet.pods import pod as pods
@@ -44,27 +45,56 @@ from kubus.actors.kubelet.pods.kuberuntime.terminator import Terminator
 from kubus.actors.kubelet.pods.node_pods import NodePods
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencies
+from kubus.actors.kubelet.pods.pod_workers.pod_worker import PodWorker
 from kubus.actors.kubelet.probes.checks import check
 from kubus.actors.kubelet.probes.prober import Prober, ProberInterface
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
-from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
-from kubus.actors.kubelet.runtime.simulated.prober import SimulatedProber
+from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver, SimulatedProber
 from kubus.actors.kubelet.runtime.slots import MAX_SLOTS, StartSlots, max_concurrent_starts
 from kubus.actors.kubelet.stats.counters import NodeCounters
 from kubus.actors.kubelet.stats.metrics import NodeCollectors, NodeMetrics, ProbeMetrics
 from kubus.actors.kubelet.stats.sampler import KernelReader, Sampler, SimulatedReader, UsageReader
+from kubus.actors.kubelet.status.pod_status import Termination
 from kubus.actors.kubelet.status.writer import StatusWriter
 from kubus.actors.kubelet.volumes.claims import Claims
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeys, find_cluster_keys
 from kubus.actors.kubelet.volumes.csi.attachments import Attachments
 from kubus.actors.kubelet.volumes.csi.csi_node import CsiNode
-from kubus.actors.kubelet.volumes.csi.driver_inputs import DriverInputs
+from kubus.actors.kubelet.volumes.csi.csi_volumes import DriverInputs
 from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.actors.kubelet.volumes.volume_metrics import VolumeMetrics
 from kubus.api.client.events import EventRecorder
+from kubus.api.config import SHUTDOWN_SLACK_S, SYSTEM_CRITICAL, KubeletConfig, PriorityGrace
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, SIMULATED_STORE, STORE_LABEL
 from kubus.api.quantity import bytes_of, cpu_millis
 from kubus.runtime.workqueue import RetryLimiter
+
+MESSAGE = "Pod was terminated in response to imminent node shutdown."
+
+
+def shutdown_group(pod: pods.Pod, groups: Sequence[PriorityGrace]) -> PriorityGrace:
+    """Return the highest shutdown group whose priority the Pod reaches, or else the lowest group."""
+    priority = SYSTEM_CRITICAL if is_critical(pod) else int(pod["spec"].get("priority") or 0)
+    return next((group for group in reversed(groups) if priority >= group.priority), groups[0])
+
+
+async def terminate_all_pods(workers: Callable[[], Iterable[PodWorker]], config: KubeletConfig) -> None:
+    """Terminate all Pods within the configured shutdown grace periods."""
+    groups = config.shutdown_groups
+    for group in groups:
+        members = [item for item in workers() if shutdown_group(item.pod, groups) is group]
+        await _terminate_group(members, group.shutdown_grace_period_s)
+
+
+async def _terminate_group(workers: list[PodWorker], grace_s: float) -> None:
+    for worker in workers:
+        worker.terminate(Termination("Terminated", MESSAGE, grace_s, is_disruption=True))
+    try:
+        async with asyncio.timeout(grace_s + SHUTDOWN_SLACK_S):
+            await asyncio.gather(*(worker.wait_terminated() for worker in workers))
+    except TimeoutError:
+        return
+
 
 if TYPE_CHECKING:
     from kubus.actors.kubelet.devices.pod_resources import PodResources

@@ -17,8 +17,7 @@ from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, ContainerState, RuntimeDriver
 from kubus.actors.kubelet.runtime.simulated.rules import PREFIX
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
-from kubus.actors.kubelet.stats.machine import directory_bytes, node_usage
-from kubus.actors.kubelet.stats.network import read_interface_stats
+from kubus.actors.kubelet.stats.machine import directory_bytes, node_usage, read_interface_stats
 from kubus.actors.kubelet.stats.usage import (
     NS_PER_S,
     ClaimUsage,

@@ -105,11 +105,11 @@ def import_archive(archive: Path, data_dir: Path) -> None:
 
     ARCHIVE is an OCI or Docker image archive, such as the output of `docker save`. It may be compressed.
     """
-    from kubus.actors.kubelet.containerd.images import images
+    from kubus.actors.kubelet.containerd.images import image_commands
 
     try:
-        names = images.import_now(data_dir.absolute(), archive)
-    except images.ImagesError as error:
+        names = image_commands.import_now(data_dir.absolute(), archive)
+    except image_commands.ImagesError as error:
         fail(str(error))
     for name in names:
         click.echo(name)
@@ -119,11 +119,11 @@ def import_archive(archive: Path, data_dir: Path) -> None:
 @data_dir_option
 def list_images(data_dir: Path) -> None:
     """List the images of every node."""
-    from kubus.actors.kubelet.containerd.images import images
+    from kubus.actors.kubelet.containerd.images import image_commands
 
     try:
-        rows = images.list_now(data_dir.absolute())
-    except images.ImagesError as error:
+        rows = image_commands.list_now(data_dir.absolute())
+    except image_commands.ImagesError as error:
         fail(str(error))
     width = max((len(row.name) for row in rows), default=0)
     for row in rows:
@@ -139,11 +139,11 @@ def remove_images(names: tuple[str, ...], data_dir: Path, force: bool) -> None:
 
     All names of each image are removed. An image that a running or stopped container uses is removed only with --force.
     """
-    from kubus.actors.kubelet.containerd.images import images
+    from kubus.actors.kubelet.containerd.images import image_commands
 
     try:
-        rows = images.remove_now(data_dir.absolute(), names, force=force)
-    except images.ImagesError as error:
+        rows = image_commands.remove_now(data_dir.absolute(), names, force=force)
+    except image_commands.ImagesError as error:
         fail(str(error))
     for row in rows:
         click.echo(f"{row.node}  {row.name}")

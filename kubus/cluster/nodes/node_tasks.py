@@ -45,7 +45,7 @@ def _prepare_node(data_dir: Path, node: str) -> None:
 
 
 def _save_images(data_dir: Path, node: str) -> None:
-    from kubus.actors.kubelet.containerd.images.inheritance import export_unique_images
+    from kubus.actors.kubelet.containerd.images.image_sharing import export_unique_images
     from kubus.actors.kubelet.containerd.paths import containerd_paths
 
     asyncio.run(export_unique_images(containerd_paths(data_dir, node)))

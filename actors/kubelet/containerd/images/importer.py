@@ -8,13 +8,13 @@ import asyncio
 import contextlib
 import os
 import platform
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from pathlib import Path
 
 from kubus.actors.kubelet.containerd.config import PAUSE_IMAGE
-from kubus.actors.kubelet.containerd.images import applets, nslookup, wget
+from kubus.actors.kubelet.containerd.images import nslookup, wget
 from kubus.actors.kubelet.containerd.images.archive import (
     TOOLBOX_IMAGE,
     ArchiveError,
@@ -30,6 +30,19 @@ from kubus.actors.kubelet.containerd.machine import find_busybox
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
 from kubus.runtime.system import command
 from kubus.runtime.system.files import write_if_changed
+
+
+def with_applet_renamed(busybox: bytes, applets: Sequence[str], applet: bytes, other: bytes) -> bytes | None:
+    """Return the busybox binary with an applet renamed, or None if the name table is not as expected."""
+    at = applets.index(applet.decode()) if applet.decode() in applets else 0
+    if not 0 < at < len(applets) - 1:
+        return None
+    before, after = applets[at - 1].encode(), applets[at + 1].encode()
+    table = b"\0".join((before, applet, after)) + b"\0"
+    if busybox.count(table) != 1 or not before < other < after:
+        return None
+    return busybox.replace(table, b"\0".join((before, other, after)) + b"\0")
+
 
 NAMESPACE = "k8s.io"
 IMPORT_TIMEOUT_S = 300.0  # an archive of some GiB on a slow disk
@@ -75,7 +88,7 @@ def _toolbox(busybox: Path) -> ImageDescription:
     """Describe the toolbox image, with wrapper scripts for the busybox applets that lack expected features."""
     program, names, scripts = busybox.read_bytes(), applets_of(busybox), {}
     for applet in (nslookup, wget) if wget.lacks_timeout(busybox) else (nslookup,):
-        mended = applets.with_applet_renamed(program, names, applet.APPLET, applet.RENAMED)
+        mended = with_applet_renamed(program, names, applet.APPLET, applet.RENAMED)
         if mended is not None:
             program = mended
             scripts[f"bin/{applet.APPLET.decode()}"] = File(applet.SCRIPT)

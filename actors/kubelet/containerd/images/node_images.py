@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
 from kubus.actors.kubelet.containerd.config import PAUSE_IMAGE
-from kubus.actors.kubelet.containerd.images import importer, inheritance
+from kubus.actors.kubelet.containerd.images import image_sharing, importer
 from kubus.actors.kubelet.containerd.images.image_store import ImageStore
 from kubus.actors.kubelet.containerd.images.unsynced import UnsyncedImages
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
@@ -29,7 +29,7 @@ class NodeImages:
         async with self._importing:
             # The pause image comes last, so that a new node that is interrupted here starts over.
             if not self._is_foreign and not await present(PAUSE_IMAGE):
-                await inheritance.inherit(self._places, self._coming)
+                await image_sharing.inherit(self._places, self._coming)
             await importer.ensure(self._socket, self._places.images, present, self._coming)
 
     async def pull(self, reference: str, auth: ImageAuth | None) -> str:

@@ -11,6 +11,7 @@ dies, waiting raises RuntimeUnreachableError.
 
 import asyncio
 import contextlib
+import json
 import secrets
 import signal
 from collections.abc import Awaitable, Callable, Sequence
@@ -19,21 +20,71 @@ from typing import Any
 
 from google.protobuf.any_pb2 import Any as AnyMessage
 
+from kubus.actors.kubelet.containerd.cri import requests
+from kubus.actors.kubelet.containerd.cri.errors import exec_timed_out
 from kubus.actors.kubelet.containerd.proto import containers_pb2, tasks_pb2
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.containerd.streaming.attach import Attachment
 from kubus.actors.kubelet.containerd.streaming.fifo import Fifos
-from kubus.actors.kubelet.containerd.streaming.spec import PROCESS_TYPE, network_namespace, process_spec
 from kubus.actors.kubelet.messages import UNHEARD_BYTES
-from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, RuntimeRejectedError
+from kubus.actors.kubelet.runtime.runtime import (
+    ContainerRuntimeError,
+    ExecResult,
+    ExecTimeoutError,
+    RuntimeRejectedError,
+)
 from kubus.actors.kubelet.streaming.process import OutputChunk, Process, Stdio
 from kubus.runtime.background import spawn
+
+UNBOUNDED_S = 4 * 3600.0  # used if there is no timeout; the upstream idle timeout for streams
+SLACK_S = 10.0  # added to the command's timeout, which containerd enforces
+
+Call = Callable[[str, Any, float | None], Awaitable[Any]]
+
+
+async def exec_sync(call: Call, container_id: str, command: Sequence[str], timeout_s: float) -> ExecResult:
+    limit = requests.whole_seconds(timeout_s)
+    request = cri.ExecSyncRequest(container_id=container_id, cmd=list(command), timeout=limit)
+    try:
+        reply = await call("ExecSync", request, limit + SLACK_S if limit else UNBOUNDED_S)
+    except ContainerRuntimeError as fault:
+        if limit and exec_timed_out(str(fault)):
+            raise ExecTimeoutError(f"command {list(command)!r} did not finish in {limit} s") from fault
+        raise
+    return ExecResult(exit_code=reply.exit_code, stdout=reply.stdout, stderr=reply.stderr)
+
+
+PROCESS_TYPE = "types.containerd.io/opencontainers/runtime-spec/1/Process"
+TERM = "TERM=xterm"
+
+
+def process_spec(container_spec: bytes, command: Sequence[str], tty: bool) -> bytes:
+    """Return the process spec as JSON. Raises ValueError if the container's spec is invalid."""
+    try:
+        process: dict[str, Any] = dict(json.loads(container_spec)["process"])
+    except (KeyError, TypeError) as error:
+        raise ValueError("the container's specification has no process") from error
+    process["args"] = list(command)
+    process["terminal"] = tty
+    process.pop("consoleSize", None)
+    if tty:
+        process["env"] = [item for item in process.get("env") or () if not item.startswith("TERM=")] + [TERM]
+    return json.dumps(process).encode()
+
+
+def network_namespace(sandbox_info: str) -> str:
+    """Return a sandbox's network namespace path from its verbose CRI status, or an empty string for host networking."""
+    info = json.loads(sandbox_info)
+    linux = (info.get("runtimeSpec") or {}).get("linux") or {}
+    for namespace in linux.get("namespaces") or ():
+        if namespace.get("type") == "network":
+            return namespace.get("path") or f"/proc/{info['pid']}/ns/net"
+    return ""
+
 
 CALL_S = 10.0  # for calls that containerd or a shim answers immediately
 START_S = 60.0  # runc joins the container's namespaces; 0.05 s on a healthy machine
 KILL_S = 15.0  # from SIGKILL until the process exits and the shim releases its stdio
-
-Call = Callable[[str, Any, float | None], Awaitable[Any]]
 
 
 class ContainerdStreams:

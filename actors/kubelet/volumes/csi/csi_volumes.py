@@ -9,37 +9,113 @@ remains until a retry succeeds.
 """
 
 import asyncio
+import base64
+import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from kubus.actors.kubelet.environment.tokens import Tokens
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.plugins.proto import csi_pb2 as csi
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.volumes import mounting, ownership
-from kubus.actors.kubelet.volumes.csi import csi_volume, expansion, records, requests
+from kubus.actors.kubelet.volumes.csi import csi_volume, records, requests
 from kubus.actors.kubelet.volumes.csi.attachments import Attachments, NotAttachedError
-from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume, InvalidVolumeError
-from kubus.actors.kubelet.volumes.csi.driver_inputs import DriverInputs
+from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume, InvalidVolumeError, Secret
 from kubus.actors.kubelet.volumes.csi.drivers import CsiDrivers, Driver
 from kubus.actors.kubelet.volumes.csi.records import Record
 from kubus.actors.kubelet.volumes.csi.requests import Capability
 from kubus.actors.kubelet.volumes.volumes import VolumeError
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.quantity import bytes_of
+from kubus.api.quantity import bytes_of, parse_quantity
 from kubus.bus import BusError
 from kubus.runtime.clock import Clock
 from kubus.runtime.failpoint import passing
 from kubus.runtime.offload import in_thread
 from kubus.runtime.workqueue import RetryLimiter
 
+CSI_DRIVERS = "csidrivers.storage.k8s.io"
+TOKENS = "csi.storage.k8s.io/serviceAccount.tokens"
+
+Object = dict[str, Any]
+
+
+class DriverInputs:
+    def __init__(self, api: ApiClient, tokens: Tokens):
+        self._api, self._tokens = api, tokens
+
+    async def csi_driver(self, name: str) -> Object | None:
+        """Return a driver's CSIDriver object, or None if it has none. Raises `ApiError` or `BusError`."""
+        try:
+            return await self._api.get(CSI_DRIVERS, name)
+        except ApiError as error:
+            if error.reason != "NotFound":
+                raise
+            return None
+
+    async def secrets(self, what: str, secret: Secret | None) -> dict[str, str]:
+        """Read a Secret. `what` is the referencing field. Raises `InvalidVolumeError` or `BusError`."""
+        if secret is None:
+            return {}
+        namespace, name = secret
+        try:
+            found = await self._api.get("secrets", name, namespace)
+        except ApiError as error:
+            raise InvalidVolumeError(f"fetching {what} {namespace}/{name} failed: {error}") from error
+        try:
+            return {key: base64.b64decode(value).decode() for key, value in (found.get("data") or {}).items()}
+        except UnicodeDecodeError as error:
+            raise InvalidVolumeError(
+                f"{what} {namespace}/{name} contains binary data, but CSI secrets must be UTF-8"
+            ) from error
+
+    async def tokens(self, pod: pods.Pod, csi_driver: Object | None) -> dict[str, str]:
+        """Return the service account tokens for the driver's tokenRequests. Raises `ApiError` or `BusError`."""
+        sources = (csi_driver or {"spec": {}})["spec"].get("tokenRequests") or ()
+        if not sources:
+            return {}
+        await self._tokens.acquire(pod, sources)
+        found = {source.get("audience") or "": self._tokens.status(pod, source) for source in sources}
+        return {TOKENS: json.dumps(found)}
+
+
+RESIZE_PENDING_CONDITION = "FileSystemResizePending"
+RESIZE_CONDITIONS = frozenset(
+    {RESIZE_PENDING_CONDITION, "Resizing", "ControllerResizeError", "NodeResizeError"}
+)  # PVC conditions
+
+
+def is_resize_pending(claim: Object | None) -> bool:
+    status = (claim or {}).get("status") or {}
+    return any(
+        item["type"] == RESIZE_PENDING_CONDITION and item["status"] == "True" for item in status.get("conditions") or ()
+    )
+
+
+def pending_resize_capacity(claim: Object, volume: Object) -> str:
+    """Return the PersistentVolume's capacity if it exceeds the PVC's, or else an empty string."""
+    size = volume["spec"]["capacity"]["storage"]
+    had = ((claim.get("status") or {}).get("capacity") or {}).get("storage") or "0"
+    return str(size) if parse_quantity(had) < parse_quantity(size) else ""
+
+
+def expansion_done_patch(claim: Object, size: str) -> Object:
+    """Return the PVC status patch that marks the expansion as complete."""
+    kept = [item for item in claim["status"].get("conditions") or () if item["type"] not in RESIZE_CONDITIONS]
+    status = {
+        "capacity": {"storage": size},
+        "conditions": kept or None,
+        "allocatedResourceStatuses": {"storage": None},
+    }
+    return {"metadata": {"uid": claim["metadata"]["uid"]}, "status": status}
+
+
 RETRY_S = (0.5, 122.0)  # initial and maximum retry delay, as in Kubernetes
 REPUBLISH_S = 60.0  # the interval for drivers that set requiresRepublish
 NEVER = float("inf")
-
-Object = dict[str, Any]
 
 
 @dataclass(slots=True)
@@ -145,7 +221,7 @@ class CsiVolumes:
         """Expand a resized volume's file system and update the PVC's status. Raises `VolumeError` on failure."""
         try:
             found = await self._api.get("persistentvolumes", volume.name)
-            size = expansion.pending_resize_capacity(claim, found)
+            size = pending_resize_capacity(claim, found)
             if size:
                 driver = self.drivers.find(volume.driver)
                 secrets = await self._inputs.secrets("NodeExpandSecretRef", volume.expand_secret)
@@ -154,7 +230,7 @@ class CsiVolumes:
                 paths = (driver.path(staged.path) if staged is not None else "", path)
                 use = requests.capability(volume, driver.capabilities, None)
                 await driver.call("NodeExpandVolume", requests.expand(volume, use, paths, bytes_of(size), secrets))
-            patch = expansion.expansion_done_patch(claim, found["spec"]["capacity"]["storage"])
+            patch = expansion_done_patch(claim, found["spec"]["capacity"]["storage"])
             namespace, name = claim["metadata"]["namespace"], claim["metadata"]["name"]
             await self._api.patch("persistentvolumeclaims", name, patch, namespace, subresource="status")
         except (PluginCallError, InvalidVolumeError, ApiError, BusError) as error:

@@ -24,11 +24,11 @@ from kubus.actors.kubelet.containerd.cri.errors import (
 from kubus.actors.kubelet.containerd.images.archive import File, ImageDescription, build
 from kubus.actors.kubelet.containerd.images.unsynced import Note
 from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT
-from kubus.actors.kubelet.containerd.network import cni_records
+from kubus.actors.kubelet.containerd.network import network_repair
 from kubus.actors.kubelet.containerd.oci import pause_profile
 from kubus.actors.kubelet.containerd.oci.handlers import NAMES
 from kubus.actors.kubelet.containerd.paths import containerd_paths, shim_socket
-from kubus.actors.kubelet.containerd.recovery.orphaned_shims import SHIM, TASKS
+from kubus.actors.kubelet.containerd.recovery.crash_cleanup import SHIM, TASKS
 from kubus.actors.kubelet.runtime.runtime import (
     ContainerSecurity,
     ContainerState,
@@ -330,7 +330,7 @@ def test_corrupt_cni_cache_file_does_not_block_sandbox_removal(node, torn):
     async def scenario():
         async with node.driver() as driver:
             sandbox_id = await driver.run_sandbox(sandbox(node, "torn"))
-            (record,) = cni_records.CNI_RESULT_CACHE_DIR.glob(f"*-{sandbox_id}-eth0")
+            (record,) = network_repair.CNI_RESULT_CACHE_DIR.glob(f"*-{sandbox_id}-eth0")
             record.write_text(torn)
             await driver.stop_sandbox(sandbox_id)
             assert not record.exists()

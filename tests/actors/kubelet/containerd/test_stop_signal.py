@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubus.actors.kubelet.containerd.oci.stop_signal import signal_number
+from kubus.actors.kubelet.containerd.driver import signal_number
 
 
 @pytest.mark.parametrize(

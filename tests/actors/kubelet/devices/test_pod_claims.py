@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.devices.dra_drivers import DRA_SERVICE_VERSION
-from kubus.actors.kubelet.devices.pod_claims import DevicePreparationError
+from kubus.actors.kubelet.devices.pod_claims import DRA_SERVICE_VERSION, DevicePreparationError
 from kubus.actors.kubelet.plugins.plugin import DRA, Plugin, PluginCallError, PluginRejectedError
 from kubus.actors.kubelet.plugins.proto import dra_pb2
 from tests.actors.kubelet.devices.claim_node import NAME, Node, Object, claim

@@ -8,14 +8,18 @@ from typing import Any
 import pytest
 import structlog
 
-from kubus.actors.kubelet.eviction.eviction import CLEANUP_TIMEOUT_S, EvictionManager
+from kubus.actors.kubelet.eviction.eviction import (
+    CLEANUP_TIMEOUT_S,
+    EvictionManager,
+    find_exceeded_storage_limit,
+    has_ephemeral_storage_limit,
+)
 from kubus.actors.kubelet.eviction.garbage_collection import (
     ImageGCThresholds,
     bytes_to_free,
     dead_sandboxes,
     is_removable,
 )
-from kubus.actors.kubelet.eviction.local_storage import find_exceeded_storage_limit, has_ephemeral_storage_limit
 from kubus.actors.kubelet.eviction.ranking import eviction_message, rank_for_eviction
 from kubus.actors.kubelet.eviction.thresholds import (
     MEMORY,

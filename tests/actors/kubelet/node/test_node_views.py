@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubus.actors.kubelet.node.node_views import go_duration, kubelet_configuration
+from kubus.actors.kubelet.node.debug_endpoints import go_duration, kubelet_configuration
 from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig, PriorityGrace
 
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from kubus.actors.kubelet.plugins.plugin import CSI, Plugin
-from kubus.actors.kubelet.plugins.registrations import DeregisterAction, PluginRegistrationTracker, RegisterAction
+from kubus.actors.kubelet.plugins.watcher import DeregisterAction, PluginRegistrationTracker, RegisterAction
 
 A, B = Path("/r/a-reg.sock"), Path("/r/b-reg.sock")
 DISK = Plugin(CSI, "disk.example.com", Path("/p/csi.sock"))

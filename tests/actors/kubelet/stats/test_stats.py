@@ -9,8 +9,7 @@ import pytest
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.actors.kubelet.stats.exposition import cadvisor_metrics, resource_metrics
 from kubus.actors.kubelet.stats.handlers import node_stat
-from kubus.actors.kubelet.stats.machine import directory_bytes, node_usage
-from kubus.actors.kubelet.stats.network import parse_net_dev, read_interface_stats
+from kubus.actors.kubelet.stats.machine import directory_bytes, node_usage, parse_net_dev, read_interface_stats
 from kubus.actors.kubelet.stats.summary import summary
 from kubus.actors.kubelet.stats.usage import (
     ContainerUsage,

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from kubus.actors.kubelet.containerd.streaming.spec import network_namespace, process_spec
+from kubus.actors.kubelet.containerd.streaming.streaming import network_namespace, process_spec
 
 CONTAINER = {
     "process": {

@@ -5,20 +5,20 @@ import asyncio
 import pytest
 
 from kubus.actors.kubelet.messages import BAD_REQUEST, RemoveVolumeRequest
-from kubus.actors.kubelet.volumes import removal
+from kubus.actors.kubelet.volumes import store_requests
 from kubus.bus import RemoteError
 
 
 @pytest.fixture
 def volumes(tmp_path, monkeypatch):
-    monkeypatch.setattr(removal, "REMOVABLE_VOLUME_ROOT", tmp_path / "tmp")
+    monkeypatch.setattr(store_requests, "REMOVABLE_VOLUME_ROOT", tmp_path / "tmp")
     for folder in ("data/volumes/pvc-1/mysql", "data/pki", "tmp/scratch/a"):
         (tmp_path / folder).mkdir(parents=True)
     return tmp_path / "data/volumes"
 
 
 def remove(volumes, path):
-    asyncio.run(removal.HostPathRemovalHandler(volumes).remove(RemoveVolumeRequest(str(path)), None))
+    asyncio.run(store_requests.HostPathRemovalHandler(volumes).remove(RemoveVolumeRequest(str(path)), None))
 
 
 def test_volume_is_removed_with_its_contents(volumes, tmp_path):

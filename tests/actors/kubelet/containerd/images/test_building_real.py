@@ -12,7 +12,7 @@ import psutil
 import pytest
 
 from kubus.actors.kubelet.containerd.images.archive import File, ImageDescription, build
-from kubus.actors.kubelet.containerd.images.images import ImagesError
+from kubus.actors.kubelet.containerd.images.image_commands import ImagesError
 from kubus.actors.kubelet.containerd.images.stale_builds import PREFIX
 from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT
 from kubus.actors.kubelet.containerd.paths import containerd_paths

@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.images import (
+from kubus.actors.kubelet.containerd.images.image_commands import (
     ImageRow,
     ImagesError,
     build_archives,

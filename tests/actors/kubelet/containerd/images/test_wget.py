@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images import applets, wget
+from kubus.actors.kubelet.containerd.images import importer, wget
 from kubus.actors.kubelet.containerd.images.archive import applets_of
 from kubus.actors.kubelet.containerd.machine import find_busybox
 
@@ -18,11 +18,11 @@ from kubus.actors.kubelet.containerd.machine import find_busybox
 def test_applet_rename_changes_only_the_name_table():
     program = b"wget\0 usage: wget\0...\0wc\0wget\0which\0..."
     names = wget.APPLET, wget.RENAMED
-    mended = applets.with_applet_renamed(program, ["wc", "wget", "which"], *names)
+    mended = importer.with_applet_renamed(program, ["wc", "wget", "which"], *names)
     assert mended == b"wget\0 usage: wget\0...\0wc\0wgeT\0which\0..."
-    assert applets.with_applet_renamed(program, ["watch", "wget", "which"], *names) is None
-    assert applets.with_applet_renamed(program * 2, ["wc", "wget", "which"], *names) is None
-    assert applets.with_applet_renamed(program, ["wc", "which"], *names) is None
+    assert importer.with_applet_renamed(program, ["watch", "wget", "which"], *names) is None
+    assert importer.with_applet_renamed(program * 2, ["wc", "wget", "which"], *names) is None
+    assert importer.with_applet_renamed(program, ["wc", "which"], *names) is None
 
 
 SLOWLY = b"abcdef"
@@ -60,7 +60,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     busybox = find_busybox()
     if busybox is None:
         pytest.skip("there is no static busybox")
-    mended = applets.with_applet_renamed(busybox.read_bytes(), applets_of(busybox), wget.APPLET, wget.RENAMED)
+    mended = importer.with_applet_renamed(busybox.read_bytes(), applets_of(busybox), wget.APPLET, wget.RENAMED)
     assert mended is not None
     folder = tmp_path_factory.mktemp("bin")
     for name, content in (

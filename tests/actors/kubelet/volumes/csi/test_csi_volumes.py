@@ -17,8 +17,7 @@ from kubus.actors.kubelet.plugins.plugin import CSI, Plugin, PluginCallError
 from kubus.actors.kubelet.volumes.csi.attachments import Attachments
 from kubus.actors.kubelet.volumes.csi.csi_node import CSI_NODES, CsiNode
 from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume, from_inline_volume
-from kubus.actors.kubelet.volumes.csi.csi_volumes import CsiVolumes
-from kubus.actors.kubelet.volumes.csi.driver_inputs import CSI_DRIVERS, DriverInputs
+from kubus.actors.kubelet.volumes.csi.csi_volumes import CSI_DRIVERS, CsiVolumes, DriverInputs
 from kubus.actors.kubelet.volumes.csi.drivers import CsiDrivers
 from kubus.actors.kubelet.volumes.volumes import VolumeError
 from kubus.api.objects.attachments import ATTACHMENTS, attachment_name

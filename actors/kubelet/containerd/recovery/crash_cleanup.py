@@ -16,7 +16,7 @@ import shutil
 import signal
 import socket
 import struct
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from pathlib import Path
 from typing import Any
 
@@ -25,15 +25,38 @@ import psutil
 from kubus.actors.kubelet.containerd.oci import handlers
 from kubus.actors.kubelet.containerd.paths import SHIM, ContainerdPaths, shim_socket
 from kubus.actors.kubelet.containerd.proto import containers_pb2
+from kubus.actors.kubelet.containerd.proto import leases_pb2 as leases
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
 from kubus.runtime.system import command
+
+LEASE_DELETION_TIMEOUT_S = 60.0  # the last deletion waits for garbage collection
+
+Call = Callable[[str, Any, float | None], Awaitable[Any]]
+
+
+async def delete_stale_leases(call: Call, socket: Path) -> list[str]:
+    """Delete the leases of previous containerd processes and return their IDs. Raises ContainerRuntimeError."""
+    try:
+        begun_ns = socket.stat().st_mtime_ns
+    except FileNotFoundError as error:
+        raise RuntimeUnreachableError(f"containerd does not listen at {socket}") from error
+    found = await call("List", leases.ListRequest(), LEASE_DELETION_TIMEOUT_S)
+    left = stale_lease_ids(found.leases, begun_ns)
+    for identity in left:
+        with contextlib.suppress(NotInRuntimeError):  # it has expired
+            await call("Delete", leases.DeleteRequest(id=identity, sync=identity == left[-1]), LEASE_DELETION_TIMEOUT_S)
+    return left
+
+
+def stale_lease_ids(found: Iterable[Any], begun_ns: int) -> list[str]:
+    """Return the IDs of the leases that were created before `begun_ns`."""
+    return [item.id for item in found if item.created_at.ToNanoseconds() < begun_ns]
+
 
 TASKS = "io.containerd.runtime.v2.task/k8s.io"  # relative to containerd's state and root directories
 RUNTIME_LIMIT_S = 10.0  # for the OCI runtime's `delete --force`
 READ_S = 10.0
 SOCKET = "unix://"
-
-Call = Callable[[str, Any, float | None], Awaitable[Any]]
 
 
 class OrphanedShims:

@@ -13,7 +13,7 @@ from typing import Any
 
 from kubus.actors.kubelet.containerd.config import PAUSE_IMAGE
 from kubus.actors.kubelet.containerd.cri import replies
-from kubus.actors.kubelet.containerd.images import importer, inheritance
+from kubus.actors.kubelet.containerd.images import image_sharing, importer
 from kubus.actors.kubelet.containerd.images.archive import ArchiveError
 from kubus.actors.kubelet.containerd.images.image_store import ImageStore
 from kubus.actors.kubelet.containerd.images.stale_builds import scratch_directory
@@ -61,7 +61,7 @@ async def import_archive(data_dir: Path, archive: Path, sockets: Sequence[Path] 
         raise ImagesError(f"{archive} is not a file")
     names: list[str] = []
     begun_ns = time.time_ns() - FILE_TIME_LAG_NS
-    async with inheritance.exclusive(data_dir):
+    async with image_sharing.exclusive(data_dir):
         nodes = [] if sockets else nodes_of(data_dir)
         for socket in sockets or [places.socket for places in nodes]:
             try:
