@@ -37,7 +37,7 @@ async def query_upstream(
                 reply = await _query_over_udp(server, request, question)
             return await _query_over_tcp(server, request, question) if reply.flags & wire.TRUNCATED else reply
     except TimeoutError as error:
-        raise NoReplyError(f"{server} does not answer") from error
+        raise NoReplyError(f"upstream DNS server {server} did not respond") from error
     except (OSError, EOFError, MalformedReplyError) as error:
         raise NoReplyError(f"{server}: {error}") from error
 

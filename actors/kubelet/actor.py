@@ -1,12 +1,12 @@
 """The kubelet actor, which runs the Pods bound to its node and reports Pod and Node status.
 
-Does:      runs one worker per Pod, which reconciles the Pod's containers with its spec and reports its status.
-Sends:     API requests (pods/status, nodes/status, Leases, Events, tokens, deletion of terminated Pods) and
-           container runtime calls.
-Receives:  watch events for its Pods, its Node, Services, and the ConfigMaps and Secrets that its Pods reference;
-           container runtime events; `kubelet.logs` and `kubelet.exec`.
-Crashes:   safely at any point. Containers keep running, and the restarted kubelet recovers its state from the
-           runtime and the disk. During an API server outage, containers keep running and status updates are retried.
+One worker per Pod reconciles the Pod's containers with its spec. The actor watches its Pods, its Node, Services, the
+ConfigMaps and Secrets that its Pods reference, and container runtime events. It writes Pod and Node status, Leases and
+Events, requests tokens, and deletes terminated Pods. It also serves the bus requests in `messages`, such as
+`kubelet.logs` and `kubelet.exec`.
+
+The kubelet can safely crash at any point. Containers keep running, and the restarted kubelet recovers its state from
+the runtime and the disk. During an API server outage, containers keep running and status updates are retried.
 """
 
 import asyncio

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import psutil
 
-from kubus.actors.kubelet.containerd.paths import SHIM, containerd_paths
+from kubus.actors.kubelet.containerd.paths import SHIM_PROGRAM, containerd_paths
 from kubus.actors.state.messages import DiskFullRequest
 from kubus.bus import BusError
 from kubus.bus.address import node_of, role_of
@@ -169,7 +169,7 @@ def end_pods(data_dir: Path, node: str) -> int:
     count = 0
     for found in psutil.process_iter(["cmdline"]):
         program, *words = found.info["cmdline"] or [""]
-        if os.path.basename(program) != SHIM or address not in words:
+        if os.path.basename(program) != SHIM_PROGRAM or address not in words:
             continue
         with contextlib.suppress(psutil.NoSuchProcess):
             for each in [found, *found.children(recursive=True)]:

@@ -236,9 +236,9 @@ def _create_node_networks(config: ClusterConfig, data_dir: Path, nodes: Collecti
 
 
 def _check_external_containerd(socket: str) -> None:
-    from kubus.actors.kubelet.containerd.child import check_existing
+    from kubus.actors.kubelet.containerd.child import check_external_containerd
 
-    check_existing(Path(socket))
+    check_external_containerd(Path(socket))
 
 
 def _containerd_child(config: ClusterConfig, data_dir: Path, run_dir: Path, node: str) -> dict[str, Any]:

@@ -3,7 +3,7 @@
 import re
 from dataclasses import dataclass
 
-from kubus.actors.kubelet.containerd.images.tar_reader import MAX_ID
+from kubus.actors.kubelet.containerd.images.tar_reader import MAX_UID_OR_GID
 from kubus.images.faults import BuildError
 from kubus.images.files import Files
 
@@ -66,4 +66,4 @@ def _records(database: str, files: Files) -> list[list[str]]:
 
 
 def _is_id(text: str) -> bool:
-    return NUMBER.fullmatch(text) is not None and int(text) <= MAX_ID
+    return NUMBER.fullmatch(text) is not None and int(text) <= MAX_UID_OR_GID

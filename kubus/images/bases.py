@@ -10,7 +10,7 @@ from pathlib import Path
 
 from kubus.actors.kubelet.containerd.images import importer
 from kubus.actors.kubelet.containerd.images.archive import TOOLBOX_IMAGE
-from kubus.actors.kubelet.containerd.images.image_commands import called, nodes_of
+from kubus.actors.kubelet.containerd.images.image_commands import connect_to_containerd, find_containerd_nodes
 from kubus.actors.kubelet.containerd.images.image_store import ImageStore
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.images.image_names import full_name_of
@@ -25,11 +25,11 @@ DOCKER_CONFIG = "DOCKER_CONFIG"  # environment variable for Docker's config dire
 
 async def archive_of(reference: str, data_dir: Path, place: Path, say: Callable[[bytes], None]) -> Path:
     """Export an image into the directory `place` and return the archive's path. Raises BuildError or ImagesError."""
-    if full_name_of(reference) == TOOLBOX_IMAGE and (toolbox := importer.build_toolbox(place)):
+    if full_name_of(reference) == TOOLBOX_IMAGE and (toolbox := importer.build_toolbox_archive(place)):
         return toolbox
-    nodes = nodes_of(data_dir)
+    nodes = find_containerd_nodes(data_dir)
     for node in nodes:
-        async with called(node) as call:
+        async with connect_to_containerd(node) as call:
             image = await ImageStore(call).status(reference)
         if image is not None:
             return await _export(image, node, place)
@@ -38,7 +38,7 @@ async def archive_of(reference: str, data_dir: Path, place: Path, say: Callable[
 
 
 async def _pull(reference: str, node: ContainerdPaths) -> Image:
-    async with called(node) as call:
+    async with connect_to_containerd(node) as call:
         store = ImageStore(call)
         auths: list[ImageAuth | None] = [*credentials(reference), None]
         for auth in auths:

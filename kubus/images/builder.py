@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 from e2b_dockerfile_utils import DockerfileInstruction
 
-from kubus.actors.kubelet.containerd.images.tar_reader import path_of
+from kubus.actors.kubelet.containerd.images.tar_reader import normalize_member_path
 from kubus.actors.kubelet.images.image_names import is_reference
 from kubus.images import image as images
 from kubus.images.cache import Cache, key_of
@@ -164,11 +164,11 @@ class _StageServices:
         origin = self.origin(mount.says["from"]) if mount.says.get("from") else builder.context
         source = mount.says.get("source") or "/"
         matches = origin.find(source)
-        if [name for name, _ in matches] not in ([path_of(source)], ["."]):
+        if [name for name, _ in matches] not in ([normalize_member_path(source)], ["."]):
             raise BuildError(f'--mount: the source "{source}" was not found; wildcards are not supported')
         copying = Copying(image.files, builder.context, builder.place, builder.plan.mtime, builder.warn)
         copying.do(Copy([source], f"/{BOUND}", into=False, origin=origin))
-        if path_of(source):  # unlike COPY, a mount shows the source directory's own mode and owner
+        if normalize_member_path(source):  # unlike COPY, a mount shows the source directory's own mode and owner
             image.files.add(BOUND, origin.entry(matches[0][1]))
         settle(image, builder.place)
         return replace(mount, content=image.layers[0])

@@ -5,7 +5,7 @@ import shutil
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.images.image_commands import ImagesError, import_archive
+from kubus.actors.kubelet.containerd.images.image_commands import ImageCommandError, import_archive
 from kubus.actors.kubelet.containerd.images.stale_builds import scratch_directory
 from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES
 from kubus.actors.kubelet.containerd.paths import containerd_paths
@@ -96,7 +96,7 @@ def build_image(
                 with archive.open("rb") as source, output_file(output, is_saved_image, OUTPUT_MODE) as file:
                     shutil.copyfileobj(source, file, CHUNK_BYTES)
     except (BuildError, ContainerRuntimeError) as error:
-        raise ImagesError(str(error)) from error
+        raise ImageCommandError(str(error)) from error
     except OSError as error:
-        raise ImagesError(f"the image was not written: {error}") from error
+        raise ImageCommandError(f"the image was not written: {error}") from error
     return digest

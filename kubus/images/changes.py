@@ -5,7 +5,7 @@ import tarfile
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.images.tar_reader import path_of
+from kubus.actors.kubelet.containerd.images.tar_reader import normalize_member_path
 from kubus.images.files import Files
 from kubus.images.saving import copy_member, tar
 
@@ -32,7 +32,7 @@ def _without_mount_points(members: list[tarfile.TarInfo], made: Collection[str])
     """Drop the empty mount points from `members`, which must list each directory before its contents."""
     found, needed = list[tarfile.TarInfo](), set[str]()
     for member in reversed(members):
-        path = path_of(member.name)
+        path = normalize_member_path(member.name)
         if path in made and path not in needed and not member.size and (member.isreg() or member.isdir()):
             continue
         needed.add(posixpath.dirname(path))

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from e2b_dockerfile_utils import PatternMatcher
 
-from kubus.actors.kubelet.containerd.images.tar_reader import path_of
+from kubus.actors.kubelet.containerd.images.tar_reader import normalize_member_path
 from kubus.images.faults import BuildError
 from kubus.images.files import MAX_DEPTH, Entry
 from kubus.images.layers import ATTRIBUTE
@@ -42,7 +42,7 @@ class Context:
 
         Wildcards may match nothing. Raises BuildError.
         """
-        wanted = path_of(source) or "."
+        wanted = normalize_member_path(source) or "."
         if has_wildcards(wanted):
             return [
                 (path, self._follow_unless_excluded(path))

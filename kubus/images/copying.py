@@ -14,7 +14,7 @@ from pathlib import Path
 
 from e2b_dockerfile_utils import PatternMatcher
 
-from kubus.actors.kubelet.containerd.images.tar_reader import TarReader, is_archive, path_of
+from kubus.actors.kubelet.containerd.images.tar_reader import TarReader, is_archive, normalize_member_path
 from kubus.images.context import Context
 from kubus.images.faults import BuildError
 from kubus.images.files import KINDS, Entry, Files, entry_of
@@ -138,10 +138,10 @@ class Copying:
         self._create_directories(copy, copy.place)
         entries: dict[str, Entry] = {}
         for member in archive:
-            name = path_of(member.name)
+            name = normalize_member_path(member.name)
             if not member.islnk():
                 entry = entry_of(member, extract(archive, member, self._scratch) if member.isreg() else None)
-            elif (entry := entries.get(path_of(member.linkname), Entry())).is_directory:
+            elif (entry := entries.get(normalize_member_path(member.linkname), Entry())).is_directory:
                 raise BuildError(f"{archive.label}: the target of the hard link {member.name} is not an earlier file")
             if entry.kind not in KINDS:
                 raise BuildError(f"{archive.label}: {member.name} has the unsupported type {member.type!r}")

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES, TarReader, path_of
+from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES, TarReader, normalize_member_path
 from kubus.images.faults import BuildError
 from kubus.images.layers import Layer, Stored, attributes_of
 
@@ -67,14 +67,14 @@ class Files:
         with layer.listed() as reader:
             members = [(member, _content(reader, member, Stored(layer, index))) for index, member in enumerate(reader)]
         for member, _ in members:
-            directory, _, name = path_of(member.name).rpartition("/")
+            directory, _, name = normalize_member_path(member.name).rpartition("/")
             if name.startswith(WHITEOUT) and (parent := self._at(directory.split("/"))) is not None:
                 if name == OPAQUE:
                     parent.children.clear()
                 else:
                     parent.children.pop(name.removeprefix(WHITEOUT), None)
         for member, content in members:
-            directory, _, name = path_of(member.name).rpartition("/")
+            directory, _, name = normalize_member_path(member.name).rpartition("/")
             is_whiteout = name.startswith(WHITEOUT)
             names = _checked(f"{self.resolve(directory)}/{'' if is_whiteout else name}")
             if is_whiteout or not name:
@@ -184,7 +184,7 @@ class Files:
         return node
 
     def _link_target(self, member: tarfile.TarInfo) -> Entry:
-        directory, _, name = path_of(member.linkname).rpartition("/")
+        directory, _, name = normalize_member_path(member.linkname).rpartition("/")
         node = self._at([*self.resolve(directory).split("/"), name])
         if node is None or node.entry.is_directory:
             raise BuildError(f"the target of the hard link {member.name} in a layer is not an earlier file")
@@ -239,7 +239,7 @@ def _in_layer(path: str, node: Node) -> Iterator[tuple[str, Node]]:
 def _content(reader: TarReader, member: tarfile.TarInfo, stored: Stored) -> bytes | Stored | None:
     if not member.isreg():
         return None
-    is_kept = member.size <= CHUNK_BYTES and path_of(member.name) in ACCOUNT_FILES
+    is_kept = member.size <= CHUNK_BYTES and normalize_member_path(member.name) in ACCOUNT_FILES
     return b"".join(reader.chunks(member)) if is_kept else stored
 
 

@@ -12,13 +12,13 @@ from typing import IO, Any
 
 import msgspec
 
-from kubus.actors.kubelet.containerd.images.archive import EPOCH, LAYER, Blob, go_architecture
+from kubus.actors.kubelet.containerd.images.archive import FIXED_TIMESTAMP, LAYER_MEDIA_TYPE, Blob, go_architecture
 from kubus.actors.kubelet.containerd.images.tar_reader import compression_of
 from kubus.images.faults import BuildError
 from kubus.images.files import Files
 from kubus.images.layers import Layer
 
-MEDIA_TYPES = {"": LAYER, "gzip": f"{LAYER}+gzip", "zstd": f"{LAYER}+zstd"}
+MEDIA_TYPES = {"": LAYER_MEDIA_TYPE, "gzip": f"{LAYER_MEDIA_TYPE}+gzip", "zstd": f"{LAYER_MEDIA_TYPE}+zstd"}
 BUILDER = "kubus image build"
 
 
@@ -62,7 +62,10 @@ class Image:
     def add(self, layer: Layer, made_by: str = BUILDER) -> None:
         """Append a layer and its history entry. The caller is responsible for updating `files`."""
         self.layers.append(layer)
-        self.config["history"] = [*(self.config.get("history") or ()), {"created": EPOCH, "created_by": made_by}]
+        self.config["history"] = [
+            *(self.config.get("history") or ()),
+            {"created": FIXED_TIMESTAMP, "created_by": made_by},
+        ]
 
 
 def empty() -> Image:

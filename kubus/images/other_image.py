@@ -3,7 +3,7 @@
 import tarfile
 from collections.abc import Iterator
 
-from kubus.actors.kubelet.containerd.images.tar_reader import path_of
+from kubus.actors.kubelet.containerd.images.tar_reader import normalize_member_path
 from kubus.images.faults import BuildError
 from kubus.images.files import KINDS, Entry, Files
 from kubus.images.wildcards import fitting, has_wildcards
@@ -19,7 +19,7 @@ class OtherImage:
         """Return each path that a source matches, with the path that it resolves to. Raises BuildError if it is
         missing.
         """
-        wanted = path_of(source)
+        wanted = normalize_member_path(source)
         found = fitting(wanted, self)
         if not found and not has_wildcards(wanted):
             raise BuildError(f'"/{wanted}": not found in {self._name}')

@@ -18,10 +18,10 @@ from types import TracebackType
 from typing import Any
 
 from kubus.actors.kubelet.containerd.images import stale_builds
-from kubus.actors.kubelet.containerd.images.image_commands import nodes_of
+from kubus.actors.kubelet.containerd.images.image_commands import find_containerd_nodes
 from kubus.actors.kubelet.containerd.oci import handlers
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
-from kubus.actors.kubelet.containerd.recovery.crash_cleanup import listener
+from kubus.actors.kubelet.containerd.recovery.crash_cleanup import listener_pid
 from kubus.actors.kubelet.volumes import mounting
 from kubus.images import container
 from kubus.images.container import Command
@@ -54,7 +54,7 @@ class Running:
     ) -> None:
         self._data_dir, self._place, self._runner, self._say = data_dir, place, runner, say
         self._secrets = secrets
-        self._name = stale_builds.own_name()
+        self._name = stale_builds.current_build_name()
         self._snapshots: Any = None
         self._node: ContainerdPaths | None = None
 
@@ -113,15 +113,15 @@ class Running:
         """Enter the first node's network namespace and a private mount namespace, and create a containerd lease."""
         from kubus.images.snapshots import Snapshots  # gRPC is slow to import
 
-        node = nodes_of(self._data_dir)[0]
+        node = find_containerd_nodes(self._data_dir)[0]
         mounting.enter_private_mount_namespace()
-        network_namespace.enter(f"/proc/{listener(node.socket)}/ns/net")
+        network_namespace.enter(f"/proc/{listener_pid(node.socket)}/ns/net")
         self._node, self._snapshots = node, Snapshots(node.socket, self._name)
         await self._snapshots.open(datetime.now(UTC) + LIFE)
         return node
 
     def _command(self, node: ContainerdPaths, bundle: Path) -> list[str]:
-        runtime = handlers.recorded(node.handlers).all[0]
+        runtime = handlers.load_handlers(node.handlers).all[0]
         words = ["--root", str(bundle / "records"), "run", "--bundle", str(bundle), self._name]
         found = list[str]()
         for program, *rest in (*BOUND, (runtime.program or runtime.name, *words)):

@@ -14,7 +14,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.images.archive import LAYER, ArchiveError, Blob, as_json, metadata_files
+from kubus.actors.kubelet.containerd.images.archive import LAYER_MEDIA_TYPE, ArchiveError, Blob, as_json, metadata_files
 from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES, TarReader, compression_of
 from kubus.images.files import Entry
 from kubus.images.image import Image
@@ -51,7 +51,7 @@ def layer_of(path: Path) -> Layer:
     """Return the layer for an uncompressed tar file."""
     with path.open("rb") as file:
         digest = f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"
-    return Layer(Blob(LAYER, digest, path.stat().st_size), digest, path)
+    return Layer(Blob(LAYER_MEDIA_TYPE, digest, path.stat().st_size), digest, path)
 
 
 def save(output: Path, name: str, image: Image, epoch: int | None = None) -> str:

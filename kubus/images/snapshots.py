@@ -17,7 +17,7 @@ from typing import Any
 
 from kubus.actors.kubelet.containerd.cri.rpc import Connection
 from kubus.actors.kubelet.containerd.images import stale_builds
-from kubus.actors.kubelet.containerd.images.archive import LAYER
+from kubus.actors.kubelet.containerd.images.archive import LAYER_MEDIA_TYPE
 from kubus.actors.kubelet.containerd.images.image_layers import SNAPSHOTTER
 from kubus.actors.kubelet.containerd.proto import content_pb2, diff_pb2, leases_pb2
 from kubus.actors.kubelet.containerd.proto import snapshots_pb2 as snapshots
@@ -49,7 +49,7 @@ class Snapshots:
     async def open(self, expires: datetime) -> None:
         """Delete the leases of killed builds, and create this build's lease with an expiry time."""
         found = await self._connection.call("List", leases_pb2.ListRequest(), CALL_S)
-        for name in stale_builds.left(lease.id for lease in found.leases):
+        for name in stale_builds.stale_build_names(lease.id for lease in found.leases):
             with contextlib.suppress(NotInRuntimeError):  # it expired, or another build deleted it
                 await self._connection.call("Delete", leases_pb2.DeleteRequest(id=name), CALL_S)
         labels = {EXPIRES: expires.strftime("%Y-%m-%dT%H:%M:%SZ")}
@@ -78,7 +78,7 @@ class Snapshots:
         view = snapshots.ViewSnapshotRequest(snapshotter=SNAPSHOTTER, key=key, parent=snapshot.parent)
         before = (await self._call("View", view)).mounts
         try:
-            request = diff_pb2.DiffRequest(left=before, right=snapshot.mounts, media_type=LAYER, ref=key)
+            request = diff_pb2.DiffRequest(left=before, right=snapshot.mounts, media_type=LAYER_MEDIA_TYPE, ref=key)
             found = (await self._call("Diff", request, WORK_S)).diff
         finally:
             await self._remove(key)

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from kubus.actors.kubelet.containerd.images.tar_reader import path_of
+from kubus.actors.kubelet.containerd.images.tar_reader import normalize_member_path
 from kubus.images.files import Entry
 from kubus.images.wildcards import ANY_DEPTH
 
@@ -66,7 +66,7 @@ def _split_at_pivot(source: str) -> tuple[str, int]:
     before, pivot, after = source.partition(PIVOT)
     if not pivot:
         before, after = "", source
-    before, after = path_of(STARS.sub("*", before)), path_of(after)
+    before, after = normalize_member_path(STARS.sub("*", before)), normalize_member_path(after)
     while after.split("/")[-1] == ANY_DEPTH:
         after = after.removesuffix(ANY_DEPTH).rstrip("/")
     return f"{before}/{after}", len(before.split("/")) if before else 0

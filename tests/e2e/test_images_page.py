@@ -5,7 +5,7 @@ import os
 import pytest
 
 from kubus.actors.kubelet.containerd.images.archive import File, ImageDescription
-from kubus.actors.kubelet.containerd.images.archive import build as build_archive
+from kubus.actors.kubelet.containerd.images.archive import build_image_archive as build_archive
 from kubus.actors.kubelet.containerd.images.tar_reader import zstd
 from tests.actors.kubelet.containerd.built import folder_of, image_with_layer, tar_with
 from tests.cluster import Cluster

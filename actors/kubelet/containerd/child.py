@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import Any
 
 from kubus.actors.kubelet.containerd import existing
-from kubus.actors.kubelet.containerd.config import Machine, render
+from kubus.actors.kubelet.containerd.config import MachineFeatures, render_config
 from kubus.actors.kubelet.containerd.machine import (
     CAP_SYS_RESOURCE,
     CNI_BIN_DIRS,
     CNI_PLUGINS,
     find_cni_dir,
-    holds_capability,
+    has_capability,
     parse_version,
 )
 from kubus.actors.kubelet.containerd.oci import crun, handlers
@@ -33,7 +33,7 @@ from kubus.runtime.system.files import write_if_changed
 
 VERSION_TIMEOUT_S = 60.0  # `containerd --version` reads 50 MB, possibly from a cold, slow disk
 
-EXISTING_S = 5.0  # connect timeout for an externally managed containerd
+EXTERNAL_CONNECT_TIMEOUT_S = 5.0  # connect timeout for an externally managed containerd
 
 
 class RuntimeMissingError(Exception):
@@ -48,7 +48,7 @@ def containerd_version(program: str) -> tuple[int, int]:
     return parse_version(answer.stdout)
 
 
-def this_machine(places: ContainerdPaths, handler: str = "") -> Machine:
+def detect_container_prerequisites(places: ContainerdPaths, handler: str = "") -> MachineFeatures:
     """Detect containerd, the CNI plugins and the OCI runtimes. Raises RuntimeMissingError or HandlerMissingError."""
     program = find_program("containerd")
     if program is None:
@@ -58,33 +58,34 @@ def this_machine(places: ContainerdPaths, handler: str = "") -> Machine:
         raise RuntimeMissingError(
             f"the CNI plugins {', '.join(CNI_PLUGINS)} were not found in any of {', '.join(CNI_BIN_DIRS)}"
         )
-    return Machine(
+    return MachineFeatures(
         containerd_version=containerd_version(program),
         cni_bin_dirs=(cni_dir,),
-        may_lower_oom_score=holds_capability(CAP_SYS_RESOURCE, Path("/proc/self/status").read_text()),
+        may_lower_oom_score=has_capability(CAP_SYS_RESOURCE, Path("/proc/self/status").read_text()),
         apparmor=find_program("apparmor_parser") is not None,
-        handlers=handlers.choose(
+        handlers=handlers.choose_handlers(
             handler,
-            lambda: crun.probe(places),
+            lambda: crun.probe_crun(places),
             lambda: find_program(handlers.RUNC) is not None,
         ),
     )
 
 
-def prepare(places: ContainerdPaths, handler: str = "") -> None:
+def prepare_directories_and_config(places: ContainerdPaths, handler: str = "") -> None:
     """Create containerd's directories and write its config. Idempotent, and safe while containers run."""
     for folder in (places.root, places.state, places.cni_conf, places.registry_hosts, places.run):
         folder.mkdir(parents=True, exist_ok=True)
     for private in (places.home, places.run):
         private.chmod(0o711)  # non-root Pods must traverse it; the subdirectories are stricter
-    handlers.forget_compiled_filters(places)
-    machine = this_machine(places, handler)
-    write_if_changed(places.config, render(places, machine))
-    handlers.record(places.handlers, machine.handlers)
+    handlers.delete_seccomp_cache(places)
+    machine = detect_container_prerequisites(places, handler)
+    write_if_changed(places.config, render_config(places, machine))
+    handlers.save_handlers(places.handlers, machine.handlers)
 
 
 def containerd_child(data_dir: Path, run_dir: Path, node: str, config: ClusterConfig) -> dict[str, Any]:
-    """Return {command, env, socket, prepare} for a node's containerd. `prepare` is called before the cluster starts.
+    """Return {command, env, socket, prepare} for a node's containerd. `prepare_directories_and_config` is called before
+    the cluster starts.
 
     `run_dir` is part of the common signature for external programs. It is unused because running shims depend on the
     socket path.
@@ -93,7 +94,7 @@ def containerd_child(data_dir: Path, run_dir: Path, node: str, config: ClusterCo
     places = containerd_paths(data_dir, node)
     program = find_program("containerd") or "containerd"
     handler = config.nodes[node].runtime_handler if node in config.nodes else ""
-    prepared: Callable[[], None] = functools.partial(prepare, places, handler)
+    prepared: Callable[[], None] = functools.partial(prepare_directories_and_config, places, handler)
     return {
         "command": [program, "--config", str(places.config)],
         "env": containerd_env(),
@@ -102,23 +103,23 @@ def containerd_child(data_dir: Path, run_dir: Path, node: str, config: ClusterCo
     }
 
 
-def check_existing(socket: Path) -> None:
+def check_external_containerd(socket: Path) -> None:
     """Raise RuntimeRejectedError at cluster startup if a runtime other than containerd listens on the socket.
 
     A missing socket is accepted. The node is not ready until it appears.
     """
     if socket.is_socket():
         with contextlib.suppress(RuntimeUnreachableError):
-            asyncio.run(_check_existing(socket))
+            asyncio.run(_check_external_runtime_name(socket))
 
 
-async def _check_existing(socket: Path) -> None:
+async def _check_external_runtime_name(socket: Path) -> None:
     from kubus.actors.kubelet.containerd.cri.rpc import Connection  # gRPC is slow to import and rarely needed here
 
     connection = Connection(socket)
     try:
-        await connection.connect(EXISTING_S)
-        await existing.check(connection.call)
+        await connection.connect(EXTERNAL_CONNECT_TIMEOUT_S)
+        await existing.check_runtime_is_containerd(connection.call)
     finally:
         await connection.close()
 

@@ -14,7 +14,7 @@ from kubus.actors.kubelet.containerd.oci.handlers import Handler, Handlers
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 
 PAUSE_IMAGE = "kubus.local/pause:1"
-SHIM = "io.containerd.runc.v2"  # the shim for all runc-compatible runtimes
+RUNC_SHIM_TYPE = "io.containerd.runc.v2"  # the shim for all runc-compatible runtimes
 
 # Unneeded plugins. Each costs memory or startup time, and the snapshotters log errors on most file systems.
 DISABLED_PLUGINS = (
@@ -38,7 +38,7 @@ PARALLEL_DOWNLOADS = 3  # concurrent layer downloads per image; containerd's def
 
 
 @dataclass(frozen=True, slots=True)
-class Machine:
+class MachineFeatures:
     """The properties of the machine that affect containerd's configuration."""
 
     containerd_version: tuple[int, int]
@@ -48,7 +48,7 @@ class Machine:
     handlers: Handlers = Handlers()
 
 
-def render(places: ContainerdPaths, machine: Machine) -> str:
+def render_config(places: ContainerdPaths, machine: MachineFeatures) -> str:
     """Return containerd's config.toml."""
     version = 3 if machine.containerd_version >= (2, 0) else 2
     tree: dict[str, Any] = {
@@ -63,14 +63,18 @@ def render(places: ContainerdPaths, machine: Machine) -> str:
         "timeouts": {'"io.containerd.timeout.bolt.open"': METADATA_LOCK_WAIT},
     }
     plugins = _plugins_v3(places, machine) if version == 3 else _plugins_v2(places, machine)
-    return "# Regenerated at each start: edits are lost.\n" + to_toml(tree) + "".join(_table(*item) for item in plugins)
+    return (
+        "# Regenerated at each start: edits are lost.\n"
+        + to_toml(tree)
+        + "".join(_render_toml_table(*item) for item in plugins)
+    )
 
 
-def _table(path: str, values: Mapping[str, Any]) -> str:
-    return f"\n[{path}]\n" + "".join(f"{key} = {to_value(value)}\n" for key, value in values.items())
+def _render_toml_table(path: str, values: Mapping[str, Any]) -> str:
+    return f"\n[{path}]\n" + "".join(f"{key} = {to_toml_value(value)}\n" for key, value in values.items())
 
 
-def _common_cri(places: ContainerdPaths, machine: Machine) -> dict[str, Any]:
+def _common_cri_settings(places: ContainerdPaths, machine: MachineFeatures) -> dict[str, Any]:
     return {
         "restrict_oom_score_adj": not machine.may_lower_oom_score,
         "disable_apparmor": not machine.apparmor,
@@ -82,52 +86,57 @@ def _common_cri(places: ContainerdPaths, machine: Machine) -> dict[str, Any]:
     }
 
 
-def _runtimes(under: str, places: ContainerdPaths, machine: Machine) -> list[tuple[str, dict[str, Any]]]:
+def _runtime_handler_tables(
+    under: str, places: ContainerdPaths, machine: MachineFeatures
+) -> list[tuple[str, dict[str, Any]]]:
     """Return the TOML tables of each runtime handler, nested in the table `under`."""
     tables: list[tuple[str, dict[str, Any]]] = []
     for handler in machine.handlers.all:
         path = f"{under}.runtimes.{handler.name}"
-        tables += [(path, {"runtime_type": SHIM}), (f"{path}.options", _options(places, handler))]
+        tables += [
+            (path, {"runtime_type": RUNC_SHIM_TYPE}),
+            (f"{path}.options", _runtime_handler_options(places, handler)),
+        ]
     return tables
 
 
-def _options(places: ContainerdPaths, handler: Handler) -> dict[str, Any]:
+def _runtime_handler_options(places: ContainerdPaths, handler: Handler) -> dict[str, Any]:
     """Return a handler's options. Its state directory is overridden, because the default is shared machine-wide."""
     options = {"SystemdCgroup": False, "Root": str(places.records_of(handler.name))}
     return {**options, "BinaryName": handler.program} if handler.program else options
 
 
-def _plugins_v2(places: ContainerdPaths, machine: Machine) -> list[tuple[str, dict[str, Any]]]:
+def _plugins_v2(places: ContainerdPaths, machine: MachineFeatures) -> list[tuple[str, dict[str, Any]]]:
     cri = 'plugins."io.containerd.grpc.v1.cri"'
     return [
         (
             cri,
             {
-                **_common_cri(places, machine),
+                **_common_cri_settings(places, machine),
                 "sandbox_image": PAUSE_IMAGE,
                 "max_concurrent_downloads": PARALLEL_DOWNLOADS,
                 "stream_server_address": "127.0.0.1",
                 "stream_server_port": "0",
             },
         ),
-        (f"{cri}.cni", {"bin_dir": _one_dir(machine), "conf_dir": str(places.cni_conf), "max_conf_num": 1}),
+        (f"{cri}.cni", {"bin_dir": _cni_plugin_dir(machine), "conf_dir": str(places.cni_conf), "max_conf_num": 1}),
         (f"{cri}.containerd", {"snapshotter": "overlayfs", "default_runtime_name": machine.handlers.default}),
-        *_runtimes(f"{cri}.containerd", places, machine),
+        *_runtime_handler_tables(f"{cri}.containerd", places, machine),
         (f"{cri}.registry", {"config_path": str(places.registry_hosts)}),
     ]
 
 
-def _plugins_v3(places: ContainerdPaths, machine: Machine) -> list[tuple[str, dict[str, Any]]]:
+def _plugins_v3(places: ContainerdPaths, machine: MachineFeatures) -> list[tuple[str, dict[str, Any]]]:
     runtime = "plugins.'io.containerd.cri.v1.runtime'"
     images = "plugins.'io.containerd.cri.v1.images'"
     return [
         (images, {"snapshotter": "overlayfs", "max_concurrent_downloads": PARALLEL_DOWNLOADS}),
         (f"{images}.pinned_images", {"sandbox": PAUSE_IMAGE}),
         (f"{images}.registry", {"config_path": str(places.registry_hosts)}),
-        (runtime, _common_cri(places, machine)),
-        (f"{runtime}.cni", {"bin_dir": _one_dir(machine), "conf_dir": str(places.cni_conf), "max_conf_num": 1}),
+        (runtime, _common_cri_settings(places, machine)),
+        (f"{runtime}.cni", {"bin_dir": _cni_plugin_dir(machine), "conf_dir": str(places.cni_conf), "max_conf_num": 1}),
         (f"{runtime}.containerd", {"default_runtime_name": machine.handlers.default}),
-        *_runtimes(f"{runtime}.containerd", places, machine),
+        *_runtime_handler_tables(f"{runtime}.containerd", places, machine),
         (
             "plugins.'io.containerd.grpc.v1.cri'",
             {"disable_tcp_service": True, "stream_server_address": "127.0.0.1", "stream_server_port": "0"},
@@ -135,7 +144,7 @@ def _plugins_v3(places: ContainerdPaths, machine: Machine) -> list[tuple[str, di
     ]
 
 
-def _one_dir(machine: Machine) -> str:
+def _cni_plugin_dir(machine: MachineFeatures) -> str:
     """Return the CNI plugin directory. containerd before 2.1 accepts only one."""
     return machine.cni_bin_dirs[0]
 
@@ -144,16 +153,16 @@ def to_toml(tree: Mapping[str, Any]) -> str:
     """Render a minimal subset of TOML: scalars followed by one level of tables."""
     scalars = {key: value for key, value in tree.items() if not isinstance(value, Mapping)}
     tables = {key: value for key, value in tree.items() if isinstance(value, Mapping)}
-    head = "".join(f"{key} = {to_value(value)}\n" for key, value in scalars.items())
-    return head + "".join(_table(key, value) for key, value in tables.items())
+    head = "".join(f"{key} = {to_toml_value(value)}\n" for key, value in scalars.items())
+    return head + "".join(_render_toml_table(key, value) for key, value in tables.items())
 
 
-def to_value(value: Any) -> str:
+def to_toml_value(value: Any) -> str:
     """Render a TOML value. Strings use JSON's escapes, except that DEL must also be escaped."""
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, int):
         return str(value)
     if isinstance(value, (list, tuple)):
-        return "[" + ", ".join(to_value(item) for item in value) + "]"
+        return "[" + ", ".join(to_toml_value(item) for item in value) + "]"
     return json.dumps(value).replace("\x7f", "\\u007F")

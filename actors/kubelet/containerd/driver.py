@@ -19,27 +19,27 @@ from typing import Any
 
 from kubus.actors.kubelet.containerd import existing
 from kubus.actors.kubelet.containerd.cri import library_memory, replies, requests
-from kubus.actors.kubelet.containerd.cri.errors import name_holder
+from kubus.actors.kubelet.containerd.cri.errors import conflicting_sandbox_id
 from kubus.actors.kubelet.containerd.cri.subscription import subscribe
 from kubus.actors.kubelet.containerd.images.image_layers import ImageLayers
 from kubus.actors.kubelet.containerd.images.image_store import ImageStore
 from kubus.actors.kubelet.containerd.images.node_images import NodeImages
-from kubus.actors.kubelet.containerd.machine import CAP_SYS_RESOURCE, holds_capability
+from kubus.actors.kubelet.containerd.machine import CAP_SYS_RESOURCE, has_capability
 from kubus.actors.kubelet.containerd.network import network, network_repair
 from kubus.actors.kubelet.containerd.network.host_ports import HostPorts
 from kubus.actors.kubelet.containerd.network.network_repair import NetworkRepair
 from kubus.actors.kubelet.containerd.network.podnetwork import PodNetwork
 from kubus.actors.kubelet.containerd.oci import cdi, pause_profile
-from kubus.actors.kubelet.containerd.oci.cgroups import Cgroups, pods_memory
+from kubus.actors.kubelet.containerd.oci.cgroups import Cgroups, total_pod_memory_limit
 from kubus.actors.kubelet.containerd.oci.crun_script import ReadOnlyMount
-from kubus.actors.kubelet.containerd.oci.handlers import CRUN, Handlers, recorded, user_namespace_handler
+from kubus.actors.kubelet.containerd.oci.handlers import CRUN, Handlers, load_handlers, user_namespace_handler
 from kubus.actors.kubelet.containerd.oci.sandbox_configs import SandboxConfigs
-from kubus.actors.kubelet.containerd.oci.slices import Slices
+from kubus.actors.kubelet.containerd.oci.slices import SystemdCgroups
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.containerd.proto import tasks_pb2
 from kubus.actors.kubelet.containerd.recovery import crash_cleanup
-from kubus.actors.kubelet.containerd.recovery.crash_cleanup import OrphanedShims
+from kubus.actors.kubelet.containerd.recovery.crash_cleanup import OrphanedShimCleaner
 from kubus.actors.kubelet.containerd.recovery.detached_calls import DetachedCalls
 from kubus.actors.kubelet.containerd.streaming.streaming import ContainerdStreams, exec_sync
 from kubus.actors.kubelet.runtime.runtime import (
@@ -73,30 +73,34 @@ from kubus.runtime.actor import Setup
 from kubus.runtime.failpoint import passing
 from kubus.runtime.system.command import find_program
 
-MAKING_POLL_S = 0.1  # poll interval while a previous kubelet's sandbox is being created
+SANDBOX_POLL_INTERVAL_S = 0.1  # poll interval while a previous kubelet's sandbox is being created
 
 
-async def make_sandbox(
+async def create_or_adopt_sandbox(
     run: Callable[[str, Any], Awaitable[Any]],
     status: Callable[[str], Awaitable[SandboxStatus]],
     request: cri.RunPodSandboxRequest,
     limit_s: float,
 ) -> str:
-    """Create a sandbox, or wait for the one that holds its name, and return the ID. Raises ContainerRuntimeError."""
+    """Create a Pod sandbox, or wait for the one that a previous kubelet requested, and return its ID.
+
+    If the kubelet dies during RunPodSandbox, the sandbox name is reserved but the sandbox is not listed until it is
+    ready. Raises ContainerRuntimeError.
+    """
     try:
         async with asyncio.timeout(limit_s):
             while True:
                 try:
                     return str((await run("RunPodSandbox", request)).pod_sandbox_id)
                 except RuntimeRejectedError as fault:
-                    other = name_holder(str(fault))
+                    other = conflicting_sandbox_id(str(fault))
                     if not other:
                         raise
                 with contextlib.suppress(NotInRuntimeError):  # still being created, or its creation just failed
                     if (await status(other)).sandbox.ready:
                         return other
-                    raise RuntimeRejectedError(f"sandbox {other} already uses the name and is not ready")
-                await asyncio.sleep(MAKING_POLL_S)
+                    raise RuntimeRejectedError(f"the sandbox name is reserved by sandbox {other}, which is not ready")
+                await asyncio.sleep(SANDBOX_POLL_INTERVAL_S)
     except TimeoutError as error:
         raise RuntimeUnreachableError("timed out waiting for a sandbox that a previous kubelet requested") from error
 
@@ -115,7 +119,11 @@ def signal_number(name: str) -> int:
 
 
 async def stop_with_signal(call: Call, container_id: str, name: str, grace_s: float) -> None:
-    """Send the signal and wait up to `grace_s` for the container to exit. Raises NotInRuntimeError if it is gone."""
+    """Send a container its `lifecycle.stopSignal` (KEP-4960) and wait up to `grace_s` for it to exit.
+
+    The CRI of containerd 1.x has no field for the signal, so it is sent through containerd's tasks service. The driver
+    then calls StopContainer in case the container is still running. Raises NotInRuntimeError if the container is gone.
+    """
     await call(
         "Kill", tasks_pb2.KillRequest(container_id=container_id, signal=signal_number(name)), SIGNAL_CALL_TIMEOUT_S
     )
@@ -125,14 +133,16 @@ async def stop_with_signal(call: Call, container_id: str, name: str, grace_s: fl
 
 
 # Call timeouts. A healthy containerd needs about 1 % of each, but a machine that swaps is much slower.
-READ_S = 10.0  # calls served from containerd's memory
-WORK_S = 120.0  # calls that start or stop processes or run CNI plugins; the upstream kubelet's timeout
-STOP_SLACK_S = 30.0  # added to a container's grace period, for SIGKILL and the exit
+READ_TIMEOUT_S = 10.0  # calls served from containerd's memory
+LONG_OPERATION_TIMEOUT_S = (
+    120.0  # calls that start or stop processes or run CNI plugins; the upstream kubelet's timeout
+)
+STOP_TIMEOUT_MARGIN_S = 30.0  # added to a container's grace period, for SIGKILL and the exit
 
-HANDLER = "io.kubus.runtime-handler"  # sandbox annotation with its runtime handler
+RUNTIME_HANDLER_ANNOTATION = "io.kubus.runtime-handler"  # sandbox annotation with its runtime handler
 
-NETWORK_READY_S = 15.0  # from writing the configuration until containerd reports NetworkReady
-NETWORK_POLL_S = 0.02
+NETWORK_READY_TIMEOUT_S = 15.0  # from writing the configuration until containerd reports NetworkReady
+NETWORK_POLL_INTERVAL_S = 0.02
 
 # The label of each CRI method in metrics such as `kubelet_runtime_operations_total`.
 OPERATION_LABELS = {
@@ -170,7 +180,7 @@ class ContainerdDriver:
         config: NodeConfig = node_config_from_settings(setup.settings)
         self.places: ContainerdPaths = containerd_paths(Path(setup.data_dir), node)
         pids = max(0, config.kubelet.pod_pids_limit)
-        self.cgroups = Cgroups(self.places.cgroup, memory_bytes=pods_memory(config), pod_pids=pids)
+        self.cgroups = Cgroups(self.places.cgroup, memory_bytes=total_pod_memory_limit(config), pod_pids=pids)
         self.operations, self.cgroup_durations = Operations(), self.cgroups.durations
         self._network = cluster.network
         self._instance = self.places.instance
@@ -178,7 +188,7 @@ class ContainerdDriver:
         self._tables = self._instance + ("-" + node_suffix(setup.data_dir, cluster, setup.node)).rstrip("-")
         self._is_external = bool(config.containerd_socket)  # an external containerd, whose owner manages the network
         self.socket = Path(config.containerd_socket) if self._is_external else self.places.socket
-        self._may_lower_oom_score = holds_capability(CAP_SYS_RESOURCE, Path("/proc/self/status").read_text())
+        self._may_lower_oom_score = has_capability(CAP_SYS_RESOURCE, Path("/proc/self/status").read_text())
         self._pause_seccomp = Seccomp("RuntimeDefault")  # containerd ignores it if the kernel has no seccomp
         self._sandbox_configs = SandboxConfigs(self._call)
         self._host_ports = HostPorts(self._tables, self.sandbox_status, self._sandbox_configs.config_of)
@@ -190,7 +200,7 @@ class ContainerdDriver:
         self._features = RuntimeFeatures()
         self._images, self._layers = ImageStore(self._call), ImageLayers(self._call)
         self._node_images = NodeImages(self._images, self.places, self.socket, self._is_external)
-        self._orphaned_shims = OrphanedShims(self._call, self.places)
+        self._orphaned_shims = OrphanedShimCleaner(self._call, self.places)
         self._readonly_crun = ReadOnlyMount(self.places.crun_readonly)
 
     # -- lifecycle --
@@ -199,14 +209,14 @@ class ContainerdDriver:
         # gRPC starts threads, so import it after the fork
         from kubus.actors.kubelet.containerd.cri.rpc import Connection
 
-        if pause_profile.ACTIONS.exists():
-            pause_profile.write(self.places.pause_profile)
+        if pause_profile.SECCOMP_ACTIONS_PATH.exists():
+            pause_profile.write_seccomp_profile(self.places.pause_profile)
             self._pause_seccomp = Seccomp("Localhost", str(self.places.pause_profile))
         if any(handler.program == str(self.places.crun_script) for handler in self.handlers.all):
             with contextlib.suppress(OSError):  # without the mount, crun protects its binary itself, more slowly
                 await asyncio.to_thread(self._readonly_crun.hold, find_program(CRUN) or "")
         self._connection = Connection(self.socket)
-        self._detached = DetachedCalls(Connection, self.socket, WORK_S)
+        self._detached = DetachedCalls(Connection, self.socket, LONG_OPERATION_TIMEOUT_S)
 
     async def close(self) -> None:
         if self._connection is not None:
@@ -217,19 +227,21 @@ class ContainerdDriver:
         await asyncio.to_thread(self._readonly_crun.let_go)
 
     async def _call(self, method: str, request: Any, timeout_s: float | None) -> Any:
-        """Call containerd. Before and after each call is a failpoint, because a kubelet may die there."""
+        """Call containerd. Failpoints before and after the call let tests crash the kubelet at those points."""
         passing(f"containerd.{method}")
         with self.operations.timed(OPERATION_LABELS.get(method, "")):
             reply = await self._connection.call(method, request, timeout_s)
         passing(f"containerd.{method}.done")
         return reply
 
-    async def _call_detached(self, method: str, request: Any, timeout_s: float | None = WORK_S) -> Any:
+    async def _call_detached(
+        self, method: str, request: Any, timeout_s: float | None = LONG_OPERATION_TIMEOUT_S
+    ) -> Any:
         """Call containerd so that the call completes even if the kubelet dies."""
-        assert self._detached is not None, "the driver is open"
+        assert self._detached is not None, "the driver must be opened first"
         passing(f"containerd.{method}")
         with self.operations.timed(OPERATION_LABELS.get(method, "")):
-            reply = await self._detached.call(method, request, timeout_s or WORK_S)
+            reply = await self._detached.call(method, request, timeout_s or LONG_OPERATION_TIMEOUT_S)
         passing(f"containerd.{method}.done")
         return reply
 
@@ -239,7 +251,7 @@ class ContainerdDriver:
         return (
             Handlers((), "as configured in the external containerd")
             if self._is_external
-            else recorded(self.places.handlers)
+            else load_handlers(self.places.handlers)
         )
 
     def cgroup_of(self, pod_uid: str, container_id: str = "") -> str:
@@ -253,20 +265,20 @@ class ContainerdDriver:
         """Adopt the snapshotter and cgroup driver of an external containerd."""
         found = await existing.query_settings(self._call)
         self._layers.snapshotter = found.snapshotter
-        if found.by_systemd and not isinstance(self.cgroups, Slices):
+        if found.by_systemd and not isinstance(self.cgroups, SystemdCgroups):
             own = self.cgroups
-            slices = Slices(self.places.cgroup, memory_bytes=own.memory_bytes, pod_pids=own.pod_pids)
+            slices = SystemdCgroups(self.places.cgroup, memory_bytes=own.memory_bytes, pod_pids=own.pod_pids)
             slices.durations, self.cgroups = self.cgroups.durations, slices
         self._existing = found
 
     async def version(self) -> RuntimeVersion:
-        reply = await self._call("Version", cri.VersionRequest(version="v1"), READ_S)
+        reply = await self._call("Version", cri.VersionRequest(version="v1"), READ_TIMEOUT_S)
         return RuntimeVersion(name=reply.runtime_name, version=reply.runtime_version)
 
     async def status(self) -> RuntimeStatus:
-        reply = await self._call("Status", cri.StatusRequest(), READ_S)
-        self._features = replies.runtime_features(reply)
-        return replies.runtime_status(reply.status, self._features)
+        reply = await self._call("Status", cri.StatusRequest(), READ_TIMEOUT_S)
+        self._features = replies.parse_runtime_features(reply)
+        return replies.parse_runtime_status(reply.status, self._features)
 
     async def ensure_network(self, pod_cidrs: Sequence[str]) -> None:
         """Set up the Pod network, import the built-in images and clean up after previous runs."""
@@ -306,12 +318,12 @@ class ContainerdDriver:
         """List containers and then sandboxes, so that each container's sandbox is included unless it was just
         removed.
         """
-        containers = await self._call("ListContainers", cri.ListContainersRequest(), READ_S)
-        sandboxes = await self._call("ListPodSandbox", cri.ListPodSandboxRequest(), READ_S)
+        containers = await self._call("ListContainers", cri.ListContainersRequest(), READ_TIMEOUT_S)
+        sandboxes = await self._call("ListPodSandbox", cri.ListPodSandboxRequest(), READ_TIMEOUT_S)
         self._sandbox_configs.containers_are({item.id: item.pod_sandbox_id for item in containers.containers})
-        return replies.runtime_state(sandboxes, containers)
+        return replies.parse_runtime_state(sandboxes, containers)
 
-    def _handler_for(self, spec: SandboxSpec) -> str:
+    def _runtime_handler_for_pod(self, spec: SandboxSpec) -> str:
         """Return a Pod's runtime handler. Raises RuntimeRejectedError if no handler supports what the Pod needs."""
         handler = self.handlers.for_pod(spec.runtime_handler, spec.needs_mount_flags)
         if not spec.first_host_id:
@@ -319,17 +331,17 @@ class ContainerdDriver:
         return user_namespace_handler(handler, spec.runtime_handler, self._features.handlers)
 
     async def run_sandbox(self, spec: SandboxSpec) -> str:
-        handler = self._handler_for(spec)
+        handler = self._runtime_handler_for_pod(spec)
         try:
             parent = await asyncio.to_thread(self.cgroups.make_pod, spec.pod_uid, spec.pod_resources, spec.qos_class)
         except OSError as error:
             raise RuntimeRejectedError(f"cannot create the pod's cgroup: {error}") from error
         config = requests.sandbox_config(spec, parent, self._pause_seccomp)
-        config.annotations[HANDLER] = handler
+        config.annotations[RUNTIME_HANDLER_ANNOTATION] = handler
         request = cri.RunPodSandboxRequest(config=config, runtime_handler=handler)
         sandbox_id = ""
         try:
-            sandbox_id = await self._make_sandbox_with_image(request)
+            sandbox_id = await self._create_sandbox_ensuring_pause_image(request)
         finally:
             if not sandbox_id:
                 self.cgroups.remove_pod(spec.pod_uid)
@@ -347,8 +359,10 @@ class ContainerdDriver:
             await self.remove_sandbox(sandbox_id)
             raise RuntimeRejectedError(f"host ports: {fault}") from fault
 
-    async def _make_sandbox_with_image(self, request: cri.RunPodSandboxRequest) -> str:
-        make = functools.partial(make_sandbox, self._call_detached, self.sandbox_status, request, WORK_S)
+    async def _create_sandbox_ensuring_pause_image(self, request: cri.RunPodSandboxRequest) -> str:
+        make = functools.partial(
+            create_or_adopt_sandbox, self._call_detached, self.sandbox_status, request, LONG_OPERATION_TIMEOUT_S
+        )
         try:
             return await make()
         except RuntimeRejectedError as fault:
@@ -358,18 +372,22 @@ class ContainerdDriver:
         return await make()
 
     async def sandbox_status(self, sandbox_id: str) -> SandboxStatus:
-        reply = await self._call("PodSandboxStatus", cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id), READ_S)
-        return replies.sandbox_status(reply.status)
+        reply = await self._call(
+            "PodSandboxStatus", cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id), READ_TIMEOUT_S
+        )
+        return replies.parse_sandbox_status(reply.status)
 
     async def stop_sandbox(self, sandbox_id: str) -> None:
         await self._host_ports.close(sandbox_id)
         with contextlib.suppress(NotInRuntimeError):
-            await self._end_sandbox("StopPodSandbox", cri.StopPodSandboxRequest(pod_sandbox_id=sandbox_id))
+            await self._stop_or_remove_sandbox("StopPodSandbox", cri.StopPodSandboxRequest(pod_sandbox_id=sandbox_id))
 
     async def remove_sandbox(self, sandbox_id: str) -> None:
         await self._host_ports.close(sandbox_id)
         with contextlib.suppress(NotInRuntimeError):
-            await self._end_sandbox("RemovePodSandbox", cri.RemovePodSandboxRequest(pod_sandbox_id=sandbox_id))
+            await self._stop_or_remove_sandbox(
+                "RemovePodSandbox", cri.RemovePodSandboxRequest(pod_sandbox_id=sandbox_id)
+            )
         await self._remove_orphaned_shim(sandbox_id)
         self._sandbox_configs.sandbox_removed(sandbox_id)
 
@@ -380,30 +398,30 @@ class ContainerdDriver:
         if not await asyncio.to_thread(self.cgroups.end_pod, pod_uid):
             raise RuntimeRejectedError(f"processes in the cgroup of pod {pod_uid} have not exited yet")
 
-    async def _end_sandbox(self, method: str, request: Any) -> None:
+    async def _stop_or_remove_sandbox(self, method: str, request: Any) -> None:
         """Stop or remove a sandbox, retrying once if a corrupt CNI cache file had to be deleted."""
         try:
-            await self._call(method, request, WORK_S)
+            await self._call(method, request, LONG_OPERATION_TIMEOUT_S)
         except RuntimeRejectedError:
             if not await asyncio.to_thread(network_repair.delete_corrupt_cni_cache, request.pod_sandbox_id):
                 raise
-            await self._call(method, request, WORK_S)
+            await self._call(method, request, LONG_OPERATION_TIMEOUT_S)
 
     # -- containers -------------------------------------------------------------------------------------------------
 
     async def create_container(self, sandbox_id: str, spec: ContainerSpec) -> str:
         if spec.devices and not await existing.resolves_cdi_devices(self._call):
-            spec = await asyncio.to_thread(cdi.applied, spec)
+            spec = await asyncio.to_thread(cdi.apply_cdi_devices, spec)
         sandbox = await self._sandbox_configs.config_of(sandbox_id)
         config = requests.container_config(spec, sandbox, self.cgroups.container_settings(sandbox.metadata.uid))
         resources = config.linux.resources
         if resources.oom_score_adj < 0 and not self._may_lower_oom_score:
             resources.oom_score_adj = 0  # in containerd 1.6, restrict_oom_score_adj covers only the pause container
-        if not self.handlers.keep_flags(sandbox.annotations.get(HANDLER, "")):
-            await asyncio.to_thread(_keep_readonly, config)
-        sandbox = requests.sandbox_for(spec, sandbox)
+        if not self.handlers.keep_flags(sandbox.annotations.get(RUNTIME_HANDLER_ANNOTATION, "")):
+            await asyncio.to_thread(_propagate_readonly_to_mounts, config)
+        sandbox = requests.sandbox_config_for_container(spec, sandbox)
         request = cri.CreateContainerRequest(pod_sandbox_id=sandbox_id, config=config, sandbox_config=sandbox)
-        reply = await self._call("CreateContainer", request, WORK_S)
+        reply = await self._call("CreateContainer", request, LONG_OPERATION_TIMEOUT_S)
         self._sandbox_configs.container_made(reply.container_id, sandbox_id)
         return str(reply.container_id)
 
@@ -411,21 +429,25 @@ class ContainerdDriver:
         await self._call_detached("StartContainer", cri.StartContainerRequest(container_id=container_id))
 
     async def container_status(self, container_id: str) -> ContainerStatus:
-        reply = await self._call("ContainerStatus", cri.ContainerStatusRequest(container_id=container_id), READ_S)
-        return replies.container_status(reply.status, await self._sandbox_configs.sandbox_of(container_id))
+        reply = await self._call(
+            "ContainerStatus", cri.ContainerStatusRequest(container_id=container_id), READ_TIMEOUT_S
+        )
+        return replies.parse_container_status(reply.status, await self._sandbox_configs.sandbox_of(container_id))
 
     async def stop_container(self, container_id: str, grace_s: float, signal: str = "") -> None:
         if signal and grace_s > 0:
             with contextlib.suppress(NotInRuntimeError):
                 await stop_with_signal(self._call, container_id, signal, grace_s)
             grace_s = 0.0
-        request = cri.StopContainerRequest(container_id=container_id, timeout=requests.whole_seconds(grace_s))
+        request = cri.StopContainerRequest(container_id=container_id, timeout=requests.round_up_to_seconds(grace_s))
         with contextlib.suppress(NotInRuntimeError):
-            await self._call("StopContainer", request, grace_s + STOP_SLACK_S)
+            await self._call("StopContainer", request, grace_s + STOP_TIMEOUT_MARGIN_S)
 
     async def remove_container(self, container_id: str) -> None:
         with contextlib.suppress(NotInRuntimeError):
-            await self._call("RemoveContainer", cri.RemoveContainerRequest(container_id=container_id), WORK_S)
+            await self._call(
+                "RemoveContainer", cri.RemoveContainerRequest(container_id=container_id), LONG_OPERATION_TIMEOUT_S
+            )
         await self._remove_orphaned_shim(container_id)
         self._sandbox_configs.container_removed(container_id)
 
@@ -445,7 +467,7 @@ class ContainerdDriver:
         request = cri.UpdateContainerResourcesRequest(
             container_id=container_id, linux=requests.linux_resources(resources)
         )
-        await self._call("UpdateContainerResources", request, WORK_S)
+        await self._call("UpdateContainerResources", request, LONG_OPERATION_TIMEOUT_S)
 
     async def resize_pod(self, pod_uid: str, resources: Resources) -> None:
         """Update the limits of a Pod's cgroup.
@@ -455,18 +477,18 @@ class ContainerdDriver:
         try:
             await asyncio.to_thread(self.cgroups.resize_pod, pod_uid, resources)
         except OSError as error:
-            raise RuntimeRejectedError(f"the pod's cgroup can't be resized: {error.strerror}") from error
+            raise RuntimeRejectedError(f"cannot resize the pod's cgroup: {error.strerror}") from error
 
     async def reopen_log(self, container_id: str) -> None:
-        await self._call("ReopenContainerLog", cri.ReopenContainerLogRequest(container_id=container_id), READ_S)
+        await self._call("ReopenContainerLog", cri.ReopenContainerLogRequest(container_id=container_id), READ_TIMEOUT_S)
 
     async def exec_sync(self, container_id: str, command: Sequence[str], timeout_s: float) -> ExecResult:
         return await exec_sync(self._call, container_id, command, timeout_s)
 
     async def stats(self) -> Sequence[ContainerStats]:
         """Return container statistics. Exited containers, which containerd 1.6 lists without data, are omitted."""
-        reply = await self._call("ListContainerStats", cri.ListContainerStatsRequest(), READ_S)
-        return [replies.container_stats(item) for item in reply.stats if item.HasField("cpu")]
+        reply = await self._call("ListContainerStats", cri.ListContainerStatsRequest(), READ_TIMEOUT_S)
+        return [replies.parse_container_stats(item) for item in reply.stats if item.HasField("cpu")]
 
     # -- images -----------------------------------------------------------------------------------------------------
 
@@ -494,7 +516,7 @@ class ContainerdDriver:
         return await subscribe(self._connection)
 
 
-def _keep_readonly(config: cri.ContainerConfig) -> None:
+def _propagate_readonly_to_mounts(config: cri.ContainerConfig) -> None:
     """Mark mounts as read-only if their source is, for a runtime handler that would drop the flag."""
     for mount in config.mounts:
         mount.readonly = mount.readonly or is_readonly(Path(mount.host_path))
@@ -504,12 +526,12 @@ async def _wait_for_network(status: Callable[[], Awaitable[RuntimeStatus]]) -> N
     """Wait for NetworkReady. Raises RuntimeRejectedError with containerd's reason on timeout."""
     message = ""
     try:
-        async with asyncio.timeout(NETWORK_READY_S):
+        async with asyncio.timeout(NETWORK_READY_TIMEOUT_S):
             while True:
                 found = await status()
                 if found.network_ready:
                     return
                 message = found.message
-                await asyncio.sleep(NETWORK_POLL_S)
+                await asyncio.sleep(NETWORK_POLL_INTERVAL_S)
     except TimeoutError as error:
         raise RuntimeRejectedError(f"containerd's network is not ready: {message}") from error

@@ -15,8 +15,8 @@ from kubus.actors.kubelet.containerd.machine import parse_version
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
 
-READ_S = 10.0  # for calls served from containerd's memory
-SNAPSHOTTERS = "io.containerd.snapshotter.v1."  # prefix of a snapshotter's directory name
+READ_TIMEOUT_S = 10.0  # for calls served from containerd's memory
+SNAPSHOTTER_DIR_PREFIX = "io.containerd.snapshotter.v1."  # prefix of a snapshotter's directory name
 
 Call = Callable[[str, Any, float | None], Awaitable[Any]]
 
@@ -30,17 +30,17 @@ class ExistingContainerd:
 
 async def query_settings(call: Call) -> ExistingContainerd:
     """Query a containerd's settings. Raises ContainerRuntimeError, or RuntimeRejectedError for another runtime."""
-    await check(call)
-    found = (await call("ImageFsInfo", cri.ImageFsInfoRequest(), READ_S)).image_filesystems
+    await check_runtime_is_containerd(call)
+    found = (await call("ImageFsInfo", cri.ImageFsInfoRequest(), READ_TIMEOUT_S)).image_filesystems
     if not found:
         raise RuntimeRejectedError("containerd did not report an image file system")
     place = Path(found[0].fs_id.mountpoint)
-    return ExistingContainerd(place, await _by_systemd(call), snapshotter_of(place))
+    return ExistingContainerd(place, await _query_uses_systemd_cgroups(call), snapshotter_of(place))
 
 
-async def check(call: Call) -> None:
+async def check_runtime_is_containerd(call: Call) -> None:
     """Raise RuntimeRejectedError if the runtime is not containerd."""
-    found = await call("Version", cri.VersionRequest(version="v1"), READ_S)
+    found = await call("Version", cri.VersionRequest(version="v1"), READ_TIMEOUT_S)
     if found.runtime_name != "containerd":
         raise RuntimeRejectedError(
             f"{found.runtime_name} {found.runtime_version} listens at containerd_socket, and Kubus works with "
@@ -50,17 +50,17 @@ async def check(call: Call) -> None:
 
 async def resolves_cdi_devices(call: Call) -> bool:
     """Return whether containerd resolves CDI device names itself, as version 2 does by default."""
-    status = await call("Status", cri.StatusRequest(verbose=True), READ_S)
-    found = await call("Version", cri.VersionRequest(version="v1"), READ_S)
+    status = await call("Status", cri.StatusRequest(verbose=True), READ_TIMEOUT_S)
+    found = await call("Version", cri.VersionRequest(version="v1"), READ_TIMEOUT_S)
     config = json.loads(status.info.get("config") or "{}")
     return bool(config.get("enableCDI")) and parse_version(f"v{found.runtime_version}") >= (2, 0)
 
 
-async def _by_systemd(call: Call) -> bool:
+async def _query_uses_systemd_cgroups(call: Call) -> bool:
     try:
-        reply = await call("RuntimeConfig", cri.RuntimeConfigRequest(), READ_S)
+        reply = await call("RuntimeConfig", cri.RuntimeConfigRequest(), READ_TIMEOUT_S)
     except RuntimeRejectedError:  # containerd 1.x has no such method
-        status = await call("Status", cri.StatusRequest(verbose=True), READ_S)
+        status = await call("Status", cri.StatusRequest(verbose=True), READ_TIMEOUT_S)
         return uses_systemd_cgroups(json.loads(status.info.get("config") or "{}"))
     return bool(reply.HasField("linux") and reply.linux.cgroup_driver == cri.SYSTEMD)
 
@@ -76,4 +76,4 @@ def uses_systemd_cgroups(config: Mapping[str, Any]) -> bool:
 def snapshotter_of(images_dir: Path) -> str:
     """Return the snapshotter that owns a directory, or the default for an external snapshotter plugin."""
     name = images_dir.name
-    return name.removeprefix(SNAPSHOTTERS) if name.startswith(SNAPSHOTTERS) else SNAPSHOTTER
+    return name.removeprefix(SNAPSHOTTER_DIR_PREFIX) if name.startswith(SNAPSHOTTER_DIR_PREFIX) else SNAPSHOTTER

@@ -30,7 +30,7 @@ def parse_version(text: str) -> tuple[int, int]:
     return (int(found[1]), int(found[2])) if found else (0, 0)
 
 
-def holds_capability(number: int, status: str) -> bool:
+def has_capability(number: int, status: str) -> bool:
     """Return whether a process holds a capability, given its /proc/PID/status."""
     for line in status.splitlines():
         if line.startswith("CapEff:"):
@@ -42,12 +42,12 @@ def find_busybox() -> Path | None:
     """Return the path of a statically linked busybox, or None."""
     for name in BUSYBOX_PATHS:
         path = Path(name)
-        if path.exists() and is_static(path.read_bytes()):
+        if path.exists() and is_statically_linked(path.read_bytes()):
             return path
     return None
 
 
-def is_static(program: bytes) -> bool:
+def is_statically_linked(program: bytes) -> bool:
     """Return whether an ELF file is statically linked (has no PT_INTERP)."""
     if program[:4] != b"\x7fELF" or len(program) < 64:
         return False

@@ -12,12 +12,12 @@ from pathlib import Path
 from kubus.api.machine.network import instance_id
 
 SOCKET_PATH_MAX = 107  # sizeof(sockaddr_un.sun_path) - 1; a longer path can't be bound
-LONGEST_SOCKET = "containerd.sock.ttrpc"  # containerd's second socket, which has the longer name
-SHORT_RUN = Path("/run")
-SLICE = ".slice"  # suffix of cgroups that systemd manages
-SHIM = "containerd-shim-runc-v2"  # the shim process that runs a Pod's containers
-SHIM_SOCKETS = Path("/run/containerd/s")  # shared by all containerd instances on a machine
-NAMESPACE = "k8s.io"  # the containerd namespace of CRI containers
+LONGEST_SOCKET_NAME = "containerd.sock.ttrpc"  # containerd's second socket, which has the longer name
+FALLBACK_SOCKET_ROOT = Path("/run")
+SLICE_SUFFIX = ".slice"  # suffix of cgroups that systemd manages
+SHIM_PROGRAM = "containerd-shim-runc-v2"  # the shim process that runs a Pod's containers
+SHIM_SOCKET_DIR = Path("/run/containerd/s")  # shared by all containerd instances on a machine
+CONTAINERD_NAMESPACE = "k8s.io"  # the containerd namespace of CRI containers
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,13 +117,13 @@ class ContainerdPaths:
     @property
     def run(self) -> Path:
         """The directory of containerd's sockets."""
-        if len(str(self.home / LONGEST_SOCKET).encode()) <= SOCKET_PATH_MAX:
+        if len(str(self.home / LONGEST_SOCKET_NAME).encode()) <= SOCKET_PATH_MAX:
             return self.home
         return self.short_run / self.node
 
     @property
     def short_run(self) -> Path:
-        return short_run(self.instance)
+        return fallback_socket_dir(self.instance)
 
     @property
     def socket(self) -> Path:
@@ -146,17 +146,17 @@ def containerd_paths(data_dir: Path, node: str) -> ContainerdPaths:
     return ContainerdPaths(resolved, node, instance_id(resolved))
 
 
-def short_run(instance: str) -> Path:
-    return SHORT_RUN / f"kubus-{instance}"
+def fallback_socket_dir(instance: str) -> Path:
+    return FALLBACK_SOCKET_ROOT / f"kubus-{instance}"
 
 
 def shim_socket(containerd: Path | str, sandbox_id: str) -> Path:
     """Return the socket of a sandbox's shim, whose name is a hash of containerd's socket path and the sandbox ID."""
-    words = f"{containerd}/{NAMESPACE}/{sandbox_id}"
-    return SHIM_SOCKETS / hashlib.sha256(words.encode()).hexdigest()
+    words = f"{containerd}/{CONTAINERD_NAMESPACE}/{sandbox_id}"
+    return SHIM_SOCKET_DIR / hashlib.sha256(words.encode()).hexdigest()
 
 
 def slice_path(parts: Sequence[str]) -> str:
     """Return the cgroup path of nested slices. As in Kubernetes, "-" becomes "_" because it separates levels."""
     names = [part.replace("-", "_") for part in parts]
-    return "".join(f"/{'-'.join(names[: depth + 1])}{SLICE}" for depth in range(len(names)))
+    return "".join(f"/{'-'.join(names[: depth + 1])}{SLICE_SUFFIX}" for depth in range(len(names)))

@@ -1,7 +1,7 @@
 """Devices for Pods, from Dynamic Resource Allocation (DRA, KEP-4381) drivers and from device plugins.
 
 node_devices        the entry point: prepares and releases all devices of a Pod
-pod_claims          prepares ResourceClaims through `dra_drivers`, with checkpoints in `prepared_claims`
+pod_claims          prepares ResourceClaims through DRA drivers, with checkpoints on disk
 plugin_devices      allocates the devices that `device_plugins` advertise
 container_devices   the variables, mounts and device nodes to add to a container
 pod_resources       the PodResources API for monitoring agents

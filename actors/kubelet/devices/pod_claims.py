@@ -44,7 +44,11 @@ class PreparedClaim(msgspec.Struct, frozen=True):
 
 
 class PreparedClaims:
-    """The checkpoints of all claims on a node. Methods raise `OSError` on disk errors."""
+    """Checkpoints of prepared ResourceClaims, one file per claim, so that they can be unprepared after a crash.
+
+    A claim is saved before its drivers are called, and deleted after they have unprepared it. Methods raise `OSError`
+    on disk errors.
+    """
 
     def __init__(self, folder: Path):
         self._folder = folder
@@ -84,6 +88,8 @@ DRA_CALL_TIMEOUT_S = 45.0  # the call timeout; the Kubernetes default
 
 
 class DraDrivers:
+    """The registry of DRA drivers on this node, which also makes the gRPC calls to them."""
+
     def __init__(self, on_register: Callable[[str], None]):
         """`on_register` is called with the name of each newly registered driver, because Pods may be waiting for it."""
         self._drivers: dict[str, Plugin] = {}

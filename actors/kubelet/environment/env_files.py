@@ -28,7 +28,7 @@ class EnvFiles:
         where = (volume, path)
         if where not in self._known:
             if len(self._known) >= MAX_FILES:
-                raise ConfigError(f"variables of one container come from more than {MAX_FILES} env files")
+                raise ConfigError(f"the container references more than {MAX_FILES} env files")
             content = self._read(volume, path)
             self._known[where] = None if content is None else parse(content, path)
         return self._known[where]

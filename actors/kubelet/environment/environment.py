@@ -77,7 +77,9 @@ def _add_length(length: int, *texts: str) -> int:
     """Return `length` plus the lengths of `texts`. Raises `ConfigError` if that exceeds `MAX_TOTAL_LENGTH`."""
     length += sum(map(len, texts))
     if length > MAX_TOTAL_LENGTH:
-        raise ConfigError(f"variables and arguments have more than {MAX_TOTAL_LENGTH} characters")
+        raise ConfigError(
+            f"the container's environment variables and arguments total more than {MAX_TOTAL_LENGTH} characters"
+        )
     return length
 
 

@@ -78,7 +78,7 @@ class Tokens:
         except (ApiError, BusError) as error:
             if token is None or now_s >= token.expires_s:
                 raise
-            self._log.warning("could not renew a token", pod=pods.key(pod), error=str(error))
+            self._log.warning("could not renew a service account token", pod=pods.key(pod), error=str(error))
 
     async def _request(self, pod: pods.Pod, source: dict[str, Any], now_s: float) -> _Token:
         request = {

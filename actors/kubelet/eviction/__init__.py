@@ -1,5 +1,4 @@
 """Node-pressure eviction, preemption for critical Pods, and garbage collection of images and containers.
 
-`thresholds` decides when to evict, `ranking` decides which Pod, and `local_storage` finds Pods that exceed their own
-limits. `eviction` runs the control loop.
+`thresholds` decides when to evict, and `ranking` decides which Pod. `eviction` runs the control loop.
 """

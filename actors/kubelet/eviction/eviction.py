@@ -1,4 +1,7 @@
-"""The eviction manager, which monitors node resources, reclaims unused ones, and evicts one Pod at a time."""
+"""The eviction manager, which monitors node resources, reclaims unused ones, and evicts one Pod at a time.
+
+Pods that exceed their ephemeral storage limits are evicted regardless of node pressure.
+"""
 
 import asyncio
 import random
@@ -157,7 +160,7 @@ class EvictionManager:
         if verdict.due is None:
             return False
         due = verdict.due
-        self._log.warning("the node is low on a resource", signal=due.signal, available=signals[due.signal].available)
+        self._log.warning("eviction threshold met", signal=due.signal, available=signals[due.signal].available)
         self._record_node_event("Warning", "EvictionThresholdMet", f"Attempting to reclaim {RESOURCES[due.signal]}")
         if CONDITIONS[due.signal] == "DiskPressure":
             await self._reclaim_disk()
@@ -216,7 +219,7 @@ class EvictionManager:
         alive = {worker.uid: worker for worker in self._workers() if not worker.is_terminating}
         order = rank_for_eviction((worker.pod for worker in alive.values()), usages, resource)
         if not order:
-            self._log.warning("no pod can be evicted", resource=resource)
+            self._log.warning("eviction threshold met, but no pod can be evicted", resource=resource)
             return False
         chosen = order[0]
         text = eviction_message(due, amount, chosen, usages.get(pods.uid(chosen)))

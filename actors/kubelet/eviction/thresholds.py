@@ -84,7 +84,7 @@ def thresholds_of(config: KubeletConfig) -> tuple[Threshold, ...]:
     ]
     for threshold in found:
         if threshold.signal not in CONDITIONS:
-            raise ValueError(f"eviction signal {threshold.signal!r}; expected one of {', '.join(CONDITIONS)}")
+            raise ValueError(f"unknown eviction signal {threshold.signal!r}; expected one of {', '.join(CONDITIONS)}")
         resolve_threshold(threshold.value, 0)
         resolve_threshold(threshold.reclaim, 0)
     return tuple(found)

@@ -73,7 +73,7 @@ class Images:
         await self._pull(pod, container, reference, auths)
         image = await self._driver.image_status(reference)
         if image is None:
-            raise ContainerRuntimeError(f"the runtime pulled {reference} but does not have it")
+            raise ContainerRuntimeError(f"image {reference} is missing from the runtime after a successful pull")
         return image
 
     def _may_use(self, reference: str, image: Image, auths: Sequence[ImageAuth]) -> bool:

@@ -79,7 +79,12 @@ def shutdown_group(pod: pods.Pod, groups: Sequence[PriorityGrace]) -> PriorityGr
 
 
 async def terminate_all_pods(workers: Callable[[], Iterable[PodWorker]], config: KubeletConfig) -> None:
-    """Terminate all Pods within the configured shutdown grace periods."""
+    """Terminate all Pods for a graceful node shutdown, in groups and lowest priority first.
+
+    This happens only if a shutdown grace period is configured. Otherwise Pods outlive the kubelet. The Pods fail with
+    reason Terminated, so that their controllers replace them. The next group starts when the previous one has
+    terminated. See "Pod Priority based graceful node shutdown" in the Kubernetes documentation.
+    """
     groups = config.shutdown_groups
     for group in groups:
         members = [item for item in workers() if shutdown_group(item.pod, groups) is group]
@@ -163,7 +168,7 @@ class NodeKubelet:
             self._shared.spawn(rotating, f"log rotation of {self.name}")
             self._shared.spawn(self.sampler.run(), f"usage of {self.name}")
             self._shared.spawn(
-                self._network.run_repair_loop(self.driver.repair_network), f"guard of {self.name}'s network"
+                self._network.run_repair_loop(self.driver.repair_network), f"network repair of {self.name}"
             )
             self._shared.spawn(self.eviction.run_garbage_collection(), f"garbage of {self.name}")
             self._shared.spawn(self.pods.run_orphan_cleanup(), f"orphans of {self.name}")

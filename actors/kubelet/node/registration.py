@@ -122,7 +122,7 @@ class Registration:
                 self._limiter.forget("lease")
                 pause_s = self._config.lease_renew_s * random.uniform(0.96, 1.04)
             except (ApiError, BusError) as error:
-                self._log.debug("could not renew a lease", node=self.name, error=str(error))
+                self._log.debug("could not renew the node lease", node=self.name, error=str(error))
                 pause_s = self._limiter.delay_s("lease")
             await asyncio.sleep(pause_s)
 

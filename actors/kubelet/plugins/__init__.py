@@ -1,6 +1,5 @@
 """Discovery of and communication with kubelet plugins: CSI drivers, DRA drivers and device plugins.
 
-registrations   decides which sockets to register and deregister
 watcher         polls plugins_registry and passes each plugin to the handler for its type
 plugin          plugin records, errors and the handler interface
 connection      the gRPC client for a plugin

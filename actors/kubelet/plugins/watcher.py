@@ -43,6 +43,12 @@ class _SocketState:
 
 
 class PluginRegistrationTracker:
+    """The state machine that decides which plugin sockets to register and deregister.
+
+    A socket is identified by its inode and change time, so that one recreated between two polls counts as new. Each
+    path has at most one operation in progress, and failures are retried with exponential backoff.
+    """
+
     def __init__(self) -> None:
         self._sockets: dict[Path, _SocketState] = {}
         self._limiter = RetryLimiter(*RETRY_DELAY_RANGE_S)

@@ -122,7 +122,7 @@ class Pleg:
 
     @contextmanager
     def _query(self) -> Iterator[int]:
-        """Track a runtime query and the processing of its response. Yields the query's ticket."""
+        """Track a runtime query while its response is processed. Yields a sequence number that orders responses."""
         self._in_flight += 1
         try:
             yield next(self._ticket)

@@ -50,7 +50,7 @@ class ProbeTarget:
     def host(self, action: dict[str, Any]) -> str:
         host = action.get("host") or (self.ips[0] if self.ips else "")
         if not host:
-            raise ValueError("the pod has no address")
+            raise ValueError("the pod has no IP address to connect to")
         return str(host)
 
 

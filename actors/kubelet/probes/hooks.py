@@ -33,7 +33,7 @@ async def run_hook(driver: RuntimeDriver, target: ProbeTarget, hook: dict[str, A
                 raise HookError(f"invalid handler: {', '.join(hook) or 'none'}")  # hooks do not support tcpSocket
             outcome = await check(driver, target, hook, timeout_s)
     except TimeoutError as error:
-        raise HookError(f"did not finish within {timeout_s:g}s") from error
+        raise HookError(f"the lifecycle hook did not finish within {timeout_s:g}s") from error
     if not outcome.passed:
         raise HookError(outcome.message)
     return ""

@@ -19,7 +19,7 @@ MIN_SLOTS, MAX_SLOTS = 4, 32
 
 
 def max_concurrent_starts() -> int:
-    """Return the number of slots for this machine."""
+    """Return how many sandboxes and containers may start concurrently on this machine."""
     return min(MAX_SLOTS, max(MIN_SLOTS, PER_CORE * (os.cpu_count() or 1)))
 
 

@@ -133,7 +133,7 @@ class HttpsServer:
             self._mark_authorized(cast("asyncio.Task[None]", asyncio.current_task()))
             is_known, keep_alive = True, request.keep_alive and request.may_chunk
             if not await _read_form(reader, request):
-                await _write(writer, request, text_response(413, "the request's body is too long"), keep_alive=False)
+                await _write(writer, request, text_response(413, "request body too large"), keep_alive=False)
                 return
             if request.upgrades:
                 await self._serve_upgrade(request, reader, writer)

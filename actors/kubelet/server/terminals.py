@@ -93,7 +93,7 @@ class Terminal:
             else:
                 self._socket.receive_eof()
             for frame in self._socket.events_received():
-                assert isinstance(frame, Frame), "no handshake happens here"
+                assert isinstance(frame, Frame), "expected a WebSocket frame after the handshake"
                 if frame.opcode in (Opcode.TEXT, Opcode.BINARY, Opcode.CONT):
                     self._message += frame.data
                     if frame.fin:

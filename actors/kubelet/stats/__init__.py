@@ -1,5 +1,5 @@
 """Resource usage and metrics of Pods and their node.
 
-`cgroups`, `network` and `machine` read kernel counters, and `sampler` computes rates. `summary` and `exposition` format
-a `usage.Sample` as JSON and Prometheus text, and `handlers` serves them.
+`cgroups` and `machine` read kernel counters, and `sampler` computes rates. `summary` and `exposition` format a
+`usage.Sample` as JSON and Prometheus text, and `handlers` serves them.
 """

@@ -1,4 +1,8 @@
-"""Machine-wide CPU, memory, disk and process usage. Unavailable values are 0."""
+"""Machine-wide CPU, memory, disk and process usage, and network interface counters. Unavailable values are 0.
+
+Network counters come from /proc/PID/net/dev. A Pod's counters are read through its pause process, and a hostNetwork Pod
+has none.
+"""
 
 import contextlib
 import os

@@ -127,12 +127,12 @@ class NodeMetrics(Collector):
 
     def _runtime(self) -> Iterator[Metric]:
         operations, labels = self.driver.operations, ["operation_type"]
-        total = CounterMetricFamily("kubelet_runtime_operations", "Calls of the container runtime.", labels=labels)
+        total = CounterMetricFamily("kubelet_runtime_operations", "Container runtime operations.", labels=labels)
         for (name, *_), durations in operations.durations.by_labels.items():
             total.add_metric([name], sum(durations.buckets))
         yield total
         errors = CounterMetricFamily(
-            "kubelet_runtime_operations_errors", "Calls of the container runtime that failed.", labels=labels
+            "kubelet_runtime_operations_errors", "Failed container runtime operations.", labels=labels
         )
         for name, count in operations.errors.items():
             errors.add_metric([name], count)
@@ -154,7 +154,7 @@ class ProbeMetrics(Collector):
     prober: ProberInterface
 
     def collect(self) -> Iterator[Metric]:
-        total = CounterMetricFamily("prober_probe", "Probes of a container by result.", labels=PROBE_LABELS)
+        total = CounterMetricFamily("prober_probe", "Container probes run, by result.", labels=PROBE_LABELS)
         for labels, count in self.prober.results():
             total.add_metric(labels, count)
         yield total

@@ -143,10 +143,12 @@ class StatusWriter:
         except ApiError as error:
             entry.gone = error.reason == "NotFound"
             if not entry.gone:
-                self._log.debug("could not read a pod again", pod=pods.key(entry.pod), error=error.message)
+                self._log.debug(
+                    "could not reread a pod after a status conflict", pod=pods.key(entry.pod), error=error.message
+                )
                 await asyncio.sleep(self._limiter.delay_s(uid))
         except BusError as error:
-            self._log.debug("could not read a pod again", pod=pods.key(entry.pod), error=str(error))
+            self._log.debug("could not reread a pod after a status conflict", pod=pods.key(entry.pod), error=str(error))
             await asyncio.sleep(self._limiter.delay_s(uid))
         else:
             entry.gone = found["metadata"]["uid"] != uid

@@ -222,7 +222,7 @@ class Claims:
                 continue
             claim = self._lookup(CLAIMS, pods.namespace(pod), name)
             bound = check_claim(pod, name, claim)
-            assert claim is not None, "check_claim refuses a missing claim"
+            assert claim is not None, "check_claim must have raised an error for a missing PVC"
             _check_owner(pod, volume, claim)
             if is_exclusive(claim):
                 self._check_free(pod, volume, name)

@@ -36,9 +36,11 @@ def find_cluster_keys(data_dir: Path, nodes: Iterable[str], nothing: Path) -> "C
 
 class ClusterKeys:
     def __init__(self, secret: Iterable[Path], sockets: Iterable[Path], nothing: Path):
-        """`secret` directories can never be mounted. `nothing` is the empty directory that masks hidden ones.
+        """Configure which host directories are hidden from containers.
 
-        `sockets` directories are masked too, but can be mounted directly, because some tools need the runtime socket.
+        The directories in `secret` can never be mounted. The parameter `nothing` is the empty directory that masks
+        hidden ones. The directories in `sockets` are masked too, but can be mounted directly, because some tools need
+        the runtime socket.
         """
         self._secret = tuple(secret)
         self._hidden = (*self._secret, *sockets)

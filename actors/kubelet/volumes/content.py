@@ -47,7 +47,7 @@ def payload(pod: pods.Pod, volume: dict[str, Any], sources: PodEnvironment, toke
             for kind, part in projection.items():
                 files |= _source_files(pod, kind, part, mode, sources, tokens)
         return files
-    raise ConfigError(f"volume {volume['name']} has no source of files")
+    raise ConfigError(f"volume {volume['name']} has no configMap, secret, downwardAPI or projected source")
 
 
 def references(pod: pods.Pod) -> set[tuple[str, str]]:

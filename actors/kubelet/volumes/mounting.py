@@ -246,7 +246,7 @@ def _open_below(volume: Path, subpath: str, makes: bool = True) -> int:
     root = volume.resolve()
     wanted = Path(os.path.realpath(root / subpath))  # a symlink loop is left unresolved, and fails on open
     if wanted != root and root not in wanted.parents:
-        raise OSError(errno.EACCES, f"'{subpath}' leads out of its volume")
+        raise OSError(errno.EACCES, f"path '{subpath}' resolves to a location outside its volume")
     flags = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
     handle = os.open(root, flags | os.O_DIRECTORY)
     for part in wanted.relative_to(root).parts:

@@ -49,7 +49,7 @@ class VolumeStore:
         return store_ids(self._data_dir)
 
     def labels(self) -> dict[str, str]:
-        """Return the labels of the Node. A store without an identity gets a new one, which no volume refers to."""
+        """Return the Node labels that identify this volume store. A store without an ID gets a new, unused one."""
         if not self.ids():
             with self._locked():
                 if not self.ids():
@@ -72,7 +72,7 @@ class VolumeStore:
         atomic_write(self._places.volume_history, history)
 
     def create(self, name: str, claim: str) -> None:
-        """Create the directory of a volume. One that exists is kept as it is."""
+        """Create the directory of a volume, unless it already exists."""
         path = self.path(name)
         with self._locked():
             if not path.is_dir():
@@ -104,7 +104,7 @@ class VolumeStore:
         return VolumeCopies(copies, self._history() == UPGRADED and (bool(found) or not former.is_dir()))
 
     def adopt(self, name: str, former: Path, chosen: Path) -> None:
-        """Make one of the directories that `find` returned the volume. A different one in the store is renamed."""
+        """Move the directory `chosen` into the store as the volume's data. A different one already there is renamed."""
         path = self.path(name)
         with self._locked():
             if path.is_dir() and (not chosen.exists() or path.samefile(chosen)):
@@ -150,7 +150,10 @@ class VolumeStore:
         return _text(self._places.volume_history) or NEW
 
     def _is_sibling_empty(self) -> bool:
-        """Another kubelet of this data directory may have started first and given the empty store an identity."""
+        """Return whether another kubelet in this data directory found the volume store empty after an upgrade.
+
+        That kubelet may have started first and already assigned an ID to the empty store.
+        """
         siblings = self._places.root.parent.glob(f"*/{self._places.volume_history.name}")
         return any(_text(path) == UPGRADED_EMPTY for path in siblings)
 

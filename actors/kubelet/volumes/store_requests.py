@@ -29,6 +29,12 @@ REMOVABLE_VOLUME_ROOT = Path("/tmp")
 
 
 class HostPathRemovalHandler:
+    """Removes hostPath PersistentVolumes with the Delete reclaim policy, for the unprivileged controller manager.
+
+    As in Kubernetes, only directories below /tmp are removed. A controller manager of an earlier release also uses this
+    request for the volumes of the default StorageClass.
+    """
+
     def __init__(self, volumes: Path):
         """`volumes` is the directory of the built-in provisioner's volumes."""
         self._volumes = volumes
@@ -101,9 +107,9 @@ class StoreRequests:
         return Empty()
 
     async def _check_store(self, store: str) -> None:
-        """Raise NOT_FOUND unless this node has the store. Node labels can be stale, for example after a restore."""
+        """Raise NOT_FOUND unless this node has the given volume store. Node labels can be stale, as after a restore."""
         if store not in await _in_thread(self._store.ids):
-            raise RemoteError(f"{self._store.root} is not volume store {store}", kind=NOT_FOUND)
+            raise RemoteError(f"{self._store.root} does not hold the volume store {store}", kind=NOT_FOUND)
 
 
 async def _in_thread(function: Callable[..., T], *arguments: Any) -> T:

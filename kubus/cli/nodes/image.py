@@ -108,8 +108,8 @@ def import_archive(archive: Path, data_dir: Path) -> None:
     from kubus.actors.kubelet.containerd.images import image_commands
 
     try:
-        names = image_commands.import_now(data_dir.absolute(), archive)
-    except image_commands.ImagesError as error:
+        names = image_commands.import_archive_sync(data_dir.absolute(), archive)
+    except image_commands.ImageCommandError as error:
         fail(str(error))
     for name in names:
         click.echo(name)
@@ -122,8 +122,8 @@ def list_images(data_dir: Path) -> None:
     from kubus.actors.kubelet.containerd.images import image_commands
 
     try:
-        rows = image_commands.list_now(data_dir.absolute())
-    except image_commands.ImagesError as error:
+        rows = image_commands.list_images_sync(data_dir.absolute())
+    except image_commands.ImageCommandError as error:
         fail(str(error))
     width = max((len(row.name) for row in rows), default=0)
     for row in rows:
@@ -142,8 +142,8 @@ def remove_images(names: tuple[str, ...], data_dir: Path, force: bool) -> None:
     from kubus.actors.kubelet.containerd.images import image_commands
 
     try:
-        rows = image_commands.remove_now(data_dir.absolute(), names, force=force)
-    except image_commands.ImagesError as error:
+        rows = image_commands.remove_images_sync(data_dir.absolute(), names, force=force)
+    except image_commands.ImageCommandError as error:
         fail(str(error))
     for row in rows:
         click.echo(f"{row.node}  {row.name}")

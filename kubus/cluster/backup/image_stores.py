@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import IO
 
-from kubus.actors.kubelet.containerd.paths import NAMESPACE, ContainerdPaths
+from kubus.actors.kubelet.containerd.paths import CONTAINERD_NAMESPACE, ContainerdPaths
 from kubus.runtime.system.command import find_program
 
 CHUNK_BYTES = 1 << 20
@@ -148,7 +148,7 @@ def _run_ctr(address: Path, *words: str, timeout_s: float | None = None) -> str:
 
 
 def _ctr_command(address: Path, *words: str) -> list[str]:
-    return [_require_program("ctr"), "--address", str(address), "--namespace", NAMESPACE, "images", *words]
+    return [_require_program("ctr"), "--address", str(address), "--namespace", CONTAINERD_NAMESPACE, "images", *words]
 
 
 def _require_program(name: str) -> str:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT, holds_capability, parse_version
+from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT, has_capability, parse_version
 from kubus.actors.kubelet.containerd.oci import crun, handlers
 from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.api.machine.ipv6 import has_ipv6
@@ -93,7 +93,7 @@ def gather(
     return MachineFacts(
         **common,
         kernel=parse_version(platform.release() + ".0"),
-        capabilities=frozenset(number for number in range(41) if holds_capability(number, status)),
+        capabilities=frozenset(number for number in range(41) if has_capability(number, status)),
         kernel_features={name: _has_kernel_feature(name) for name in KERNEL_FEATURES},
         network_namespaces=Path("/proc/self/ns/net").exists(),
         cgroup_version=version,
@@ -130,7 +130,7 @@ def _test_crun() -> handlers.CrunTrialResult:
     if os.geteuid() != 0:
         return handlers.CrunTrialResult(fault="crun can't be tried without root")
     with tempfile.TemporaryDirectory() as place:
-        return crun.probe(containerd_paths(Path(place), "trial"))
+        return crun.probe_crun(containerd_paths(Path(place), "trial"))
 
 
 def _nearest_existing_path(path: Path) -> Path:

@@ -16,7 +16,7 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.paths import SHIM, containerd_paths
+from kubus.actors.kubelet.containerd.paths import SHIM_PROGRAM, containerd_paths
 from kubus.api.machine import ipv6, nftables
 from kubus.cluster.node_network.desired_state import (
     INTERFACE,
@@ -135,7 +135,7 @@ def _create_or_attach_namespace(wanted: NodeNetworks, node: NodeNetwork) -> None
 def _process_in_namespace(data_dir: Path, node: str) -> Path | None:
     """Return the /proc directory of a process in a node's namespace (its containerd or a shim), or None."""
     places = containerd_paths(data_dir, node)
-    known = {(SHIM, str(places.socket)), ("containerd", str(places.config))}
+    known = {(SHIM_PROGRAM, str(places.socket)), ("containerd", str(places.config))}
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has exited
             program, *words = os.fsdecode((process / "cmdline").read_bytes()).split("\0")

@@ -15,7 +15,13 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from kubus.actors.kubelet.containerd.paths import SHIM, ContainerdPaths, containerd_paths, shim_socket, short_run
+from kubus.actors.kubelet.containerd.paths import (
+    SHIM_PROGRAM,
+    ContainerdPaths,
+    containerd_paths,
+    fallback_socket_dir,
+    shim_socket,
+)
 from kubus.actors.kubelet.logs.system import remove_if_empty
 from kubus.api.config import ClusterConfig
 from kubus.api.machine import data_dir_location
@@ -62,7 +68,7 @@ class PurgeScope:
     @property
     def homes(self) -> tuple[Path, Path]:
         """The directories that hold the containerd instances and their sockets."""
-        return self.data_dir / "nodes" / self.node, short_run(self.instance) / self.node
+        return self.data_dir / "nodes" / self.node, fallback_socket_dir(self.instance) / self.node
 
 
 def plan(scope: PurgeScope, found: MachineResources) -> list[Action]:
@@ -122,7 +128,7 @@ def is_cluster_process(scope: PurgeScope, argv: Sequence[str]) -> bool:
     It matches paths instead of node names, which are unknown if the data directory was deleted.
     """
     program = os.path.basename(argv[0]) if argv else ""
-    value = Path(_option_value(argv, {"containerd": "--config", SHIM: "-address"}.get(program, "")))
+    value = Path(_option_value(argv, {"containerd": "--config", SHIM_PROGRAM: "-address"}.get(program, "")))
     return any(value.is_relative_to(home) for home in scope.homes)
 
 
@@ -254,7 +260,7 @@ def purge_data_dir(data_dir: Path) -> list[str]:
 def purge_old_path(old: Path, data_dir: Path, config: ClusterConfig) -> list[str]:
     """Remove the processes and resources that belong to a moved data directory's old path. Return the failures."""
     instance = instance_id(old)
-    outside = [path for path in (short_run(instance),) if path.exists()]
+    outside = [path for path in (fallback_socket_dir(instance),) if path.exists()]
     return purge(
         PurgeScope(old, instance, bridge_name(old, config), node_containerd_paths(data_dir), outside, moved_to=data_dir)
     )

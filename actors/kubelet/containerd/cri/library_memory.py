@@ -11,16 +11,16 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-LIBRARY = "/cygrpc."  # substring of the library's path
+GRPC_LIBRARY_PATH_PART = "/cygrpc."  # substring of the library's path
 SMAPS = Path("/proc/self/smaps")
-_MAPPING = re.compile(r"([0-9a-f]+)-([0-9a-f]+) (\S{4}) ")
+_SMAPS_HEADER_PATTERN = re.compile(r"([0-9a-f]+)-([0-9a-f]+) (\S{4}) ")
 
 
-def clean_mappings(smaps: Iterable[str], library: str) -> Iterator[tuple[int, int]]:
+def find_unmodified_mappings(smaps: Iterable[str], library: str) -> Iterator[tuple[int, int]]:
     """Yield (address, length) for each read-only mapping of a library that has no anonymous pages."""
     begin = end = 0
     for line in smaps:
-        if found := _MAPPING.match(line):
+        if found := _SMAPS_HEADER_PATTERN.match(line):
             begin, end = int(found[1], 16), int(found[2], 16)
             if library not in line or "w" in found[3]:
                 begin = 0
@@ -36,6 +36,6 @@ def unmap_clean_pages() -> None:
         return
     libc = ctypes.CDLL(None)
     with SMAPS.open(encoding="utf-8", errors="replace") as table:
-        mappings = list(clean_mappings(table, LIBRARY))
+        mappings = list(find_unmodified_mappings(table, GRPC_LIBRARY_PATH_PART))
     for begin, length in mappings:
         libc.madvise(ctypes.c_void_p(begin), ctypes.c_size_t(length), mmap.MADV_DONTNEED)

@@ -2,8 +2,8 @@
 
 from google.protobuf.message import DecodeError
 
-from kubus.actors.kubelet.containerd.cri.errors import never_ran
-from kubus.actors.kubelet.containerd.cri.requests import REQUESTED_IMAGE
+from kubus.actors.kubelet.containerd.cri.errors import was_start_cancelled_before_run
+from kubus.actors.kubelet.containerd.cri.requests import REQUESTED_IMAGE_ANNOTATION
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.containerd.proto import events_pb2, task_events_pb2
 from kubus.actors.kubelet.runtime.runtime import (
@@ -25,14 +25,14 @@ from kubus.actors.kubelet.runtime.runtime import (
     SandboxStatus,
 )
 
-_STATE = {
+_CONTAINER_STATE_FROM_CRI = {
     cri.CONTAINER_CREATED: ContainerState.CREATED,
     cri.CONTAINER_RUNNING: ContainerState.RUNNING,
     cri.CONTAINER_EXITED: ContainerState.EXITED,
 }
 
 
-def pod_sandbox(message: cri.PodSandbox | cri.PodSandboxStatus) -> PodSandbox:
+def parse_pod_sandbox(message: cri.PodSandbox | cri.PodSandboxStatus) -> PodSandbox:
     return PodSandbox(
         id=message.id,
         pod_uid=message.metadata.uid,
@@ -45,17 +45,17 @@ def pod_sandbox(message: cri.PodSandbox | cri.PodSandboxStatus) -> PodSandbox:
     )
 
 
-def sandbox_status(message: cri.PodSandboxStatus) -> SandboxStatus:
+def parse_sandbox_status(message: cri.PodSandboxStatus) -> SandboxStatus:
     ips = [message.network.ip, *(extra.ip for extra in message.network.additional_ips)]
     host_network = message.linux.namespaces.options.network == cri.NODE
     return SandboxStatus(
-        sandbox=pod_sandbox(message),
+        sandbox=parse_pod_sandbox(message),
         ips=() if host_network else tuple(ip for ip in ips if ip),
         host_network=host_network,
     )
 
 
-def container(message: cri.Container) -> Container:
+def parse_container(message: cri.Container) -> Container:
     return Container(
         id=message.id,
         sandbox_id=message.pod_sandbox_id,
@@ -64,22 +64,22 @@ def container(message: cri.Container) -> Container:
         pod_namespace=message.labels.get(POD_NAMESPACE_LABEL, ""),
         name=message.metadata.name,
         attempt=message.metadata.attempt,
-        state=_STATE.get(message.state, ContainerState.UNKNOWN),
-        image=message.image.annotations.get(REQUESTED_IMAGE) or message.image.image,
+        state=_CONTAINER_STATE_FROM_CRI.get(message.state, ContainerState.UNKNOWN),
+        image=message.image.annotations.get(REQUESTED_IMAGE_ANNOTATION) or message.image.image,
         image_id=message.image_ref,
         created_ns=message.created_at,
         annotations=dict(message.annotations),
     )
 
 
-def runtime_state(sandboxes: cri.ListPodSandboxResponse, containers: cri.ListContainersResponse) -> RuntimeState:
+def parse_runtime_state(sandboxes: cri.ListPodSandboxResponse, containers: cri.ListContainersResponse) -> RuntimeState:
     return RuntimeState(
-        sandboxes=[pod_sandbox(item) for item in sandboxes.items],
-        containers=[container(item) for item in containers.containers],
+        sandboxes=[parse_pod_sandbox(item) for item in sandboxes.items],
+        containers=[parse_container(item) for item in containers.containers],
     )
 
 
-def container_status(message: cri.ContainerStatus, sandbox_id: str) -> ContainerStatus:
+def parse_container_status(message: cri.ContainerStatus, sandbox_id: str) -> ContainerStatus:
     known = cri.Container(
         id=message.id,
         pod_sandbox_id=sandbox_id,
@@ -91,10 +91,10 @@ def container_status(message: cri.ContainerStatus, sandbox_id: str) -> Container
         labels=dict(message.labels),
         annotations=dict(message.annotations),
     )
-    if never_ran(message.reason, message.message):
+    if was_start_cancelled_before_run(message.reason, message.message):
         known.state = cri.CONTAINER_CREATED
     return ContainerStatus(
-        container=container(known),
+        container=parse_container(known),
         exit_code=message.exit_code,
         reason=message.reason,
         message=message.message,
@@ -102,18 +102,18 @@ def container_status(message: cri.ContainerStatus, sandbox_id: str) -> Container
         finished_ns=max(0, message.finished_at),
         log_path=message.log_path,
         image_ref=message.image_ref,
-        user=_user(message),
+        user=_parse_container_user(message),
     )
 
 
-def _user(message: cri.ContainerStatus) -> tuple[int, int, tuple[int, ...]] | None:
+def _parse_container_user(message: cri.ContainerStatus) -> tuple[int, int, tuple[int, ...]] | None:
     if not message.HasField("user"):
         return None
     user = message.user.linux
     return user.uid, user.gid, tuple(user.supplemental_groups)
 
 
-def image(message: cri.Image) -> Image:
+def parse_image(message: cri.Image) -> Image:
     user = str(message.uid.value) if message.HasField("uid") else message.username
     return Image(
         id=message.id,
@@ -125,10 +125,10 @@ def image(message: cri.Image) -> Image:
     )
 
 
-NOTHING_TOLD = RuntimeFeatures()
+NO_RUNTIME_FEATURES = RuntimeFeatures()
 
 
-def runtime_features(message: cri.StatusResponse) -> RuntimeFeatures:
+def parse_runtime_features(message: cri.StatusResponse) -> RuntimeFeatures:
     """Return the features that the runtime reports. containerd 1.x reports none."""
     handlers = {
         item.name: HandlerFeatures(item.features.recursive_read_only_mounts, item.features.user_namespaces)
@@ -137,7 +137,7 @@ def runtime_features(message: cri.StatusResponse) -> RuntimeFeatures:
     return RuntimeFeatures(message.features.supplemental_groups_policy, handlers)
 
 
-def runtime_status(message: cri.RuntimeStatus, features: RuntimeFeatures = NOTHING_TOLD) -> RuntimeStatus:
+def parse_runtime_status(message: cri.RuntimeStatus, features: RuntimeFeatures = NO_RUNTIME_FEATURES) -> RuntimeStatus:
     by_type = {condition.type: condition for condition in message.conditions}
     bad = [f"{item.type}: {item.reason}: {item.message}" for item in message.conditions if not item.status]
     return RuntimeStatus(
@@ -148,7 +148,7 @@ def runtime_status(message: cri.RuntimeStatus, features: RuntimeFeatures = NOTHI
     )
 
 
-def container_stats(message: cri.ContainerStats) -> ContainerStats:
+def parse_container_stats(message: cri.ContainerStats) -> ContainerStats:
     return ContainerStats(
         id=message.attributes.id,
         cpu_ns=message.cpu.usage_core_nano_seconds.value,
@@ -157,7 +157,7 @@ def container_stats(message: cri.ContainerStats) -> ContainerStats:
     )
 
 
-def runtime_event(envelope: events_pb2.Envelope) -> RuntimeEvent | None:
+def parse_runtime_event(envelope: events_pb2.Envelope) -> RuntimeEvent | None:
     """Convert a containerd event. Return None for an irrelevant one, such as the exit of an exec process."""
     kind = envelope.event.type_url.rpartition("/")[2]
     payload = envelope.event.value

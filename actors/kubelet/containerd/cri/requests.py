@@ -17,22 +17,22 @@ from kubus.actors.kubelet.runtime.runtime import (
     Seccomp,
 )
 
-_NAMESPACE = {
+_CRI_NAMESPACE_MODES = {
     NamespaceMode.POD: cri.POD,
     NamespaceMode.CONTAINER: cri.CONTAINER,
     NamespaceMode.NODE: cri.NODE,
 }
-_PROPAGATION = {
+_CRI_MOUNT_PROPAGATION = {
     Propagation.PRIVATE: cri.PROPAGATION_PRIVATE,
     Propagation.HOST_TO_CONTAINER: cri.PROPAGATION_HOST_TO_CONTAINER,
     Propagation.BIDIRECTIONAL: cri.PROPAGATION_BIDIRECTIONAL,
 }
-_PROFILE = {
+_CRI_PROFILE_TYPES = {
     "RuntimeDefault": cri.SecurityProfile.RuntimeDefault,
     "Unconfined": cri.SecurityProfile.Unconfined,
     "Localhost": cri.SecurityProfile.Localhost,
 }
-_PROTOCOL = {"TCP": cri.TCP, "UDP": cri.UDP, "SCTP": cri.SCTP}
+_CRI_PROTOCOLS = {"TCP": cri.TCP, "UDP": cri.UDP, "SCTP": cri.SCTP}
 
 # The paths of /proc and /sys that Kubernetes hides from, or makes read-only in, a container with procMount Default.
 MASKED_PATHS = (
@@ -51,8 +51,8 @@ MASKED_PATHS = (
 )
 READONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
 
-USER_IDS = 1 << 16  # size of the ID range of a Pod's user namespace
-REQUESTED_IMAGE = "io.kubus.image"  # image spec annotation with the reference from the Pod spec
+USER_NAMESPACE_SIZE = 1 << 16  # size of the ID range of a Pod's user namespace
+REQUESTED_IMAGE_ANNOTATION = "io.kubus.image"  # image spec annotation with the reference from the Pod spec
 
 
 def sandbox_config(spec: SandboxSpec, cgroup_parent: str, default_seccomp: Seccomp) -> cri.PodSandboxConfig:
@@ -77,7 +77,7 @@ def sandbox_config(spec: SandboxSpec, cgroup_parent: str, default_seccomp: Secco
         config.dns_config.options.extend(spec.dns.options)
     for mapping in spec.port_mappings:
         config.port_mappings.add(
-            protocol=_PROTOCOL[mapping.protocol],
+            protocol=_CRI_PROTOCOLS[mapping.protocol],
             container_port=mapping.container_port,
             host_port=mapping.host_port,
             host_ip=mapping.host_ip,
@@ -85,7 +85,7 @@ def sandbox_config(spec: SandboxSpec, cgroup_parent: str, default_seccomp: Secco
     return config
 
 
-def sandbox_for(spec: ContainerSpec, sandbox: cri.PodSandboxConfig) -> cri.PodSandboxConfig:
+def sandbox_config_for_container(spec: ContainerSpec, sandbox: cri.PodSandboxConfig) -> cri.PodSandboxConfig:
     """Return the sandbox config to pass when creating a container.
 
     An ephemeral debug container can be a Pod's first privileged container. containerd allows it if this config is
@@ -101,18 +101,20 @@ def sandbox_for(spec: ContainerSpec, sandbox: cri.PodSandboxConfig) -> cri.PodSa
 
 def port_mappings(config: cri.PodSandboxConfig) -> list[PortMapping]:
     """Return the port mappings in a sandbox config."""
-    names = {number: name for name, number in _PROTOCOL.items()}
+    names = {number: name for name, number in _CRI_PROTOCOLS.items()}
     return [
         PortMapping(names[item.protocol], item.container_port, item.host_port, item.host_ip)
         for item in config.port_mappings
     ]
 
 
-def _namespaces(network: NamespaceMode, pid: NamespaceMode, ipc: NamespaceMode) -> cri.NamespaceOption:
-    return cri.NamespaceOption(network=_NAMESPACE[network], pid=_NAMESPACE[pid], ipc=_NAMESPACE[ipc])
+def _namespace_options(network: NamespaceMode, pid: NamespaceMode, ipc: NamespaceMode) -> cri.NamespaceOption:
+    return cri.NamespaceOption(
+        network=_CRI_NAMESPACE_MODES[network], pid=_CRI_NAMESPACE_MODES[pid], ipc=_CRI_NAMESPACE_MODES[ipc]
+    )
 
 
-def _namespaces_of(spec: ContainerSpec, sandbox: cri.PodSandboxConfig) -> cri.NamespaceOption:
+def _container_namespace_options(spec: ContainerSpec, sandbox: cri.PodSandboxConfig) -> cri.NamespaceOption:
     """Return a container's namespace options: the sandbox's, optionally with a target container's PID namespace."""
     options = sandbox.linux.security_context.namespace_options
     if not spec.target_id or options.pid != cri.CONTAINER:
@@ -126,16 +128,16 @@ def _namespaces_of(spec: ContainerSpec, sandbox: cri.PodSandboxConfig) -> cri.Na
 def _sandbox_security(spec: SandboxSpec, default_seccomp: Seccomp) -> cri.LinuxSandboxSecurityContext:
     security = spec.security
     context = cri.LinuxSandboxSecurityContext(
-        namespace_options=_namespaces(spec.network, spec.pid, spec.ipc),
+        namespace_options=_namespace_options(spec.network, spec.pid, spec.ipc),
         readonly_rootfs=security.readonly_rootfs,
         supplemental_groups=list(security.supplemental_groups),
         privileged=security.privileged,
-        seccomp=_profile(security.seccomp or default_seccomp),
+        seccomp=_to_cri_security_profile(security.seccomp or default_seccomp),
     )
     if security.strict_groups:
         context.supplemental_groups_policy = cri.Strict
     if spec.first_host_id:
-        own = [cri.IDMapping(host_id=spec.first_host_id, container_id=0, length=USER_IDS)]
+        own = [cri.IDMapping(host_id=spec.first_host_id, container_id=0, length=USER_NAMESPACE_SIZE)]
         context.namespace_options.userns_options.CopyFrom(cri.UserNamespace(mode=cri.POD, uids=own, gids=own))
     if security.run_as_user is not None:
         context.run_as_user.value = security.run_as_user
@@ -144,11 +146,11 @@ def _sandbox_security(spec: SandboxSpec, default_seccomp: Seccomp) -> cri.LinuxS
     return context
 
 
-def _profile(profile: Seccomp | None) -> cri.SecurityProfile:
+def _to_cri_security_profile(profile: Seccomp | None) -> cri.SecurityProfile:
     """Convert a security profile. None becomes Unconfined, the kubelet's default."""
     if profile is None:
         return cri.SecurityProfile(profile_type=cri.SecurityProfile.Unconfined)
-    return cri.SecurityProfile(profile_type=_PROFILE[profile.kind], localhost_ref=profile.path)
+    return cri.SecurityProfile(profile_type=_CRI_PROFILE_TYPES[profile.kind], localhost_ref=profile.path)
 
 
 def container_config(
@@ -160,7 +162,7 @@ def container_config(
     """
     config = cri.ContainerConfig(
         metadata=cri.ContainerMetadata(name=spec.name, attempt=spec.attempt),
-        image=cri.ImageSpec(image=spec.image_id or spec.image, annotations={REQUESTED_IMAGE: spec.image}),
+        image=cri.ImageSpec(image=spec.image_id or spec.image, annotations={REQUESTED_IMAGE_ANNOTATION: spec.image}),
         command=list(spec.command),
         args=list(spec.args),
         working_dir=spec.working_dir,
@@ -172,12 +174,12 @@ def container_config(
         tty=spec.tty,
         linux=cri.LinuxContainerConfig(
             resources=linux_resources(spec.resources),
-            security_context=_container_security(spec.security, _namespaces_of(spec, sandbox)),
+            security_context=_container_security(spec.security, _container_namespace_options(spec, sandbox)),
         ),
     )
     config.linux.resources.unified.update(cgroup_settings or {})
     config.envs.extend(cri.KeyValue(key=key, value=value) for key, value in spec.env)
-    config.mounts.extend(_mount(mount) for mount in spec.mounts)
+    config.mounts.extend(_to_cri_mount(mount) for mount in spec.mounts)
     users = sandbox.linux.security_context.namespace_options.userns_options
     for mount in config.mounts:  # ID-map the mounts, so that files of the node's root belong to the Pod's root
         mount.uidMappings.extend(users.uids)
@@ -190,12 +192,12 @@ def container_config(
     return config
 
 
-def _mount(mount: Mount) -> cri.Mount:
+def _to_cri_mount(mount: Mount) -> cri.Mount:
     return cri.Mount(
         container_path=mount.container_path,
         host_path=mount.host_path,
         readonly=mount.readonly,
-        propagation=_PROPAGATION[mount.propagation],
+        propagation=_CRI_MOUNT_PROPAGATION[mount.propagation],
     )
 
 
@@ -211,14 +213,14 @@ def _container_security(
         readonly_rootfs=security.readonly_rootfs,
         supplemental_groups=list(security.supplemental_groups),
         no_new_privs=security.no_new_privileges,
-        masked_paths=_paths(security.masked_paths, MASKED_PATHS, security.privileged),
-        readonly_paths=_paths(security.readonly_paths, READONLY_PATHS, security.privileged),
-        seccomp=_profile(security.seccomp),
+        masked_paths=_restricted_paths_or_default(security.masked_paths, MASKED_PATHS, security.privileged),
+        readonly_paths=_restricted_paths_or_default(security.readonly_paths, READONLY_PATHS, security.privileged),
+        seccomp=_to_cri_security_profile(security.seccomp),
     )
     if security.strict_groups:
         context.supplemental_groups_policy = cri.Strict
     if security.apparmor is not None:
-        context.apparmor.CopyFrom(_profile(security.apparmor))
+        context.apparmor.CopyFrom(_to_cri_security_profile(security.apparmor))
     if security.run_as_user is not None:
         context.run_as_user.value = security.run_as_user
     if security.run_as_group is not None:
@@ -226,7 +228,7 @@ def _container_security(
     return context
 
 
-def _paths(wanted: Sequence[str] | None, default: Sequence[str], privileged: bool) -> list[str]:
+def _restricted_paths_or_default(wanted: Sequence[str] | None, default: Sequence[str], privileged: bool) -> list[str]:
     if wanted is not None:
         return list(wanted)
     return [] if privileged else list(default)
@@ -259,6 +261,6 @@ def auth_config(auth: ImageAuth) -> cri.AuthConfig:
     )
 
 
-def whole_seconds(duration_s: float) -> int:
+def round_up_to_seconds(duration_s: float) -> int:
     """Round a duration up to whole seconds for the CRI, so that a grace period of 0.5 s does not become 0."""
     return max(0, math.ceil(duration_s))

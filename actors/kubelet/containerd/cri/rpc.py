@@ -11,7 +11,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from kubus.actors.kubelet.containerd.cri.errors import fault_of
+from kubus.actors.kubelet.containerd.cri.errors import error_from_grpc_status
 from kubus.actors.kubelet.containerd.proto import (
     containers_pb2,
     cri_pb2,
@@ -23,7 +23,7 @@ from kubus.actors.kubelet.containerd.proto import (
 from kubus.actors.kubelet.runtime.grpc_channel import RpcError, is_connected, methods_of, open_channel
 from kubus.actors.kubelet.runtime.runtime import RuntimeUnreachableError
 
-NAMESPACE = "k8s.io"  # the containerd namespace of CRI images and containers
+CONTAINERD_NAMESPACE = "k8s.io"  # the containerd namespace of CRI images and containers
 
 _SERVICES = (
     (cri_pb2, "RuntimeService"),
@@ -49,7 +49,10 @@ class Connection:
         self._channel = open_channel(str(socket))
         services = (module.DESCRIPTOR.services_by_name[name] for module, name in (*_SERVICES, *more))
         self._methods = methods_of(self._channel, services)
-        self._metadata = (("containerd-namespace", NAMESPACE), *((("containerd-lease", lease),) if lease else ()))
+        self._metadata = (
+            ("containerd-namespace", CONTAINERD_NAMESPACE),
+            *((("containerd-lease", lease),) if lease else ()),
+        )
 
     async def call(self, method: str, request: Message, timeout_s: float | None) -> Any:
         """Call a method by its name in the `.proto` files. `timeout_s=None` waits forever.
@@ -59,7 +62,7 @@ class Connection:
         try:
             return await self._methods[method](request, timeout=timeout_s, metadata=self._metadata)
         except RpcError as error:
-            raise fault_of(error.code().name, error.details() or "") from error
+            raise error_from_grpc_status(error.code().name, error.details() or "") from error
 
     async def stream(self, method: str, request: Message | AsyncIterable[Message]) -> AsyncGenerator[Any, None]:
         """Yield the responses of a streaming method. Raises ContainerRuntimeError if the stream fails."""
@@ -68,7 +71,7 @@ class Connection:
             async for item in call:
                 yield item
         except RpcError as error:
-            raise fault_of(error.code().name, error.details() or "") from error
+            raise error_from_grpc_status(error.code().name, error.details() or "") from error
         finally:
             call.cancel()
 
@@ -82,7 +85,7 @@ class Connection:
             async with asyncio.timeout(timeout_s):
                 await self._channel.channel_ready()
         except TimeoutError as error:
-            raise RuntimeUnreachableError(f"containerd does not answer at {self.socket}") from error
+            raise RuntimeUnreachableError(f"cannot connect to containerd at {self.socket}") from error
 
     async def close(self, grace_s: float = 0.0) -> None:
         """Close the channel, waiting up to `grace_s` for in-flight calls."""

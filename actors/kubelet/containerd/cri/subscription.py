@@ -12,16 +12,16 @@ from typing import Any, Protocol
 
 from google.protobuf.any_pb2 import Any as AnyMessage
 
-from kubus.actors.kubelet.containerd.cri.replies import runtime_event
+from kubus.actors.kubelet.containerd.cri.replies import parse_runtime_event
 from kubus.actors.kubelet.containerd.proto import events_pb2
 from kubus.actors.kubelet.runtime.runtime import RuntimeEvent, RuntimeUnreachableError
 
 TOPICS = ("/tasks/start", "/tasks/exit", "/tasks/oom", "/containers/delete")
-DEADLINE_S = 10.0  # for the marker to arrive, which normally takes milliseconds
-REPEAT_S = 0.02  # between two markers
+SUBSCRIBE_TIMEOUT_S = 10.0  # for the marker to arrive, which normally takes milliseconds
+MARKER_PUBLISH_INTERVAL_S = 0.02  # between two markers
 
 
-class Events(Protocol):
+class EventConnection(Protocol):
     """The part of `rpc.Connection` that a subscription uses."""
 
     async def call(self, method: str, request: Any, timeout_s: float) -> Any: ...
@@ -29,7 +29,7 @@ class Events(Protocol):
     def stream(self, method: str, request: Any) -> AsyncGenerator[Any, None]: ...
 
 
-async def subscribe(connection: Events) -> AsyncGenerator[RuntimeEvent, None]:
+async def subscribe(connection: EventConnection) -> AsyncGenerator[RuntimeEvent, None]:
     """Return an iterator of runtime events, which the caller must close.
 
     It raises RuntimeUnreachableError on disconnect.
@@ -38,18 +38,20 @@ async def subscribe(connection: Events) -> AsyncGenerator[RuntimeEvent, None]:
     filters = [f'topic=="{topic}"' for topic in (*TOPICS, marker)]
     stream = connection.stream("Subscribe", events_pb2.SubscribeRequest(filters=filters))
     try:
-        async with asyncio.timeout(DEADLINE_S):
-            early = await _until_marked(connection, stream, marker)
+        async with asyncio.timeout(SUBSCRIBE_TIMEOUT_S):
+            early = await _wait_for_marker_event(connection, stream, marker)
     except BaseException as error:
         await stream.aclose()
         if isinstance(error, TimeoutError):
-            raise RuntimeUnreachableError("containerd answers calls but sends no events") from error
+            raise RuntimeUnreachableError(
+                "timed out subscribing to containerd events, although containerd responds"
+            ) from error
         raise
-    return _events(stream, early)
+    return _iter_runtime_events(stream, early)
 
 
-async def _until_marked(
-    connection: Events, stream: AsyncGenerator[Any, None], marker: str
+async def _wait_for_marker_event(
+    connection: EventConnection, stream: AsyncGenerator[Any, None], marker: str
 ) -> list[events_pb2.Envelope]:
     """Publish the marker until it is received, and return the events that arrived before it."""
     early: list[events_pb2.Envelope] = []
@@ -58,8 +60,8 @@ async def _until_marked(
         coming = asyncio.ensure_future(anext(stream))
         try:
             while not coming.done():
-                await connection.call("Publish", publish, DEADLINE_S)
-                await asyncio.wait([coming], timeout=REPEAT_S)
+                await connection.call("Publish", publish, SUBSCRIBE_TIMEOUT_S)
+                await asyncio.wait([coming], timeout=MARKER_PUBLISH_INTERVAL_S)
         finally:
             if not coming.done():
                 coming.cancel()
@@ -73,16 +75,16 @@ async def _until_marked(
         early.append(envelope)
 
 
-async def _events(
+async def _iter_runtime_events(
     stream: AsyncGenerator[Any, None], early: Sequence[events_pb2.Envelope]
 ) -> AsyncGenerator[RuntimeEvent, None]:
     async with contextlib.aclosing(stream):
         for envelope in early:
-            event = runtime_event(envelope)
+            event = parse_runtime_event(envelope)
             if event is not None:
                 yield event
         async for envelope in stream:
-            event = runtime_event(envelope)
+            event = parse_runtime_event(envelope)
             if event is not None:
                 yield event
     raise RuntimeUnreachableError("containerd closed its event stream")

@@ -21,13 +21,13 @@ from pathlib import Path
 from kubus.actors.kubelet.containerd.config import PAUSE_IMAGE
 
 TOOLBOX_IMAGE = "kubus.local/toolbox:latest"
-EPOCH = "1970-01-01T00:00:00Z"  # used for all timestamps, so that equal content gives equal digests
-MANIFEST = "application/vnd.oci.image.manifest.v1+json"
-CONFIG = "application/vnd.oci.image.config.v1+json"
-LAYER = "application/vnd.oci.image.layer.v1.tar"
+FIXED_TIMESTAMP = "1970-01-01T00:00:00Z"  # used for all timestamps, so that equal content gives equal digests
+MANIFEST_MEDIA_TYPE = "application/vnd.oci.image.manifest.v1+json"
+CONFIG_MEDIA_TYPE = "application/vnd.oci.image.config.v1+json"
+LAYER_MEDIA_TYPE = "application/vnd.oci.image.layer.v1.tar"
 APPLETS_TIMEOUT_S = 60.0  # for `busybox --list` on a cold, slow disk
 
-_ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "ppc64le": "ppc64le", "s390x": "s390x"}
+_GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "ppc64le": "ppc64le", "s390x": "s390x"}
 
 
 class ArchiveError(Exception):
@@ -72,31 +72,31 @@ class ImageDescription:
 
 def go_architecture(machine: str) -> str:
     """Return the name that images use for an architecture."""
-    return _ARCHITECTURE.get(machine, machine)
+    return _GO_ARCHITECTURES.get(machine, machine)
 
 
-def build(description: ImageDescription) -> bytes:
+def build_image_archive(description: ImageDescription) -> bytes:
     """Return the archive of an image with one layer."""
-    content = tar_of(description.files)
-    layer = Blob(LAYER, _sha256(content), len(content))
+    content = build_tar(description.files)
+    layer = Blob(LAYER_MEDIA_TYPE, _sha256(content), len(content))
     files = metadata_files(
-        description.name, go_architecture(description.machine), _config(description, layer.digest), [layer]
+        description.name, go_architecture(description.machine), _image_config(description, layer.digest), [layer]
     )
-    return tar_of(files | {layer.path: File(content, mode=0o644)})
+    return build_tar(files | {layer.path: File(content, mode=0o644)})
 
 
 def metadata_files(name: str, architecture: str, config: bytes, layers: Sequence[Blob]) -> dict[str, File]:
     """Return the metadata files of an image archive, which is everything except the layers."""
-    described = Blob(CONFIG, _sha256(config), len(config))
+    described = Blob(CONFIG_MEDIA_TYPE, _sha256(config), len(config))
     manifest = as_json(
         {
             "schemaVersion": 2,
-            "mediaType": MANIFEST,
+            "mediaType": MANIFEST_MEDIA_TYPE,
             "config": described.descriptor(),
             "layers": [layer.descriptor() for layer in layers],
         }
     )
-    listed = Blob(MANIFEST, _sha256(manifest), len(manifest))
+    listed = Blob(MANIFEST_MEDIA_TYPE, _sha256(manifest), len(manifest))
     index = {
         "schemaVersion": 2,
         "mediaType": "application/vnd.oci.image.index.v1+json",
@@ -122,7 +122,7 @@ def metadata_files(name: str, architecture: str, config: bytes, layers: Sequence
     return {path: File(content, mode=0o644) for path, content in contents.items()}
 
 
-def _config(description: ImageDescription, layer_digest: str) -> bytes:
+def _image_config(description: ImageDescription, layer_digest: str) -> bytes:
     run: dict[str, object] = {"Env": list(description.env), "WorkingDir": "/"}
     if description.entrypoint:
         run["Entrypoint"] = list(description.entrypoint)
@@ -134,10 +134,10 @@ def _config(description: ImageDescription, layer_digest: str) -> bytes:
         {
             "architecture": go_architecture(description.machine),
             "os": "linux",
-            "created": EPOCH,
+            "created": FIXED_TIMESTAMP,
             "config": run,
             "rootfs": {"type": "layers", "diff_ids": [layer_digest]},
-            "history": [{"created": EPOCH, "created_by": "kubus"}],
+            "history": [{"created": FIXED_TIMESTAMP, "created_by": "kubus"}],
         }
     )
 
@@ -150,11 +150,11 @@ def as_json(value: object) -> bytes:
     return json.dumps(value, sort_keys=True, separators=(",", ":")).encode()
 
 
-def tar_of(files: Mapping[str, File]) -> bytes:
+def build_tar(files: Mapping[str, File]) -> bytes:
     """Return a reproducible tar archive: sorted by name, owned by root and dated 1970."""
     output = io.BytesIO()
     with tarfile.open(fileobj=output, mode="w", format=tarfile.USTAR_FORMAT) as archive:
-        for name in sorted(_with_parents(files)):
+        for name in sorted(_paths_with_parent_dirs(files)):
             entry = files.get(name, File())
             info = tarfile.TarInfo(name)
             info.mode = entry.mode
@@ -168,7 +168,7 @@ def tar_of(files: Mapping[str, File]) -> bytes:
     return output.getvalue()
 
 
-def _with_parents(files: Iterable[str]) -> set[str]:
+def _paths_with_parent_dirs(files: Iterable[str]) -> set[str]:
     names = set(files)
     for name in files:
         names |= {str(parent) for parent in Path(name).parents if str(parent) != "."}
@@ -177,9 +177,9 @@ def _with_parents(files: Iterable[str]) -> set[str]:
 
 # -- the pause program ------------------------------------------------------------------------------------------------
 
-_ELF_BASE = 0x400000
-_ELF_HEADERS = 64 + 56  # the ELF header and one program header
-_SIGNALS = 1 << (2 - 1) | 1 << (15 - 1) | 1 << (17 - 1)  # SIGINT, SIGTERM, SIGCHLD
+_ELF_BASE_ADDRESS = 0x400000
+_ELF_HEADERS_BYTES = 64 + 56  # the ELF header and one program header
+_PAUSE_SIGNAL_MASK = 1 << (2 - 1) | 1 << (15 - 1) | 1 << (17 - 1)  # SIGINT, SIGTERM, SIGCHLD
 
 # The signals are blocked and received with sigtimedwait, which works for PID 1 without a handler. The system call
 # numbers are for Linux x86-64. The signal set follows the code.
@@ -220,11 +220,13 @@ _PAUSE_SCRIPT = "trap 'kill $!; exit 0' TERM INT; sleep 2147483647 & wait $!"
 
 def pause_program() -> bytes:
     """Return the pause program as a static x86-64 ELF executable."""
-    image = _PAUSE_X86_64 + struct.pack("<Q", _SIGNALS)
-    size = _ELF_HEADERS + len(image)
+    image = _PAUSE_X86_64 + struct.pack("<Q", _PAUSE_SIGNAL_MASK)
+    size = _ELF_HEADERS_BYTES + len(image)
     ident = b"\x7fELF" + bytes([2, 1, 1]) + bytes(9)
-    header = struct.pack("<HHIQQQIHHHHHH", 2, 62, 1, _ELF_BASE + _ELF_HEADERS, 64, 0, 0, 64, 56, 1, 64, 0, 0)
-    program = struct.pack("<IIQQQQQQ", 1, 5, 0, _ELF_BASE, _ELF_BASE, size, size, 0x1000)
+    header = struct.pack(
+        "<HHIQQQIHHHHHH", 2, 62, 1, _ELF_BASE_ADDRESS + _ELF_HEADERS_BYTES, 64, 0, 0, 64, 56, 1, 64, 0, 0
+    )
+    program = struct.pack("<IIQQQQQQ", 1, 5, 0, _ELF_BASE_ADDRESS, _ELF_BASE_ADDRESS, size, size, 0x1000)
     return ident + header + program + image
 
 
@@ -242,14 +244,16 @@ def pause_image(machine: str, busybox: bytes | None) -> ImageDescription:
         raise ArchiveError(f"the pause image for {machine} requires a static busybox, but none was found")
     files = {"bin/busybox": File(busybox), "bin/sh": File(link="busybox"), "bin/sleep": File(link="busybox")}
     files |= _mount_points("etc/resolv.conf")
-    return ImageDescription(PAUSE_IMAGE, machine, files, entrypoint=("/bin/sh", "-c", _PAUSE_SCRIPT), env=_PATH)
+    return ImageDescription(
+        PAUSE_IMAGE, machine, files, entrypoint=("/bin/sh", "-c", _PAUSE_SCRIPT), env=_DEFAULT_PATH_ENV
+    )
 
 
-_PATH = ("PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",)
-_PASSWD = b"root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/nonexistent:/bin/false\n"
-_GROUP = b"root:x:0:\nnogroup:x:65534:\n"
+_DEFAULT_PATH_ENV = ("PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",)
+_ETC_PASSWD = b"root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/nonexistent:/bin/false\n"
+_ETC_GROUP = b"root:x:0:\nnogroup:x:65534:\n"
 # With Debian's static busybox, name lookups follow this order.
-_NSSWITCH = b"hosts: files dns\n"
+_ETC_NSSWITCH_CONF = b"hosts: files dns\n"
 
 
 def toolbox_image(machine: str, busybox: bytes, applets: Iterable[str]) -> ImageDescription:
@@ -259,9 +263,9 @@ def toolbox_image(machine: str, busybox: bytes, applets: Iterable[str]) -> Image
         if "/" not in applet and applet not in ("", "busybox"):
             files[f"bin/{applet}"] = File(link="busybox")
     files |= {
-        "etc/passwd": File(_PASSWD, mode=0o644),
-        "etc/group": File(_GROUP, mode=0o644),
-        "etc/nsswitch.conf": File(_NSSWITCH, mode=0o644),
+        "etc/passwd": File(_ETC_PASSWD, mode=0o644),
+        "etc/group": File(_ETC_GROUP, mode=0o644),
+        "etc/nsswitch.conf": File(_ETC_NSSWITCH_CONF, mode=0o644),
         "root": File(mode=0o700),
         "tmp": File(mode=0o1777),
         "usr/bin": File(),
@@ -269,10 +273,10 @@ def toolbox_image(machine: str, busybox: bytes, applets: Iterable[str]) -> Image
         "www": File(),
         **_mount_points("etc/hostname", "etc/hosts", "etc/resolv.conf"),
     }
-    return ImageDescription(TOOLBOX_IMAGE, machine, files, command=("/bin/sh",), env=_PATH)
+    return ImageDescription(TOOLBOX_IMAGE, machine, files, command=("/bin/sh",), env=_DEFAULT_PATH_ENV)
 
 
-def applets_of(busybox: Path) -> list[str]:
+def list_busybox_applets(busybox: Path) -> list[str]:
     """Return the applets of a busybox binary."""
     answer = subprocess.run([busybox, "--list"], capture_output=True, text=True, timeout=APPLETS_TIMEOUT_S, check=True)
     return answer.stdout.split()

@@ -31,7 +31,7 @@ FILE_TIME_LAG_NS = 1_000_000_000  # file times come from a coarse clock, and som
 Call = Callable[[str, Any, float | None], Awaitable[Any]]
 
 
-class ImagesError(Exception):
+class ImageCommandError(Exception):
     """An image command failed. The message is for the user."""
 
 
@@ -45,34 +45,38 @@ class ImageRow:
     size_bytes: int
 
 
-def nodes_of(data_dir: Path) -> list[ContainerdPaths]:
+def find_containerd_nodes(data_dir: Path) -> list[ContainerdPaths]:
     """Return the nodes of a data directory that run containerd. Raises ImagesError if there are none."""
     folder = data_dir / "nodes"
     names = sorted(path.name for path in folder.iterdir() if path.is_dir()) if folder.is_dir() else []
     nodes = [places for places in (containerd_paths(data_dir, name) for name in names) if places.socket.is_socket()]
     if not nodes:
-        raise ImagesError(f"no node of {data_dir} runs containerd: `kubus up` first (simulated nodes need no images)")
+        raise ImageCommandError(
+            f"no containerd is running in {data_dir}; run `kubus up` first (simulated nodes need no images)"
+        )
     return nodes
 
 
 async def import_archive(data_dir: Path, archive: Path, sockets: Sequence[Path] = ()) -> list[str]:
     """Import an OCI or Docker archive into every node and return the image names. Raises ImagesError."""
     if not archive.is_file():
-        raise ImagesError(f"{archive} is not a file")
+        raise ImageCommandError(f"{archive} is not a file")
     names: list[str] = []
     begun_ns = time.time_ns() - FILE_TIME_LAG_NS
-    async with image_sharing.exclusive(data_dir):
-        nodes = [] if sockets else nodes_of(data_dir)
+    async with image_sharing.lock_imported_images(data_dir):
+        nodes = [] if sockets else find_containerd_nodes(data_dir)
         for socket in sockets or [places.socket for places in nodes]:
             try:
                 names += await importer.import_archive(socket, archive.resolve())
             except ContainerRuntimeError as error:
-                raise ImagesError(str(error)) from error
+                raise ImageCommandError(str(error)) from error
         for places in nodes:
             try:
                 await asyncio.to_thread(sync_layers, places.root, begun_ns)
             except OSError as error:
-                raise ImagesError(f"node {places.node}: cannot write the image to disk: {error.strerror}") from error
+                raise ImageCommandError(
+                    f"node {places.node}: cannot write the image to disk: {error.strerror}"
+                ) from error
             PullRecords(kubelet_places.KubeletPaths(places.data_dir / "nodes" / places.node).image_manager).loaded(
                 names
             )
@@ -80,7 +84,7 @@ async def import_archive(data_dir: Path, archive: Path, sockets: Sequence[Path] 
 
 
 @asynccontextmanager
-async def called(places: ContainerdPaths) -> AsyncIterator[Call]:
+async def connect_to_containerd(places: ContainerdPaths) -> AsyncIterator[Call]:
     """Connect to a node's containerd and yield its call function. Runtime errors become ImagesError."""
     from kubus.actors.kubelet.containerd.cri.rpc import (
         Connection,  # gRPC is slow to import, and `kubus image import` does not need it
@@ -90,7 +94,7 @@ async def called(places: ContainerdPaths) -> AsyncIterator[Call]:
     try:
         yield connection.call
     except ContainerRuntimeError as error:
-        raise ImagesError(f"node {places.node}: {error}") from error
+        raise ImageCommandError(f"node {places.node}: {error}") from error
     finally:
         await connection.close()
 
@@ -98,9 +102,9 @@ async def called(places: ContainerdPaths) -> AsyncIterator[Call]:
 async def list_images(data_dir: Path) -> list[ImageRow]:
     """Return the images of every node, by node and name. Raises ImagesError."""
     rows: list[ImageRow] = []
-    for places in nodes_of(data_dir):
-        async with called(places) as call:
-            rows += rows_of(places.node, await ImageStore(call).list())
+    for places in find_containerd_nodes(data_dir):
+        async with connect_to_containerd(places) as call:
+            rows += image_list_rows(places.node, await ImageStore(call).list())
     return rows
 
 
@@ -109,42 +113,42 @@ async def remove_images(data_dir: Path, names: Sequence[str], *, force: bool = F
 
     Raises ImagesError without removing anything if no node has one of them, or if one is in use and `force` is not set.
     """
-    nodes, found = nodes_of(data_dir), dict[str, list[Image]]()
+    nodes, found = find_containerd_nodes(data_dir), dict[str, list[Image]]()
     missing = set(names)
     for places in nodes:
-        async with called(places) as call:
+        async with connect_to_containerd(places) as call:
             there = {name: image for name in names if (image := await ImageStore(call).status(name)) is not None}
-            if not force and (reason := await _need(call, there)):
-                raise ImagesError(f"node {places.node}: {reason}; use --force to remove it anyway")
+            if not force and (reason := await _query_in_use_reason(call, there)):
+                raise ImageCommandError(f"node {places.node}: {reason}; use --force to remove it anyway")
         missing -= there.keys()
         found[places.node] = list({image.id: image for image in there.values()}.values())
     if missing:
-        raise ImagesError(f"no node of {data_dir} has {', '.join(sorted(missing))}; see `kubus image list`")
+        raise ImageCommandError(f"no node of {data_dir} has {', '.join(sorted(missing))}; see `kubus image list`")
     for places in nodes:
-        async with called(places) as call:
+        async with connect_to_containerd(places) as call:
             for image in found[places.node]:
                 await ImageStore(call).remove(image.id)
-    return [row for node, images in found.items() for row in rows_of(node, images)]
+    return [row for node, images in found.items() for row in image_list_rows(node, images)]
 
 
-async def _need(call: Call, wanted: Mapping[str, Image]) -> str:
+async def _query_in_use_reason(call: Call, wanted: Mapping[str, Image]) -> str:
     """Return why one of these images is still needed, or an empty string."""
     reply = await call("ListContainers", cri.ListContainersRequest(), LIST_TIMEOUT_S)
-    return need_of(wanted, [replies.container(message) for message in reply.containers])
+    return image_in_use_reason(wanted, [replies.parse_container(message) for message in reply.containers])
 
 
-def need_of(wanted: Mapping[str, Image], containers: Sequence[Container]) -> str:
+def image_in_use_reason(wanted: Mapping[str, Image], containers: Sequence[Container]) -> str:
     for name, image in wanted.items():
         users = [item for item in containers if image.id in images_of([item], [image])]
         if users:
             pods = sorted({f"{item.pod_namespace}/{item.pod_name}" for item in users})
             return f"{name} is used by {', '.join(pods)}"
         if image.pinned or PAUSE_IMAGE in image.tags:
-            return f"{name} is needed for every pod"
+            return f"{name} is pinned because every pod needs it"
     return ""
 
 
-def rows_of(node: str, images: Sequence[Image]) -> list[ImageRow]:
+def image_list_rows(node: str, images: Sequence[Image]) -> list[ImageRow]:
     """Return a row for each tag of each image. An untagged image is listed by its digest or as `<none>`."""
     rows = [
         ImageRow(node, name, image.id, image.size_bytes)
@@ -156,29 +160,31 @@ def rows_of(node: str, images: Sequence[Image]) -> list[ImageRow]:
 
 def build_archives(folder: Path) -> list[Path]:
     """Build the archives of the built-in images before the nodes start. The toolbox is skipped without busybox."""
-    built = [importer.build_pause(folder), importer.build_toolbox(folder)]
+    built = [importer.build_pause_archive(folder), importer.build_toolbox_archive(folder)]
     return [path for path in built if path is not None]
 
 
-def import_now(data_dir: Path, archive: Path) -> list[str]:
+def import_archive_sync(data_dir: Path, archive: Path) -> list[str]:
     """Verify a user's archive, which may be compressed, and import it into every node. Raises ImagesError."""
-    from kubus.actors.kubelet.containerd.images.import_check import importable  # `kubus up` needs no decompressors
+    from kubus.actors.kubelet.containerd.images.import_check import (
+        verify_and_decompress,  # `kubus up` needs no decompressors
+    )
 
     if not archive.is_file():
-        raise ImagesError(f"{archive} is not a file")
-    nodes_of(data_dir)  # fails before a large archive is read
+        raise ImageCommandError(f"{archive} is not a file")
+    find_containerd_nodes(data_dir)  # fails before a large archive is read
     try:
         with scratch_directory(data_dir) as scratch:
-            return asyncio.run(import_archive(data_dir, importable(archive, scratch)))
+            return asyncio.run(import_archive(data_dir, verify_and_decompress(archive, scratch)))
     except (ArchiveError, OSError) as error:
-        raise ImagesError(str(error)) from error
+        raise ImageCommandError(str(error)) from error
 
 
-def remove_now(data_dir: Path, names: Sequence[str], *, force: bool) -> list[ImageRow]:
+def remove_images_sync(data_dir: Path, names: Sequence[str], *, force: bool) -> list[ImageRow]:
     """Run `remove_images` synchronously."""
     return asyncio.run(remove_images(data_dir, names, force=force))
 
 
-def list_now(data_dir: Path) -> list[ImageRow]:
+def list_images_sync(data_dir: Path) -> list[ImageRow]:
     """Run `list_images` synchronously."""
     return asyncio.run(list_images(data_dir))

@@ -15,8 +15,8 @@ from kubus.actors.kubelet.containerd.proto import snapshots_pb2 as snapshots
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError, RuntimeRejectedError
 
 SNAPSHOTTER = "overlayfs"  # as set by `config`; `existing` detects that of an external containerd
-GC_ROOT = "containerd.io/gc.root"
-DEADLINE_S = 30.0  # creating a view writes only a record and a directory
+GC_ROOT_LABEL = "containerd.io/gc.root"
+SNAPSHOT_CALL_TIMEOUT_S = 30.0  # creating a view writes only a record and a directory
 
 Call = Callable[[str, Any, float | None], Awaitable[Any]]
 
@@ -30,29 +30,34 @@ class ImageLayers:
         """Create a view under `key` and return the image's layer directories, topmost first. Idempotent."""
         with contextlib.suppress(NotInRuntimeError):
             kept = snapshots.MountsRequest(snapshotter=self.snapshotter, key=key)
-            return folders_of((await self._call("Mounts", kept, DEADLINE_S)).mounts)
+            return layer_directories((await self._call("Mounts", kept, SNAPSHOT_CALL_TIMEOUT_S)).mounts)
         request = snapshots.ViewSnapshotRequest(
-            snapshotter=self.snapshotter, key=key, parent=await self._chain_id(image_id), labels={GC_ROOT: "kubus"}
+            snapshotter=self.snapshotter,
+            key=key,
+            parent=await self._chain_id(image_id),
+            labels={GC_ROOT_LABEL: "kubus"},
         )
-        return folders_of((await self._call("View", request, DEADLINE_S)).mounts)
+        return layer_directories((await self._call("View", request, SNAPSHOT_CALL_TIMEOUT_S)).mounts)
 
     async def release(self, key: str) -> None:
         """Remove the view with this key. Idempotent."""
         with contextlib.suppress(NotInRuntimeError):
             await self._call(
-                "Remove", snapshots.RemoveSnapshotRequest(snapshotter=self.snapshotter, key=key), DEADLINE_S
+                "Remove",
+                snapshots.RemoveSnapshotRequest(snapshotter=self.snapshotter, key=key),
+                SNAPSHOT_CALL_TIMEOUT_S,
             )
 
     async def _chain_id(self, image_id: str) -> str:
         """Return the name of the snapshot that the image's layers were unpacked to."""
         request = cri.ImageStatusRequest(image=cri.ImageSpec(image=image_id), verbose=True)
-        reply = await self._call("ImageStatus", request, DEADLINE_S)
+        reply = await self._call("ImageStatus", request, SNAPSHOT_CALL_TIMEOUT_S)
         if not reply.HasField("image"):
             raise NotInRuntimeError(f"image {image_id} was removed")
         return str(json.loads(reply.info["info"])["chainID"])
 
 
-def folders_of(mounts: Sequence[snapshots.Mount]) -> list[str]:
+def layer_directories(mounts: Sequence[snapshots.Mount]) -> list[str]:
     """Return the layer directories in a view's bind or overlay mount."""
     if len(mounts) == 1 and mounts[0].type == "bind":
         return [mounts[0].source]

@@ -27,12 +27,12 @@ from kubus.runtime.system.files import sync_trees
 
 LOG = structlog.get_logger("kubelet.images")
 LIST_TIMEOUT_S = 20.0  # containerd responds from memory, unless its node is lost
-LOCK_POLL_S = 0.05
-ARCHIVES = "image-*.tar"  # in DATA/nodes
+LOCK_POLL_INTERVAL_S = 0.05
+EXPORTED_ARCHIVE_GLOB = "image-*.tar"  # in DATA/nodes
 
 
 @contextlib.asynccontextmanager
-async def exclusive(data_dir: Path) -> AsyncIterator[None]:
+async def lock_imported_images(data_dir: Path) -> AsyncIterator[None]:
     """Hold the lock on the imported images of a data directory. The kernel releases it if the process dies."""
     if not (data_dir / "nodes").is_dir():
         yield
@@ -40,7 +40,7 @@ async def exclusive(data_dir: Path) -> AsyncIterator[None]:
     descriptor = os.open(data_dir / "nodes", os.O_RDONLY)
     try:
         while not _try_lock(descriptor):  # noqa: ASYNC110 - a blocking flock could not be cancelled
-            await asyncio.sleep(LOCK_POLL_S)
+            await asyncio.sleep(LOCK_POLL_INTERVAL_S)
         yield
     finally:
         os.close(descriptor)
@@ -54,32 +54,34 @@ def _try_lock(descriptor: int) -> bool:
     return True
 
 
-async def inherit(node: ContainerdPaths, coming: importer.Coming) -> None:
+async def copy_imported_images_to_node(node: ContainerdPaths, coming: importer.ImageWriteGuard) -> None:
     """Give a new node the imported images of the other nodes, and those that removed nodes left.
 
     An image that cannot be copied is logged and skipped, because a node without it is better than no node.
     """
-    async with exclusive(node.data_dir):
-        for archive in sorted((node.data_dir / "nodes").glob(ARCHIVES)):
+    async with lock_imported_images(node.data_dir):
+        for archive in sorted((node.data_dir / "nodes").glob(EXPORTED_ARCHIVE_GLOB)):
             try:
-                _records(node).loaded(await importer.import_archive(node.socket, archive))
+                _pull_records_of_node(node).loaded(await importer.import_archive(node.socket, archive))
             except RuntimeRejectedError as error:
                 LOG.warning("could not import the image of a removed node", error=str(error))
             else:
                 await asyncio.to_thread(sync_trees, [node.root])  # the archive is the only other copy
                 archive.unlink()
-        await _copy_from_siblings(node, coming)
+        await _copy_from_other_nodes(node, coming)
 
 
-async def _copy_from_siblings(node: ContainerdPaths, coming: importer.Coming) -> None:
-    """Copy from the nodes in the order in which they respond: the node that this one replaces may hang."""
-    siblings = [other for other in _siblings(node) if _records(other).loaded_names()]
-    missing = {name for other in siblings for name in _records(other).loaded_names()} - _records(node).loaded_names()
-    listings = [asyncio.create_task(_offered(other)) for other in siblings]
+async def _copy_from_other_nodes(node: ContainerdPaths, coming: importer.ImageWriteGuard) -> None:
+    """Copy imported images from the other nodes in the order in which they respond, because one of them may hang."""
+    siblings = [other for other in _other_running_nodes(node) if _pull_records_of_node(other).loaded_names()]
+    missing = {
+        name for other in siblings for name in _pull_records_of_node(other).loaded_names()
+    } - _pull_records_of_node(node).loaded_names()
+    listings = [asyncio.create_task(_imported_images_of_node(other)) for other in siblings]
     try:
         for listing in asyncio.as_completed(listings):
             other, names = await listing
-            missing -= {name for name in sorted(missing & names) if await _copy(name, other, node, coming)}
+            missing -= {name for name in sorted(missing & names) if await _copy_image(name, other, node, coming)}
             if not missing:
                 return
     finally:
@@ -87,7 +89,9 @@ async def _copy_from_siblings(node: ContainerdPaths, coming: importer.Coming) ->
             task.cancel()
 
 
-async def _copy(name: str, source: ContainerdPaths, node: ContainerdPaths, coming: importer.Coming) -> bool:
+async def _copy_image(
+    name: str, source: ContainerdPaths, node: ContainerdPaths, coming: importer.ImageWriteGuard
+) -> bool:
     archive = node.home / "inherited.tar"
     try:
         await importer.export_archive(source.socket, name, archive)
@@ -98,51 +102,55 @@ async def _copy(name: str, source: ContainerdPaths, node: ContainerdPaths, comin
         return False
     finally:
         archive.unlink(missing_ok=True)
-    _records(node).loaded([name])
+    _pull_records_of_node(node).loaded([name])
     return True
 
 
 async def export_unique_images(node: ContainerdPaths) -> None:
     """Export the imported images that only this node has, before it is removed. Raises RuntimeRejectedError."""
-    async with exclusive(node.data_dir):
-        records = _records(node)
-        unique = records.loaded_names().difference(*(_records(other).loaded_names() for other in _siblings(node)))
+    async with lock_imported_images(node.data_dir):
+        records = _pull_records_of_node(node)
+        unique = records.loaded_names().difference(
+            *(_pull_records_of_node(other).loaded_names() for other in _other_running_nodes(node))
+        )
         if unique:
-            for name in sorted(unique & await _listed(node)):
-                await _export(name, node)
+            for name in sorted(unique & await _list_image_names(node)):
+                await _export_image(name, node)
         records.forget_loaded()  # a node that is removed at the same time must not rely on this one
 
 
-async def _export(name: str, node: ContainerdPaths) -> None:
+async def _export_image(name: str, node: ContainerdPaths) -> None:
     partial = node.home / "bequeathed.tar"
     await importer.export_archive(node.socket, name, partial)
     with partial.open("rb") as file:
         os.fsync(file.fileno())
-    partial.rename(node.data_dir / "nodes" / ARCHIVES.replace("*", hashlib.sha256(name.encode()).hexdigest()))
+    partial.rename(
+        node.data_dir / "nodes" / EXPORTED_ARCHIVE_GLOB.replace("*", hashlib.sha256(name.encode()).hexdigest())
+    )
 
 
-async def _offered(node: ContainerdPaths) -> tuple[ContainerdPaths, set[str]]:
+async def _imported_images_of_node(node: ContainerdPaths) -> tuple[ContainerdPaths, set[str]]:
     """Return a node and the imported images that it still has, or none if its containerd does not respond."""
     try:
-        return node, _records(node).loaded_names() & await _listed(node)
+        return node, _pull_records_of_node(node).loaded_names() & await _list_image_names(node)
     except RuntimeRejectedError as error:
         LOG.warning("could not list the images of another node", node=node.node, error=str(error))
         return node, set()
 
 
-async def _listed(node: ContainerdPaths) -> set[str]:
-    words = ("--address", str(node.socket), "--namespace", importer.NAMESPACE, "images", "list", "--quiet")
+async def _list_image_names(node: ContainerdPaths) -> set[str]:
+    words = ("--address", str(node.socket), "--namespace", importer.CONTAINERD_NAMESPACE, "images", "list", "--quiet")
     try:
         return set((await command.run("ctr", *words, deadline_s=LIST_TIMEOUT_S)).split())
     except command.CommandError as error:
         raise importer.ImageExportError(f"cannot list the images of node {node.node}: {error}") from error
 
 
-def _siblings(node: ContainerdPaths) -> list[ContainerdPaths]:
+def _other_running_nodes(node: ContainerdPaths) -> list[ContainerdPaths]:
     """Return the other nodes of the data directory whose containerd runs."""
     found = (containerd_paths(node.data_dir, folder.name) for folder in sorted((node.data_dir / "nodes").glob("*/")))
     return [other for other in found if other.node != node.node and other.socket.is_socket()]
 
 
-def _records(node: ContainerdPaths) -> PullRecords:
+def _pull_records_of_node(node: ContainerdPaths) -> PullRecords:
     return PullRecords(kubelet_places.KubeletPaths(node.data_dir / "nodes" / node.node).image_manager)

@@ -16,13 +16,13 @@ from kubus.actors.kubelet.containerd.images.tar_reader import (
     CHUNK_BYTES,
     TarReader,
     compression_of,
-    decompressed,
-    path_of,
-    reporting_damage,
+    normalize_member_path,
+    open_decompressed,
+    translate_corruption_errors,
 )
 
 MAX_DOCUMENT_BYTES = 4 * 1024 * 1024  # limit for an index or manifest, as in registries
-BLOBS = "blobs/sha256/"
+BLOB_PATH_PREFIX = "blobs/sha256/"
 NAME_ANNOTATIONS = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
 
 T = TypeVar("T")
@@ -39,7 +39,7 @@ class _Descriptor(msgspec.Struct):
 
     @property
     def path(self) -> str:
-        return path_of(f"blobs/{self.digest.replace(':', '/')}")
+        return normalize_member_path(f"blobs/{self.digest.replace(':', '/')}")
 
 
 class _Manifest(msgspec.Struct):
@@ -56,7 +56,7 @@ class _DockerImage(msgspec.Struct, rename="pascal"):
     layers: list[str] | None = None
 
 
-def importable(archive: Path, scratch: Path) -> Path:
+def verify_and_decompress(archive: Path, scratch: Path) -> Path:
     """Return the verified archive, or a decompressed copy of it in `scratch`. Raises ArchiveError, OSError."""
     path = archive
     with archive.open("rb") as file:
@@ -69,10 +69,10 @@ def importable(archive: Path, scratch: Path) -> Path:
 
 
 def _decompress(file: IO[bytes], path: Path, label: str) -> None:
-    stream = decompressed(file)
+    stream = open_decompressed(file)
     with path.open("wb") as output:
         while True:
-            with reporting_damage(label):
+            with translate_corruption_errors(label):
                 chunk = stream.read(CHUNK_BYTES)
             if not chunk:
                 return
@@ -81,7 +81,7 @@ def _decompress(file: IO[bytes], path: Path, label: str) -> None:
 
 def check_archive(file: IO[bytes], label: str) -> None:
     """Raise ArchiveError unless a file is a complete OCI or Docker archive in which an image has a name."""
-    contents = _Contents(TarReader(file, label))
+    contents = _ArchiveContents(TarReader(file, label))
     if "oci-layout" in contents.files:
         entries = contents.decode("index.json", _Manifest).manifests or []
         has_name = any((entry.annotations or {}).get(key) for entry in entries for key in NAME_ANNOTATIONS)
@@ -98,8 +98,8 @@ def check_archive(file: IO[bytes], label: str) -> None:
         raise ArchiveError(f"{label} has no image with a name; tag the image, and save it by its name, not by its ID")
 
 
-def _check_manifests(contents: "_Contents", entries: list[_Descriptor]) -> None:
-    """An archive of a multi-platform image usually lacks the content for other platforms."""
+def _check_manifests(contents: "_ArchiveContents", entries: list[_Descriptor]) -> None:
+    """Check that the archive has the blobs of its manifests. Content for other platforms may be missing."""
     native = go_architecture(platform.machine())
     pending, seen = [entries], set[str]()
     while pending:
@@ -113,25 +113,25 @@ def _check_manifests(contents: "_Contents", entries: list[_Descriptor]) -> None:
                 pending.append(manifest.manifests or [])
 
 
-class _Contents:
+class _ArchiveContents:
     """The files of an archive, with the content of those that may be JSON documents. Blobs are verified."""
 
     def __init__(self, archive: TarReader) -> None:
         self._label = archive.label
         self.files: dict[str, bytes] = {}
         for member in archive:
-            name, digest, document = path_of(member.name), hashlib.sha256(), b""
+            name, digest, document = normalize_member_path(member.name), hashlib.sha256(), b""
             for chunk in archive.chunks(member) if member.isreg() else ():
                 digest.update(chunk)
                 if member.size <= MAX_DOCUMENT_BYTES and (document or chunk.lstrip().startswith((b"{", b"["))):
                     document += chunk
-            if member.isreg() and name.startswith(BLOBS) and name != BLOBS + digest.hexdigest():
+            if member.isreg() and name.startswith(BLOB_PATH_PREFIX) and name != BLOB_PATH_PREFIX + digest.hexdigest():
                 raise ArchiveError(f"{self._label} is truncated or corrupt: {name} does not match its digest")
             self.files[name] = document
 
     def require(self, *names: str) -> None:
         for name in names:
-            if path_of(name) not in self.files:
+            if normalize_member_path(name) not in self.files:
                 raise ArchiveError(f"{self._label} is incomplete: {name} is missing; save the image again")
 
     def decode(self, name: str, schema: type[T]) -> T:

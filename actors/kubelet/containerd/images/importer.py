@@ -20,9 +20,9 @@ from kubus.actors.kubelet.containerd.images.archive import (
     ArchiveError,
     File,
     ImageDescription,
-    applets_of,
-    build,
+    build_image_archive,
     go_architecture,
+    list_busybox_applets,
     pause_image,
     toolbox_image,
 )
@@ -33,7 +33,11 @@ from kubus.runtime.system.files import write_if_changed
 
 
 def with_applet_renamed(busybox: bytes, applets: Sequence[str], applet: bytes, other: bytes) -> bytes | None:
-    """Return the busybox binary with an applet renamed, or None if the name table is not as expected."""
+    """Return the busybox binary with an applet renamed, or None if its name table is not as expected.
+
+    The busybox shell prefers applets over PATH, so a wrapper script can replace an applet only after it is renamed. The
+    new name must keep the length and sort order of the old one.
+    """
     at = applets.index(applet.decode()) if applet.decode() in applets else 0
     if not 0 < at < len(applets) - 1:
         return None
@@ -44,13 +48,13 @@ def with_applet_renamed(busybox: bytes, applets: Sequence[str], applet: bytes, o
     return busybox.replace(table, b"\0".join((before, other, after)) + b"\0")
 
 
-NAMESPACE = "k8s.io"
+CONTAINERD_NAMESPACE = "k8s.io"
 IMPORT_TIMEOUT_S = 300.0  # an archive of some GiB on a slow disk
-KNOWN_TIMEOUT_S = 5.0  # for the CRI to list an imported image, which normally takes milliseconds
-KNOWN_POLL_S = 0.01
+IMAGE_LISTED_TIMEOUT_S = 5.0  # for the CRI to list an imported image, which normally takes milliseconds
+IMAGE_LISTED_POLL_INTERVAL_S = 0.01
 
 
-Coming = Callable[[str], AbstractAsyncContextManager[None]]
+ImageWriteGuard = Callable[[str], AbstractAsyncContextManager[None]]
 
 
 class ImageImportError(RuntimeRejectedError):
@@ -66,28 +70,28 @@ def archive_path(folder: Path, image: str) -> Path:
     return folder / (image.replace("/", "_").replace(":", "_") + ".tar")
 
 
-def build_pause(folder: Path) -> Path:
+def build_pause_archive(folder: Path) -> Path:
     """Write the pause image's archive unless it is up to date. Raises ArchiveError."""
     machine = platform.machine()
     busybox = None
     if machine != "x86_64":
         found = find_busybox()
         busybox = found.read_bytes() if found else None
-    return _store(archive_path(folder, PAUSE_IMAGE), build(pause_image(machine, busybox)))
+    return _write_archive(archive_path(folder, PAUSE_IMAGE), build_image_archive(pause_image(machine, busybox)))
 
 
-def build_toolbox(folder: Path) -> Path | None:
+def build_toolbox_archive(folder: Path) -> Path | None:
     """Write the toolbox image's archive and return its path, or None if there is no static busybox."""
     busybox = find_busybox()
     if busybox is None:
         return None
-    return _store(archive_path(folder, TOOLBOX_IMAGE), build(_toolbox(busybox)))
+    return _write_archive(archive_path(folder, TOOLBOX_IMAGE), build_image_archive(_describe_toolbox_image(busybox)))
 
 
-def _toolbox(busybox: Path) -> ImageDescription:
+def _describe_toolbox_image(busybox: Path) -> ImageDescription:
     """Describe the toolbox image, with wrapper scripts for the busybox applets that lack expected features."""
-    program, names, scripts = busybox.read_bytes(), applets_of(busybox), {}
-    for applet in (nslookup, wget) if wget.lacks_timeout(busybox) else (nslookup,):
+    program, names, scripts = busybox.read_bytes(), list_busybox_applets(busybox), {}
+    for applet in (nslookup, wget) if wget.lacks_timeout_option(busybox) else (nslookup,):
         mended = with_applet_renamed(program, names, applet.APPLET, applet.RENAMED)
         if mended is not None:
             program = mended
@@ -96,7 +100,7 @@ def _toolbox(busybox: Path) -> ImageDescription:
     return replace(image, files={**image.files, **scripts})
 
 
-def _store(path: Path, content: bytes) -> Path:
+def _write_archive(path: Path, content: bytes) -> Path:
     path.parent.mkdir(parents=True, exist_ok=True)
     write_if_changed(path, content, beside=f"{os.getpid()}.new")
     return path
@@ -104,9 +108,9 @@ def _store(path: Path, content: bytes) -> Path:
 
 async def import_archive(socket: Path, archive: Path) -> list[str]:
     """Import an OCI or Docker archive into containerd and return its image names. Raises ImageImportError."""
-    words = ("--address", str(socket), "--namespace", NAMESPACE, "images", "import", str(archive))
+    words = ("--address", str(socket), "--namespace", CONTAINERD_NAMESPACE, "images", "import", str(archive))
     try:
-        return imported_names(await command.run("ctr", *words, deadline_s=IMPORT_TIMEOUT_S))
+        return parse_imported_names(await command.run("ctr", *words, deadline_s=IMPORT_TIMEOUT_S))
     except command.CommandError as error:
         is_foreign = "filtered out" in str(error)  # ctr found no manifest for this platform
         reason = f"it has no image for linux/{go_architecture(platform.machine())}" if is_foreign else error
@@ -115,14 +119,14 @@ async def import_archive(socket: Path, archive: Path) -> list[str]:
 
 async def export_archive(socket: Path, image: str, archive: Path) -> None:
     """Export an image from containerd to an archive. Raises ImageExportError."""
-    words = ("--address", str(socket), "--namespace", NAMESPACE, "images", "export", str(archive), image)
+    words = ("--address", str(socket), "--namespace", CONTAINERD_NAMESPACE, "images", "export", str(archive), image)
     try:
         await command.run("ctr", *words, deadline_s=IMPORT_TIMEOUT_S)
     except command.CommandError as error:
         raise ImageExportError(f"can't export {image}: {error}") from error
 
 
-def imported_names(printed: str) -> list[str]:
+def parse_imported_names(printed: str) -> list[str]:
     """Parse the image names from the output of `ctr images import`, in its old or new format."""
     names = []
     for line in printed.splitlines():
@@ -134,18 +138,23 @@ def imported_names(printed: str) -> list[str]:
     return names
 
 
-async def ensure(socket: Path, folder: Path, present: Callable[[str], Awaitable[bool]], coming: Coming) -> None:
-    """Import the pause and toolbox images unless `present` finds them. Each import runs inside `coming`.
+async def ensure_built_in_images(
+    socket: Path, folder: Path, present: Callable[[str], Awaitable[bool]], coming: ImageWriteGuard
+) -> None:
+    """Import the pause and toolbox images into containerd if they are missing.
 
-    The toolbox image is skipped if there is no static busybox.
+    `present` checks whether an image exists, and `coming` returns a context manager that wraps each import. The toolbox
+    image is skipped if there is no static busybox.
     """
 
-    async def one(image: str, make: Callable[[Path], Path | None]) -> None:
+    async def import_if_missing(image: str, make: Callable[[Path], Path | None]) -> None:
         if not await present(image):
             async with coming(image):
                 await _import_built_in(image, make, socket, folder, present)
 
-    await asyncio.gather(one(PAUSE_IMAGE, build_pause), one(TOOLBOX_IMAGE, build_toolbox))
+    await asyncio.gather(
+        import_if_missing(PAUSE_IMAGE, build_pause_archive), import_if_missing(TOOLBOX_IMAGE, build_toolbox_archive)
+    )
 
 
 async def _import_built_in(
@@ -172,8 +181,8 @@ async def _import_built_in(
 
 async def _wait_until_listed(image: str, present: Callable[[str], Awaitable[bool]]) -> None:
     try:
-        async with asyncio.timeout(KNOWN_TIMEOUT_S):
+        async with asyncio.timeout(IMAGE_LISTED_TIMEOUT_S):
             while not await present(image):  # noqa: ASYNC110 - containerd has no event for it
-                await asyncio.sleep(KNOWN_POLL_S)
+                await asyncio.sleep(IMAGE_LISTED_POLL_INTERVAL_S)
     except TimeoutError as error:
         raise ImageImportError(f"{image} was imported, but containerd's CRI does not list it") from error

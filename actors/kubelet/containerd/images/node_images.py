@@ -15,7 +15,7 @@ from kubus.actors.kubelet.runtime.runtime import ImageAuth
 
 class NodeImages:
     def __init__(self, store: ImageStore, places: ContainerdPaths, socket: Path, is_foreign: bool):
-        """With `is_foreign`, the containerd is external and its owner is responsible for crash safety."""
+        """Create the image manager. Set `is_foreign` for an external containerd, whose owner handles crash safety."""
         self._store, self._places, self._socket, self._is_foreign = store, places, socket, is_foreign
         self._unsynced = UnsyncedImages(places.unsynced, places.root)
         self._importing = asyncio.Lock()
@@ -23,18 +23,20 @@ class NodeImages:
     async def ensure(self) -> None:
         """Import the pause and toolbox images where they are missing. A new node also gets the imported images."""
 
-        async def present(image: str) -> bool:
+        async def is_image_present(image: str) -> bool:
             return await self._store.status(image) is not None
 
         async with self._importing:
             # The pause image comes last, so that a new node that is interrupted here starts over.
-            if not self._is_foreign and not await present(PAUSE_IMAGE):
-                await image_sharing.inherit(self._places, self._coming)
-            await importer.ensure(self._socket, self._places.images, present, self._coming)
+            if not self._is_foreign and not await is_image_present(PAUSE_IMAGE):
+                await image_sharing.copy_imported_images_to_node(self._places, self._guard_image_write)
+            await importer.ensure_built_in_images(
+                self._socket, self._places.images, is_image_present, self._guard_image_write
+            )
 
     async def pull(self, reference: str, auth: ImageAuth | None) -> str:
         image = None if self._is_foreign else await self._store.status(reference)
-        async with self._coming(reference, image.id if image is not None else ""):
+        async with self._guard_image_write(reference, image.id if image is not None else ""):
             return await self._store.pull(reference, auth)
 
     async def drop_doubtful(self) -> None:
@@ -45,5 +47,5 @@ class NodeImages:
                 await self._store.remove(image.id)
             path.unlink()
 
-    def _coming(self, reference: str, before: str = "") -> AbstractAsyncContextManager[None]:
+    def _guard_image_write(self, reference: str, before: str = "") -> AbstractAsyncContextManager[None]:
         return contextlib.nullcontext() if self._is_foreign else self._unsynced.coming(reference, before)

@@ -4,9 +4,9 @@ This makes `nslookup web.shop` resolve the same name as `wget http://web.shop`. 
 applet cannot be renamed.
 """
 
-APPLET, RENAMED = b"nslookup", b"nslookuP"
+APPLET, RENAMED_APPLET = b"nslookup", b"nslookuP"
 
-SCRIPT = rb"""#!/bin/sh
+WRAPPER_SCRIPT = rb"""#!/bin/sh
 # nslookup below the search domains, as resolvers do: this busybox leaves them out for a name with dots.
 options= host= server=
 for word in "$@"; do

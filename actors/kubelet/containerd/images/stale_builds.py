@@ -15,21 +15,21 @@ from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT
 from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.runtime.supervisor.process import start_time
 
-PREFIX = "kubus-build-"
+BUILD_NAME_PREFIX = "kubus-build-"
 
 
-def own_name() -> str:
+def current_build_name() -> str:
     """Return the name for resources that this process creates."""
-    return f"{PREFIX}{os.getpid()}-{start_time(os.getpid())}"
+    return f"{BUILD_NAME_PREFIX}{os.getpid()}-{start_time(os.getpid())}"
 
 
-def left(names: Iterable[str]) -> list[str]:
+def stale_build_names(names: Iterable[str]) -> list[str]:
     """Return the names whose build process no longer exists."""
-    return [name for name in names if name.startswith(PREFIX) and not _is_running(name)]
+    return [name for name in names if name.startswith(BUILD_NAME_PREFIX) and not _is_build_running(name)]
 
 
-def _is_running(name: str) -> bool:
-    pid, _, started = name.removeprefix(PREFIX).partition("-")
+def _is_build_running(name: str) -> bool:
+    pid, _, started = name.removeprefix(BUILD_NAME_PREFIX).partition("-")
     return pid.isdecimal() and str(start_time(int(pid))) == started.partition("-")[0]
 
 
@@ -45,9 +45,9 @@ def scratch_directory(data_dir: Path) -> Iterator[Path]:
         top.mkdir(mode=0o700, parents=True, exist_ok=True)
         if top.stat().st_uid != os.geteuid():  # its content goes into images
             raise PermissionError(f"{top} belongs to another user")
-        for name in left(path.name for path in top.glob(f"{PREFIX}*")):
+        for name in stale_build_names(path.name for path in top.glob(f"{BUILD_NAME_PREFIX}*")):
             shutil.rmtree(top / name, ignore_errors=True)
-    with tempfile.TemporaryDirectory(prefix=f"{own_name()}-", dir=top) as directory:
+    with tempfile.TemporaryDirectory(prefix=f"{current_build_name()}-", dir=top) as directory:
         yield Path(directory)
 
 
@@ -55,6 +55,9 @@ def remove_cgroups(parent: str) -> None:
     """Remove the stale build cgroups, and this process's own, under a node's cgroup in all hierarchies."""
     for top in (CGROUP_ROOT, *CGROUP_ROOT.iterdir()):
         folder = top / parent.lstrip("/")
-        for name in (own_name(), *left(path.name for path in folder.glob(f"{PREFIX}*"))):
+        for name in (
+            current_build_name(),
+            *stale_build_names(path.name for path in folder.glob(f"{BUILD_NAME_PREFIX}*")),
+        ):
             with contextlib.suppress(OSError):  # it is not there, or its last process is just ending
                 (folder / name).rmdir()

@@ -24,10 +24,10 @@ else:
     from backports import zstd
 
 CHUNK_BYTES = 1024 * 1024  # also the largest extended header, as in Go's archive/tar
-MAX_ID = 2**32 - 1  # of a user or a group
-MAX_DEVICE = 2**20 - 1  # Linux has no larger major or minor numbers
-MAX_TIME_S = 2**40  # far beyond what file systems store
-MAGIC = {
+MAX_UID_OR_GID = 2**32 - 1  # of a user or a group
+MAX_DEVICE_NUMBER = 2**20 - 1  # Linux has no larger major or minor numbers
+MAX_MTIME_S = 2**40  # far beyond what file systems store
+COMPRESSION_MAGIC_NUMBERS = {
     "gzip": re.compile(rb"\x1f\x8b\x08"),
     "bzip2": re.compile(rb"BZh[1-9]1AY&SY"),
     "xz": re.compile(rb"\xfd7zXZ\x00"),
@@ -44,17 +44,17 @@ def compression_of(file: IO[bytes]) -> str:
     """Return the name of a file's compression format, or an empty string. Rewinds the file."""
     start = file.read(MAGIC_BYTES)
     file.seek(0)
-    return next((name for name, magic in MAGIC.items() if magic.match(start)), "")
+    return next((name for name, magic in COMPRESSION_MAGIC_NUMBERS.items() if magic.match(start)), "")
 
 
-def decompressed(file: IO[bytes]) -> IO[bytes]:
-    """Return a stream of the file's decompressed content. Read it inside `reporting_damage`."""
+def open_decompressed(file: IO[bytes]) -> IO[bytes]:
+    """Return a stream of the file's decompressed content. Read it inside `translate_corruption_errors`."""
     compression = compression_of(file)
     return DECOMPRESSORS[compression](file) if compression else file
 
 
 @contextmanager
-def reporting_damage(label: str) -> Iterator[None]:
+def translate_corruption_errors(label: str) -> Iterator[None]:
     """Turn the errors of decompressors and of `tarfile` into an ArchiveError that names the archive."""
     try:
         yield
@@ -68,7 +68,7 @@ def is_archive(file: IO[bytes], label: str) -> bool:
     Raises ArchiveError for a compressed file that is truncated too early to decide.
     """
     try:
-        tarfile.TarInfo.frombuf(decompressed(file).read(tarfile.BLOCKSIZE), "utf-8", "surrogateescape")
+        tarfile.TarInfo.frombuf(open_decompressed(file).read(tarfile.BLOCKSIZE), "utf-8", "surrogateescape")
     except EOFError as error:
         raise ArchiveError(f"{label} is truncated or corrupt: {error}") from error
     except (*STREAM_ERRORS, tarfile.HeaderError):
@@ -87,26 +87,26 @@ class TarReader:
 
     def __init__(self, file: IO[bytes], label: str, *, requires_end: bool = True) -> None:
         self.label, self._requires_end = label, requires_end
-        self._stream = _ForwardStream(decompressed(file))
-        with reporting_damage(label):
+        self._stream = _ForwardStream(open_decompressed(file))
+        with translate_corruption_errors(label):
             self._tar = tarfile.TarFile(fileobj=self._stream, encoding="utf-8")  # type: ignore[arg-type]
 
     def __iter__(self) -> Iterator[tarfile.TarInfo]:
-        with reporting_damage(self.label):
+        with translate_corruption_errors(self.label):
             for member in self._tar:
-                _check(member)
+                _validate_member(member)
                 yield member
-            self._check_end()
+            self._check_end_marker()
 
     def chunks(self, member: tarfile.TarInfo) -> Iterator[bytes]:
         """Yield the content of the current entry, which must be a regular file."""
-        with reporting_damage(self.label):
+        with translate_corruption_errors(self.label):
             content = self._tar.extractfile(member)
             assert content is not None, member.name
             while chunk := content.read(CHUNK_BYTES):
                 yield chunk
 
-    def _check_end(self) -> None:
+    def _check_end_marker(self) -> None:
         last = self._stream.last_read
         if not last and self._requires_end:
             raise tarfile.ReadError("the end-of-archive marker is missing")
@@ -125,13 +125,13 @@ class _ForwardStream:
 
     def read(self, size: int) -> bytes:
         if not 0 <= size <= CHUNK_BYTES:
-            raise tarfile.ReadError(f"an extended header has {size} bytes")
+            raise tarfile.ReadError(f"invalid extended header size of {size} bytes")
         self.last_read = self._file.read(size)
         return self.last_read
 
     def seek(self, position: int) -> None:
         if position < self._file.tell():
-            raise tarfile.ReadError("entries overlap")
+            raise tarfile.ReadError("archive entries overlap")
         self._file.seek(position)
 
     def tell(self) -> int:
@@ -141,13 +141,13 @@ class _ForwardStream:
         return True
 
 
-def _check(member: tarfile.TarInfo) -> None:
+def _validate_member(member: tarfile.TarInfo) -> None:
     is_valid = (
-        all(0 <= number <= MAX_ID for number in (member.uid, member.gid))
-        and all(0 <= number <= MAX_DEVICE for number in (member.devmajor, member.devminor))
+        all(0 <= number <= MAX_UID_OR_GID for number in (member.uid, member.gid))
+        and all(0 <= number <= MAX_DEVICE_NUMBER for number in (member.devmajor, member.devminor))
         and all(key.isprintable() for key in member.pax_headers)
         and member.size >= 0
-        and abs(member.mtime) < MAX_TIME_S
+        and abs(member.mtime) < MAX_MTIME_S
         and "\0" not in member.name + member.linkname
         and bool(member.linkname or not (member.issym() or member.islnk()))
     )
@@ -155,6 +155,6 @@ def _check(member: tarfile.TarInfo) -> None:
         raise tarfile.ReadError(f"invalid header for {member.name[:100]!r}")
 
 
-def path_of(name: str) -> str:
+def normalize_member_path(name: str) -> str:
     """Return "./a/b" as "a/b". The root is the empty string."""
     return posixpath.normpath(f"/{name}").lstrip("/")

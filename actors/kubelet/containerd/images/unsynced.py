@@ -18,10 +18,10 @@ from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
 from kubus.runtime.supervisor.process import boot_id
 from kubus.runtime.system.files import atomic_write, make_directory, sync_trees
 
-LAYERS = "io.containerd.snapshotter.v1.overlayfs/snapshots/*"  # image layers and containers' writable layers
+LAYER_DIRS_GLOB = "io.containerd.snapshotter.v1.overlayfs/snapshots/*"  # image layers and containers' writable layers
 
 
-class Note(msgspec.Struct, frozen=True):
+class UnsyncedImageMarker(msgspec.Struct, frozen=True):
     reference: str
     before: str  # the image ID that the reference had before, or empty
     boot: str
@@ -29,7 +29,7 @@ class Note(msgspec.Struct, frozen=True):
 
 def sync_layers(root: Path, since_ns: int) -> None:
     """Write to disk the layers that containerd has unpacked below `root` since a time. Raises OSError."""
-    layers = [path for path in root.glob(LAYERS) if path.is_dir()]
+    layers = [path for path in root.glob(LAYER_DIRS_GLOB) if path.is_dir()]
     sync_trees(path for path in layers if path.stat().st_ctime_ns >= since_ns)
 
 
@@ -44,23 +44,25 @@ class UnsyncedImages:
         errors.
         """
         note = self._folder / secrets.token_hex(8)  # one reference can be pulled concurrently
-        await self._on_disk(reference, lambda: self._write(note, Note(reference, before, boot_id())))
+        await self._run_disk_operation(
+            reference, lambda: self._write(note, UnsyncedImageMarker(reference, before, boot_id()))
+        )
         try:
             yield
         except asyncio.CancelledError:
             raise  # containerd may still continue, so keep the marker
         except Exception:
-            await self._on_disk(reference, lambda: self._sync_layers(note))
+            await self._run_disk_operation(reference, lambda: self._sync_layers(note))
             raise
-        await self._on_disk(reference, lambda: self._sync_layers(note))
+        await self._run_disk_operation(reference, lambda: self._sync_layers(note))
 
-    async def _on_disk(self, reference: str, do: Callable[[], None]) -> None:
+    async def _run_disk_operation(self, reference: str, do: Callable[[], None]) -> None:
         try:
             await asyncio.to_thread(do)
         except OSError as error:
             raise RuntimeRejectedError(f"cannot write image {reference} to disk: {error.strerror}") from error
 
-    def _write(self, path: Path, note: Note) -> None:
+    def _write(self, path: Path, note: UnsyncedImageMarker) -> None:
         make_directory(self._folder)
         atomic_write(path, msgspec.json.encode(note))
 
@@ -69,8 +71,8 @@ class UnsyncedImages:
         sync_layers(self._root, note.stat().st_mtime_ns)
         note.unlink()
 
-    def doubtful(self) -> dict[Path, Note]:
-        """Return the markers from earlier boots, by path."""
+    def doubtful(self) -> dict[Path, UnsyncedImageMarker]:
+        """Return the marker files from earlier boots by path. Each identifies an image that may be corrupt."""
         paths = [path for path in self._folder.glob("*") if not path.suffix]
-        notes = {path: msgspec.json.decode(path.read_bytes(), type=Note) for path in paths}
+        notes = {path: msgspec.json.decode(path.read_bytes(), type=UnsyncedImageMarker) for path in paths}
         return {path: note for path, note in notes.items() if note.boot != boot_id()}

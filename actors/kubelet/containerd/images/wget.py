@@ -6,10 +6,10 @@ The wrapper is not installed if the applet cannot be renamed. Once it is renamed
 import subprocess
 from pathlib import Path
 
-APPLET, RENAMED = b"wget", b"wgeT"
-USAGE_TIMEOUT_S = 10.0
+APPLET, RENAMED_APPLET = b"wget", b"wgeT"
+HELP_COMMAND_TIMEOUT_S = 10.0
 
-SCRIPT = rb"""#!/bin/sh
+WRAPPER_SCRIPT = rb"""#!/bin/sh
 # wget with -T SEC: the busybox of this image was built without.
 limit=
 left=$#
@@ -75,10 +75,10 @@ exec 3>&1 4<&0 5>&2
 """
 
 
-def lacks_timeout(busybox: Path) -> bool:
+def lacks_timeout_option(busybox: Path) -> bool:
     """Return whether a busybox has a wget without the -T option."""
     answer = subprocess.run(
-        [busybox, "wget", "--help"], capture_output=True, text=True, timeout=USAGE_TIMEOUT_S, check=False
+        [busybox, "wget", "--help"], capture_output=True, text=True, timeout=HELP_COMMAND_TIMEOUT_S, check=False
     )
     usage = answer.stdout + answer.stderr
     return "Usage: wget" in usage and "-T SEC" not in usage

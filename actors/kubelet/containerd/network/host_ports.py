@@ -11,19 +11,19 @@ from kubus.actors.kubelet.containerd.cri import requests
 from kubus.actors.kubelet.containerd.network import network
 from kubus.actors.kubelet.containerd.network.podnetwork import (
     HostPort,
-    add_host_ports,
-    delete_host_ports,
+    add_host_ports_commands,
+    delete_host_ports_commands,
     host_ports_of,
 )
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.runtime.runtime import PortMapping, RuntimeState, SandboxStatus
 
-StatusOf = Callable[[str], Awaitable[SandboxStatus]]
-ConfigOf = Callable[[str], Awaitable[cri.PodSandboxConfig]]
+SandboxStatusGetter = Callable[[str], Awaitable[SandboxStatus]]
+SandboxConfigGetter = Callable[[str], Awaitable[cri.PodSandboxConfig]]
 
 
 class HostPorts:
-    def __init__(self, tables: str, status_of: StatusOf, config_of: ConfigOf):
+    def __init__(self, tables: str, status_of: SandboxStatusGetter, config_of: SandboxConfigGetter):
         """`tables` is the ID in the names of the node's nftables tables."""
         self._tables, self._status_of, self._config_of = tables, status_of, config_of
         self._open: dict[str, Sequence[HostPort]] = {}  # by sandbox id
@@ -43,7 +43,7 @@ class HostPorts:
         """Forward host ports to a new sandbox. Raises ContainerRuntimeError if another Pod uses one of them."""
         ports = await self._of(sandbox_id, mappings)
         async with self._lock:
-            await network.run("nft", "-f", "-", text=add_host_ports(self._tables, ports))
+            await network.run_network_command("nft", "-f", "-", text=add_host_ports_commands(self._tables, ports))
             self._open[sandbox_id] = ports
 
     async def close(self, sandbox_id: str) -> None:
@@ -51,7 +51,9 @@ class HostPorts:
         async with self._lock:
             ports = self._open.pop(sandbox_id, ())
             if ports:
-                await network.run("nft", "-f", "-", text=delete_host_ports(self._tables, ports))
+                await network.run_network_command(
+                    "nft", "-f", "-", text=delete_host_ports_commands(self._tables, ports)
+                )
 
     @contextlib.asynccontextmanager
     async def held(self) -> AsyncIterator[list[HostPort]]:

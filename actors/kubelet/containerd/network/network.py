@@ -14,11 +14,11 @@ from kubus.actors.kubelet.containerd.network.podnetwork import (
     CONFLIST_NAME,
     HostPort,
     PodNetwork,
-    conflist,
     default_route_device,
     forward_rules,
-    gateway,
-    node_tables,
+    gateway_address,
+    render_cni_conflist,
+    render_nftables_tables,
 )
 from kubus.actors.kubelet.runtime.runtime import RuntimeRejectedError
 from kubus.api.machine import ipv6
@@ -29,17 +29,17 @@ from kubus.runtime.system.files import write_if_changed
 PROGRAM_TIMEOUT_S = 20.0  # other programs can hold the kernel's rule lock for seconds
 ETHERNET_MTU = 1500
 SIOCGIFMTU = 0x8921  # linux/sockios.h
-BRIDGE_NF = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
-BRIDGE_NF_IPV6 = Path("/proc/sys/net/bridge/bridge-nf-call-ip6tables")
+BRIDGE_NETFILTER_SYSCTL = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
+BRIDGE_NETFILTER_IPV6_SYSCTL = Path("/proc/sys/net/bridge/bridge-nf-call-ip6tables")
 IP_FORWARD = Path("/proc/sys/net/ipv4/ip_forward")
-FORWARD = ("filter", "FORWARD")  # the iptables table and chain for forwarded packets
+IPTABLES_FORWARD_CHAIN = ("filter", "FORWARD")  # the iptables table and chain for forwarded packets
 
 
 class NetworkSetupError(RuntimeRejectedError):
     """The Pod network cannot be set up."""
 
 
-async def run(program: str, *words: str, text: str = "") -> str:
+async def run_network_command(program: str, *words: str, text: str = "") -> str:
     """Run a program and return its stdout. Raises NetworkSetupError if it is missing or fails."""
     try:
         return await command.run(program, *words, text=text, deadline_s=PROGRAM_TIMEOUT_S)
@@ -47,37 +47,37 @@ async def run(program: str, *words: str, text: str = "") -> str:
         raise NetworkSetupError(str(error)) from error
 
 
-async def ensure(
+async def ensure_pod_network(
     instance: str, network: PodNetwork, host_ports: Sequence[HostPort], conf_dir: Path, *, tables: str
 ) -> None:
     """Configure the node's Pod network. `tables` is the ID in the names of its nftables tables."""
-    await _bridge(network)
-    await _forward(instance, network)
-    await run("nft", "-f", "-", text=node_tables(tables, network, host_ports))
-    _write(conf_dir / CONFLIST_NAME, conflist(network))
+    await _ensure_bridge(network)
+    await _enable_forwarding(instance, network)
+    await run_network_command("nft", "-f", "-", text=render_nftables_tables(tables, network, host_ports))
+    _write_if_changed(conf_dir / CONFLIST_NAME, render_cni_conflist(network))
 
 
-async def _bridge(network: PodNetwork) -> None:
+async def _ensure_bridge(network: PodNetwork) -> None:
     """Create and configure the bridge ahead of the first Pod, with route_localnet for host ports on loopback."""
     if network.bridge not in (name for _, name in socket.if_nameindex()):
-        await run("ip", "link", "add", "name", network.bridge, "type", "bridge")
+        await run_network_command("ip", "link", "add", "name", network.bridge, "type", "bridge")
     for subnet in network.subnets:
         at_once = ("nodad",) if ":" in subnet else ()  # otherwise the address is unusable until a Pod is attached
-        await run("ip", "address", "replace", gateway(subnet), "dev", network.bridge, *at_once)
+        await run_network_command("ip", "address", "replace", gateway_address(subnet), "dev", network.bridge, *at_once)
     if network.has_ipv6:
         (ipv6.CONF / network.bridge / "accept_ra").write_text("0")  # ignore router advertisements from Pods
-    await run("ip", "link", "set", network.bridge, "up")
-    _switch_on(Path("/proc/sys/net/ipv4/conf") / network.bridge / "route_localnet")
+    await run_network_command("ip", "link", "set", network.bridge, "up")
+    _enable_sysctl(Path("/proc/sys/net/ipv4/conf") / network.bridge / "route_localnet")
 
 
-async def _forward(instance: str, network: PodNetwork) -> None:
-    _switch_on(IP_FORWARD)
-    if not BRIDGE_NF.exists():
-        await run("modprobe", "br_netfilter")
-    _switch_on(BRIDGE_NF)
+async def _enable_forwarding(instance: str, network: PodNetwork) -> None:
+    _enable_sysctl(IP_FORWARD)
+    if not BRIDGE_NETFILTER_SYSCTL.exists():
+        await run_network_command("modprobe", "br_netfilter")
+    _enable_sysctl(BRIDGE_NETFILTER_SYSCTL)
     if network.has_ipv6:
         ipv6.enable_forwarding()
-        _switch_on(BRIDGE_NF_IPV6)
+        _enable_sysctl(BRIDGE_NETFILTER_IPV6_SYSCTL)
     for program in ("iptables", "ip6tables") if network.has_ipv6 else ("iptables",):
         if find_program(program) is not None:
             await _open_forward_chain(program, instance, network.bridge)
@@ -85,29 +85,29 @@ async def _forward(instance: str, network: PodNetwork) -> None:
 
 async def _open_forward_chain(program: str, instance: str, bridge: str) -> None:
     """Insert ACCEPT rules for the bridge if the FORWARD chain drops or rejects packets."""
-    rules = await run(program, "-w", "-S", "FORWARD")
+    rules = await run_network_command(program, "-w", "-S", "FORWARD")
     if "-P FORWARD DROP" not in rules and "REJECT" not in rules:
         return
     for rule in forward_rules(instance, bridge):
         try:
-            await run(program, "-w", "-C", *rule)
+            await run_network_command(program, "-w", "-C", *rule)
         except NetworkSetupError:
-            await run(program, "-w", "-I", *rule)
+            await run_network_command(program, "-w", "-I", *rule)
 
 
-def forwards(network: PodNetwork) -> bool:
+def is_forwarding_enabled(network: PodNetwork) -> bool:
     """Return whether IP forwarding and bridge netfilter are enabled."""
-    switches = (IP_FORWARD, BRIDGE_NF, *((BRIDGE_NF_IPV6,) if network.has_ipv6 else ()))
+    switches = (IP_FORWARD, BRIDGE_NETFILTER_SYSCTL, *((BRIDGE_NETFILTER_IPV6_SYSCTL,) if network.has_ipv6 else ()))
     are_on = all(path.exists() and path.read_text().strip() != "0" for path in switches)
     return are_on and (not network.has_ipv6 or ipv6.is_forwarding_enabled())
 
 
-def _switch_on(path: Path) -> None:
+def _enable_sysctl(path: Path) -> None:
     if path.read_text().strip() == "0":
         path.write_text("1")
 
 
-def _write(path: Path, text: str) -> None:
+def _write_if_changed(path: Path, text: str) -> None:
     """Write a file only if its content differs, because containerd reloads the network on every change."""
     path.parent.mkdir(parents=True, exist_ok=True)
     write_if_changed(path, text)

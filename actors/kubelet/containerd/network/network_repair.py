@@ -1,7 +1,7 @@
-"""Periodic repair of a node's Pod network after other programs change it.
+"""Repair of a node's Pod network after other programs change it or a crash corrupts CNI state files.
 
 `nft flush ruleset` removes masquerading and host ports, `sysctl --system` can disable forwarding, and Docker sets the
-FORWARD policy to DROP. The check is cheap, and the network is reconfigured only if it fails.
+FORWARD policy to DROP. The periodic check is cheap, and the network is reconfigured only if it fails.
 """
 
 import contextlib
@@ -20,7 +20,12 @@ CNI_RESULT_CACHE_DIR = Path("/var/lib/cni/results")  # NETWORK-SANDBOX-INTERFACE
 
 
 def delete_corrupt_cni_cache(sandbox_id: str, records: Path = CNI_RESULT_CACHE_DIR) -> bool:
-    """Delete a sandbox's corrupt CNI cache files, and return whether there were any."""
+    """Delete a sandbox's corrupt CNI cache files, and return whether there were any.
+
+    If containerd is killed while it writes libcni's cached result, it can never tear down that sandbox's network
+    ("failed to get network cached result: unexpected end of JSON input"). Teardown works without the file, because
+    plugins find their resources by sandbox ID.
+    """
     broken = [path for path in records.glob(f"*-{sandbox_id}-*") if not _is_valid_cni_result(path)]
     for path in broken:
         path.unlink(missing_ok=True)
@@ -59,8 +64,8 @@ class NetworkRepair:
 
     async def make(self, wanted: PodNetwork, host_ports: Sequence[HostPort]) -> None:
         """Configure the network unconditionally. Raises NetworkSetupError."""
-        await network.ensure(self._instance, wanted, host_ports, self._conf_dir, tables=self._tables)
-        self._is_dropped = nftables.has_drop_policy(*network.FORWARD)
+        await network.ensure_pod_network(self._instance, wanted, host_ports, self._conf_dir, tables=self._tables)
+        self._is_dropped = nftables.has_drop_policy(*network.IPTABLES_FORWARD_CHAIN)
 
     async def mend(self, wanted: PodNetwork) -> bool:
         """Reconfigure the network if part of it is missing, and return whether it was. Raises NetworkSetupError."""
@@ -71,11 +76,11 @@ class NetworkRepair:
         return True
 
     def _is_intact(self, wanted: PodNetwork) -> bool:
-        was_dropped, self._is_dropped = self._is_dropped, nftables.has_drop_policy(*network.FORWARD)
+        was_dropped, self._is_dropped = self._is_dropped, nftables.has_drop_policy(*network.IPTABLES_FORWARD_CHAIN)
         families = (socket.AF_INET, socket.AF_INET6) if wanted.has_ipv6 else (socket.AF_INET,)
         return (
             all(nftables.has_rules(table_name(self._tables), "postrouting", family) for family in families)
             and (was_dropped or not self._is_dropped)
-            and network.forwards(wanted)
+            and network.is_forwarding_enabled(wanted)
             and wanted.bridge in (name for _, name in socket.if_nameindex())
         )

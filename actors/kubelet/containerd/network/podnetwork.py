@@ -16,9 +16,9 @@ from kubus.actors.kubelet.runtime.runtime import PortMapping
 CNI_VERSION = "0.4.0"  # the newest version that Ubuntu 22.04's plugins (0.9.1) support
 HOST_PORT_MARK = 0x6B7573  # "kus"; marks host port connections that must be masqueraded
 CONFLIST_NAME = "10-kubus.conflist"
-MULTICAST = {4: "224.0.0.0/4", 6: "ff00::/8"}
-ANYWHERE = {4: "0.0.0.0/0", 6: "::/0"}
-LOOPBACK = "127.0.0.0/8"
+MULTICAST_CIDRS = {4: "224.0.0.0/4", 6: "ff00::/8"}
+ALL_ADDRESSES_CIDRS = {4: "0.0.0.0/0", 6: "::/0"}
+LOOPBACK_CIDR = "127.0.0.0/8"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class PodNetwork:
         return any(":" in subnet for subnet in self.subnets)
 
 
-def conflist(network: PodNetwork) -> str:
+def render_cni_conflist(network: PodNetwork) -> str:
     """Return the CNI configuration."""
     families = [ipaddress.ip_network(subnet).version for subnet in network.subnets]
     bridge: dict[str, Any] = {
@@ -53,7 +53,7 @@ def conflist(network: PodNetwork) -> str:
             "type": "host-local",
             "dataDir": network.addresses,
             "ranges": [[{"subnet": subnet}] for subnet in network.subnets],
-            "routes": [{"dst": ANYWHERE[family]} for family in sorted(set(families))],
+            "routes": [{"dst": ALL_ADDRESSES_CIDRS[family]} for family in sorted(set(families))],
         },
     }
     if network.mtu:
@@ -65,40 +65,40 @@ def table_name(instance: str) -> str:
     return f"kubus-{instance}-cni"
 
 
-def gateway(subnet: str) -> str:
+def gateway_address(subnet: str) -> str:
     """Return the bridge's address with its prefix length: the subnet's first host, as host-local assumes."""
     network = ipaddress.ip_network(subnet)
     return f"{network.network_address + 1}/{network.prefixlen}"
 
 
-def node_tables(instance: str, network: PodNetwork, host_ports: Sequence["HostPort"]) -> str:
+def render_nftables_tables(instance: str, network: PodNetwork, host_ports: Sequence["HostPort"]) -> str:
     """Return an nft transaction that recreates the node's tables with the given host ports."""
     text = []
     for version, family in ((4, "ip"), (6, "ip6")):
-        subnets = _of_version(network.subnets, version)
+        subnets = _filter_by_ip_version(network.subnets, version)
         if not subnets:
             continue
         table = f"{family} {table_name(instance)}"
-        chains = _guard(network.bridge) if version == 4 else ""
-        chains += _host_port_chains(family, subnets, version) + _postrouting(family, subnets, network, version)
+        chains = _loopback_guard_chain(network.bridge) if version == 4 else ""
+        chains += _host_port_chains(family, subnets, version) + _postrouting_chain(family, subnets, network, version)
         text.append(f"table {table}\ndelete table {table}\ntable {table} {{\n{chains}}}\n")
-    return "".join(text) + add_host_ports(instance, host_ports)
+    return "".join(text) + add_host_ports_commands(instance, host_ports)
 
 
-def _postrouting(family: str, subnets: Sequence[str], network: PodNetwork, version: int) -> str:
+def _postrouting_chain(family: str, subnets: Sequence[str], network: PodNetwork, version: int) -> str:
     """Return the chain that masquerades traffic that leaves the cluster, and local traffic to host ports."""
     rules = [f"ct mark {HOST_PORT_MARK:#x} masquerade fully-random"]
     if network.masquerade:
-        inside = ", ".join([*_of_version(network.cluster_cidrs, version), MULTICAST[version]])
+        inside = ", ".join([*_filter_by_ip_version(network.cluster_cidrs, version), MULTICAST_CIDRS[version]])
         source = ", ".join(subnets)
         rules.append(f"{family} saddr {{ {source} }} {family} daddr != {{ {inside} }} masquerade fully-random")
-    return _chain("postrouting", "type nat hook postrouting priority srcnat; policy accept;", *rules)
+    return _render_chain("postrouting", "type nat hook postrouting priority srcnat; policy accept;", *rules)
 
 
-def _guard(bridge: str) -> str:
+def _loopback_guard_chain(bridge: str) -> str:
     """Return the chain that blocks Pods from the node's loopback, which route_localnet would expose."""
-    drop = f'iifname "{bridge}" ip daddr {LOOPBACK} drop'
-    return _chain("guard", "type filter hook prerouting priority raw; policy accept;", drop)
+    drop = f'iifname "{bridge}" ip daddr {LOOPBACK_CIDR} drop'
+    return _render_chain("guard", "type filter hook prerouting priority raw; policy accept;", drop)
 
 
 def _host_port_chains(family: str, subnets: Sequence[str], version: int) -> str:
@@ -106,16 +106,16 @@ def _host_port_chains(family: str, subnets: Sequence[str], version: int) -> str:
 
     The kernel cannot route ::1, so it is excluded. Clients are then refused immediately and fall back to IPv4.
     """
-    near = f"{family} saddr {{ {', '.join([*subnets, LOOPBACK] if version == 4 else subnets)} }}"
+    near = f"{family} saddr {{ {', '.join([*subnets, LOOPBACK_CIDR] if version == 4 else subnets)} }}"
     address, marked = f"ipv{version}_addr", f"ct mark set {HOST_PORT_MARK:#x}"
     port, address_port = "meta l4proto . th dport", f"{family} daddr . meta l4proto . th dport"
     here = f"fib daddr type local {'' if version == 4 else 'ip6 daddr != ::1 '}jump host_ports"
     return (
         f"  map ports {{ type inet_proto . inet_service : {address} . inet_service; }}\n"
         f"  map address_ports {{ type {address} . inet_proto . inet_service : {address} . inet_service; }}\n"
-        + _chain("prerouting", "type nat hook prerouting priority dstnat; policy accept;", here)
-        + _chain("output", "type nat hook output priority -100; policy accept;", here)
-        + _chain(
+        + _render_chain("prerouting", "type nat hook prerouting priority dstnat; policy accept;", here)
+        + _render_chain("output", "type nat hook output priority -100; policy accept;", here)
+        + _render_chain(
             "host_ports",
             f"{near} {port} @ports {marked}",
             f"{near} {address_port} @address_ports {marked}",
@@ -125,7 +125,7 @@ def _host_port_chains(family: str, subnets: Sequence[str], version: int) -> str:
     )
 
 
-def _chain(name: str, *lines: str) -> str:
+def _render_chain(name: str, *lines: str) -> str:
     return f"  chain {name} {{\n" + "".join(f"    {line}\n" for line in lines) + "  }\n"
 
 
@@ -170,18 +170,18 @@ def _host_ip(mapping: PortMapping, pod_ip: str) -> str | None:
     return "" if address.is_unspecified else mapping.host_ip
 
 
-def add_host_ports(instance: str, ports: Sequence[HostPort]) -> str:
+def add_host_ports_commands(instance: str, ports: Sequence[HostPort]) -> str:
     """Return nft commands that add host ports. The whole transaction fails if one port is in use."""
     return "".join(
         f"create element {port.map_in(instance)} {{ {port.key} : {port.pod_ip} . {port.pod_port} }}\n" for port in ports
     )
 
 
-def delete_host_ports(instance: str, ports: Sequence[HostPort]) -> str:
+def delete_host_ports_commands(instance: str, ports: Sequence[HostPort]) -> str:
     return "".join(f"delete element {port.map_in(instance)} {{ {port.key} }}\n" for port in ports)
 
 
-def _of_version(cidrs: Sequence[str], version: int) -> list[str]:
+def _filter_by_ip_version(cidrs: Sequence[str], version: int) -> list[str]:
     return [cidr for cidr in cidrs if ipaddress.ip_network(cidr).version == version]
 
 

@@ -14,15 +14,15 @@ import yaml
 
 from kubus.actors.kubelet.runtime.runtime import ContainerSpec, Device, Mount, Propagation, RuntimeRejectedError
 
-FOLDERS = (Path("/etc/cdi"), Path("/var/run/cdi"))  # later directories take precedence
-_PROPAGATION = {"rshared": Propagation.BIDIRECTIONAL, "rslave": Propagation.HOST_TO_CONTAINER}
+CDI_SPEC_DIRS = (Path("/etc/cdi"), Path("/var/run/cdi"))  # later directories take precedence
+_PROPAGATION_BY_MOUNT_OPTION = {"rshared": Propagation.BIDIRECTIONAL, "rslave": Propagation.HOST_TO_CONTAINER}
 
 Edits = Mapping[str, Any]
 
 
-def applied(spec: ContainerSpec, folders: Sequence[Path] = FOLDERS) -> ContainerSpec:
+def apply_cdi_devices(spec: ContainerSpec, folders: Sequence[Path] = CDI_SPEC_DIRS) -> ContainerSpec:
     """Return the container spec with its CDI device names replaced by their edits. Raises RuntimeRejectedError."""
-    edits = list(_edits(spec.devices, folders))
+    edits = list(_container_edits(spec.devices, folders))
     if any(one.get("hooks") for one in edits):
         raise RuntimeRejectedError(f"CDI devices {', '.join(spec.devices)} have hooks, which need containerd 2")
     groups = [group for one in edits for group in one.get("additionalGids") or ()]
@@ -32,15 +32,18 @@ def applied(spec: ContainerSpec, folders: Sequence[Path] = FOLDERS) -> Container
         spec,
         devices=(),
         env=(*spec.env, *env),
-        mounts=(*spec.mounts, *(_mount(mount) for one in edits for mount in one.get("mounts") or ())),
-        block_devices=(*spec.block_devices, *(_node(node) for one in edits for node in one.get("deviceNodes") or ())),
+        mounts=(*spec.mounts, *(_parse_mount(mount) for one in edits for mount in one.get("mounts") or ())),
+        block_devices=(
+            *spec.block_devices,
+            *(_parse_device_node(node) for one in edits for node in one.get("deviceNodes") or ()),
+        ),
         security=security if groups else spec.security,
     )
 
 
-def _edits(names: Iterable[str], folders: Sequence[Path]) -> Iterator[Edits]:
+def _container_edits(names: Iterable[str], folders: Sequence[Path]) -> Iterator[Edits]:
     """Yield each device's container edits, preceded once by the common edits of its spec file."""
-    known = _devices(folders)
+    known = _load_cdi_devices(folders)
     common: dict[int, Edits] = {}
     missing = [name for name in names if name not in known]
     if missing:
@@ -53,13 +56,13 @@ def _edits(names: Iterable[str], folders: Sequence[Path]) -> Iterator[Edits]:
         yield device.get("containerEdits") or {}
 
 
-def _devices(folders: Sequence[Path]) -> dict[str, tuple[Edits, Edits]]:
+def _load_cdi_devices(folders: Sequence[Path]) -> dict[str, tuple[Edits, Edits]]:
     """Return (spec file, device) by name. A name that two files in one directory define is excluded."""
     found: dict[str, tuple[Edits, Edits]] = {}
     for folder in folders:
         here: dict[str, tuple[Edits, Edits]] = {}
         twice = set()
-        for file in _files(folder):
+        for file in _load_spec_files(folder):
             for device in file.get("devices") or ():
                 name = f"{file['kind']}={device['name']}"
                 twice |= {name} & here.keys()
@@ -70,7 +73,7 @@ def _devices(folders: Sequence[Path]) -> dict[str, tuple[Edits, Edits]]:
     return found
 
 
-def _files(folder: Path) -> Iterator[Edits]:
+def _load_spec_files(folder: Path) -> Iterator[Edits]:
     """Yield the parsed CDI spec files in a directory, skipping invalid ones."""
     paths = sorted(folder.iterdir()) if folder.is_dir() else []
     for path in paths:
@@ -85,11 +88,14 @@ def _files(folder: Path) -> Iterator[Edits]:
             yield file
 
 
-def _mount(mount: Edits) -> Mount:
+def _parse_mount(mount: Edits) -> Mount:
     options = mount.get("options") or ()
-    propagation = next((_PROPAGATION[option] for option in options if option in _PROPAGATION), Propagation.PRIVATE)
+    propagation = next(
+        (_PROPAGATION_BY_MOUNT_OPTION[option] for option in options if option in _PROPAGATION_BY_MOUNT_OPTION),
+        Propagation.PRIVATE,
+    )
     return Mount(mount["hostPath"], mount["containerPath"], "ro" in options, propagation)
 
 
-def _node(node: Edits) -> Device:
+def _parse_device_node(node: Edits) -> Device:
     return Device(node.get("hostPath") or node["path"], node["path"], node.get("permissions") or "rwm")

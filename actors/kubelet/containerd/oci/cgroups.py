@@ -29,15 +29,19 @@ POD_PREFIX = "pod"
 MIN_SHARES, MAX_SHARES = 2, 262_144  # the kernel's range for cpu.shares
 BEST_EFFORT_SHARES = MIN_SHARES  # as Kubernetes gives to pods without requests
 SHARES_PER_CPU = 1024
-PODS = "kubepods"
-LEVELS = {"Guaranteed": (PODS,), "Burstable": (PODS, "burstable"), "BestEffort": (PODS, "besteffort")}
+KUBEPODS_CGROUP = "kubepods"
+CGROUP_PATH_BY_QOS_CLASS = {
+    "Guaranteed": (KUBEPODS_CGROUP,),
+    "Burstable": (KUBEPODS_CGROUP, "burstable"),
+    "BestEffort": (KUBEPODS_CGROUP, "besteffort"),
+}
 V1_CONTROLLERS = ("cpu", "memory", "pids")  # those with Pod-level limits; runc creates the other hierarchies
 # cgroup v2 only: kill the whole container on OOM, and disable swap.
 V2_SETTINGS = {"memory.oom.group": "1", "memory.swap.max": "0"}
 V2_CONTROLLERS = ("cpu", "cpuset", "io", "memory", "pids", "hugetlb")
 
 
-def pods_memory(config: NodeConfig) -> int:
+def total_pod_memory_limit(config: NodeConfig) -> int:
     """Return the memory limit for all of a node's Pods in bytes, or 0 if no memory is reserved for the system."""
     kept = bytes_of(config.kubelet.system_reserved.get("memory") or 0)
     return max(1, bytes_of(config.capacity.get("memory") or psutil.virtual_memory().total) - kept) if kept else 0
@@ -53,7 +57,7 @@ def cpu_weight(shares: int) -> int:
     return math.ceil(round(10**exponent, 6))  # round first, so that 1,024 shares give exactly 100
 
 
-def shares_of_weight(weight: int) -> int:
+def cpu_weight_to_shares(weight: int) -> int:
     """Convert cpu.weight back to approximate cpu.shares."""
     doublings = (math.sqrt(125 * 125 + 4 * 612 * (math.log10(weight) + 7 / 34)) - 125) / 2
     return max(MIN_SHARES, int(2**doublings))
@@ -111,11 +115,11 @@ class Cgroups:
     def _levels_of(self, uid: str, qos_class: str = "") -> tuple[str, ...]:
         """Return the QoS path of a Pod's existing cgroup, or the one for its class. A Pod's cgroup never moves."""
         if uid not in self._levels:
-            there = ((), *LEVELS.values())
+            there = ((), *CGROUP_PATH_BY_QOS_CLASS.values())
             found = next((each for each in there if self._is_there(self._named(*each, POD_PREFIX + uid))), None)
             if found is None and not qos_class:
                 return ()
-            self._levels[uid] = LEVELS[qos_class] if found is None else found
+            self._levels[uid] = CGROUP_PATH_BY_QOS_CLASS[qos_class] if found is None else found
         return self._levels[uid]
 
     def _is_there(self, cgroup: str) -> bool:
@@ -166,15 +170,15 @@ class Cgroups:
         with self._weighing:
             self._set_weight(levels[:1], SHARES_PER_CPU * (os.cpu_count() or 1))
             if len(levels) > 1:
-                is_burstable = levels == LEVELS["Burstable"]
-                self._set_weight(levels, self._shares_in(levels) if is_burstable else BEST_EFFORT_SHARES)
+                is_burstable = levels == CGROUP_PATH_BY_QOS_CLASS["Burstable"]
+                self._set_weight(levels, self._total_cpu_shares(levels) if is_burstable else BEST_EFFORT_SHARES)
 
-    def _shares_in(self, levels: tuple[str, ...]) -> int:
-        """Return the sum of the shares of the pods in a class."""
+    def _total_cpu_shares(self, levels: tuple[str, ...]) -> int:
+        """Return the sum of the CPU shares of all Pods in a QoS class."""
         name = "cpu.weight" if self.unified else "cpu.shares"
         found = self._path("cpu", self._named(*levels)).glob(f"*{POD_PREFIX}*/{name}")
-        amounts = [int(text) for path in found if (text := _read(path))]
-        return sum(map(shares_of_weight, amounts) if self.unified else amounts) or BEST_EFFORT_SHARES
+        amounts = [int(text) for path in found if (text := _read_cgroup_file(path))]
+        return sum(map(cpu_weight_to_shares, amounts) if self.unified else amounts) or BEST_EFFORT_SHARES
 
     def _set_weight(self, levels: tuple[str, ...], shares: int) -> None:
         name = "cpu.weight" if self.unified else "cpu.shares"
@@ -200,15 +204,15 @@ class Cgroups:
 
     def _make(self, cgroup: str) -> None:
         if self.unified:
-            self._make_unified(cgroup)
+            self._create_cgroup_v2(cgroup)
             return
         for controller in V1_CONTROLLERS:
             if (self._root / controller).exists():
                 self._path(controller, cgroup).mkdir(parents=True, exist_ok=True)
-        self._weigh_parent("cpu.shares", str(SHARES_PER_CPU * (os.cpu_count() or 1)))
-        self._bound_parent("memory.limit_in_bytes", "-1")
+        self._set_parent_cpu_weight("cpu.shares", str(SHARES_PER_CPU * (os.cpu_count() or 1)))
+        self._set_parent_memory_limit("memory.limit_in_bytes", "-1")
 
-    def _make_unified(self, cgroup: str) -> None:
+    def _create_cgroup_v2(self, cgroup: str) -> None:
         """Create each level of a cgroup v2 path and enable the controllers for its children."""
         level = self._root
         for part in cgroup.strip("/").split("/"):
@@ -219,16 +223,16 @@ class Cgroups:
                     _enable_controller(level, controller)
             level = level / part
             level.mkdir(exist_ok=True)
-        self._weigh_parent("cpu.weight", str(cpu_weight(SHARES_PER_CPU * (os.cpu_count() or 1))))
-        self._bound_parent("memory.max", "max")
+        self._set_parent_cpu_weight("cpu.weight", str(cpu_weight(SHARES_PER_CPU * (os.cpu_count() or 1))))
+        self._set_parent_memory_limit("memory.max", "max")
 
-    def _weigh_parent(self, name: str, value: str) -> None:
+    def _set_parent_cpu_weight(self, name: str, value: str) -> None:
         """Set the CPU weight of the top-level cgroup, which competes with the rest of the machine."""
         path = self._path("cpu", "/" + self.parent.strip("/").split("/")[0]) / name
         if path.exists() and path.read_text().strip() != value:
             path.write_text(value)
 
-    def _bound_parent(self, name: str, unbound: str) -> None:
+    def _set_parent_memory_limit(self, name: str, unbound: str) -> None:
         """Set the memory limit for all Pods. If they already use more, retry when the next Pod is created."""
         path = self._path("memory", self.parent) / name
         if self._is_bound or not path.exists():
@@ -253,8 +257,8 @@ class Cgroups:
         """Return the UIDs of the Pods that have a cgroup."""
         uids: set[str] = set()
         for top in self._hierarchies():
-            for levels in ((), *LEVELS.values()):
-                names = folders(top / self._named(*levels).lstrip("/"))
+            for levels in ((), *CGROUP_PATH_BY_QOS_CLASS.values()):
+                names = child_cgroup_names(top / self._named(*levels).lstrip("/"))
                 uids |= {name.removeprefix(POD_PREFIX) for name in names if name.startswith(POD_PREFIX)}
         return uids
 
@@ -273,7 +277,7 @@ class Cgroups:
     def _processes(self, cgroup: str) -> set[int]:
         """Return the PIDs in a cgroup and its descendants."""
         walks = (step for top in self._hierarchies() for step in os.walk(top / cgroup.lstrip("/")))
-        return {int(line) for folder, _, _ in walks for line in _read(Path(folder, "cgroup.procs")).split()}
+        return {int(line) for folder, _, _ in walks for line in _read_cgroup_file(Path(folder, "cgroup.procs")).split()}
 
 
 def _enable_controller(level: Path, controller: str) -> None:
@@ -288,7 +292,7 @@ def _enable_controller(level: Path, controller: str) -> None:
             raise
 
 
-def _read(path: Path) -> str:
+def _read_cgroup_file(path: Path) -> str:
     """Return the content of a cgroup file, or an empty string if it cannot be read."""
     try:
         return path.read_text().strip()
@@ -296,7 +300,7 @@ def _read(path: Path) -> str:
         return ""
 
 
-def folders(path: Path) -> list[str]:
+def child_cgroup_names(path: Path) -> list[str]:
     """Return the names of a cgroup's children, or none if it no longer exists."""
     try:
         with os.scandir(path) as found:

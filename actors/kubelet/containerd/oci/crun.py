@@ -18,34 +18,43 @@ from typing import Any
 from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT, find_busybox
 from kubus.actors.kubelet.containerd.oci import pause_profile
 from kubus.actors.kubelet.containerd.oci.cgroups import V2_SETTINGS
-from kubus.actors.kubelet.containerd.oci.crun_script import UNIFIED, Workarounds, script_of, write_script
+from kubus.actors.kubelet.containerd.oci.crun_script import (
+    UNIFIED_CGROUP_MOUNT,
+    Workarounds,
+    render_wrapper_script,
+    write_script,
+)
 from kubus.actors.kubelet.containerd.oci.handlers import CRUN, CrunTrialResult
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.volumes import mounting
 from kubus.runtime.system.command import find_program
 
-TRIAL_LIMIT_S = 10.0  # a trial takes 0.02 s; on a failing disk, fall back to runc
+TRIAL_TIMEOUT_S = 10.0  # a trial takes 0.02 s; on a failing disk, fall back to runc
 TRIAL_MEMORY_BYTES = 64 * 1024 * 1024
-TRIAL_SHARES = 1024  # the default weight; with less, a busy machine delays the trial by seconds
+TRIAL_CPU_SHARES = 1024  # the default weight; with less, a busy machine delays the trial by seconds
 TRIAL_USER = 54321  # not in the trial's /etc/passwd
-QUOTED = 300  # characters of crun's stderr to report
-OLDEST_VERSION = "1.0.2"  # the oldest OCI spec version of a containerd with CRI v1
-RAN, FLAGS_KEPT, HAS_HOME = 64, 1, 2  # summed into the trial's exit status; runtimes do not fail with these codes
-LOOK_AROUND = f"""s={RAN}
-(: > /kept/file) 2>/dev/null || s=$((s + {FLAGS_KEPT}))
-[ "$HOME" = / ] && s=$((s + {HAS_HOME}))
+MAX_REPORTED_STDERR_CHARS = 300  # characters of crun's stderr to report
+OLDEST_OCI_SPEC_VERSION = "1.0.2"  # the oldest OCI spec version of a containerd with CRI v1
+EXIT_FLAG_RAN, EXIT_FLAG_MOUNT_FLAGS_KEPT, EXIT_FLAG_HAS_HOME = (
+    64,
+    1,
+    2,
+)  # summed into the trial's exit status; runtimes do not fail with these codes
+TRIAL_CONTAINER_SCRIPT = f"""s={EXIT_FLAG_RAN}
+(: > /kept/file) 2>/dev/null || s=$((s + {EXIT_FLAG_MOUNT_FLAGS_KEPT}))
+[ "$HOME" = / ] && s=$((s + {EXIT_FLAG_HAS_HOME}))
 exit $s"""
 
 
-def probe(places: ContainerdPaths) -> CrunTrialResult:
-    """Run the crun trial in a dedicated cgroup and write the wrapper script."""
+def probe_crun(places: ContainerdPaths) -> CrunTrialResult:
+    """Check that crun works by running a test container in a dedicated cgroup, and write crun's wrapper script."""
     program, busybox = find_program(CRUN), find_busybox()
     if program is None:
         return CrunTrialResult(fault="crun is not installed")
     if busybox is None:
-        return CrunTrialResult(fault="crun cannot be tested without a static busybox")
-    hidden = controllers_of(UNIFIED)
-    shared = is_shared(UNIFIED, Path("/proc/self/mountinfo").read_text())
+        return CrunTrialResult(fault="cannot check that crun works, because no static busybox is installed")
+    hidden = controllers_of(UNIFIED_CGROUP_MOUNT)
+    shared = has_shared_propagation(UNIFIED_CGROUP_MOUNT, Path("/proc/self/mountinfo").read_text())
     wants = Workarounds(hide_unified=bool(hidden), is_shared=shared)
     try:
         beside = places.crun_script.with_suffix(".trial")  # running containers may depend on the current script
@@ -56,24 +65,26 @@ def probe(places: ContainerdPaths) -> CrunTrialResult:
         finally:
             beside.unlink(missing_ok=True)
         if fault:
-            return CrunTrialResult(fault=f"crun does not work here: {fault}")
-        keeps_flags = bool(said & FLAGS_KEPT)
-        wants = Workarounds(bool(hidden), shared, keep_flags=not keeps_flags, set_home=not said & HAS_HOME)
+            return CrunTrialResult(fault=f"crun failed to run a test container: {fault}")
+        keeps_flags = bool(said & EXIT_FLAG_MOUNT_FLAGS_KEPT)
+        wants = Workarounds(bool(hidden), shared, keep_flags=not keeps_flags, set_home=not said & EXIT_FLAG_HAS_HOME)
         used = _write_wrapper(wants, program, busybox, places, places.crun_script)
     except OSError as error:
-        return CrunTrialResult(fault=f"crun cannot be tested: {error}")
+        return CrunTrialResult(fault=f"cannot run a test container with crun: {error}")
     return CrunTrialResult(used, describe_workarounds(wants, hidden), keeps_flags=keeps_flags)
 
 
 def _write_wrapper(wants: Workarounds, program: str, busybox: Path, places: ContainerdPaths, script: Path) -> str:
     """Write the wrapper script and return its path."""
-    write_script(script, script_of(wants, program, str(busybox), places))
+    write_script(script, render_wrapper_script(wants, program, str(busybox), places))
     return str(script)
 
 
 def describe_workarounds(wants: Workarounds, hidden: str) -> str:
     """Describe the workarounds that are applied to crun."""
-    done = [f"runs with {UNIFIED} hidden because it has controllers ({hidden})"] if wants.hide_unified else []
+    done = (
+        [f"runs with {UNIFIED_CGROUP_MOUNT} hidden because it has controllers ({hidden})"] if wants.hide_unified else []
+    )
     done += ["is given the mount flags of /dev/shm explicitly"] if wants.keep_flags else []
     done += ["is given a HOME for users that are not in /etc/passwd"] if wants.set_home else []
     return f"{CRUN}, which {'; '.join(done)}" if done else CRUN
@@ -87,7 +98,7 @@ def controllers_of(hierarchy: Path) -> str:
         return ""
 
 
-def is_shared(mount_point: Path, mountinfo: str) -> bool:
+def has_shared_propagation(mount_point: Path, mountinfo: str) -> bool:
     """Return whether a mount point has shared propagation."""
     for line in mountinfo.splitlines():
         words = line.split(" ")
@@ -103,14 +114,20 @@ def _run_trial(program: str, busybox: Path, cgroup: str) -> tuple[int, str]:
         for folder in (bundle / "rootfs" / "etc", bundle / "layer", kept):
             folder.mkdir(parents=True)
         (bundle / "rootfs" / "etc" / "passwd").write_text("root:x:0:0::/root:/bin/sh\n")
-        specification = trial(busybox, kept, cgroup, oci_version(), is_unified=controllers_of(CGROUP_ROOT) != "")
+        specification = trial_container_spec(
+            busybox, kept, cgroup, oci_version(), is_unified=controllers_of(CGROUP_ROOT) != ""
+        )
         (bundle / "config.json").write_text(json.dumps(specification, separators=(",", ":")))
         identity = f"kubus-trial-{os.getpid()}"
         words = [program, "--root", str(bundle / "records")]
         try:
             mounting.mount_layers([str(bundle / "layer")], kept)
             status, complaint = _run([*words, "run", "--bundle", place, identity])
-            return (status - RAN, "") if RAN <= status <= RAN + FLAGS_KEPT + HAS_HOME else (0, complaint)
+            return (
+                (status - EXIT_FLAG_RAN, "")
+                if EXIT_FLAG_RAN <= status <= EXIT_FLAG_RAN + EXIT_FLAG_MOUNT_FLAGS_KEPT + EXIT_FLAG_HAS_HOME
+                else (0, complaint)
+            )
         finally:
             mounting.unmount(kept)
             _run([*words, "delete", "--force", identity])  # only needed after a failure
@@ -121,11 +138,11 @@ def _run(words: Sequence[str]) -> tuple[int, str]:
     """Run a program and return its exit status and stderr."""
     try:
         answer = subprocess.run(
-            words, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=TRIAL_LIMIT_S
+            words, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=TRIAL_TIMEOUT_S
         )
     except subprocess.TimeoutExpired:
-        return -1, f"timed out after {TRIAL_LIMIT_S:.0f} s"
-    return answer.returncode, (answer.stderr.strip() or f"exit status {answer.returncode}")[:QUOTED]
+        return -1, f"timed out after {TRIAL_TIMEOUT_S:.0f} s"
+    return answer.returncode, (answer.stderr.strip() or f"exit status {answer.returncode}")[:MAX_REPORTED_STDERR_CHARS]
 
 
 def _remove_cgroup(cgroup: str) -> None:
@@ -140,31 +157,31 @@ def oci_version() -> str:
     """Return the OCI spec version that containerd writes, as reported by its `ctr` tool."""
     program = find_program("ctr")
     if program is None:
-        return OLDEST_VERSION
+        return OLDEST_OCI_SPEC_VERSION
     try:
-        answer = subprocess.run([program, "oci", "spec"], capture_output=True, timeout=TRIAL_LIMIT_S)
+        answer = subprocess.run([program, "oci", "spec"], capture_output=True, timeout=TRIAL_TIMEOUT_S)
         return str(json.loads(answer.stdout)["ociVersion"])
     except (subprocess.TimeoutExpired, ValueError, KeyError):
-        return OLDEST_VERSION
+        return OLDEST_OCI_SPEC_VERSION
 
 
-def trial(busybox: Path, kept: Path, cgroup: str, version: str, *, is_unified: bool) -> dict[str, Any]:
+def trial_container_spec(busybox: Path, kept: Path, cgroup: str, version: str, *, is_unified: bool) -> dict[str, Any]:
     """Return the OCI spec of the trial container, which resembles a Pod's container.
 
     With cgroup v2, it also has a cgroup namespace and the v2-only memory settings.
     """
     mounts = [
-        _mount("/proc", "proc"),
-        _mount("/dev", "tmpfs", "nosuid", "strictatime", "mode=755"),
-        _mount("/sys", "sysfs", "nosuid", "noexec", "nodev", "ro"),
-        _mount("/sys/fs/cgroup", "cgroup", "nosuid", "noexec", "nodev", "relatime", "ro"),
-        {**_mount("/busybox", "bind", "rbind", "rprivate", "ro"), "source": str(busybox)},
-        {**_mount("/kept", "bind", "rbind", "rprivate", "rw"), "source": str(kept)},
+        _oci_mount("/proc", "proc"),
+        _oci_mount("/dev", "tmpfs", "nosuid", "strictatime", "mode=755"),
+        _oci_mount("/sys", "sysfs", "nosuid", "noexec", "nodev", "ro"),
+        _oci_mount("/sys/fs/cgroup", "cgroup", "nosuid", "noexec", "nodev", "relatime", "ro"),
+        {**_oci_mount("/busybox", "bind", "rbind", "rprivate", "ro"), "source": str(busybox)},
+        {**_oci_mount("/kept", "bind", "rbind", "rprivate", "rw"), "source": str(kept)},
     ]
     capabilities = ["CAP_DAC_OVERRIDE", "CAP_NET_BIND_SERVICE"]
     process: dict[str, Any] = {
         "user": {"uid": TRIAL_USER, "gid": TRIAL_USER},
-        "args": ["/busybox", "sh", "-c", LOOK_AROUND],
+        "args": ["/busybox", "sh", "-c", TRIAL_CONTAINER_SCRIPT],
         "env": ["PATH=/"],
         "cwd": "/",
         "capabilities": dict.fromkeys(("bounding", "effective", "inheritable", "permitted", "ambient"), capabilities),
@@ -177,18 +194,18 @@ def trial(busybox: Path, kept: Path, cgroup: str, version: str, *, is_unified: b
         "resources": {
             "devices": [{"allow": False, "access": "rwm"}],
             "memory": {"limit": TRIAL_MEMORY_BYTES},
-            "cpu": {"shares": TRIAL_SHARES},
+            "cpu": {"shares": TRIAL_CPU_SHARES},
         },
         "maskedPaths": ["/proc/kcore"],
         "readonlyPaths": ["/proc/sys"],
     }
     if is_unified:
         linux["resources"]["unified"] = dict(V2_SETTINGS)
-    if pause_profile.ACTIONS.exists():
-        linux["seccomp"] = pause_profile.profile()
+    if pause_profile.SECCOMP_ACTIONS_PATH.exists():
+        linux["seccomp"] = pause_profile.build_seccomp_profile()
     root = {"path": "rootfs", "readonly": False}
     return {"ociVersion": version, "process": process, "root": root, "mounts": mounts, "linux": linux}
 
 
-def _mount(destination: str, kind: str, *options: str) -> Mapping[str, Any]:
+def _oci_mount(destination: str, kind: str, *options: str) -> Mapping[str, Any]:
     return {"destination": destination, "type": kind, "source": kind, "options": list(options)}

@@ -29,11 +29,11 @@ from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.volumes import mounting
 from kubus.runtime.system.files import write_if_changed
 
-UNIFIED = CGROUP_ROOT / "unified"
-HOMELESS = "homeless"  # marker file in the bundle of a container whose user is not in /etc/passwd
+UNIFIED_CGROUP_MOUNT = CGROUP_ROOT / "unified"
+NO_HOME_MARKER_FILE = "homeless"  # marker file in the bundle of a container whose user is not in /etc/passwd
 
 # The patterns cannot match inside JSON strings, where quotation marks are escaped.
-_EDIT = r"""
+_EDIT_BUNDLE_SCRIPT = r"""
 { text = text $0 }
 END {
   uid = match(text, /"user":[{]"uid":[0-9]+/) ? substr(text, RSTART + 14, RLENGTH - 14) : 0
@@ -68,26 +68,26 @@ class Workarounds:
     set_home: bool = False
 
 
-def script_of(wants: Workarounds, program: str, busybox: str, places: ContainerdPaths) -> str:
+def render_wrapper_script(wants: Workarounds, program: str, busybox: str, places: ContainerdPaths) -> str:
     """Return the wrapper script for one node."""
     tool, readonly = shlex.quote(busybox), shlex.quote(str(places.crun_readonly))
     create: list[str] = []
     if wants.hide_unified:
-        private = f"mount --make-private {UNIFIED} && " if wants.is_shared else ""
+        private = f"mount --make-private {UNIFIED_CGROUP_MOUNT} && " if wants.is_shared else ""
         create += [
             'if [ -z "$IN_OWN_MOUNTS" ]; then',
             '  IN_OWN_MOUNTS=1 exec unshare --mount --propagation unchanged "$0" "$@"',
             "fi",
-            f"{private}{tool} mount -t tmpfs -o mode=755 none {UNIFIED} || exit 1",
+            f"{private}{tool} mount -t tmpfs -o mode=755 none {UNIFIED_CGROUP_MOUNT} || exit 1",
         ]
     if wants.keep_flags or wants.set_home:
-        create += _edit_bundle(wants, places)
-    arms = [_arm("create run", create)]
+        create += _bundle_edit_lines(wants, places)
+    arms = [_shell_case_branch("create run", create)]
     if wants.set_home:
-        homeless = f'[ -e {shlex.quote(str(places.bundles))}"/$last/{HOMELESS}" ]'
-        arms.append(_arm("exec", [f'if {homeless}; then edit "$process" "" "" "" || exit 1; fi']))
-    arms.append(_arm("kill", ['known "$before"']))  # the last argument is the signal
-    arms.append(_arm("delete", ['case " $* " in *" --force "*) ;; *) known "$last" ;; esac']))
+        homeless = f'[ -e {shlex.quote(str(places.bundles))}"/$last/{NO_HOME_MARKER_FILE}" ]'
+        arms.append(_shell_case_branch("exec", [f'if {homeless}; then edit "$process" "" "" "" || exit 1; fi']))
+    arms.append(_shell_case_branch("kill", ['known "$before"']))  # the last argument is the signal
+    arms.append(_shell_case_branch("delete", ['case " $* " in *" --force "*) ;; *) known "$last" ;; esac']))
     return "\n".join(
         [
             "#!/bin/sh",
@@ -97,7 +97,7 @@ def script_of(wants: Workarounds, program: str, busybox: str, places: Containerd
             "  before=$last; last=$word",
             "done",
             'known() { [ -e "$root/$1/status" ] || { echo "container does not exist" >&2; exit 1; }; }',
-            f'edit() {{ passwd=$2 mark=$3 state=$4 {tool} awk {shlex.quote(_EDIT)} "$1"; }}',
+            f'edit() {{ passwd=$2 mark=$3 state=$4 {tool} awk {shlex.quote(_EDIT_BUNDLE_SCRIPT)} "$1"; }}',
             'case " $* " in',
             *arms,
             "esac",
@@ -108,7 +108,7 @@ def script_of(wants: Workarounds, program: str, busybox: str, places: Containerd
     )
 
 
-def _edit_bundle(wants: Workarounds, places: ContainerdPaths) -> list[str]:
+def _bundle_edit_lines(wants: Workarounds, places: ContainerdPaths) -> list[str]:
     """Return the lines that edit a bundle. /etc/passwd is ignored if missing (crun then sets HOME) or a symlink."""
     shown = shlex.quote(str(places.state) if wants.keep_flags else "")
     steps = ["passwd=-"]
@@ -117,12 +117,12 @@ def _edit_bundle(wants: Workarounds, places: ContainerdPaths) -> list[str]:
             'passwd="$bundle/rootfs/etc/passwd"',
             '[ -f "$passwd" ] && [ ! -L "$passwd" ] && [ ! -L "$bundle/rootfs/etc" ] || passwd=-',
         ]
-    steps.append(f'edit "$bundle/config.json" "$passwd" "$bundle/{HOMELESS}" {shown} || exit 1')
+    steps.append(f'edit "$bundle/config.json" "$passwd" "$bundle/{NO_HOME_MARKER_FILE}" {shown} || exit 1')
     sandbox = f'{shlex.quote(str(places.sandboxes))}"/$last"'
     return [f"if [ ! -d {sandbox} ]; then", *(f"  {step}" for step in steps), "fi"]
 
 
-def _arm(commands: str, steps: list[str]) -> str:
+def _shell_case_branch(commands: str, steps: list[str]) -> str:
     patterns = " | ".join(f'*" {command} "*' for command in commands.split())
     return "\n".join([f"{patterns})", *(f"  {step}" for step in steps), "  ;;"])
 

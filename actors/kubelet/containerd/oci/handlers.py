@@ -16,7 +16,7 @@ from kubus.actors.kubelet.runtime.runtime import HandlerFeatures, RuntimeRejecte
 from kubus.runtime.system.files import write_if_changed
 
 CRUN, RUNC = "crun", "runc"
-NAMES = (CRUN, RUNC)  # each handler has a directory of this name in containerd's state directory
+HANDLER_NAMES = (CRUN, RUNC)  # each handler has a directory of this name in containerd's state directory
 
 
 class HandlerMissingError(Exception):
@@ -74,7 +74,7 @@ def user_namespace_handler(handler: str, wanted: str, features: Mapping[str, Han
 
 @dataclass(frozen=True, slots=True)
 class CrunTrialResult:
-    """The result of the crun trial: a working program with a description, or the reason why it failed."""
+    """The result of running a test container with crun: the program to use, or the reason why crun failed."""
 
     program: str = ""
     how: str = ""
@@ -82,7 +82,7 @@ class CrunTrialResult:
     keeps_flags: bool = True
 
 
-def choose(wanted: str, try_crun: Callable[[], CrunTrialResult], has_runc: Callable[[], bool]) -> Handlers:
+def choose_handlers(wanted: str, try_crun: Callable[[], CrunTrialResult], has_runc: Callable[[], bool]) -> Handlers:
     """Return the handlers for the configured "crun", "runc", or "" (automatic). Raises HandlerMissingError."""
     found = try_crun()
     crun = (Handler(CRUN, found.program, found.keeps_flags),) if found.program else ()
@@ -101,7 +101,7 @@ def choose(wanted: str, try_crun: Callable[[], CrunTrialResult], has_runc: Calla
     return Handlers(runc, f"runc, because {found.fault}")
 
 
-def forget_compiled_filters(places: ContainerdPaths) -> None:
+def delete_seccomp_cache(places: ContainerdPaths) -> None:
     """Delete crun's cache of compiled seccomp filters.
 
     crun does not sync these files. After a power loss they can be empty, and then no container starts.
@@ -110,12 +110,12 @@ def forget_compiled_filters(places: ContainerdPaths) -> None:
         shutil.rmtree(kept)
 
 
-def record(path: Path, handlers: Handlers) -> None:
+def save_handlers(path: Path, handlers: Handlers) -> None:
     """Save the chosen handlers for the kubelet."""
     write_if_changed(path, json.dumps({"all": [asdict(handler) for handler in handlers.all], "why": handlers.why}))
 
 
-def recorded(path: Path) -> Handlers:
+def load_handlers(path: Path) -> Handlers:
     """Load the handlers that were chosen for a containerd that Kubus manages."""
     kept = json.loads(path.read_text())
     return Handlers(tuple(Handler(**handler) for handler in kept["all"]), kept["why"])

@@ -15,10 +15,10 @@ from typing import Any
 
 from kubus.runtime.system.files import write_if_changed
 
-ACTIONS = Path("/proc/sys/kernel/seccomp/actions_avail")  # exists if the kernel supports seccomp filters
+SECCOMP_ACTIONS_PATH = Path("/proc/sys/kernel/seccomp/actions_avail")  # exists if the kernel supports seccomp filters
 
 # Grouped by purpose. runc ignores names that the machine does not have.
-ALLOWED = (
+ALLOWED_SYSCALLS = (
     # programs and threads
     "arch_prctl", "capget", "capset", "execve", "execveat", "exit", "exit_group", "fork", "futex", "futex_time64",
     "futex_waitv", "get_robust_list", "getcpu", "getrandom", "gettid", "membarrier", "prctl", "rseq",
@@ -46,15 +46,15 @@ ALLOWED = (
     "rt_tgsigqueueinfo", "setitimer", "sigaltstack", "sigprocmask", "sigreturn", "tgkill", "timer_create",
     "timer_delete", "timer_settime", "timer_settime64", "tkill",
 )  # fmt: skip
-NEW_NAMESPACES = 0x7E020000  # linux/sched.h: CLONE_NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID, NEWNET
+CLONE_NAMESPACE_FLAGS = 0x7E020000  # linux/sched.h: CLONE_NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID, NEWNET
 ENOSYS = 38
 
 
-def profile() -> dict[str, Any]:
+def build_seccomp_profile() -> dict[str, Any]:
     """Return the profile in OCI format. It lists no architectures, so only the native one is allowed."""
-    no_namespaces = {"index": 0, "value": NEW_NAMESPACES, "valueTwo": 0, "op": "SCMP_CMP_MASKED_EQ"}
+    no_namespaces = {"index": 0, "value": CLONE_NAMESPACE_FLAGS, "valueTwo": 0, "op": "SCMP_CMP_MASKED_EQ"}
     rules: list[dict[str, Any]] = [
-        {"names": list(ALLOWED), "action": "SCMP_ACT_ALLOW"},
+        {"names": list(ALLOWED_SYSCALLS), "action": "SCMP_ACT_ALLOW"},
         {"names": ["clone"], "action": "SCMP_ACT_ALLOW", "args": [no_namespaces]},
         # A filter cannot inspect clone3's flags. ENOSYS makes callers fall back to clone.
         {"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS},
@@ -62,7 +62,7 @@ def profile() -> dict[str, Any]:
     return {"defaultAction": "SCMP_ACT_ERRNO", "syscalls": rules}
 
 
-def write(path: Path) -> None:
+def write_seccomp_profile(path: Path) -> None:
     """Write the profile to the file that containerd reads."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    write_if_changed(path, json.dumps(profile()))
+    write_if_changed(path, json.dumps(build_seccomp_profile()))

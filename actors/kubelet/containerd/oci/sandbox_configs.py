@@ -12,7 +12,7 @@ from google.protobuf import json_format
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError
 
-READ_S = 10.0  # for calls served from containerd's memory
+READ_TIMEOUT_S = 10.0  # for calls served from containerd's memory
 
 Call = Callable[[str, Any, float | None], Awaitable[Any]]
 
@@ -44,7 +44,7 @@ class SandboxConfigs:
         config = self._sandboxes.get(sandbox_id)
         if config is None:
             request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id, verbose=True)
-            reply = await self._call("PodSandboxStatus", request, READ_S)
+            reply = await self._call("PodSandboxStatus", request, READ_TIMEOUT_S)
             remembered = json.loads(reply.info["info"])["config"]
             config = json_format.ParseDict(remembered, cri.PodSandboxConfig(), ignore_unknown_fields=True)
             self._sandboxes[sandbox_id] = config
@@ -54,7 +54,7 @@ class SandboxConfigs:
         """Return a container's sandbox. Raises ContainerRuntimeError."""
         if container_id not in self._sandbox_of:
             only = cri.ListContainersRequest(filter=cri.ContainerFilter(id=container_id))
-            found = (await self._call("ListContainers", only, READ_S)).containers
+            found = (await self._call("ListContainers", only, READ_TIMEOUT_S)).containers
             if not found:
                 raise NotInRuntimeError(f"container {container_id} was removed")
             self._sandbox_of[container_id] = found[0].pod_sandbox_id

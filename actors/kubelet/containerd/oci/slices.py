@@ -14,44 +14,46 @@ from pathlib import Path
 from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT
 from kubus.actors.kubelet.containerd.oci.cgroups import (
     BEST_EFFORT_SHARES,
-    LEVELS,
+    CGROUP_PATH_BY_QOS_CLASS,
     MAX_SHARES,
     POD_PREFIX,
     SHARES_PER_CPU,
     Cgroups,
+    child_cgroup_names,
     cpu_weight,
-    folders,
 )
-from kubus.actors.kubelet.containerd.paths import SLICE, slice_path
+from kubus.actors.kubelet.containerd.paths import SLICE_SUFFIX, slice_path
 from kubus.actors.kubelet.runtime.runtime import Resources
 from kubus.runtime.system.command import find_program
 
-SYSTEMD = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager")
-UNBOUND = 2**64 - 1  # systemd's "infinity"
+SYSTEMD_DBUS_TARGET = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager")
+SYSTEMD_INFINITY = 2**64 - 1  # systemd's "infinity"
 US_PER_S = 1_000_000
-CALL_S = 10.0  # systemd normally responds immediately
+DBUS_CALL_TIMEOUT_S = 10.0  # systemd normally responds immediately
 
 Property = tuple[str, str, str]  # name, D-Bus type, value
 
 
-def properties(resources: Resources, unified: bool) -> list[Property]:
+def unit_properties(resources: Resources, unified: bool) -> list[Property]:
     """Return a Pod's limits as systemd unit properties."""
     shares = min(resources.cpu_shares or BEST_EFFORT_SHARES, MAX_SHARES)
-    memory = resources.memory_limit_bytes or UNBOUND
-    quota_us = resources.cpu_quota_us * US_PER_S // resources.cpu_period_us if resources.cpu_quota_us else UNBOUND
+    memory = resources.memory_limit_bytes or SYSTEMD_INFINITY
+    quota_us = (
+        resources.cpu_quota_us * US_PER_S // resources.cpu_period_us if resources.cpu_quota_us else SYSTEMD_INFINITY
+    )
     weight, limit = ("CPUWeight", "MemoryMax") if unified else ("CPUShares", "MemoryLimit")
     return [
         (weight, "t", str(cpu_weight(shares) if unified else shares)),
         ("CPUQuotaPerSecUSec", "t", str(quota_us)),
         (limit, "t", str(memory)),
-        ("TasksMax", "t", str(resources.pids_limit or UNBOUND)),
+        ("TasksMax", "t", str(resources.pids_limit or SYSTEMD_INFINITY)),
     ]
 
 
-ACCOUNTED: list[Property] = [(f"{kind}Accounting", "b", "true") for kind in ("CPU", "Memory", "Tasks")]
+ACCOUNTING_PROPERTIES: list[Property] = [(f"{kind}Accounting", "b", "true") for kind in ("CPU", "Memory", "Tasks")]
 
 
-class Slices(Cgroups):
+class SystemdCgroups(Cgroups):
     def __init__(self, parent: str, root: Path = CGROUP_ROOT, memory_bytes: int = 0, pod_pids: int = 0):
         super().__init__(parent, root, memory_bytes, pod_pids)
         self._parts = parent.strip("/").split("/")
@@ -68,19 +70,19 @@ class Slices(Cgroups):
             levels = self._levels_of(uid, qos_class)
             with self._parents:  # Pods start concurrently
                 if not self._is_bound:
-                    self._make_parents()
-                self._make_levels(levels)
+                    self._create_parent_slices()
+                self._create_qos_slices(levels)
             self._check_room(self.pod(uid), resources.memory_limit_bytes)
             self._set(self.pod(uid), self._of_pod(resources))
             self._weigh(levels)
         return self.pod(uid)
 
-    def _make_levels(self, levels: tuple[str, ...]) -> None:
+    def _create_qos_slices(self, levels: tuple[str, ...]) -> None:
         for depth in range(len(levels)):
             if not self._is_there(self._named(*levels[: depth + 1])):
                 self._set(self._named(*levels[: depth + 1]), Resources())  # its weight is set once it has a Pod
 
-    def _make_parents(self) -> None:
+    def _create_parent_slices(self) -> None:
         """Create the parent slices with their limits, which systemd would create without any.
 
         The memory limit is postponed while the Pods use more than it.
@@ -100,8 +102,10 @@ class Slices(Cgroups):
 
     def _set_weight(self, levels: tuple[str, ...], shares: int) -> None:
         if self._is_there(self._named(*levels)):
-            name, kind, value = properties(Resources(cpu_shares=shares), self.unified)[0]
-            _call_systemd("SetUnitProperties", "sba(sv)", _unit(self._named(*levels)), "true", "1", name, kind, value)
+            name, kind, value = unit_properties(Resources(cpu_shares=shares), self.unified)[0]
+            _call_systemd(
+                "SetUnitProperties", "sba(sv)", _unit_name(self._named(*levels)), "true", "1", name, kind, value
+            )
 
     def remove_pod(self, uid: str) -> bool:
         """Stop the Pod's slice. Return False instead if it still has processes, which stopping would kill."""
@@ -110,39 +114,39 @@ class Slices(Cgroups):
             if self._is_there(cgroup):
                 if self._processes(cgroup):
                     return False
-                _call_systemd("StopUnit", "ss", _unit(cgroup), "replace")
+                _call_systemd("StopUnit", "ss", _unit_name(cgroup), "replace")
             self._weigh(self._levels.pop(uid, ()))
             return True
 
     def pods(self) -> set[str]:
         uids: set[str] = set()
-        for levels in ((), *LEVELS.values()):
+        for levels in ((), *CGROUP_PATH_BY_QOS_CLASS.values()):
             parent = self._named(*levels)
-            start = f"{_unit(parent).removesuffix(SLICE)}-{POD_PREFIX}"
-            names = {name for top in self._hierarchies() for name in folders(top / parent.lstrip("/"))}
+            start = f"{_unit_name(parent).removesuffix(SLICE_SUFFIX)}-{POD_PREFIX}"
+            names = {name for top in self._hierarchies() for name in child_cgroup_names(top / parent.lstrip("/"))}
             found = (name.removeprefix(start) for name in names if name.startswith(start))
-            uids |= {name.removesuffix(SLICE).replace("_", "-") for name in found}
+            uids |= {name.removesuffix(SLICE_SUFFIX).replace("_", "-") for name in found}
         return uids
 
     def _set(self, cgroup: str, resources: Resources) -> None:
         """Create a slice with its limits, or update an existing one. systemd may have the unit without a cgroup."""
-        wanted = properties(resources, self.unified)
+        wanted = unit_properties(resources, self.unified)
         if not self._is_there(cgroup):
-            words = (_unit(cgroup), "replace", *_words(wanted + ACCOUNTED), "0")
+            words = (_unit_name(cgroup), "replace", *_busctl_arguments(wanted + ACCOUNTING_PROPERTIES), "0")
             try:
                 _call_systemd("StartTransientUnit", "ssa(sv)a(sa(sv))", *words)
                 return
             except OSError as error:
                 if "already loaded" not in str(error):
                     raise
-        _call_systemd("SetUnitProperties", "sba(sv)", _unit(cgroup), "true", *_words(wanted))
+        _call_systemd("SetUnitProperties", "sba(sv)", _unit_name(cgroup), "true", *_busctl_arguments(wanted))
 
 
-def _unit(cgroup: str) -> str:
+def _unit_name(cgroup: str) -> str:
     return cgroup.rpartition("/")[2]
 
 
-def _words(wanted: Sequence[Property]) -> list[str]:
+def _busctl_arguments(wanted: Sequence[Property]) -> list[str]:
     return [str(len(wanted)), *(word for item in wanted for word in item)]
 
 
@@ -151,10 +155,10 @@ def _call_systemd(method: str, signature: str, *words: str) -> None:
     program = find_program("busctl")
     if program is None:
         raise OSError("busctl is not installed: it is required because containerd uses the systemd cgroup driver")
-    command = [program, "--system", "call", *SYSTEMD, method, signature, *words]
+    command = [program, "--system", "call", *SYSTEMD_DBUS_TARGET, method, signature, *words]
     try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=CALL_S)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=DBUS_CALL_TIMEOUT_S)
     except subprocess.TimeoutExpired as error:
-        raise OSError(f"systemd does not answer {method} of {words[0]} within {CALL_S:.0f} s") from error
+        raise OSError(f"systemd call {method} for {words[0]} timed out after {DBUS_CALL_TIMEOUT_S:.0f} s") from error
     if done.returncode:
         raise OSError(f"systemd rejected {method} of {words[0]}: {done.stderr.strip()}")

@@ -1,4 +1,4 @@
-"""Cleanup of the shims, bundles and OCI runtime state that a crashed containerd left behind.
+"""Cleanup of the shims, bundles, OCI runtime state and leases that a crashed containerd left behind.
 
 If containerd is killed between starting a shim and recording its task, it later removes the container without the shim,
 which keeps running and holds a cgroup. The driver therefore checks for a leftover bundle after each removal. Because
@@ -23,7 +23,7 @@ from typing import Any
 import psutil
 
 from kubus.actors.kubelet.containerd.oci import handlers
-from kubus.actors.kubelet.containerd.paths import SHIM, ContainerdPaths, shim_socket
+from kubus.actors.kubelet.containerd.paths import SHIM_PROGRAM, ContainerdPaths, shim_socket
 from kubus.actors.kubelet.containerd.proto import containers_pb2
 from kubus.actors.kubelet.containerd.proto import leases_pb2 as leases
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
@@ -35,11 +35,16 @@ Call = Callable[[str, Any, float | None], Awaitable[Any]]
 
 
 async def delete_stale_leases(call: Call, socket: Path) -> list[str]:
-    """Delete the leases of previous containerd processes and return their IDs. Raises ContainerRuntimeError."""
+    """Delete the leases of previous containerd processes and return their IDs. Raises ContainerRuntimeError.
+
+    A lease protects the parts of an unfinished container or pull from garbage collection. After a crash it would keep
+    an unused snapshot for a day, and nothing resumes that work. Leases that are older than containerd's socket belong
+    to a previous process.
+    """
     try:
         begun_ns = socket.stat().st_mtime_ns
     except FileNotFoundError as error:
-        raise RuntimeUnreachableError(f"containerd does not listen at {socket}") from error
+        raise RuntimeUnreachableError(f"containerd is not listening at {socket}") from error
     found = await call("List", leases.ListRequest(), LEASE_DELETION_TIMEOUT_S)
     left = stale_lease_ids(found.leases, begun_ns)
     for identity in left:
@@ -53,23 +58,23 @@ def stale_lease_ids(found: Iterable[Any], begun_ns: int) -> list[str]:
     return [item.id for item in found if item.created_at.ToNanoseconds() < begun_ns]
 
 
-TASKS = "io.containerd.runtime.v2.task/k8s.io"  # relative to containerd's state and root directories
-RUNTIME_LIMIT_S = 10.0  # for the OCI runtime's `delete --force`
-READ_S = 10.0
-SOCKET = "unix://"
+TASK_BUNDLES_SUBDIR = "io.containerd.runtime.v2.task/k8s.io"  # relative to containerd's state and root directories
+RUNTIME_DELETE_TIMEOUT_S = 10.0  # for the OCI runtime's `delete --force`
+READ_TIMEOUT_S = 10.0
+UNIX_SOCKET_SCHEME = "unix://"
 
 
-class OrphanedShims:
+class OrphanedShimCleaner:
     """The cleaner for leftovers of a node's previous containerd processes."""
 
     def __init__(self, call: Call, places: ContainerdPaths):
         self._call, self._places = call, places
-        self._bundles = places.state / TASKS
-        self._records = {name: places.records_of(name) / "k8s.io" for name in handlers.NAMES}
+        self._bundles = places.state / TASK_BUNDLES_SUBDIR
+        self._records = {name: places.records_of(name) / "k8s.io" for name in handlers.HANDLER_NAMES}
 
     async def clear(self, identity: str) -> None:
         """Remove the leftovers of a removed container. Raises ContainerRuntimeError."""
-        if self._is_older(self._bundles / identity) and not await self._is_recorded(identity):
+        if self._predates_containerd(self._bundles / identity) and not await self._is_known_to_containerd(identity):
             await self._end(identity)
         _remove_dead_socket(shim_socket(self._places.socket, identity))  # left by a killed shim
 
@@ -82,22 +87,22 @@ class OrphanedShims:
             found = await asyncio.to_thread(self._found)
         except OSError as error:
             raise RuntimeUnreachableError(
-                f"containerd does not listen at {self._places.socket}: {error.strerror}"
+                f"containerd is not listening at {self._places.socket}: {error.strerror}"
             ) from error
-        left = [each for each in sorted(found.difference(known)) if not await self._is_recorded(each)]
+        left = [each for each in sorted(found.difference(known)) if not await self._is_known_to_containerd(each)]
         for identity in left:
             await self._end(identity)
         return left
 
-    async def _is_recorded(self, identity: str) -> bool:
+    async def _is_known_to_containerd(self, identity: str) -> bool:
         try:
-            await self._call("Get", containers_pb2.GetContainerRequest(id=identity), READ_S)
+            await self._call("Get", containers_pb2.GetContainerRequest(id=identity), READ_TIMEOUT_S)
         except NotInRuntimeError:
             return False
         return True
 
     async def _end(self, identity: str) -> None:
-        for pid, _ in await asyncio.to_thread(self._shims, identity):
+        for pid, _ in await asyncio.to_thread(self._find_shim_processes, identity):
             with contextlib.suppress(ProcessLookupError):  # already exited
                 os.kill(pid, signal.SIGKILL)
         for program, records in self._records.items():
@@ -105,20 +110,20 @@ class OrphanedShims:
                 continue
             try:
                 words = ("--root", str(records), "delete", "--force", identity)
-                await command.run(program, *words, deadline_s=RUNTIME_LIMIT_S)
+                await command.run(program, *words, deadline_s=RUNTIME_DELETE_TIMEOUT_S)
             except command.CommandError as error:
                 raise RuntimeRejectedError(f"cannot clean up container {identity}: {error}") from error
         await asyncio.to_thread(self._remove_files, identity)
 
     def _found(self) -> set[str]:
         """Return the ids of all bundles and shims that are older than this containerd."""
-        begun = _start_ticks(listener(self._places.socket))
-        found = {identity for pid, identity in self._shims() if _start_ticks(pid) < begun}
+        begun = _start_ticks(listener_pid(self._places.socket))
+        found = {identity for pid, identity in self._find_shim_processes() if _start_ticks(pid) < begun}
         if self._bundles.is_dir():
-            found |= {path.name for path in self._bundles.iterdir() if self._is_older(path)}
+            found |= {path.name for path in self._bundles.iterdir() if self._predates_containerd(path)}
         return found
 
-    def _is_older(self, bundle: Path) -> bool:
+    def _predates_containerd(self, bundle: Path) -> bool:
         """Return whether a bundle predates this containerd. Its config is checked first, because that is written
         once.
         """
@@ -131,14 +136,14 @@ class OrphanedShims:
                 return made.stat().st_mtime_ns < begun_ns
         return False
 
-    def _shims(self, wanted: str = "") -> list[tuple[int, str]]:
+    def _find_shim_processes(self, wanted: str = "") -> list[tuple[int, str]]:
         """Return (PID, container ID) for this containerd's shims, optionally only for one container."""
         found = []
         for pid in psutil.pids():
             with contextlib.suppress(OSError):  # the process has exited
                 words = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").split("\0")
                 options = dict(zip(words[1::2], words[2::2], strict=False))
-                ours = Path(words[0]).name == SHIM and options.get("-address") == str(self._places.socket)
+                ours = Path(words[0]).name == SHIM_PROGRAM and options.get("-address") == str(self._places.socket)
                 if ours and wanted in ("", options.get("-id")):
                     found.append((pid, options.get("-id", "")))
         return found
@@ -146,9 +151,9 @@ class OrphanedShims:
     def _remove_files(self, identity: str) -> None:
         bundle = self._bundles / identity
         with contextlib.suppress(FileNotFoundError):
-            _remove_dead_socket(Path((bundle / "address").read_text().removeprefix(SOCKET)))
+            _remove_dead_socket(Path((bundle / "address").read_text().removeprefix(UNIX_SOCKET_SCHEME)))
         records = [folder / identity for folder in self._records.values()]
-        for folder in (self._places.root / TASKS / identity, bundle, *records):
+        for folder in (self._places.root / TASK_BUNDLES_SUBDIR / identity, bundle, *records):
             shutil.rmtree(folder, ignore_errors=True)
 
 
@@ -160,7 +165,7 @@ def _start_ticks(pid: int) -> float:
         return math.inf
 
 
-def listener(path: Path) -> int:
+def listener_pid(path: Path) -> int:
     """Return the PID of the process that listens on a socket. Raises OSError if there is none."""
     with socket.socket(socket.AF_UNIX) as asking:
         asking.connect(str(path))

@@ -5,8 +5,8 @@ container whose start is cancelled may already have run, and the next kubelet wo
 creation can leak its shim. These calls use a separate connection that a small shell process (the keeper, 0.3 MB) holds
 open for one call timeout after the kubelet dies.
 
-A start is still cancelled if both processes die, or containerd does. `errors.never_ran` then identifies the containers
-that certainly did not run.
+A start is still cancelled if both processes die, or containerd does. `errors.was_start_cancelled_before_run` then
+identifies the containers that certainly did not run.
 """
 
 import asyncio
@@ -25,10 +25,10 @@ from kubus.runtime.system.command import find_program
 
 # The keeper's stdin is a pipe from the kubelet. A line tells it to exit. EOF means that the kubelet died, and it then
 # waits for $0 seconds or until containerd (PID $1) exits.
-SCRIPT = 'read -r line || { n=0; while [ $n -lt "$0" ] && kill -0 "$1"; do n=$((n + 1)); sleep 1; done; }'
+KEEPER_SHELL_SCRIPT = 'read -r line || { n=0; while [ $n -lt "$0" ] && kill -0 "$1"; do n=$((n + 1)); sleep 1; done; }'
 
 
-class Caller(Protocol):
+class RpcConnection(Protocol):
     """The part of `rpc.Connection` that detached calls use."""
 
     async def connect(self, timeout_s: float) -> None: ...
@@ -39,13 +39,16 @@ class Caller(Protocol):
 
 
 class DetachedCalls:
-    """A connection and its keeper process, created on first use and recreated if lost. Calls may be concurrent."""
+    """A containerd connection that a helper process (the keeper) holds open if the kubelet dies.
 
-    def __init__(self, connection_of: Callable[[Path], Caller], path: Path, limit_s: float):
+    The connection is created on first use and recreated if lost. Calls may be concurrent.
+    """
+
+    def __init__(self, connection_of: Callable[[Path], RpcConnection], path: Path, limit_s: float):
         """`path` is containerd's socket, and `limit_s` is the longest timeout of any call."""
         self._connection_of, self._path, self._limit_s = connection_of, path, limit_s
         self._lock = asyncio.Lock()
-        self._connection: Caller | None = None
+        self._connection: RpcConnection | None = None
         self._sockets: dict[int, int] = {}  # inode by descriptor; normally a single entry
         self._keeper: asyncio.subprocess.Process | None = None
         self._closing: set[asyncio.Task[None]] = set()
@@ -53,12 +56,12 @@ class DetachedCalls:
     async def call(self, method: str, request: Any, timeout_s: float) -> Any:
         """Call a method as `rpc.Connection.call` does. Raises ContainerRuntimeError."""
         connection = self._connection
-        if connection is None or not self._is_kept():
+        if connection is None or not self._keeper_holds_current_socket():
             async with self._lock:
-                if self._connection is None or not self._is_kept():
+                if self._connection is None or not self._keeper_holds_current_socket():
                     await self._renew(timeout_s)
                 connection = self._connection
-        assert connection is not None, "it was made above"
+        assert connection is not None, "the connection to containerd must exist at this point"
         return await connection.call(method, request, timeout_s)
 
     async def close(self) -> None:
@@ -66,21 +69,23 @@ class DetachedCalls:
         if self._closing:
             await asyncio.wait(self._closing)
 
-    def _is_kept(self) -> bool:
-        """Return whether the keeper holds the current socket. gRPC silently replaces a lost connection."""
+    def _keeper_holds_current_socket(self) -> bool:
+        """Return whether the helper process still holds the current socket, as gRPC silently replaces lost
+        connections.
+        """
         if self._keeper is None or self._keeper.returncode is not None:
             return False
         return all(_inode(descriptor) == inode for descriptor, inode in self._sockets.items())
 
     async def _renew(self, timeout_s: float) -> None:
         await self._disconnect(self._limit_s)
-        before = _sockets_to(str(self._path))
+        before = _sockets_connected_to(str(self._path))
         connection = self._connection_of(self._path)
         try:
             await connection.connect(timeout_s)
-            after = _sockets_to(str(self._path))
+            after = _sockets_connected_to(str(self._path))
             sockets = {descriptor: inode for descriptor, inode in after.items() if before.get(descriptor) != inode}
-            self._keeper = await _start_keeper(list(sockets), self._limit_s)
+            self._keeper = await _start_socket_keeper_process(list(sockets), self._limit_s)
         except BaseException:
             await connection.close()
             raise
@@ -89,7 +94,7 @@ class DetachedCalls:
     async def _disconnect(self, grace_s: float) -> None:
         """Stop the keeper and close the connection, allowing `grace_s` for in-flight calls."""
         if self._connection is not None:
-            closing = spawn(self._connection.close(grace_s), "closing a connection to containerd")
+            closing = spawn(self._connection.close(grace_s), "close containerd connection")
             self._connection = None
             self._closing.add(closing)
             closing.add_done_callback(self._closing.discard)
@@ -104,14 +109,14 @@ class DetachedCalls:
         await keeper.wait()
 
 
-async def _start_keeper(sockets: list[int], limit_s: float) -> asyncio.subprocess.Process:
+async def _start_socket_keeper_process(sockets: list[int], limit_s: float) -> asyncio.subprocess.Process:
     """Start the process that keeps the sockets open. Raises ContainerRuntimeError on failure."""
     if not sockets:
-        raise RuntimeUnreachableError("the connection to containerd was lost immediately")
+        raise RuntimeUnreachableError("containerd closed the connection right after it was opened")
     shell = find_program("sh")
     if shell is None:
         raise RuntimeRejectedError("sh is not installed; it is required to start containers")
-    words = ["-c", SCRIPT, str(round(limit_s)), str(_peer(sockets[0]))]
+    words = ["-c", KEEPER_SHELL_SCRIPT, str(round(limit_s)), str(_peer_pid(sockets[0]))]
     silent = asyncio.subprocess.DEVNULL
     try:
         return await asyncio.create_subprocess_exec(
@@ -119,17 +124,19 @@ async def _start_keeper(sockets: list[int], limit_s: float) -> asyncio.subproces
             start_new_session=True,
         )  # fmt: skip
     except OSError as error:
-        raise RuntimeRejectedError(f"cannot start the connection keeper process: {error.strerror}") from error
+        raise RuntimeRejectedError(
+            f"cannot start the helper that keeps containerd connected: {error.strerror}"
+        ) from error
 
 
-def _peer(descriptor: int) -> int:
+def _peer_pid(descriptor: int) -> int:
     """Return the pid of the process that a socket is connected to."""
     with socket.fromfd(descriptor, socket.AF_UNIX, socket.SOCK_STREAM) as copy:
         credentials = copy.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
     return int(struct.unpack("3i", credentials)[0])
 
 
-def _sockets_to(path: str) -> dict[int, int]:
+def _sockets_connected_to(path: str) -> dict[int, int]:
     """Return the inode by descriptor of this process's sockets that are connected to a path."""
     found = {}
     for name in os.listdir("/proc/self/fd"):

@@ -1,1 +1,1 @@
-"""Exec and attach for containers. `fifo` carries an exec's stdio, and `spec` builds its process spec."""
+"""Exec and attach for containers that containerd runs."""

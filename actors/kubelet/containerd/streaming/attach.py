@@ -26,11 +26,11 @@ UPGRADE_HEADERS = (
     ("X-Stream-Protocol-Version", PROTOCOL),
     ("Content-Length", "0"),
 )
-UPGRADE_S = 10.0  # for connecting and upgrading
+UPGRADE_TIMEOUT_S = 10.0  # for connecting and upgrading
 MAX_ERROR_BYTES = 16 * 1024  # of an error response or of the error stream
-UNREAD_PIECES = 4  # buffered output chunks before backpressure applies
+MAX_BUFFERED_CHUNKS = 4  # buffered output chunks before backpressure applies
 READ_BYTES = 128 * 1024
-PART_S = 30.0  # for containerd to read the remaining input and close
+GRACEFUL_CLOSE_TIMEOUT_S = 30.0  # for containerd to read the remaining input and close
 
 
 class Socket:
@@ -72,7 +72,7 @@ class Attachment:
         self._session = session
         self._running = asyncio.ensure_future(self._run())
         self._pumps: list[asyncio.Task[None]] = []
-        self._pieces: asyncio.Queue[OutputChunk | None] = asyncio.Queue(UNREAD_PIECES)
+        self._pieces: asyncio.Queue[OutputChunk | None] = asyncio.Queue(MAX_BUFFERED_CHUNKS)
         self._outputs = 0
         self._errors: SpdyStream | None = None
         self._stdin: SpdyStream | None = None
@@ -83,8 +83,8 @@ class Attachment:
     async def open(url: str, stdio: Stdio) -> "Attachment":
         """Connect and open the streams. Raises a ContainerRuntimeError."""
         try:
-            async with asyncio.timeout(UPGRADE_S):
-                socket = await _upgrade(url)
+            async with asyncio.timeout(UPGRADE_TIMEOUT_S):
+                socket = await _upgrade_to_spdy(url)
                 made = Attachment(socket, Session(Role.CLIENT, socket))
                 try:
                     await made._open_streams(stdio)
@@ -93,7 +93,7 @@ class Attachment:
                     raise
                 return made
         except TimeoutError as error:
-            raise RuntimeUnreachableError("containerd's streaming server did not answer in time") from error
+            raise RuntimeUnreachableError("timed out connecting to containerd's streaming server") from error
         except (OSError, SessionEnded) as error:
             raise RuntimeUnreachableError(f"containerd's streaming server: {error}") from error
 
@@ -104,18 +104,18 @@ class Attachment:
             self._stdin = await session.open({"streamtype": "stdin"})
         for wanted, kind in ((stdio.stdout, "stdout"), (stdio.stderr, "stderr")):
             if wanted:
-                self._pump(await session.open({"streamtype": kind}), kind == "stderr")
+                self._start_output_forwarding(await session.open({"streamtype": kind}), kind == "stderr")
         if stdio.tty:
             self._sizes = await session.open({"streamtype": "resize"})
 
-    def _pump(self, stream: SpdyStream, is_stderr: bool) -> None:
-        async def pump() -> None:
+    def _start_output_forwarding(self, stream: SpdyStream, is_stderr: bool) -> None:
+        async def forward_chunks() -> None:
             while data := await stream.read():
                 await self._pieces.put(OutputChunk(data, is_stderr))
             await self._pieces.put(None)
 
         self._outputs += 1
-        self._pumps.append(asyncio.ensure_future(pump()))
+        self._pumps.append(asyncio.ensure_future(forward_chunks()))
 
     async def _run(self) -> None:
         with contextlib.suppress(SpdyError, SessionEnded):
@@ -150,7 +150,7 @@ class Attachment:
         said = b""
         while self._errors is not None and (data := await self._errors.read()) and len(said) < MAX_ERROR_BYTES:
             said += data
-        failure = _failure(said)
+        failure = _status_failure_message(said)
         if failure:
             raise RuntimeRejectedError(failure)
         return 0
@@ -167,14 +167,14 @@ class Attachment:
             task.cancel()
         await asyncio.wait(tasks)
         if self._is_detached:
-            spawn(self._close_gracefully(), "the end of an attachment")
+            spawn(self._close_gracefully(), "close attach connection")
         else:
             self._socket.close()
 
     async def _close_gracefully(self) -> None:
         """Close the socket after containerd has read the remaining input, or after a timeout."""
         try:
-            async with asyncio.timeout(PART_S):
+            async with asyncio.timeout(GRACEFUL_CLOSE_TIMEOUT_S):
                 await self._socket.end()
         except TimeoutError:
             return
@@ -182,7 +182,7 @@ class Attachment:
             self._socket.close()
 
 
-def _failure(status: bytes) -> str:
+def _status_failure_message(status: bytes) -> str:
     """Return the failure message of a Status from the error stream, or an empty string on success."""
     if not status:
         return ""
@@ -193,7 +193,7 @@ def _failure(status: bytes) -> str:
         return status.decode("utf-8", "replace")
 
 
-async def _upgrade(url: str) -> Socket:
+async def _upgrade_to_spdy(url: str) -> Socket:
     """Connect to the URL and upgrade to SPDY. Raises OSError or ContainerRuntimeError."""
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port, limit=READ_BYTES)

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from kubus.actors.kubelet.streaming.process import OutputChunk, Stdio
 
-PIPE_BYTES = 256 * 1024  # FIFO buffer size if permitted; the default of 64 KiB causes more wake-ups
+PIPE_BUFFER_BYTES = 256 * 1024  # FIFO buffer size if permitted; the default of 64 KiB causes more wake-ups
 READ_BYTES = 128 * 1024  # per read
 
 
@@ -51,7 +51,7 @@ class Fifos:
                 descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
                 self._outputs[descriptor] = is_stderr
                 with contextlib.suppress(OSError):  # above the user's pipe memory limit, keep the default size
-                    fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
+                    fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, PIPE_BUFFER_BYTES)
 
     # -- output
 
@@ -69,7 +69,7 @@ class Fifos:
         return None
 
     def leave(self) -> None:
-        """Make `read` return None from now on."""
+        """Stop delivering output, so that pending and future `read` calls return None."""
         self._is_detached = True
         if self._woken is not None and not self._woken.done():
             self._woken.set_result(None)
@@ -129,7 +129,7 @@ class Fifos:
 
     async def write(self, data: bytes) -> None:
         """Write all data to stdin. Raises BrokenPipeError if it has no reader."""
-        await self._await_input()
+        await self._wait_for_stdin_open()
         view = memoryview(data)
         while view:
             try:
@@ -141,10 +141,10 @@ class Fifos:
 
     async def end_input(self) -> None:
         """Close stdin."""
-        await self._await_input()
+        await self._wait_for_stdin_open()
         self._close_input()
 
-    async def _await_input(self) -> None:
+    async def _wait_for_stdin_open(self) -> None:
         if self._opening is not None:
             descriptor = await asyncio.shield(self._opening)
             if self._opening is not None:

@@ -21,7 +21,7 @@ from typing import Any
 from google.protobuf.any_pb2 import Any as AnyMessage
 
 from kubus.actors.kubelet.containerd.cri import requests
-from kubus.actors.kubelet.containerd.cri.errors import exec_timed_out
+from kubus.actors.kubelet.containerd.cri.errors import is_exec_timeout
 from kubus.actors.kubelet.containerd.proto import containers_pb2, tasks_pb2
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.containerd.streaming.attach import Attachment
@@ -36,39 +36,46 @@ from kubus.actors.kubelet.runtime.runtime import (
 from kubus.actors.kubelet.streaming.process import OutputChunk, Process, Stdio
 from kubus.runtime.background import spawn
 
-UNBOUNDED_S = 4 * 3600.0  # used if there is no timeout; the upstream idle timeout for streams
-SLACK_S = 10.0  # added to the command's timeout, which containerd enforces
+DEFAULT_EXEC_TIMEOUT_S = 4 * 3600.0  # used if there is no timeout; the upstream idle timeout for streams
+EXEC_TIMEOUT_MARGIN_S = 10.0  # added to the command's timeout, which containerd enforces
 
 Call = Callable[[str, Any, float | None], Awaitable[Any]]
 
 
 async def exec_sync(call: Call, container_id: str, command: Sequence[str], timeout_s: float) -> ExecResult:
-    limit = requests.whole_seconds(timeout_s)
+    """Run a command in a container to completion without stdin, for probes and lifecycle hooks."""
+    limit = requests.round_up_to_seconds(timeout_s)
     request = cri.ExecSyncRequest(container_id=container_id, cmd=list(command), timeout=limit)
     try:
-        reply = await call("ExecSync", request, limit + SLACK_S if limit else UNBOUNDED_S)
+        reply = await call("ExecSync", request, limit + EXEC_TIMEOUT_MARGIN_S if limit else DEFAULT_EXEC_TIMEOUT_S)
     except ContainerRuntimeError as fault:
-        if limit and exec_timed_out(str(fault)):
+        if limit and is_exec_timeout(str(fault)):
             raise ExecTimeoutError(f"command {list(command)!r} did not finish in {limit} s") from fault
         raise
     return ExecResult(exit_code=reply.exit_code, stdout=reply.stdout, stderr=reply.stderr)
 
 
-PROCESS_TYPE = "types.containerd.io/opencontainers/runtime-spec/1/Process"
-TERM = "TERM=xterm"
+PROCESS_SPEC_TYPE_URL = "types.containerd.io/opencontainers/runtime-spec/1/Process"
+DEFAULT_TERM_ENV = "TERM=xterm"
 
 
 def process_spec(container_spec: bytes, command: Sequence[str], tty: bool) -> bytes:
-    """Return the process spec as JSON. Raises ValueError if the container's spec is invalid."""
+    """Return the OCI process spec of an exec as JSON. Raises ValueError if the container's spec is invalid.
+
+    An exec inherits the container's user, capabilities, environment, limits and working directory. It has its own
+    arguments and terminal setting.
+    """
     try:
         process: dict[str, Any] = dict(json.loads(container_spec)["process"])
     except (KeyError, TypeError) as error:
-        raise ValueError("the container's specification has no process") from error
+        raise ValueError("the container's OCI spec has no valid process section") from error
     process["args"] = list(command)
     process["terminal"] = tty
     process.pop("consoleSize", None)
     if tty:
-        process["env"] = [item for item in process.get("env") or () if not item.startswith("TERM=")] + [TERM]
+        process["env"] = [item for item in process.get("env") or () if not item.startswith("TERM=")] + [
+            DEFAULT_TERM_ENV
+        ]
     return json.dumps(process).encode()
 
 
@@ -82,26 +89,28 @@ def network_namespace(sandbox_info: str) -> str:
     return ""
 
 
-CALL_S = 10.0  # for calls that containerd or a shim answers immediately
-START_S = 60.0  # runc joins the container's namespaces; 0.05 s on a healthy machine
-KILL_S = 15.0  # from SIGKILL until the process exits and the shim releases its stdio
+CALL_TIMEOUT_S = 10.0  # for calls that containerd or a shim answers immediately
+EXEC_START_TIMEOUT_S = 60.0  # runc joins the container's namespaces; 0.05 s on a healthy machine
+EXEC_KILL_TIMEOUT_S = 15.0  # from SIGKILL until the process exits and the shim releases its stdio
 
 
 class ContainerdStreams:
     """The exec and attach sessions of one containerd. `folder` has a FIFO directory for each running exec."""
 
     def __init__(self, call: Call, outliving: Call, folder: Path):
-        """`outliving` makes a containerd call that completes even if the kubelet dies."""
+        """Create the session manager. The `outliving` function calls containerd in a way that survives a kubelet
+        crash.
+        """
         self._call, self._outliving = call, outliving
         self._folder = folder
-        self._running: dict[str, Command] = {}  # by directory name
+        self._running: dict[str, ExecProcess] = {}  # by directory name
         self._cleaning: set[asyncio.Task[None]] = set()
 
     async def exec(self, container_id: str, command: Sequence[str], stdio: Stdio) -> Process:
         exec_id = f"kubus-{secrets.token_hex(8)}"
         spec = await self._spec(container_id, command, stdio.tty)
         fifos = Fifos(self._folder / f"{container_id}.{exec_id}", stdio)
-        running = Command(self._call, self._outliving, container_id, exec_id, fifos, self._start_cleanup)
+        running = ExecProcess(self._call, self._outliving, container_id, exec_id, fifos, self._start_cleanup)
         self._running[running.name] = running
         try:
             fifos.make()
@@ -115,12 +124,12 @@ class ContainerdStreams:
         request = cri.AttachRequest(
             container_id=container_id, stdin=stdio.stdin, tty=stdio.tty, stdout=stdio.stdout, stderr=stdio.stderr
         )
-        answer = await self._call("Attach", request, CALL_S)
+        answer = await self._call("Attach", request, CALL_TIMEOUT_S)
         return await Attachment.open(answer.url, stdio)
 
     async def namespace(self, sandbox_id: str) -> Path | None:
         request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id, verbose=True)
-        answer = await self._call("PodSandboxStatus", request, CALL_S)
+        answer = await self._call("PodSandboxStatus", request, CALL_TIMEOUT_S)
         path = network_namespace(answer.info["info"])
         return Path(path) if path else None
 
@@ -129,7 +138,7 @@ class ContainerdStreams:
         for folder in list(self._folder.glob("*.kubus-*")):
             if folder.name not in self._running:
                 container_id, _, exec_id = folder.name.partition(".")
-                left = Command(
+                left = ExecProcess(
                     self._call, self._outliving, container_id, exec_id, Fifos.of(folder), self._start_cleanup
                 )
                 self._running[left.name] = left
@@ -143,7 +152,7 @@ class ContainerdStreams:
         if self._cleaning:
             await asyncio.wait(self._cleaning)
 
-    def _start_cleanup(self, command: "Command") -> None:
+    def _start_cleanup(self, command: "ExecProcess") -> None:
         """Start cleaning up an exec process in the background. Idempotent."""
         if command.is_left:
             return
@@ -152,22 +161,22 @@ class ContainerdStreams:
         self._cleaning.add(task)
         task.add_done_callback(self._cleaning.discard)
 
-    async def _clean(self, command: "Command") -> None:
+    async def _clean(self, command: "ExecProcess") -> None:
         try:
             await command.remove()
         finally:
             self._running.pop(command.name, None)
 
     async def _spec(self, container_id: str, command: Sequence[str], tty: bool) -> AnyMessage:
-        answer = await self._call("Get", containers_pb2.GetContainerRequest(id=container_id), CALL_S)
+        answer = await self._call("Get", containers_pb2.GetContainerRequest(id=container_id), CALL_TIMEOUT_S)
         try:
             document = process_spec(answer.container.spec.value, command, tty)
         except ValueError as error:
             raise RuntimeRejectedError(str(error)) from error
-        return AnyMessage(type_url=PROCESS_TYPE, value=document)
+        return AnyMessage(type_url=PROCESS_SPEC_TYPE_URL, value=document)
 
 
-class Command:
+class ExecProcess:
     """An exec process in a container. It implements `Process`."""
 
     def __init__(
@@ -210,12 +219,12 @@ class Command:
         request = tasks_pb2.ExecProcessRequest(
             **self._ids, stdin=fifos.stdin, stdout=fifos.stdout, stderr=fifos.stderr, terminal=tty, spec=spec
         )
-        await self._call("Exec", request, CALL_S)
+        await self._call("Exec", request, CALL_TIMEOUT_S)
         if self.is_left:
             return
         self.watch()
         fifos.open_input()
-        await self._outliving("Start", tasks_pb2.StartRequest(**self._ids), START_S)
+        await self._outliving("Start", tasks_pb2.StartRequest(**self._ids), EXEC_START_TIMEOUT_S)
 
     def watch(self) -> None:
         """Start waiting for the process to exit."""
@@ -234,15 +243,15 @@ class Command:
             await self._fifos.end_input()
         except BrokenPipeError:
             return
-        await self._call("CloseIO", tasks_pb2.CloseIORequest(**self._ids, stdin=True), CALL_S)
+        await self._call("CloseIO", tasks_pb2.CloseIORequest(**self._ids, stdin=True), CALL_TIMEOUT_S)
 
     async def resize(self, width: int, height: int) -> None:
         if self._tty and width and height:
             request = tasks_pb2.ResizePtyRequest(**self._ids, width=width, height=height)
-            await self._call("ResizePty", request, CALL_S)
+            await self._call("ResizePty", request, CALL_TIMEOUT_S)
 
     async def wait(self) -> int:
-        assert self._exit is not None, "a command is waited for once it was started"
+        assert self._exit is not None, "the exec process must be started before it is waited for"
         return int((await asyncio.shield(self._exit)).exit_status)
 
     async def leave(self) -> None:
@@ -283,12 +292,12 @@ class Command:
                 container_id=self._container_id, exec_id=self._exec_id, signal=signal.SIGKILL
             )
             with contextlib.suppress(ContainerRuntimeError):  # it never started or has already exited
-                await self._call("Kill", request, CALL_S)
+                await self._call("Kill", request, CALL_TIMEOUT_S)
             if self._exit is not None:
-                await asyncio.wait([self._exit], timeout=KILL_S)
+                await asyncio.wait([self._exit], timeout=EXEC_KILL_TIMEOUT_S)
         if self._exit is not None:
             self._exit.cancel()
             with contextlib.suppress(ContainerRuntimeError, asyncio.CancelledError):
                 await self._exit
         with contextlib.suppress(ContainerRuntimeError):
-            await self._call("DeleteProcess", tasks_pb2.DeleteProcessRequest(**self._ids), KILL_S)
+            await self._call("DeleteProcess", tasks_pb2.DeleteProcessRequest(**self._ids), EXEC_KILL_TIMEOUT_S)

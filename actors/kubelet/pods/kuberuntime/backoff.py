@@ -37,7 +37,7 @@ class Backoff:
         return failed_s if entry is None else failed_s + entry.delay_s
 
     def delay_s(self, key: str, failed_s: float) -> float:
-        """Return the delay that `due_s` adds, for messages."""
+        """Return the current backoff delay for a key in seconds, for use in messages."""
         entry = self._active_entry(key, failed_s)
         return 0.0 if entry is None else entry.delay_s
 

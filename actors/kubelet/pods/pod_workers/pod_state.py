@@ -89,5 +89,5 @@ class PodState:
         return pods.is_deleting(self.pod) or pods.is_terminal(self.pod)
 
     def _transition(self, state: PodWorkerState) -> None:
-        assert _NEXT.get(self._state) is state, f"{self._state} is not followed by {state}"
+        assert _NEXT.get(self._state) is state, f"invalid pod worker state transition from {self._state} to {state}"
         self._state = state

@@ -54,7 +54,7 @@ READY, UNREADY = Health(), Health(ready=False)
 
 
 class SimulatedProber:
-    """The `ProberInterface` implementation for simulated containers."""
+    """Computes probe results for simulated containers from Pod annotations, without timers or network calls."""
 
     def __init__(self) -> None:
         self._healths: dict[str, dict[str, Health]] = {}
@@ -356,13 +356,13 @@ class SimulatedDriver:
     def _sandbox(self, identity: str) -> SandboxStatus:
         status = self._sandboxes.get(identity)
         if status is None:
-            raise NotInRuntimeError(f"no sandbox {identity}")
+            raise NotInRuntimeError(f"sandbox {identity} not found")
         return status
 
     def _container(self, identity: str) -> ContainerStatus:
         status = self._containers.get(identity)
         if status is None:
-            raise NotInRuntimeError(f"no container {identity}")
+            raise NotInRuntimeError(f"container {identity} not found")
         return status
 
     def _containers_in(self, sandbox_id: str) -> Sequence[str]:
@@ -373,7 +373,7 @@ class SimulatedDriver:
             if address not in self._used:
                 self._used.add(address)
                 return address
-        raise RuntimeRejectedError("no address is left in the node's pod network")
+        raise RuntimeRejectedError("no free IP address is left in the node's pod CIDR")
 
     def _now_ns(self) -> int:
         return int(self._clock.wall() * NS_PER_S)

@@ -3,10 +3,8 @@
 csi_volumes     the entry point: stages, publishes, expands, unpublishes and unstages volumes
 csi_volume      a volume's description, and the rules from its CSIDriver object
 requests        builds the CSI gRPC requests
-expansion       helpers for node-side volume expansion
 csi_node        publishes driver information in the CSINode and Node objects
 drivers         the registry of CSI drivers, and calls to them
-driver_inputs   fetches CSIDriver objects, Secrets and service account tokens
 attachments     waits for a volume to be attached to this node
 records         on-disk records of staged and published volumes, for crash recovery
 """

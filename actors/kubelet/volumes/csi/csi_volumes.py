@@ -44,6 +44,11 @@ Object = dict[str, Any]
 
 
 class DriverInputs:
+    """Fetches the API objects for CSI driver calls: CSIDriver objects, Secrets and service account tokens.
+
+    They are read on demand, because a kubelet is not authorized to list Secrets.
+    """
+
     def __init__(self, api: ApiClient, tokens: Tokens):
         self._api, self._tokens = api, tokens
 
@@ -89,6 +94,11 @@ RESIZE_CONDITIONS = frozenset(
 
 
 def is_resize_pending(claim: Object | None) -> bool:
+    """Return whether a PVC has the FileSystemResizePending condition.
+
+    The external resizer sets it after growing the volume. The kubelet then has the driver expand the file system, and
+    updates the PVC's status.
+    """
     status = (claim or {}).get("status") or {}
     return any(
         item["type"] == RESIZE_PENDING_CONDITION and item["status"] == "True" for item in status.get("conditions") or ()

@@ -13,17 +13,17 @@ from typing import Any
 import pytest
 
 from kubus.actors.kubelet.containerd.images.archive import (
-    LAYER,
+    LAYER_MEDIA_TYPE,
     Blob,
     File,
     ImageDescription,
     as_json,
+    build_tar,
     go_architecture,
     metadata_files,
-    tar_of,
 )
-from kubus.actors.kubelet.containerd.images.archive import build as archive_of
-from kubus.images.building import build, planned
+from kubus.actors.kubelet.containerd.images.archive import build_image_archive as archive_of
+from kubus.images.building import build_image_archive, planned
 from kubus.images.cache import Cache
 from kubus.images.container import Command
 from kubus.images.downloads import download
@@ -74,7 +74,7 @@ class Built:
         with tempfile.TemporaryDirectory(dir=folder.parent) as place:
             self._place = Path(place)
             plan, kept = planned(folder, dockerfile, arguments, target), cache or Cache(self._place / "layers")
-            path, self.digest = build(folder, "app:test", plan, self._place, self, kept)
+            path, self.digest = build_image_archive(folder, "app:test", plan, self._place, self, kept)
             self.archive = path.read_bytes()
             with tarfile.open(path) as tar:
                 self.blobs = {member.name: tar.extractfile(member).read() for member in tar if member.isfile()}
@@ -164,7 +164,9 @@ def tar_with(*members: dict[str, Any]) -> bytes:
 
 def image_files(layer: bytes, *, uncompressed: bytes = b"", name: str = "base:1", **settings: Any) -> dict[str, File]:
     """Return the files in the archive of an image with one layer. `uncompressed` is given for a zstd layer."""
-    blob = Blob(LAYER + "+zstd" * bool(uncompressed), f"sha256:{hashlib.sha256(layer).hexdigest()}", len(layer))
+    blob = Blob(
+        LAYER_MEDIA_TYPE + "+zstd" * bool(uncompressed), f"sha256:{hashlib.sha256(layer).hexdigest()}", len(layer)
+    )
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(uncompressed or layer).hexdigest()}"]}
     architecture = go_architecture(platform.machine())
     config = as_json({"architecture": architecture, "os": "linux", "rootfs": rootfs, "config": settings})
@@ -172,4 +174,4 @@ def image_files(layer: bytes, *, uncompressed: bytes = b"", name: str = "base:1"
 
 
 def image_with_layer(layer: bytes, **options: Any) -> bytes:
-    return tar_of(image_files(layer, **options))
+    return build_tar(image_files(layer, **options))

@@ -8,18 +8,24 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.kubelet.containerd.child import containerd_env
-from kubus.actors.kubelet.containerd.config import DISABLED_PLUGINS, PAUSE_IMAGE, Machine, render, to_value
-from kubus.actors.kubelet.containerd.machine import CAP_SYS_RESOURCE, holds_capability, parse_version
+from kubus.actors.kubelet.containerd.config import (
+    DISABLED_PLUGINS,
+    PAUSE_IMAGE,
+    MachineFeatures,
+    render_config,
+    to_toml_value,
+)
+from kubus.actors.kubelet.containerd.machine import CAP_SYS_RESOURCE, has_capability, parse_version
 from kubus.actors.kubelet.containerd.oci import pause_profile
 from kubus.actors.kubelet.containerd.paths import SOCKET_PATH_MAX, ContainerdPaths, containerd_paths
 
 PLACES = ContainerdPaths(Path("/data"), "w1", "0a1b2c3d")
-V16 = Machine((1, 6), ("/usr/lib/cni",), may_lower_oom_score=False, apparmor=False)
-V20 = Machine((2, 0), ("/opt/cni/bin",), may_lower_oom_score=True)
+V16 = MachineFeatures((1, 6), ("/usr/lib/cni",), may_lower_oom_score=False, apparmor=False)
+V20 = MachineFeatures((2, 0), ("/opt/cni/bin",), may_lower_oom_score=True)
 
 
 def test_version_2_of_the_format_for_containerd_1():
-    tree = tomllib.loads(render(PLACES, V16))
+    tree = tomllib.loads(render_config(PLACES, V16))
     assert tree["version"] == 2
     assert tree["root"] == "/data/nodes/w1/containerd/root"
     assert tree["state"] == "/data/nodes/w1/containerd/state"
@@ -35,7 +41,7 @@ def test_version_2_of_the_format_for_containerd_1():
 
 
 def test_version_3_of_the_format_for_containerd_2():
-    tree = tomllib.loads(render(PLACES, V20))
+    tree = tomllib.loads(render_config(PLACES, V20))
     assert tree["version"] == 3
     plugins = tree["plugins"]
     assert plugins["io.containerd.cri.v1.images"]["pinned_images"] == {"sandbox": PAUSE_IMAGE}
@@ -47,7 +53,7 @@ def test_version_3_of_the_format_for_containerd_2():
 
 @pytest.mark.parametrize("text", ['a"b', "back\\slash", "tab\tnewline\n", "ümläut", "\x7f", "{}[]#="])
 def test_strings_round_trip_through_toml(text):
-    assert tomllib.loads(f"x = {to_value(text)}")["x"] == text
+    assert tomllib.loads(f"x = {to_toml_value(text)}")["x"] == text
 
 
 @pytest.mark.parametrize(
@@ -64,9 +70,9 @@ def test_distribution_version_strings_are_parsed(printed, version):
 
 
 def test_a_capability_is_a_bit_of_the_effective_set():
-    assert holds_capability(CAP_SYS_RESOURCE, "CapPrm:\t0\nCapEff:\t0000000001000000\n")
-    assert not holds_capability(CAP_SYS_RESOURCE, "CapEff:\tfffffffffeffffff\n")
-    assert not holds_capability(CAP_SYS_RESOURCE, "Name:\tx\n")
+    assert has_capability(CAP_SYS_RESOURCE, "CapPrm:\t0\nCapEff:\t0000000001000000\n")
+    assert not has_capability(CAP_SYS_RESOURCE, "CapEff:\tfffffffffeffffff\n")
+    assert not has_capability(CAP_SYS_RESOURCE, "Name:\tx\n")
 
 
 def test_sockets_move_to_run_when_their_path_would_be_too_long(tmp_path):
@@ -105,7 +111,7 @@ def test_simulated_node_does_not_import_driver_messages():
 
 
 def test_pause_profile_denies_networking_file_changes_and_namespaces():
-    written = pause_profile.profile()
+    written = pause_profile.build_seccomp_profile()
     assert written["defaultAction"] == "SCMP_ACT_ERRNO"
     assert "architectures" not in written, "the machine's own alone"
     allowed = {name for rule in written["syscalls"] if rule["action"] == "SCMP_ACT_ALLOW" for name in rule["names"]}

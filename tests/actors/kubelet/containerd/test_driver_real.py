@@ -16,19 +16,19 @@ import psutil
 import pytest
 
 from kubus.actors.kubelet.containerd.cri.errors import (
-    ImageNotFound,
-    InvalidImageName,
-    PullUnauthorized,
-    RegistryUnreachable,
+    ImageNotFoundError,
+    InvalidImageNameError,
+    PullUnauthorizedError,
+    RegistryUnreachableError,
 )
-from kubus.actors.kubelet.containerd.images.archive import File, ImageDescription, build
-from kubus.actors.kubelet.containerd.images.unsynced import Note
+from kubus.actors.kubelet.containerd.images.archive import File, ImageDescription, build_image_archive
+from kubus.actors.kubelet.containerd.images.unsynced import UnsyncedImageMarker
 from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT
 from kubus.actors.kubelet.containerd.network import network_repair
 from kubus.actors.kubelet.containerd.oci import pause_profile
-from kubus.actors.kubelet.containerd.oci.handlers import NAMES
+from kubus.actors.kubelet.containerd.oci.handlers import HANDLER_NAMES
 from kubus.actors.kubelet.containerd.paths import containerd_paths, shim_socket
-from kubus.actors.kubelet.containerd.recovery.crash_cleanup import SHIM, TASKS
+from kubus.actors.kubelet.containerd.recovery.crash_cleanup import SHIM_PROGRAM, TASK_BUNDLES_SUBDIR
 from kubus.actors.kubelet.runtime.runtime import (
     ContainerSecurity,
     ContainerState,
@@ -218,7 +218,7 @@ def test_a_container_runs_with_its_security_context(node):
 def test_start_failure_includes_the_reason(node):
     async def scenario():
         async with node.driver() as driver:
-            with pytest.raises(ImageNotFound, match="kubus image import"):
+            with pytest.raises(ImageNotFoundError, match="kubus image import"):
                 await driver.pull_image("kubus.local/absent:1")
             assert await driver.image_status("kubus.local/absent:1") is None
             sandbox_id = await driver.run_sandbox(sandbox(node, "bad"))
@@ -278,15 +278,15 @@ def test_image_pull_failures_are_classified(node):
         async with node.driver() as driver:
             reference = f"{address}/library/hello:1"
             auth = ImageAuth(username=USER, password=PASSWORD)
-            with pytest.raises(PullUnauthorized):
+            with pytest.raises(PullUnauthorizedError):
                 await driver.pull_image(reference)
-            with pytest.raises(PullUnauthorized):
+            with pytest.raises(PullUnauthorizedError):
                 await driver.pull_image(reference, ImageAuth(username=USER, password="wrong"))
-            with pytest.raises(ImageNotFound):
+            with pytest.raises(ImageNotFoundError):
                 await driver.pull_image(f"{address}/library/absent:1", auth)
-            with pytest.raises(RegistryUnreachable):
+            with pytest.raises(RegistryUnreachableError):
                 await driver.pull_image("127.0.0.1:1/library/hello:1")
-            with pytest.raises(InvalidImageName):
+            with pytest.raises(InvalidImageNameError):
                 await driver.pull_image("Not An Image")
             image_id = await driver.pull_image(reference, auth)
             found = await driver.image_status(reference)
@@ -298,7 +298,7 @@ def test_image_pull_failures_are_classified(node):
             assert await driver.image_status(reference) is None
             await driver.remove_image(image_id)
 
-    with registry(build(described), "library/hello", "1") as address:
+    with registry(build_image_archive(described), "library/hello", "1") as address:
         asyncio.run(scenario(address))
 
 
@@ -451,7 +451,9 @@ def test_container_can_be_stopped_after_an_interrupted_deletion(node):
             sandbox_id = await driver.run_sandbox(sandbox(node, "halfway"))
             container_id = await driver.create_container(sandbox_id, container("halfway", "c", *FOREVER))
             await driver.start_container(container_id)
-            (handler,) = (each for each in NAMES if (places.records_of(each) / "k8s.io" / container_id).exists())
+            (handler,) = (
+                each for each in HANDLER_NAMES if (places.records_of(each) / "k8s.io" / container_id).exists()
+            )
             node.kill()
             words = (handler, "--root", places.records_of(handler) / "k8s.io", "delete", "--force", container_id)
             await asyncio.to_thread(subprocess.run, words, check=True)
@@ -473,7 +475,7 @@ def test_image_interrupted_by_power_loss_is_fetched_again(node):
             image = await driver.image_status(TOOLBOX)
             for program in places.root.glob("io.containerd.snapshotter.v1.overlayfs/snapshots/*/fs/bin/busybox"):
                 program.write_bytes(b"")
-            note = Note(TOOLBOX, before="", boot="an earlier one")
+            note = UnsyncedImageMarker(TOOLBOX, before="", boot="an earlier one")
             places.unsynced.mkdir(exist_ok=True)
             (places.unsynced / "note").write_bytes(msgspec.json.encode(note))
             lease = places.cni_addresses / "some-network" / "10.244.0.77"
@@ -497,7 +499,7 @@ def test_orphaned_shim_is_killed(node):
 
     def shim(identity: str) -> subprocess.Popen:
         """Begin a process that waits, and looks like one."""
-        words = [SHIM, "-c", "read never", "-id", identity, "-address", str(places.socket)]
+        words = [SHIM_PROGRAM, "-c", "read never", "-id", identity, "-address", str(places.socket)]
         return subprocess.Popen(words, executable="/bin/sh", stdin=subprocess.PIPE)
 
     async def scenario():
@@ -532,15 +534,15 @@ def test_a_pause_container_may_do_nothing_that_the_default_profile_forbids(node)
             await gone(driver, sandbox_id)
         allowed = [rule for rule in rules if rule["action"] == "SCMP_ACT_ALLOW"]
         at_will = {name for rule in allowed if not rule.get("args") for name in rule["names"]}
-        assert set(pause_profile.ALLOWED) <= at_will
-        assert len(pause_profile.ALLOWED) < len(at_will) / 2
+        assert set(pause_profile.ALLOWED_SYSCALLS) <= at_will
+        assert len(pause_profile.ALLOWED_SYSCALLS) < len(at_will) / 2
         (clone,) = (rule["args"][0] for rule in allowed if rule["names"] == ["clone"])
-        assert (clone["value"], clone["op"]) == (pause_profile.NEW_NAMESPACES, "SCMP_CMP_MASKED_EQ")
+        assert (clone["value"], clone["op"]) == (pause_profile.CLONE_NAMESPACE_FLAGS, "SCMP_CMP_MASKED_EQ")
 
     asyncio.run(scenario())
 
 
-@pytest.mark.parametrize("handler", NAMES)
+@pytest.mark.parametrize("handler", HANDLER_NAMES)
 def test_pod_runs_with_each_runtime_handler(node, handler):
     """Whichever is the default, a RuntimeClass may name the other one; and containers can't tell which it was."""
 
@@ -629,10 +631,10 @@ def test_leftovers_of_a_killed_containerd_are_removed_for_each_handler(node):
 
     async def scenario():
         async with node.driver() as driver:
-            left = {name: places.records_of(name) / "k8s.io" / f"left-by-{name}" for name in NAMES}
+            left = {name: places.records_of(name) / "k8s.io" / f"left-by-{name}" for name in HANDLER_NAMES}
             for record in left.values():
-                (places.state / TASKS / record.name).mkdir()
-                os.utime(places.state / TASKS / record.name, (1.0, 1.0))
+                (places.state / TASK_BUNDLES_SUBDIR / record.name).mkdir()
+                os.utime(places.state / TASK_BUNDLES_SUBDIR / record.name, (1.0, 1.0))
                 record.mkdir(parents=True)
             await driver.ensure_network([POD_CIDR])
             assert [record for record in left.values() if record.exists()] == []

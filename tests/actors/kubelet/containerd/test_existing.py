@@ -11,9 +11,9 @@ import grpc
 import pytest
 
 from kubus.actors.kubelet.containerd import existing
-from kubus.actors.kubelet.containerd.child import check_existing
+from kubus.actors.kubelet.containerd.child import check_external_containerd
 from kubus.actors.kubelet.containerd.existing import ExistingContainerd
-from kubus.actors.kubelet.containerd.oci.slices import Slices, properties
+from kubus.actors.kubelet.containerd.oci.slices import SystemdCgroups, unit_properties
 from kubus.actors.kubelet.containerd.paths import containerd_paths, slice_path
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.runtime.runtime import Resources, RuntimeRejectedError
@@ -73,7 +73,7 @@ def test_other_cri_runtime_is_rejected():
 
 
 def test_a_cluster_does_not_start_on_another_runtime(tmp_path):
-    check_existing(tmp_path / "crio.sock")  # not there yet: its node waits for it
+    check_external_containerd(tmp_path / "crio.sock")  # not there yet: its node waits for it
     answer = cri.VersionResponse(runtime_name="cri-o", runtime_version="1.33.0")
     version = grpc.unary_unary_rpc_method_handler(
         lambda request, context: answer, cri.VersionRequest.FromString, cri.VersionResponse.SerializeToString
@@ -86,7 +86,7 @@ def test_a_cluster_does_not_start_on_another_runtime(tmp_path):
     server.start()
     try:
         with pytest.raises(RuntimeRejectedError, match=r"cri-o 1\.33\.0 listens at containerd_socket"):
-            check_existing(tmp_path / "crio.sock")
+            check_external_containerd(tmp_path / "crio.sock")
     finally:
         server.stop(None).wait(10)
 
@@ -99,11 +99,11 @@ def test_slice_names_include_their_parents():
 def test_limits_become_systemd_properties():
     bounded = Resources(cpu_shares=1024, cpu_quota_us=50_000, memory_limit_bytes=4096)
     unified = [("CPUWeight", "t", "100"), ("CPUQuotaPerSecUSec", "t", "500000"), ("MemoryMax", "t", "4096")]
-    assert properties(bounded, unified=True)[:3] == unified
-    assert [name for name, _, _ in properties(bounded, unified=False)] == [
+    assert unit_properties(bounded, unified=True)[:3] == unified
+    assert [name for name, _, _ in unit_properties(bounded, unified=False)] == [
         "CPUShares", "CPUQuotaPerSecUSec", "MemoryLimit", "TasksMax",
     ]  # fmt: skip
-    assert {value for _, _, value in properties(Resources(), unified=True)[1:]} == {str(2**64 - 1)}
+    assert {value for _, _, value in unit_properties(Resources(), unified=True)[1:]} == {str(2**64 - 1)}
 
 
 @pytest.fixture
@@ -127,7 +127,7 @@ esac
 
 
 def test_a_pods_slice_lives_as_long_as_the_pod(systemd, tmp_path):
-    slices = Slices("/kubus-x/w1", systemd)
+    slices = SystemdCgroups("/kubus-x/w1", systemd)
     parent = slices.make_pod("a-b", Resources())
     assert parent == "/kubus_x.slice/kubus_x-w1.slice/kubus_x-w1-poda_b.slice"
     assert slices.container("a-b", "c1") == f"{parent}/cri-containerd-c1.scope"
@@ -150,17 +150,17 @@ def test_a_pods_slice_lives_as_long_as_the_pod(systemd, tmp_path):
 
 
 def test_slices_are_named_as_kubernetes_names_them(systemd, tmp_path):
-    slices = Slices("/kubus-x/w1", systemd)
+    slices = SystemdCgroups("/kubus-x/w1", systemd)
     parent = slices.make_pod("a-b", Resources(), "Burstable")
     assert parent.endswith("/kubus_x-w1-kubepods-burstable.slice/kubus_x-w1-kubepods-burstable-poda_b.slice")
-    assert Slices("/kubus-x/w1", systemd).pods() == {"a-b"}
-    assert Slices("/kubus-x/w1", systemd).pod("a-b") == parent
+    assert SystemdCgroups("/kubus-x/w1", systemd).pods() == {"a-b"}
+    assert SystemdCgroups("/kubus-x/w1", systemd).pod("a-b") == parent
     assert slices.remove_pod("a-b")
     assert slices.pods() == set()
 
 
 def test_concurrent_pods_create_shared_slices_once(systemd, tmp_path):
-    slices = Slices("/kubus-x/w1", systemd)
+    slices = SystemdCgroups("/kubus-x/w1", systemd)
     uids = [f"u{number}" for number in range(6)]
     with ThreadPoolExecutor(len(uids)) as threads:
         list(threads.map(lambda uid: slices.make_pod(uid, Resources()), uids))
@@ -173,7 +173,7 @@ def test_concurrent_pods_create_shared_slices_once(systemd, tmp_path):
 
 
 def test_systemd_error_is_reported(systemd):
-    slices = Slices("/kubus-x/w1", systemd)
+    slices = SystemdCgroups("/kubus-x/w1", systemd)
     (systemd / "kubus_x.slice").write_text("in the way")
     with pytest.raises(OSError, match="systemd rejected SetUnitProperties of kubus_x.slice"):
         slices.make_pod("a", Resources())
@@ -183,7 +183,7 @@ def test_systemd_error_is_reported(systemd):
 def test_pods_run_in_an_external_containerd():
     with running_node() as node:
         socket = str(containerd_paths(node.data_dir, "m1").socket)
-        check_existing(Path(socket))
+        check_external_containerd(Path(socket))
 
         async def main() -> None:
             async with node.driver() as owner:  # gives it a network, as an owner has to

@@ -15,8 +15,14 @@ import pytest
 
 from kubus.actors.kubelet.containerd.network import network, podnetwork
 from kubus.actors.kubelet.containerd.network.podnetwork import HostPort, PodNetwork, host_ports_of
-from kubus.actors.kubelet.containerd.oci.cgroups import Cgroups, cpu_weight, pod_settings, pods_memory, shares_of_weight
-from kubus.actors.kubelet.containerd.oci.slices import UNBOUND, properties
+from kubus.actors.kubelet.containerd.oci.cgroups import (
+    Cgroups,
+    cpu_weight,
+    cpu_weight_to_shares,
+    pod_settings,
+    total_pod_memory_limit,
+)
+from kubus.actors.kubelet.containerd.oci.slices import SYSTEMD_INFINITY, unit_properties
 from kubus.actors.kubelet.runtime.runtime import PortMapping, Resources
 from kubus.api.config import KubeletConfig, NodeConfig
 from kubus.cluster.purge import purge
@@ -87,7 +93,9 @@ def test_pod_pid_limit_is_set(tmp_path, limit, written):
     Cgroups("/kubus-x/m1", tmp_path, pod_pids=limit).make_pod("u1", Resources())
     assert (pod / "pids.max").read_text() == written
     assert ("pids", "pids.max", written) in pod_settings(Resources(pids_limit=limit), unified=True)
-    assert ("TasksMax", "t", str(limit or UNBOUND)) in properties(Resources(pids_limit=limit), unified=True)
+    assert ("TasksMax", "t", str(limit or SYSTEMD_INFINITY)) in unit_properties(
+        Resources(pids_limit=limit), unified=True
+    )
 
 
 def test_pod_cgroups_use_the_upstream_layout(v1, tmp_path):
@@ -118,7 +126,7 @@ def test_pod_cgroups_use_the_upstream_layout(v1, tmp_path):
 
 @pytest.mark.parametrize("shares", [2, 10, 102, 1024, 5000, 262_144])
 def test_cpu_weight_converts_back_to_shares(shares):
-    assert cpu_weight(shares_of_weight(cpu_weight(shares))) == pytest.approx(cpu_weight(shares), abs=1)
+    assert cpu_weight(cpu_weight_to_shares(cpu_weight(shares))) == pytest.approx(cpu_weight(shares), abs=1)
 
 
 def test_cgroup_v2_enables_controllers_for_children(tmp_path):
@@ -188,8 +196,8 @@ def test_memory_of_all_pods_together_is_limited(v1, tmp_path, bound, written):
 
 def test_system_reserved_memory_is_subtracted():
     kept = KubeletConfig(system_reserved={"memory": "1Gi"})
-    assert pods_memory(NodeConfig(roles=[], capacity={"memory": "4Gi"}, kubelet=kept)) == 3 << 30
-    assert pods_memory(NodeConfig(roles=[], capacity={"memory": "4Gi"})) == 0
+    assert total_pod_memory_limit(NodeConfig(roles=[], capacity={"memory": "4Gi"}, kubelet=kept)) == 3 << 30
+    assert total_pod_memory_limit(NodeConfig(roles=[], capacity={"memory": "4Gi"})) == 0
 
 
 def test_leftover_processes_in_a_pod_cgroup_are_killed(v1, tmp_path):
@@ -208,7 +216,7 @@ def test_leftover_processes_in_a_pod_cgroup_are_killed(v1, tmp_path):
 
 
 def test_the_cni_configuration_has_bridge_and_ranges():
-    tree = json.loads(podnetwork.conflist(NETWORK))
+    tree = json.loads(podnetwork.render_cni_conflist(NETWORK))
     assert [plugin["type"] for plugin in tree["plugins"]] == ["bridge"]
     bridge = tree["plugins"][0]
     assert (bridge["bridge"], bridge["isGateway"], bridge["hairpinMode"], bridge["ipMasq"]) == (
@@ -223,18 +231,18 @@ def test_the_cni_configuration_has_bridge_and_ranges():
 
 def test_a_dual_stack_network_has_two_ranges():
     network = PodNetwork("n", "b", ("10.1.0.0/24", "fd00::/64"), ("10.1.0.0/16", "fd00::/48"), "/a", mtu=1400)
-    tree = json.loads(podnetwork.conflist(network))["plugins"][0]
+    tree = json.loads(podnetwork.render_cni_conflist(network))["plugins"][0]
     assert tree["ipam"]["routes"] == [{"dst": "0.0.0.0/0"}, {"dst": "::/0"}]
     assert tree["mtu"] == 1400
-    rules = podnetwork.node_tables("x", network, ())
+    rules = podnetwork.render_nftables_tables("x", network, ())
     assert "ip6 saddr { fd00::/64 } ip6 daddr != { fd00::/48, ff00::/8 } masquerade fully-random" in rules
     assert rules.count("masquerade") == rules.count("masquerade fully-random") == 4
-    assert podnetwork.gateway("fd00::/64") == "fd00::1/64"
+    assert podnetwork.gateway_address("fd00::/64") == "fd00::1/64"
 
 
 def test_without_masquerading_pods_keep_their_addresses():
     network = PodNetwork("n", "b", ("10.1.0.0/24",), ("10.1.0.0/16",), "/a", masquerade=False)
-    assert "saddr { 10.1.0.0/24 } ip daddr" not in podnetwork.node_tables("x", network, ())
+    assert "saddr { 10.1.0.0/24 } ip daddr" not in podnetwork.render_nftables_tables("x", network, ())
 
 
 def test_host_ports_become_nftables_rules():
@@ -251,10 +259,12 @@ def test_host_ports_become_nftables_rules():
         HostPort("udp", 5353, "10.244.1.2", 53, "127.0.0.1"),
         HostPort("tcp", 8083, "10.244.1.2", 83),
     ]
-    added = podnetwork.add_host_ports("x", ports).splitlines()
+    added = podnetwork.add_host_ports_commands("x", ports).splitlines()
     assert added[0] == "create element ip kubus-x-cni ports { tcp . 8080 : 10.244.1.2 . 80 }"
     assert added[1] == "create element ip kubus-x-cni address_ports { 127.0.0.1 . udp . 5353 : 10.244.1.2 . 53 }"
-    assert podnetwork.delete_host_ports("x", ports[:1]) == "delete element ip kubus-x-cni ports { tcp . 8080 }\n"
+    assert (
+        podnetwork.delete_host_ports_commands("x", ports[:1]) == "delete element ip kubus-x-cni ports { tcp . 8080 }\n"
+    )
 
 
 def test_host_port_forwards_to_the_pod_ip_of_the_same_family():
@@ -265,7 +275,7 @@ def test_host_port_forwards_to_the_pod_ip_of_the_same_family():
     assert ports_at("") == [by_ipv4, by_ipv6]
     assert (ports_at("0.0.0.0"), ports_at("::")) == ([by_ipv4], [by_ipv6])
     assert ports_at("fd00::1") == [HostPort("tcp", 8080, "fd00:1::2", 80, "fd00::1")]
-    added = podnetwork.add_host_ports("x", [by_ipv6, *ports_at("fd00::1")]).splitlines()
+    added = podnetwork.add_host_ports_commands("x", [by_ipv6, *ports_at("fd00::1")]).splitlines()
     assert added[0] == "create element ip6 kubus-x-cni ports { tcp . 8080 : fd00:1::2 . 80 }"
     assert added[1] == "create element ip6 kubus-x-cni address_ports { fd00::1 . tcp . 8080 : fd00:1::2 . 80 }"
 
@@ -275,7 +285,9 @@ def test_nft_accepts_the_rules():
     need_real()
     mappings = [PortMapping("TCP", 2, 1), PortMapping("UDP", 2, 1, "fd00::1"), PortMapping("TCP", 2, 1, "127.0.0.1")]
     ports = host_ports_of(mappings, ["10.244.1.2", "fd00:1::2"])
-    rules = podnetwork.node_tables("x", DUAL_STACK, ports) + podnetwork.delete_host_ports("x", ports)
+    rules = podnetwork.render_nftables_tables("x", DUAL_STACK, ports) + podnetwork.delete_host_ports_commands(
+        "x", ports
+    )
     command = ["unshare", "--net", shutil.which("nft", path="/usr/sbin:/sbin:/usr/bin"), "--check", "-f", "-"]
     checked = subprocess.run(command, input=rules, capture_output=True, text=True, timeout=20)
     assert (checked.returncode, checked.stderr) == (0, "")
@@ -297,7 +309,7 @@ def test_forward_drop_policy_gets_bridge_rules_that_purge_removes(program, node,
         subprocess.run([iptables, "-P", "FORWARD", "DROP"], check=True, timeout=20)
         subprocess.run([iptables, "-A", "FORWARD", "-i", "docker0", "-j", "ACCEPT"], check=True, timeout=20)
         for _ in range(2):
-            asyncio.run(network.ensure("0a1b2c3d", node, (), tmp_path, tables="0a1b2c3d"))
+            asyncio.run(network.ensure_pod_network("0a1b2c3d", node, (), tmp_path, tables="0a1b2c3d"))
             assert [line.split()[3] for line in rules()] == ["kbr-x", "kbr-x", "docker0"]
         scope = PurgeScope(tmp_path / "data", "0a1b2c3d", "kbr-x")
         assert purge.purge(scope) == []

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import applets_of, build, toolbox_image
+from kubus.actors.kubelet.containerd.images.archive import build_image_archive, list_busybox_applets, toolbox_image
 from kubus.actors.kubelet.containerd.machine import find_busybox
 from tests.actors.kubelet.containerd.images.private_registry import (
     AUTH,
@@ -40,7 +40,9 @@ CREDENTIALS = f'{{"auths": {{"%s": {{"username": "{USER}", "password": "%s"}}}}}
 def archive() -> bytes:
     busybox = find_busybox()
     assert busybox is not None
-    return build(replace(toolbox_image(platform.machine(), busybox.read_bytes(), applets_of(busybox)), name=IMAGE))
+    return build_image_archive(
+        replace(toolbox_image(platform.machine(), busybox.read_bytes(), list_busybox_applets(busybox)), name=IMAGE)
+    )
 
 
 @pytest.fixture(scope="module")

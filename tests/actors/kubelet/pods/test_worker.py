@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kubus.actors.kubelet.containerd.cri.requests import whole_seconds
+from kubus.actors.kubelet.containerd.cri.requests import round_up_to_seconds
 from kubus.actors.kubelet.containerd.proto import cri_pb2
 from kubus.actors.kubelet.environment.files import NoopFileManager
 from kubus.actors.kubelet.pods import pod as pods
@@ -145,6 +145,6 @@ def test_huge_grace_period_is_capped_for_the_runtime() -> None:
     asked = pods.grace_period_s(pod(terminationGracePeriodSeconds=longest))
     for seconds in (asked, float(longest), 1e18):
         left_s = GracePeriod(seconds, ManualClock()).left_s
-        request = cri_pb2.StopContainerRequest(container_id="c", timeout=whole_seconds(left_s))
+        request = cri_pb2.StopContainerRequest(container_id="c", timeout=round_up_to_seconds(left_s))
         assert 10**8 < request.timeout < 2**63 / 10**9
     assert pods.grace_period_s(pod(terminationGracePeriodSeconds=longest)) == asked <= pods.LONGEST_GRACE_S

@@ -37,7 +37,7 @@ def health_request(service: str) -> bytes:
 
 
 PASSED, FAILED = ProbeResult(True), ProbeResult(False, "sick")
-NOBODY = ProbeResult(False, "containerd does not answer", is_known=False)
+NOBODY = ProbeResult(False, "containerd is unreachable", is_known=False)
 EXEC = {"exec": {"command": ["true"]}, "periodSeconds": 1, "failureThreshold": 2}
 
 
@@ -124,7 +124,7 @@ def test_unreachable_runtime_does_not_change_container_health(kind: str) -> None
     health, told = probed([PASSED, NOBODY, NOBODY, NOBODY, FAILED, NOBODY], **{kind: EXEC})
     assert (health.failed, health.ready) == ("", True)
     word = kind.removesuffix("Probe").capitalize()
-    assert told.count(f"web: {word} probe errored and resulted in unknown state: containerd does not answer") == 4
+    assert told.count(f"web: {word} probe errored and resulted in unknown state: containerd is unreachable") == 4
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from kubus.actors.kubelet.containerd.cri.library_memory import clean_mappings
+from kubus.actors.kubelet.containerd.cri.library_memory import find_unmodified_mappings
 
 TABLE = """\
 7f00-7f10 r--p 00000000 fe:00 21 /v/cygrpc.cpython-311.so
@@ -23,7 +23,7 @@ Anonymous:             0 kB
 
 
 def test_only_clean_mappings_of_the_library_are_selected():
-    found = list(clean_mappings(TABLE.splitlines(), "/cygrpc."))
+    found = list(find_unmodified_mappings(TABLE.splitlines(), "/cygrpc."))
     assert found == [(0x7F00, 0x10), (0x7F10, 0x30)]
 
 

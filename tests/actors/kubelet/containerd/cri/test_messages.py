@@ -72,9 +72,9 @@ def test_a_sandbox_has_the_seccomp_profile_that_its_spec_names():
 def test_privileged_container_can_join_an_unprivileged_sandbox():
     sandbox = requests.sandbox_config(SANDBOX, "", PAUSE)
     privileged = container(security=ContainerSecurity(privileged=True))
-    assert requests.sandbox_for(privileged, sandbox).linux.security_context.privileged
+    assert requests.sandbox_config_for_container(privileged, sandbox).linux.security_context.privileged
     assert not sandbox.linux.security_context.privileged
-    assert requests.sandbox_for(container(), sandbox) is sandbox
+    assert requests.sandbox_config_for_container(container(), sandbox) is sandbox
 
 
 def test_container_inherits_sandbox_namespaces():
@@ -82,7 +82,7 @@ def test_container_inherits_sandbox_namespaces():
     config = requests.container_config(container(), sandbox)
     assert config.linux.security_context.namespace_options == sandbox.linux.security_context.namespace_options
     assert config.image.image == "sha256:1"
-    assert config.image.annotations[requests.REQUESTED_IMAGE] == "nginx:1"
+    assert config.image.annotations[requests.REQUESTED_IMAGE_ANNOTATION] == "nginx:1"
 
 
 def test_a_security_context_is_sent_to_the_runtime():
@@ -141,36 +141,36 @@ def test_no_quota_means_no_period():
 
 @pytest.mark.parametrize(("duration_s", "whole"), [(0, 0), (0.1, 1), (30, 30), (30.2, 31), (-1, 0)])
 def test_grace_period_is_rounded_up(duration_s, whole):
-    assert requests.whole_seconds(duration_s) == whole
+    assert requests.round_up_to_seconds(duration_s) == whole
 
 
 def test_container_reports_the_image_name_from_the_pod_spec():
     message = cri.Container(
         id="c1", pod_sandbox_id="s1", metadata=cri.ContainerMetadata(name="nginx", attempt=3),
-        image=cri.ImageSpec(image="sha256:1", annotations={requests.REQUESTED_IMAGE: "nginx:1"}),
+        image=cri.ImageSpec(image="sha256:1", annotations={requests.REQUESTED_IMAGE_ANNOTATION: "nginx:1"}),
         image_ref="sha256:1", state=cri.CONTAINER_RUNNING, labels={**LABELS, CONTAINER_NAME_LABEL: "nginx"},
     )  # fmt: skip
-    found = replies.container(message)
+    found = replies.parse_container(message)
     assert (found.image, found.image_id, found.state) == ("nginx:1", "sha256:1", ContainerState.RUNNING)
     assert (found.pod_uid, found.pod_namespace, found.attempt) == ("u1", "shop", 3)
 
 
 def test_unrecognized_container_state_is_unknown():
-    assert replies.container(cri.Container(state=17)).state is ContainerState.UNKNOWN
+    assert replies.parse_container(cri.Container(state=17)).state is ContainerState.UNKNOWN
 
 
 def test_host_network_sandbox_has_no_pod_ip():
     message = cri.PodSandboxStatus(id="s", network=cri.PodSandboxNetworkStatus(ip="10.0.0.1"))
-    assert replies.sandbox_status(message).ips == ("10.0.0.1",)
+    assert replies.parse_sandbox_status(message).ips == ("10.0.0.1",)
     message.linux.namespaces.options.network = cri.NODE
-    assert replies.sandbox_status(message).ips == ()
-    assert replies.sandbox_status(message).host_network
+    assert replies.parse_sandbox_status(message).ips == ()
+    assert replies.parse_sandbox_status(message).host_network
 
 
 def test_an_images_user_is_a_number_or_a_name():
-    assert replies.image(cri.Image(uid=cri.Int64Value(value=0))).user == "0"
-    assert replies.image(cri.Image(username="nobody")).user == "nobody"
-    assert replies.image(cri.Image()).user == ""
+    assert replies.parse_image(cri.Image(uid=cri.Int64Value(value=0))).user == "0"
+    assert replies.parse_image(cri.Image(username="nobody")).user == "nobody"
+    assert replies.parse_image(cri.Image()).user == ""
 
 
 def test_runtime_status_includes_the_reason_for_not_ready():
@@ -178,7 +178,7 @@ def test_runtime_status_includes_the_reason_for_not_ready():
         cri.RuntimeCondition(type="RuntimeReady", status=True),
         cri.RuntimeCondition(type="NetworkReady", status=False, reason="NetworkPluginNotReady", message="no config"),
     ]
-    found = replies.runtime_status(cri.RuntimeStatus(conditions=conditions))
+    found = replies.parse_runtime_status(cri.RuntimeStatus(conditions=conditions))
     assert (found.runtime_ready, found.network_ready) == (True, False)
     assert found.message == "NetworkReady: NetworkPluginNotReady: no config"
 
@@ -190,7 +190,7 @@ def event(kind: str, message) -> events_pb2.Envelope:
 @pytest.mark.parametrize("prefix", ["", "type.googleapis.com/"])
 def test_containerd_events_become_runtime_events(prefix):
     def read(name, message):
-        return replies.runtime_event(event(f"{prefix}containerd.events.{name}", message))
+        return replies.parse_runtime_event(event(f"{prefix}containerd.events.{name}", message))
 
     exited = task_events_pb2.TaskExit(container_id="c", id="c", exit_status=3)
     assert read("TaskExit", exited) == RuntimeEvent(EventKind.EXITED, "c", 3)
@@ -202,12 +202,12 @@ def test_containerd_events_become_runtime_events(prefix):
 
 def test_exec_exit_is_not_a_container_exit():
     exited = task_events_pb2.TaskExit(container_id="c", id="exec-1")
-    assert replies.runtime_event(event("containerd.events.TaskExit", exited)) is None
+    assert replies.parse_runtime_event(event("containerd.events.TaskExit", exited)) is None
 
 
 def test_malformed_event_is_ignored():
     broken = events_pb2.Envelope(event=Any(type_url="containerd.events.TaskExit", value=b"\xff\xff"))
-    assert replies.runtime_event(broken) is None
+    assert replies.parse_runtime_event(broken) is None
 
 
 @pytest.mark.parametrize(
@@ -223,14 +223,14 @@ def test_malformed_event_is_ignored():
     ],
 )  # fmt: skip
 def test_grpc_codes_become_runtime_faults(code, details, kind):
-    assert type(errors.fault_of(code, details)) is kind
+    assert type(errors.error_from_grpc_status(code, details)) is kind
 
 
 def test_connection_refused_error_is_shortened():
-    fault = errors.fault_of(
+    fault = errors.error_from_grpc_status(
         "UNAVAILABLE", "failed to connect to all addresses; last error: x error: Connection refused"
     )
-    assert str(fault) == "containerd does not answer: Connection refused"
+    assert str(fault) == "containerd is unreachable: Connection refused"
 
 
 PULL = 'failed to pull and unpack image "r.example/x:1": failed to resolve reference "r.example/x:1": '
@@ -239,19 +239,22 @@ PULL = 'failed to pull and unpack image "r.example/x:1": failed to resolve refer
 @pytest.mark.parametrize(
     ("details", "kind"),
     [
-        (PULL + "r.example/x:1: not found", errors.ImageNotFound),
-        (PULL + "failed to do request: Head: dial tcp: lookup r.example: no such host", errors.RegistryUnreachable),
-        (PULL + "failed to do request: dial tcp 1.2.3.4:443: i/o timeout", errors.RegistryUnreachable),
-        (PULL + "failed to authorize: failed to fetch token: 401 Unauthorized", errors.PullUnauthorized),
-        (PULL + "pull access denied: insufficient_scope: authorization failed", errors.PullUnauthorized),
-        (PULL + "unexpected status: 403 Forbidden: forbidden", errors.PullUnauthorized),
-        ('failed to parse image reference ":::": invalid reference format', errors.InvalidImageName),
-        (PULL + "no match for platform in manifest: not found", errors.ImageNotFound),
+        (PULL + "r.example/x:1: not found", errors.ImageNotFoundError),
+        (
+            PULL + "failed to do request: Head: dial tcp: lookup r.example: no such host",
+            errors.RegistryUnreachableError,
+        ),
+        (PULL + "failed to do request: dial tcp 1.2.3.4:443: i/o timeout", errors.RegistryUnreachableError),
+        (PULL + "failed to authorize: failed to fetch token: 401 Unauthorized", errors.PullUnauthorizedError),
+        (PULL + "pull access denied: insufficient_scope: authorization failed", errors.PullUnauthorizedError),
+        (PULL + "unexpected status: 403 Forbidden: forbidden", errors.PullUnauthorizedError),
+        ('failed to parse image reference ":::": invalid reference format', errors.InvalidImageNameError),
+        (PULL + "no match for platform in manifest: not found", errors.ImageNotFoundError),
         ("something new", ImagePullError),
     ],
 )
 def test_pull_errors_are_classified_by_cause(details, kind):
-    fault = errors.pull_fault_of("r.example/x:1", RuntimeRejectedError(details))
+    fault = errors.classify_pull_error("r.example/x:1", RuntimeRejectedError(details))
     assert type(fault) is kind
     assert "r.example/x:1" in str(fault)
     assert details in str(fault)
@@ -259,24 +262,24 @@ def test_pull_errors_are_classified_by_cause(details, kind):
 
 def test_pull_while_containerd_is_down_is_not_an_image_error():
     fault = RuntimeUnreachableError("away")
-    assert errors.pull_fault_of("x", fault) is fault
+    assert errors.classify_pull_error("x", fault) is fault
 
 
 def test_missing_local_image_error_suggests_import():
-    fault = errors.pull_fault_of("kubus.local/x:1", RuntimeRejectedError("lookup kubus.local: no such host"))
-    assert type(fault) is errors.ImageNotFound
+    fault = errors.classify_pull_error("kubus.local/x:1", RuntimeRejectedError("lookup kubus.local: no such host"))
+    assert type(fault) is errors.ImageNotFoundError
     assert "kubus image import" in str(fault)
 
 
 def test_exec_timeout_is_recognized():
-    assert errors.exec_timed_out("failed to exec in container: timeout 1s exceeded: context deadline exceeded")
-    assert not errors.exec_timed_out("no such file or directory")
+    assert errors.is_exec_timeout("failed to exec in container: timeout 1s exceeded: context deadline exceeded")
+    assert not errors.is_exec_timeout("no such file or directory")
 
 
 def test_name_conflict_error_yields_the_sandbox_id():
     said = 'failed to reserve sandbox name "p_ns_u1_0": name "p_ns_u1_0" is reserved for "0cd30135767e"'
-    assert errors.name_holder(said) == "0cd30135767e"
-    assert errors.name_holder("failed to set up the sandbox's network") == ""
+    assert errors.conflicting_sandbox_id(said) == "0cd30135767e"
+    assert errors.conflicting_sandbox_id("failed to set up the sandbox's network") == ""
 
 
 @pytest.mark.parametrize(
@@ -295,7 +298,7 @@ def test_start_cancelled_before_task_creation_counts_as_never_ran(message, state
     ended = cri.ContainerStatus(
         id="c1", state=cri.CONTAINER_EXITED, reason="StartError", exit_code=128, message=message, created_at=5
     )
-    assert replies.container_status(ended, "s1").container.state is state
+    assert replies.parse_container_status(ended, "s1").container.state is state
 
 
 def test_user_namespace_pod_gets_id_mappings():
@@ -333,9 +336,9 @@ def test_runtime_features_are_parsed():
         runtime_handlers=[cri.RuntimeHandler(name="runc", features=able), cri.RuntimeHandler(name="old")],
         features=cri.RuntimeFeatures(supplemental_groups_policy=True),
     )
-    found = replies.runtime_features(told)
+    found = replies.parse_runtime_features(told)
     assert found == RuntimeFeatures(True, {"runc": HandlerFeatures(False, True), "old": HandlerFeatures()})
-    assert replies.runtime_features(cri.StatusResponse()) == RuntimeFeatures(), "as containerd 1 does"
+    assert replies.parse_runtime_features(cri.StatusResponse()) == RuntimeFeatures(), "as containerd 1 does"
     assert user_namespace_handler("old", "", found.handlers) == "runc"
     for wanted, features, why in (("old", found.handlers, 'handler "old"'), ("", {}, "container runtime")):
         with pytest.raises(RuntimeRejectedError, match=f"the .*{why} does not support user namespaces"):

@@ -83,7 +83,7 @@ def test_closed_event_stream_raises_unreachable():
 
 
 def test_a_containerd_that_sends_nothing_is_unreachable(monkeypatch):
-    monkeypatch.setattr(subscription, "DEADLINE_S", 0.1)
+    monkeypatch.setattr(subscription, "SUBSCRIBE_TIMEOUT_S", 0.1)
 
     async def scenario():
         containerd = FakeContainerd(deaf_for=10**6)

@@ -20,7 +20,7 @@ from kubus.actors.kubelet.containerd.images.archive import (
     ArchiveError,
     File,
     ImageDescription,
-    build,
+    build_image_archive,
     pause_image,
     toolbox_image,
 )
@@ -42,11 +42,11 @@ def test_equal_content_gives_equal_bytes(described):
     shuffled = ImageDescription(
         described.name, described.machine, dict(reversed(described.files.items())), described.entrypoint, env=("A=b",)
     )
-    assert build(described) == build(shuffled)
+    assert build_image_archive(described) == build_image_archive(shuffled)
 
 
 def test_every_descriptor_of_the_layout_names_a_blob_of_its_digest_and_size(described):
-    files = contents(build(described))
+    files = contents(build_image_archive(described))
     index = json.loads(files["index.json"])
     descriptor = index["manifests"][0]
     assert descriptor["annotations"]["io.containerd.image.name"] == "kubus.local/x:1"
@@ -58,7 +58,7 @@ def test_every_descriptor_of_the_layout_names_a_blob_of_its_digest_and_size(desc
 
 
 def test_it_is_a_docker_archive_too(described):
-    files = contents(build(described))
+    files = contents(build_image_archive(described))
     saved = json.loads(files["manifest.json"])[0]
     assert saved["RepoTags"] == ["kubus.local/x:1"]
     config = json.loads(files[saved["Config"]])
@@ -87,9 +87,9 @@ def test_pause_image_uses_busybox_on_other_architectures():
 
 
 def test_static_and_dynamic_binaries_are_distinguished():
-    assert machine.is_static(archive.pause_program())
-    assert not machine.is_static(b"#!/bin/sh\n")
-    assert not machine.is_static(b"")
+    assert machine.is_statically_linked(archive.pause_program())
+    assert not machine.is_statically_linked(b"#!/bin/sh\n")
+    assert not machine.is_statically_linked(b"")
 
 
 on_x86_64_linux = pytest.mark.skipif(

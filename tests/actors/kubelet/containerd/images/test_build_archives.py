@@ -10,8 +10,8 @@ import tarfile
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import ArchiveError, File, as_json, tar_of
-from kubus.actors.kubelet.containerd.images.import_check import check_archive, importable
+from kubus.actors.kubelet.containerd.images.archive import ArchiveError, File, as_json, build_tar
+from kubus.actors.kubelet.containerd.images.import_check import check_archive, verify_and_decompress
 from kubus.actors.kubelet.containerd.images.tar_reader import zstd
 from kubus.images.files import MAX_DEPTH
 from tests.actors.kubelet.containerd.built import Built, folder_of, image_files, image_with_layer, refused, tar_with
@@ -147,10 +147,10 @@ def test_base_image_with_an_invalid_config(tmp_path):
 def test_import_decompresses_an_archive(tmp_path, compression):
     image, path = image_with_layer(ARCHIVE), tmp_path / "archive"
     path.write_bytes(COMPRESSORS[compression](image))
-    assert importable(path, tmp_path).read_bytes() == image
+    assert verify_and_decompress(path, tmp_path).read_bytes() == image
     path.write_bytes(path.read_bytes()[:2000])
     with pytest.raises(ArchiveError, match="archive is truncated or corrupt"):
-        importable(path, tmp_path)
+        verify_and_decompress(path, tmp_path)
 
 
 FILES = image_files(ARCHIVE)
@@ -162,7 +162,9 @@ DOCKER_ONLY = {"oci-layout": None, "index.json": None}
 def check(changes: dict[str, bytes | None]) -> None:
     """Check the archive of an image in which files were replaced or, for None, removed."""
     files = FILES | {name: File(content) for name, content in changes.items()}
-    check_archive(io.BytesIO(tar_of({name: file for name, file in files.items() if file.content is not None})), "a.tar")
+    check_archive(
+        io.BytesIO(build_tar({name: file for name, file in files.items() if file.content is not None})), "a.tar"
+    )
 
 
 @pytest.mark.parametrize(

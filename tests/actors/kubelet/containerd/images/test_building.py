@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import File, tar_of
+from kubus.actors.kubelet.containerd.images.archive import File, build_tar
 from kubus.images.accounts import User
 from kubus.images.building import planned
 from kubus.images.cache import Cache
@@ -190,7 +190,7 @@ def test_what_a_layer_of_the_base_says_is_gone_is_not_there(tmp_path):
         ["a/old", "a/deep/old", "b/old", "bin"],
         ["a/new", "a/.wh..wh..opq", "b/.wh.old", "b/new", "bin/new"],
     ):
-        (tmp_path / "layer").write_bytes(tar_of({name: File(b"") for name in names}))
+        (tmp_path / "layer").write_bytes(build_tar({name: File(b"") for name in names}))
         files.read(layer_of(tmp_path / "layer"))
     there = ["a", "a/new", "b", "b/new", "bin", "bin/new"]
     assert [name for name in (*there, "a/old", "a/deep", "b/old") if files.has(name)] == there

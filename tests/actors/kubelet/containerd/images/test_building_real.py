@@ -11,9 +11,9 @@ import tarfile
 import psutil
 import pytest
 
-from kubus.actors.kubelet.containerd.images.archive import File, ImageDescription, build
-from kubus.actors.kubelet.containerd.images.image_commands import ImagesError
-from kubus.actors.kubelet.containerd.images.stale_builds import PREFIX
+from kubus.actors.kubelet.containerd.images.archive import File, ImageDescription, build_image_archive
+from kubus.actors.kubelet.containerd.images.image_commands import ImageCommandError
+from kubus.actors.kubelet.containerd.images.stale_builds import BUILD_NAME_PREFIX
 from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT
 from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.images.building import build_image
@@ -93,17 +93,17 @@ def test_a_build_that_fails_or_is_killed_leaves_nothing(real_cluster: Cluster, t
     assert reason in said
     places = containerd_paths(real_cluster.data_dir, "w1")
     leases = ["ctr", "--address", str(places.socket), "--namespace", "k8s.io", "leases", "list", "--quiet"]
-    assert PREFIX not in subprocess.run(leases, capture_output=True, text=True, check=True).stdout
-    assert not [path for top in (".", "*") for path in CGROUP_ROOT.glob(f"{top}{places.cgroup}/{PREFIX}*")]
+    assert BUILD_NAME_PREFIX not in subprocess.run(leases, capture_output=True, text=True, check=True).stdout
+    assert not [path for top in (".", "*") for path in CGROUP_ROOT.glob(f"{top}{places.cgroup}/{BUILD_NAME_PREFIX}*")]
 
 
 def test_an_image_is_built_over_one_of_a_registry(tmp_path, monkeypatch):
     described = ImageDescription("x", platform.machine(), {"hello": File(b"world")}, entrypoint=("/hello",))
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
-    with running_node() as node, registry(build(described), "library/hello", "1") as address:
+    with running_node() as node, registry(build_image_archive(described), "library/hello", "1") as address:
         asyncio.run(answers(node))
         (tmp_path / "Dockerfile").write_text(f"FROM {address}/library/hello:1\nCOPY Dockerfile /\n")
-        with pytest.raises(ImagesError, match="it can't be pulled: .*; `kubus image import` brings"):
+        with pytest.raises(ImageCommandError, match="it can't be pulled: .*; `kubus image import` brings"):
             build_image(node.data_dir, tmp_path, "mine:1")
         known = base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
         (tmp_path / "config.json").write_text(json.dumps({"auths": {address: {"auth": known}}}))

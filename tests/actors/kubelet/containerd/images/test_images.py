@@ -6,16 +6,16 @@ import socket
 import pytest
 
 from kubus.actors.kubelet.containerd.images.image_commands import (
+    ImageCommandError,
     ImageRow,
-    ImagesError,
     build_archives,
+    find_containerd_nodes,
+    image_in_use_reason,
+    image_list_rows,
     import_archive,
-    need_of,
-    nodes_of,
     remove_images,
-    rows_of,
 )
-from kubus.actors.kubelet.containerd.images.importer import archive_path, imported_names
+from kubus.actors.kubelet.containerd.images.importer import archive_path, parse_imported_names
 from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.kubelet.runtime.runtime import Container, ContainerState, Image
 from tests.actors.kubelet.containerd.node import POD_CIDR, TOOLBOX, container, running_node, sandbox
@@ -27,7 +27,7 @@ def test_image_list_has_a_row_per_name():
         Image("sha256:1", (), ("c@sha256:8",), 10),
         Image("sha256:3", (), (), 5),
     ]
-    assert rows_of("m1", images) == [
+    assert image_list_rows("m1", images) == [
         ImageRow("m1", "<none>", "sha256:3", 5),
         ImageRow("m1", "a:1", "sha256:2", 20),
         ImageRow("m1", "b:1", "sha256:2", 20),
@@ -36,8 +36,8 @@ def test_image_list_has_a_row_per_name():
 
 
 def test_error_without_nodes_suggests_a_remedy(tmp_path):
-    with pytest.raises(ImagesError, match="kubus up"):
-        nodes_of(tmp_path)
+    with pytest.raises(ImageCommandError, match="kubus up"):
+        find_containerd_nodes(tmp_path)
 
 
 def test_only_nodes_with_a_containerd_socket_are_found(tmp_path):
@@ -50,14 +50,14 @@ def test_only_nodes_with_a_containerd_socket_are_found(tmp_path):
         listening.append(socket.socket(socket.AF_UNIX))
         listening[-1].bind(str(places.socket))
     try:
-        assert [places.node for places in nodes_of(tmp_path)] == ["a", "b"]
+        assert [places.node for places in find_containerd_nodes(tmp_path)] == ["a", "b"]
     finally:
         for server in listening:
             server.close()
 
 
 def test_importing_a_missing_file_fails(tmp_path):
-    with pytest.raises(ImagesError, match="not a file"):
+    with pytest.raises(ImageCommandError, match="not a file"):
         asyncio.run(import_archive(tmp_path, tmp_path / "x.tar"))
 
 
@@ -72,11 +72,11 @@ def test_archives_are_built_once(tmp_path):
 
 def test_imported_image_names_are_read_from_ctr():
     printed = "unpacking kubus.local/pause:1 (sha256:bcf)...done\nunpacking docker.io/library/x:1 (sha256:1)...done\n"
-    assert imported_names(printed) == ["kubus.local/pause:1", "docker.io/library/x:1"]
-    assert imported_names("kubus.local/pause:1   saved\napplication/vnd.oci.image.manifest.v1+json sha256:1\n") == [
-        "kubus.local/pause:1"
-    ]
-    assert imported_names("") == []
+    assert parse_imported_names(printed) == ["kubus.local/pause:1", "docker.io/library/x:1"]
+    assert parse_imported_names(
+        "kubus.local/pause:1   saved\napplication/vnd.oci.image.manifest.v1+json sha256:1\n"
+    ) == ["kubus.local/pause:1"]
+    assert parse_imported_names("") == []
 
 
 def made_of(image_id: str, image: str) -> Container:
@@ -93,11 +93,14 @@ def made_of(image_id: str, image: str) -> Container:
     ],
 )
 def test_images_used_by_containers_are_needed(containers, need):
-    assert need_of({"web:1": Image("sha256:1", ("web:1",), ("web@sha256:5",), 1)}, containers) == need
+    assert image_in_use_reason({"web:1": Image("sha256:1", ("web:1",), ("web@sha256:5",), 1)}, containers) == need
 
 
 def test_the_pause_image_is_needed():
-    assert need_of({"x": Image("sha256:1", ("kubus.local/pause:1",), (), 1)}, []) == "x is needed for every pod"
+    assert (
+        image_in_use_reason({"x": Image("sha256:1", ("kubus.local/pause:1",), (), 1)}, [])
+        == "x is pinned because every pod needs it"
+    )
 
 
 @pytest.mark.real
@@ -109,9 +112,9 @@ def test_images_are_removed_unless_in_use():
                 await driver.ensure_network([POD_CIDR])
                 sandbox_id = await driver.run_sandbox(sandbox(node, "p"))
                 made = await driver.create_container(sandbox_id, container("p", "c", "true"))
-                with pytest.raises(ImagesError, match=f"{TOOLBOX} is used by default/p; use --force"):
+                with pytest.raises(ImageCommandError, match=f"{TOOLBOX} is used by default/p; use --force"):
                     await remove_images(node.data_dir, [TOOLBOX])
-                with pytest.raises(ImagesError, match="has other:1; see `kubus image list`"):
+                with pytest.raises(ImageCommandError, match="has other:1; see `kubus image list`"):
                     await remove_images(node.data_dir, [TOOLBOX, "other:1"], force=True)
                 assert await driver.image_status(TOOLBOX) is not None
                 await driver.remove_container(made)

@@ -35,8 +35,8 @@ def test_existing_archive_is_not_rebuilt(tmp_path, monkeypatch, kept, imported, 
         return bool(seen) and seen[-1] != "torn"
 
     monkeypatch.setattr(importer, "import_archive", import_archive)
-    monkeypatch.setattr(importer, "build_pause", build)
+    monkeypatch.setattr(importer, "build_pause_archive", build)
     monkeypatch.setattr(importer, "find_busybox", lambda: None)
-    asyncio.run(importer.ensure(tmp_path / "socket", tmp_path, present, lambda image: nullcontext()))
+    asyncio.run(importer.ensure_built_in_images(tmp_path / "socket", tmp_path, present, lambda image: nullcontext()))
     assert seen == imported
     assert len(built) == builds

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.cri.errors import ImageNotFound, PullUnauthorized
-from kubus.actors.kubelet.containerd.images.archive import File, ImageDescription, build
+from kubus.actors.kubelet.containerd.cri.errors import ImageNotFoundError, PullUnauthorizedError
+from kubus.actors.kubelet.containerd.images.archive import File, ImageDescription, build_image_archive
 from kubus.actors.kubelet.runtime.runtime import ImageAuth
 from tests.actors.kubelet.containerd.images.private_registry import (
     PASSWORD,
@@ -33,7 +33,9 @@ def node(program: str) -> Iterator[Node]:  # noqa: F811
 
 
 def an_image() -> bytes:
-    return build(ImageDescription("x", platform.machine(), {"hello": File(b"world")}, entrypoint=("/hello",)))
+    return build_image_archive(
+        ImageDescription("x", platform.machine(), {"hello": File(b"world")}, entrypoint=("/hello",))
+    )
 
 
 def test_tags_digests_and_what_is_missing(program: str, node: Node, tmp_path: Path):  # noqa: F811
@@ -50,7 +52,7 @@ def test_tags_digests_and_what_is_missing(program: str, node: Node, tmp_path: Pa
             await driver.remove_image(by_tag)
             assert await driver.image_status(by_digest) is None
             for missing in ("team/hello:2", "team/nothing:1", f"team/hello@sha256:{'0' * 64}"):
-                with pytest.raises(ImageNotFound):
+                with pytest.raises(ImageNotFoundError):
                     await driver.pull_image(f"127.0.0.1:{port}/{missing}")
 
     with registry(program, tmp_path, password=False) as port:
@@ -61,7 +63,7 @@ def test_an_image_is_pulled_only_with_its_credentials(program: str, node: Node, 
     async def scenario(reference: str) -> None:
         async with node.driver() as driver:
             for wrong in (None, ImageAuth(username=USER, password="guess"), ImageAuth(username="other")):
-                with pytest.raises(PullUnauthorized):
+                with pytest.raises(PullUnauthorizedError):
                     await driver.pull_image(reference, wrong)
             image_id = await driver.pull_image(reference, ImageAuth(username=USER, password=PASSWORD))
             await driver.remove_image(image_id)

@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.kubelet.containerd.images import importer, wget
-from kubus.actors.kubelet.containerd.images.archive import applets_of
+from kubus.actors.kubelet.containerd.images.archive import list_busybox_applets
 from kubus.actors.kubelet.containerd.machine import find_busybox
 
 
 def test_applet_rename_changes_only_the_name_table():
     program = b"wget\0 usage: wget\0...\0wc\0wget\0which\0..."
-    names = wget.APPLET, wget.RENAMED
+    names = wget.APPLET, wget.RENAMED_APPLET
     mended = importer.with_applet_renamed(program, ["wc", "wget", "which"], *names)
     assert mended == b"wget\0 usage: wget\0...\0wc\0wgeT\0which\0..."
     assert importer.with_applet_renamed(program, ["watch", "wget", "which"], *names) is None
@@ -60,12 +60,14 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     busybox = find_busybox()
     if busybox is None:
         pytest.skip("there is no static busybox")
-    mended = importer.with_applet_renamed(busybox.read_bytes(), applets_of(busybox), wget.APPLET, wget.RENAMED)
+    mended = importer.with_applet_renamed(
+        busybox.read_bytes(), list_busybox_applets(busybox), wget.APPLET, wget.RENAMED_APPLET
+    )
     assert mended is not None
     folder = tmp_path_factory.mktemp("bin")
     for name, content in (
         ("busybox", mended),
-        ("wget", wget.SCRIPT.replace(b"/bin/sh", b"%b/busybox sh" % bytes(folder))),
+        ("wget", wget.WRAPPER_SCRIPT.replace(b"/bin/sh", b"%b/busybox sh" % bytes(folder))),
     ):
         (folder / name).write_bytes(content)
         (folder / name).chmod(0o755)

@@ -36,7 +36,7 @@ def test_device_edits_are_applied_to_the_container(tmp_path: Path) -> None:
     write(tmp_path, "gpu.json", GPU)
     write(tmp_path, "broken.json", "{")
     write(tmp_path, "notes.txt", "no device")
-    found = cdi.applied(spec("0", "1"), [tmp_path / "none", tmp_path])
+    found = cdi.apply_cdi_devices(spec("0", "1"), [tmp_path / "none", tmp_path])
     assert found.devices == ()
     assert found.env == (("A", "1"), ("GPUS", "yes"), ("GPU", "0=a"))
     assert found.mounts == (Mount("/lib/gpu", "/usr/lib/gpu", True, Propagation.HOST_TO_CONTAINER),)
@@ -48,13 +48,13 @@ def test_later_directory_wins_and_duplicate_names_are_unresolvable(tmp_path: Pat
     first, second = tmp_path / "etc", tmp_path / "run"
     write(first, "gpu.json", GPU)
     write(second, "gpu.yaml", "kind: example.com/gpu\ndevices: [{name: '1', containerEdits: {env: [NEW=1]}}]")
-    assert cdi.applied(spec("1"), [first, second]).env == (("A", "1"), ("NEW", "1"))
+    assert cdi.apply_cdi_devices(spec("1"), [first, second]).env == (("A", "1"), ("NEW", "1"))
     write(first, "again.json", GPU)
     with pytest.raises(RuntimeRejectedError, match="unresolvable CDI devices example.com/gpu=0$"):
-        cdi.applied(spec("0", "1"), [first, second])
+        cdi.apply_cdi_devices(spec("0", "1"), [first, second])
 
 
 def test_devices_with_hooks_are_rejected(tmp_path: Path) -> None:
     write(tmp_path, "gpu.json", GPU)
     with pytest.raises(RuntimeRejectedError, match="example.com/gpu=hooked have hooks, which need containerd 2"):
-        cdi.applied(spec("hooked"), [tmp_path])
+        cdi.apply_cdi_devices(spec("hooked"), [tmp_path])

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kubus.actors.kubelet.containerd.machine import find_busybox
-from kubus.actors.kubelet.containerd.oci.crun_script import Workarounds, script_of, write_script
+from kubus.actors.kubelet.containerd.oci.crun_script import Workarounds, render_wrapper_script, write_script
 from kubus.actors.kubelet.containerd.paths import containerd_paths
 
 PASSWD = "root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/nonexistent:/bin/false\n"
@@ -28,7 +28,7 @@ class World:
         busybox = find_busybox()
         if busybox is None:
             pytest.skip("there is no static busybox")
-        write_script(self.places.crun_script, script_of(wants, str(shown), str(busybox), self.places))
+        write_script(self.places.crun_script, render_wrapper_script(wants, str(shown), str(busybox), self.places))
 
     def run(self, *words: str) -> list[str]:
         done = subprocess.run([self.places.crun_script, *words], capture_output=True, text=True, timeout=10, check=True)
@@ -164,7 +164,7 @@ def test_unknown_container_gets_the_runc_error_message(world, words, tmp_path):
 @pytest.mark.parametrize("shared", [False, True])
 def test_unified_hierarchy_is_hidden_on_create(shared):
     wants = Workarounds(hide_unified=True, is_shared=shared)
-    text = script_of(wants, "/usr/bin/crun", "/bin/busybox", containerd_paths(Path("/data"), "w1"))
+    text = render_wrapper_script(wants, "/usr/bin/crun", "/bin/busybox", containerd_paths(Path("/data"), "w1"))
     assert "/bin/busybox mount -t tmpfs -o mode=755 none /sys/fs/cgroup/unified || exit 1" in text
     assert ("mount --make-private /sys/fs/cgroup/unified && /bin/busybox mount" in text) is shared
     assert '*" create "* | *" run "*)\n  if [ -z "$IN_OWN_MOUNTS" ]; then\n    IN_OWN_MOUNTS=1 exec unshare' in text

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from kubus.actors.kubelet.containerd.config import Machine, render
+from kubus.actors.kubelet.containerd.config import MachineFeatures, render_config
 from kubus.actors.kubelet.containerd.oci.crun import (
     controllers_of,
     describe_workarounds,
-    is_shared,
+    has_shared_propagation,
     oci_version,
-    probe,
-    trial,
+    probe_crun,
+    trial_container_spec,
 )
 from kubus.actors.kubelet.containerd.oci.crun_script import Workarounds
 from kubus.actors.kubelet.containerd.oci.handlers import (
@@ -21,10 +21,10 @@ from kubus.actors.kubelet.containerd.oci.handlers import (
     Handler,
     HandlerMissingError,
     Handlers,
-    choose,
-    forget_compiled_filters,
-    record,
-    recorded,
+    choose_handlers,
+    delete_seccomp_cache,
+    load_handlers,
+    save_handlers,
 )
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from tests.real_tier import need_real
@@ -46,7 +46,7 @@ FAILS = CrunTrialResult(fault="crun is not installed")
     ],
 )
 def test_crun_is_the_default_where_it_works(wanted, found, has_runc, chosen, why):
-    assert choose(wanted, lambda: found, lambda: has_runc) == Handlers(chosen, why)
+    assert choose_handlers(wanted, lambda: found, lambda: has_runc) == Handlers(chosen, why)
 
 
 @pytest.mark.parametrize(
@@ -59,20 +59,20 @@ def test_crun_is_the_default_where_it_works(wanted, found, has_runc, chosen, why
 )
 def test_unavailable_handler_is_rejected(wanted, found, has_runc, complaint):
     with pytest.raises(HandlerMissingError) as refused:
-        choose(wanted, lambda: found, lambda: has_runc)
+        choose_handlers(wanted, lambda: found, lambda: has_runc)
     assert str(refused.value) == complaint
 
 
 def test_chosen_handlers_are_recorded_for_the_kubelet(tmp_path):
-    chosen = choose("", lambda: WORKS, lambda: True)
-    record(tmp_path / "handlers.json", chosen)
-    assert recorded(tmp_path / "handlers.json") == chosen
+    chosen = choose_handlers("", lambda: WORKS, lambda: True)
+    save_handlers(tmp_path / "handlers.json", chosen)
+    assert load_handlers(tmp_path / "handlers.json") == chosen
 
 
 @pytest.mark.parametrize("version", [(1, 6), (2, 0)])
 def test_containerd_config_lists_all_handlers_and_the_default(version):
-    machine = Machine(version, ("/opt/cni/bin",), may_lower_oom_score=True, handlers=Handlers((CRUN, RUNC)))
-    plugins = tomllib.loads(render(ContainerdPaths(Path("/data"), "w1", "0a1b2c3d"), machine))["plugins"]
+    machine = MachineFeatures(version, ("/opt/cni/bin",), may_lower_oom_score=True, handlers=Handlers((CRUN, RUNC)))
+    plugins = tomllib.loads(render_config(ContainerdPaths(Path("/data"), "w1", "0a1b2c3d"), machine))["plugins"]
     runtime = plugins["io.containerd.grpc.v1.cri" if version == (1, 6) else "io.containerd.cri.v1.runtime"]
     assert runtime["containerd"]["default_runtime_name"] == "crun"
     crun, runc = (runtime["containerd"]["runtimes"][name] for name in ("crun", "runc"))
@@ -91,13 +91,15 @@ def test_controllers_of_a_hierarchy(tmp_path):
 def test_shared_mount_propagation_is_detected():
     private = "31 23 0:28 / /sys/fs/cgroup rw,relatime - tmpfs tmpfs rw,mode=755\n"
     shared = "31 23 0:28 / /sys/fs/cgroup rw,relatime shared:9 master:2 - tmpfs tmpfs rw,mode=755\n"
-    assert not is_shared(Path("/sys/fs/cgroup"), private)
-    assert is_shared(Path("/sys/fs/cgroup"), shared)
-    assert not is_shared(Path("/sys/fs"), shared)
+    assert not has_shared_propagation(Path("/sys/fs/cgroup"), private)
+    assert has_shared_propagation(Path("/sys/fs/cgroup"), shared)
+    assert not has_shared_propagation(Path("/sys/fs"), shared)
 
 
 def test_trial_spec_resembles_a_pod_container():
-    specification = trial(Path("/bin/busybox"), Path("/kept"), "/kubus-0a1b2c3d/trial-w1", "1.2.1", is_unified=False)
+    specification = trial_container_spec(
+        Path("/bin/busybox"), Path("/kept"), "/kubus-0a1b2c3d/trial-w1", "1.2.1", is_unified=False
+    )
     assert specification["ociVersion"] == "1.2.1"
     assert specification["linux"]["cgroupsPath"] == "/kubus-0a1b2c3d/trial-w1"
     assert {each["type"] for each in specification["linux"]["namespaces"]} >= {"pid", "mount", "network"}
@@ -105,7 +107,7 @@ def test_trial_spec_resembles_a_pod_container():
 
 
 def test_trial_spec_on_cgroup_v2_matches_containerd():
-    linux = trial(Path("/bin/busybox"), Path("/kept"), "/kubus-x", "1.2.1", is_unified=True)["linux"]
+    linux = trial_container_spec(Path("/bin/busybox"), Path("/kept"), "/kubus-x", "1.2.1", is_unified=True)["linux"]
     assert {"type": "cgroup"} in linux["namespaces"]
     assert linux["resources"]["unified"]["memory.oom.group"] == "1"
 
@@ -135,8 +137,8 @@ grep -q '"ociVersion":"1.0' "$bundle/config.json" && exit 67
 echo unknown version specified >&2; exit 1""",
     )
     monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
-    assert probe(containerd_paths(tmp_path, "w1")) == CrunTrialResult(
-        fault="crun does not work here: unknown version specified"
+    assert probe_crun(containerd_paths(tmp_path, "w1")) == CrunTrialResult(
+        fault="crun failed to run a test container: unknown version specified"
     )
 
 
@@ -171,9 +173,9 @@ def test_a_pod_whose_mounts_have_flags_gets_a_handler_that_keeps_them(handlers, 
 
 def test_crun_that_drops_mount_flags_requires_runc():
     finding = CrunTrialResult("/usr/bin/crun", "crun", keeps_flags=False)
-    assert choose("", lambda: finding, lambda: True).all == (DROPS, RUNC)
+    assert choose_handlers("", lambda: finding, lambda: True).all == (DROPS, RUNC)
     with pytest.raises(HandlerMissingError, match="crun drops the mount flags"):
-        choose("", lambda: finding, lambda: False)
+        choose_handlers("", lambda: finding, lambda: False)
 
 
 def test_cached_seccomp_filters_are_deleted(tmp_path):
@@ -182,6 +184,6 @@ def test_cached_seccomp_filters_are_deleted(tmp_path):
     (records / "a-container").mkdir(parents=True)
     (records / ".cache" / "seccomp").mkdir(parents=True)
     (records / ".cache" / "seccomp" / "7f905db9").touch()
-    forget_compiled_filters(places)
+    delete_seccomp_cache(places)
     assert sorted(path.relative_to(records).as_posix() for path in records.rglob("*")) == [".cache", "a-container"]
-    forget_compiled_filters(places)  # nothing was there
+    delete_seccomp_cache(places)  # nothing was there
