@@ -118,7 +118,7 @@ NO_REMEDY = [
     "cluster/up/bringup.py:_check_ipv6",
     "cluster/up/other_machines.py:wait_until_voting_members",
     "cluster/up/pool_readiness.py:wait_for_minimum_pool_sizes",
-    "kubelet/containerd/images/images.py:remove_images",
+    "kubelet/containerd/images/image_commands.py:remove_images",
 ]
 
 # No test follows these after provoking them. Do not add to this list.
@@ -154,7 +154,7 @@ NOT_FOLLOWED = [
     "controller_manager/volumes/persistent_volume/controller.py:_remove_host_path",
     "kubelet/containerd/cri/errors.py:pull_fault_of",
     "images/bases.py:_pull",
-    "kubelet/containerd/images/images.py:nodes_of",
+    "kubelet/containerd/images/image_commands.py:find_containerd_nodes",
     # Tests run the same command after a similar message.
     "cluster/client/connection.py:__init__",
     "cli/keys/kubeconfig.py:_without_additions",

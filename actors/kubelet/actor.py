@@ -22,8 +22,8 @@ from kubus.actors.kubelet.node.machine import detect_machine, simulated_machine
 from kubus.actors.kubelet.node.node import Machine
 from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
 from kubus.actors.kubelet.node.paths import KubeletPaths
-from kubus.actors.kubelet.node.shared import BY_NODE, SharedDependencies, node_of
-from kubus.actors.kubelet.pods.isolation import NetworkIsolation, proxies_of
+from kubus.actors.kubelet.node.shared import BY_NODE_INDEX, SharedDependencies, node_name_index_keys
+from kubus.actors.kubelet.pods.isolation import NetworkIsolation, local_proxy_endpoints
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver
 from kubus.actors.kubelet.server.bus_requests import ContainerHandlers, PodLookupResult
@@ -32,7 +32,7 @@ from kubus.actors.kubelet.stats.handlers import StatsHandlers
 from kubus.actors.kubelet.stats.metrics import ApiMetrics, MetricsHandlers
 from kubus.actors.kubelet.streaming.handlers import StreamHandlers
 from kubus.actors.kubelet.streaming.node_router import NodeRouter
-from kubus.actors.kubelet.volumes.store_requests import HostPathRemovalHandler, StoreRequests
+from kubus.actors.kubelet.volumes.store_requests import HostPathRemovalHandler, VolumeStoreHandlers
 from kubus.api.client import ApiClient
 from kubus.api.client.events import EventBroadcaster
 from kubus.api.config import ClusterConfig, NodeConfig, cluster_config_from_settings, node_config_from_settings
@@ -44,7 +44,7 @@ from kubus.runtime.task_throttle import TaskThrottle
 
 # Limits on concurrent API writes. Without them, a process that simulates a thousand nodes overloads the API server
 # until requests time out and are all retried.
-STATUS_WRITES, HEARTBEATS = 32, 128
+MAX_CONCURRENT_STATUS_WRITES, MAX_CONCURRENT_HEARTBEATS = 32, 128
 FAILPOINTS = (
     "kubelet.container-made", "kubelet.devices-released", "kubelet.devices-wanted", "kubelet.files-made",
     "kubelet.huge-pages-mounted", "kubelet.image-layers-held", "kubelet.image-mounted", "kubelet.pod-ended",
@@ -64,13 +64,13 @@ class KubeletActor(Actor):
         names = self._node_names()
         only = names[0] if len(names) == 1 else ""
         self._pods = self._informer(api, "pods", f"spec.nodeName={only}" if only else "spec.nodeName!=")
-        self._pods.add_index(BY_NODE, node_of)
+        self._pods.add_index(BY_NODE_INDEX, node_name_index_keys)
         self._nodes = self._informer(api, "nodes", f"metadata.name={only}" if only else "")
         services = None if self._simulated else self._informer(api, "services", "")
         self._port = open_port(
             preferred_port(self._cluster, self.setup.node), self.setup.data_dir / "pki", self._https_server, self.log
         )
-        proxies = proxies_of(self._cluster, self.setup.node, directory)
+        proxies = local_proxy_endpoints(self._cluster, self.setup.node, directory)
         self._turns = TaskThrottle()
         shared = SharedDependencies(
             cluster=self._cluster,
@@ -79,8 +79,8 @@ class KubeletActor(Actor):
             owner=owner_of(self.setup.data_dir),
             api=api,
             broadcaster=EventBroadcaster(api, self.clock),
-            status_writes=asyncio.Semaphore(STATUS_WRITES),
-            heartbeats=asyncio.Semaphore(HEARTBEATS),
+            status_writes=asyncio.Semaphore(MAX_CONCURRENT_STATUS_WRITES),
+            heartbeats=asyncio.Semaphore(MAX_CONCURRENT_HEARTBEATS),
             nodes=self._nodes,
             pods=self._pods,
             services=services,
@@ -93,14 +93,14 @@ class KubeletActor(Actor):
         )
         self._kubelets = {name: NodeKubelet(name, self._driver(name), self._machine(), shared) for name in names}
         self._pods.on_change(self._pod_changed)
-        self._nodes.on_change(self._node_changed)
+        self._nodes.on_change(self._on_node_changed)
         self._container_serving = ContainerHandlers(self._find, self.clock)
         self._container_serving.register(self.server)
         StreamHandlers(self._find).register(self.server)
         HostPathRemovalHandler(self.setup.data_dir / "volumes").register(self.server)
         if not self._simulated:
-            StoreRequests(self._kubelets[self.setup.node].store).register(self.server)
-        self._paths = self._serve_paths(api)
+            VolumeStoreHandlers(self._kubelets[self.setup.node].store).register(self.server)
+        self._paths = self._create_node_router(api)
         for informer in (self._pods, self._nodes, services):
             if informer is not None:
                 self.spawn(informer.run(), informer.name)
@@ -143,7 +143,7 @@ class KubeletActor(Actor):
         pages = HttpHandlers(node, self._paths, self._container_serving, StreamHandlers(self._find))
         return HttpsServer(listener, self.setup.data_dir / "pki", access, pages, self.log)
 
-    def _serve_paths(self, api: ApiClient) -> NodeRouter:
+    def _create_node_router(self, api: ApiClient) -> NodeRouter:
         paths = NodeRouter(self._kubelets, self._pods_of)
         paths.register(self.server)
         stats = StatsHandlers({name: kubelet.sampler for name, kubelet in self._kubelets.items()})
@@ -152,7 +152,7 @@ class KubeletActor(Actor):
         process = (self.metrics, ApiMetrics(api.answers))
         metrics = MetricsHandlers(process, {name: kubelet.metrics for name, kubelet in self._kubelets.items()})
         plegs = {name: kubelet.pleg for name, kubelet in self._kubelets.items()}
-        views = debug_endpoints.paths(self._cluster, self._config, plegs)
+        views = debug_endpoints.debug_handlers_by_path(self._cluster, self._config, plegs)
         for path, answer in (stats.paths() | metrics.paths() | views).items():
             paths.serve(path, answer)
         return paths
@@ -193,13 +193,13 @@ class KubeletActor(Actor):
         if kubelet is not None:
             kubelet.pod_changed(key, old, new)
 
-    def _node_changed(self, key: str, old: dict[str, Any] | None, new: dict[str, Any] | None) -> None:
+    def _on_node_changed(self, key: str, old: dict[str, Any] | None, new: dict[str, Any] | None) -> None:
         kubelet = self._kubelets.get(key)
         if kubelet is not None:
             kubelet.node_changed()
 
     def _pods_of(self, node: str) -> list[dict[str, Any]]:
-        return self._pods.by_index(BY_NODE, node)
+        return self._pods.by_index(BY_NODE_INDEX, node)
 
     async def _initial_sync(self) -> None:
         """Sync all Pods after the initial Pod list, which is needed to detect orphans."""

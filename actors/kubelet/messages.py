@@ -9,9 +9,9 @@ from typing import Any, ClassVar
 
 from kubus.bus.record import Empty, Record, Request
 
-CALLERS = frozenset({"apiserver", "cli"})
+ALLOWED_CALLERS = frozenset({"apiserver", "cli"})
 
-SIMULATED = "simulated"  # the runtime name in the status of simulated Nodes
+SIMULATED_RUNTIME_NAME = "simulated"  # the runtime name in the status of simulated Nodes
 
 NOT_FOUND = "not_found"  # the Pod, container or previous container instance is not on this node
 BAD_REQUEST = "bad_request"  # conflicting options or an ambiguous container
@@ -25,7 +25,7 @@ ERRORS = frozenset({NOT_FOUND, BAD_REQUEST, NOT_RUNNING, TIMEOUT, UNSUPPORTED, F
 
 # Output to discard after the client disconnects, so that a command or connection can finish its work. One that produces
 # more is terminated, as with a broken shell pipe.
-UNHEARD_BYTES = 16 * 1024 * 1024
+MAX_DISCARDED_OUTPUT_BYTES = 16 * 1024 * 1024
 
 MAX_EXEC_OUTPUT_BYTES = 16 * 1024 * 1024  # for each of stdout and stderr; the CRI limit for ExecSync
 
@@ -40,7 +40,7 @@ class LogsRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to stream a container's log. With `follow`, the stream stays open until the container exits."""
 
     method: ClassVar[str] = "kubelet.logs"
-    roles: ClassVar[frozenset[str]] = CALLERS
+    roles: ClassVar[frozenset[str]] = ALLOWED_CALLERS
     reply: ClassVar[type[Record]] = LogChunk
     stream: ClassVar[bool] = True
 
@@ -68,7 +68,7 @@ class ExecRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to run a command in a container, without stdin, and wait for it to exit."""
 
     method: ClassVar[str] = "kubelet.exec"
-    roles: ClassVar[frozenset[str]] = CALLERS
+    roles: ClassVar[frozenset[str]] = ALLOWED_CALLERS
     reply: ClassVar[type[Record]] = ExecReply
     once: ClassVar[bool] = True
 
@@ -132,7 +132,7 @@ class ExecStreamRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to run a command in a container and stream its input and output."""
 
     method: ClassVar[str] = "kubelet.exec_stream"
-    roles: ClassVar[frozenset[str]] = CALLERS
+    roles: ClassVar[frozenset[str]] = ALLOWED_CALLERS
     reply: ClassVar[Any] = ProcessOutput
     stream: ClassVar[bool] = True
     input: ClassVar[Any] = ProcessInput
@@ -152,7 +152,7 @@ class AttachRequest(Request, frozen=True, array_like=True, gc=False):
     """A request to attach to the input and output of a container's main process."""
 
     method: ClassVar[str] = "kubelet.attach"
-    roles: ClassVar[frozenset[str]] = CALLERS
+    roles: ClassVar[frozenset[str]] = ALLOWED_CALLERS
     reply: ClassVar[Any] = ProcessOutput
     stream: ClassVar[bool] = True
     input: ClassVar[Any] = ProcessInput
@@ -176,7 +176,7 @@ class TunnelRequest(Request, frozen=True, array_like=True, gc=False):
     """A request for a TCP connection to a Pod. Closing one direction of the stream half-closes the connection."""
 
     method: ClassVar[str] = "kubelet.tunnel"
-    roles: ClassVar[frozenset[str]] = CALLERS
+    roles: ClassVar[frozenset[str]] = ALLOWED_CALLERS
     reply: ClassVar[type[Record]] = TunnelData
     stream: ClassVar[bool] = True
     input: ClassVar[Any] = TunnelData
@@ -198,7 +198,7 @@ class NodeRequest(Request, frozen=True, array_like=True, gc=False):
     """A GET request for a path of the kubelet HTTP API, such as /healthz or /pods, sent over the bus."""
 
     method: ClassVar[str] = "kubelet.node"
-    roles: ClassVar[frozenset[str]] = CALLERS
+    roles: ClassVar[frozenset[str]] = ALLOWED_CALLERS
     reply: ClassVar[type[Record]] = NodeReply
 
     node: str
@@ -315,7 +315,7 @@ class StatsRequest(Request, frozen=True, array_like=True, gc=False):
     """A request for Pod and node resource usage, for one node or for all nodes of the kubelet process."""
 
     method: ClassVar[str] = "kubelet.stats"
-    roles: ClassVar[frozenset[str]] = CALLERS
+    roles: ClassVar[frozenset[str]] = ALLOWED_CALLERS
     reply: ClassVar[type[Record]] = StatsReply
 
     node: str = ""

@@ -14,7 +14,7 @@ import zlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from kubus.actors.kubelet.messages import SIMULATED
+from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME
 from kubus.actors.proxy.nftables.family import IPV4, IpFamily
 from kubus.api.addresses import derive_ipv6_address
 
@@ -67,7 +67,7 @@ def derived_vxlan_address(address: str) -> str:
 def is_simulated(node: Object) -> bool:
     """Return whether a Node is simulated and therefore has no reachable Pods."""
     info = (node.get("status") or {}).get("nodeInfo") or {}
-    return str(info.get("containerRuntimeVersion", "")).startswith(f"{SIMULATED}:")
+    return str(info.get("containerRuntimeVersion", "")).startswith(f"{SIMULATED_RUNTIME_NAME}:")
 
 
 def pod_cidrs_of(node: Object, family: IpFamily = IPV4) -> list[str]:

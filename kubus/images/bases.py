@@ -14,7 +14,7 @@ from kubus.actors.kubelet.containerd.images.image_commands import connect_to_con
 from kubus.actors.kubelet.containerd.images.image_store import ImageStore
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.images.image_names import full_name_of
-from kubus.actors.kubelet.images.pull_secrets import auths_for
+from kubus.actors.kubelet.images.pull_secrets import credentials_for_image
 from kubus.actors.kubelet.runtime.runtime import Image, ImageAuth, ImagePullError
 from kubus.images.cache import bring, keep
 from kubus.images.faults import BuildError
@@ -59,7 +59,9 @@ def credentials(reference: str) -> list[ImageAuth]:
     path = Path(os.environ.get(DOCKER_CONFIG) or Path.home() / ".docker") / "config.json"
     if not path.is_file():
         return []
-    return auths_for(reference, [{"data": {".dockerconfigjson": base64.b64encode(path.read_bytes()).decode()}}])
+    return credentials_for_image(
+        reference, [{"data": {".dockerconfigjson": base64.b64encode(path.read_bytes()).decode()}}]
+    )
 
 
 async def _export(image: Image, node: ContainerdPaths, place: Path) -> Path:

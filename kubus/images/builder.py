@@ -10,7 +10,7 @@ from typing import Any, Protocol
 from e2b_dockerfile_utils import DockerfileInstruction
 
 from kubus.actors.kubelet.containerd.images.tar_reader import normalize_member_path
-from kubus.actors.kubelet.images.image_names import is_reference
+from kubus.actors.kubelet.images.image_names import is_valid_reference
 from kubus.images import image as images
 from kubus.images.cache import Cache, key_of
 from kubus.images.changes import missing, normalized
@@ -107,7 +107,7 @@ class Builder:
 
     def _image(self, reference: str) -> Image:
         if reference not in self._images:
-            if not is_reference(reference):
+            if not is_valid_reference(reference):
                 raise BuildError(f"{reference}: invalid reference format")
             is_empty = reference == SCRATCH
             self._images[reference] = images.empty() if is_empty else images.read(self.machine.fetch(reference))

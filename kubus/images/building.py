@@ -9,7 +9,7 @@ from kubus.actors.kubelet.containerd.images.image_commands import ImageCommandEr
 from kubus.actors.kubelet.containerd.images.stale_builds import scratch_directory
 from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES
 from kubus.actors.kubelet.containerd.paths import containerd_paths
-from kubus.actors.kubelet.images.image_names import full_name_of, is_reference
+from kubus.actors.kubelet.images.image_names import full_name_of, is_valid_reference
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError
 from kubus.images.bases import archive_of
 from kubus.images.builder import Builder, Machine
@@ -52,7 +52,7 @@ def build(folder: Path, name: str, plan: Dockerfile, place: Path, machine: Machi
     """Build an image archive in the empty directory `place`. Return its path and the image digest. Raises
     BuildError.
     """
-    if not is_reference(name) or "@" in name:
+    if not is_valid_reference(name) or "@" in name:
         raise BuildError(f"{name}: invalid reference format")
     archive, image = place / "image.tar", Builder(folder, plan, place, machine, cache).build()
     return archive, save(archive, full_name_of(name), image, plan.epoch())

@@ -15,7 +15,7 @@ from pathlib import Path
 from e2b_dockerfile_utils import DockerfileInstruction, DockerfileSyntaxError, ShellLex, parse_dockerfile_ast
 
 from kubus.actors.kubelet.containerd.images.archive import ArchiveError, go_architecture
-from kubus.actors.kubelet.images.image_names import is_reference
+from kubus.actors.kubelet.images.image_names import is_valid_reference
 from kubus.images import stages
 from kubus.images.context import read_text
 from kubus.images.directives import OVERRIDES, check_directives
@@ -147,7 +147,7 @@ class Dockerfile:
                 _check_platform(self.expanded(wanted, known))
             reference = self.expanded(stage.base.args[0], known)
             before = stages.named(self.stages[: stage.number], reference)
-            if before is None and not is_reference(reference):
+            if before is None and not is_valid_reference(reference):
                 raise BuildError(f"FROM {reference}: invalid reference format")
         return before or reference
 

@@ -171,7 +171,7 @@ def _mount(mounts: Sequence[Any], root: Path) -> None:
     options = list(mounts[0].options)
     layers = next(option for option in options if option.startswith(LAYERS))
     options.remove(layers)
-    mounting.mount_writable(layers.removeprefix(LAYERS).split(":"), options, root)
+    mounting.mount_writable_overlay(layers.removeprefix(LAYERS).split(":"), options, root)
 
 
 def _file_mounts(wanted: Command, bundle: Path) -> list[dict[str, Any]]:

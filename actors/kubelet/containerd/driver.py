@@ -65,7 +65,7 @@ from kubus.actors.kubelet.runtime.runtime import (
     SandboxStatus,
     Seccomp,
 )
-from kubus.actors.kubelet.stats.histograms import Operations
+from kubus.actors.kubelet.stats.histograms import RuntimeOperationMetrics
 from kubus.actors.kubelet.volumes.mounting import is_readonly
 from kubus.api.config import ClusterConfig, NodeConfig, cluster_config_from_settings, node_config_from_settings
 from kubus.api.machine.network import bridge_name, node_suffix
@@ -181,7 +181,7 @@ class ContainerdDriver:
         self.places: ContainerdPaths = containerd_paths(Path(setup.data_dir), node)
         pids = max(0, config.kubelet.pod_pids_limit)
         self.cgroups = Cgroups(self.places.cgroup, memory_bytes=total_pod_memory_limit(config), pod_pids=pids)
-        self.operations, self.cgroup_durations = Operations(), self.cgroups.durations
+        self.operations, self.cgroup_durations = RuntimeOperationMetrics(), self.cgroups.durations
         self._network = cluster.network
         self._instance = self.places.instance
         self._bridge = bridge_name(setup.data_dir, cluster, setup.node)

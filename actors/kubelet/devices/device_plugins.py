@@ -13,17 +13,17 @@ from typing import Any
 
 import msgspec
 
-from kubus.actors.kubelet.node.node import is_extended
+from kubus.actors.kubelet.node.node import is_extended_resource
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.plugins.plugin import Plugin, PluginCallError, PluginRejectedError
 from kubus.runtime.system.files import write_if_changed
 
-VERSION = "v1beta1"
-SOCKET = "kubelet.sock"
+DEVICE_PLUGIN_API_VERSION = "v1beta1"
+KUBELET_SOCKET_NAME = "kubelet.sock"
 RESOURCES_FILE = "resources.json"  # lists registered resources, so that Pods wait for their plugins after a restart
 HEALTHY = "Healthy"
 CALL_TIMEOUT_S = 10.0
-ALLOCATE_S = 60.0  # a plugin may reset its devices during allocation
+ALLOCATE_TIMEOUT_S = 60.0  # a plugin may reset its devices during allocation
 
 Spawn = Callable[[Coroutine[Any, Any, Any], str], "asyncio.Task[Any]"]
 
@@ -67,7 +67,7 @@ class DevicePlugins:
     async def run(self) -> None:
         """Serve the registration socket until cancelled. Plugins register again when they see it recreated."""
         from kubus.actors.kubelet.plugins.proto import device_plugin_pb2 as messages
-        from kubus.actors.kubelet.plugins.server import serving
+        from kubus.actors.kubelet.plugins.server import serve_grpc
 
         self._folder.mkdir(parents=True, exist_ok=True)
         for left in self._folder.iterdir():
@@ -78,16 +78,16 @@ class DevicePlugins:
             await self._handle_registration(request)
             return messages.Empty()
 
-        async with serving(self._folder / SOCKET, messages, {"Register": register}):
+        async with serve_grpc(self._folder / KUBELET_SOCKET_NAME, messages, {"Register": register}):
             await asyncio.Event().wait()
 
     async def register(self, plugin: Plugin) -> None:
         """Register a plugin that was discovered in plugins_registry."""
         from kubus.actors.kubelet.plugins.proto import device_plugin_pb2 as messages
 
-        if VERSION not in plugin.versions:
+        if DEVICE_PLUGIN_API_VERSION not in plugin.versions:
             raise PluginRejectedError(
-                f"device plugin {plugin.name} does not support the required API version {VERSION}"
+                f"device plugin {plugin.name} does not support the required API version {DEVICE_PLUGIN_API_VERSION}"
             )
         options = await self._call(plugin.endpoint, "GetDevicePluginOptions", messages.Empty(), CALL_TIMEOUT_S)
         self._add_plugin(plugin.name, plugin.endpoint, options)
@@ -100,12 +100,12 @@ class DevicePlugins:
 
     async def call(self, resource: str, method: str, request: Any) -> Any:
         """Call a method of the plugin for a resource. Raises `PluginCallError` on failure."""
-        return await self._call(self._offered[resource].endpoint, method, request, ALLOCATE_S)
+        return await self._call(self._offered[resource].endpoint, method, request, ALLOCATE_TIMEOUT_S)
 
     async def _handle_registration(self, request: Any) -> None:
-        if request.version != VERSION:
+        if request.version != DEVICE_PLUGIN_API_VERSION:
             said = f'requested API version, "{request.version}", is not supported by kubelet. Supported version is'
-            raise PluginRejectedError(f'{said} "{VERSION}"')
+            raise PluginRejectedError(f'{said} "{DEVICE_PLUGIN_API_VERSION}"')
         if Path(request.endpoint).name != request.endpoint:
             raise PluginRejectedError(
                 f'endpoint "{request.endpoint}" must be a socket name in the device-plugins directory'
@@ -113,7 +113,7 @@ class DevicePlugins:
         self._add_plugin(request.resource_name, self._folder / request.endpoint, request.options)
 
     def _add_plugin(self, resource: str, endpoint: Path, options: Any) -> None:
-        if not is_extended(resource):
+        if not is_extended_resource(resource):
             raise PluginRejectedError(f'the ResourceName "{resource}" is invalid')
         before = self._offered.get(resource)
         if before is not None and before.listening is not None:

@@ -15,7 +15,7 @@ class NodeDevices:
     async def prepare(self, pod: pods.Pod) -> None:
         """Prepare all devices of a Pod. Raises `DevicePreparationError` or `BusError` on failure."""
         await self._of_plugins.prepare(pod)
-        if pod["spec"].get("resourceClaims") or pods.extended_claim(pod):
+        if pod["spec"].get("resourceClaims") or pods.extended_resource_claim_status(pod):
             await self._claims.prepare(pod)
 
     async def release(self, uid: str) -> None:

@@ -68,7 +68,7 @@ class PluginDevices:
 
     def _requested_resources(self, pod: pods.Pod, container: pods.ContainerDict) -> Iterator[tuple[str, int]]:
         """Yield (resource, count) for a container's device plugin resources. Other extended resources are skipped."""
-        claimed = pods.claimed_resources(pod)
+        claimed = pods.dra_backed_resources(pod)
         for resource, amount in ((container.get("resources") or {}).get("limits") or {}).items():
             if resource not in claimed and self._plugins.get(resource) is not None and to_integer(amount):
                 yield resource, to_integer(amount)
@@ -82,12 +82,12 @@ class PluginDevices:
         for share in shares:
             if share.resource == resource:
                 held[share.container in passing] |= set(share.devices)
-        devices = await self._choose(resource, count, sorted(held[True] - held[False]))
+        devices = await self._choose_devices(resource, count, sorted(held[True] - held[False]))
         self._checkpoint(
             uid, [*shares, DeviceAllocation(container, resource, devices, await self._allocate(resource, devices))]
         )
 
-    async def _choose(self, resource: str, count: int, own: Sequence[str]) -> list[str]:
+    async def _choose_devices(self, resource: str, count: int, own: Sequence[str]) -> list[str]:
         """Choose devices, first the Pod's reusable `own` devices and then free ones in the plugin's preferred order."""
         offered = self._plugins.get(resource)
         shares = (share for shares in self._shares.values() for share in shares if share.resource == resource)

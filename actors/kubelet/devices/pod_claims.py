@@ -123,8 +123,8 @@ class DraDrivers:
             return await driver.call(method, request, DRA_CALL_TIMEOUT_S)
 
 
-CLAIMS = "resourceclaims.resource.k8s.io"
-EXTENDED = "<extended-resources>"  # not a valid claim name, so it cannot collide
+RESOURCE_CLAIMS_RESOURCE = "resourceclaims.resource.k8s.io"
+EXTENDED_RESOURCES_CLAIM_KEY = "<extended-resources>"  # not a valid claim name, so it cannot collide
 
 Object = dict[str, Any]
 GetObject = Callable[[str, str, str], Awaitable[Object]]  # resource, name, namespace
@@ -146,7 +146,7 @@ class PodClaims:
 
         Nothing is checkpointed until all drivers are registered, so that a missing driver cannot block termination.
         """
-        claims = [_to_prepared_claim(claim) async for claim in self._claims_of(pod)]
+        claims = [_to_prepared_claim(claim) async for claim in self._fetch_pod_claims(pod)]
         try:
             for driver in sorted({driver for claim in claims for driver in claim.drivers}):
                 self._drivers.check(driver)
@@ -184,9 +184,9 @@ class PodClaims:
         names, requests = claim_names(pod), dict[str, list[str]]()
         for wanted in (container.get("resources") or {}).get("claims") or ():
             requests.setdefault(names.get(wanted["name"]) or "", []).append(wanted.get("request") or "")
-        for given in pods.extended_claim(pod).get("requestMappings") or ():
+        for given in pods.extended_resource_claim_status(pod).get("requestMappings") or ():
             if given["containerName"] == container["name"]:
-                requests.setdefault(names[EXTENDED] or "", []).append(given["requestName"])
+                requests.setdefault(names[EXTENDED_RESOURCES_CLAIM_KEY] or "", []).append(given["requestName"])
         for name, asked in requests.items():
             claim = self._to_prepared_device.named(pods.namespace(pod), name)
             if claim is not None:
@@ -196,16 +196,16 @@ class PodClaims:
         """Return the UIDs of Pods that use prepared claims."""
         return self._to_prepared_device.pods()
 
-    async def _claims_of(self, pod: pods.Pod) -> AsyncIterator[Object]:
+    async def _fetch_pod_claims(self, pod: pods.Pod) -> AsyncIterator[Object]:
         made = {one["name"] for one in pod["spec"].get("resourceClaims") or () if one.get("resourceClaimTemplateName")}
-        made.add(EXTENDED)
+        made.add(EXTENDED_RESOURCES_CLAIM_KEY)
         for asked, name in claim_names(pod).items():
             if name is None:
                 raise DevicePreparationError(f'pod "{pods.key(pod)}": ResourceClaim not created yet')
             if not name:
                 continue
             try:
-                claim = await self._get(CLAIMS, name, pods.namespace(pod))
+                claim = await self._get(RESOURCE_CLAIMS_RESOURCE, name, pods.namespace(pod))
             except ApiError as error:
                 raise DevicePreparationError(f"fetch ResourceClaim {name}: {error.message}") from error
             if why := _claim_error(pod, claim, asked in made):
@@ -262,7 +262,9 @@ def claim_names(pod: pods.Pod) -> Mapping[str, str | None]:
     noted = {one["name"]: one.get("resourceClaimName") or "" for one in _claim_statuses(pod)}
     asked = pod["spec"].get("resourceClaims") or ()
     found = {one["name"]: one.get("resourceClaimName") or noted.get(one["name"]) for one in asked}
-    return found | {EXTENDED: pods.extended_claim(pod).get("resourceClaimName") or ""}
+    return found | {
+        EXTENDED_RESOURCES_CLAIM_KEY: pods.extended_resource_claim_status(pod).get("resourceClaimName") or ""
+    }
 
 
 def _claim_statuses(pod: pods.Pod) -> Iterator[Object]:

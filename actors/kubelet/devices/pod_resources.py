@@ -16,7 +16,7 @@ from kubus.actors.kubelet.plugins.proto import pod_resources_pb2 as messages
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.runtime.clock import Clock
 
-SOCKET = "kubelet.sock"
+POD_RESOURCES_SOCKET_NAME = "kubelet.sock"
 RATE_LIMIT_QPS, RATE_LIMIT_BURST = 100, 10  # the rate limit and burst, as in the upstream kubelet
 
 
@@ -40,11 +40,11 @@ class PodResources:
 
     async def run(self) -> None:
         """Serve the API until cancelled."""
-        from kubus.actors.kubelet.plugins.server import serving  # gRPC must not load before the fork
+        from kubus.actors.kubelet.plugins.server import serve_grpc  # gRPC must not load before the fork
 
         self._folder.mkdir(parents=True, exist_ok=True)
         answers = {"List": self._list, "Get": self._get, "GetAllocatableResources": self._get_allocatable}
-        async with serving(self._folder / SOCKET, messages, answers):
+        async with serve_grpc(self._folder / POD_RESOURCES_SOCKET_NAME, messages, answers):
             await asyncio.Event().wait()
 
     async def _list(self, request: Any) -> Any:

@@ -11,7 +11,7 @@ from typing import Any
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.api.quantity import parse_quantity
 
-_SUBSCRIPT = re.compile(r"^metadata\.(labels|annotations)\['([^']+)'\]$")
+_LABEL_OR_ANNOTATION_PATH = re.compile(r"^metadata\.(labels|annotations)\['([^']+)'\]$")
 
 
 class ConfigError(Exception):
@@ -20,11 +20,11 @@ class ConfigError(Exception):
 
 def field_value(pod: pods.Pod, path: str, pod_ips: Sequence[str], host_ips: Sequence[str]) -> str:
     """Return the value of a fieldRef. IP addresses are empty until they are known."""
-    subscript = _SUBSCRIPT.match(path)
+    subscript = _LABEL_OR_ANNOTATION_PATH.match(path)
     if subscript:
         return (pod["metadata"].get(subscript[1]) or {}).get(subscript[2], "")
     if path in ("metadata.labels", "metadata.annotations"):
-        return _as_lines(pod["metadata"].get(path.removeprefix("metadata.")) or {})
+        return _format_key_value_lines(pod["metadata"].get(path.removeprefix("metadata.")) or {})
     values = {
         "metadata.name": pods.name(pod),
         "metadata.namespace": pods.namespace(pod),
@@ -59,18 +59,20 @@ def resource_value(pod: pods.Pod, container_name: str, ref: dict[str, Any], allo
     return str(int((amount / divisor).to_integral_value(rounding=ROUND_CEILING)))
 
 
-def _as_lines(pairs: Mapping[str, str]) -> str:
+def _format_key_value_lines(pairs: Mapping[str, str]) -> str:
     """Format labels or annotations as sorted key="value" lines, with Go string escaping."""
     return "\n".join(f"{name}={_go_quote(pairs[name])}" for name in sorted(pairs))
 
 
-_ESCAPES = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\t": "\\t", "\r": "\\r"}
+_GO_STRING_ESCAPES = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\t": "\\t", "\r": "\\r"}
 
 
 def _go_quote(text: str) -> str:
     return (
         '"'
-        + "".join(_ESCAPES.get(char) or (char if char.isprintable() else _escape_code_point(char)) for char in text)
+        + "".join(
+            _GO_STRING_ESCAPES.get(char) or (char if char.isprintable() else _escape_code_point(char)) for char in text
+        )
         + '"'
     )
 

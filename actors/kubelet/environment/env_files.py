@@ -9,17 +9,17 @@ from collections.abc import Callable
 
 from kubus.actors.kubelet.environment.downward import ConfigError
 
-MAX_BYTES = 64 << 10  # the maximum file size, from the KEP
+MAX_ENV_FILE_BYTES = 64 << 10  # the maximum file size, from the KEP
 MAX_FILES = 64  # the limit per container, because reading them blocks other Pods
-BLANKS = " \t"
+WHITESPACE_CHARS = " \t"
 
-Read = Callable[[str, str], bytes | None]  # (volume, path) -> content, or None if the file is missing
+ReadEnvFile = Callable[[str, str], bytes | None]  # (volume, path) -> content, or None if the file is missing
 
 
 class EnvFiles:
     """A cache of the env files of one container."""
 
-    def __init__(self, read: Read):
+    def __init__(self, read: ReadEnvFile):
         self._read = read
         self._known: dict[tuple[str, str], dict[str, str] | None] = {}
 
@@ -30,11 +30,11 @@ class EnvFiles:
             if len(self._known) >= MAX_FILES:
                 raise ConfigError(f"the container references more than {MAX_FILES} env files")
             content = self._read(volume, path)
-            self._known[where] = None if content is None else parse(content, path)
+            self._known[where] = None if content is None else parse_env_file(content, path)
         return self._known[where]
 
 
-def parse(content: bytes, path: str) -> dict[str, str]:
+def parse_env_file(content: bytes, path: str) -> dict[str, str]:
     """Parse an env file. The last definition of a name wins. Raises `ConfigError` for an invalid line."""
     try:
         text = content.decode()
@@ -43,7 +43,7 @@ def parse(content: bytes, path: str) -> dict[str, str]:
     variables: dict[str, str] = {}
     at = 0
     while at < len(text):
-        if _is_empty(_rest_of_line(text, at)):
+        if _is_blank_or_comment(_rest_of_line(text, at)):
             at += len(_rest_of_line(text, at)) + 1
             continue
         opening = text.find("'", at)
@@ -52,7 +52,7 @@ def parse(content: bytes, path: str) -> dict[str, str]:
             raise _syntax_error(text, at, path)
         name, value = _variable_name(text[at:opening]), text[opening + 1 : closing]
         rest = _rest_of_line(text, closing + 1)
-        if not name or "\0" in value or rest.strip(BLANKS + "\r"):
+        if not name or "\0" in value or rest.strip(WHITESPACE_CHARS + "\r"):
             raise _syntax_error(text, at, path)
         variables[name] = value
         at = closing + 1 + len(rest) + 1
@@ -65,16 +65,18 @@ def _rest_of_line(text: str, at: int) -> str:
     return text[at:] if end < 0 else text[at:end]
 
 
-def _is_empty(line: str) -> bool:
-    line = line.strip(BLANKS + "\r")
+def _is_blank_or_comment(line: str) -> bool:
+    line = line.strip(WHITESPACE_CHARS + "\r")
     return not line or line.startswith("#")
 
 
 def _variable_name(before: str) -> str:
     """Return the variable name if `before` has the form `NAME=`, or else an empty string."""
     name, _, rest = before.partition("=")
-    name = name.strip(BLANKS)
-    is_right = not rest.strip(BLANKS) and before.count("=") == 1 and all(" " <= letter <= "~" for letter in name)
+    name = name.strip(WHITESPACE_CHARS)
+    is_right = (
+        not rest.strip(WHITESPACE_CHARS) and before.count("=") == 1 and all(" " <= letter <= "~" for letter in name)
+    )
     return name if is_right else ""
 
 

@@ -21,13 +21,13 @@ Lookup = Callable[
 
 MAX_TOTAL_LENGTH = 8 << 20  # the total size limit in characters; Linux passes at most 6 MiB to a program
 
-_REFERENCE = re.compile(r"\$(\$|\(([^()]+)\))")
-_KINDS = {"configMapRef": "configmaps", "secretRef": "secrets"}
-_KEY_KINDS = {"configMapKeyRef": "configmaps", "secretKeyRef": "secrets"}
-_SINGULAR = {"configmaps": "configmap", "secrets": "secret"}
+_VARIABLE_REFERENCE_PATTERN = re.compile(r"\$(\$|\(([^()]+)\))")
+_RESOURCE_BY_ENV_FROM_FIELD = {"configMapRef": "configmaps", "secretRef": "secrets"}
+_RESOURCE_BY_KEY_REF_FIELD = {"configMapKeyRef": "configmaps", "secretKeyRef": "secrets"}
+_SINGULAR_RESOURCE_NAMES = {"configmaps": "configmap", "secrets": "secret"}
 
 
-def no_files(volume: str, path: str) -> None:
+def read_no_env_file(volume: str, path: str) -> None:
     """Return None for every file. This is the default env file reader."""
 
 
@@ -40,7 +40,7 @@ class PodEnvironment:
     pod_ips: Sequence[str] = ()
     host_ips: Sequence[str] = ()
     allocatable: Mapping[str, str] | None = None
-    env_file: env_files.Read = no_files
+    env_file: env_files.ReadEnvFile = read_no_env_file
 
 
 def environment(pod: pods.Pod, container: pods.ContainerDict, sources: PodEnvironment) -> list[tuple[str, str]]:
@@ -51,29 +51,29 @@ def environment(pod: pods.Pod, container: pods.ContainerDict, sources: PodEnviro
     for source in container.get("envFrom") or ():
         found = _env_from(source, sources.lookup)
         variables |= found
-        length = _add_length(length, *found.values())
+        length = _checked_total_length(length, *found.values())
     for entry in container.get("env") or ():
         value = _variable_value(pod, container, entry, sources, files, variables)
         if value is not None:
             variables[entry["name"]] = value
-            length = _add_length(length, value)
+            length = _checked_total_length(length, value)
     return list(variables.items())
 
 
-def expand(text: str, variables: Mapping[str, str]) -> str:
+def expand_variables(text: str, variables: Mapping[str, str]) -> str:
     """Replace $(NAME) with its value and $$ with $. Unknown names are left unchanged.
 
     Raises `ConfigError` if the result is too long, because chained references can grow exponentially.
     """
     parts, end, length = [], 0, 0
-    for match in _REFERENCE.finditer(text):
+    for match in _VARIABLE_REFERENCE_PATTERN.finditer(text):
         value = "$" if match[1] == "$" else variables.get(match[2], match[0])
         parts += [text[end : match.start()], value]
-        end, length = match.end(), _add_length(length, value)
+        end, length = match.end(), _checked_total_length(length, value)
     return "".join((*parts, text[end:])) if parts else text
 
 
-def _add_length(length: int, *texts: str) -> int:
+def _checked_total_length(length: int, *texts: str) -> int:
     """Return `length` plus the lengths of `texts`. Raises `ConfigError` if that exceeds `MAX_TOTAL_LENGTH`."""
     length += sum(map(len, texts))
     if length > MAX_TOTAL_LENGTH:
@@ -85,34 +85,40 @@ def _add_length(length: int, *texts: str) -> int:
 
 def expand_strictly(text: str, variables: Mapping[str, str]) -> str:
     """Replace $(NAME) with its value. Raises `ConfigError` if a referenced variable is unset or empty."""
-    names = {match[2] for match in _REFERENCE.finditer(text) if match[2]}
+    names = {match[2] for match in _VARIABLE_REFERENCE_PATTERN.finditer(text) if match[2]}
     missing = sorted(name for name in names if not variables.get(name))
     if missing:
         raise ConfigError(f"missing value for {', '.join(missing)}")
-    return expand(text, variables)
+    return expand_variables(text, variables)
 
 
 def expand_all(texts: Iterable[str], variables: Mapping[str, str]) -> list[str]:
     expanded, length = [], 0
     for text in texts:
-        expanded.append(expand(text, variables))
-        length = _add_length(length, expanded[-1])
+        expanded.append(expand_variables(text, variables))
+        length = _checked_total_length(length, expanded[-1])
     return expanded
 
 
-def references(pod: pods.Pod) -> set[tuple[str, str]]:
+def referenced_objects(pod: pods.Pod) -> set[tuple[str, str]]:
     """Return the (kind, name) of every ConfigMap and Secret that the Pod's environment references."""
     found: set[tuple[str, str]] = set()
     for container in pods.all_containers(pod):
         for source in container.get("envFrom") or ():
-            found |= {(kind, source[field]["name"]) for field, kind in _KINDS.items() if source.get(field)}
+            found |= {
+                (kind, source[field]["name"])
+                for field, kind in _RESOURCE_BY_ENV_FROM_FIELD.items()
+                if source.get(field)
+            }
         for entry in container.get("env") or ():
             origin = entry.get("valueFrom") or {}
-            found |= {(kind, origin[field]["name"]) for field, kind in _KEY_KINDS.items() if origin.get(field)}
+            found |= {
+                (kind, origin[field]["name"]) for field, kind in _RESOURCE_BY_KEY_REF_FIELD.items() if origin.get(field)
+            }
     return found
 
 
-def data_of(kind: str, found: dict[str, Any]) -> dict[str, bytes]:
+def decoded_data(kind: str, found: dict[str, Any]) -> dict[str, bytes]:
     """Return the data of a ConfigMap or Secret as bytes."""
     if kind == "secrets":
         return {key: base64.b64decode(value) for key, value in (found.get("data") or {}).items()}
@@ -140,14 +146,14 @@ def _variable_value(
     """Return one variable's value, or None if an optional reference is missing."""
     origin = entry.get("valueFrom")
     if not origin:
-        return expand(entry.get("value") or "", known)
+        return expand_variables(entry.get("value") or "", known)
     if origin.get("fieldRef"):
         return field_value(pod, origin["fieldRef"]["fieldPath"], sources.pod_ips, sources.host_ips)
     if origin.get("resourceFieldRef"):
         return resource_value(pod, container["name"], origin["resourceFieldRef"], sources.allocatable or {})
     if origin.get("fileKeyRef"):
         return _file_key_value(origin["fileKeyRef"], files)
-    for field, kind in _KEY_KINDS.items():
+    for field, kind in _RESOURCE_BY_KEY_REF_FIELD.items():
         if origin.get(field):
             return _key_ref_value(kind, origin[field], sources.lookup)
     raise ConfigError(f"environment variable {entry['name']} has an unknown source")
@@ -158,7 +164,7 @@ def _key_ref_value(kind: str, ref: dict[str, Any], lookup: Lookup) -> str | None
     if found is None:
         if ref.get("optional"):
             return None
-        raise ConfigError(f'{_SINGULAR[kind]} "{ref["name"]}" not found')
+        raise ConfigError(f'{_SINGULAR_RESOURCE_NAMES[kind]} "{ref["name"]}" not found')
     data = found.get("data") or {}
     if ref["key"] not in data:
         if ref.get("optional"):
@@ -180,7 +186,7 @@ def _file_key_value(ref: dict[str, Any], files: EnvFiles) -> str | None:
 
 def _env_from(source: dict[str, Any], lookup: Lookup) -> dict[str, str]:
     """Return the variables of one envFrom entry, with its prefix applied."""
-    for field, kind in _KINDS.items():
+    for field, kind in _RESOURCE_BY_ENV_FROM_FIELD.items():
         ref = source.get(field)
         if not ref:
             continue
@@ -188,7 +194,7 @@ def _env_from(source: dict[str, Any], lookup: Lookup) -> dict[str, str]:
         if found is None:
             if ref.get("optional"):
                 return {}
-            raise ConfigError(f'{_SINGULAR[kind]} "{ref["name"]}" not found')
+            raise ConfigError(f'{_SINGULAR_RESOURCE_NAMES[kind]} "{ref["name"]}" not found')
         prefix = source.get("prefix") or ""
         values = _text_data(kind, found).items()
         return {prefix + key: value for key, value in sorted(values) if "=" not in key}

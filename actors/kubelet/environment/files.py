@@ -10,7 +10,7 @@ from typing import Any, Protocol
 from kubus.actors.kubelet.devices.container_devices import NO_DEVICES, ContainerDevices
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Device, Dns, ImageAuth, Mount
-from kubus.actors.kubelet.stats.histograms import Durations
+from kubus.actors.kubelet.stats.histograms import DurationHistograms
 from kubus.actors.kubelet.volumes.volumes import VolumeError
 
 UNKNOWN_POD = ("unknown", "unknown")  # namespace and name
@@ -92,7 +92,7 @@ class PodFileManager(Protocol):
         """Return the PVC name and host path of each PVC volume, except block volumes."""
 
     @property
-    def mounts_s(self) -> Durations:
+    def mounts_s(self) -> DurationHistograms:
         """The durations of volume setup, by plugin and outcome."""
 
 
@@ -168,5 +168,5 @@ class NoopFileManager:
         return {}
 
     @property
-    def mounts_s(self) -> Durations:
-        return Durations()
+    def mounts_s(self) -> DurationHistograms:
+        return DurationHistograms()

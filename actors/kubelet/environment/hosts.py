@@ -8,7 +8,7 @@ from kubus.api.machine.resolver import Dns
 
 HOSTS_HEADER = "# Kubernetes-managed hosts file.\n"
 HOSTS_HEADER_HOST_NETWORK = "# Kubernetes-managed hosts file (host network).\n"
-LOCAL_NAMES = (
+LOCALHOST_ENTRIES = (
     "127.0.0.1\tlocalhost\n"
     "::1\tlocalhost ip6-localhost ip6-loopback\n"
     "fe00::\tip6-localnet\n"
@@ -17,8 +17,8 @@ LOCAL_NAMES = (
     "fe00::2\tip6-allrouters\n"
 )
 NDOTS = "ndots:5"  # so that service.namespace is tried within the cluster first
-MAX_SEARCHES = 32  # the API limit; extra search domains are dropped
-MAX_SERVERS = 3  # the resolver limit; extra nameservers are dropped
+MAX_SEARCH_DOMAINS = 32  # the API limit; extra search domains are dropped
+MAX_NAMESERVERS = 3  # the resolver limit; extra nameservers are dropped
 
 
 def hosts_file(pod: pods.Pod, pod_ips: Sequence[str], domain: str, node_hosts: str) -> str:
@@ -26,7 +26,7 @@ def hosts_file(pod: pods.Pod, pod_ips: Sequence[str], domain: str, node_hosts: s
     if pods.is_host_network(pod):
         text = HOSTS_HEADER_HOST_NETWORK + node_hosts
     else:
-        text = HOSTS_HEADER + LOCAL_NAMES
+        text = HOSTS_HEADER + LOCALHOST_ENTRIES
         override = pod["spec"].get("hostnameOverride")
         hostname = override or hostname_of(pod, domain).partition(".")[0]
         names = "\t".join(name for name in (fqdn_of(pod, domain), hostname) if name)
@@ -63,4 +63,4 @@ def _apply_dns_config(base: Dns, extra: dict) -> Dns:
         options[option["name"]] = option["name"] if value in (None, "") else f"{option['name']}:{value}"
     servers = dict.fromkeys((*base.servers, *(extra.get("nameservers") or ())))
     searches = dict.fromkeys((*base.searches, *(extra.get("searches") or ())))
-    return Dns(tuple(servers)[:MAX_SERVERS], tuple(searches)[:MAX_SEARCHES], tuple(options.values()))
+    return Dns(tuple(servers)[:MAX_NAMESERVERS], tuple(searches)[:MAX_SEARCH_DOMAINS], tuple(options.values()))

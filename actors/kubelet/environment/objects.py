@@ -17,7 +17,7 @@ WATCH_BATCH_SIZE = 100  # watches to start before yielding to the event loop; ta
 Reference = tuple[str, str, str]  # (kind, namespace, name)
 
 
-class _Watched:
+class _ObjectWatch:
     __slots__ = ("informer", "task", "users")
 
     def __init__(self, informer: Informer, task: "asyncio.Task[None]"):
@@ -36,7 +36,7 @@ class ObjectCache:
     ):
         """`on_change` is called with the UID of each Pod that references a changed object."""
         self._api, self._spawn, self._on_change, self._log, self._clock = api, spawn, on_change, log, clock
-        self._watched: dict[Reference, _Watched] = {}
+        self._watched: dict[Reference, _ObjectWatch] = {}
 
     async def acquire(self, uid: str, references: Iterable[Reference]) -> None:
         """Set the objects that are watched for a Pod, and wait until each watch has synced."""
@@ -58,18 +58,18 @@ class ObjectCache:
     def __len__(self) -> int:
         return len(self._watched)
 
-    def _watch(self, reference: Reference) -> _Watched:
+    def _watch(self, reference: Reference) -> _ObjectWatch:
         watched = self._watched.get(reference)
         if watched is None:
             kind, namespace, name = reference
             source = self._api.source(kind, namespace, field_selector=f"metadata.name={name}")
             informer = Informer(source, name=f"{kind}/{namespace}/{name}", log=self._log, clock=self._clock)
-            watched = _Watched(informer, self._spawn(informer.run(), informer.name))
+            watched = _ObjectWatch(informer, self._spawn(informer.run(), informer.name))
             informer.on_change(lambda key, old, new: self._notify_users(watched))
             self._watched[reference] = watched
         return watched
 
-    def _notify_users(self, watched: _Watched) -> None:
+    def _notify_users(self, watched: _ObjectWatch) -> None:
         for uid in list(watched.users):
             self._on_change(uid)
 

@@ -15,17 +15,17 @@ from kubus.actors.kubelet.environment.hosts import hosts_file, pod_dns_config
 from kubus.actors.kubelet.environment.name_servers import NameServers
 from kubus.actors.kubelet.environment.objects import ObjectCache
 from kubus.actors.kubelet.environment.tokens import Tokens
-from kubus.actors.kubelet.environment.user_ids import UserIds
-from kubus.actors.kubelet.images.pull_secrets import auths_for
+from kubus.actors.kubelet.environment.user_ids import UidRangeAllocator
+from kubus.actors.kubelet.images.pull_secrets import credentials_for_image
 from kubus.actors.kubelet.logs.rotation import log_files
 from kubus.actors.kubelet.logs.system import SystemLogs, link_name
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
-from kubus.actors.kubelet.pods.kuberuntime.container_spec import TERMINATION_LOG, log_directory, log_path
+from kubus.actors.kubelet.pods.kuberuntime.container_spec import DEFAULT_TERMINATION_LOG_PATH, log_directory, log_path
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, Device, Dns, ImageAuth, Mount, RuntimeDriver
-from kubus.actors.kubelet.stats.histograms import Durations
+from kubus.actors.kubelet.stats.histograms import DurationHistograms
 from kubus.actors.kubelet.volumes import content
-from kubus.actors.kubelet.volumes.claims import CLAIMS, Claims, claim_volumes
+from kubus.actors.kubelet.volumes.claims import CLAIMS, PvcResolver, claim_volumes
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeys
 from kubus.actors.kubelet.volumes.csi.csi_volumes import is_resize_pending
 from kubus.actors.kubelet.volumes.image_volumes import ImageVolumes
@@ -39,7 +39,7 @@ from kubus.runtime.offload import in_thread_if, is_large
 if TYPE_CHECKING:
     from kubus.actors.kubelet.volumes.csi.csi_volumes import CsiVolumes
 
-HOSTS = Path("/etc/hosts")
+NODE_HOSTS_FILE = Path("/etc/hosts")
 TERMINATION_LOG_MODE = 0o666  # writable by any container user
 
 
@@ -48,7 +48,7 @@ class PodFiles:
         self,
         places: KubeletPaths,
         objects: ObjectCache,
-        claims: Claims,
+        claims: PvcResolver,
         tokens: Tokens,
         services: Informer,
         domain: str,
@@ -68,12 +68,14 @@ class PodFiles:
         self._volumes = Volumes(places, claims.location, log, keys)
         self._image_volumes = ImageVolumes(driver, places)
         self._logs = SystemLogs(places.logs)
-        self._user_ids = UserIds(places, str(places.root))
+        self._user_ids = UidRangeAllocator(places, str(places.root))
         services.add_index("namespace", lambda service: [service["metadata"]["namespace"]])
 
     async def prepare(self, pod: pods.Pod) -> Sequence[VolumeError]:
         namespace = pods.namespace(pod)
-        named = environment.references(pod) | content.references(pod) | set(self._claims.references(pod))
+        named = (
+            environment.referenced_objects(pod) | content.referenced_objects(pod) | set(self._claims.references(pod))
+        )
         named |= {("secrets", item["name"]) for item in pod["spec"].get("imagePullSecrets") or ()}
         await self._objects.acquire(pods.uid(pod), ((kind, namespace, name) for kind, name in named))
         try:
@@ -102,9 +104,9 @@ class PodFiles:
                     if not self._csi.is_published(uid, location.csi):
                         raise
                     failures.append(error)
-        return failures + await self._expand(pod)
+        return failures + await self._expand_csi_volumes(pod)
 
-    async def _expand(self, pod: pods.Pod) -> list[VolumeError]:
+    async def _expand_csi_volumes(self, pod: pods.Pod) -> list[VolumeError]:
         uid, failures = pods.uid(pod), []
         for volume, (name, _) in claim_volumes(pod).items():
             location, claim = self._claims.location(uid, volume), self._objects.get(CLAIMS, pods.namespace(pod), name)
@@ -120,11 +122,11 @@ class PodFiles:
         """Set up the volumes, in a thread if there are large objects or PVCs, whose files may need a recursive
         chown.
         """
-        is_long = bool(claim_volumes(pod)) or self._is_large(pod, content.references(pod))
+        is_long = bool(claim_volumes(pod)) or self._has_large_inputs(pod, content.referenced_objects(pod))
         token = functools.partial(self._tokens.get, pod)
         return await in_thread_if(is_long, self._volumes.prepare, pod, self._pod_environment(pod, ()), token)
 
-    def _is_large(self, pod: pods.Pod, references: Iterable[tuple[str, str]]) -> bool:
+    def _has_large_inputs(self, pod: pods.Pod, references: Iterable[tuple[str, str]]) -> bool:
         """Return whether the Pod and its referenced objects are large enough to be processed in a thread."""
         namespace = pods.namespace(pod)
         return is_large(pod, *(self._objects.get(kind, namespace, name) for kind, name in references))
@@ -134,7 +136,7 @@ class PodFiles:
         return min((at_s for at_s in times if at_s is not None), default=None)
 
     async def environment(self, pod: pods.Pod, container: pods.ContainerDict, pod_ips: Sequence[str]) -> Environment:
-        is_long = self._is_large(pod, environment.references(pod))
+        is_long = self._has_large_inputs(pod, environment.referenced_objects(pod))
         return await in_thread_if(is_long, environment.environment, pod, container, self._pod_environment(pod, pod_ips))
 
     def mounts(
@@ -144,9 +146,9 @@ class PodFiles:
         targets = {mount.container_path for mount in mounts}
         if "/etc/hosts" not in targets and (not pods.is_host_network(pod) or pod["spec"].get("hostAliases")):
             mounts.append(self._hosts(pod, pod_ips))
-        message_path = container.get("terminationMessagePath") or TERMINATION_LOG
+        message_path = container.get("terminationMessagePath") or DEFAULT_TERMINATION_LOG_PATH
         if message_path not in targets:
-            mounts.append(self._termination_log(pod, container["name"], count, message_path))
+            mounts.append(self._create_termination_log_mount(pod, container["name"], count, message_path))
         return mounts
 
     def devices(self, pod: pods.Pod, container: pods.ContainerDict) -> Sequence[Device]:
@@ -178,7 +180,7 @@ class PodFiles:
         return pod_dns_config(pod, cluster, self._domain, self._name_servers.of_node())
 
     def auths(self, pod: pods.Pod, reference: str) -> Sequence[ImageAuth]:
-        return auths_for(reference, (secret for _, secret in self._pull_secrets(pod) if secret is not None))
+        return credentials_for_image(reference, (secret for _, secret in self._pull_secrets(pod) if secret is not None))
 
     def missing_pull_secrets(self, pod: pods.Pod) -> Sequence[str]:
         return [name for name, secret in self._pull_secrets(pod) if secret is None]
@@ -228,7 +230,7 @@ class PodFiles:
         return found
 
     @property
-    def mounts_s(self) -> Durations:
+    def mounts_s(self) -> DurationHistograms:
         return self._volumes.mounts_s
 
     def _pod_environment(self, pod: pods.Pod, pod_ips: Sequence[str]) -> PodEnvironment:
@@ -248,14 +250,14 @@ class PodFiles:
     def _hosts(self, pod: pods.Pod, pod_ips: Sequence[str]) -> Mount:
         path = self._places.hosts_file(pods.uid(pod))
         path.parent.mkdir(parents=True, exist_ok=True)
-        own = HOSTS.read_text() if pods.is_host_network(pod) and HOSTS.is_file() else ""
+        own = NODE_HOSTS_FILE.read_text() if pods.is_host_network(pod) and NODE_HOSTS_FILE.is_file() else ""
         text = hosts_file(pod, pod_ips, self._domain, own)
         if not path.is_file() or path.read_text() != text:
             path.write_text(text)
             path.chmod(0o644)
         return Mount(str(path), "/etc/hosts")
 
-    def _termination_log(self, pod: pods.Pod, name: str, count: int, target: str) -> Mount:
+    def _create_termination_log_mount(self, pod: pods.Pod, name: str, count: int, target: str) -> Mount:
         path = self._places.termination_log(pods.uid(pod), name, count)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.touch()

@@ -18,7 +18,7 @@ from kubus.bus import BusError
 from kubus.runtime.clock import Clock
 
 DEFAULT_EXPIRATION_S = 3600
-RENEW_AT = 0.8  # a fraction of the token's lifetime
+RENEW_AT_LIFETIME_FRACTION = 0.8  # a fraction of the token's lifetime
 RENEW_AFTER_S = 86_400.0
 MAX_CONCURRENT_REQUESTS = 100  # concurrent token requests per Pod
 
@@ -32,7 +32,9 @@ class _Token:
     expires_s: float
 
     def renew_at_s(self) -> float:
-        return min(self.issued_s + (self.expires_s - self.issued_s) * RENEW_AT, self.issued_s + RENEW_AFTER_S)
+        return min(
+            self.issued_s + (self.expires_s - self.issued_s) * RENEW_AT_LIFETIME_FRACTION, self.issued_s + RENEW_AFTER_S
+        )
 
 
 class Tokens:
@@ -42,7 +44,7 @@ class Tokens:
 
     async def acquire(self, pod: pods.Pod, sources: Iterable[dict[str, Any]]) -> None:
         """Ensure that each source has a valid token. Raises `ApiError` or `BusError` if one cannot be obtained."""
-        wanted = list({_key(pod, source): source for source in sources}.items())
+        wanted = list({_token_cache_key(pod, source): source for source in sources}.items())
         for first in range(0, len(wanted), MAX_CONCURRENT_REQUESTS):
             await asyncio.gather(
                 *(self._ensure(pod, key, source) for key, source in wanted[first : first + MAX_CONCURRENT_REQUESTS])
@@ -50,19 +52,19 @@ class Tokens:
 
     def get(self, pod: pods.Pod, source: dict[str, Any]) -> str:
         """Return the cached token for a source. Raises `ConfigError` if there is none."""
-        token = self._tokens.get(_key(pod, source))
+        token = self._tokens.get(_token_cache_key(pod, source))
         if token is None:
             raise ConfigError("failed to fetch token: the API server has not issued one")
         return token.text
 
     def status(self, pod: pods.Pod, source: dict[str, Any]) -> dict[str, str]:
         """Return a source's token and expiry in the format of a TokenRequest status."""
-        token = self._tokens[_key(pod, source)]
+        token = self._tokens[_token_cache_key(pod, source)]
         return {"token": token.text, "expirationTimestamp": rfc3339(token.expires_s)}
 
     def renew_at_s(self, pod: pods.Pod, sources: Iterable[dict[str, Any]]) -> float | None:
         """Return the earliest wall-clock time at which one of these tokens must be renewed."""
-        known = (self._tokens.get(_key(pod, source)) for source in sources)
+        known = (self._tokens.get(_token_cache_key(pod, source)) for source in sources)
         return min((token.renew_at_s() for token in known if token is not None), default=None)
 
     def release(self, uid: str) -> None:
@@ -102,5 +104,5 @@ class Tokens:
         return _Token(answer["status"]["token"], now_s, parse_time(answer["status"]["expirationTimestamp"]))
 
 
-def _key(pod: pods.Pod, source: dict[str, Any]) -> _Key:
+def _token_cache_key(pod: pods.Pod, source: dict[str, Any]) -> _Key:
     return pods.uid(pod), source.get("audience") or "", source.get("expirationSeconds") or DEFAULT_EXPIRATION_S

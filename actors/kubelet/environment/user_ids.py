@@ -10,20 +10,22 @@ import zlib
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
 
-LENGTH = 1 << 16
-RANGES = (1 << 16) - 1  # the ranges in 32 bits, excluding the last (ID -1); the first is the host's
-STRIDE = 256  # the spacing of different nodes' first ranges; more than a node has Pods
+UID_RANGE_SIZE = 1 << 16
+UID_RANGE_COUNT = (1 << 16) - 1  # the ranges in 32 bits, excluding the last (ID -1); the first is the host's
+RANGES_PER_NODE_OFFSET = 256  # the spacing of different nodes' first ranges; more than a node has Pods
 
 
 class NoFreeIdRangeError(Exception):
     """An error for a node that has no free UID range."""
 
 
-class UserIds:
+class UidRangeAllocator:
     def __init__(self, places: KubeletPaths, owner: str):
         """`owner` distinguishes the nodes on one machine."""
         self._places = places
-        self._begin = 1 + zlib.crc32(owner.encode()) % (RANGES // STRIDE - 1) * STRIDE
+        self._begin = (
+            1 + zlib.crc32(owner.encode()) % (UID_RANGE_COUNT // RANGES_PER_NODE_OFFSET - 1) * RANGES_PER_NODE_OFFSET
+        )
 
     def first_of(self, uid: str) -> int:
         """Return a Pod's first host UID, allocating a range on first use. Raises `NoFreeIdRangeError` or `OSError`."""
@@ -32,11 +34,11 @@ class UserIds:
             return known
         pods = self._places.pods
         taken = {self._recorded_first_id(path.name) for path in pods.iterdir()} if pods.is_dir() else set()
-        candidates = ((self._begin + number) % RANGES * LENGTH for number in range(RANGES))
+        candidates = ((self._begin + number) % UID_RANGE_COUNT * UID_RANGE_SIZE for number in range(UID_RANGE_COUNT))
         first = next((each for each in candidates if each and each not in taken), 0)
         if not first:
             raise NoFreeIdRangeError("this node has no free UID range for a Pod with hostUsers: false")
-        mapping = [{"hostId": first, "containerId": 0, "length": LENGTH}]
+        mapping = [{"hostId": first, "containerId": 0, "length": UID_RANGE_SIZE}]
         path = self._places.user_ids(uid)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(json.dumps({"uidMappings": mapping, "gidMappings": mapping}))

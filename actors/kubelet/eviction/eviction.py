@@ -12,23 +12,23 @@ from typing import Any, NamedTuple
 from kubus.actors.kubelet.eviction.garbage_collection import ImageGC, ImageGCThresholds, dead_containers, dead_sandboxes
 from kubus.actors.kubelet.eviction.ranking import eviction_message, rank_for_eviction
 from kubus.actors.kubelet.eviction.thresholds import (
-    CONDITIONS,
-    RESOURCES,
+    NODE_CONDITION_BY_SIGNAL,
+    RESOURCE_BY_SIGNAL,
     PressureStatus,
     PressureTracker,
     SignalValue,
     Threshold,
-    signals_of,
-    thresholds_of,
+    observe_signals,
+    parse_thresholds,
 )
 from kubus.actors.kubelet.images.pull_records import PullRecords
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.pods.pod_workers.pod_worker import PodWorker
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, RuntimeDriver
-from kubus.actors.kubelet.stats.machine import disk_of
+from kubus.actors.kubelet.stats.machine import disk_usage
 from kubus.actors.kubelet.stats.sampler import Sampler
-from kubus.actors.kubelet.stats.usage import Disk, PodUsage
+from kubus.actors.kubelet.stats.usage import DiskUsage, PodUsage
 from kubus.actors.kubelet.status.pod_status import EVICTED, Termination
 from kubus.actors.kubelet.volumes import image_volumes
 from kubus.api.config import KubeletConfig
@@ -89,7 +89,7 @@ def _ephemeral_storage_limit(container: pods.ContainerDict) -> str:
 MONITORING_INTERVAL_S = 10.0  # Kubernetes' housekeeping interval
 SANDBOX_GC_INTERVAL_S = 60.0
 IMAGE_GC_INTERVAL_S = 300.0
-EVERYTHING = 1 << 62
+UNLIMITED_BYTES = 1 << 62
 HARD_EVICTION_GRACE_S = 1.0  # the grace period for a hard eviction
 CLEANUP_TIMEOUT_S = 30.0  # how long to wait for an evicted Pod to free its resources, as in Kubernetes
 
@@ -114,7 +114,7 @@ class EvictionManager:
         """`changed` is called when the node's pressure conditions change."""
         self._workers, self._sampler, self._driver, self._pleg = workers, sampler, driver, pleg
         self._record_node_event, self._changed, self._clock, self._log = tell_node, changed, clock, log
-        self._pressure = PressureTracker(thresholds_of(config), config.eviction_pressure_transition_period_s)
+        self._pressure = PressureTracker(parse_thresholds(config), config.eviction_pressure_transition_period_s)
         self._max_grace_s = config.eviction_max_pod_grace_period_s
         limits = ImageGCThresholds(config.image_gc_high_threshold_percent, config.image_gc_low_threshold_percent)
         self._images = ImageGC(driver, limits, self._image_volumes, log, records)
@@ -124,7 +124,7 @@ class EvictionManager:
         self.evictions: Counter[str] = Counter()  # by signal
 
     def _image_volumes(self) -> list[str]:
-        return [name for worker in self._workers() for name in image_volumes.references(worker.pod)]
+        return [name for worker in self._workers() for name in image_volumes.image_references(worker.pod)]
 
     async def run(self) -> None:
         """Check the eviction thresholds periodically until cancelled. Runtime errors are retried at the next check."""
@@ -145,13 +145,13 @@ class EvictionManager:
                 await self._remove_sandboxes()
                 if self._clock.monotonic() >= due_s:
                     due_s = self._clock.monotonic() + IMAGE_GC_INTERVAL_S
-                    await self._collect_images()
+                    await self._garbage_collect_images()
             except ContainerRuntimeError as error:
                 self._log.debug("garbage collection failed", error=str(error))
 
     async def synchronize(self) -> bool:
         """Run one eviction check. Return whether a Pod was evicted or is still terminating."""
-        if await self._evict_excess():
+        if await self._evict_pods_over_storage_limits():
             return True
         is_eviction_pending = self._is_eviction_pending()
         verdict, signals = self._observe()
@@ -161,29 +161,31 @@ class EvictionManager:
             return False
         due = verdict.due
         self._log.warning("eviction threshold met", signal=due.signal, available=signals[due.signal].available)
-        self._record_node_event("Warning", "EvictionThresholdMet", f"Attempting to reclaim {RESOURCES[due.signal]}")
-        if CONDITIONS[due.signal] == "DiskPressure":
+        self._record_node_event(
+            "Warning", "EvictionThresholdMet", f"Attempting to reclaim {RESOURCE_BY_SIGNAL[due.signal]}"
+        )
+        if NODE_CONDITION_BY_SIGNAL[due.signal] == "DiskPressure":
             await self._reclaim_disk()
             self._sampler.refresh()
             verdict, signals = self._observe()
             if verdict.due is None or verdict.due != due:
                 return False
-        return await self._evict_one(due, signals[due.signal])
+        return await self._evict_one_pod(due, signals[due.signal])
 
     # -- observing
 
     def _observe(self) -> tuple[PressureStatus, dict[str, SignalValue]]:
-        signals = signals_of(self._sampler.sample().node, self._images_disk())
+        signals = observe_signals(self._sampler.sample().node, self._image_fs_usage())
         verdict = self._pressure.evaluate(signals, self._clock.monotonic())
         if verdict.conditions != self.conditions:
             self.conditions = verdict.conditions
             self._changed()
         return verdict, signals
 
-    def _images_disk(self) -> Disk | None:
+    def _image_fs_usage(self) -> DiskUsage | None:
         """Return the image file system's usage. imagefs thresholds apply even if it is the same as nodefs."""
         place = self._driver.images_dir
-        return disk_of(place) if place is not None and place.exists() else None
+        return disk_usage(place) if place is not None and place.exists() else None
 
     # -- reclaiming
 
@@ -193,7 +195,7 @@ class EvictionManager:
             for identity in dead_containers(self._pleg.pod(worker.uid)):
                 await self._driver.remove_container(identity)
                 self._pleg.forget(identity)
-        await self._images.free(EVERYTHING, self._clock.wall(), min_age_s=0.0)
+        await self._images.free(UNLIMITED_BYTES, self._clock.wall(), min_age_s=0.0)
 
     async def _remove_sandboxes(self) -> None:
         for worker in list(self._workers()):
@@ -201,19 +203,19 @@ class EvictionManager:
                 await self._driver.remove_sandbox(identity)
                 self._pleg.forget(identity)
 
-    async def _collect_images(self) -> None:
+    async def _garbage_collect_images(self) -> None:
         place = self._driver.images_dir
         if place is None or not place.exists():  # an external containerd has not reported its directory yet
             return
-        lacking = await self._images.collect(disk_of(place), self._clock.wall())
+        lacking = await self._images.collect(disk_usage(place), self._clock.wall())
         if lacking:
             self._record_node_event("Warning", "FreeDiskSpaceFailed", lacking)
 
     # -- evicting
 
-    async def _evict_one(self, due: Threshold, amount: SignalValue) -> bool:
-        resource = RESOURCES[due.signal]
-        on_disk = CONDITIONS[due.signal] == "DiskPressure"
+    async def _evict_one_pod(self, due: Threshold, amount: SignalValue) -> bool:
+        resource = RESOURCE_BY_SIGNAL[due.signal]
+        on_disk = NODE_CONDITION_BY_SIGNAL[due.signal] == "DiskPressure"
         sample = await self._sampler.with_disk() if on_disk else self._sampler.sample()
         usages = {usage.uid: usage for usage in sample.pods}
         alive = {worker.uid: worker for worker in self._workers() if not worker.is_terminating}
@@ -237,7 +239,7 @@ class EvictionManager:
             self._sampler.refresh()
         return self._evicted is not None
 
-    async def _evict_excess(self) -> bool:
+    async def _evict_pods_over_storage_limits(self) -> bool:
         """Evict the Pods that exceed their ephemeral storage limits. Return whether there were any."""
         if self._driver.images_dir is None:
             return False

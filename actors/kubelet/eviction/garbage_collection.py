@@ -10,14 +10,14 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from kubus.actors.kubelet.images.image_names import normalized
+from kubus.actors.kubelet.images.image_names import with_default_tag
 from kubus.actors.kubelet.images.images import LOCAL_REGISTRY
 from kubus.actors.kubelet.images.pull_records import PullRecords
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
 from kubus.actors.kubelet.runtime.runtime import Container, ContainerRuntimeError, Image, ImagePullError, RuntimeDriver
-from kubus.actors.kubelet.stats.usage import Disk
+from kubus.actors.kubelet.stats.usage import DiskUsage
 
-MIN_AGE_S = 120.0  # Kubernetes' imageMinimumGCAge: an image may have been pulled for a pod that is about to start
+MIN_IMAGE_AGE_S = 120.0  # Kubernetes' imageMinimumGCAge: an image may have been pulled for a pod that is about to start
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +26,7 @@ class ImageGCThresholds:
     low_percent: int
 
 
-def bytes_to_free(disk: Disk, limits: ImageGCThresholds) -> int:
+def bytes_to_free(disk: DiskUsage, limits: ImageGCThresholds) -> int:
     """Return how many bytes of images to remove, or 0 if disk usage is below the high threshold."""
     if not disk.capacity_bytes:
         return 0
@@ -69,7 +69,7 @@ class ImageGC:
         self._last_used: dict[str, float] = {}  # image ID -> time of last use, or of first detection
         self._lock = asyncio.Lock()
 
-    async def collect(self, disk: Disk, now_s: float) -> str:
+    async def collect(self, disk: DiskUsage, now_s: float) -> str:
         """Remove images according to the thresholds. Return an error message if too little was freed, or else ""."""
         wanted = bytes_to_free(disk, self._limits)
         if not wanted:
@@ -81,7 +81,7 @@ class ImageGC:
         return f"Failed to garbage collect required amount of images. Attempted to free {wanted} bytes, but only " \
             f"found {freed} bytes eligible to free."  # fmt: skip
 
-    async def free(self, wanted_bytes: int, now_s: float, min_age_s: float = MIN_AGE_S) -> int:
+    async def free(self, wanted_bytes: int, now_s: float, min_age_s: float = MIN_IMAGE_AGE_S) -> int:
         """Remove least recently used images until `wanted_bytes` are freed. Return the number of bytes freed."""
         async with self._lock:
             freed = 0
@@ -107,7 +107,7 @@ class ImageGC:
         images = await self._driver.images()
         if self._records is not None:
             self._records.prune({image.id for image in images}, now_s)
-        in_use = images_of(state.containers, images) | await self._ids_of_volumes()
+        in_use = image_ids_in_use(state.containers, images) | await self._image_volume_ids()
         self._last_used = {
             image.id: now_s if image.id in in_use else self._last_used.get(image.id, now_s) for image in images
         }
@@ -115,11 +115,11 @@ class ImageGC:
             (item for item in images if is_removable(item, in_use)), key=lambda item: self._last_used[item.id]
         )
 
-    async def _ids_of_volumes(self) -> set[str]:
+    async def _image_volume_ids(self) -> set[str]:
         found = set()
         for name in set(self._volumes()):
             try:
-                image = await self._driver.image_status(normalized(name))
+                image = await self._driver.image_status(with_default_tag(name))
             except ImagePullError:
                 continue  # an invalid image name
             if image is not None:
@@ -127,7 +127,7 @@ class ImageGC:
         return found
 
 
-def images_of(containers: Iterable[Container], images: Iterable[Image]) -> set[str]:
+def image_ids_in_use(containers: Iterable[Container], images: Iterable[Image]) -> set[str]:
     """Return the IDs of the images that the containers use. Containers can refer to them by tag or digest."""
     names = {name for container in containers for name in (container.image_id, container.image)}
     return names | {image.id for image in images if not names.isdisjoint((*image.tags, *image.digests))}

@@ -12,7 +12,7 @@ from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.pods.admission import NodeInfo, resources_to_free
 from kubus.api.objects.qos import BEST_EFFORT, BURSTABLE, GUARANTEED
 
-REASON, MESSAGE = "Preempting", "Preempted in order to admit critical pod"
+PREEMPTION_REASON, PREEMPTION_MESSAGE = "Preempting", "Preempted in order to admit critical pod"
 
 Amounts = Mapping[str, int]  # by resource name; each Pod counts as 1 of "pods"
 
@@ -45,7 +45,7 @@ class _VictimSelector:
         left = dict(lacks)
         for pod in gone:
             for name in left:
-                left[name] -= self._amount(pod, name)
+                left[name] -= self._requested_amount(pod, name)
         return {name: amount for name, amount in left.items() if amount > 0}
 
     def nearest(self, candidates: Sequence[pods.Pod], lacks: Amounts) -> list[pods.Pod]:
@@ -53,18 +53,18 @@ class _VictimSelector:
         chosen: list[pods.Pod] = []
         rest, left = list(candidates), dict(lacks)
         while left and rest:
-            best = min(rest, key=lambda pod: (self._distance(pod, left), self._size(pod)))
+            best = min(rest, key=lambda pod: (self._distance_to_shortage(pod, left), self._size(pod)))
             rest.remove(best)
             chosen.append(best)
             left = self.without(left, [best])
         return chosen
 
-    def _distance(self, pod: pods.Pod, lacks: Amounts) -> float:
-        parts = (max(0, amount - self._amount(pod, name)) / amount for name, amount in lacks.items())
+    def _distance_to_shortage(self, pod: pods.Pod, lacks: Amounts) -> float:
+        parts = (max(0, amount - self._requested_amount(pod, name)) / amount for name, amount in lacks.items())
         return sum(part**2 for part in parts)
 
     def _size(self, pod: pods.Pod) -> tuple[int, int]:
-        return self._amount(pod, "memory"), self._amount(pod, "cpu")
+        return self._requested_amount(pod, "memory"), self._requested_amount(pod, "cpu")
 
-    def _amount(self, pod: pods.Pod, name: str) -> int:
+    def _requested_amount(self, pod: pods.Pod, name: str) -> int:
         return 1 if name == "pods" else self._node_info.request_of(pod, name)

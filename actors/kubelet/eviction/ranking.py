@@ -7,7 +7,7 @@ evicted. See "Pod selection for kubelet eviction" in the Kubernetes documentatio
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from kubus.actors.kubelet.eviction.thresholds import RESOURCES, SignalValue, Threshold
+from kubus.actors.kubelet.eviction.thresholds import RESOURCE_BY_SIGNAL, SignalValue, Threshold
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.stats.usage import ContainerUsage, PodUsage
@@ -25,10 +25,12 @@ def is_critical(pod: pods.Pod) -> bool:
 
 def rank_for_eviction(candidates: Iterable[pods.Pod], usages: Usages, resource: str) -> list[pods.Pod]:
     """Return the evictable Pods in eviction order."""
-    return sorted((pod for pod in candidates if not is_critical(pod)), key=lambda pod: _rank(pod, usages, resource))
+    return sorted(
+        (pod for pod in candidates if not is_critical(pod)), key=lambda pod: _eviction_sort_key(pod, usages, resource)
+    )
 
 
-def _rank(pod: pods.Pod, usages: Usages, resource: str) -> tuple[bool, int, int]:
+def _eviction_sort_key(pod: pods.Pod, usages: Usages, resource: str) -> tuple[bool, int, int]:
     used, priority = _resource_usage(usages.get(pods.uid(pod)), resource), int(pod["spec"].get("priority") or 0)
     if resource in ("pids", "inodes"):
         return False, priority, -used
@@ -46,11 +48,11 @@ def _resource_usage(usage: PodUsage | None, resource: str) -> int:
 
 def eviction_message(threshold: Threshold, amount: SignalValue, pod: pods.Pod, usage: PodUsage | None) -> str:
     """Return the status message for an evicted Pod."""
-    resource = RESOURCES[threshold.signal]
+    resource = RESOURCE_BY_SIGNAL[threshold.signal]
     binary = resource in ("memory", "ephemeral-storage")
     text = (
         f"The node was low on resource: {resource}. Threshold quantity: {threshold.format(amount)}, "
-        f"available: {_quantity(amount.available, binary)}. "
+        f"available: {_format_amount(amount.available, binary)}. "
     )
     if not binary or usage is None:
         return text
@@ -64,10 +66,10 @@ def _container_usage_message(pod: pods.Pod, usage: ContainerUsage, resource: str
     if used <= bytes_of(request):
         return ""
     return (
-        f"Container {usage.name} was using {_quantity(used, True)}, request is {request}, has larger consumption of "
-        f"{resource}. "
+        f"Container {usage.name} was using {_format_amount(used, True)}, request is {request}, "
+        f"has larger consumption of {resource}. "
     )
 
 
-def _quantity(amount: int, binary: bool) -> str:
+def _format_amount(amount: int, binary: bool) -> str:
     return format_quantity(amount // 1024 * 1024, binary=True) if binary else str(amount)

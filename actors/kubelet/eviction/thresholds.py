@@ -7,29 +7,29 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 
-from kubus.actors.kubelet.stats.usage import Disk, NodeUsage
+from kubus.actors.kubelet.stats.usage import DiskUsage, NodeUsage
 from kubus.api.config import KubeletConfig
 from kubus.api.quantity import format_quantity, parse_quantity
 
-MEMORY, PIDS = "memory.available", "pid.available"
-NODE_FS, NODE_INODES = "nodefs.available", "nodefs.inodesFree"
-IMAGE_FS, IMAGE_INODES = "imagefs.available", "imagefs.inodesFree"
+SIGNAL_MEMORY_AVAILABLE, SIGNAL_PID_AVAILABLE = "memory.available", "pid.available"
+SIGNAL_NODE_FS_AVAILABLE, SIGNAL_NODE_FS_INODES_FREE = "nodefs.available", "nodefs.inodesFree"
+SIGNAL_IMAGE_FS_AVAILABLE, SIGNAL_IMAGE_FS_INODES_FREE = "imagefs.available", "imagefs.inodesFree"
 
-CONDITIONS = {
-    MEMORY: "MemoryPressure",
-    NODE_FS: "DiskPressure",
-    NODE_INODES: "DiskPressure",
-    IMAGE_FS: "DiskPressure",
-    IMAGE_INODES: "DiskPressure",
-    PIDS: "PIDPressure",
+NODE_CONDITION_BY_SIGNAL = {
+    SIGNAL_MEMORY_AVAILABLE: "MemoryPressure",
+    SIGNAL_NODE_FS_AVAILABLE: "DiskPressure",
+    SIGNAL_NODE_FS_INODES_FREE: "DiskPressure",
+    SIGNAL_IMAGE_FS_AVAILABLE: "DiskPressure",
+    SIGNAL_IMAGE_FS_INODES_FREE: "DiskPressure",
+    SIGNAL_PID_AVAILABLE: "PIDPressure",
 }
-RESOURCES = {
-    MEMORY: "memory",
-    NODE_FS: "ephemeral-storage",
-    NODE_INODES: "inodes",
-    IMAGE_FS: "ephemeral-storage",
-    IMAGE_INODES: "inodes",
-    PIDS: "pids",
+RESOURCE_BY_SIGNAL = {
+    SIGNAL_MEMORY_AVAILABLE: "memory",
+    SIGNAL_NODE_FS_AVAILABLE: "ephemeral-storage",
+    SIGNAL_NODE_FS_INODES_FREE: "inodes",
+    SIGNAL_IMAGE_FS_AVAILABLE: "ephemeral-storage",
+    SIGNAL_IMAGE_FS_INODES_FREE: "inodes",
+    SIGNAL_PID_AVAILABLE: "pids",
 }
 
 
@@ -64,7 +64,9 @@ class Threshold:
         return amount.available < least
 
     def format(self, amount: SignalValue) -> str:
-        return format_quantity(resolve_threshold(self.value, amount.capacity), binary=self.signal != PIDS)
+        return format_quantity(
+            resolve_threshold(self.value, amount.capacity), binary=self.signal != SIGNAL_PID_AVAILABLE
+        )
 
 
 def resolve_threshold(value: str, capacity: int) -> int:
@@ -74,7 +76,7 @@ def resolve_threshold(value: str, capacity: int) -> int:
     return int(parse_quantity(value))
 
 
-def thresholds_of(config: KubeletConfig) -> tuple[Threshold, ...]:
+def parse_thresholds(config: KubeletConfig) -> tuple[Threshold, ...]:
     """Return the configured thresholds. Raises `ValueError` for an unknown signal or an invalid quantity."""
     reclaim = config.eviction_minimum_reclaim
     found = [Threshold(signal, value, None, reclaim.get(signal, "0")) for signal, value in config.eviction_hard.items()]
@@ -83,27 +85,29 @@ def thresholds_of(config: KubeletConfig) -> tuple[Threshold, ...]:
         for signal, value in config.eviction_soft.items()
     ]
     for threshold in found:
-        if threshold.signal not in CONDITIONS:
-            raise ValueError(f"unknown eviction signal {threshold.signal!r}; expected one of {', '.join(CONDITIONS)}")
+        if threshold.signal not in NODE_CONDITION_BY_SIGNAL:
+            raise ValueError(
+                f"unknown eviction signal {threshold.signal!r}; expected one of {', '.join(NODE_CONDITION_BY_SIGNAL)}"
+            )
         resolve_threshold(threshold.value, 0)
         resolve_threshold(threshold.reclaim, 0)
     return tuple(found)
 
 
-def signals_of(node: NodeUsage, images: Disk | None) -> dict[str, SignalValue]:
+def observe_signals(node: NodeUsage, images: DiskUsage | None) -> dict[str, SignalValue]:
     """Return the current value of each eviction signal. `images` is the image file system, if there is one."""
     found = {
-        MEMORY: SignalValue(node.available_bytes, node.capacity_bytes),
-        NODE_FS: SignalValue(node.disk.available_bytes, node.disk.capacity_bytes),
+        SIGNAL_MEMORY_AVAILABLE: SignalValue(node.available_bytes, node.capacity_bytes),
+        SIGNAL_NODE_FS_AVAILABLE: SignalValue(node.disk.available_bytes, node.disk.capacity_bytes),
     }
     if node.disk.inodes:
-        found[NODE_INODES] = SignalValue(node.disk.inodes_free, node.disk.inodes)
+        found[SIGNAL_NODE_FS_INODES_FREE] = SignalValue(node.disk.inodes_free, node.disk.inodes)
     if node.max_pids:
-        found[PIDS] = SignalValue(max(0, node.max_pids - node.usage.processes), node.max_pids)
+        found[SIGNAL_PID_AVAILABLE] = SignalValue(max(0, node.max_pids - node.usage.processes), node.max_pids)
     if images is not None:
-        found[IMAGE_FS] = SignalValue(images.available_bytes, images.capacity_bytes)
+        found[SIGNAL_IMAGE_FS_AVAILABLE] = SignalValue(images.available_bytes, images.capacity_bytes)
         if images.inodes:
-            found[IMAGE_INODES] = SignalValue(images.inodes_free, images.inodes)
+            found[SIGNAL_IMAGE_FS_INODES_FREE] = SignalValue(images.inodes_free, images.inodes)
     return {signal: amount for signal, amount in found.items() if amount.capacity}
 
 
@@ -134,10 +138,10 @@ class PressureTracker:
         met = [item for item in self._thresholds if item.signal in signals and self._is_met(item, signals)]
         self._met_since = {item: self._met_since.get(item, now_s) for item in met}
         for item in met:
-            self._seen[CONDITIONS[item.signal]] = now_s
+            self._seen[NODE_CONDITION_BY_SIGNAL[item.signal]] = now_s
         conditions = {name for name, at_s in self._seen.items() if at_s == now_s or now_s - at_s < self._transition_s}
         ready = [item for item in met if item.is_hard or now_s - self._met_since[item] >= (item.grace_s or 0.0)]
-        ready.sort(key=lambda item: item.signal != MEMORY)
+        ready.sort(key=lambda item: item.signal != SIGNAL_MEMORY_AVAILABLE)
         return PressureStatus(frozenset(conditions), ready[0] if ready else None)
 
     def _is_met(self, threshold: Threshold, signals: Signals) -> bool:

@@ -9,7 +9,7 @@ import contextlib
 from collections.abc import Sequence
 from typing import Any
 
-from kubus.actors.kubelet.images.image_names import is_reference, normalized, split_reference
+from kubus.actors.kubelet.images.image_names import is_valid_reference, split_reference, with_default_tag
 from kubus.actors.kubelet.images.pull_records import PullRecords
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.events import RecordEvent
@@ -18,8 +18,8 @@ from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, Image, I
 from kubus.runtime.clock import Clock
 
 LOCAL_REGISTRY = "kubus.local/"  # the prefix of images that are imported on each node and never pulled
-SHOW_FAILURE_S = 2.0  # how long the status shows ErrImagePull before ImagePullBackOff
-RETRY_S = 10.0  # the retry delay for errors that need a user to import the image or fix its name
+ERR_IMAGE_PULL_DISPLAY_S = 2.0  # how long the status shows ErrImagePull before ImagePullBackOff
+RETRY_DELAY_S = 10.0  # the retry delay for errors that need a user to import the image or fix its name
 MAX_PARALLEL_PULLS = 4  # more concurrent pulls would only compete for bandwidth
 
 
@@ -47,9 +47,9 @@ class Images:
 
         Raises `ImageNotReadyError` or `ContainerRuntimeError`.
         """
-        reference, name = normalized(container.get("image", "")), container.get("name", "")
+        reference, name = with_default_tag(container.get("image", "")), container.get("name", "")
         policy = pull_policy(container)
-        if not is_reference(reference):
+        if not is_valid_reference(reference):
             raise self._invalid_name_error(pod, container, "invalid reference format")
         try:
             image = await self._driver.image_status(reference)
@@ -57,7 +57,7 @@ class Images:
             raise self._invalid_name_error(pod, container, str(error)) from error
         if image is not None and policy == "Always" and not reference.startswith(LOCAL_REGISTRY):
             image = None
-        if image is not None and self._may_use(reference, image, auths):
+        if image is not None and self._can_use_cached_image(reference, image, auths):
             message = f'Container image "{container["image"]}" already present on machine'
             self._record_event(pod, "Normal", "Pulled", message, name)
             return image
@@ -69,14 +69,14 @@ class Images:
                 )
             message = f'Container image "{container["image"]}" {lacks}'
             self._record_event(pod, "Warning", "ErrImageNeverPull", message, name)
-            raise ImageNotReadyError("ErrImageNeverPull", message, self._clock.wall() + RETRY_S)
+            raise ImageNotReadyError("ErrImageNeverPull", message, self._clock.wall() + RETRY_DELAY_S)
         await self._pull(pod, container, reference, auths)
         image = await self._driver.image_status(reference)
         if image is None:
             raise ContainerRuntimeError(f"image {reference} is missing from the runtime after a successful pull")
         return image
 
-    def _may_use(self, reference: str, image: Image, auths: Sequence[ImageAuth]) -> bool:
+    def _can_use_cached_image(self, reference: str, image: Image, auths: Sequence[ImageAuth]) -> bool:
         if self._records is None or reference.startswith(LOCAL_REGISTRY):
             return True
         return self._records.may_use(reference, image.id, auths)
@@ -85,7 +85,7 @@ class Images:
         written = container.get("image", "")
         message = f'Failed to apply default image tag "{written}": couldn\'t parse image name "{written}": {why}'
         self._record_event(pod, "Warning", "InspectFailed", message, container.get("name", ""))
-        return ImageNotReadyError("InvalidImageName", message, self._clock.wall() + RETRY_S)
+        return ImageNotReadyError("InvalidImageName", message, self._clock.wall() + RETRY_DELAY_S)
 
     async def _pull(
         self, pod: pods.Pod, container: pods.ContainerDict, reference: str, auths: Sequence[ImageAuth]
@@ -115,35 +115,35 @@ class Images:
         self._backoff.started(key, now_s, now_s)
         self._failures[key] = (now_s, why)
         self._record_event(pod, "Warning", "Failed", f'Failed to pull image "{container["image"]}": {why}', name)
-        return ImageNotReadyError("ErrImagePull", why, now_s + SHOW_FAILURE_S)
+        return ImageNotReadyError("ErrImagePull", why, now_s + ERR_IMAGE_PULL_DISPLAY_S)
 
     async def _shared_pull(self, reference: str, auths: Sequence[ImageAuth]) -> str:
         """Pull an image. Anonymous pulls of one reference are shared, and continue if a caller is cancelled."""
         if auths:
-            return await self._pull_with_each(reference, auths)
+            return await self._pull_trying_all_credentials(reference, auths)
         task = self._pulling.get(reference)
         if task is None:
-            task = self._pulling[reference] = asyncio.ensure_future(self._pull_with_each(reference, ()))
-            task.add_done_callback(lambda done: self._pull_ended(reference, done))
+            task = self._pulling[reference] = asyncio.ensure_future(self._pull_trying_all_credentials(reference, ()))
+            task.add_done_callback(lambda done: self._on_pull_done(reference, done))
         return await asyncio.shield(task)
 
-    def _pull_ended(self, reference: str, task: "asyncio.Task[str]") -> None:
+    def _on_pull_done(self, reference: str, task: "asyncio.Task[str]") -> None:
         self._pulling.pop(reference, None)
         if not task.cancelled():
             task.exception()  # marks the exception as retrieved, in case all waiters were cancelled
 
-    async def _pull_with_each(self, reference: str, auths: Sequence[ImageAuth]) -> str:
+    async def _pull_trying_all_credentials(self, reference: str, auths: Sequence[ImageAuth]) -> str:
         """Try each credential in order, and raise the last error if all fail."""
         with self._records.pulling(reference) if self._records else contextlib.nullcontext():
             async with self._slots:
                 for auth in auths[:-1]:
                     try:
-                        return await self._pull_with(reference, auth)
+                        return await self._pull_with_credentials(reference, auth)
                     except ImagePullError:
                         continue
-                return await self._pull_with(reference, auths[-1] if auths else None)
+                return await self._pull_with_credentials(reference, auths[-1] if auths else None)
 
-    async def _pull_with(self, reference: str, auth: ImageAuth | None) -> str:
+    async def _pull_with_credentials(self, reference: str, auth: ImageAuth | None) -> str:
         image_id = await self._driver.pull_image(reference, auth)
         if self._records is not None:
             self._records.pulled(reference, image_id, auth, self._clock.wall())

@@ -17,13 +17,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
-from kubus.actors.kubelet.images.image_names import full_name_of, full_repository_of, is_listed
+from kubus.actors.kubelet.images.image_names import full_name_of, full_repository_of, matches_allowlist
 from kubus.actors.kubelet.runtime.runtime import ImageAuth, ImagePullError
 from kubus.api.meta import rfc3339
 from kubus.runtime.system.files import atomic_write
 
 API_VERSION = "kubelet.config.k8s.io/v1beta1"
-MAX_SECRETS = 100  # Secrets recorded per image; Pods with further Secrets pull every time
+MAX_SECRETS_PER_IMAGE = 100  # Secrets recorded per image; Pods with further Secrets pull every time
 
 Policy = Literal["NeverVerifyPreloadedImages", "NeverVerify", "NeverVerifyAllowlistedImages", "AlwaysVerify"]
 
@@ -39,7 +39,7 @@ class VerificationPolicy:
         if self.policy == "NeverVerifyPreloadedImages":
             return pulled_by_kubelet
         if self.policy == "NeverVerifyAllowlistedImages":
-            return not is_listed(reference, self.allowlist)
+            return not matches_allowlist(reference, self.allowlist)
         return self.policy == "AlwaysVerify"
 
 
@@ -52,7 +52,7 @@ class PullRecords:
 
     def may_use(self, reference: str, image_id: str, auths: Iterable[ImageAuth]) -> bool:
         """Return whether a Pod with these credentials can use a cached image without pulling it."""
-        record = _read(_record_path(self._pulled, image_id))
+        record = _read_record(_record_path(self._pulled, image_id))
         loaded = _record_path(self._loaded, full_name_of(reference)).exists()
         is_pulled = not loaded and (record is not None or _record_path(self._pulling, reference).exists())
         if not self._verification.is_due(reference, is_pulled):
@@ -73,7 +73,7 @@ class PullRecords:
         """Record a pull intent. It stays after an interrupted pull, so that the image is not treated as preloaded."""
         intent = _record_path(self._pulling, reference)
         self._in_flight[reference] += 1
-        _write(intent, {"kind": "ImagePullIntent", "image": reference})
+        _write_record(intent, {"kind": "ImagePullIntent", "image": reference})
         is_known = False
         try:
             yield
@@ -96,11 +96,11 @@ class PullRecords:
     def loaded(self, references: Iterable[str]) -> None:
         """Record that images were imported, so that they count as preloaded."""
         for reference in references:
-            _write(_record_path(self._loaded, full_name_of(reference)), {"image": reference})
+            _write_record(_record_path(self._loaded, full_name_of(reference)), {"image": reference})
 
     def loaded_names(self) -> set[str]:
         """Return the full names of the images that were imported. Some may have been removed since."""
-        records = (_read(path) or {} for path in self._loaded.glob("sha256-" + "?" * 64))
+        records = (_read_record(path) or {} for path in self._loaded.glob("sha256-" + "?" * 64))
         return {full_name_of(record["image"]) for record in records if record.get("image")}
 
     def forget_loaded(self) -> None:
@@ -110,7 +110,7 @@ class PullRecords:
     def prune(self, image_ids: Collection[str], before_s: float) -> None:
         """Delete the records of images that are not in `image_ids`, unless they were written after `before_s`."""
         for path in self._pulled.glob("*") if self._pulled.is_dir() else ():
-            record = _read(path)
+            record = _read_record(path)
             if record is None or (record["imageRef"] not in image_ids and path.stat().st_mtime < before_s):
                 path.unlink(missing_ok=True)
 
@@ -118,7 +118,7 @@ class PullRecords:
         self, reference: str, image_id: str, auth: ImageAuth | None, now_s: float | None = None
     ) -> None:
         path, name = _record_path(self._pulled, image_id), full_repository_of(reference)
-        record = _read(path) or {"kind": "ImagePulledRecord", "imageRef": image_id, "credentialMapping": {}}
+        record = _read_record(path) or {"kind": "ImagePulledRecord", "imageRef": image_id, "credentialMapping": {}}
         before = record["credentialMapping"].get(name)
         after = _with_credentials(before or {}, auth)
         if after == before:
@@ -126,7 +126,7 @@ class PullRecords:
         record["credentialMapping"][name] = after
         if now_s is not None:
             record["lastUpdatedTime"] = rfc3339(now_s)
-        _write(path, record)
+        _write_record(path, record)
 
 
 def _with_credentials(known: Mapping[str, Any], auth: ImageAuth | None) -> dict[str, Any]:
@@ -135,7 +135,7 @@ def _with_credentials(known: Mapping[str, Any], auth: ImageAuth | None) -> dict[
         return {"nodePodsAccessible": True}
     new = _secret_entry(auth)
     others = [kept for kept in known.get("kubernetesSecrets") or () if kept["uid"] != new["uid"]]
-    if len(others) == len(known.get("kubernetesSecrets") or ()) >= MAX_SECRETS:
+    if len(others) == len(known.get("kubernetesSecrets") or ()) >= MAX_SECRETS_PER_IMAGE:
         return dict(known)
     return {"kubernetesSecrets": sorted([*others, new], key=lambda kept: str(kept["uid"]))}
 
@@ -157,7 +157,7 @@ def _record_path(folder: Path, name: str) -> Path:
     return folder / f"sha256-{hashlib.sha256(name.encode()).hexdigest()}"
 
 
-def _read(path: Path) -> dict[str, Any] | None:
+def _read_record(path: Path) -> dict[str, Any] | None:
     """Return a record, or None if it does not exist. A corrupt record grants no access."""
     try:
         record = json.loads(path.read_bytes())
@@ -169,6 +169,6 @@ def _read(path: Path) -> dict[str, Any] | None:
     return {"imageRef": "", "credentialMapping": {}} | (record if whole else {})
 
 
-def _write(path: Path, record: Mapping[str, Any]) -> None:
+def _write_record(path: Path, record: Mapping[str, Any]) -> None:
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     atomic_write(path, json.dumps({"apiVersion": API_VERSION, **record}), 0o600)

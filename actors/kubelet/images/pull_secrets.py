@@ -11,37 +11,41 @@ import json
 from collections.abc import Iterable
 from typing import Any
 
-from kubus.actors.kubelet.environment.environment import data_of
+from kubus.actors.kubelet.environment.environment import decoded_data
 from kubus.actors.kubelet.images.image_names import DEFAULT_REGISTRY, full_repository_of, repository_of
 from kubus.actors.kubelet.runtime.runtime import ImageAuth
 
-__all__ = ["auths_for", "repository_of"]
+__all__ = ["credentials_for_image", "repository_of"]
 
-_ALIASES = {f"index.{DEFAULT_REGISTRY}": DEFAULT_REGISTRY, f"registry-1.{DEFAULT_REGISTRY}": DEFAULT_REGISTRY}
-_VERSIONS = ("/v1/", "/v2/")  # registry API versions, which some tools append to the server name
-_FORMATS = {".dockerconfigjson": "kubernetes.io/dockerconfigjson", ".dockercfg": "kubernetes.io/dockercfg"}
+_REGISTRY_ALIASES = {f"index.{DEFAULT_REGISTRY}": DEFAULT_REGISTRY, f"registry-1.{DEFAULT_REGISTRY}": DEFAULT_REGISTRY}
+_REGISTRY_API_PATHS = ("/v1/", "/v2/")  # registry API versions, which some tools append to the server name
+_SECRET_TYPE_BY_DATA_KEY = {
+    ".dockerconfigjson": "kubernetes.io/dockerconfigjson",
+    ".dockercfg": "kubernetes.io/dockercfg",
+}
 
 
-def auths_for(reference: str, secrets: Iterable[dict[str, Any]]) -> list[ImageAuth]:
+def credentials_for_image(reference: str, secrets: Iterable[dict[str, Any]]) -> list[ImageAuth]:
     """Return the matching credentials for an image, most specific first. Malformed Secrets are skipped."""
     image = full_repository_of(reference)
     found: list[tuple[str, ImageAuth]] = []
     for secret in secrets:
         try:
             entries = [
-                (_normalize_server(server), _parse_auth(secret, entry)) for server, entry in _entries(secret).items()
+                (_normalize_server(server), _parse_auth(secret, entry))
+                for server, entry in _credentials_by_server(secret).items()
             ]
         except (ValueError, AttributeError, TypeError, binascii.Error):
             continue
-        found += [(where, auth) for where, auth in entries if _matches(where, image)]
+        found += [(where, auth) for where, auth in entries if _server_matches_image(where, image)]
     # As in Kubernetes, reverse lexical order puts longer paths first, and letters before wildcards.
     return [auth for _, auth in sorted(found, key=lambda item: item[0], reverse=True)]
 
 
-def _entries(secret: dict[str, Any]) -> dict[str, dict[str, Any]]:
+def _credentials_by_server(secret: dict[str, Any]) -> dict[str, dict[str, Any]]:
     """Return the credentials by server from a dockerconfigjson or dockercfg Secret."""
-    data = data_of("secrets", secret)
-    for key, kind in _FORMATS.items():
+    data = decoded_data("secrets", secret)
+    for key, kind in _SECRET_TYPE_BY_DATA_KEY.items():
         if key in data and secret.get("type", kind) == kind:
             found = json.loads(data[key])
             return dict((found.get("auths") or {}) if key == ".dockerconfigjson" else found)
@@ -53,12 +57,12 @@ def _normalize_server(server: str) -> str:
     where = server.removeprefix("https://").removeprefix("http://")
     host, _, path = where.partition("/")
     path = f"/{path}"
-    if path.startswith(_VERSIONS):
-        path = path[len(_VERSIONS[0]) - 1 :]
-    return _ALIASES.get(host, host) + path.rstrip("/")
+    if path.startswith(_REGISTRY_API_PATHS):
+        path = path[len(_REGISTRY_API_PATHS[0]) - 1 :]
+    return _REGISTRY_ALIASES.get(host, host) + path.rstrip("/")
 
 
-def _matches(where: str, image: str) -> bool:
+def _server_matches_image(where: str, image: str) -> bool:
     host, _, path = where.partition("/")
     of_image, _, path_of_image = image.partition("/")
     (name, _, port), (name_of_image, _, port_of_image) = host.partition(":"), of_image.partition(":")

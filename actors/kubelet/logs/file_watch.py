@@ -12,8 +12,8 @@ from types import TracebackType
 
 IN_MODIFY, IN_ATTRIB, IN_DELETE_SELF, IN_MOVE_SELF = 0x2, 0x4, 0x400, 0x800
 IN_NONBLOCK, IN_CLOEXEC = os.O_NONBLOCK, getattr(os, "O_CLOEXEC", 0)
-POLL_S = 0.2  # the polling interval without inotify
-EVENT_BYTES = 4096
+FALLBACK_POLL_INTERVAL_S = 0.2  # the polling interval without inotify
+INOTIFY_READ_BYTES = 4096
 
 
 class FileWatch:
@@ -37,7 +37,7 @@ class FileWatch:
     async def changed(self) -> None:
         """Wait until the file has changed since the last call."""
         if self._handle < 0:
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(FALLBACK_POLL_INTERVAL_S)
             return
         await self._changed.wait()
         self._changed.clear()
@@ -60,7 +60,7 @@ class FileWatch:
 
     def _on_readable(self) -> None:
         try:
-            os.read(self._handle, EVENT_BYTES)
+            os.read(self._handle, INOTIFY_READ_BYTES)
         except BlockingIOError:
             return
         self._changed.set()

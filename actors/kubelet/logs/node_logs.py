@@ -8,7 +8,7 @@ import html
 from pathlib import Path
 from urllib.parse import quote
 
-from kubus.actors.kubelet.logs.system import SYSTEM_LOGS
+from kubus.actors.kubelet.logs.system import SYSTEM_LOG_DIR
 from kubus.actors.kubelet.messages import NodeReply
 
 NODE_LOGS_URL_PREFIX = "/logs"
@@ -20,7 +20,7 @@ def is_logs_path(path: str) -> bool:
     return path == NODE_LOGS_URL_PREFIX or path.startswith(NODE_LOGS_URL_PREFIX + "/")
 
 
-def serve_node_logs(path: str, root: Path = SYSTEM_LOGS) -> NodeReply:
+def serve_node_logs(path: str, root: Path = SYSTEM_LOG_DIR) -> NodeReply:
     """Return the response for a `/logs` path: a directory listing or a file's content."""
     try:
         found = (root / path.removeprefix(NODE_LOGS_URL_PREFIX).strip("/")).resolve()

@@ -15,7 +15,7 @@ from typing import BinaryIO
 from kubus.api.meta import parse_time
 
 BLOCK_BYTES = 64 * 1024
-FIXED_TIME_BYTES = len("2024-01-01T00:00:00.000000000Z")
+TIMESTAMP_LENGTH = len("2024-01-01T00:00:00.000000000Z")
 MAX_LINE_BYTES = 1024 * 1024  # runtimes split lines at 16 KiB, so a line this long has lost its newlines
 
 
@@ -197,7 +197,7 @@ def tail_text(path: Path, lines: int, limit_bytes: int) -> str:
 
 def _pad_timestamp(time: bytes) -> bytes:
     """Pad a timestamp to nine fractional digits, because runtimes omit trailing zeros."""
-    if len(time) == FIXED_TIME_BYTES or not time.endswith(b"Z"):
+    if len(time) == TIMESTAMP_LENGTH or not time.endswith(b"Z"):
         return time
     seconds, _, fraction = time[:-1].partition(b".")
     return b"%b.%bZ" % (seconds, fraction.ljust(9, b"0"))

@@ -13,9 +13,9 @@ from typing import Any
 from kubus.actors.kubelet.pods.kuberuntime.observed import is_running
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, ContainerStatus, RuntimeDriver
 
-MAX_BYTES = 10 * 1024 * 1024
+MAX_LOG_FILE_BYTES = 10 * 1024 * 1024
 MAX_FILES = 5  # per container, including the current file
-CHECK_EVERY_S = 10.0
+ROTATION_CHECK_INTERVAL_S = 10.0
 
 
 def log_files(path: Path) -> list[Path]:
@@ -27,7 +27,7 @@ def log_files(path: Path) -> list[Path]:
 def needs_rotation(path: Path) -> bool:
     """Return whether a running container's log is too large or missing, and so needs a new file."""
     try:
-        return path.stat().st_size > MAX_BYTES
+        return path.stat().st_size > MAX_LOG_FILE_BYTES
     except FileNotFoundError:
         return path.parent.is_dir()
 
@@ -41,7 +41,9 @@ def rotate_file(path: Path, wall_s: float) -> None:
         old.unlink(missing_ok=True)
 
 
-async def rotate(driver: RuntimeDriver, containers: Iterable[ContainerStatus], wall_s: float, log: Any) -> None:
+async def rotate_container_logs(
+    driver: RuntimeDriver, containers: Iterable[ContainerStatus], wall_s: float, log: Any
+) -> None:
     """Rotate the logs of all running containers that need it."""
     for status in containers:
         path = Path(status.log_path)
@@ -59,5 +61,5 @@ async def run_rotation_loop(
 ) -> None:
     """Rotate container logs periodically until cancelled."""
     while True:
-        await asyncio.sleep(CHECK_EVERY_S)
-        await rotate(driver, containers(), wall(), log)
+        await asyncio.sleep(ROTATION_CHECK_INTERVAL_S)
+        await rotate_container_logs(driver, containers(), wall(), log)

@@ -14,13 +14,13 @@ import shutil
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-SYSTEM_LOGS = Path("/var/log")
-TRIES = 3
-LONGEST_NAME = 251  # Kubernetes truncates symlink names to this length, before the extension
+SYSTEM_LOG_DIR = Path("/var/log")
+MAX_CREATE_ATTEMPTS = 3
+MAX_LINK_NAME_LENGTH = 251  # Kubernetes truncates symlink names to this length, before the extension
 
 
 class SystemLogs:
-    def __init__(self, own: Path, system: Path = SYSTEM_LOGS):
+    def __init__(self, own: Path, system: Path = SYSTEM_LOG_DIR):
         """`own` is DATA/nodes/NODE/logs/pods."""
         self._own, self._pods, self._containers = own, system / "pods", system / "containers"
 
@@ -40,7 +40,7 @@ class SystemLogs:
         if shown.exists():
             return False
         own.symlink_to(shown)
-        for _ in range(TRIES):
+        for _ in range(MAX_CREATE_ATTEMPTS):
             try:
                 shown.mkdir(parents=True)
                 return True
@@ -75,10 +75,10 @@ class SystemLogs:
 
 
 def link_name(pod: str, namespace: str, container: str, identity: str) -> str:
-    return f"{pod}_{namespace}_{container}-{identity}"[:LONGEST_NAME] + ".log"
+    return f"{pod}_{namespace}_{container}-{identity}"[:MAX_LINK_NAME_LENGTH] + ".log"
 
 
-def find_system_logs(own: Iterable[Path], system: Path = SYSTEM_LOGS) -> tuple[Sequence[Path], Sequence[Path]]:
+def find_system_logs(own: Iterable[Path], system: Path = SYSTEM_LOG_DIR) -> tuple[Sequence[Path], Sequence[Path]]:
     """Return the container log symlinks and Pod log directories in /var/log that belong to the `own` directories."""
     folders = []
     for root in own:
@@ -90,7 +90,7 @@ def find_system_logs(own: Iterable[Path], system: Path = SYSTEM_LOGS) -> tuple[S
     return [link for link in links if Path(os.readlink(link)).parent.parent in claimed], sorted(claimed)
 
 
-def remove_if_empty(system: Path = SYSTEM_LOGS) -> None:
+def remove_if_empty(system: Path = SYSTEM_LOG_DIR) -> None:
     """Remove /var/log/pods and /var/log/containers if they are empty."""
     for name in ("pods", "containers"):
         with contextlib.suppress(OSError):

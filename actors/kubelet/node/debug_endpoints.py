@@ -12,7 +12,7 @@ import orjson
 from kubus.actors.kubelet.environment.name_servers import cluster_domain_of
 from kubus.actors.kubelet.logs import rotation as log_rotation
 from kubus.actors.kubelet.messages import NodeReply
-from kubus.actors.kubelet.node.registration import REPORT_EVERY_S
+from kubus.actors.kubelet.node.registration import STATUS_REPORT_INTERVAL_S
 from kubus.actors.kubelet.runtime.runtime import ContainerState, ContainerStatus, SandboxStatus
 from kubus.api.addresses import DNS, dns_address, nodes_of_role
 from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig
@@ -20,10 +20,10 @@ from kubus.api.machine.resolver import resolver_file
 
 JSON, TEXT = "application/json", "text/plain; charset=utf-8"
 
-Path = Callable[[str, str], NodeReply]
+PathHandler = Callable[[str, str], NodeReply]
 
 
-class Runtime(Protocol):
+class RuntimeStateSource(Protocol):
     """The last observed state of the container runtime."""
 
     def sandboxes(self) -> Iterable[SandboxStatus]: ...
@@ -54,12 +54,12 @@ def kubelet_configuration(cluster: ClusterConfig, node: NodeConfig) -> dict[str,
         "podPidsLimit": own.pod_pids_limit,
         "seccompDefault": own.seccomp_default,
         "nodeStatusUpdateFrequency": go_duration(own.status_period_s),
-        "nodeStatusReportFrequency": go_duration(REPORT_EVERY_S),
+        "nodeStatusReportFrequency": go_duration(STATUS_REPORT_INTERVAL_S),
         "nodeLeaseDurationSeconds": own.lease_duration_s,
         "crashLoopBackOff": {"maxContainerRestartPeriod": go_duration(own.max_container_restart_period_s)},
-        "containerLogMaxSize": f"{log_rotation.MAX_BYTES >> 20}Mi",
+        "containerLogMaxSize": f"{log_rotation.MAX_LOG_FILE_BYTES >> 20}Mi",
         "containerLogMaxFiles": log_rotation.MAX_FILES,
-        "containerLogMonitorInterval": go_duration(log_rotation.CHECK_EVERY_S),
+        "containerLogMonitorInterval": go_duration(log_rotation.ROTATION_CHECK_INTERVAL_S),
         "imageGCHighThresholdPercent": own.image_gc_high_threshold_percent,
         "imageGCLowThresholdPercent": own.image_gc_low_threshold_percent,
         "evictionHard": dict(own.eviction_hard),
@@ -80,7 +80,7 @@ def kubelet_configuration(cluster: ClusterConfig, node: NodeConfig) -> dict[str,
     }
 
 
-def running_pods(runtime: Runtime) -> dict[str, Any]:
+def running_pods(runtime: RuntimeStateSource) -> dict[str, Any]:
     """Return a minimal PodList with the runtime's ready sandboxes and running containers."""
     by_sandbox: dict[str, list[dict[str, Any]]] = {}
     for item in runtime.containers():
@@ -97,22 +97,24 @@ def running_pods(runtime: Runtime) -> dict[str, Any]:
     return {"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items}
 
 
-def paths(cluster: ClusterConfig, node: NodeConfig, runtimes: Mapping[str, Runtime]) -> dict[str, Path]:
+def debug_handlers_by_path(
+    cluster: ClusterConfig, node: NodeConfig, runtimes: Mapping[str, RuntimeStateSource]
+) -> dict[str, PathHandler]:
     """Return the handlers by URL path. `runtimes` is keyed by node name."""
 
-    def well(name: str, query: str) -> NodeReply:
+    def serve_healthz(name: str, query: str) -> NodeReply:
         return NodeReply(200, TEXT, b"ok")
 
-    def configz(name: str, query: str) -> NodeReply:
+    def serve_configz(name: str, query: str) -> NodeReply:
         return NodeReply(200, JSON, orjson.dumps({"kubeletconfig": kubelet_configuration(cluster, node)}))
 
-    def running(name: str, query: str) -> NodeReply:
+    def serve_running_pods(name: str, query: str) -> NodeReply:
         return NodeReply(200, JSON, orjson.dumps(running_pods(runtimes[name])))
 
     return {
-        "/configz": configz,
-        "/runningpods": running,
-        "/healthz/ping": well,
-        "/healthz/log": well,
-        "/healthz/syncloop": well,
+        "/configz": serve_configz,
+        "/runningpods": serve_running_pods,
+        "/healthz/ping": serve_healthz,
+        "/healthz/log": serve_healthz,
+        "/healthz/syncloop": serve_healthz,
     }

@@ -10,14 +10,14 @@ from pathlib import Path
 
 import psutil
 
-from kubus.actors.kubelet.node.node import Machine, reserved
+from kubus.actors.kubelet.node.node import Machine, reserved_resources
 from kubus.api.config import KubeletConfig
 from kubus.api.machine.own_address import ipv6_on_same_interface, own_address
 from kubus.api.quantity import format_quantity
 
 ARCHITECTURES = {"x86_64": "amd64", "AMD64": "amd64", "aarch64": "arm64", "arm64": "arm64", "armv7l": "arm"}
-APPARMOR = Path("/sys/module/apparmor/parameters/enabled")
-HUGEPAGES = Path("/sys/kernel/mm/hugepages")
+APPARMOR_ENABLED_PATH = Path("/sys/module/apparmor/parameters/enabled")
+HUGEPAGES_SYSFS_DIR = Path("/sys/kernel/mm/hugepages")
 
 
 def detect_machine(
@@ -31,10 +31,10 @@ def detect_machine(
         "ephemeral-storage": f"{shutil.disk_usage(node_fs).total // 1024}Ki",
         "pods": str(config.max_pods),
     }
-    capacity |= _hugepages() | dict(overrides)
+    capacity |= _hugepages_capacity() | dict(overrides)
     return Machine(
         capacity=capacity,
-        reserved=reserved(capacity, config.system_reserved, config.eviction_hard),
+        reserved=reserved_resources(capacity, config.system_reserved, config.eviction_hard),
         addresses=[address, *filter(None, [ipv6_on_same_interface(address) if dual_stack else ""])],
         info=system_info(),
         swap_bytes=psutil.swap_memory().total,
@@ -51,14 +51,14 @@ def simulated_machine(max_pods: int, overrides: Mapping[str, str], address: str)
 
 
 def has_apparmor() -> bool:
-    return _read(APPARMOR) == "Y"
+    return _read_text_or_empty(APPARMOR_ENABLED_PATH) == "Y"
 
 
 def system_info() -> dict[str, str]:
     return {
-        "machineID": _read(Path("/etc/machine-id")),
-        "systemUUID": _read(Path("/sys/class/dmi/id/product_uuid")),
-        "bootID": _read(Path("/proc/sys/kernel/random/boot_id")),
+        "machineID": _read_text_or_empty(Path("/etc/machine-id")),
+        "systemUUID": _read_text_or_empty(Path("/sys/class/dmi/id/product_uuid")),
+        "bootID": _read_text_or_empty(Path("/proc/sys/kernel/random/boot_id")),
         "kernelVersion": platform.release(),
         "osImage": _os_image(),
     }
@@ -71,20 +71,20 @@ def _os_image() -> str:
         return platform.platform(terse=True)
 
 
-def _hugepages() -> dict[str, str]:
+def _hugepages_capacity() -> dict[str, str]:
     """Return the capacity of preallocated huge pages, by page size."""
     found = {}
-    if HUGEPAGES.is_dir():
-        for size in HUGEPAGES.iterdir():
+    if HUGEPAGES_SYSFS_DIR.is_dir():
+        for size in HUGEPAGES_SYSFS_DIR.iterdir():
             kib = size.name.removeprefix("hugepages-").removesuffix("kB")
-            count = _read(size / "nr_hugepages")
+            count = _read_text_or_empty(size / "nr_hugepages")
             if kib.isdigit() and count.isdigit():
                 name = "hugepages-" + format_quantity(int(kib) * 1024, binary=True)
                 found[name] = format_quantity(int(kib) * 1024 * int(count), binary=True)
     return found
 
 
-def _read(path: Path) -> str:
+def _read_text_or_empty(path: Path) -> str:
     """Return a small file's text, or an empty string if it is missing or unreadable."""
     try:
         return path.read_text().strip()

@@ -13,13 +13,13 @@ from kubus.api.meta import get_condition, rfc3339, rfc3339_micro
 from kubus.api.quantity import bytes_of, cpu_millis, format_quantity, parse_quantity
 
 KUBELET_VERSION = "v1.36.0+kubus"
-IMAGES_LIMIT = 50  # the Node status lists only the largest images, as in Kubernetes
-NAMES_OF_IMAGE_LIMIT = 5
+MAX_IMAGES_IN_STATUS = 50  # the Node status lists only the largest images, as in Kubernetes
+MAX_NAMES_PER_IMAGE = 5
 NOT_READY_TAINT = "node.kubernetes.io/not-ready"
 CONTROL_PLANE_TAINT = "node-role.kubernetes.io/control-plane"
 HEARTBEAT_FIELD = "lastHeartbeatTime"
 
-PRESSURES = (
+NO_PRESSURE_CONDITIONS = (
     ("MemoryPressure", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
     ("DiskPressure", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
     ("PIDPressure", "KubeletHasSufficientPID", "kubelet has sufficient PID available"),
@@ -104,7 +104,7 @@ def node_status(name: str, machine: Machine, observed: NodeObservation, previous
     """Return the NodeStatus. The caller must preserve conditions that other components own."""
     addresses = [{"type": "InternalIP", "address": item} for item in machine.addresses]
     extended = _extended_resources(machine.capacity, previous)
-    gone = [name for name in previous.get("allocatable") or {} if is_extended(name) and name not in extended]
+    gone = [name for name in previous.get("allocatable") or {} if is_extended_resource(name) and name not in extended]
     unclaimed: dict[str, Any] = {name: None for name in gone if name not in machine.capacity}
     return {
         "capacity": {**machine.capacity, **extended, **{name: all_ for name, (all_, _) in observed.devices.items()}},
@@ -115,7 +115,7 @@ def node_status(name: str, machine: Machine, observed: NodeObservation, previous
             **{name: free for name, (_, free) in observed.devices.items()},
         },
         "addresses": [*addresses, {"type": "Hostname", "address": name}],
-        "conditions": _conditions(observed, previous.get("conditions") or []),
+        "conditions": _node_conditions(observed, previous.get("conditions") or []),
         "features": {"supplementalGroupsPolicy": observed.features.strict_groups},
         **_runtime_handlers(observed.features),
         "daemonEndpoints": {"kubeletEndpoint": {"Port": observed.port}},
@@ -129,11 +129,14 @@ def node_status(name: str, machine: Machine, observed: NodeObservation, previous
             **({"swap": {"capacity": machine.swap_bytes}} if machine.swap_bytes else {}),
         },
         "volumesInUse": list(observed.volumes_in_use) or None,
-        "images": [_image(item) for item in sorted(observed.images, key=lambda item: -item.size_bytes)[:IMAGES_LIMIT]],
+        "images": [
+            _image_status_entry(item)
+            for item in sorted(observed.images, key=lambda item: -item.size_bytes)[:MAX_IMAGES_IN_STATUS]
+        ],
     }
 
 
-def as_patch(status: dict[str, Any]) -> dict[str, Any]:
+def node_status_patch(status: dict[str, Any]) -> dict[str, Any]:
     """Convert a Node status to a strategic merge patch.
 
     Addresses are merged by type, which would drop one of two InternalIPs. In that case, the list is replaced.
@@ -171,7 +174,7 @@ def allocatable(machine: Machine) -> dict[str, str]:
     return free
 
 
-def reserved(
+def reserved_resources(
     capacity: Mapping[str, str], system: Mapping[str, str], hard_thresholds: Mapping[str, str]
 ) -> dict[str, str]:
     """Return the resources unavailable to Pods: system reservations, hard eviction thresholds and huge pages."""
@@ -186,7 +189,7 @@ def reserved(
     return {name: format_quantity(amount) for name, amount in kept.items() if amount}
 
 
-def is_extended(resource: str) -> bool:
+def is_extended_resource(resource: str) -> bool:
     """Return whether a name is an extended resource, such as example.com/dongle."""
     domain, slash, _ = resource.partition("/")
     return bool(slash) and domain != "kubernetes.io" and not domain.endswith(".kubernetes.io")
@@ -195,7 +198,7 @@ def is_extended(resource: str) -> bool:
 def _extended_resources(capacity: Mapping[str, str], previous: dict[str, Any]) -> dict[str, str]:
     """Return the extended resources that other clients added to the Node. They are fully allocatable."""
     written = previous.get("capacity") or {}
-    return {name: amount for name, amount in written.items() if is_extended(name) and name not in capacity}
+    return {name: amount for name, amount in written.items() if is_extended_resource(name) and name not in capacity}
 
 
 def transition_events(name: str, before: dict[str, Any], after: dict[str, Any]) -> list[tuple[str, str, str]]:
@@ -212,12 +215,12 @@ def transition_events(name: str, before: dict[str, Any], after: dict[str, Any]) 
     return events
 
 
-def status_changed(new: dict[str, Any], old: dict[str, Any]) -> bool:
+def has_status_changed(new: dict[str, Any], old: dict[str, Any]) -> bool:
     """Return whether two Node statuses differ in more than their heartbeat times."""
     return _without_heartbeats(new) != _without_heartbeats({field: old.get(field) for field in new})
 
 
-def lease(name: str, now_s: float, duration_s: int, node: dict[str, Any] | None) -> dict[str, Any]:
+def build_node_lease(name: str, now_s: float, duration_s: int, node: dict[str, Any] | None) -> dict[str, Any]:
     """Return the Lease that serves as the node's heartbeat."""
     metadata: dict[str, Any] = {"name": name, "namespace": "kube-node-lease"}
     if node is not None:
@@ -231,21 +234,23 @@ def lease(name: str, now_s: float, duration_s: int, node: dict[str, Any] | None)
     }
 
 
-def _conditions(observed: NodeObservation, previous: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+def _node_conditions(observed: NodeObservation, previous: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
     made = []
-    for kind, reason, message in PRESSURES:
+    for kind, reason, message in NO_PRESSURE_CONDITIONS:
         pressed = kind in observed.pressures
         texts = PRESSURE_REASONS[kind] if pressed else (reason, message)
-        made.append(_condition(kind, pressed, *texts, previous, observed.now_s))
+        made.append(_build_condition(kind, pressed, *texts, previous, observed.now_s))
     if observed.faults:
-        made.append(_condition("Ready", False, "KubeletNotReady", ", ".join(observed.faults), previous, observed.now_s))
+        made.append(
+            _build_condition("Ready", False, "KubeletNotReady", ", ".join(observed.faults), previous, observed.now_s)
+        )
     else:
         texts = ("KubeletReady", "kubelet is posting ready status")
-        made.append(_condition("Ready", True, *texts, previous, observed.now_s))
+        made.append(_build_condition("Ready", True, *texts, previous, observed.now_s))
     return made
 
 
-def _condition(
+def _build_condition(
     kind: str, holds: bool, reason: str, message: str, previous: Sequence[dict[str, Any]], now_s: float
 ) -> dict[str, Any]:
     value, now = "True" if holds else "False", rfc3339(now_s)
@@ -263,7 +268,7 @@ def _condition(
 
 def _without_heartbeats(status: dict[str, Any]) -> dict[str, Any]:
     conditions = status.get("conditions") or ()
-    own = {kind for kind, _, _ in PRESSURES} | {"Ready"}
+    own = {kind for kind, _, _ in NO_PRESSURE_CONDITIONS} | {"Ready"}
     kept = {
         item["type"]: {key: value for key, value in item.items() if key != HEARTBEAT_FIELD}
         for item in conditions
@@ -272,6 +277,6 @@ def _without_heartbeats(status: dict[str, Any]) -> dict[str, Any]:
     return {**status, "conditions": kept}
 
 
-def _image(image: Image) -> dict[str, Any]:
-    names = [*image.digests, *image.tags][:NAMES_OF_IMAGE_LIMIT]
+def _image_status_entry(image: Image) -> dict[str, Any]:
+    names = [*image.digests, *image.tags][:MAX_NAMES_PER_IMAGE]
     return {"names": names, "sizeBytes": image.size_bytes}

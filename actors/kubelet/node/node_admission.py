@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from kubus.actors.kubelet.eviction.preemption import MESSAGE, REASON, select_victims
+from kubus.actors.kubelet.eviction.preemption import PREEMPTION_MESSAGE, PREEMPTION_REASON, select_victims
 from kubus.actors.kubelet.node.node import Machine, allocatable
 from kubus.actors.kubelet.node.shared import Spawn
 from kubus.actors.kubelet.pods import pod as pods
@@ -47,7 +47,7 @@ class NodeAdmission:
         uids = {pods.uid(victim) for victim in chosen}
         leaving = [worker for worker in self._node_pods().workers() if worker.uid in uids]
         for worker in leaving:
-            worker.terminate(Termination(REASON, MESSAGE, is_disruption=True))
+            worker.terminate(Termination(PREEMPTION_REASON, PREEMPTION_MESSAGE, is_disruption=True))
         if leaving:
             self._spawn(self._sync_after_preemption(leaving, pods.uid(pod)), f"room for {pods.key(pod)}")
         return bool(leaving)

@@ -29,9 +29,9 @@ from kubus.actors.kubelet.node.node import Machine, NodeObservation, allocatable
 from kubus.actors.kubelet.node.node_admission import NodeAdmission
 from kubus.actors.kubelet.node.node_network import NodeNetwork
 from kubus.actors.kubelet.node.paths import KubeletPaths
-from kubus.actors.kubelet.node.registration import Registration, ignore_event
+from kubus.actors.kubelet.node.registration import NodeRegistration, ignore_event
 from kubus.actors.kubelet.node.runtime_health import RuntimeHealth
-from kubus.actors.kubelet.node.shared import BY_NODE, SharedDependencies
+from kubus.actors.kubelet.node.shared import BY_NODE_INDEX, SharedDependencies
 from kubus.actors.kubelet.plugins.plugin import CSI, DEVICE, DRA, PluginHandler
 from kubus.actors.kubelet.plugins.watcher import PluginWatcher
 from kubus.actors.kubelet.pods import pod as pods
@@ -46,7 +46,7 @@ from kubus.actors.kubelet.pods.node_pods import NodePods
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_worker import PodWorker
-from kubus.actors.kubelet.probes.checks import check
+from kubus.actors.kubelet.probes.checks import run_probe_handler
 from kubus.actors.kubelet.probes.prober import Prober, ProberInterface
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
 from kubus.actors.kubelet.runtime.simulated.driver import SimulatedDriver, SimulatedProber
@@ -56,7 +56,7 @@ from kubus.actors.kubelet.stats.metrics import NodeCollectors, NodeMetrics, Prob
 from kubus.actors.kubelet.stats.sampler import KernelReader, Sampler, SimulatedReader, UsageReader
 from kubus.actors.kubelet.status.pod_status import Termination
 from kubus.actors.kubelet.status.writer import StatusWriter
-from kubus.actors.kubelet.volumes.claims import Claims
+from kubus.actors.kubelet.volumes.claims import PvcResolver
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeys, find_cluster_keys
 from kubus.actors.kubelet.volumes.csi.attachments import Attachments
 from kubus.actors.kubelet.volumes.csi.csi_node import CsiNode
@@ -69,7 +69,7 @@ from kubus.api.objects.local_volumes import INSTANCE_LABEL, SIMULATED_STORE, STO
 from kubus.api.quantity import bytes_of, cpu_millis
 from kubus.runtime.workqueue import RetryLimiter
 
-MESSAGE = "Pod was terminated in response to imminent node shutdown."
+NODE_SHUTDOWN_MESSAGE = "Pod was terminated in response to imminent node shutdown."
 
 
 def shutdown_group(pod: pods.Pod, groups: Sequence[PriorityGrace]) -> PriorityGrace:
@@ -93,7 +93,7 @@ async def terminate_all_pods(workers: Callable[[], Iterable[PodWorker]], config:
 
 async def _terminate_group(workers: list[PodWorker], grace_s: float) -> None:
     for worker in workers:
-        worker.terminate(Termination("Terminated", MESSAGE, grace_s, is_disruption=True))
+        worker.terminate(Termination("Terminated", NODE_SHUTDOWN_MESSAGE, grace_s, is_disruption=True))
     try:
         async with asyncio.timeout(grace_s + SHUTDOWN_SLACK_S):
             await asyncio.gather(*(worker.wait_terminated() for worker in workers))
@@ -122,19 +122,19 @@ class NodeKubelet:
         self._csi: CsiVolumes | None = None  # None on simulated nodes
         self._pod_resources: PodResources | None = None  # None on simulated nodes
         self._dra_drivers = DraDrivers(lambda name: self.pods.sync_all())
-        self._device_plugins = DevicePlugins(self._places, self._devices_changed, shared.spawn, shared.log)
+        self._device_plugins = DevicePlugins(self._places, self._on_devices_changed, shared.spawn, shared.log)
         self._pull_records = None if shared.services is None else self._create_pull_records()
         self.recorder = EventRecorder(shared.broadcaster, "kubelet", name, shared.clock)
         complete = functools.partial(with_termination_message, places=self._places)
         self.pleg = Pleg(driver, self._pod_changed, complete, self._owner, shared.log)
-        self.pleg.on_reachable = self._runtime_changed
+        self.pleg.on_reachable = self._on_runtime_changed
         self._runtime = RuntimeHealth(driver, self.pleg, shared.clock, shared.log)
         self._admission = NodeAdmission(
             lambda: shared.nodes.get(name), machine, lambda: self.pods, self._admission_info, shared.spawn
         )
         self._network = NodeNetwork(
             name, driver.ensure_network, lambda: self.registration.node, lambda: self.pleg.reachable,
-            self._network_changed, shared.log,
+            self._on_network_changed, shared.log,
         )  # fmt: skip
         self.writer = StatusWriter(shared.api, shared.status_writes, shared.log)
         deps = self._worker_dependencies()
@@ -148,7 +148,7 @@ class NodeKubelet:
         # Simulated nodes emit no Node Events, because there can be thousands of them.
         record_event = self._record_node_event if shared.services is not None else ignore_event
         taints = initial_taints(shared.cluster, shared.config)
-        self.registration = Registration(
+        self.registration = NodeRegistration(
             name, machine, shared.config.kubelet, dict(shared.config.labels), taints,
             self._observe, shared.nodes, shared.api, shared.heartbeats, record_event, shared.clock, shared.log,
             self._store_labels,
@@ -238,7 +238,7 @@ class NodeKubelet:
         )
         starter = Starter(
             driver, self.pleg, images, files, self._places, node, self.record_pod_event,
-            lambda: self._network.fault, shared.api.get, self._create_slots(), counts, shared.clock,
+            lambda: self._network.fault, shared.api.get, self._create_start_slots(), counts, shared.clock,
             shared.log,
         )  # fmt: skip
         return WorkerDependencies(
@@ -275,7 +275,7 @@ class NodeKubelet:
         verification = VerificationPolicy(config.image_pull_credentials_verification_policy, allowed)
         return PullRecords(self._places.image_manager, verification)
 
-    def _create_slots(self) -> StartSlots:
+    def _create_start_slots(self) -> StartSlots:
         if isinstance(self.driver, SimulatedDriver):
             return StartSlots(MAX_SLOTS)
         slots = StartSlots(max_concurrent_starts())
@@ -317,7 +317,7 @@ class NodeKubelet:
     def _mirrors(self) -> list[pods.Pod] | None:
         if not self._shared.pods.has_synced:
             return None
-        return [pod for pod in self._shared.pods.by_index(BY_NODE, self.name) if is_mirror(pod)]
+        return [pod for pod in self._shared.pods.by_index(BY_NODE_INDEX, self.name) if is_mirror(pod)]
 
     def _record_node_event(self, kind: str, reason: str, message: str) -> None:
         node = self.registration.known
@@ -328,17 +328,17 @@ class NodeKubelet:
         shared = self._shared
         if shared.services is None:
             return NoopFileManager()
-        objects = ObjectCache(shared.api, shared.spawn, self._objects_changed, shared.log, shared.clock)
+        objects = ObjectCache(shared.api, shared.spawn, self._on_referenced_objects_changed, shared.log, shared.clock)
         free = allocatable(self._machine)
         node, others = lambda: shared.nodes.get(self.name), lambda: self.pods.admitted()
-        claims = Claims(shared.api, objects.get, node, others, self._objects_changed, self._places)
+        claims = PvcResolver(shared.api, objects.get, node, others, self._on_referenced_objects_changed, self._places)
         tokens = Tokens(shared.api, shared.clock, shared.log)
         self._csi = self._create_csi_volumes(tokens)
         return PodFiles(
             self._places, objects, claims, tokens, shared.services,
             cluster_domain_of(shared.cluster, shared.config), tuple(self._machine.addresses), lambda: free, self.driver,
             self._csi, self._create_devices(), shared.log,
-            name_servers(shared.cluster, self.name, shared.config), self._hidden_keys(),
+            name_servers(shared.cluster, self.name, shared.config), self._cluster_keys_to_hide(),
         )  # fmt: skip
 
     def _create_devices(self) -> NodeDevices:
@@ -363,19 +363,19 @@ class NodeKubelet:
         from kubus.actors.kubelet.volumes.csi.drivers import CsiDrivers
 
         shared, report = self._shared, lambda: self.registration.changed()
-        drivers = CsiDrivers(self._places, CsiNode(shared.api, self.name), self._csi_driver_registered)
+        drivers = CsiDrivers(self._places, CsiNode(shared.api, self.name), self._on_csi_driver_registered)
         inputs = DriverInputs(shared.api, tokens)
         return CsiVolumes(
             self._places, drivers, self._attachments, inputs, shared.api, report, shared.clock, shared.log
         )
 
-    def _csi_driver_registered(self, name: str) -> None:
+    def _on_csi_driver_registered(self, name: str) -> None:
         """Clean up a newly registered CSI driver's volumes, and sync the Pods that may be waiting for it."""
         if self._csi is not None:
             self._shared.spawn(self._csi.unstage_unused(name), f"volumes of {name}")
         self.pods.sync_all()
 
-    def _hidden_keys(self) -> ClusterKeys | None:
+    def _cluster_keys_to_hide(self) -> ClusterKeys | None:
         shared = self._shared
         hides = shared.config.kubelet.hide_cluster_keys
         return (
@@ -385,7 +385,7 @@ class NodeKubelet:
     def _create_prober(self) -> ProberInterface:
         if isinstance(self.driver, SimulatedDriver):
             return SimulatedProber()
-        ask = functools.partial(check, self.driver)
+        ask = functools.partial(run_probe_handler, self.driver)
         changed = lambda uid: self.pods.health_changed(uid)  # noqa: E731 - self.pods does not exist yet
         return Prober(ask, changed, self._record_probe_event, self._shared.clock, self._machine.addresses)
 
@@ -401,10 +401,10 @@ class NodeKubelet:
     def _pod_changed(self, uid: str) -> None:
         self.pods.schedule_sync(uid)
 
-    def _objects_changed(self, uid: str) -> None:
+    def _on_referenced_objects_changed(self, uid: str) -> None:
         self.pods.objects_changed(uid)
 
-    def _runtime_changed(self) -> None:
+    def _on_runtime_changed(self) -> None:
         self._network.schedule_check()
         if self.pleg.reachable:
             self.registration.changed()
@@ -415,18 +415,18 @@ class NodeKubelet:
     async def _observe_runtime(self) -> None:
         if isinstance(self.driver, SimulatedDriver):
             await self._shared.pods.synced()
-            for pod in self._shared.pods.by_index(BY_NODE, self.name):
+            for pod in self._shared.pods.by_index(BY_NODE_INDEX, self.name):
                 await self._shared.turns.next()
                 self.driver.restore(pod, self._owner)
         await self._runtime.load_version()
         await self.pleg.run()
 
-    def _devices_changed(self) -> None:
+    def _on_devices_changed(self) -> None:
         """Update the Node status, and sync the Pods that may be waiting for devices."""
         self.registration.changed()
         self.pods.sync_all()
 
-    def _network_changed(self) -> None:
+    def _on_network_changed(self) -> None:
         self.registration.settled.set()
         self.registration.changed()
         self.pods.sync_all()

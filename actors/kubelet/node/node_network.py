@@ -11,8 +11,8 @@ from typing import Any
 from kubus.actors.kubelet.runtime.errors import ContainerRuntimeError, RuntimeUnreachableError
 
 REPAIR_INTERVAL_S = 2.0  # interval between checks for deleted network rules
-RETRY_S = (0.1, 5.0)  # initial and maximum retry delay
-WAITING = "waiting for the node's podCIDR"
+RETRY_DELAY_RANGE_S = (0.1, 5.0)  # initial and maximum retry delay
+WAITING_FOR_POD_CIDR_MESSAGE = "waiting for the node's podCIDR"
 
 
 class NodeNetwork:
@@ -26,7 +26,7 @@ class NodeNetwork:
         log: Any,
     ):
         """`node` returns the Node, and `is_reachable` checks the runtime. `changed` is called when `fault` changes."""
-        self.fault = WAITING  # why the network is not ready; empty when it is
+        self.fault = WAITING_FOR_POD_CIDR_MESSAGE  # why the network is not ready; empty when it is
         self._name, self._ensure_network, self._node = name, make, node
         self._is_reachable, self._on_change, self._log = is_reachable, changed, log
         self._due = asyncio.Event()
@@ -38,7 +38,7 @@ class NodeNetwork:
 
     async def run(self) -> None:
         """Set up the network whenever the podCIDRs change or the runtime reconnects, until cancelled."""
-        pause_s = RETRY_S[0]
+        pause_s = RETRY_DELAY_RANGE_S[0]
         while True:
             await self._due.wait()
             self._due.clear()
@@ -54,13 +54,13 @@ class NodeNetwork:
                 if isinstance(error, RuntimeUnreachableError):
                     self._log.debug("pod network setup is waiting for the runtime", node=self._name, error=str(error))
                 else:
-                    self._set_fault(str(error))
+                    self._set_network_error(str(error))
                 await asyncio.sleep(pause_s)
-                pause_s = min(pause_s * 2, RETRY_S[1])
+                pause_s = min(pause_s * 2, RETRY_DELAY_RANGE_S[1])
                 self._due.set()
             else:
-                self._configured_cidrs, pause_s = cidrs, RETRY_S[0]
-                self._set_fault("")
+                self._configured_cidrs, pause_s = cidrs, RETRY_DELAY_RANGE_S[0]
+                self._set_network_error("")
 
     async def run_repair_loop(self, repair: Callable[[Sequence[str]], Awaitable[bool]]) -> None:
         """Periodically restore network rules that other programs have deleted."""
@@ -73,10 +73,10 @@ class NodeNetwork:
                     self._log.warning("restored deleted pod network rules", node=self._name)
             except ContainerRuntimeError as error:
                 self._configured_cidrs = ()
-                self._set_fault(str(error))
+                self._set_network_error(str(error))
                 self._due.set()
 
-    def _set_fault(self, fault: str) -> None:
+    def _set_network_error(self, fault: str) -> None:
         if fault != self.fault:
             self.fault = fault
             self._log.info("pod network status changed", node=self._name, fault=fault)

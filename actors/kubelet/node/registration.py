@@ -12,12 +12,12 @@ from typing import Any
 from kubus.actors.kubelet.node.node import (
     Machine,
     NodeObservation,
-    as_patch,
+    build_node_lease,
     default_labels,
-    lease,
+    has_status_changed,
     new_node,
     node_status,
-    status_changed,
+    node_status_patch,
     transition_events,
 )
 from kubus.api.client import ApiClient
@@ -29,12 +29,14 @@ from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Informer
 from kubus.runtime.workqueue import RetryLimiter
 
-REPORT_EVERY_S = 300.0  # interval for rewriting an unchanged status
+STATUS_REPORT_INTERVAL_S = 300.0  # interval for rewriting an unchanged status
 MAX_RETRY_S = 5.0
-SETTLE_S = 10.0  # maximum wait for the runtime and network before the first status; enough for 1,000 nodes
+STARTUP_WAIT_TIMEOUT_S = (
+    10.0  # maximum wait for the runtime and network before the first status; enough for 1,000 nodes
+)
 LEASES = "leases.coordination.k8s.io"
 
-Observe = Callable[[], Any]  # -> awaitable of Observation
+ObserveNodeState = Callable[[], Any]  # -> awaitable of Observation
 RecordEvent = Callable[[str, str, str], None]  # (type, reason, message)
 
 
@@ -42,7 +44,7 @@ def ignore_event(kind: str, reason: str, message: str) -> None:
     """Discard an Event."""
 
 
-class Registration:
+class NodeRegistration:
     def __init__(
         self,
         name: str,
@@ -50,7 +52,7 @@ class Registration:
         config: KubeletConfig,
         labels: dict[str, str],
         taints: list[dict[str, str]],
-        observe: Observe,
+        observe: ObserveNodeState,
         nodes: Informer,
         api: ApiClient,
         write_slots: asyncio.Semaphore,
@@ -133,13 +135,13 @@ class Registration:
                 node = await self._register()
         await self._write_store_labels(node)
         if not self.settled.is_set():
-            await self._wait_until_settled()
+            await self._wait_for_runtime_and_network()
         observed: NodeObservation = await self._observe()
         status = node_status(self.name, self.machine, observed, node.get("status") or {})
-        due = self._clock.monotonic() - self._written_s >= REPORT_EVERY_S
-        if not due and not status_changed(status, self._written):
+        due = self._clock.monotonic() - self._written_s >= STATUS_REPORT_INTERVAL_S
+        if not due and not has_status_changed(status, self._written):
             return
-        patch = {"metadata": {"uid": node["metadata"]["uid"]}, "status": as_patch(status)}
+        patch = {"metadata": {"uid": node["metadata"]["uid"]}, "status": node_status_patch(status)}
         try:
             async with self._write_slots:
                 answer = await self._api.patch("nodes", self.name, patch, subresource="status", kind="strategic")
@@ -178,9 +180,9 @@ class Registration:
             self._uncached_node = None
         return self.node or self._uncached_node
 
-    async def _wait_until_settled(self) -> None:
+    async def _wait_for_runtime_and_network(self) -> None:
         try:
-            async with asyncio.timeout(SETTLE_S):
+            async with asyncio.timeout(STARTUP_WAIT_TIMEOUT_S):
                 await self.settled.wait()
         except TimeoutError:
             self.settled.set()
@@ -210,9 +212,9 @@ class Registration:
 
     async def _renew(self) -> None:
         """Renew the Lease. This kubelet is the only holder, so a conflict only requires reading it again."""
-        made = lease(self.name, self._clock.wall(), self._config.lease_duration_s, self._known())
+        made = build_node_lease(self.name, self._clock.wall(), self._config.lease_duration_s, self._known())
         if self._lease is None:
-            self._lease, is_new = await self._create_or_read(made)
+            self._lease, is_new = await self._create_or_read_lease(made)
             if is_new:
                 return
         made["metadata"] = self._lease["metadata"]
@@ -222,9 +224,9 @@ class Registration:
             self._lease = None
             if error.reason not in ("Conflict", "NotFound"):
                 raise
-            self._lease, _ = await self._create_or_read(made)
+            self._lease, _ = await self._create_or_read_lease(made)
 
-    async def _create_or_read(self, made: dict[str, Any]) -> tuple[dict[str, Any], bool]:
+    async def _create_or_read_lease(self, made: dict[str, Any]) -> tuple[dict[str, Any], bool]:
         """Return the Lease and whether this call created it."""
         kept = ("name", "namespace", "ownerReferences")
         fresh = {**made, "metadata": {key: made["metadata"][key] for key in kept if key in made["metadata"]}}

@@ -14,8 +14,8 @@ from kubus.actors.kubelet.runtime.runtime import (
 )
 from kubus.runtime.clock import Clock
 
-GRACE_S = 5.0  # tolerates a runtime restart, during which Pods keep running
-RETRY_S = (0.1, 5.0)  # initial and maximum retry delay
+UNREACHABLE_GRACE_PERIOD_S = 5.0  # tolerates a runtime restart, during which Pods keep running
+RETRY_DELAY_RANGE_S = (0.1, 5.0)  # initial and maximum retry delay
 
 
 class RuntimeHealth:
@@ -27,7 +27,7 @@ class RuntimeHealth:
 
     async def load_version(self) -> None:
         """Fetch the runtime's version and features, with retries. Container IDs in statuses need its name."""
-        pause_s = RETRY_S[0]
+        pause_s = RETRY_DELAY_RANGE_S[0]
         while not self.version.name:
             try:
                 self.features = (await self._driver.status()).features
@@ -35,12 +35,12 @@ class RuntimeHealth:
             except ContainerRuntimeError as error:
                 self._pleg.fault = str(error)
                 await asyncio.sleep(pause_s)
-                pause_s = min(pause_s * 2, RETRY_S[1])
+                pause_s = min(pause_s * 2, RETRY_DELAY_RANGE_S[1])
 
     def start_grace_period(self, on_expiry: Callable[[], None]) -> None:
         """Start the grace period for an unreachable runtime, and call the callback when it expires."""
-        self._grace_until_s = self._clock.monotonic() + GRACE_S
-        asyncio.get_running_loop().call_later(GRACE_S, on_expiry)
+        self._grace_until_s = self._clock.monotonic() + UNREACHABLE_GRACE_PERIOD_S
+        asyncio.get_running_loop().call_later(UNREACHABLE_GRACE_PERIOD_S, on_expiry)
 
     def fault(self) -> str:
         """Return why the runtime is down, or an empty string if it is reachable or within its grace period."""

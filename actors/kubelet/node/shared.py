@@ -16,13 +16,13 @@ from kubus.runtime.clock import Clock
 from kubus.runtime.informer import Informer
 from kubus.runtime.task_throttle import TaskThrottle
 
-BY_NODE = "by-node"  # the name of the Pod informer's index by node name
+BY_NODE_INDEX = "by-node"  # the name of the Pod informer's index by node name
 
 Spawn = Callable[[Coroutine[Any, Any, Any], str], "asyncio.Task[Any]"]
 
 
-def node_of(pod: pods.Pod) -> list[str]:
-    """Return a Pod's keys for the `BY_NODE` index."""
+def node_name_index_keys(pod: pods.Pod) -> list[str]:
+    """Return a Pod's keys for the `BY_NODE_INDEX` index."""
     return [str(pod["spec"].get("nodeName") or "")]
 
 
@@ -37,7 +37,7 @@ class SharedDependencies:
     status_writes: asyncio.Semaphore  # limits concurrent Pod status writes
     heartbeats: asyncio.Semaphore  # limits Node status and Lease writes, which must not queue behind Pods
     nodes: Informer
-    pods: Informer  # with an index BY_NODE
+    pods: Informer  # with an index BY_NODE_INDEX
     services: Informer | None  # None with simulated nodes
     spawn: Spawn
     clock: Clock

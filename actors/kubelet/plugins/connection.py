@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 
 from kubus.actors.kubelet.containerd.paths import SOCKET_PATH_MAX
 from kubus.actors.kubelet.plugins.plugin import PluginCallError
-from kubus.actors.kubelet.runtime.grpc_channel import RpcError, methods_of, open_channel
+from kubus.actors.kubelet.runtime.grpc_channel import RpcError, create_method_stubs, open_channel
 
 
 class PluginConnection:
@@ -23,7 +23,7 @@ class PluginConnection:
         """`messages` is the generated protobuf module that defines the services to call."""
         self._folder = -1
         self._channel = open_channel(self._short_path(socket))
-        self._methods = methods_of(self._channel, messages.DESCRIPTOR.services_by_name.values())
+        self._methods = create_method_stubs(self._channel, messages.DESCRIPTOR.services_by_name.values())
 
     async def __aenter__(self) -> "PluginConnection":
         return self

@@ -7,7 +7,7 @@ from typing import Protocol
 
 CSI, DRA, DEVICE = "CSIPlugin", "DRAPlugin", "DevicePlugin"
 # gRPC status codes after which the operation may have taken effect, or may still do so.
-UNCERTAIN = frozenset({"CANCELLED", "DEADLINE_EXCEEDED", "UNAVAILABLE", "RESOURCE_EXHAUSTED", "ABORTED"})
+UNCERTAIN_OUTCOME_CODES = frozenset({"CANCELLED", "DEADLINE_EXCEEDED", "UNAVAILABLE", "RESOURCE_EXHAUSTED", "ABORTED"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class PluginCallError(Exception):
     @property
     def is_final(self) -> bool:
         """Whether the operation has definitely failed and is not still in progress."""
-        return self.code not in UNCERTAIN
+        return self.code not in UNCERTAIN_OUTCOME_CODES
 
 
 class PluginHandler(Protocol):

@@ -18,11 +18,13 @@ Handler = Callable[[Any], Awaitable[Any]]  # can raise PluginRejectedError, or P
 
 
 @contextlib.asynccontextmanager
-async def serving(socket: Path, messages: ModuleType, answers: Mapping[str, Handler]) -> AsyncIterator[None]:
+async def serve_grpc(socket: Path, messages: ModuleType, answers: Mapping[str, Handler]) -> AsyncIterator[None]:
     """Serve the given method handlers, keyed by method name, for the duration of the context."""
     server = aio.server()
     for service in messages.DESCRIPTOR.services_by_name.values():
-        methods = {one.name: _handler(one, answers[one.name]) for one in service.methods if one.name in answers}
+        methods = {
+            one.name: _unary_method_handler(one, answers[one.name]) for one in service.methods if one.name in answers
+        }
         if methods:
             server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service.full_name, methods),))
     socket.unlink(missing_ok=True)
@@ -38,8 +40,8 @@ async def serving(socket: Path, messages: ModuleType, answers: Mapping[str, Hand
         socket.unlink(missing_ok=True)
 
 
-def _handler(method: Any, answer: Handler) -> Any:
-    async def answered(request: Any, context: aio.ServicerContext) -> Any:
+def _unary_method_handler(method: Any, answer: Handler) -> Any:
+    async def handle_call(request: Any, context: aio.ServicerContext) -> Any:
         try:
             return await answer(request)
         except PluginRejectedError as refusal:
@@ -48,7 +50,7 @@ def _handler(method: Any, answer: Handler) -> Any:
             await context.abort(grpc.StatusCode[fault.code], fault.details)
 
     return grpc.unary_unary_rpc_method_handler(
-        answered,
+        handle_call,
         request_deserializer=GetMessageClass(method.input_type).FromString,
         response_serializer=GetMessageClass(method.output_type).SerializeToString,
     )

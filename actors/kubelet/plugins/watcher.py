@@ -125,7 +125,7 @@ class PluginWatcher:
         """Poll the directory until cancelled."""
         create_plugin_directories(self._places)
         while True:
-            found = dict(sockets_in(self._places.plugins_registry))
+            found = dict(find_sockets(self._places.plugins_registry))
             for action in self._registrations.reconcile(found, self._clock.monotonic()):
                 work = self._register(action) if isinstance(action, RegisterAction) else self._deregister(action)
                 self._spawn(work, f"driver at {action.socket.name}")
@@ -159,7 +159,7 @@ class PluginWatcher:
 
         async with PluginConnection(socket, messages) as driver:
             info = await driver.call("GetInfo", messages.InfoRequest(), CALL_TIMEOUT_S)
-            plugin = self._plugin(socket, info.type, info.name, info.endpoint, tuple(info.supported_versions))
+            plugin = self._build_plugin(socket, info.type, info.name, info.endpoint, tuple(info.supported_versions))
             refusal = ""
             try:
                 await self._register_with_handler(socket, plugin)
@@ -180,7 +180,7 @@ class PluginWatcher:
         except (PluginCallError, PluginRejectedError) as error:
             raise PluginRejectedError(f"plugin registration failed with err: {error}") from error
 
-    def _plugin(self, socket: Path, kind: str, name: str, endpoint: str, versions: tuple[str, ...]) -> Plugin:
+    def _build_plugin(self, socket: Path, kind: str, name: str, endpoint: str, versions: tuple[str, ...]) -> Plugin:
         """Build a `Plugin`. An endpoint under /var/lib/kubelet means that the plugin runs in a container."""
         is_real = bool(endpoint) and not Path(endpoint).is_relative_to(KUBELET_ROOT)
         where = self._places.on_node(endpoint) if endpoint else socket
@@ -193,7 +193,7 @@ def create_plugin_directories(places: KubeletPaths) -> None:
         folder.mkdir(parents=True, exist_ok=True)
 
 
-def sockets_in(folder: Path) -> Iterator[tuple[Path, SocketIdentity]]:
+def find_sockets(folder: Path) -> Iterator[tuple[Path, SocketIdentity]]:
     """Yield the sockets in a directory tree, skipping names that start with a dot."""
     try:
         entries = sorted(os.scandir(folder), key=lambda entry: entry.name)
@@ -207,6 +207,6 @@ def sockets_in(folder: Path) -> Iterator[tuple[Path, SocketIdentity]]:
         if entry.name.startswith("."):
             continue
         if stat.S_ISDIR(found.st_mode):
-            yield from sockets_in(Path(entry.path))
+            yield from find_sockets(Path(entry.path))
         elif stat.S_ISSOCK(found.st_mode):
             yield Path(entry.path), (found.st_ino, found.st_mtime_ns)

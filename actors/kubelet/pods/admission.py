@@ -36,7 +36,7 @@ SAFE_SYSCTLS = frozenset(
     }
 )
 ANY_ADDRESS = "0.0.0.0"  # the default hostIP of a host port
-OUT_OF = "OutOf"  # prefix of rejection reasons such as OutOfcpu
+OUT_OF_RESOURCE_REASON_PREFIX = "OutOf"  # prefix of rejection reasons such as OutOfcpu
 MEMORY_PRESSURE_TAINT = "node.kubernetes.io/memory-pressure"
 
 
@@ -59,7 +59,7 @@ def check_admission(pod: pods.Pod, node_info: NodeInfo = NodeInfo()) -> Terminat
     checks = (
         _check_pressure,
         _check_os_and_affinity,
-        _check_fit,
+        _check_resource_fit,
         _check_host_ports,
         _check_sysctls,
         _check_apparmor,
@@ -70,7 +70,7 @@ def check_admission(pod: pods.Pod, node_info: NodeInfo = NodeInfo()) -> Terminat
 
 def check_resources(pod: pods.Pod, node_info: NodeInfo) -> Termination | None:
     """Return a rejection if the node has insufficient resources for the Pod."""
-    return _check_fit(pod, node_info)
+    return _check_resource_fit(pod, node_info)
 
 
 def _rejection(reason: str, message: str) -> Termination:
@@ -99,7 +99,7 @@ def _check_os_and_affinity(pod: pods.Pod, node_info: NodeInfo) -> Termination | 
     return _rejection("NodeAffinity", text)
 
 
-def _check_fit(pod: pods.Pod, node_info: NodeInfo) -> Termination | None:
+def _check_resource_fit(pod: pods.Pod, node_info: NodeInfo) -> Termination | None:
     if node_info.allocatable is None:
         return None
     return next((_insufficient_rejection(*figures) for figures in _insufficient_resources(pod, node_info)), None)
@@ -109,11 +109,11 @@ def _insufficient_resources(pod: pods.Pod, node_info: NodeInfo) -> Iterator[tupl
     """Yield (name, requested, used, capacity) for each insufficient resource."""
     free = node_info.allocatable or {}
     others = [other for other in node_info.others if pods.uid(other) != pods.uid(pod)]
-    room = _amount("pods", free.get("pods", "0"))
+    room = _parse_resource_amount("pods", free.get("pods", "0"))
     if len(others) + 1 > room:
         yield "pods", 1, len(others), room
-    for name in sorted(_requested_resources(pod) - pods.claimed_resources(pod)):
-        capacity = _amount(name, free.get(name, "0"))
+    for name in sorted(_requested_resources(pod) - pods.dra_backed_resources(pod)):
+        capacity = _parse_resource_amount(name, free.get(name, "0"))
         wanted = node_info.request_of(pod, name)
         used = sum(node_info.request_of(other, name) for other in others) if wanted and capacity else 0
         if wanted and wanted + used > capacity:
@@ -123,7 +123,7 @@ def _insufficient_resources(pod: pods.Pod, node_info: NodeInfo) -> Iterator[tupl
 def resources_to_free(pod: pods.Pod, node_info: NodeInfo) -> dict[str, int]:
     """Return how much of each resource must be freed for the Pod, or {} if freeing resources would not admit it."""
     found = check_admission(pod, node_info)
-    if found is None or not found.reason.startswith(OUT_OF):
+    if found is None or not found.reason.startswith(OUT_OF_RESOURCE_REASON_PREFIX):
         return {}
     if check_admission(pod, replace(node_info, allocatable=None)) is not None:
         return {}
@@ -145,10 +145,10 @@ def _requested_resources(pod: pods.Pod) -> set[str]:
 
 def _insufficient_rejection(name: str, wanted: int, used: int, capacity: int) -> Termination:
     text = f"Node didn't have enough resource: {name}, requested: {wanted}, used: {used}, capacity: {capacity}"
-    return _rejection(f"{OUT_OF}{name}", text)
+    return _rejection(f"{OUT_OF_RESOURCE_REASON_PREFIX}{name}", text)
 
 
-def _amount(name: str, quantity: str) -> int:
+def _parse_resource_amount(name: str, quantity: str) -> int:
     return cpu_millis(quantity) if name == "cpu" else bytes_of(quantity)
 
 

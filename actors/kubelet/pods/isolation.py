@@ -34,7 +34,7 @@ class NetworkIsolation:
             self._log.warning("starting a pod before its NetworkPolicies apply", pod=pods.key(pod), error=str(error))
 
 
-def proxies_of(config: ClusterConfig, node: str, directory: Directory) -> list[str]:
+def local_proxy_endpoints(config: ClusterConfig, node: str, directory: Directory) -> list[str]:
     """Return the endpoints of the proxies on a node's machine."""
     return [
         directory.work(f"proxy@{name}")

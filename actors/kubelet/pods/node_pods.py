@@ -162,12 +162,12 @@ class NodePods:
         return self._has_synced() and self._deps.pleg.synced.is_set()
 
     def _terminate_orphan(self, uid: str, key: tuple[str, str] = UNKNOWN_POD) -> None:
-        pod = orphan_of(uid, self._deps.pleg, key)
+        pod = placeholder_pod_for_orphan(uid, self._deps.pleg, key)
         self._deps.log.info("cleaning up an orphaned pod", uid=uid, pod=pods.key(pod))
         self._add(pod).mark_deleted()
 
 
-def orphan_of(uid: str, pleg: Pleg, key: tuple[str, str]) -> dict[str, Any]:
+def placeholder_pod_for_orphan(uid: str, pleg: Pleg, key: tuple[str, str]) -> dict[str, Any]:
     """Return a placeholder Pod for an orphan, named from the runtime state or else from `key`."""
     runtime = pleg.pod(uid)
     namespace, name = key

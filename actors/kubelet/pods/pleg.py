@@ -16,7 +16,7 @@ from typing import Any
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited
 from kubus.actors.kubelet.runtime.runtime import (
     OOM_KILLED,
-    OWNER,
+    OWNER_ANNOTATION,
     Container,
     ContainerRuntimeError,
     ContainerState,
@@ -32,10 +32,10 @@ from kubus.actors.kubelet.runtime.runtime import (
 from kubus.actors.kubelet.stats.histograms import Histogram
 from kubus.runtime.background import spawn
 
-RELIST_S = 20.0  # catches missed events
-FIRST_RELIST_S = 1.0  # short, because calls from a previous kubelet process may still be running
-RECONNECT_S = (0.1, 5.0)  # initial and maximum reconnect delay
-STATUS_POLL_S = (0.002, 1.0)  # initial and maximum polling delay while a status lags behind its event
+RELIST_PERIOD_S = 20.0  # catches missed events
+INITIAL_RELIST_DELAY_S = 1.0  # short, because calls from a previous kubelet process may still be running
+RECONNECT_DELAY_RANGE_S = (0.1, 5.0)  # initial and maximum reconnect delay
+STATUS_POLL_DELAY_RANGE_S = (0.002, 1.0)  # initial and maximum polling delay while a status lags behind its event
 STATUS_POLL_TIMEOUT_S = 60.0  # statuses can lag many seconds under load; after this, a relist catches up
 MAX_CONCURRENT_QUERIES = 8  # concurrent status queries during a relist
 
@@ -167,10 +167,10 @@ class Pleg:
         there = {item.id for item in state.sandboxes} | {item.id for item in state.containers}
         for identity in [key for key in (*self._sandboxes, *self._containers) if key not in there]:
             self._drop(identity, ticket)
-        sandboxes = (item for item in state.sandboxes if item.annotations.get(OWNER) == self._owner)
-        containers = (item for item in state.containers if item.annotations.get(OWNER) == self._owner)
-        changed: list[Any] = [self.refresh_sandbox(item.id) for item in sandboxes if self._differs_sandbox(item)]
-        changed += [self.refresh_container(item.id) for item in containers if self._differs(item)]
+        sandboxes = (item for item in state.sandboxes if item.annotations.get(OWNER_ANNOTATION) == self._owner)
+        containers = (item for item in state.containers if item.annotations.get(OWNER_ANNOTATION) == self._owner)
+        changed: list[Any] = [self.refresh_sandbox(item.id) for item in sandboxes if self._has_sandbox_changed(item)]
+        changed += [self.refresh_container(item.id) for item in containers if self._has_container_changed(item)]
         await _gather_bounded(changed)
         self.relist_s.observe(asyncio.get_running_loop().time() - begun_s)
         self.synced.set()
@@ -179,18 +179,18 @@ class Pleg:
 
     async def run(self) -> None:
         """Watch the runtime until cancelled. If it is unreachable, report that and reconnect with backoff."""
-        pause_s = RECONNECT_S[0]
+        pause_s = RECONNECT_DELAY_RANGE_S[0]
         while True:
             try:
                 async with aclosing(await self._driver.events()) as events:
                     await self.relist()
                     self._set_reachable(True, "")
-                    pause_s = RECONNECT_S[0]
+                    pause_s = RECONNECT_DELAY_RANGE_S[0]
                     await self._follow(events)
             except ContainerRuntimeError as error:
                 self._set_reachable(False, str(error))
             await asyncio.sleep(pause_s)
-            pause_s = min(pause_s * 2, RECONNECT_S[1])
+            pause_s = min(pause_s * 2, RECONNECT_DELAY_RANGE_S[1])
 
     async def _follow(self, events: Any) -> None:
         """Process events and relist periodically until either task fails. Both tasks are stopped on exit."""
@@ -206,11 +206,11 @@ class Pleg:
         raise RuntimeUnreachableError("the container runtime's event stream closed")
 
     async def _relist_loop(self) -> None:
-        pause_s = FIRST_RELIST_S
+        pause_s = INITIAL_RELIST_DELAY_S
         while True:
             await asyncio.sleep(pause_s)
             await self.relist()
-            pause_s = min(pause_s * 2, RELIST_S)
+            pause_s = min(pause_s * 2, RELIST_PERIOD_S)
 
     async def _consume_events(self, events: Any) -> None:
         async for event in events:
@@ -218,17 +218,17 @@ class Pleg:
             if event.id in self._suppressed or what in self._settling:
                 continue
             task = self._settling[what] = spawn(self._settle(event), f"event of {event.id}")
-            task.add_done_callback(partial(self._settled, what))
+            task.add_done_callback(partial(self._on_status_poll_done, what))
 
-    def _settled(self, what: tuple[EventKind, str], _: "asyncio.Task[None]") -> None:
+    def _on_status_poll_done(self, what: tuple[EventKind, str], _: "asyncio.Task[None]") -> None:
         del self._settling[what]
 
     async def _settle(self, event: RuntimeEvent) -> None:
         """Poll the runtime until the status of the event's sandbox or container reflects the event."""
-        pause_s, waited_s = STATUS_POLL_S[0], 0.0
+        pause_s, waited_s = STATUS_POLL_DELAY_RANGE_S[0], 0.0
         while True:
             try:
-                agreed = await self._status_reflects(event)
+                agreed = await self._status_matches_event(event)
             except ContainerRuntimeError as error:
                 self._log.debug("could not process a runtime event", id=event.id, error=str(error))
                 return  # the relist after the reconnect finds it
@@ -236,9 +236,9 @@ class Pleg:
                 return
             await asyncio.sleep(pause_s)
             waited_s += pause_s
-            pause_s = min(pause_s * 2, STATUS_POLL_S[1])
+            pause_s = min(pause_s * 2, STATUS_POLL_DELAY_RANGE_S[1])
 
-    async def _status_reflects(self, event: RuntimeEvent) -> bool:
+    async def _status_matches_event(self, event: RuntimeEvent) -> bool:
         if event.id in self._sandboxes:
             status = await self.refresh_sandbox(event.id)
             return status is None or not status.sandbox.ready or event.kind is not EventKind.EXITED
@@ -256,11 +256,11 @@ class Pleg:
 
     # -- updating the cache
 
-    def _differs_sandbox(self, item: PodSandbox) -> bool:
+    def _has_sandbox_changed(self, item: PodSandbox) -> bool:
         known = self._sandboxes.get(item.id)
         return known is None or known.sandbox.ready != item.ready
 
-    def _differs(self, item: Container) -> bool:
+    def _has_container_changed(self, item: Container) -> bool:
         known = self._containers.get(item.id)
         return known is None or known.container.state is not item.state
 
@@ -323,10 +323,10 @@ class Pleg:
 async def _gather_bounded(coroutines: Iterable[Any]) -> None:
     slots = asyncio.Semaphore(MAX_CONCURRENT_QUERIES)
 
-    async def one(coroutine: Any) -> None:
+    async def run_with_limit(coroutine: Any) -> None:
         async with slots:
             await coroutine
 
-    for result in await asyncio.gather(*(one(item) for item in coroutines), return_exceptions=True):
+    for result in await asyncio.gather(*(run_with_limit(item) for item in coroutines), return_exceptions=True):
         if isinstance(result, BaseException):
             raise result

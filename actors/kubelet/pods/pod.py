@@ -13,16 +13,16 @@ ContainerDict = dict[str, Any]
 CONFIG_SOURCE = "kubernetes.io/config.source"  # "file" on static Pods
 CONFIG_HASH = "kubernetes.io/config.hash"
 CONFIG_MIRROR = "kubernetes.io/config.mirror"  # on a mirror Pod; holds the static Pod's hash
-FILE = "file"
+FILE_CONFIG_SOURCE = "file"
 TERMINAL_PHASES = frozenset({"Succeeded", "Failed"})
 DEFAULT_GRACE_PERIOD_S = 30
-LONGEST_GRACE_S = 3e8  # about ten years; the API accepts any int64, but runtimes overflow beyond 292 years
+MAX_GRACE_PERIOD_S = 3e8  # about ten years; the API accepts any int64, but runtimes overflow beyond 292 years
 
 
 def uid(pod: Pod) -> str:
     """Return the UID used in runtime labels. For a static Pod, this is its manifest hash."""
     own = annotations(pod)
-    if own.get(CONFIG_SOURCE) == FILE and CONFIG_HASH in own:
+    if own.get(CONFIG_SOURCE) == FILE_CONFIG_SOURCE and CONFIG_HASH in own:
         return own[CONFIG_HASH]
     return str(pod["metadata"]["uid"])
 
@@ -61,7 +61,7 @@ def find_container(pod: Pod, wanted: str) -> ContainerDict | None:
     return next((container for container in all_containers(pod) if container["name"] == wanted), None)
 
 
-def post_start(pod: Pod, container_name: str) -> dict[str, Any] | None:
+def post_start_hook(pod: Pod, container_name: str) -> dict[str, Any] | None:
     """Return a container's postStart hook."""
     container = find_container(pod, container_name) or {}
     return (container.get("lifecycle") or {}).get("postStart")
@@ -82,7 +82,7 @@ def is_deleting(pod: Pod) -> bool:
 
 def is_static(pod: Pod) -> bool:
     """Return whether a Pod comes from a static Pod manifest."""
-    return annotations(pod).get(CONFIG_SOURCE) == FILE
+    return annotations(pod).get(CONFIG_SOURCE) == FILE_CONFIG_SOURCE
 
 
 def phase(pod: Pod) -> str:
@@ -95,18 +95,18 @@ def is_terminal(pod: Pod) -> bool:
 
 
 def grace_period_s(pod: Pod) -> float:
-    """Return the termination grace period from the deletion, or else from the spec, capped at `LONGEST_GRACE_S`."""
+    """Return the termination grace period from the deletion, or else from the spec, capped at `MAX_GRACE_PERIOD_S`."""
     grace = pod["metadata"].get("deletionGracePeriodSeconds")
     if grace is None:
         grace = pod["spec"].get("terminationGracePeriodSeconds")
-    return min(LONGEST_GRACE_S, float(DEFAULT_GRACE_PERIOD_S if grace is None else grace))
+    return min(MAX_GRACE_PERIOD_S, float(DEFAULT_GRACE_PERIOD_S if grace is None else grace))
 
 
 def is_host_network(pod: Pod) -> bool:
     return bool(pod["spec"].get("hostNetwork"))
 
 
-def addresses(pod: Pod, of_sandbox: Sequence[str], of_node: Sequence[str]) -> tuple[str, ...]:
+def pod_ips_or_host_ips(pod: Pod, of_sandbox: Sequence[str], of_node: Sequence[str]) -> tuple[str, ...]:
     """Return a Pod's IPs before its status has them: the sandbox IPs, or the node IPs with hostNetwork."""
     return tuple(of_sandbox) or (tuple(of_node) if is_host_network(pod) else ())
 
@@ -127,11 +127,11 @@ def recorded_statuses(pod: Pod) -> dict[str, dict[str, Any]]:
     return {item["name"]: item for field in fields for item in status.get(field) or ()}
 
 
-def extended_claim(pod: Pod) -> dict[str, Any]:
+def extended_resource_claim_status(pod: Pod) -> dict[str, Any]:
     """Return the Pod's extendedResourceClaimStatus, or an empty dict."""
     return (pod.get("status") or {}).get("extendedResourceClaimStatus") or {}
 
 
-def claimed_resources(pod: Pod) -> set[str]:
+def dra_backed_resources(pod: Pod) -> set[str]:
     """Return the Pod's extended resources that are backed by DRA, which the Node does not need to advertise."""
-    return {one["resourceName"] for one in extended_claim(pod).get("requestMappings") or ()}
+    return {one["resourceName"] for one in extended_resource_claim_status(pod).get("requestMappings") or ()}

@@ -16,14 +16,14 @@ from kubus.api.quantity import bytes_of, cpu_millis
 MIN_SHARES = 2  # the kernel's minimum, also used for containers without a request
 MAX_SHARES = 262_144  # the kernel's upper bound
 SHARES_PER_CPU = 1024
-PERIOD_US = 100_000
+CPU_QUOTA_PERIOD_US = 100_000
 MIN_QUOTA_US = 1_000  # the kernel's minimum
 MAX_QUOTA_US = 1 << 40  # ten million CPUs, effectively unlimited; the kernel rejects more than 2**44
-MAX_BYTES = 2**63 - 1  # the largest value that the runtime and the kernel accept
+MAX_MEMORY_LIMIT_BYTES = 2**63 - 1  # the largest value that the runtime and the kernel accept
 GUARANTEED_OOM_SCORE_ADJ = -997
 BEST_EFFORT_OOM_SCORE_ADJ = 1000
-HUGEPAGES = "hugepages-"
-NODE_CRITICAL = "system-node-critical"  # the priority class of Pods that are essential to a node
+HUGEPAGES_RESOURCE_PREFIX = "hugepages-"
+NODE_CRITICAL_PRIORITY_CLASS = "system-node-critical"  # the priority class of Pods that are essential to a node
 
 
 def qos_class(pod: pods.Pod) -> str:
@@ -35,18 +35,18 @@ def container_resources(pod: pods.Pod, container: pods.ContainerDict, node_memor
     """Return a container's cgroup parameters. Pod-level limits apply where the container sets none."""
     resources = _resources(container)
     requests = resources.get("requests") or {}
-    limits = {**(_pod_level(pod).get("limits") or {}), **(resources.get("limits") or {})}
+    limits = {**(_pod_level_resources(pod).get("limits") or {}), **(resources.get("limits") or {})}
     request_milli = cpu_millis(requests.get("cpu") or limits.get("cpu") or 0)
     return Resources(
-        cpu_shares=shares_of(request_milli),
-        cpu_quota_us=quota_of(cpu_millis(limits.get("cpu") or 0)),
-        cpu_period_us=PERIOD_US,
+        cpu_shares=milli_cpu_to_shares(request_milli),
+        cpu_quota_us=milli_cpu_to_quota(cpu_millis(limits.get("cpu") or 0)),
+        cpu_period_us=CPU_QUOTA_PERIOD_US,
         memory_limit_bytes=bytes_of(limits.get("memory") or 0),
         oom_score_adj=oom_score_adj(pod, container, node_memory_bytes),
         hugepage_limits={
-            name.removeprefix(HUGEPAGES).replace("i", "") + "B": bytes_of(value)
+            name.removeprefix(HUGEPAGES_RESOURCE_PREFIX).replace("i", "") + "B": bytes_of(value)
             for name, value in (resources.get("limits") or {}).items()
-            if name.startswith(HUGEPAGES)
+            if name.startswith(HUGEPAGES_RESOURCE_PREFIX)
         },
     )
 
@@ -57,10 +57,12 @@ def pod_resources(pod: pods.Pod) -> Resources:
     request_milli = pod_request(pod, "cpu")
     cpu_limit, memory_limit = _pod_limit(pod, "cpu"), _pod_limit(pod, "memory")
     return Resources(
-        cpu_shares=shares_of(request_milli),
-        cpu_quota_us=quota_of(cpu_limit + cpu_millis(overhead.get("cpu") or 0)) if cpu_limit else 0,
-        cpu_period_us=PERIOD_US,
-        memory_limit_bytes=min(memory_limit + bytes_of(overhead.get("memory") or 0), MAX_BYTES) if memory_limit else 0,
+        cpu_shares=milli_cpu_to_shares(request_milli),
+        cpu_quota_us=milli_cpu_to_quota(cpu_limit + cpu_millis(overhead.get("cpu") or 0)) if cpu_limit else 0,
+        cpu_period_us=CPU_QUOTA_PERIOD_US,
+        memory_limit_bytes=min(memory_limit + bytes_of(overhead.get("memory") or 0), MAX_MEMORY_LIMIT_BYTES)
+        if memory_limit
+        else 0,
     )
 
 
@@ -72,11 +74,11 @@ def without_limits(resources: Resources) -> Resources:
 def pod_request(pod: pods.Pod, name: str) -> int:
     """Return a Pod's effective request as the scheduler counts it, in millicores for CPU and whole units otherwise."""
     amount = cpu_millis if name == "cpu" else bytes_of
-    level = (_pod_level(pod).get("requests") or {}).get(name)
+    level = (_pod_level_resources(pod).get("requests") or {}).get(name)
     overhead = amount((pod["spec"].get("overhead") or {}).get(name) or 0)
     if level is not None:
         return amount(level) + overhead
-    return _peak_total(pod, lambda container: amount(_request(container, name))) + overhead
+    return _peak_total(pod, lambda container: amount(_container_request(container, name))) + overhead
 
 
 def _peak_total(pod: pods.Pod, amount_of: Callable[[pods.ContainerDict], int]) -> int:
@@ -92,12 +94,12 @@ def _peak_total(pod: pods.Pod, amount_of: Callable[[pods.ContainerDict], int]) -
     return max(peak, sidecars + sum(map(amount_of, pods.containers(pod))))
 
 
-def shares_of(milli: int) -> int:
+def milli_cpu_to_shares(milli: int) -> int:
     return min(max(milli * SHARES_PER_CPU // 1000, MIN_SHARES), MAX_SHARES)
 
 
-def quota_of(milli: int) -> int:
-    return min(max(milli * PERIOD_US // 1000, MIN_QUOTA_US), MAX_QUOTA_US) if milli else 0
+def milli_cpu_to_quota(milli: int) -> int:
+    return min(max(milli * CPU_QUOTA_PERIOD_US // 1000, MIN_QUOTA_US), MAX_QUOTA_US) if milli else 0
 
 
 def oom_score_adj(pod: pods.Pod, container: pods.ContainerDict, node_memory_bytes: int) -> int:
@@ -107,25 +109,25 @@ def oom_score_adj(pod: pods.Pod, container: pods.ContainerDict, node_memory_byte
     split equally among the containers.
     """
     quality = qos_class(pod)
-    if quality == GUARANTEED or pod["spec"].get("priorityClassName") == NODE_CRITICAL:
+    if quality == GUARANTEED or pod["spec"].get("priorityClassName") == NODE_CRITICAL_PRIORITY_CLASS:
         return GUARANTEED_OOM_SCORE_ADJ
     if quality == BEST_EFFORT:
         return BEST_EFFORT_OOM_SCORE_ADJ
-    request = bytes_of(_request(container, "memory"))
+    request = bytes_of(_container_request(container, "memory"))
     if pods.is_sidecar(container) and container in pods.init_containers(pod):
-        request = max(request, min(bytes_of(_request(item, "memory")) for item in pods.containers(pod)))
-    request += _unclaimed_memory(pod)
+        request = max(request, min(bytes_of(_container_request(item, "memory")) for item in pods.containers(pod)))
+    request += _excess_pod_memory_per_container(pod)
     adjustment = 1000 - 1000 * request // max(node_memory_bytes, 1)
     lowest = 1000 + GUARANTEED_OOM_SCORE_ADJ
     return min(max(adjustment, lowest), BEST_EFFORT_OOM_SCORE_ADJ - 1)
 
 
-def _unclaimed_memory(pod: pods.Pod) -> int:
+def _excess_pod_memory_per_container(pod: pods.Pod) -> int:
     """Return each container's share of the Pod-level memory request that exceeds the container requests."""
-    level = (_pod_level(pod).get("requests") or {}).get("memory")
+    level = (_pod_level_resources(pod).get("requests") or {}).get("memory")
     if level is None:
         return 0
-    claimed = _peak_total(pod, lambda container: bytes_of(_request(container, "memory")))
+    claimed = _peak_total(pod, lambda container: bytes_of(_container_request(container, "memory")))
     sharers = len(pods.containers(pod)) + sum(map(pods.is_sidecar, pods.init_containers(pod)))
     return max(0, bytes_of(level) - claimed) // sharers
 
@@ -138,11 +140,11 @@ def _resources(container: pods.ContainerDict) -> dict[str, Any]:
     return container.get("resources") or {}
 
 
-def _pod_level(pod: pods.Pod) -> dict[str, Any]:
+def _pod_level_resources(pod: pods.Pod) -> dict[str, Any]:
     return pod["spec"].get("resources") or {}
 
 
-def _request(container: pods.ContainerDict, name: str) -> Any:
+def _container_request(container: pods.ContainerDict, name: str) -> Any:
     """Return a container's request for a resource, which defaults to its limit."""
     resources = _resources(container)
     return (resources.get("requests") or {}).get(name) or (resources.get("limits") or {}).get(name) or 0
@@ -150,7 +152,7 @@ def _request(container: pods.ContainerDict, name: str) -> Any:
 
 def _pod_limit(pod: pods.Pod, name: str) -> int:
     amount = cpu_millis if name == "cpu" else bytes_of
-    level = (_pod_level(pod).get("limits") or {}).get(name)
+    level = (_pod_level_resources(pod).get("limits") or {}).get(name)
     if level is not None:
         return amount(level)
 

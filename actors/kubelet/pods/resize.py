@@ -17,10 +17,10 @@ from kubus.actors.kubelet.status.pod_status import Termination
 from kubus.api.quantity import bytes_of, cpu_millis
 
 PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
-CONDITIONS = (PENDING, IN_PROGRESS)
+RESIZE_CONDITION_TYPES = (PENDING, IN_PROGRESS)
 DEFERRED, INFEASIBLE, ERROR = "Deferred", "Infeasible", "Error"
-RETRY_S = 10.0  # retry delay for a deferred or failed resize
-POD_LEVEL = ""  # the key for Pod-level resources, used in place of a container name
+RESIZE_RETRY_DELAY_S = 10.0  # retry delay for a deferred or failed resize
+POD_LEVEL_KEY = ""  # the key for Pod-level resources, used in place of a container name
 
 Allocation = Mapping[str, dict[str, Any]]  # container -> resources
 AdmissionCheck = Callable[[pods.Pod], Termination | None]
@@ -35,37 +35,37 @@ class ContainerResize:
     restarts: bool
 
 
-def resources_of(pod: pods.Pod) -> dict[str, dict[str, Any]]:
+def desired_resources(pod: pods.Pod) -> dict[str, dict[str, Any]]:
     """Return the desired resources of regular containers and sidecars by name, and the Pod-level resources."""
     sidecars = [item for item in pods.init_containers(pod) if pods.is_sidecar(item)]
     found = {item["name"]: item.get("resources") or {} for item in (*pods.containers(pod), *sidecars)}
     whole = pod["spec"].get("resources")
-    return found | {POD_LEVEL: whole} if whole else found
+    return found | {POD_LEVEL_KEY: whole} if whole else found
 
 
 def with_resources(pod: pods.Pod, allocation: Allocation) -> pods.Pod:
     """Return a copy of the Pod with the allocated resources in its spec."""
 
-    def given(container: pods.ContainerDict) -> pods.ContainerDict:
+    def apply_allocation(container: pods.ContainerDict) -> pods.ContainerDict:
         resources = allocation.get(container["name"])
         return container if resources is None else {**container, "resources": resources}
 
-    lists = {field: [given(item) for item in pod["spec"][field]] for field in ("containers", "initContainers")
+    lists = {field: [apply_allocation(item) for item in pod["spec"][field]] for field in ("containers", "initContainers")
              if pod["spec"].get(field)}  # fmt: skip
-    whole = {"resources": allocation[POD_LEVEL]} if POD_LEVEL in allocation else {}
+    whole = {"resources": allocation[POD_LEVEL_KEY]} if POD_LEVEL_KEY in allocation else {}
     return {**pod, "spec": {**pod["spec"], **lists, **whole}}
 
 
 def recover_allocation(pod: pods.Pod, status: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     """Recover the resource allocation from the Pod's status, using the spec for missing entries."""
-    found = resources_of(pod)
+    found = desired_resources(pod)
     for field in ("containerStatuses", "initContainerStatuses"):
         for item in status.get(field) or ():
             if item["name"] in found and item.get("resources"):
                 claims = found[item["name"]].get("claims")  # the status contains only quantities
                 found[item["name"]] = {**item["resources"], **({"claims": claims} if claims else {})}
-    if POD_LEVEL in found and status.get("resources"):
-        found[POD_LEVEL] = status["resources"]
+    if POD_LEVEL_KEY in found and status.get("resources"):
+        found[POD_LEVEL_KEY] = status["resources"]
     return found
 
 
@@ -73,16 +73,16 @@ def needs_restart(container: pods.ContainerDict, before: Mapping[str, Any], afte
     """Return whether the container's resizePolicy requires a restart for any changed resource."""
     policies = {item["resourceName"]: item["restartPolicy"] for item in container.get("resizePolicy") or ()}
     return any(
-        policies.get(name) == "RestartContainer" and _amounts(before, name) != _amounts(after, name)
+        policies.get(name) == "RestartContainer" and _request_and_limit(before, name) != _request_and_limit(after, name)
         for name in ("cpu", "memory")
     )
 
 
 def resources_differ(before: Mapping[str, Any], after: Mapping[str, Any]) -> bool:
-    return any(_amounts(before, name) != _amounts(after, name) for name in ("cpu", "memory"))
+    return any(_request_and_limit(before, name) != _request_and_limit(after, name) for name in ("cpu", "memory"))
 
 
-def _amounts(resources: Mapping[str, Any], name: str) -> tuple[int, int]:
+def _request_and_limit(resources: Mapping[str, Any], name: str) -> tuple[int, int]:
     amount = cpu_millis if name == "cpu" else bytes_of
     requests, limits = resources.get("requests") or {}, resources.get("limits") or {}
     limit = amount(limits.get(name) or 0)
@@ -113,7 +113,7 @@ class ResizeState:
         """Initialize the allocation at admission, recovering it from the status after a kubelet restart."""
         if self._allocated is None:
             self._allocated = recover_allocation(pod, status)
-            self._pod_level = self._allocated.get(POD_LEVEL, {})
+            self._pod_level = self._allocated.get(POD_LEVEL_KEY, {})
 
     def track_containers(self, runtime: PodRuntime) -> None:
         """Record that new containers were created with the current allocation."""
@@ -129,13 +129,13 @@ class ResizeState:
 
     def view(self, pod: pods.Pod) -> pods.Pod:
         """Return the Pod with its allocated resources in place of the desired ones."""
-        if self._allocated is None or self._allocated == resources_of(pod):
+        if self._allocated is None or self._allocated == desired_resources(pod):
             return pod
         return with_resources(pod, self._allocated)
 
     def allocate(self, pod: pods.Pod, refusal: AdmissionCheck) -> bool:
         """Allocate the desired resources if they fit on the node. Return whether the allocation changed."""
-        wanted = resources_of(pod)
+        wanted = desired_resources(pod)
         if self._allocated is None or wanted == self._allocated:
             self._pending = None
             return False
@@ -149,7 +149,7 @@ class ResizeState:
     def changes(self, pod: pods.Pod, runtime: PodRuntime) -> list[ContainerResize]:
         """Return the changes needed to bring running containers to their allocated resources."""
         found, allocated = [], self._allocated or {}
-        view, whole = self.view(pod), allocated.get(POD_LEVEL, {})
+        view, whole = self.view(pod), allocated.get(POD_LEVEL_KEY, {})
         named = {container["name"]: container for container in pods.all_containers(view)}
         for name, resources in allocated.items():
             status, container = runtime.newest(name), named.get(name)
@@ -171,22 +171,22 @@ class ResizeState:
     @property
     def pod_level_pending(self) -> bool:
         """Whether the Pod's cgroup differs from the allocated Pod-level resources."""
-        return resources_differ(self._pod_level, (self._allocated or {}).get(POD_LEVEL, {}))
+        return resources_differ(self._pod_level, (self._allocated or {}).get(POD_LEVEL_KEY, {}))
 
     def mark_pod_level_applied(self) -> None:
         """Record that the Pod-level allocation was applied to the Pod's cgroup."""
-        self._pod_level = (self._allocated or {}).get(POD_LEVEL, {})
+        self._pod_level = (self._allocated or {}).get(POD_LEVEL_KEY, {})
 
     def mark_applied(self, change: ContainerResize) -> None:
         """Record that a container's allocation was applied."""
         name, identity = change.container.container.name, change.container.container.id
         self._actual[identity] = (self._allocated or {}).get(name, {})
-        self._pod_level_by_container[identity] = (self._allocated or {}).get(POD_LEVEL, {})
+        self._pod_level_by_container[identity] = (self._allocated or {}).get(POD_LEVEL_KEY, {})
 
     @property
     def pod_level(self) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
         """The allocated and the actual Pod-level resources."""
-        return (self._allocated or {}).get(POD_LEVEL, {}), self._pod_level
+        return (self._allocated or {}).get(POD_LEVEL_KEY, {}), self._pod_level
 
     def mark_failed(self, why: str) -> None:
         self._error = why
@@ -210,7 +210,7 @@ class ResizeState:
         """Return the `allocatedResources` and `resources` status fields, by container name."""
         found: dict[str, dict[str, Any]] = {}
         for name, resources in (self._allocated or {}).items():
-            if not resources or name == POD_LEVEL:
+            if not resources or name == POD_LEVEL_KEY:
                 continue
             fields: dict[str, Any] = {}
             requests = {**(resources.get("limits") or {}), **(resources.get("requests") or {})}

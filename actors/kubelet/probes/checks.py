@@ -13,10 +13,10 @@ from kubus.actors.kubelet.probes.http_get import HttpProbeError, http_get
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, ExecTimeoutError, RuntimeDriver
 from kubus.api.protobuf.wire import delimited
 
-MAX_OUTPUT = 10 * 1024  # bytes of exec output to include in a message
+MAX_EXEC_OUTPUT_BYTES = 10 * 1024  # bytes of exec output to include in a message
 GRPC_HEALTH_METHOD = "/grpc.health.v1.Health/Check"
-SERVICE_FIELD = 1  # the field number in HealthCheckRequest
-STATUS_TAG = 0x08  # the wire tag of HealthCheckResponse.status
+GRPC_SERVICE_FIELD_NUMBER = 1  # the field number in HealthCheckRequest
+GRPC_STATUS_WIRE_TAG = 0x08  # the wire tag of HealthCheckResponse.status
 GRPC_STATUSES = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")
 SERVING = GRPC_STATUSES.index("SERVING")
 # Each probe opens a direct connection, without the kubelet's HTTP proxy or an earlier probe's reconnect backoff.
@@ -54,7 +54,9 @@ class ProbeTarget:
         return str(host)
 
 
-async def check(driver: RuntimeDriver, target: ProbeTarget, handler: dict[str, Any], timeout_s: float) -> ProbeResult:
+async def run_probe_handler(
+    driver: RuntimeDriver, target: ProbeTarget, handler: dict[str, Any], timeout_s: float
+) -> ProbeResult:
     """Run a probe handler once and return its outcome."""
     try:
         if handler.get("httpGet"):
@@ -112,7 +114,7 @@ async def _check_exec(
         return ProbeResult(False, str(error), is_known=False)
     if result.exit_code == 0:
         return ProbeResult(True)
-    return ProbeResult(False, (result.stdout + result.stderr)[:MAX_OUTPUT].decode(errors="replace"))
+    return ProbeResult(False, (result.stdout + result.stderr)[:MAX_EXEC_OUTPUT_BYTES].decode(errors="replace"))
 
 
 async def _check_grpc(target: ProbeTarget, action: dict[str, Any], timeout_s: float) -> ProbeResult:
@@ -125,7 +127,7 @@ async def check_grpc_health(address: str, service: str, timeout_s: float) -> str
     """Return why a gRPC service is unhealthy, or an empty string. Waits up to the timeout for it to listen."""
     import grpc.aio  # loaded on first use
 
-    request = delimited(SERVICE_FIELD, service.encode()) if service else b""
+    request = delimited(GRPC_SERVICE_FIELD_NUMBER, service.encode()) if service else b""
     end_s = asyncio.get_running_loop().time() + timeout_s
     async with grpc.aio.insecure_channel(address, GRPC_OPTIONS) as channel:
         try:
@@ -152,7 +154,7 @@ def _grpc_error_text(code: str, details: str, timeout_s: float) -> str:
 
 def _status_error(answer: bytes) -> str:
     """Return an error message unless the response is SERVING. A missing status field means UNKNOWN."""
-    status = answer[1] if len(answer) > 1 and answer[0] == STATUS_TAG else 0
+    status = answer[1] if len(answer) > 1 and answer[0] == GRPC_STATUS_WIRE_TAG else 0
     if status == SERVING:
         return ""
     return f'service unhealthy (responded with "{GRPC_STATUSES[status] if status < len(GRPC_STATUSES) else status}")'

@@ -7,13 +7,13 @@ HTTP is retried over HTTP, without credentials.
 import asyncio
 from typing import Any
 
-from kubus.actors.kubelet.probes.checks import ProbeTarget, check
+from kubus.actors.kubelet.probes.checks import ProbeTarget, run_probe_handler
 from kubus.actors.kubelet.probes.http_get import HttpProbeError, PlainTextResponseError, http_get
 from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
 
-POST_START_LIMIT_S = 3600.0  # the API sets no limit, but a hook that runs for an hour is assumed to be stuck
+POST_START_TIMEOUT_S = 3600.0  # the API sets no limit, but a hook that runs for an hour is assumed to be stuck
 USER_AGENT = "kube-lifecycle/1.36"
-FALLBACK = "LifecycleHTTPFallback"  # the Event reason for a warning that `run_hook` returns
+HTTP_FALLBACK_EVENT_REASON = "LifecycleHTTPFallback"  # the Event reason for a warning that `run_hook` returns
 
 
 class HookError(Exception):
@@ -28,10 +28,10 @@ async def run_hook(driver: RuntimeDriver, target: ProbeTarget, hook: dict[str, A
     try:
         async with asyncio.timeout(timeout_s):
             if hook.get("httpGet"):
-                return await _request(target, hook["httpGet"])
+                return await _run_http_hook(target, hook["httpGet"])
             if not hook.get("exec"):
                 raise HookError(f"invalid handler: {', '.join(hook) or 'none'}")  # hooks do not support tcpSocket
-            outcome = await check(driver, target, hook, timeout_s)
+            outcome = await run_probe_handler(driver, target, hook, timeout_s)
     except TimeoutError as error:
         raise HookError(f"the lifecycle hook did not finish within {timeout_s:g}s") from error
     if not outcome.passed:
@@ -39,7 +39,7 @@ async def run_hook(driver: RuntimeDriver, target: ProbeTarget, hook: dict[str, A
     return ""
 
 
-async def _request(target: ProbeTarget, action: dict[str, Any]) -> str:
+async def _run_http_hook(target: ProbeTarget, action: dict[str, Any]) -> str:
     headers = [(item["name"], item["value"]) for item in action.get("httpHeaders") or ()]
     if not any(name.lower() == "user-agent" for name, _ in headers):
         headers.append(("User-Agent", USER_AGENT))

@@ -24,7 +24,7 @@ class ProbeKind(enum.Enum):
     READINESS = "Readiness"
 
 
-FIELDS = {
+SPEC_FIELD_BY_PROBE_KIND = {
     ProbeKind.STARTUP: "startupProbe",
     ProbeKind.LIVENESS: "livenessProbe",
     ProbeKind.READINESS: "readinessProbe",
@@ -78,7 +78,7 @@ class ContainerProbes:
 
     def __init__(self, container: dict[str, Any], started_s: float):
         self._series: dict[ProbeKind, _ProbeState] = {}
-        for kind, field in FIELDS.items():
+        for kind, field in SPEC_FIELD_BY_PROBE_KIND.items():
             if container.get(field):
                 spec = ProbeSpec.of(container[field])
                 self._series[kind] = _ProbeState(spec, kind is ProbeKind.LIVENESS, started_s + spec.initial_delay_s)
@@ -87,7 +87,7 @@ class ContainerProbes:
 
     @staticmethod
     def has_probes(container: dict[str, Any]) -> bool:
-        return any(container.get(field) for field in FIELDS.values())
+        return any(container.get(field) for field in SPEC_FIELD_BY_PROBE_KIND.values())
 
     def spec(self, kind: ProbeKind) -> ProbeSpec:
         return self._series[kind].spec

@@ -14,7 +14,7 @@ from kubus.actors.kubelet.pods.kuberuntime.compute import Health
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, is_running
 from kubus.actors.kubelet.probes.checks import ProbeResult, ProbeTarget
 from kubus.actors.kubelet.probes.probe import ContainerProbes, ProbeKind
-from kubus.actors.kubelet.stats.histograms import Durations
+from kubus.actors.kubelet.stats.histograms import DurationHistograms
 from kubus.runtime.background import spawn
 from kubus.runtime.clock import Clock
 
@@ -40,7 +40,7 @@ class ProberInterface(Protocol):
     def results(self) -> Iterable[tuple[Sequence[str], int]]:
         """Return the probe result counts of current Pods, labelled by `PROBE_LABELS`."""
 
-    def durations(self) -> Iterable[Durations]:
+    def durations(self) -> Iterable[DurationHistograms]:
         """Return the durations of probes with a known result, labelled by `DURATION_LABELS`."""
 
 
@@ -70,7 +70,7 @@ class Prober:
         self._check, self._on_change, self._on_failure, self._clock = check, on_change, on_failure, clock
         self._watched: dict[str, dict[str, _ProbedContainer]] = {}  # Pod UID -> container ID -> state
         self._results: dict[str, dict[tuple[str, ...], int]] = {}  # Pod UID -> other labels -> count
-        self._durations: dict[str, Durations] = {}  # by Pod UID
+        self._durations: dict[str, DurationHistograms] = {}  # by Pod UID
 
     def follow(self, pod: pods.Pod, runtime: PodRuntime) -> None:
         """Start probing the Pod's running containers, and stop probing the others."""
@@ -81,10 +81,10 @@ class Prober:
             if status is not None and is_running(status) and ContainerProbes.has_probes(container):
                 wanted[status.container.id] = (container, status)
         for gone in [identity for identity in of_pod if identity not in wanted]:
-            self._unwatch(of_pod.pop(gone))
+            self._stop_probing_container(of_pod.pop(gone))
         sandbox = runtime.ready_sandbox
         if sandbox is not None and any(identity not in of_pod for identity in wanted):
-            ips, recorded = pods.addresses(pod, sandbox.ips, self._host_ips), pods.recorded_statuses(pod)
+            ips, recorded = pods.pod_ips_or_host_ips(pod, sandbox.ips, self._host_ips), pods.recorded_statuses(pod)
             for identity, (container, status) in wanted.items():
                 if identity not in of_pod:
                     before = recorded.get(container["name"])
@@ -104,13 +104,13 @@ class Prober:
             item.probes.end()
             if identity in running:
                 self._cancel_probes(item, (ProbeKind.STARTUP, ProbeKind.LIVENESS))
-                self._schedule(item)
+                self._schedule_next_probe(item)
             else:
-                self._unwatch(item)
+                self._stop_probing_container(item)
 
     def forget(self, uid: str) -> None:
         for item in self._watched.pop(uid, {}).values():
-            self._unwatch(item)
+            self._stop_probing_container(item)
         self._results.pop(uid, None)
         self._durations.pop(uid, None)
 
@@ -119,7 +119,7 @@ class Prober:
             for labels, count in counts.items():
                 yield (*labels, uid), count
 
-    def durations(self) -> Iterable[Durations]:
+    def durations(self) -> Iterable[DurationHistograms]:
         return self._durations.values()
 
     def _watch(
@@ -136,10 +136,10 @@ class Prober:
         if recorded and recorded.get("containerID", "").endswith("//" + identity):
             probes.adopt(bool(recorded.get("started")), bool(recorded.get("ready")))
         item = _ProbedContainer(pod, ProbeTarget(identity, container, ips), probes)
-        self._schedule(item)
+        self._schedule_next_probe(item)
         return item
 
-    def _schedule(self, item: _ProbedContainer) -> None:
+    def _schedule_next_probe(self, item: _ProbedContainer) -> None:
         if item.timer is not None:
             item.timer.cancel()
             item.timer = None
@@ -152,17 +152,17 @@ class Prober:
         item.timer = None
         item.probes.begin(kind, self._clock.monotonic())
         item.asking[kind] = spawn(self._run_probe(item, kind), f"{kind.value} probe of {pods.key(item.pod)}")
-        self._schedule(item)
+        self._schedule_next_probe(item)
 
     async def _run_probe(self, item: _ProbedContainer, kind: ProbeKind) -> None:
         spec = item.probes.spec(kind)
         begun_s = self._clock.monotonic()
         outcome = await self._check(item.target, spec.handler, spec.timeout_s)
         if outcome.is_known:
-            self._count_duration(item, kind, self._clock.monotonic() - begun_s)
+            self._record_duration(item, kind, self._clock.monotonic() - begun_s)
         item.asking.pop(kind, None)
         self._record_outcome(item, kind, outcome)
-        self._schedule(item)
+        self._schedule_next_probe(item)
 
     def _record_outcome(self, item: _ProbedContainer, kind: ProbeKind, outcome: ProbeResult) -> None:
         self._count(item, kind, outcome)
@@ -184,12 +184,12 @@ class Prober:
         counts = self._results.setdefault(pods.uid(item.pod), {})
         counts[labels] = counts.get(labels, 0) + 1
 
-    def _count_duration(self, item: _ProbedContainer, kind: ProbeKind, seconds: float) -> None:
-        durations = self._durations.setdefault(pods.uid(item.pod), Durations())
+    def _record_duration(self, item: _ProbedContainer, kind: ProbeKind, seconds: float) -> None:
+        durations = self._durations.setdefault(pods.uid(item.pod), DurationHistograms())
         name = item.target.container["name"]
         durations.observe(seconds, kind.value, name, pods.name(item.pod), pods.namespace(item.pod))
 
-    def _unwatch(self, item: _ProbedContainer) -> None:
+    def _stop_probing_container(self, item: _ProbedContainer) -> None:
         if item.timer is not None:
             item.timer.cancel()
             item.timer = None

@@ -17,7 +17,7 @@ from grpc import ChannelConnectivity, aio
 
 MAX_MESSAGE_BYTES = 40 * 1024 * 1024  # an ExecSync response can hold 16 MiB each of stdout and stderr
 
-_OPTIONS = [
+_CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
     # containerd restarts within half a second, but gRPC's default reconnect backoff is 1 to 120 s.
@@ -34,23 +34,23 @@ RpcError = aio.AioRpcError
 
 
 def open_channel(socket: str) -> aio.Channel:
-    return aio.insecure_channel(f"unix://{socket}", options=_OPTIONS)
+    return aio.insecure_channel(f"unix://{socket}", options=_CHANNEL_OPTIONS)
 
 
 def is_connected(channel: aio.Channel) -> bool:
     return bool(channel.get_state() == ChannelConnectivity.READY)
 
 
-def methods_of(channel: aio.Channel, services: Iterable[ServiceDescriptor]) -> Methods:
+def create_method_stubs(channel: aio.Channel, services: Iterable[ServiceDescriptor]) -> Methods:
     """Return callable stubs for all methods of the services, by method name."""
     return {
-        method.name: _bind(channel, f"/{service.full_name}/{method.name}", method)
+        method.name: _create_stub(channel, f"/{service.full_name}/{method.name}", method)
         for service in services
         for method in service.methods
     }
 
 
-def _bind(channel: aio.Channel, path: str, method: MethodDescriptor) -> Callable[..., Any]:
+def _create_stub(channel: aio.Channel, path: str, method: MethodDescriptor) -> Callable[..., Any]:
     streaming = channel.stream_stream if method.client_streaming else channel.unary_stream
     kind = streaming if method.server_streaming else channel.unary_unary
     bound: Callable[..., Any] = kind(

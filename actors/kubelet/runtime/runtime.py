@@ -37,7 +37,7 @@ from kubus.actors.kubelet.runtime.runtime_specs import (
     SandboxSpec,
     Seccomp,
 )
-from kubus.actors.kubelet.stats.histograms import Durations, Operations
+from kubus.actors.kubelet.stats.histograms import DurationHistograms, RuntimeOperationMetrics
 from kubus.actors.kubelet.streaming.process import Streams
 
 # The specs and errors are part of this interface, so they are re-exported.
@@ -74,7 +74,7 @@ RESTART_COUNT = "io.kubernetes.container.restartCount"
 TERMINATION_MESSAGE_PATH = "io.kubernetes.container.terminationMessagePath"
 TERMINATION_MESSAGE_POLICY = "io.kubernetes.container.terminationMessagePolicy"
 POD_TERMINATION_GRACE_PERIOD = "io.kubernetes.pod.terminationGracePeriod"
-OWNER = "kubus.dev/owner"  # identifies the creating kubelet, because an external containerd can be shared
+OWNER_ANNOTATION = "kubus.dev/owner"  # identifies the creating kubelet, because an external containerd can be shared
 
 
 class ContainerState(enum.Enum):
@@ -223,8 +223,8 @@ class ContainerStats:
 class RuntimeDriver(Protocol):
     """One node's container runtime. Calls can overlap, and the caller is responsible for limiting concurrency."""
 
-    operations: Operations  # metrics of runtime calls
-    cgroup_durations: Durations  # durations of Pod cgroup operations
+    operations: RuntimeOperationMetrics  # metrics of runtime calls
+    cgroup_durations: DurationHistograms  # durations of Pod cgroup operations
 
     @property
     def streams(self) -> Streams:

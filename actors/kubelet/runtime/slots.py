@@ -14,13 +14,13 @@ from contextlib import asynccontextmanager
 
 # Two per core, so that one can compute while the other waits for the kernel or the disk. On two cores, 4 slots used 3
 # to 14 % less CPU per Pod than 8, and 7 to 9 % less time for 16 Pods.
-PER_CORE = 2
+CONCURRENT_STARTS_PER_CORE = 2
 MIN_SLOTS, MAX_SLOTS = 4, 32
 
 
 def max_concurrent_starts() -> int:
     """Return how many sandboxes and containers may start concurrently on this machine."""
-    return min(MAX_SLOTS, max(MIN_SLOTS, PER_CORE * (os.cpu_count() or 1)))
+    return min(MAX_SLOTS, max(MIN_SLOTS, CONCURRENT_STARTS_PER_CORE * (os.cpu_count() or 1)))
 
 
 class StartSlots:

@@ -22,12 +22,19 @@ TOKEN_TTL_S = 120.0  # the cache TTL of TokenReview results, including failures
 ALLOWED_TTL_S, DENIED_TTL_S = 300.0, 30.0
 CACHE_SIZE = 1000  # the size of each cache; the oldest entry is evicted
 MAX_CONCURRENT_REVIEWS = 8  # keeps floods of unknown tokens from reaching the API server
-VERBS = {"GET": "get", "HEAD": "get", "POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
-_COARSE = {"stats": "stats", "metrics": "metrics", "logs": "log", "checkpoint": "checkpoint"}
-_COMMANDS = frozenset({"exec", "attach", "run", "portForward"})
-_FINE = {"pods": "pods", "runningpods": "pods", "healthz": "healthz", "configz": "configz"}
+VERB_BY_HTTP_METHOD = {
+    "GET": "get",
+    "HEAD": "get",
+    "POST": "create",
+    "PUT": "update",
+    "PATCH": "patch",
+    "DELETE": "delete",
+}
+_SUBRESOURCE_BY_PATH = {"stats": "stats", "metrics": "metrics", "logs": "log", "checkpoint": "checkpoint"}
+_PATHS_REQUIRING_CREATE = frozenset({"exec", "attach", "run", "portForward"})
+_FINE_GRAINED_SUBRESOURCE_BY_PATH = {"pods": "pods", "runningpods": "pods", "healthz": "healthz", "configz": "configz"}
 
-Answer = TypeVar("Answer")
+CachedValue = TypeVar("CachedValue")
 
 
 class ReviewFailedError(Exception):
@@ -42,7 +49,7 @@ class User:
     extra: Mapping[str, list[str]] = field(default_factory=dict, compare=False)
 
 
-def user_of(certificate: Mapping[str, Any] | None) -> User | None:
+def user_from_certificate(certificate: Mapping[str, Any] | None) -> User | None:
     """Return the user named by a verified client certificate, given in `getpeercert` format."""
     subject = [pair for relative_name in (certificate or {}).get("subject", ()) for pair in relative_name]
     name = next((value for attribute, value in subject if attribute == "commonName"), "")
@@ -50,21 +57,23 @@ def user_of(certificate: Mapping[str, Any] | None) -> User | None:
     return User(name, groups=(*groups, "system:authenticated")) if name else None
 
 
-def subresources_of(path: str) -> list[str]:
+def subresources_for_path(path: str) -> list[str]:
     """Return the Node subresources for a URL path. Permission on any one of them grants access."""
     first = _first_segment(path)
-    if first in _COARSE:
-        return [_COARSE[first]]
-    return [_FINE[first], "proxy"] if first in _FINE else ["proxy"]
+    if first in _SUBRESOURCE_BY_PATH:
+        return [_SUBRESOURCE_BY_PATH[first]]
+    return (
+        [_FINE_GRAINED_SUBRESOURCE_BY_PATH[first], "proxy"] if first in _FINE_GRAINED_SUBRESOURCE_BY_PATH else ["proxy"]
+    )
 
 
 def _first_segment(path: str) -> str:
     return path.strip("/").partition("/")[0]
 
 
-def verb_of(method: str, path: str) -> str:
+def authorization_verb(method: str, path: str) -> str:
     """Return the authorization verb. Exec, attach and similar paths need `create`, even with a WebSocket GET."""
-    return "create" if _first_segment(path) in _COMMANDS else VERBS.get(method, "")
+    return "create" if _first_segment(path) in _PATHS_REQUIRING_CREATE else VERB_BY_HTTP_METHOD.get(method, "")
 
 
 class AccessControl:
@@ -82,14 +91,14 @@ class AccessControl:
         key = hashlib.sha256(token.strip().encode("latin-1")).digest()
         if key not in self._users:
             review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token.strip()}}
-            status = await self._review("tokenreviews.authentication.k8s.io", review)
+            status = await self._create_review("tokenreviews.authentication.k8s.io", review)
             self._users.put(key, _user_from_review(status), TOKEN_TTL_S)
         return self._users.get(key)
 
     async def allows(self, user: User, method: str, path: str) -> bool:
         """Return whether the user is authorized for a request. Raises `ReviewFailedError` if the review fails."""
-        verb = verb_of(method, path)
-        for subresource in subresources_of(path):
+        verb = authorization_verb(method, path)
+        for subresource in subresources_for_path(path):
             key = (user, verb, subresource)
             if key not in self._decisions:
                 allowed = await self._review_access(user, verb, subresource)
@@ -106,10 +115,10 @@ class AccessControl:
             "kind": "SubjectAccessReview",
             "spec": {**spec, "resourceAttributes": asked},
         }
-        status = await self._review("subjectaccessreviews.authorization.k8s.io", review)
+        status = await self._create_review("subjectaccessreviews.authorization.k8s.io", review)
         return bool(status.get("allowed"))
 
-    async def _review(self, resource: str, review: dict[str, Any]) -> dict[str, Any]:
+    async def _create_review(self, resource: str, review: dict[str, Any]) -> dict[str, Any]:
         try:
             async with self._review_slots:
                 return dict((await self._api.create(resource, review)).get("status") or {})
@@ -125,20 +134,20 @@ def _user_from_review(status: Mapping[str, Any]) -> User | None:
     return User(found["username"], found.get("uid") or "", tuple(groups), found.get("extra") or {})
 
 
-class _TtlCache(Generic[Answer]):
+class _TtlCache(Generic[CachedValue]):
     """A size-limited cache whose entries expire."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._answers: OrderedDict[Hashable, tuple[float, Answer]] = OrderedDict()
+        self._answers: OrderedDict[Hashable, tuple[float, CachedValue]] = OrderedDict()
 
     def __contains__(self, key: Hashable) -> bool:
         return key in self._answers and self._answers[key][0] > self._clock.monotonic()
 
-    def get(self, key: Hashable) -> Answer:
+    def get(self, key: Hashable) -> CachedValue:
         return self._answers[key][1]
 
-    def put(self, key: Hashable, answer: Answer, good_for_s: float) -> None:
+    def put(self, key: Hashable, answer: CachedValue, good_for_s: float) -> None:
         self._answers.pop(key, None)
         self._answers[key] = self._clock.monotonic() + good_for_s, answer
         if len(self._answers) > CACHE_SIZE:

@@ -26,8 +26,8 @@ from kubus.bus import Context, RemoteError, Server
 from kubus.runtime.clock import Clock
 
 EXIT_POLL_INTERVAL_S = 0.5  # how often to check the PLEG cache for the exit of a container that logs nothing
-ROTATED_S = 0.1  # the runtime can briefly keep writing to the old file after a rotation
-DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
+POST_ROTATION_WAIT_S = 0.1  # the runtime can briefly keep writing to the old file after a rotation
+DEFAULT_CONTAINER_ANNOTATION = "kubectl.kubernetes.io/default-container"
 
 PodLookupResult = tuple[pods.Pod, Callable[[], PodRuntime], RuntimeDriver]
 PodLookup = Callable[[str], PodLookupResult | None]  # Pod key -> (Pod, getter for its runtime state, runtime driver)
@@ -43,15 +43,15 @@ class ContainerHandlers:
 
     async def logs(self, request: LogsRequest, context: Context) -> AsyncGenerator[LogChunk, None]:
         pod, runtime_state, _ = find_pod(self._find, request.namespace, request.pod, request.uid)
-        container = container_of(pod, request.container)
-        status = _log_instance(pod, container["name"], runtime_state(), request.previous)
+        container = resolve_container(pod, request.container)
+        status = _container_instance_for_logs(pod, container["name"], runtime_state(), request.previous)
         yield LogChunk(b"")  # confirms immediately that the log exists, even if it is empty
         if not status.log_path:
             return
         reader = LogReader(Path(status.log_path), self._options(request))
         try:
             if request.follow:
-                async for data in _follow(reader, status, runtime_state):
+                async for data in _follow_log(reader, status, runtime_state):
                     yield LogChunk(data)
             else:
                 for data in reader.read():
@@ -61,7 +61,7 @@ class ContainerHandlers:
 
     async def exec(self, request: ExecRequest, context: Context) -> ExecReply:
         pod, runtime_state, driver = find_pod(self._find, request.namespace, request.pod, request.uid)
-        container = container_of(pod, request.container)
+        container = resolve_container(pod, request.container)
         status = runtime_state().newest(container["name"])
         if status is None or not is_running(status):
             raise RemoteError(f"container {container['name']} is not running", kind=NOT_RUNNING)
@@ -104,14 +104,14 @@ def find_pod(find: PodLookup, namespace: str, name: str, uid: str) -> PodLookupR
     return found
 
 
-def container_of(pod: pods.Pod, wanted: str) -> dict[str, Any]:
+def resolve_container(pod: pods.Pod, wanted: str) -> dict[str, Any]:
     """Return the named container, or else the Pod's default or only container."""
     if wanted:
         container = pods.find_container(pod, wanted)
         if container is None:
             raise RemoteError(f"container {wanted} is not valid for pod {pods.name(pod)}", kind=BAD_REQUEST)
         return container
-    default = pods.find_container(pod, pods.annotations(pod).get(DEFAULT_CONTAINER, ""))
+    default = pods.find_container(pod, pods.annotations(pod).get(DEFAULT_CONTAINER_ANNOTATION, ""))
     if default is not None:
         return default
     if len(list(pods.all_containers(pod))) == 1:
@@ -121,7 +121,7 @@ def container_of(pod: pods.Pod, wanted: str) -> dict[str, Any]:
     raise RemoteError(message, kind=BAD_REQUEST)
 
 
-def _log_instance(pod: pods.Pod, name: str, runtime: PodRuntime, previous: bool) -> ContainerStatus:
+def _container_instance_for_logs(pod: pods.Pod, name: str, runtime: PodRuntime, previous: bool) -> ContainerStatus:
     """Return the container instance whose log to read: the newest that has run, or the previous one."""
     newest = runtime.newest(name)
     begun = [item for item in runtime.instances(name) if item.started_ns or has_exited(item)]
@@ -144,7 +144,7 @@ def _is_waiting(pod: pods.Pod, name: str) -> bool:
     return "waiting" in ((pods.recorded_statuses(pod).get(name) or {}).get("state") or {})
 
 
-async def _follow(
+async def _follow_log(
     reader: LogReader, status: ContainerStatus, runtime_state: Callable[[], PodRuntime]
 ) -> AsyncGenerator[bytes, None]:
     """Yield log data as it is written, until the container has exited and everything has been read."""
@@ -157,7 +157,7 @@ async def _follow(
                 if ended or reader.is_full:
                     return
                 if reader.was_rotated():
-                    await asyncio.sleep(ROTATED_S)
+                    await asyncio.sleep(POST_ROTATION_WAIT_S)
                     for data in reader.read():
                         yield data
                     reader.begin_next()

@@ -25,8 +25,8 @@ from kubus.actors.kubelet.streaming.node_router import TEXT, NodeRouter
 from kubus.bus import Context, RemoteError
 from kubus.runtime.http_server import Request
 
-COMMAND_S = 600.0  # the time limit for a /run command
-STATUSES = {NOT_FOUND: 404, BAD_REQUEST: 400, NOT_RUNNING: 400, TIMEOUT: 504, UNSUPPORTED: 501}
+RUN_COMMAND_TIMEOUT_S = 600.0  # the time limit for a /run command
+HTTP_STATUS_BY_ERROR_KIND = {NOT_FOUND: 404, BAD_REQUEST: 400, NOT_RUNNING: 400, TIMEOUT: 504, UNSUPPORTED: 501}
 
 Response = NodeReply | AsyncIterator[bytes]
 
@@ -40,7 +40,7 @@ class HttpHandlers:
         try:
             return await self._route(request)
         except RemoteError as error:
-            return text_response(STATUSES.get(error.kind, 500), error.message)
+            return text_response(HTTP_STATUS_BY_ERROR_KIND.get(error.kind, 500), error.message)
         except ValueError as error:
             return text_response(400, str(error))
 
@@ -96,12 +96,12 @@ class HttpHandlers:
         try:
             await anext(outputs)
         except RemoteError as error:
-            return text_response(STATUSES.get(error.kind, 500), error.message)
+            return text_response(HTTP_STATUS_BY_ERROR_KIND.get(error.kind, 500), error.message)
         return outputs
 
     def _context(self) -> Context:
         loop = asyncio.get_running_loop()
-        return Context(f"kubelet@{self._node}", "", "", loop.time() + COMMAND_S, loop.time)
+        return Context(f"kubelet@{self._node}", "", "", loop.time() + RUN_COMMAND_TIMEOUT_S, loop.time)
 
 
 def text_response(status: int, text: str) -> NodeReply:

@@ -14,9 +14,9 @@ from kubus.api.addresses import nodes_of_role
 from kubus.api.config import ClusterConfig
 
 KUBELET_PORT = 10250
-STEP = 100  # the ports just above 10250 belong to other components
+PORT_STEP_PER_KUBELET = 100  # the ports just above 10250 belong to other components
 BACKLOG = 64
-BUNDLED = "kubelet.pem"
+BUNDLE_CERT_FILE = "kubelet.pem"
 ANY_ADDRESS = "0.0.0.0"  # Pods connect to the node's address, and local tools to loopback
 
 
@@ -34,7 +34,7 @@ def preferred_port(config: ClusterConfig, node: str) -> int | None:
     if own.runtime == "simulated":
         return None
     beside = [name for name in nodes_of_role(config, "kubelet") if config.nodes[name].address == own.address]
-    return KUBELET_PORT + STEP * beside.index(node)
+    return KUBELET_PORT + PORT_STEP_PER_KUBELET * beside.index(node)
 
 
 def listen(port: int, host: str = ANY_ADDRESS) -> socket.socket:
@@ -78,7 +78,7 @@ class KubeletPort:
 
 def serving_cert_paths(pki: Path) -> tuple[Path, Path]:
     """Return the paths of the kubelet's certificate and key. A worker machine's bundle has both in one file."""
-    bundled = pki / BUNDLED
+    bundled = pki / BUNDLE_CERT_FILE
     return (bundled, bundled) if bundled.exists() else (pki / "kubelet.crt", pki / "kubelet.key")
 
 
@@ -87,7 +87,7 @@ def open_port(port: int | None, pki: Path, make: Callable[[socket.socket], Serve
     if port is None:
         return None
     if not serving_cert_paths(pki)[0].exists():
-        why = f"{pki / BUNDLED} does not exist; install a new bundle on this machine"
+        why = f"{pki / BUNDLE_CERT_FILE} does not exist; install a new bundle on this machine"
         log.warning("cannot open the kubelet's HTTPS port", problem=why)
         return None
     try:

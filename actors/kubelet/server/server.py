@@ -13,7 +13,14 @@ from pathlib import Path
 from typing import Any, cast
 
 from kubus.actors.kubelet.messages import NodeReply
-from kubus.actors.kubelet.server.access import AccessControl, ReviewFailedError, User, subresources_of, user_of, verb_of
+from kubus.actors.kubelet.server.access import (
+    AccessControl,
+    ReviewFailedError,
+    User,
+    authorization_verb,
+    subresources_for_path,
+    user_from_certificate,
+)
 from kubus.actors.kubelet.server.handlers import HttpHandlers, text_response
 from kubus.actors.kubelet.server.port import serving_cert_paths
 from kubus.runtime.fair_share import FairShare
@@ -23,25 +30,25 @@ from kubus.runtime.tls import ReloadingContext, server_context
 
 MAX_UNAUTHORIZED_CONNECTIONS = 64  # connections that have not sent an authorized request
 MAX_CONNECTIONS = 512  # connections in all
-HANDSHAKE_S = 10.0
-HEAD_S = 10.0  # the timeout for a connection's first request
-IDLE_S = 90.0  # keeps connections open for scrape intervals of up to a minute
+TLS_HANDSHAKE_TIMEOUT_S = 10.0
+FIRST_REQUEST_TIMEOUT_S = 10.0  # the timeout for a connection's first request
+IDLE_TIMEOUT_S = 90.0  # keeps connections open for scrape intervals of up to a minute
 WRITE_TIMEOUT_S = 60.0  # the write timeout
 MAX_HEAD_BYTES = MAX_FORM_BYTES = 32 << 10
-ACCEPTS = 16  # connections to accept per event-loop iteration
-FULL_PAUSE_S = 1.0  # the accept delay after running out of file descriptors
+MAX_ACCEPTS_PER_ITERATION = 16  # connections to accept per event-loop iteration
+ACCEPT_RETRY_DELAY_S = 1.0  # the accept delay after running out of file descriptors
 # Errors for a client that disconnected, timed out or sent too much.
 DISCONNECT_ERRORS = (OSError, EOFError, TimeoutError, asyncio.LimitOverrunError)
 
 
-def tls_of(pki: Path) -> ReloadingContext:
+def load_tls_context(pki: Path) -> ReloadingContext:
     """Return the TLS context with the kubelet's certificate and the cluster CA. Raises `OSError` or `SSLError`."""
     return ReloadingContext(server_context(pki / "ca.crt"), *serving_cert_paths(pki))
 
 
 class HttpsServer:
     def __init__(self, listener: socket.socket, pki: Path, access: AccessControl, pages: HttpHandlers, log: Any):
-        self._listener, self._tls = listener, tls_of(pki)
+        self._listener, self._tls = listener, load_tls_context(pki)
         self._access, self._handlers, self._log = access, pages, log
         self._unauthorized: FairShare[asyncio.Task[None]] = FairShare(MAX_UNAUTHORIZED_CONNECTIONS)
         self._connections: set[asyncio.Task[None]] = set()
@@ -64,7 +71,7 @@ class HttpsServer:
 
     def _accept(self) -> None:
         self._tls.refresh()
-        for _ in range(ACCEPTS):
+        for _ in range(MAX_ACCEPTS_PER_ITERATION):
             try:
                 accepted, address = self._listener.accept()
             except BlockingIOError:
@@ -72,7 +79,7 @@ class HttpsServer:
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
                     self._loop.remove_reader(self._listener.fileno())
-                    self._loop.call_later(FULL_PAUSE_S, self.start)
+                    self._loop.call_later(ACCEPT_RETRY_DELAY_S, self.start)
                     return
                 continue  # lost before it was accepted
             self._start_connection(accepted, address[0])
@@ -99,7 +106,7 @@ class HttpsServer:
         protocol = asyncio.StreamReaderProtocol(reader)
         try:
             transport, _ = await self._loop.connect_accepted_socket(
-                lambda: protocol, accepted, ssl=self._tls.context, ssl_handshake_timeout=HANDSHAKE_S
+                lambda: protocol, accepted, ssl=self._tls.context, ssl_handshake_timeout=TLS_HANDSHAKE_TIMEOUT_S
             )
         except DISCONNECT_ERRORS:
             accepted.close()
@@ -116,31 +123,31 @@ class HttpsServer:
 
     async def _serve_requests(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         tls = writer.get_extra_info("ssl_object")
-        by_certificate = user_of(tls.getpeercert())
+        by_certificate = user_from_certificate(tls.getpeercert())
         keep_alive, is_known = True, False
         while keep_alive:
-            async with asyncio.timeout(IDLE_S if is_known else HEAD_S):
+            async with asyncio.timeout(IDLE_TIMEOUT_S if is_known else FIRST_REQUEST_TIMEOUT_S):
                 head = await reader.readuntil(b"\r\n\r\n")
             try:
                 request = Request(head)
             except MalformedRequestError:
-                await _write(writer, None, text_response(400, "400 Bad Request"), keep_alive=False)
+                await _write_response(writer, None, text_response(400, "400 Bad Request"), keep_alive=False)
                 return
             refusal = await self._check_access(request, by_certificate)
             if refusal is not None:
-                await _write(writer, request, refusal, keep_alive=False)
+                await _write_response(writer, request, refusal, keep_alive=False)
                 return
             self._mark_authorized(cast("asyncio.Task[None]", asyncio.current_task()))
             is_known, keep_alive = True, request.keep_alive and request.may_chunk
             if not await _read_form(reader, request):
-                await _write(writer, request, text_response(413, "request body too large"), keep_alive=False)
+                await _write_response(writer, request, text_response(413, "request body too large"), keep_alive=False)
                 return
             if request.upgrades:
                 await self._serve_upgrade(request, reader, writer)
                 return
             answer = await self._handlers.answer(request)
             if isinstance(answer, NodeReply):
-                await _write(writer, request, answer, keep_alive)
+                await _write_response(writer, request, answer, keep_alive)
             else:
                 await _write_stream(writer, request, answer, keep_alive)
 
@@ -151,12 +158,12 @@ class HttpsServer:
         from kubus.actors.kubelet.server import terminals
 
         outputs = None
-        terminal = terminals.Terminal(reader, writer)
+        terminal = terminals.ChannelWebSocket(reader, writer)
         wanted, why = terminals.parse_stream_request(request), terminals.upgrade_error(request)
         if wanted is not None and not why:
             outputs = await self._handlers.process(wanted, terminal.inputs())
         if not isinstance(outputs, AsyncIterator):
-            await _write(
+            await _write_response(
                 writer,
                 request,
                 outputs or text_response(400, why or "only /exec and /attach support upgrades"),
@@ -164,7 +171,7 @@ class HttpsServer:
             )
             return
         write(writer, terminals.upgrade_response(request))
-        async with _while_connected(writer):
+        async with _cancel_on_disconnect(writer):
             await terminals.forward_output(terminal, outputs)
 
     def _mark_authorized(self, task: "asyncio.Task[None]") -> None:
@@ -182,9 +189,9 @@ class HttpsServer:
                 return None
         except ReviewFailedError as error:
             return text_response(500, f"Authorization error: {error}")
-        asked = f"verb={verb_of(request.method, request.path)}, resource=nodes"
+        asked = f"verb={authorization_verb(request.method, request.path)}, resource=nodes"
         return text_response(
-            403, f"Forbidden (user={user.name}, {asked}, subresource(s)={subresources_of(request.path)})"
+            403, f"Forbidden (user={user.name}, {asked}, subresource(s)={subresources_for_path(request.path)})"
         )
 
 
@@ -194,12 +201,14 @@ async def _read_form(reader: asyncio.StreamReader, request: Request) -> bool:
     if "transfer-encoding" in request.headers or not length.isdigit() or int(length) > MAX_FORM_BYTES:
         return False
     if int(length):
-        async with asyncio.timeout(HEAD_S):
+        async with asyncio.timeout(FIRST_REQUEST_TIMEOUT_S):
             request.add_form(await reader.readexactly(int(length)))
     return True
 
 
-async def _write(writer: asyncio.StreamWriter, request: Request | None, answer: NodeReply, keep_alive: bool) -> None:
+async def _write_response(
+    writer: asyncio.StreamWriter, request: Request | None, answer: NodeReply, keep_alive: bool
+) -> None:
     headers = {"Content-Type": answer.content_type, "Content-Length": str(len(answer.body))}
     headers |= {} if keep_alive else {"Connection": "close"}
     body = b"" if request is not None and request.method == "HEAD" else answer.body
@@ -215,7 +224,7 @@ async def _write_stream(
     headers |= {"Transfer-Encoding": "chunked"} if request.may_chunk else {}
     headers |= {} if keep_alive else {"Connection": "close"}
     write(writer, encode_response_head(200, headers))
-    async with _while_connected(writer), aclosing(cast(Any, pieces)) as items:
+    async with _cancel_on_disconnect(writer), aclosing(cast(Any, pieces)) as items:
         async for data in items:
             if data:
                 await send(writer, encode_chunk(data) if request.may_chunk else data)
@@ -224,19 +233,19 @@ async def _write_stream(
 
 
 @asynccontextmanager
-async def _while_connected(writer: asyncio.StreamWriter) -> AsyncIterator[None]:
+async def _cancel_on_disconnect(writer: asyncio.StreamWriter) -> AsyncIterator[None]:
     """Cancel the current task when the client disconnects, which an idle stream would otherwise not notice."""
     task = cast("asyncio.Task[None]", asyncio.current_task())
     watch = asyncio.ensure_future(writer.wait_closed())
 
-    def lost(watch: "asyncio.Future[None]") -> None:
+    def on_connection_lost(watch: "asyncio.Future[None]") -> None:
         if not watch.cancelled():
             watch.exception()  # marks the exception as retrieved
             task.cancel()
 
-    watch.add_done_callback(lost)
+    watch.add_done_callback(on_connection_lost)
     try:
         yield
     finally:
-        watch.remove_done_callback(lost)
+        watch.remove_done_callback(on_connection_lost)
         watch.cancel()

@@ -39,7 +39,7 @@ def upgrade_error(request: Request) -> str:
     """Return why a request cannot be upgraded to a WebSocket, or an empty string."""
     if request.headers.get("upgrade", "").lower() != "websocket" or "sec-websocket-key" not in request.headers:
         return "Upgrade request required: use a WebSocket"
-    if _protocol(request) is None:
+    if _negotiate_subprotocol(request) is None:
         return f"unsupported WebSocket subprotocol; use one of {', '.join(PROTOCOLS)}"
     return ""
 
@@ -67,17 +67,17 @@ def upgrade_response(request: Request) -> bytes:
         "Upgrade": "websocket",
         "Connection": "Upgrade",
         "Sec-WebSocket-Accept": accept_key(request.headers["sec-websocket-key"].strip()),
-        "Sec-WebSocket-Protocol": _protocol(request) or "",
+        "Sec-WebSocket-Protocol": _negotiate_subprotocol(request) or "",
     }
     return encode_response_head(101, headers)
 
 
-def _protocol(request: Request) -> str | None:
+def _negotiate_subprotocol(request: Request) -> str | None:
     offered = [name.strip() for name in request.headers.get("sec-websocket-protocol", "").split(",")]
     return next((name for name in offered if name in PROTOCOLS), None)
 
 
-class Terminal:
+class ChannelWebSocket:
     """A WebSocket with multiplexed channels. One task can read while another writes."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter):
@@ -136,7 +136,7 @@ def decode_input(message: bytes) -> ProcessInput | None:
     return None
 
 
-async def forward_output(terminal: Terminal, outputs: AsyncIterator[ProcessOutput]) -> None:
+async def forward_output(terminal: ChannelWebSocket, outputs: AsyncIterator[ProcessOutput]) -> None:
     """Send a process's output to the client, followed by its exit status."""
     status: dict[str, Any] = {"metadata": {}, "status": "Success"}
     try:

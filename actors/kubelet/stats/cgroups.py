@@ -34,7 +34,7 @@ class CgroupReader:
     def throttling_and_io(self, cgroup: str) -> ThrottlingAndIo:
         """Return a cgroup's CPU throttling and block I/O counters. Unavailable counters are 0."""
         path = cgroup.lstrip("/")
-        cpu = _fields_if_any((self._root if self.unified else self._root / "cpu") / path / "cpu.stat")
+        cpu = _read_fields_or_empty((self._root if self.unified else self._root / "cpu") / path / "cpu.stat")
         throttled_ns = cpu.get("throttled_time", 0) or cpu.get("throttled_usec", 0) * NS_PER_US
         limits = (cpu.get("nr_periods", 0), cpu.get("nr_throttled", 0), throttled_ns)
         if self.unified:
@@ -57,7 +57,7 @@ class CgroupReader:
             rss_bytes=stat.get("total_rss", 0),
             page_faults=stat.get("total_pgfault", 0),
             major_page_faults=stat.get("total_pgmajfault", 0),
-            processes=_processes(self._root / "pids" / path / "pids.current"),
+            processes=_process_count(self._root / "pids" / path / "pids.current"),
             cache_bytes=stat.get("total_cache", 0),
             swap_bytes=stat.get("total_swap", 0),
         )
@@ -72,7 +72,7 @@ class CgroupReader:
             rss_bytes=stat.get("anon", 0),
             page_faults=stat.get("pgfault", 0),
             major_page_faults=stat.get("pgmajfault", 0),
-            processes=_processes(path / "pids.current"),
+            processes=_process_count(path / "pids.current"),
             cache_bytes=stat.get("file", 0),
             swap_bytes=_read_int(path / "memory.swap.current") if (path / "memory.swap.current").exists() else 0,
         )
@@ -83,7 +83,7 @@ def _read_int(path: Path) -> int:
         return int(file.read())
 
 
-def _processes(path: Path) -> int:
+def _process_count(path: Path) -> int:
     """Return the process count, or 0 if the cgroup has no pids controller."""
     return _read_int(path) if path.exists() else 0
 
@@ -100,7 +100,7 @@ def _read_fields(path: Path) -> dict[str, int]:
     return found
 
 
-def _fields_if_any(path: Path) -> dict[str, int]:
+def _read_fields_or_empty(path: Path) -> dict[str, int]:
     try:
         return _read_fields(path)
     except OSError:
@@ -109,14 +109,14 @@ def _fields_if_any(path: Path) -> dict[str, int]:
 
 def _read_io_v1(path: Path) -> tuple[int, int]:
     """Return (reads, writes) summed over all devices, from lines such as `8:0 Read 4096`."""
-    words = [line.split() for line in _text_if_any(path).splitlines()]
+    words = [line.split() for line in _read_text_or_empty(path).splitlines()]
     found = [(fields[1], int(fields[2])) for fields in words if len(fields) == 3]
     return sum(n for kind, n in found if kind == "Read"), sum(n for kind, n in found if kind == "Write")
 
 
 def _read_io_v2(path: Path) -> tuple[int, int, int, int]:
     """Return (reads, writes, bytes read, bytes written) from lines such as `8:0 rbytes=4096 rios=1`."""
-    pairs = [word.split("=") for line in _text_if_any(path).splitlines() for word in line.split()[1:]]
+    pairs = [word.split("=") for line in _read_text_or_empty(path).splitlines() for word in line.split()[1:]]
     total: Counter[str] = Counter()
     for pair in pairs:
         if len(pair) == 2:
@@ -124,7 +124,7 @@ def _read_io_v2(path: Path) -> tuple[int, int, int, int]:
     return total["rios"], total["wios"], total["rbytes"], total["wbytes"]
 
 
-def _text_if_any(path: Path) -> str:
+def _read_text_or_empty(path: Path) -> str:
     try:
         return path.read_text()
     except OSError:

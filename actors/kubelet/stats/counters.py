@@ -7,10 +7,10 @@ from bisect import bisect_left
 from collections import Counter
 
 from kubus.actors.kubelet.pods import pod as pods
-from kubus.actors.kubelet.stats.histograms import Durations
+from kubus.actors.kubelet.stats.histograms import DurationHistograms
 
 # These bucket bounds match the upstream kubelet, because existing queries refer to them.
-POD_START_BOUNDS_S = (
+POD_START_BUCKETS_S = (
     0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600,
 )  # fmt: skip
 
@@ -32,14 +32,14 @@ class NodeCounters:
         self.sandbox_faults = 0
         self.container_starts: Counter[str] = Counter()  # by type
         self.container_faults: Counter[tuple[str, str]] = Counter()  # by type and reason
-        self.pod_start_buckets = [0] * (len(POD_START_BOUNDS_S) + 1)
+        self.pod_start_buckets = [0] * (len(POD_START_BUCKETS_S) + 1)
         self.pod_start_seconds = 0.0
         self.worker_faults = 0  # syncs that failed on malformed Pod data
-        self.pod_syncs = Durations()  # by operation: "create", "sync" or "kill"
+        self.pod_syncs = DurationHistograms()  # by operation: "create", "sync" or "kill"
 
     def pod_started(self, seconds: float) -> None:
         """Record the time from first seeing a Pod until it is running."""
-        self.pod_start_buckets[bisect_left(POD_START_BOUNDS_S, seconds)] += 1
+        self.pod_start_buckets[bisect_left(POD_START_BUCKETS_S, seconds)] += 1
         self.pod_start_seconds += seconds
 
 

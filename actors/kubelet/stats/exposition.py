@@ -9,16 +9,16 @@ from collections.abc import Iterable, Mapping
 from kubus.actors.kubelet.stats.usage import NS_PER_S, ContainerUsage, PodUsage, Sample, ThrottlingAndIo
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
-_ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
+_LABEL_VALUE_ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
-Line = tuple[Mapping[str, str], float]
+MetricSample = tuple[Mapping[str, str], float]
 
 
 def resource_metrics(sample: Sample) -> str:
     at_ms = int(sample.time_s * 1000)
     node = sample.node.usage
     each = [(pod, container) for pod in sample.pods for container in pod.containers]
-    families: list[tuple[str, str, str, list[Line], bool]] = [
+    families: list[tuple[str, str, str, list[MetricSample], bool]] = [
         ("container_cpu_usage_seconds_total", "counter", "Cumulative cpu time of the container in core-seconds",
          [(_resource_labels(p, c), c.usage.cpu_ns / NS_PER_S) for p, c in each], True),
         ("container_memory_working_set_bytes", "gauge", "Current working set of the container in bytes",
@@ -37,7 +37,8 @@ def resource_metrics(sample: Sample) -> str:
          [({}, 0)], False),
     ]  # fmt: skip
     return "".join(
-        _family(name, kind, text, lines, at_ms if timed else 0) for name, kind, text, lines, timed in families
+        _format_metric_family(name, kind, text, lines, at_ms if timed else 0)
+        for name, kind, text, lines, timed in families
     )
 
 
@@ -47,7 +48,7 @@ def cadvisor_metrics(sample: Sample, work: Mapping[str, ThrottlingAndIo] | None 
     each = [(_cadvisor_labels(pod, None), pod.usage) for pod in sample.pods]
     each += [(_cadvisor_labels(pod, item), item.usage) for pod in sample.pods for item in pod.containers]
     each.append((_cadvisor_labels(None, None), sample.node.usage))
-    families: list[tuple[str, str, str, list[Line]]] = [
+    families: list[tuple[str, str, str, list[MetricSample]]] = [
         ("container_cpu_usage_seconds_total", "counter", "Cumulative cpu time consumed in seconds.",
          [(labels | {"cpu": "total"}, usage.cpu_ns / NS_PER_S) for labels, usage in each]),
         ("container_memory_usage_bytes", "gauge", "Current memory usage in bytes, including all memory.",
@@ -75,12 +76,12 @@ def cadvisor_metrics(sample: Sample, work: Mapping[str, ThrottlingAndIo] | None 
         ("machine_memory_bytes", "gauge", "Amount of memory installed on the machine.",
          [({}, sample.node.capacity_bytes)]),
     ]  # fmt: skip
-    return "".join(_family(name, kind, text, lines, at_ms) for name, kind, text, lines in families)
+    return "".join(_format_metric_family(name, kind, text, lines, at_ms) for name, kind, text, lines in families)
 
 
 def _throttling_and_io_families(
     sample: Sample, work: Mapping[str, ThrottlingAndIo]
-) -> Iterable[tuple[str, str, str, list[Line]]]:
+) -> Iterable[tuple[str, str, str, list[MetricSample]]]:
     """Yield the CPU throttling and block I/O metrics. Containers without a CPU limit have no throttling series."""
     each = [(_cadvisor_labels(p, c), work[c.id]) for p in sample.pods for c in p.containers if c.id in work]
     bound = [(labels, item) for labels, item in each if item.periods]
@@ -89,7 +90,7 @@ def _throttling_and_io_families(
         ("periods", "Number of elapsed enforcement period intervals.", "periods"),
         ("throttled_periods", "Number of throttled period intervals.", "throttled_periods"),
     ):
-        lines: list[Line] = [(labels, getattr(item, field)) for labels, item in bound]
+        lines: list[MetricSample] = [(labels, getattr(item, field)) for labels, item in bound]
         yield f"container_cpu_cfs_{name}_total", "counter", text, lines
     yield (
         "container_cpu_cfs_throttled_seconds_total", "counter", "Total time duration the container has been throttled.",
@@ -105,7 +106,7 @@ def _throttling_and_io_families(
         yield f"container_fs_{name}", "counter", f"{total} {text}", lines
 
 
-def _network_families(sample: Sample) -> Iterable[tuple[str, str, str, list[Line]]]:
+def _network_families(sample: Sample) -> Iterable[tuple[str, str, str, list[MetricSample]]]:
     """Yield the network metrics. They have no container name, because the network belongs to the sandbox."""
     each = [
         (_cadvisor_labels(pod, None) | {"interface": item.name}, item) for pod in sample.pods for item in pod.interfaces
@@ -121,7 +122,7 @@ def _network_families(sample: Sample) -> Iterable[tuple[str, str, str, list[Line
         ("transmit_packets_dropped", "packets dropped while transmitting", "tx_dropped"),
         ("transmit_errors", "errors encountered while transmitting", "tx_errors"),
     ):
-        lines: list[Line] = [(labels, getattr(item, field)) for labels, item in each]
+        lines: list[MetricSample] = [(labels, getattr(item, field)) for labels, item in each]
         yield f"container_network_{name}_total", "counter", f"Cumulative count of {text}", lines
 
 
@@ -144,14 +145,16 @@ def _cadvisor_labels(pod: PodUsage | None, container: ContainerUsage | None) -> 
     }
 
 
-def _family(name: str, kind: str, text: str, lines: Iterable[Line], at_ms: int) -> str:
+def _format_metric_family(name: str, kind: str, text: str, lines: Iterable[MetricSample], at_ms: int) -> str:
     rendered = [f"# HELP {name} {text}\n# TYPE {name} {kind}\n"]
     for labels, value in lines:
-        inner = ",".join(f'{key}="{value.translate(_ESCAPES)}"' for key, value in labels.items())
+        inner = ",".join(f'{key}="{value.translate(_LABEL_VALUE_ESCAPES)}"' for key, value in labels.items())
         time = f" {at_ms}" if at_ms else ""
-        rendered.append(f"{name}{{{inner}}} {_value(value)}{time}\n" if inner else f"{name} {_value(value)}{time}\n")
+        rendered.append(
+            f"{name}{{{inner}}} {_format_value(value)}{time}\n" if inner else f"{name} {_format_value(value)}{time}\n"
+        )
     return "".join(rendered)
 
 
-def _value(value: float) -> str:
+def _format_value(value: float) -> str:
     return str(int(value)) if value == int(value) else repr(float(value))

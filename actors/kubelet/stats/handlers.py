@@ -16,13 +16,13 @@ from kubus.actors.kubelet.messages import (
 )
 from kubus.actors.kubelet.stats.exposition import CONTENT_TYPE, cadvisor_metrics, resource_metrics
 from kubus.actors.kubelet.stats.sampler import Sampler
-from kubus.actors.kubelet.stats.summary import summary
+from kubus.actors.kubelet.stats.summary import build_summary
 from kubus.actors.kubelet.stats.usage import Sample
 from kubus.bus import Context, RemoteError, Server
 
 JSON = "application/json"
 
-Path = Callable[[str, str], NodeReply | Awaitable[NodeReply]]
+PathHandler = Callable[[str, str], NodeReply | Awaitable[NodeReply]]
 
 
 class StatsHandlers:
@@ -33,24 +33,24 @@ class StatsHandlers:
     def register(self, server: Server) -> None:
         server.register(StatsRequest, self.stats)
 
-    def paths(self) -> dict[str, Path]:
+    def paths(self) -> dict[str, PathHandler]:
         """Return the handlers by URL path."""
         return {
-            "/stats/summary": self._summary,
+            "/stats/summary": self._serve_summary,
             "/metrics/resource": lambda node, query: self._reply(
                 node, CONTENT_TYPE, lambda s: resource_metrics(s).encode()
             ),
-            "/metrics/cadvisor": self._cadvisor,
+            "/metrics/cadvisor": self._serve_cadvisor_metrics,
         }
 
-    async def _summary(self, node: str, query: str) -> NodeReply:
+    async def _serve_summary(self, node: str, query: str) -> NodeReply:
         """Serve /stats/summary. Disk usage is included unless `only_cpu_and_memory` is true."""
         sampler = self._samplers[node]
         is_short = parse_qs(query).get("only_cpu_and_memory") == ["true"]
         sample = sampler.sample() if is_short else await sampler.with_disk()
-        return NodeReply(200, JSON, orjson.dumps(summary(node, sample)))
+        return NodeReply(200, JSON, orjson.dumps(build_summary(node, sample)))
 
-    def _cadvisor(self, node: str, query: str) -> NodeReply:
+    def _serve_cadvisor_metrics(self, node: str, query: str) -> NodeReply:
         sampler = self._samplers[node]
         sample = sampler.sample()
         return NodeReply(200, CONTENT_TYPE, cadvisor_metrics(sample, sampler.throttling_and_io(sample)).encode())

@@ -15,14 +15,14 @@ from prometheus_client.core import HistogramMetricFamily
 from kubus.actors.kubelet.runtime.errors import ContainerRuntimeError
 
 # These bucket bounds match the upstream kubelet, because existing queries refer to them.
-BOUNDS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
-RUNTIME_BOUNDS_S = tuple(0.005 * 2.5**power for power in range(14))
+DEFAULT_BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+RUNTIME_OPERATION_BUCKETS_S = tuple(0.005 * 2.5**power for power in range(14))
 
 
 class Histogram:
     __slots__ = ("bounds", "buckets", "total")
 
-    def __init__(self, bounds: Sequence[float] = BOUNDS_S):
+    def __init__(self, bounds: Sequence[float] = DEFAULT_BUCKETS_S):
         self.bounds = bounds
         self.buckets = [0] * (len(bounds) + 1)
         self.total = 0.0
@@ -38,12 +38,12 @@ class Histogram:
         return family
 
 
-class Durations:
+class DurationHistograms:
     """Histograms of durations in seconds, by label values."""
 
     __slots__ = ("bounds", "by_labels")
 
-    def __init__(self, bounds: Sequence[float] = BOUNDS_S):
+    def __init__(self, bounds: Sequence[float] = DEFAULT_BUCKETS_S):
         self.bounds = bounds
         self.by_labels: dict[tuple[str, ...], Histogram] = {}
 
@@ -68,13 +68,13 @@ class Durations:
         return family
 
 
-class Operations:
+class RuntimeOperationMetrics:
     """The durations and error counts of container runtime calls."""
 
     __slots__ = ("durations", "errors")
 
     def __init__(self) -> None:
-        self.durations = Durations(RUNTIME_BOUNDS_S)
+        self.durations = DurationHistograms(RUNTIME_OPERATION_BUCKETS_S)
         self.errors: Counter[str] = Counter()
 
     @contextmanager

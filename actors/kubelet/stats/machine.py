@@ -11,7 +11,7 @@ from pathlib import Path
 
 import psutil
 
-from kubus.actors.kubelet.stats.usage import NS_PER_S, Disk, Interface, NodeUsage, Usage
+from kubus.actors.kubelet.stats.usage import NS_PER_S, DiskUsage, InterfaceStats, NodeUsage, Usage
 from kubus.api.meta import rfc3339
 
 PROC_ROOT = Path("/proc")
@@ -24,7 +24,7 @@ NET_DEV_COLUMNS = (RX_BYTES, RX_ERRORS, TX_BYTES, TX_ERRORS, RX_PACKETS, RX_DROP
 MAX_NET_DEV_BYTES = 1 << 20  # enough for thousands of interfaces
 
 
-def read_interface_stats(pid: int | str, proc: Path = PROC_ROOT) -> tuple[Interface, ...]:
+def read_interface_stats(pid: int | str, proc: Path = PROC_ROOT) -> tuple[InterfaceStats, ...]:
     """Return the non-loopback interfaces in a process's network namespace, or () if the process has exited."""
     try:
         with open(proc / str(pid) / "net" / "dev", "rb", buffering=0) as file:
@@ -33,18 +33,18 @@ def read_interface_stats(pid: int | str, proc: Path = PROC_ROOT) -> tuple[Interf
         return ()
 
 
-def parse_net_dev(text: str) -> tuple[Interface, ...]:
+def parse_net_dev(text: str) -> tuple[InterfaceStats, ...]:
     found = []
     for line in text.splitlines()[NET_DEV_HEADER_LINES:]:
         name, _, numbers = line.partition(":")
         fields = numbers.split()
         if name.strip() != LOOPBACK_INTERFACE and len(fields) > TX_DROPPED:
-            found.append(Interface(name.strip(), *(int(fields[column]) for column in NET_DEV_COLUMNS)))
+            found.append(InterfaceStats(name.strip(), *(int(fields[column]) for column in NET_DEV_COLUMNS)))
     return tuple(found)
 
 
 PID_MAX = Path("/proc/sys/kernel/pid_max")
-_BOOTED = rfc3339(psutil.boot_time())
+_BOOT_TIME = rfc3339(psutil.boot_time())
 
 
 def node_usage(node_fs: Path) -> NodeUsage:
@@ -58,26 +58,26 @@ def node_usage(node_fs: Path) -> NodeUsage:
         working_set_bytes=working_set,
         usage_bytes=memory.total - memory.free,
         rss_bytes=working_set,
-        processes=_processes(),
+        processes=_process_and_thread_count(),
     )
     return NodeUsage(
         usage=usage,
         available_bytes=memory.available,
         capacity_bytes=memory.total,
-        disk=disk_of(node_fs),
+        disk=disk_usage(node_fs),
         max_pids=max_pids(),
-        booted=_BOOTED,
+        booted=_BOOT_TIME,
         cpus=psutil.cpu_count() or 1,
     )
 
 
-def disk_of(path: Path) -> Disk:
+def disk_usage(path: Path) -> DiskUsage:
     """Return the usage of the file system that holds `path`. Inode counts are 0 if it does not report them."""
     usage = shutil.disk_usage(path)
     if not hasattr(os, "statvfs"):
-        return Disk(usage.total, usage.free)
+        return DiskUsage(usage.total, usage.free)
     counted = os.statvfs(path)
-    return Disk(usage.total, usage.free, counted.f_files, counted.f_favail)
+    return DiskUsage(usage.total, usage.free, counted.f_files, counted.f_favail)
 
 
 def max_pids() -> int:
@@ -87,7 +87,7 @@ def max_pids() -> int:
         return 0
 
 
-def _processes() -> int:
+def _process_and_thread_count() -> int:
     """Return the number of processes and threads, as counted against the kernel's PID limit."""
     try:
         return int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2])

@@ -20,9 +20,9 @@ from kubus.actors.kubelet.pods.node_pods import NodePods
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.probes.prober import DURATION_LABELS, PROBE_LABELS, ProberInterface
 from kubus.actors.kubelet.runtime.runtime import ContainerState, RuntimeDriver
-from kubus.actors.kubelet.stats.counters import POD_START_BOUNDS_S, NodeCounters
+from kubus.actors.kubelet.stats.counters import POD_START_BUCKETS_S, NodeCounters
 
-Path = Callable[[str, str], NodeReply]
+PathHandler = Callable[[str, str], NodeReply]
 
 
 class NodeCollectors(NamedTuple):
@@ -63,8 +63,8 @@ class NodeMetrics(Collector):
         name.add_metric([self.node], 1)
         yield name
         yield from self._running()
-        yield from self._started()
-        yield self._pod_starts()
+        yield from self._start_count_metrics()
+        yield self._pod_start_duration_metric()
         yield from self._sync_metrics()
         yield from self._runtime()
         # The upstream name has no `_total` suffix, which prometheus_client would add to a counter.
@@ -85,7 +85,7 @@ class NodeMetrics(Collector):
         ephemeral = sum(len(pods.ephemeral_containers(worker.pod)) for worker in self.pods.workers())
         yield GaugeMetricFamily("kubelet_managed_ephemeral_containers", "Ephemeral containers on the node.", ephemeral)
 
-    def _started(self) -> Iterator[Metric]:
+    def _start_count_metrics(self) -> Iterator[Metric]:
         counts = self.counts
         yield CounterMetricFamily("kubelet_started_pods", "Pod sandbox start attempts.", counts.sandbox_starts)
         yield CounterMetricFamily("kubelet_started_pods_errors", "Failed Pod sandbox starts.", counts.sandbox_faults)
@@ -102,8 +102,8 @@ class NodeMetrics(Collector):
             failed.add_metric(labels, count)
         yield failed
 
-    def _pod_starts(self) -> Metric:
-        bounds = (*(str(float(bound)) for bound in POD_START_BOUNDS_S), "+Inf")
+    def _pod_start_duration_metric(self) -> Metric:
+        bounds = (*(str(float(bound)) for bound in POD_START_BUCKETS_S), "+Inf")
         totals = itertools.accumulate(map(float, self.counts.pod_start_buckets))
         return HistogramMetricFamily(
             "kubelet_pod_start_duration_seconds",
@@ -169,15 +169,15 @@ class MetricsHandlers:
         """`process` holds the process-wide collectors, which are served for every node."""
         self._process, self._nodes = process, nodes
 
-    def paths(self) -> dict[str, Path]:
+    def paths(self) -> dict[str, PathHandler]:
         """Return the handlers by URL path."""
         return {
-            "/metrics": lambda node, query: _reply(*self._process, *self._nodes[node].of_node),
-            "/metrics/probes": lambda node, query: _reply(self._nodes[node].of_probes),
+            "/metrics": lambda node, query: _metrics_reply(*self._process, *self._nodes[node].of_node),
+            "/metrics/probes": lambda node, query: _metrics_reply(self._nodes[node].of_probes),
         }
 
 
-def _reply(*collectors: Collector) -> NodeReply:
+def _metrics_reply(*collectors: Collector) -> NodeReply:
     registry = CollectorRegistry(auto_describe=False)
     for collector in collectors:
         registry.register(collector)

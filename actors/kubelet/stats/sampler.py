@@ -15,30 +15,30 @@ from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.container_spec import log_directory
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, ContainerState, RuntimeDriver
-from kubus.actors.kubelet.runtime.simulated.rules import PREFIX
+from kubus.actors.kubelet.runtime.simulated.rules import SIMULATION_ANNOTATION_PREFIX
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.actors.kubelet.stats.machine import directory_bytes, node_usage, read_interface_stats
 from kubus.actors.kubelet.stats.usage import (
     NS_PER_S,
     ClaimUsage,
     ContainerUsage,
-    Interface,
+    InterfaceStats,
     NodeUsage,
     PodUsage,
     Sample,
     ThrottlingAndIo,
     Usage,
-    counters,
-    rates_between,
+    cpu_counters,
+    cpu_rates_between,
 )
 from kubus.actors.kubelet.volumes.space import file_system_usage
 from kubus.api.quantity import bytes_of, cpu_millis
 from kubus.runtime.clock import Clock
 
-SAMPLE_S = 15.0  # the resolution of metrics-server; rates cover at least FRESH_S
-FRESH_S = 2.0  # a sample younger than this is reused
+SAMPLE_INTERVAL_S = 15.0  # the resolution of metrics-server; rates cover at least MAX_SAMPLE_AGE_S
+MAX_SAMPLE_AGE_S = 2.0  # a sample younger than this is reused
 
-Watched = tuple[pods.Pod, PodRuntime]
+PodsToSample = tuple[pods.Pod, PodRuntime]
 
 
 class UsageReader(Protocol):
@@ -76,7 +76,7 @@ class KernelReader:
                 )
         return replace(_pod_usage(pod, whole, found), interfaces=self._interfaces(runtime))
 
-    def _interfaces(self, runtime: PodRuntime) -> tuple[Interface, ...]:
+    def _interfaces(self, runtime: PodRuntime) -> tuple[InterfaceStats, ...]:
         sandbox = runtime.ready_sandbox
         if sandbox is None or sandbox.host_network:
             return ()
@@ -107,7 +107,7 @@ class SimulatedReader:
             status = runtime.newest(container["name"])
             if status is None or status.container.state is not ContainerState.RUNNING:
                 continue
-            cores, memory = _simulated_use(pod, container)
+            cores, memory = _simulated_cpu_and_memory(pod, container)
             ran_s = max(0.0, self._clock.wall() - status.started_ns / NS_PER_S)
             usage = Usage(int(cores * ran_s * NS_PER_S), memory, memory, memory, processes=1)
             found.append(ContainerUsage(container["name"], status.container.id, usage, status.started_ns))
@@ -134,10 +134,10 @@ class SimulatedReader:
         return ThrottlingAndIo()
 
 
-def _simulated_use(pod: pods.Pod, container: pods.ContainerDict) -> tuple[float, int]:
+def _simulated_cpu_and_memory(pod: pods.Pod, container: pods.ContainerDict) -> tuple[float, int]:
     rules, requests = pods.annotations(pod), (container.get("resources") or {}).get("requests") or {}
-    cpu = rules.get(PREFIX + "cpu") or requests.get("cpu") or 0
-    memory = rules.get(PREFIX + "memory") or requests.get("memory") or 0
+    cpu = rules.get(SIMULATION_ANNOTATION_PREFIX + "cpu") or requests.get("cpu") or 0
+    memory = rules.get(SIMULATION_ANNOTATION_PREFIX + "memory") or requests.get("memory") or 0
     try:
         return cpu_millis(cpu) / 1000, bytes_of(memory)
     except ValueError:
@@ -153,7 +153,7 @@ class Sampler:
     def __init__(
         self,
         reader: UsageReader,
-        watched: Callable[[], Iterable[Watched]],
+        watched: Callable[[], Iterable[PodsToSample]],
         driver: RuntimeDriver,
         places: KubeletPaths,
         clock: Clock,
@@ -172,11 +172,11 @@ class Sampler:
         """Take samples periodically until cancelled."""
         while True:
             self._take_sample()
-            await asyncio.sleep(SAMPLE_S)
+            await asyncio.sleep(SAMPLE_INTERVAL_S)
 
     def sample(self) -> Sample:
-        """Return a sample that is at most FRESH_S old."""
-        if self._latest is None or self._clock.wall() - self._latest.time_s > FRESH_S:
+        """Return a sample that is at most MAX_SAMPLE_AGE_S old."""
+        if self._latest is None or self._clock.wall() - self._latest.time_s > MAX_SAMPLE_AGE_S:
             return self._take_sample()
         return self._latest
 
@@ -199,14 +199,14 @@ class Sampler:
     def _take_sample(self) -> Sample:
         read = [self._reader.pod(pod, runtime) for pod, runtime in self._watched()]
         sample = Sample(self._clock.wall(), self._reader.node(), tuple(item for item in read if item is not None))
-        now_s, counted = self._clock.monotonic(), counters(sample)
+        now_s, counted = self._clock.monotonic(), cpu_counters(sample)
         known = self._reader.rates(sample)
         if known is not None:
-            sample = replace(sample, window_s=SAMPLE_S, rates=known)
+            sample = replace(sample, window_s=SAMPLE_INTERVAL_S, rates=known)
         elif self._before is not None:
             window_s = now_s - self._before[0]
-            sample = replace(sample, window_s=window_s, rates=rates_between(self._before[1], counted, window_s))
-        if self._before is None or now_s - self._before[0] >= SAMPLE_S / 2:
+            sample = replace(sample, window_s=window_s, rates=cpu_rates_between(self._before[1], counted, window_s))
+        if self._before is None or now_s - self._before[0] >= SAMPLE_INTERVAL_S / 2:
             self._before = (now_s, counted)
         self._latest = sample
         return sample
@@ -222,9 +222,9 @@ class Sampler:
     def _measure(
         self, found: Iterable[PodUsage], known: dict[str, pods.Pod], layers: dict[str, int]
     ) -> tuple[PodUsage, ...]:
-        return tuple(self._with_disk(item, known[item.uid], layers) for item in found if item.uid in known)
+        return tuple(self._add_pod_disk_usage(item, known[item.uid], layers) for item in found if item.uid in known)
 
-    def _with_disk(self, usage: PodUsage, pod: pods.Pod, layers: dict[str, int]) -> PodUsage:
+    def _add_pod_disk_usage(self, usage: PodUsage, pod: pods.Pod, layers: dict[str, int]) -> PodUsage:
         logs = log_directory(self._places.logs, pod)
         containers = tuple(
             replace(item, rootfs_bytes=layers.get(item.id, 0), logs_bytes=directory_bytes(logs / item.name))

@@ -38,7 +38,7 @@ class ThrottlingAndIo:
 
 
 @dataclass(frozen=True, slots=True)
-class Interface:
+class InterfaceStats:
     """The cumulative counters of a network interface."""
 
     name: str
@@ -81,7 +81,7 @@ class PodUsage:
     containers: tuple[ContainerUsage, ...] = ()
     started: str = ""  # RFC 3339
     volumes: Mapping[str, int] = field(default_factory=dict)  # bytes used by each disk-backed emptyDir
-    interfaces: tuple[Interface, ...] = ()  # empty with hostNetwork
+    interfaces: tuple[InterfaceStats, ...] = ()  # empty with hostNetwork
     claims: Mapping[str, "ClaimUsage"] = field(default_factory=dict)  # by volume
 
     @property
@@ -91,7 +91,7 @@ class PodUsage:
 
 
 @dataclass(frozen=True, slots=True)
-class Disk:
+class DiskUsage:
     capacity_bytes: int = 0
     available_bytes: int = 0
     inodes: int = 0
@@ -103,11 +103,11 @@ class NodeUsage:
     usage: Usage = Usage()
     available_bytes: int = 0  # memory
     capacity_bytes: int = 0
-    disk: Disk = Disk()
+    disk: DiskUsage = DiskUsage()
     max_pids: int = 0
     booted: str = ""  # RFC 3339
     cpus: int = 1
-    interfaces: tuple[Interface, ...] = ()
+    interfaces: tuple[InterfaceStats, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +121,7 @@ class Sample:
     rates: Mapping[str, int] = field(default_factory=dict)
 
 
-def counters(sample: Sample) -> dict[str, int]:
+def cpu_counters(sample: Sample) -> dict[str, int]:
     """Return a sample's cumulative CPU counters, with the same keys as `Sample.rates`."""
     found = {"": sample.node.usage.cpu_ns}
     for pod in sample.pods:
@@ -130,7 +130,7 @@ def counters(sample: Sample) -> dict[str, int]:
     return found
 
 
-def rates_between(before: Mapping[str, int], after: Mapping[str, int], window_s: float) -> dict[str, int]:
+def cpu_rates_between(before: Mapping[str, int], after: Mapping[str, int], window_s: float) -> dict[str, int]:
     """Return CPU rates in nanocores. A counter that decreased is skipped, because its cgroup was recreated."""
     if window_s <= 0:
         return {}

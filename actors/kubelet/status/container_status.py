@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from kubus.actors.kubelet.pods import pod as pods
-from kubus.actors.kubelet.pods.kuberuntime.compute import Healths, restart_count_of
-from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited, is_alive, is_running, succeeded
+from kubus.actors.kubelet.pods.kuberuntime.compute import HealthByContainerId, restart_count_of
+from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited, has_succeeded, is_alive, is_running
 from kubus.actors.kubelet.runtime.runtime import ContainerState, ContainerStatus
 from kubus.api.meta import rfc3339
 
 NS_PER_S = 1_000_000_000
-LOST = {
+CONTAINER_STATUS_UNKNOWN_STATE = {
     "exitCode": 137,  # reported as killed, because the exit was not observed
     "reason": "ContainerStatusUnknown",
     "message": "The container could not be located when the pod was terminated",
@@ -35,7 +35,7 @@ class _StatusInputs(Protocol):
     @property
     def runtime_name(self) -> str: ...
     @property
-    def healths(self) -> Healths: ...
+    def healths(self) -> HealthByContainerId: ...
     @property
     def waiting(self) -> Mapping[str, Waiting]: ...
     @property
@@ -60,7 +60,7 @@ def container_statuses(
     before = {item["name"]: item for item in previous.get(list_name) or ()}
     missed_start = list_name == "containerStatuses" and facts.finished and _is_initialized(pod, runtime)
     of = _ListContext(is_init=list_name == "initContainerStatuses", missed_start=missed_start)
-    return [_status(pod, item, runtime, before.get(item["name"]), facts, of) for item in containers]
+    return [_build_container_status(pod, item, runtime, before.get(item["name"]), facts, of) for item in containers]
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ class _ListContext:
         return self.is_init and not pods.is_sidecar(container)
 
 
-def _status(
+def _build_container_status(
     pod: pods.Pod,
     container: pods.ContainerDict,
     runtime: PodRuntime,
@@ -86,10 +86,10 @@ def _status(
     name = container["name"]
     newest = runtime.newest(name)
     if newest is None:
-        return _without_instance(pod, container, before, facts, of)
-    state, last = _states(pod, container, runtime, newest, before, facts)
+        return _status_without_runtime_container(pod, container, before, facts, of)
+    state, last = _current_and_last_state(pod, container, runtime, newest, before, facts)
     running = "running" in state
-    started, ready = health_of(container, newest, facts.healths) if running else (False, False)
+    started, ready = started_and_ready(container, newest, facts.healths) if running else (False, False)
     if of.is_ordinary_init(container):
         ready = has_exited(newest) and newest.exit_code == 0
         started = running
@@ -106,7 +106,7 @@ def _status(
         "containerID": container_id(facts.runtime_name, newest.container.id),
         **_stop_signal(container),
         **_volume_mounts(container, facts),
-        **_user(newest),
+        **_user_status_field(newest),
         **facts.resources.get(name, {}),
     }
 
@@ -129,7 +129,7 @@ def _volume_mounts(container: pods.ContainerDict, facts: _StatusInputs) -> dict[
     return {"volumeMounts": mounts} if mounts else {}
 
 
-def _user(status: ContainerStatus) -> dict[str, Any]:
+def _user_status_field(status: ContainerStatus) -> dict[str, Any]:
     """Return the `user` status field, if the runtime reports the user of the container's first process."""
     if status.user is None:
         return {}
@@ -140,7 +140,9 @@ def _user(status: ContainerStatus) -> dict[str, Any]:
     return {"user": {"linux": linux}}
 
 
-def health_of(container: pods.ContainerDict, status: ContainerStatus, healths: Healths) -> tuple[bool, bool]:
+def started_and_ready(
+    container: pods.ContainerDict, status: ContainerStatus, healths: HealthByContainerId
+) -> tuple[bool, bool]:
     """Return (started, ready) for an instance. A probe that has no result yet counts as not passed."""
     if not is_running(status):
         return False, False
@@ -155,7 +157,7 @@ def container_id(runtime_name: str, identity: str) -> str:
     return f"{runtime_name}://{identity}"
 
 
-def _states(
+def _current_and_last_state(
     pod: pods.Pod,
     container: pods.ContainerDict,
     runtime: PodRuntime,
@@ -166,17 +168,17 @@ def _states(
     """Return (state, lastState)."""
     waiting = facts.waiting.get(container["name"])
     if is_alive(newest) and container["name"] == facts.post_start_container:
-        state = _waiting(_default_waiting(pod))  # a container is not Running until its postStart hook finishes
+        state = _waiting_state(_default_waiting(pod))  # a container is not Running until its postStart hook finishes
     elif is_alive(newest):
         state = {"running": {"startedAt": _format_time(newest.started_ns)}}
     elif waiting is not None and not facts.finished:
-        state = _waiting(waiting)
+        state = _waiting_state(waiting)
         if has_exited(newest):
-            return state, {"terminated": _terminated(newest, facts.runtime_name)}
+            return state, {"terminated": _terminated_state(newest, facts.runtime_name)}
     elif newest.container.state is ContainerState.CREATED:
-        state = _waiting(_default_waiting(pod))
+        state = _waiting_state(_default_waiting(pod))
     else:
-        state = {"terminated": _terminated(newest, facts.runtime_name)}
+        state = {"terminated": _terminated_state(newest, facts.runtime_name)}
     return state, _last_state(runtime, newest, before, facts)
 
 
@@ -186,7 +188,7 @@ def _last_state(
     """Return the previous instance's terminated state, from the runtime or else from the previous status."""
     for item in runtime.instances(newest.container.name):
         if item is not newest and has_exited(item):
-            return {"terminated": _terminated(item, facts.runtime_name)}
+            return {"terminated": _terminated_state(item, facts.runtime_name)}
     if before is None:
         return {}
     for state in (before.get("state") or {}, before.get("lastState") or {}):
@@ -196,7 +198,7 @@ def _last_state(
     return {}
 
 
-def _terminated(status: ContainerStatus, runtime_name: str) -> dict[str, Any]:
+def _terminated_state(status: ContainerStatus, runtime_name: str) -> dict[str, Any]:
     state: dict[str, Any] = {
         "exitCode": status.exit_code,
         "reason": status.reason or ("Completed" if status.exit_code == 0 else "Error"),
@@ -209,7 +211,7 @@ def _terminated(status: ContainerStatus, runtime_name: str) -> dict[str, Any]:
     return state
 
 
-def _waiting(waiting: Waiting) -> dict[str, Any]:
+def _waiting_state(waiting: Waiting) -> dict[str, Any]:
     state = {"reason": waiting.reason}
     if waiting.message:
         state["message"] = waiting.message
@@ -220,7 +222,7 @@ def _default_waiting(pod: pods.Pod) -> Waiting:
     return Waiting("PodInitializing" if pods.init_containers(pod) else "ContainerCreating")
 
 
-def _without_instance(
+def _status_without_runtime_container(
     pod: pods.Pod,
     container: pods.ContainerDict,
     before: dict[str, Any] | None,
@@ -231,7 +233,7 @@ def _without_instance(
     waiting = facts.waiting.get(container["name"]) or _default_waiting(pod)
     status: dict[str, Any] = {
         "name": container["name"],
-        "state": _waiting(waiting),
+        "state": _waiting_state(waiting),
         "lastState": (before or {}).get("lastState") or {},
         "ready": False,
         "started": False,
@@ -241,12 +243,14 @@ def _without_instance(
     }
     if not before or not before.get("containerID"):
         if of.missed_start:
-            status["state"] = {"terminated": LOST}  # the container should have started, and now never will
+            status["state"] = {
+                "terminated": CONTAINER_STATUS_UNKNOWN_STATE
+            }  # the container should have started, and now never will
         return status
     status["containerID"] = before["containerID"]
     ended = (before.get("state") or {}).get("terminated")
     if ended is None and "running" in (before.get("state") or {}):
-        ended = LOST
+        ended = CONTAINER_STATUS_UNKNOWN_STATE
     is_done = ended is not None and of.is_ordinary_init(container) and ended["exitCode"] == 0
     if ended is not None and (is_done or facts.finished or pods.is_deleting(pod)):
         status["state"] = {"terminated": ended}
@@ -258,7 +262,7 @@ def _without_instance(
 
 def _is_initialized(pod: pods.Pod, runtime: PodRuntime) -> bool:
     return all(
-        succeeded(runtime.newest(item["name"])) for item in pods.init_containers(pod) if not pods.is_sidecar(item)
+        has_succeeded(runtime.newest(item["name"])) for item in pods.init_containers(pod) if not pods.is_sidecar(item)
     )
 
 

@@ -11,14 +11,18 @@ from typing import Any
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
-from kubus.actors.kubelet.pods.kuberuntime.compute import Health, Healths
+from kubus.actors.kubelet.pods.kuberuntime.compute import Health, HealthByContainerId
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime
-from kubus.actors.kubelet.pods.kuberuntime.restart_rules import is_restarting_all, may_restart_all, restarts
+from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
+    has_restart_all_rule,
+    is_restarting_all,
+    should_restart_after_exit,
+)
 from kubus.actors.kubelet.status.container_status import Waiting, container_statuses
 from kubus.api.meta import rfc3339
 
 EVICTED = "Evicted"
-OWN_CONDITIONS = (
+KUBELET_OWNED_CONDITIONS = (
     "PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "AllContainersRestarting"
 )  # fmt: skip
 
@@ -44,7 +48,7 @@ class StatusInputs:
     now_s: float
     host_ips: Sequence[str] = ()
     runtime_name: str = ""  # the URL scheme of container IDs
-    healths: Healths = field(default_factory=dict)
+    healths: HealthByContainerId = field(default_factory=dict)
     waiting: Mapping[str, Waiting] = field(default_factory=dict)
     post_start_container: str = ""  # the container whose postStart hook is running
     resources: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)  # resource status fields, by container
@@ -64,14 +68,14 @@ def generate_pod_status(
     ephemeral = container_statuses(
         pod, pods.ephemeral_containers(pod), runtime, previous, facts, "ephemeralContainerStatuses"
     )
-    phase = _phase(pod, regular, inits, facts, str(previous.get("phase") or "Pending"))
+    phase = _compute_phase(pod, regular, inits, facts, str(previous.get("phase") or "Pending"))
     if phase in pods.TERMINAL_PHASES and runtime.running():
         phase = str(previous.get("phase") or "Pending")
     status: dict[str, Any] = {"phase": phase}
     if pod["metadata"].get("generation"):
         status["observedGeneration"] = pod["metadata"]["generation"]
-    status["conditions"] = _conditions(pod, runtime, regular, inits, phase, previous, facts)
-    status |= _addresses(pod, runtime, previous, facts)
+    status["conditions"] = _pod_conditions(pod, runtime, regular, inits, phase, previous, facts)
+    status |= _ip_fields(pod, runtime, previous, facts)
     status["startTime"] = previous.get("startTime") or rfc3339(facts.now_s)
     if _was_rejected(runtime, previous, facts):
         regular, inits, ephemeral = [], [], []
@@ -83,7 +87,7 @@ def generate_pod_status(
         status["ephemeralContainerStatuses"] = ephemeral
     status |= facts.pod_level_resources
     status["qosClass"] = previous.get("qosClass") or qos.qos_class(pod)
-    status |= _reason(previous, facts)
+    status |= _reason_and_message_fields(previous, facts)
     return status
 
 
@@ -96,7 +100,7 @@ def _was_rejected(runtime: PodRuntime, previous: dict[str, Any], facts: StatusIn
 # -- phase ------------------------------------------------------------------------------------------------------------
 
 
-def _phase(pod: pods.Pod, regular: list[Any], inits: list[Any], facts: StatusInputs, previous: str) -> str:
+def _compute_phase(pod: pods.Pod, regular: list[Any], inits: list[Any], facts: StatusInputs, previous: str) -> str:
     if previous in pods.TERMINAL_PHASES:
         return previous
     if facts.ending is not None:
@@ -104,9 +108,11 @@ def _phase(pod: pods.Pod, regular: list[Any], inits: list[Any], facts: StatusInp
     if facts.finished:
         done = all(_exit_code(item) == 0 for item in regular) and not _incomplete_init_containers(pod, inits)
         return "Succeeded" if done else "Failed"
-    if inits and not _has_begun(regular):
+    if inits and not _has_any_container_started(regular):
         both = zip(pods.init_containers(pod), inits, strict=True)
-        if any(_exit_code(item) not in (0, None) and not _restarts(pod, container, item) for container, item in both):
+        if any(
+            _exit_code(item) not in (0, None) and not _will_restart(pod, container, item) for container, item in both
+        ):
             return "Failed"
         if _incomplete_init_containers(pod, inits):
             return "Pending"
@@ -114,18 +120,18 @@ def _phase(pod: pods.Pod, regular: list[Any], inits: list[Any], facts: StatusInp
         return "Pending"
     codes = [_exit_code(item) for item in regular]
     both = zip(pods.containers(pod), regular, strict=True)
-    if None in codes or any(_restarts(pod, container, item) for container, item in both):
+    if None in codes or any(_will_restart(pod, container, item) for container, item in both):
         return "Running"
     return "Succeeded" if all(code == 0 for code in codes) else "Failed"
 
 
-def _restarts(pod: pods.Pod, container: pods.ContainerDict, status: dict[str, Any]) -> bool:
+def _will_restart(pod: pods.Pod, container: pods.ContainerDict, status: dict[str, Any]) -> bool:
     """Return whether a container has exited and will be restarted."""
     code = _exit_code(status)
-    return code is not None and restarts(pod, container, code)
+    return code is not None and should_restart_after_exit(pod, container, code)
 
 
-def _has_begun(regular: list[Any]) -> bool:
+def _has_any_container_started(regular: list[Any]) -> bool:
     return any("waiting" not in item["state"] or item["lastState"] for item in regular)
 
 
@@ -149,7 +155,7 @@ def _init_is_done(container: pods.ContainerDict, status: dict[str, Any]) -> bool
 # -- conditions -------------------------------------------------------------------------------------------------------
 
 
-def _conditions(
+def _pod_conditions(
     pod: pods.Pod,
     runtime: PodRuntime,
     regular: list[Any],
@@ -159,27 +165,30 @@ def _conditions(
     facts: StatusInputs,
 ) -> list[dict[str, Any]]:
     has_sandbox = _is_sandbox_ready(runtime) and phase not in pods.TERMINAL_PHASES
-    containers_ready = _containers_ready(regular, inits, pod, phase)
+    containers_ready = _containers_ready_condition(regular, inits, pod, phase)
     verdicts = {
         "PodReadyToStartContainers": (has_sandbox, "", ""),
-        "Initialized": _initialized(pod, regular, inits, phase),
-        "Ready": _ready(pod, containers_ready),
+        "Initialized": _initialized_condition(pod, regular, inits, phase),
+        "Ready": _ready_condition(pod, containers_ready),
         "ContainersReady": containers_ready,
     }
-    if may_restart_all(pod):
-        verdicts["AllContainersRestarting"] = _all_restarting(pod, runtime, phase)
+    if has_restart_all_rule(pod):
+        verdicts["AllContainersRestarting"] = _all_containers_restarting_condition(pod, runtime, phase)
     before = {item["type"]: item for item in previous.get("conditions") or ()}
     generation = pod["metadata"].get("generation")
-    made = [_condition(kind, *verdict, before.get(kind), generation, facts.now_s) for kind, verdict in verdicts.items()]
+    made = [
+        _build_condition(kind, *verdict, before.get(kind), generation, facts.now_s)
+        for kind, verdict in verdicts.items()
+    ]
     for kind, (reason, message) in facts.more_conditions.items():
-        made.append(_condition(kind, True, reason, message, before.get(kind), generation, facts.now_s))
+        made.append(_build_condition(kind, True, reason, message, before.get(kind), generation, facts.now_s))
     if facts.ending is not None and facts.ending.is_disruption:
         target, verdict = "DisruptionTarget", (True, "TerminationByKubelet", facts.ending.message)
-        made.append(_condition(target, *verdict, before.get(target), generation, facts.now_s))
+        made.append(_build_condition(target, *verdict, before.get(target), generation, facts.now_s))
     return made
 
 
-def _condition(
+def _build_condition(
     kind: str,
     holds: bool,
     reason: str,
@@ -209,16 +218,18 @@ def _is_sandbox_ready(runtime: PodRuntime) -> bool:
     return sandbox is not None and sandbox.sandbox.ready and (sandbox.host_network or bool(sandbox.ips))
 
 
-def _initialized(pod: pods.Pod, regular: list[Any], inits: list[Any], phase: str) -> tuple[bool, str, str]:
+def _initialized_condition(pod: pods.Pod, regular: list[Any], inits: list[Any], phase: str) -> tuple[bool, str, str]:
     if phase == "Succeeded":
         return True, "PodCompleted", ""
     missing = _incomplete_init_containers(pod, inits)
-    if not missing or _has_begun(regular):
+    if not missing or _has_any_container_started(regular):
         return True, "", ""
     return False, "ContainersNotInitialized", f"containers with incomplete status: [{' '.join(missing)}]"
 
 
-def _containers_ready(regular: list[Any], inits: list[Any], pod: pods.Pod, phase: str) -> tuple[bool, str, str]:
+def _containers_ready_condition(
+    regular: list[Any], inits: list[Any], pod: pods.Pod, phase: str
+) -> tuple[bool, str, str]:
     if phase == "Succeeded":
         return False, "PodCompleted", ""
     if phase == "Failed":
@@ -231,7 +242,7 @@ def _containers_ready(regular: list[Any], inits: list[Any], pod: pods.Pod, phase
     return False, "ContainersNotReady", f"containers with unready status: [{' '.join(unready)}]"
 
 
-def _all_restarting(pod: pods.Pod, runtime: PodRuntime, phase: str) -> tuple[bool, str, str]:
+def _all_containers_restarting_condition(pod: pods.Pod, runtime: PodRuntime, phase: str) -> tuple[bool, str, str]:
     """Return (status, reason, message) of the AllContainersRestarting condition (KEP-5532)."""
     if phase in pods.TERMINAL_PHASES:
         return False, "PodCompleted" if phase == "Succeeded" else "PodFailed", ""
@@ -240,7 +251,7 @@ def _all_restarting(pod: pods.Pod, runtime: PodRuntime, phase: str) -> tuple[boo
     return False, "", ""
 
 
-def _ready(pod: pods.Pod, containers_ready: tuple[bool, str, str]) -> tuple[bool, str, str]:
+def _ready_condition(pod: pods.Pod, containers_ready: tuple[bool, str, str]) -> tuple[bool, str, str]:
     """Return (status, reason, message) of the Ready condition, which needs ready containers and readiness gates."""
     if not containers_ready[0]:
         return containers_ready
@@ -262,7 +273,7 @@ def _ready(pod: pods.Pod, containers_ready: tuple[bool, str, str]) -> tuple[bool
 # -- addresses and reason
 
 
-def _addresses(pod: pods.Pod, runtime: PodRuntime, previous: dict[str, Any], facts: StatusInputs) -> dict[str, Any]:
+def _ip_fields(pod: pods.Pod, runtime: PodRuntime, previous: dict[str, Any], facts: StatusInputs) -> dict[str, Any]:
     """Return the host and Pod IP fields. A terminating Pod keeps its last IPs after its network is torn down."""
     fields: dict[str, Any] = {}
     if facts.host_ips:
@@ -281,7 +292,7 @@ def _addresses(pod: pods.Pod, runtime: PodRuntime, previous: dict[str, Any], fac
     return fields
 
 
-def _reason(previous: dict[str, Any], facts: StatusInputs) -> dict[str, Any]:
+def _reason_and_message_fields(previous: dict[str, Any], facts: StatusInputs) -> dict[str, Any]:
     if facts.ending is not None:
         return {"reason": facts.ending.reason, "message": facts.ending.message}
     if previous.get("phase") in pods.TERMINAL_PHASES:

@@ -16,7 +16,7 @@ from kubus.runtime.background import spawn
 from kubus.runtime.failpoint import passing
 from kubus.runtime.workqueue import RetryLimiter
 
-MAX_RETRY_S = 10.0
+MAX_RETRY_DELAY_S = 10.0
 TRANSIENT_CONDITIONS = frozenset(
     {"PodResizePending", "PodResizeInProgress"}
 )  # owned by the kubelet, and removed when not true
@@ -24,7 +24,7 @@ TRANSIENT_CONDITIONS = frozenset(
 EXTERNAL_FIELDS = ("nominatedNodeName", "resourceClaimStatuses", "extendedResourceClaimStatus", "resize")
 
 
-class _Entry:
+class _PendingStatus:
     __slots__ = ("gone", "idle", "pod", "task", "wanted", "written")
 
     def __init__(self, pod: pods.Pod):
@@ -41,8 +41,8 @@ class StatusWriter:
     def __init__(self, api: ApiClient, write_slots: asyncio.Semaphore, log: Any):
         """`write_slots` limits concurrent writes. A status that is waiting for it is replaced by any newer one."""
         self._api, self._write_slots, self._log = api, write_slots, log
-        self._entries: dict[str, _Entry] = {}
-        self._limiter = RetryLimiter(limit_s=MAX_RETRY_S)
+        self._entries: dict[str, _PendingStatus] = {}
+        self._limiter = RetryLimiter(limit_s=MAX_RETRY_DELAY_S)
         self.writes = 0
 
     def submit(self, pod: pods.Pod, status: dict[str, Any]) -> None:
@@ -50,8 +50,8 @@ class StatusWriter:
         uid = pod["metadata"]["uid"]
         entry = self._entries.get(uid)
         if entry is None:
-            entry = self._entries[uid] = _Entry(pod)
-        entry.pod = _newer(entry.pod, pod)
+            entry = self._entries[uid] = _PendingStatus(pod)
+        entry.pod = _newer_pod_version(entry.pod, pod)
         entry.wanted = status
         if entry.task is None and not entry.gone and _status_patch(entry) is not None:
             entry.idle.clear()
@@ -62,7 +62,7 @@ class StatusWriter:
         entry = self._entries.get(pod["metadata"]["uid"])
         if entry is None:
             return
-        entry.pod = _newer(entry.pod, pod)
+        entry.pod = _newer_pod_version(entry.pod, pod)
         # A status that was already correct at startup was never written, but must still be enforced.
         said = entry.wanted if entry.written is None else entry.written
         if entry.pod is pod and said is not None and _was_overwritten(said, pod):
@@ -93,7 +93,7 @@ class StatusWriter:
         if entry is not None and entry.task is not None:
             entry.task.cancel()
 
-    async def _write_all(self, uid: str, entry: _Entry) -> None:
+    async def _write_all(self, uid: str, entry: _PendingStatus) -> None:
         try:
             while not entry.gone and entry.wanted is not None:
                 if not await self._write(uid, entry):
@@ -102,7 +102,7 @@ class StatusWriter:
             entry.task = None
             entry.idle.set()
 
-    async def _write(self, uid: str, entry: _Entry) -> bool:
+    async def _write(self, uid: str, entry: _PendingStatus) -> bool:
         """Attempt one write and handle its errors. Return False if there was nothing to write."""
         namespace, name = pods.namespace(entry.pod), pods.name(entry.pod)
         try:
@@ -113,7 +113,7 @@ class StatusWriter:
                 answer = await self._api.patch("pods", name, patch, namespace, subresource="status")
             passing("kubelet.status-written")
             self.writes += 1
-            entry.pod = _newer(entry.pod, answer)
+            entry.pod = _newer_pod_version(entry.pod, answer)
             if sent is None or not _was_overwritten(sent, entry.pod):
                 entry.written = sent
                 self._limiter.forget(uid)
@@ -127,17 +127,17 @@ class StatusWriter:
             await asyncio.sleep(self._limiter.delay_s(uid))
         return True
 
-    async def _handle_api_error(self, uid: str, entry: _Entry, error: ApiError) -> None:
+    async def _handle_api_error(self, uid: str, entry: _PendingStatus, error: ApiError) -> None:
         if error.reason == "NotFound":
             entry.gone = True
             return
         if error.reason == "Conflict":
-            await self._read_again(uid, entry)
+            await self._refetch_pod(uid, entry)
             return
         self._log.warning("the API server rejected a pod's status", pod=pods.key(entry.pod), error=error.message)
         await asyncio.sleep(self._limiter.delay_s(uid))
 
-    async def _read_again(self, uid: str, entry: _Entry) -> None:
+    async def _refetch_pod(self, uid: str, entry: _PendingStatus) -> None:
         try:
             found = await self._api.get("pods", pods.name(entry.pod), pods.namespace(entry.pod))
         except ApiError as error:
@@ -155,7 +155,7 @@ class StatusWriter:
             entry.pod = entry.pod if entry.gone else found
 
 
-def _newer(one: pods.Pod, other: pods.Pod) -> pods.Pod:
+def _newer_pod_version(one: pods.Pod, other: pods.Pod) -> pods.Pod:
     """Return the newer of two Pod versions. Resource versions are datastore revisions, so they compare as numbers."""
     versions = [str(item["metadata"].get("resourceVersion") or 0) for item in (one, other)]
     if not all(text.isdigit() for text in versions):
@@ -169,7 +169,7 @@ def _was_overwritten(written: dict[str, Any], pod: pods.Pod) -> bool:
     return any(there.get(item["type"], item["status"]) != item["status"] for item in written.get("conditions") or ())
 
 
-def _status_patch(entry: _Entry) -> dict[str, Any] | None:
+def _status_patch(entry: _PendingStatus) -> dict[str, Any] | None:
     """Return the merge patch from the current to the desired status, or None if nothing changed."""
     assert entry.wanted is not None
     metadata = entry.pod["metadata"]

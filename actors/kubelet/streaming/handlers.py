@@ -34,12 +34,12 @@ from kubus.actors.kubelet.messages import (
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.observed import is_running
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, ContainerStatus, RuntimeDriver
-from kubus.actors.kubelet.server.bus_requests import PodLookup, container_of, find_pod
+from kubus.actors.kubelet.server.bus_requests import PodLookup, find_pod, resolve_container
 from kubus.actors.kubelet.streaming.namespace import SocketConnection, connect
 from kubus.actors.kubelet.streaming.process import NoStreams, Process, Stdio, StreamsUnsupportedError, UnreachableError
 from kubus.bus import BusError, Context, RemoteError, Server
 
-LOOPBACK = ["127.0.0.1", "::1"]
+LOOPBACK_ADDRESSES = ["127.0.0.1", "::1"]
 MAX_PORT = 65_535
 
 Inputs = AsyncIterator[Any]
@@ -89,16 +89,16 @@ class StreamHandlers:
             connection = await self._connect(request)
         except ContainerRuntimeError as fault:
             raise _remote_error(fault) from fault
-        feeder = asyncio.ensure_future(_feed_connection(connection, inputs))
+        feeder = asyncio.ensure_future(_forward_input_to_connection(connection, inputs))
         try:
             yield TunnelData(b"")
-            while data := await _read(connection):
+            while data := await _read_chunk(connection):
                 yield TunnelData(data)
             yield TunnelData(b"")  # EOF from the Pod; the caller can still send
             await feeder
         finally:
             connection.close()
-            await _stop(feeder)
+            await _cancel_input_task(feeder)
 
     async def _connect(self, request: TunnelRequest) -> SocketConnection:
         pod, runtime_state, driver = find_pod(self._find, request.namespace, request.pod, request.uid)
@@ -107,7 +107,7 @@ class StreamHandlers:
             raise RemoteError(f"pod {pods.name(pod)} is not running", kind=NOT_RUNNING)
         namespace = await driver.streams.namespace(found.sandbox.id)
         if request.inside:
-            return await connect(namespace, LOOPBACK, request.port)
+            return await connect(namespace, LOOPBACK_ADDRESSES, request.port)
         status = pod.get("status") or {}
         addresses = list(found.ips) or [item["ip"] for item in status.get("podIPs") or ()]
         if not addresses:
@@ -118,7 +118,7 @@ class StreamHandlers:
         self, request: ExecStreamRequest | AttachRequest
     ) -> tuple[pods.ContainerDict, ContainerStatus, RuntimeDriver]:
         pod, runtime_state, driver = find_pod(self._find, request.namespace, request.pod, request.uid)
-        container = container_of(pod, request.container)
+        container = resolve_container(pod, request.container)
         status = runtime_state().newest(container["name"])
         if status is None or not is_running(status):
             raise RemoteError(f'container not found ("{container["name"]}"): it is not running', kind=NOT_RUNNING)
@@ -134,7 +134,7 @@ async def _run_process(start: Awaitable[Process], inputs: Inputs) -> AsyncGenera
     except ContainerRuntimeError as fault:
         raise _remote_error(fault) from fault
     was_left = asyncio.Event()
-    feeder = asyncio.ensure_future(_feed(process, inputs, was_left))
+    feeder = asyncio.ensure_future(_forward_input_to_process(process, inputs, was_left))
     try:
         while (piece := await process.read()) is not None:
             yield Output(piece.data, piece.is_stderr)
@@ -144,12 +144,12 @@ async def _run_process(start: Awaitable[Process], inputs: Inputs) -> AsyncGenera
         raise _remote_error(fault) from fault
     finally:
         try:
-            await _stop(feeder)
+            await _cancel_input_task(feeder)
         finally:  # runs even if the caller cancels right after receiving the exit code
             await process.close()
 
 
-async def _feed(process: Process, inputs: Inputs, was_left: asyncio.Event) -> None:
+async def _forward_input_to_process(process: Process, inputs: Inputs, was_left: asyncio.Event) -> None:
     """Forward the caller's input to the process. Errors from a process that stopped reading are ignored."""
     try:
         async for item in inputs:
@@ -169,7 +169,7 @@ async def _feed(process: Process, inputs: Inputs, was_left: asyncio.Event) -> No
         return
 
 
-async def _feed_connection(connection: SocketConnection, inputs: Inputs) -> None:
+async def _forward_input_to_connection(connection: SocketConnection, inputs: Inputs) -> None:
     try:
         async for item in inputs:
             await connection.write(item.data)
@@ -178,7 +178,7 @@ async def _feed_connection(connection: SocketConnection, inputs: Inputs) -> None
         return
 
 
-async def _read(connection: SocketConnection) -> bytes:
+async def _read_chunk(connection: SocketConnection) -> bytes:
     """Return the next chunk. A broken connection is treated as EOF."""
     try:
         return await connection.read()
@@ -186,7 +186,7 @@ async def _read(connection: SocketConnection) -> bytes:
         return b""
 
 
-async def _stop(feeder: "asyncio.Future[None]") -> None:
+async def _cancel_input_task(feeder: "asyncio.Future[None]") -> None:
     """Cancel an input-forwarding task, and re-raise any unexpected exception from it."""
     feeder.cancel()
     await asyncio.wait([feeder])

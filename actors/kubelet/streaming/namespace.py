@@ -14,22 +14,22 @@ from kubus.actors.kubelet.streaming.process import UnreachableError
 from kubus.runtime.stream_writes import send
 from kubus.runtime.system import network_namespace
 
-CONNECT_S = 10.0  # enough within one machine; upstream relies on TCP's two-minute timeout
+CONNECT_TIMEOUT_S = 10.0  # enough within one machine; upstream relies on TCP's two-minute timeout
 READ_BYTES = 128 * 1024  # per read; a connection buffers up to twice as much
 
 
-def make_socket(namespace: Path, family: socket.AddressFamily) -> socket.socket:
+def create_socket_in_namespace(namespace: Path, family: socket.AddressFamily) -> socket.socket:
     """Create a TCP socket in a network namespace. Raises `OSError` if the namespace does not exist."""
     made: list[socket.socket | OSError] = []
 
-    def enter() -> None:
+    def create_in_namespace() -> None:
         try:
             network_namespace.enter(namespace)
             made.append(socket.socket(family, socket.SOCK_STREAM))
         except OSError as error:
             made.append(error)
 
-    thread = threading.Thread(target=enter, name="network namespace")
+    thread = threading.Thread(target=create_in_namespace, name="network namespace")
     thread.start()
     thread.join()
     if isinstance(made[0], OSError):
@@ -43,17 +43,21 @@ async def connect(namespace: Path | None, addresses: list[str], port: int) -> "S
     for address in addresses:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         try:
-            made = socket.socket(family, socket.SOCK_STREAM) if namespace is None else make_socket(namespace, family)
+            made = (
+                socket.socket(family, socket.SOCK_STREAM)
+                if namespace is None
+                else create_socket_in_namespace(namespace, family)
+            )
         except OSError as error:
             raise UnreachableError(f"cannot enter the Pod's network namespace: {error.strerror}") from error
         made.setblocking(False)
         try:
-            async with asyncio.timeout(CONNECT_S):
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 await asyncio.get_running_loop().sock_connect(made, (address, port))
             reader, writer = await asyncio.open_connection(sock=made, limit=READ_BYTES)
         except TimeoutError:
             made.close()
-            refusals.append(f"{address}: timed out after {CONNECT_S:.0f} s")
+            refusals.append(f"{address}: timed out after {CONNECT_TIMEOUT_S:.0f} s")
         except OSError as error:
             made.close()
             refusals.append(f"{address}: {os.strerror(error.errno).lower() if error.errno else error}")

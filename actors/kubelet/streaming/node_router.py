@@ -15,7 +15,7 @@ from kubus.bus import Context, RemoteError, Server
 JSON, TEXT = "application/json", "text/plain; charset=utf-8"
 
 Response = NodeReply | Awaitable[NodeReply]
-Path = Callable[[str, str], Response]  # (node name, query string) -> response
+PathHandler = Callable[[str, str], Response]  # (node name, query string) -> response
 
 
 class NodeRouter:
@@ -24,7 +24,7 @@ class NodeRouter:
     def __init__(self, nodes: Iterable[str], pods: Callable[[str], Iterable[dict[str, Any]]]) -> None:
         self._nodes = frozenset(nodes)
         self._pods = pods
-        self._paths: dict[str, Path] = {
+        self._paths: dict[str, PathHandler] = {
             "/healthz": lambda node, query: NodeReply(200, TEXT, b"ok"),
             "/pods": self._pod_list,
         }
@@ -32,7 +32,7 @@ class NodeRouter:
     def register(self, server: Server) -> None:
         server.register(NodeRequest, self.answer)
 
-    def serve(self, path: str, answer: Path) -> None:
+    def serve(self, path: str, answer: PathHandler) -> None:
         """Add a handler for a path."""
         self._paths[path] = answer
 

@@ -13,16 +13,16 @@ from pathlib import Path
 
 from kubus.actors.kubelet.volumes.content import File, Payload
 
-DATA = "..data"
-DATA_NEW = "..data_tmp"
-GROUP_READS = 0o440
+DATA_LINK_NAME = "..data"
+TEMPORARY_DATA_LINK_NAME = "..data_tmp"
+GROUP_READABLE_MODE = 0o440
 
 
 def write(root: Path, payload: Payload, group: int | None = None) -> bool:
     """Make `root` contain exactly the payload, and return whether anything changed. `group` is the Pod's fsGroup."""
     _check_paths(payload)
-    modes = {name: _mode(file, group) for name, file in payload.items()}
-    current = root / DATA
+    modes = {name: _file_mode(file, group) for name, file in payload.items()}
+    current = root / DATA_LINK_NAME
     if _is_up_to_date(current, payload, modes):
         _update_visible_links(root, payload)  # a crash may have happened before the symlinks were created
         return False
@@ -34,7 +34,7 @@ def write(root: Path, payload: Payload, group: int | None = None) -> bool:
         directory.chmod(0o755)  # regardless of the umask
         if group is not None:
             os.chown(directory, -1, group)
-    link = root / DATA_NEW
+    link = root / TEMPORARY_DATA_LINK_NAME
     link.unlink(missing_ok=True)
     link.symlink_to(made.name)
     link.rename(current)
@@ -50,8 +50,8 @@ def _check_paths(payload: Payload) -> None:
             raise ValueError(f"{name!r} is not a valid path inside a volume")
 
 
-def _mode(file: File, group: int | None) -> int:
-    return file.mode | GROUP_READS if group is not None else file.mode
+def _file_mode(file: File, group: int | None) -> int:
+    return file.mode | GROUP_READABLE_MODE if group is not None else file.mode
 
 
 def _is_up_to_date(current: Path, payload: Payload, modes: dict[str, int]) -> bool:
@@ -86,7 +86,7 @@ def _update_visible_links(root: Path, payload: Payload) -> None:
     for name in wanted:
         link = root / name
         if not link.is_symlink():
-            link.symlink_to(Path(DATA) / name)
+            link.symlink_to(Path(DATA_LINK_NAME) / name)
     for entry in root.iterdir():
         if entry.is_symlink() and entry.name not in wanted and not entry.name.startswith(".."):
             entry.unlink()

@@ -25,10 +25,10 @@ from kubus.api.objects.node_selector import matches_selector
 from kubus.runtime.offload import in_thread
 
 BLOCK_DEVICE = "BlockDevice"  # the hostPath type for block devices
-ONE_POD = "ReadWriteOncePod"
+READ_WRITE_ONCE_POD = "ReadWriteOncePod"
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
 # A Pod that bypasses the scheduler gets here while the controller manager is still placing its volume.
-PLACEMENT_WAITS_S = (0.05, 0.1, 0.25, 0.5, 1.0, 2.0)
+VOLUME_CREATION_POLL_DELAYS_S = (0.05, 0.1, 0.25, 0.5, 1.0, 2.0)
 
 Object = dict[str, Any]
 Lookup = Callable[[str, str, str], Object | None]  # (kind, namespace, name)
@@ -107,7 +107,9 @@ def location_of(claim: Object, volume: Object, node: Object | None, readonly: bo
     )
 
 
-def stored_location(store: VolumeStore, claim: Object, volume: Object, node: Object, has_run: bool) -> VolumeLocation:
+def location_in_volume_store(
+    store: VolumeStore, claim: Object, volume: Object, node: Object, has_run: bool
+) -> VolumeLocation:
     """Return the location of a default StorageClass volume, which is in this node's store regardless of its hostPath.
 
     `has_run` is true if the Pod has already had a container on this node. Can block. Raises `ClaimNotReadyError` or
@@ -129,14 +131,14 @@ def stored_location(store: VolumeStore, claim: Object, volume: Object, node: Obj
     if volume["spec"].get("nodeAffinity") != local_volumes.affinity_to(wanted):
         _check_affinity(volume, node)
     if local_volumes.is_pinned_to_nodes(volume):
-        _check_copy(store, volume, node["metadata"]["name"], has_run)
+        _adopt_local_copy_or_raise(store, volume, node["metadata"]["name"], has_run)
     if store.path(name).is_dir():
         store.record_claim(name, f"{namespace}/{claim['metadata']['name']}")
     lost = f'the data of volume "{name}" is missing: {store.path(name)} does not exist. {remedy}'
     return VolumeLocation(store.path(name), is_owned=True, if_lost=lost, name=name)
 
 
-def _check_copy(store: VolumeStore, volume: Object, node: str, has_run: bool) -> None:
+def _adopt_local_copy_or_raise(store: VolumeStore, volume: Object, node: str, has_run: bool) -> None:
     """Move a volume's only local copy into the store, or raise `ClaimNotReadyError` if it must not be used."""
     name, former = volume["metadata"]["name"], Path(volume["spec"]["hostPath"]["path"])
     copies = store.find(name, Path() if local_volumes.volume_store_id(volume) else former).copies
@@ -175,14 +177,14 @@ def csi_location(volume: CsiVolume) -> VolumeLocation:
 def with_pod_path(location: VolumeLocation, places: KubeletPaths, uid: str) -> VolumeLocation:
     if location.csi is None:
         return location
-    return replace(location, path=records.published(places, uid, location.csi).path)
+    return replace(location, path=records.published_volume_record(places, uid, location.csi).path)
 
 
-def is_exclusive(claim: Object) -> bool:
-    return ONE_POD in (claim["spec"].get("accessModes") or ())
+def is_read_write_once_pod(claim: Object) -> bool:
+    return READ_WRITE_ONCE_POD in (claim["spec"].get("accessModes") or ())
 
 
-def rank(pod: pods.Pod) -> tuple[bool, str, str, str]:
+def claim_user_sort_key(pod: pods.Pod) -> tuple[bool, str, str, str]:
     """Return a sort key for competing users of a PVC. Pods that have run come first, then older Pods."""
     status, metadata = pod.get("status") or {}, pod["metadata"]
     has_run = any(item.get("containerID") for item in (*(status.get("initContainerStatuses") or ()),
@@ -190,7 +192,7 @@ def rank(pod: pods.Pod) -> tuple[bool, str, str, str]:
     return not has_run, status.get("startTime") or "~", metadata.get("creationTimestamp") or "~", pods.uid(pod)
 
 
-class Claims:
+class PvcResolver:
     def __init__(
         self,
         api: ApiClient,
@@ -224,8 +226,8 @@ class Claims:
             bound = check_claim(pod, name, claim)
             assert claim is not None, "check_claim must have raised an error for a missing PVC"
             _check_owner(pod, volume, claim)
-            if is_exclusive(claim):
-                self._check_free(pod, volume, name)
+            if is_read_write_once_pod(claim):
+                self._check_not_used_by_other_pod(pod, volume, name)
             locations[volume] = await self._locate(pod, claim, bound, readonly)
         for source in (item for item in pod["spec"].get("volumes") or () if "csi" in item):
             locations[source["name"]] = csi_location(csi_volume.from_inline_volume(pod, source))
@@ -236,23 +238,27 @@ class Claims:
         volume = await self._volume(name)
         if not local_volumes.is_local(volume):
             return location_of(claim, volume, self._node(), readonly)
-        for wait_s in PLACEMENT_WAITS_S:
+        for wait_s in VOLUME_CREATION_POLL_DELAYS_S:
             if not local_volumes.is_unused(volume):
                 break
             await asyncio.sleep(wait_s)
             volume = await self._volume(name)
         node = self._node() or {"metadata": {"name": self._places.root.name}}
         has_run = self._places.containers(pods.uid(pod)).exists()
-        return replace(await in_thread(stored_location, self._store, claim, volume, node, has_run), readonly=readonly)
+        return replace(
+            await in_thread(location_in_volume_store, self._store, claim, volume, node, has_run), readonly=readonly
+        )
 
-    def _check_free(self, pod: pods.Pod, volume: str, claim: str) -> None:
-        """Raise `ClaimNotReadyError` if another Pod holds a ReadWriteOncePod PVC, or precedes this Pod by `rank`."""
+    def _check_not_used_by_other_pod(self, pod: pods.Pod, volume: str, claim: str) -> None:
+        """Raise `ClaimNotReadyError` if another Pod holds a ReadWriteOncePod PVC, or precedes this Pod by
+        `claim_user_sort_key`.
+        """
         for other in self._others():
             if pods.uid(other) == pods.uid(pod) or pods.namespace(other) != pods.namespace(pod):
                 continue
             shared = [item for item, (name, _) in claim_volumes(other).items() if name == claim]
             had = any(self.location(pods.uid(other), item) for item in shared)
-            if had or (shared and rank(other) < rank(pod)):
+            if had or (shared and claim_user_sort_key(other) < claim_user_sort_key(pod)):
                 self._waiting.add(pods.uid(pod))
                 raise ClaimNotReadyError(
                     f'volume "{volume}" uses the ReadWriteOncePod access mode and is already in use by another pod'

@@ -16,7 +16,7 @@ from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.runtime.runtime import Mount
 from kubus.runtime.supervisor.rundir import find
 
-MOUNTS = Path("/proc/self/mountinfo")
+MOUNTINFO_PATH = Path("/proc/self/mountinfo")
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,12 +51,18 @@ class ClusterKeys:
         secret.
         """
         real = os.path.realpath(source)
-        table = parse_mountinfo(MOUNTS.read_text(errors="surrogateescape"))
+        table = parse_mountinfo(MOUNTINFO_PATH.read_text(errors="surrogateescape"))
         for place in _all_paths(self._secret, table):
-            if is_in(real, place):
+            if is_within_directory(real, place):
                 raise ConfigError(f"hostPath {source} would expose the cluster's keys; see hide_cluster_keys")
-        inside = {place for place in _all_paths(self._hidden, table) if is_in(place, real) and place != real}
-        outermost = [place for place in inside if not any(is_in(place, other) for other in inside if other != place)]
+        inside = {
+            place for place in _all_paths(self._hidden, table) if is_within_directory(place, real) and place != real
+        }
+        outermost = [
+            place
+            for place in inside
+            if not any(is_within_directory(place, other) for other in inside if other != place)
+        ]
         self._empty_dir.mkdir(parents=True, exist_ok=True)
         places = (os.path.relpath(place, real) for place in sorted(outermost))
         return [Mount(str(self._empty_dir), f"{target.rstrip('/')}/{place}", readonly=True) for place in places]
@@ -79,25 +85,29 @@ def parse_mountinfo(mountinfo: str) -> list[MountEntry]:
 
 def all_mount_paths(place: str, table: list[MountEntry]) -> set[str]:
     """Return every path that exposes a directory or part of it, including repeated mounts and bind mounts."""
-    holder = max((each for each in table if is_in(place, each.point)), key=lambda each: len(each.point), default=None)
+    holder = max(
+        (each for each in table if is_within_directory(place, each.point)),
+        key=lambda each: len(each.point),
+        default=None,
+    )
     if holder is None:
         return {place}
-    on_disk = _joined(holder.root, os.path.relpath(place, holder.point))
+    on_disk = _join_normalized(holder.root, os.path.relpath(place, holder.point))
     found = {place}
     for other in (each for each in table if each.disk == holder.disk):
-        if is_in(on_disk, other.root):
-            found.add(_joined(other.point, os.path.relpath(on_disk, other.root)))
-        elif is_in(other.root, on_disk):
+        if is_within_directory(on_disk, other.root):
+            found.add(_join_normalized(other.point, os.path.relpath(on_disk, other.root)))
+        elif is_within_directory(other.root, on_disk):
             found.add(other.point)
     return found
 
 
-def is_in(path: str, folder: str) -> bool:
+def is_within_directory(path: str, folder: str) -> bool:
     """Return whether `path` is equal to or inside `folder`."""
     return path == folder or path.startswith(folder.rstrip("/") + "/")
 
 
-def _joined(folder: str, rest: str) -> str:
+def _join_normalized(folder: str, rest: str) -> str:
     return os.path.normpath(os.path.join(folder, rest))
 
 

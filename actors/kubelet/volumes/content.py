@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from kubus.actors.kubelet.environment.downward import ConfigError, field_value, resource_value
-from kubus.actors.kubelet.environment.environment import PodEnvironment, data_of
+from kubus.actors.kubelet.environment.environment import PodEnvironment, decoded_data
 from kubus.actors.kubelet.pods import pod as pods
 
 DEFAULT_MODE = 0o644
-TOKEN_MODE_OF_GROUP = 0o600  # the token's mode if the Pod has an fsGroup or a single runAsUser
+RESTRICTED_TOKEN_MODE = 0o600  # the token's mode if the Pod has an fsGroup or a single runAsUser
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,14 +26,16 @@ Payload = Mapping[str, File]
 Tokens = Callable[[dict[str, Any]], str]  # a serviceAccountToken source -> its current token
 
 CONTENT_SOURCES = ("configMap", "secret", "downwardAPI", "projected")
-_PARTS = {"configMap": "configmaps", "secret": "secrets"}
-_LACKS_KEY = {  # the upstream error messages
+_RESOURCE_BY_SOURCE_TYPE = {"configMap": "configmaps", "secret": "secrets"}
+_MISSING_KEY_MESSAGES = {  # the upstream error messages
     "configmaps": "configmap references non-existent config key",
     "secrets": "references non-existent secret key",
 }
 
 
-def payload(pod: pods.Pod, volume: dict[str, Any], sources: PodEnvironment, tokens: Tokens) -> dict[str, File]:
+def build_volume_files(
+    pod: pods.Pod, volume: dict[str, Any], sources: PodEnvironment, tokens: Tokens
+) -> dict[str, File]:
     """Return the files of a volume whose source is one of CONTENT_SOURCES."""
     for field in CONTENT_SOURCES:
         source = volume.get(field)
@@ -41,7 +43,7 @@ def payload(pod: pods.Pod, volume: dict[str, Any], sources: PodEnvironment, toke
             continue
         mode = source.get("defaultMode", DEFAULT_MODE)
         if field != "projected":
-            return _source_files(pod, field, _with_name(field, source), mode, sources, tokens)
+            return _source_files(pod, field, _normalize_source_name(field, source), mode, sources, tokens)
         files: dict[str, File] = {}
         for projection in source.get("sources") or ():
             for kind, part in projection.items():
@@ -50,14 +52,20 @@ def payload(pod: pods.Pod, volume: dict[str, Any], sources: PodEnvironment, toke
     raise ConfigError(f"volume {volume['name']} has no configMap, secret, downwardAPI or projected source")
 
 
-def references(pod: pods.Pod) -> set[tuple[str, str]]:
+def referenced_objects(pod: pods.Pod) -> set[tuple[str, str]]:
     """Return the (kind, name) of every ConfigMap and Secret that the Pod's volumes reference."""
     found: set[tuple[str, str]] = set()
     for volume in pod["spec"].get("volumes") or ():
-        parts = [(field, _with_name(field, volume[field])) for field in _PARTS if volume.get(field)]
+        parts = [
+            (field, _normalize_source_name(field, volume[field]))
+            for field in _RESOURCE_BY_SOURCE_TYPE
+            if volume.get(field)
+        ]
         for projection in (volume.get("projected") or {}).get("sources") or ():
             parts += list(projection.items())
-        found |= {(_PARTS[kind], part["name"]) for kind, part in parts if kind in _PARTS}
+        found |= {
+            (_RESOURCE_BY_SOURCE_TYPE[kind], part["name"]) for kind, part in parts if kind in _RESOURCE_BY_SOURCE_TYPE
+        }
     return found
 
 
@@ -71,7 +79,7 @@ def token_sources(pod: pods.Pod) -> list[dict[str, Any]]:
     ]
 
 
-def _with_name(field: str, source: dict[str, Any]) -> dict[str, Any]:
+def _normalize_source_name(field: str, source: dict[str, Any]) -> dict[str, Any]:
     """Normalize a secret volume's `secretName` to `name`, which all other sources use."""
     return {**source, "name": source["secretName"]} if field == "secret" else source
 
@@ -79,14 +87,14 @@ def _with_name(field: str, source: dict[str, Any]) -> dict[str, Any]:
 def _source_files(
     pod: pods.Pod, kind: str, part: dict[str, Any], mode: int, sources: PodEnvironment, tokens: Tokens
 ) -> dict[str, File]:
-    if kind in _PARTS:
-        return _object_files(_PARTS[kind], part, mode, sources)
+    if kind in _RESOURCE_BY_SOURCE_TYPE:
+        return _object_files(_RESOURCE_BY_SOURCE_TYPE[kind], part, mode, sources)
     if kind == "downwardAPI":
         return _downward_files(pod, part, mode, sources)
     if kind == "serviceAccountToken":
         shared, user = (pod["spec"].get("securityContext") or {}).get("fsGroup") is not None, common_run_as_user(pod)
         is_narrow = shared or user is not None
-        return {part["path"]: File(tokens(part).encode(), TOKEN_MODE_OF_GROUP if is_narrow else mode, user)}
+        return {part["path"]: File(tokens(part).encode(), RESTRICTED_TOKEN_MODE if is_narrow else mode, user)}
     raise ConfigError(f"projected volume source {kind} is not supported")
 
 
@@ -106,16 +114,16 @@ def _object_files(kind: str, part: dict[str, Any], mode: int, sources: PodEnviro
         if part.get("optional"):
             return {}
         raise ConfigError(f'{"configmap" if kind == "configmaps" else "secret"} "{part["name"]}" not found')
-    data = data_of(kind, found)
+    data = decoded_data(kind, found)
     items = part.get("items")
     if not items:
         return {key: File(value, mode) for key, value in data.items()}
     files = {}
     for item in items:
         if item["key"] in data:
-            files[item["path"]] = File(data[item["key"]], _mode(item, mode))
+            files[item["path"]] = File(data[item["key"]], _file_mode(item, mode))
         elif not part.get("optional"):
-            raise ConfigError(f"{_LACKS_KEY[kind]}: {item['key']}")
+            raise ConfigError(f"{_MISSING_KEY_MESSAGES[kind]}: {item['key']}")
     return files
 
 
@@ -126,10 +134,10 @@ def _downward_files(pod: pods.Pod, part: dict[str, Any], mode: int, sources: Pod
             text = field_value(pod, item["fieldRef"]["fieldPath"], sources.pod_ips, sources.host_ips)
         else:
             text = resource_value(pod, "", item["resourceFieldRef"], sources.allocatable or {})
-        files[item["path"]] = File(text.encode(), _mode(item, mode))
+        files[item["path"]] = File(text.encode(), _file_mode(item, mode))
     return files
 
 
-def _mode(item: Mapping[str, Any], default: int) -> int:
+def _file_mode(item: Mapping[str, Any], default: int) -> int:
     """Return a file's mode, or the default if it is unset. 0 is a valid mode."""
     return default if item.get("mode") is None else int(item["mode"])

@@ -14,16 +14,16 @@ from kubus.actors.kubelet.runtime.runtime import RuntimeDriver
 from kubus.actors.kubelet.volumes import mounting
 from kubus.runtime.failpoint import passing
 
-PLUGIN = "image"
+IMAGE_VOLUME_PLUGIN_NAME = "image"
 
 
-def mounted_by(pod: pods.Pod, container: pods.ContainerDict) -> list[dict[str, Any]]:
+def image_volumes_of_container(pod: pods.Pod, container: pods.ContainerDict) -> list[dict[str, Any]]:
     """Return the image volumes that a container mounts."""
     names = {mount["name"] for mount in container.get("volumeMounts") or ()}
     return [item for item in pod["spec"].get("volumes") or () if "image" in item and item["name"] in names]
 
 
-def references(pod: pods.Pod) -> list[str]:
+def image_references(pod: pods.Pod) -> list[str]:
     """Return the image references of a Pod's image volumes."""
     sources = (volume.get("image") for volume in pod["spec"].get("volumes") or ())
     return [source["reference"] for source in sources if source and source.get("reference")]
@@ -40,7 +40,7 @@ class ImageVolumes:
         """Mount an image's content. Raises `ContainerRuntimeError` or `OSError`, after which it can be retried."""
         path = self._path(uid, name)
         path.mkdir(parents=True, exist_ok=True)
-        layers = await self._driver.image_layers(image_id, _key(uid, name))
+        layers = await self._driver.image_layers(image_id, _layer_pin_key(uid, name))
         passing("kubelet.image-layers-held")
         await asyncio.to_thread(mounting.mount_layers, layers, path)
         passing("kubelet.image-mounted")
@@ -50,11 +50,11 @@ class ImageVolumes:
         folder = self._path(uid, "")
         for path in sorted(folder.iterdir()) if folder.is_dir() else ():
             mounting.unmount(path)
-            await self._driver.release_image_layers(_key(uid, path.name))
+            await self._driver.release_image_layers(_layer_pin_key(uid, path.name))
 
     def _path(self, uid: str, name: str) -> Path:
-        return self._places.volume(uid, PLUGIN, name)
+        return self._places.volume(uid, IMAGE_VOLUME_PLUGIN_NAME, name)
 
 
-def _key(uid: str, name: str) -> str:
+def _layer_pin_key(uid: str, name: str) -> str:
     return f"kubus-volume-{uid}-{name}"

@@ -33,7 +33,7 @@ def _load_libc() -> ctypes.CDLL:
     return _libc
 
 
-def _check(status: int, what: str) -> None:
+def _raise_on_errno(status: int, what: str) -> None:
     if status:
         code = ctypes.get_errno()
         raise OSError(code, f"{what}: {os.strerror(code)}")
@@ -55,7 +55,7 @@ def is_mount(path: Path) -> bool:
     return os.path.ismount(path)
 
 
-def has_flags(path: Path) -> bool:
+def has_restrictive_mount_flags(path: Path) -> bool:
     """Return whether the mount that holds a path has noexec, nosuid or nodev set."""
     try:
         return bool(os.statvfs(path).f_flag & (MS_NOSUID | MS_NODEV | MS_NOEXEC))  # the ST_* flags have the same values
@@ -77,7 +77,7 @@ def mount_tmpfs(path: Path, size_bytes: int = 0) -> None:
         return
     options = f"size={size_bytes}" if size_bytes else ""
     status = _load_libc().mount(b"tmpfs", os.fsencode(path), b"tmpfs", MS_NOSUID | MS_NODEV, options.encode())
-    _check(status, f"mount tmpfs on {path}")
+    _raise_on_errno(status, f"mount tmpfs on {path}")
 
 
 def mount_huge_pages(path: Path, page_bytes: int, size_bytes: int = 0) -> None:
@@ -86,7 +86,7 @@ def mount_huge_pages(path: Path, page_bytes: int, size_bytes: int = 0) -> None:
         return
     options = f"pagesize={page_bytes}" + (f",size={size_bytes}" if size_bytes else "")
     status = _load_libc().mount(b"nodev", os.fsencode(path), b"hugetlbfs", MS_NOSUID | MS_NODEV, options.encode())
-    _check(status, f"mount huge pages on {path}")
+    _raise_on_errno(status, f"mount huge pages on {path}")
 
 
 class _MountAttributes(ctypes.Structure):
@@ -118,13 +118,13 @@ def supports_recursive_readonly() -> bool:
 
 def make_recursive_readonly(path: Path) -> None:
     """Make a mount and all its submounts read-only."""
-    _check(_set_attributes(AT_FDCWD, os.fsencode(path), MOUNT_ATTR_RDONLY), f"make {path} read-only")
+    _raise_on_errno(_set_attributes(AT_FDCWD, os.fsencode(path), MOUNT_ATTR_RDONLY), f"make {path} read-only")
 
 
 def bind_readonly(source: Path, target: Path) -> None:
     """Bind-mount a file or directory read-only."""
     where = os.fsencode(target)
-    _check(_load_libc().mount(os.fsencode(source), where, None, MS_BIND, None), f"bind {source} on {target}")
+    _raise_on_errno(_load_libc().mount(os.fsencode(source), where, None, MS_BIND, None), f"bind {source} on {target}")
     status = _load_libc().mount(None, where, None, MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV, None)
     if status:
         code = ctypes.get_errno()
@@ -138,10 +138,12 @@ def mount_layers(layers: Sequence[str], target: Path) -> None:
         return
     held = MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC
     if len(layers) > 1:
-        _overlay(layers, target, held)
+        _mount_overlay(layers, target, held)
         return
     where = os.fsencode(target)
-    _check(_load_libc().mount(os.fsencode(layers[0]), where, None, MS_BIND, None), f"bind {layers[0]} on {target}")
+    _raise_on_errno(
+        _load_libc().mount(os.fsencode(layers[0]), where, None, MS_BIND, None), f"bind {layers[0]} on {target}"
+    )
     status = _load_libc().mount(None, where, None, MS_REMOUNT | MS_BIND | held, None)
     if status:
         code = ctypes.get_errno()
@@ -154,16 +156,16 @@ def enter_private_mount_namespace() -> None:
 
     Mounts from the parent namespace still propagate into it.
     """
-    _check(_load_libc().unshare(CLONE_NEWNS), "create a mount namespace")
-    _check(_load_libc().mount(None, b"/", None, MS_REC | MS_SLAVE, None), "set mount propagation")
+    _raise_on_errno(_load_libc().unshare(CLONE_NEWNS), "create a mount namespace")
+    _raise_on_errno(_load_libc().mount(None, b"/", None, MS_REC | MS_SLAVE, None), "set mount propagation")
 
 
-def mount_writable(layers: Sequence[str], options: Sequence[str], target: Path) -> None:
+def mount_writable_overlay(layers: Sequence[str], options: Sequence[str], target: Path) -> None:
     """Mount a writable overlay of layer directories, topmost first. `options` sets the upper and work directories."""
-    _overlay(layers, target, 0, options)
+    _mount_overlay(layers, target, 0, options)
 
 
-def _overlay(layers: Sequence[str], target: Path, flags: int, more: Sequence[str] = ()) -> None:
+def _mount_overlay(layers: Sequence[str], target: Path, flags: int, more: Sequence[str] = ()) -> None:
     """Mount an overlay from a thread with its own working directory, so that layer paths can be relative.
 
     Mount options are limited to one page, which fits about 40 absolute layer paths but hundreds of relative ones.
@@ -174,10 +176,10 @@ def _overlay(layers: Sequence[str], target: Path, flags: int, more: Sequence[str
 
     def mount() -> None:
         try:
-            _check(_load_libc().unshare(CLONE_FS), "unshare the working directory")
+            _raise_on_errno(_load_libc().unshare(CLONE_FS), "unshare the working directory")
             os.chdir(base)
             status = _load_libc().mount(b"overlay", os.fsencode(target), b"overlay", flags, options.encode())
-            _check(status, f"overlay {len(layers)} layers on {target}")
+            _raise_on_errno(status, f"overlay {len(layers)} layers on {target}")
         except OSError as error:
             failures.append(error)
 
@@ -195,7 +197,7 @@ def unmount(path: Path) -> None:
     code = ctypes.get_errno()
     if code in (errno.EINVAL, errno.ENOENT):
         return
-    _check(_load_libc().umount2(os.fsencode(path), UMOUNT_NOFOLLOW | MNT_DETACH), f"unmount {path}")
+    _raise_on_errno(_load_libc().umount2(os.fsencode(path), UMOUNT_NOFOLLOW | MNT_DETACH), f"unmount {path}")
 
 
 def unmount_below(path: Path) -> None:
@@ -209,24 +211,24 @@ def bind_subpath(volume: Path, subpath: str, target: Path) -> None:
     A missing directory is created with its parent's mode. Raises `OSError` if a symlink leads outside the volume.
     """
     unmount(target)
-    handle = _open_below(volume, subpath)
+    handle = _open_path_in_volume(volume, subpath)
     try:
-        _make_target(target, is_directory=stat.S_ISDIR(os.fstat(handle).st_mode))
+        _create_mount_target(target, is_directory=stat.S_ISDIR(os.fstat(handle).st_mode))
         source = f"/proc/self/fd/{handle}".encode()
-        _check(
+        _raise_on_errno(
             _load_libc().mount(source, os.fsencode(target), None, MS_BIND | MS_REC, None), f"bind {subpath} on {target}"
         )
     finally:
         os.close(handle)
 
 
-def read_below(volume: Path, path: str, limit_bytes: int) -> bytes:
+def read_file_in_volume(volume: Path, path: str, limit_bytes: int) -> bytes:
     """Read a file in a volume, following only symlinks that stay inside it.
 
     Raises `FileNotFoundError` if it is missing, and `OSError` if it is outside the volume, not a regular file or too
     large.
     """
-    handle = _open_below(volume, path, makes=False)
+    handle = _open_path_in_volume(volume, path, makes=False)
     try:
         if not stat.S_ISREG(os.fstat(handle).st_mode):
             raise OSError(errno.EINVAL, f"'{path}' is not a regular file")
@@ -239,7 +241,7 @@ def read_below(volume: Path, path: str, limit_bytes: int) -> bytes:
     return content
 
 
-def _open_below(volume: Path, subpath: str, makes: bool = True) -> int:
+def _open_path_in_volume(volume: Path, subpath: str, makes: bool = True) -> int:
     """Return an O_PATH descriptor for a path inside a volume. With `makes`, missing directories are created."""
     if "\0" in subpath:
         raise OSError(errno.EINVAL, "a path cannot contain a NUL character")
@@ -273,7 +275,7 @@ def _open_component(parent: int, part: str, flags: int, makes: bool) -> int:
     return inner
 
 
-def _make_target(target: Path, is_directory: bool) -> None:
+def _create_mount_target(target: Path, is_directory: bool) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     if is_directory:
         target.mkdir(exist_ok=True)

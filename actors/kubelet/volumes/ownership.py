@@ -12,11 +12,13 @@ from pathlib import Path
 
 from kubus.actors.kubelet.node.paths import KubeletPaths
 
-READ, READ_WRITE, SEARCH = 0o440, 0o660, 0o110  # for owner and group, as in Kubernetes
+READ_MODE_BITS, READ_WRITE_MODE_BITS, EXECUTE_MODE_BITS = 0o440, 0o660, 0o110  # for owner and group, as in Kubernetes
 ON_ROOT_MISMATCH = "OnRootMismatch"
 
 
-def apply_at_mount(places: KubeletPaths, uid: str, volume: str, root: Path, group: int | None, policy: str) -> str:
+def apply_fs_group_on_first_mount(
+    places: KubeletPaths, uid: str, volume: str, root: Path, group: int | None, policy: str
+) -> str:
     """Record that a Pod uses a PersistentVolume, and apply its fsGroup if this is the first mount.
 
     Return a warning if the volume keeps a different group; else an empty string.
@@ -52,7 +54,7 @@ def set_volume_ownership(root: Path, group: int, policy: str = "Always", readonl
 
 def _has_group_access(root: Path, group: int, readonly: bool) -> bool:
     found = root.stat()
-    wanted = _mode(found.st_mode, readonly)
+    wanted = _required_mode_bits(found.st_mode, readonly)
     return found.st_gid == group and found.st_mode & wanted == wanted
 
 
@@ -61,13 +63,13 @@ def _set_group(path: Path, group: int, readonly: bool) -> None:
     if stat.S_ISLNK(found.st_mode):
         os.chown(path, -1, group, follow_symlinks=False)
         return
-    wanted = found.st_mode & 0o7777 | _mode(found.st_mode, readonly)
+    wanted = found.st_mode & 0o7777 | _required_mode_bits(found.st_mode, readonly)
     if found.st_gid != group:
         os.chown(path, -1, group)
     if found.st_mode & 0o7777 != wanted or found.st_gid != group:  # chown clears the set-gid bit
         path.chmod(wanted)
 
 
-def _mode(mode: int, readonly: bool) -> int:
-    bits = READ if readonly else READ_WRITE
-    return bits | stat.S_ISGID | SEARCH if stat.S_ISDIR(mode) else bits
+def _required_mode_bits(mode: int, readonly: bool) -> int:
+    bits = READ_MODE_BITS if readonly else READ_WRITE_MODE_BITS
+    return bits | stat.S_ISGID | EXECUTE_MODE_BITS if stat.S_ISDIR(mode) else bits

@@ -25,13 +25,15 @@ from kubus.api.machine.volume_store import CLAIMS, STORES, VOLUMES, is_volume_na
 from kubus.api.objects.local_volumes import INSTANCE_LABEL, STORE_LABEL
 from kubus.runtime.system.files import atomic_write, make_directory, sync_directory
 
-BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+BOOT_ID_PATH = Path("/proc/sys/kernel/random/boot_id")
 VOLUME_MODE = 0o777  # a Pod can run as any user
 
 # What a node's directory held when a kubelet of this release first started in it.
-NEW = "new"  # nothing: a new node, a replaced machine or a restored snapshot
-UPGRADED = "upgraded"  # the files of an earlier kubelet
-UPGRADED_EMPTY = "upgraded-empty"  # the same, and an empty volumes/, which can be the mount point of a missing disk
+HISTORY_NEW_NODE = "new"  # nothing: a new node, a replaced machine or a restored snapshot
+HISTORY_UPGRADED = "upgraded"  # the files of an earlier kubelet
+HISTORY_UPGRADED_WITH_EMPTY_STORE = (
+    "upgraded-empty"  # the same, and an empty volumes/, which can be the mount point of a missing disk
+)
 
 
 class VolumeStore:
@@ -56,18 +58,22 @@ class VolumeStore:
                     make_directory(self.root / STORES)
                     (self.root / STORES / secrets.token_hex(8)).touch()
                     sync_directory(self.root / STORES)
-        instance = _identity(self.root / STORES, MACHINE_ID)
+        instance = _directory_identity(self.root / STORES, MACHINE_ID)
         return {INSTANCE_LABEL: instance} | {STORE_LABEL + store: "true" for store in self.ids()}
 
     def record_history(self) -> None:
         """Record whether an earlier release ran this node here. Call it before the kubelet creates anything else."""
         if self._places.volume_history.exists():
             return
-        history = NEW
+        history = HISTORY_NEW_NODE
         if self._places.logs.parent.is_dir() or self._places.plugins_registry.is_dir():
             has_volumes = self.root.is_dir() and any(map(is_volume_name, os.listdir(self.root)))
             was_empty = self.root.is_dir() and not has_volumes and not self.ids()
-            history = UPGRADED_EMPTY if was_empty or self._is_sibling_empty() else UPGRADED
+            history = (
+                HISTORY_UPGRADED_WITH_EMPTY_STORE
+                if was_empty or self._did_other_node_find_store_empty()
+                else HISTORY_UPGRADED
+            )
         make_directory(self._places.root)
         atomic_write(self._places.volume_history, history)
 
@@ -85,7 +91,7 @@ class VolumeStore:
         self.record_claim(name, claim)
 
     def record_claim(self, name: str, claim: str) -> None:
-        if _text(self.root / CLAIMS / name) != claim:
+        if _read_text_or_empty(self.root / CLAIMS / name) != claim:
             with self._locked():
                 make_directory(self.root / CLAIMS)
                 atomic_write(self.root / CLAIMS / name, f"{claim}\n")
@@ -97,11 +103,13 @@ class VolumeStore:
         """
         with self._locked():
             found = [
-                VolumeCopy(str(path), _identity(path, BOOT_ID), not any(path.iterdir()))
+                VolumeCopy(str(path), _directory_identity(path, BOOT_ID_PATH), not any(path.iterdir()))
                 for path in self._directories(name, former)
             ]
         copies = [copy for copy in found if not copy.is_empty] or found[:1]
-        return VolumeCopies(copies, self._history() == UPGRADED and (bool(found) or not former.is_dir()))
+        return VolumeCopies(
+            copies, self._read_upgrade_history() == HISTORY_UPGRADED and (bool(found) or not former.is_dir())
+        )
 
     def adopt(self, name: str, former: Path, chosen: Path) -> None:
         """Move the directory `chosen` into the store as the volume's data. A different one already there is renamed."""
@@ -142,20 +150,24 @@ class VolumeStore:
         A restored cluster has the same PersistentVolumes as its original, but new node directories. A data directory
         that has nodes serves its own volumes, whichever cluster it belongs to.
         """
-        if self._history() == NEW or former.parts[-2:] != (VOLUMES, name) or not former.is_dir():
+        if (
+            self._read_upgrade_history() == HISTORY_NEW_NODE
+            or former.parts[-2:] != (VOLUMES, name)
+            or not former.is_dir()
+        ):
             return False
         return not any(node.is_dir() for node in former.parents[1].glob("nodes/*"))
 
-    def _history(self) -> str:
-        return _text(self._places.volume_history) or NEW
+    def _read_upgrade_history(self) -> str:
+        return _read_text_or_empty(self._places.volume_history) or HISTORY_NEW_NODE
 
-    def _is_sibling_empty(self) -> bool:
+    def _did_other_node_find_store_empty(self) -> bool:
         """Return whether another kubelet in this data directory found the volume store empty after an upgrade.
 
         That kubelet may have started first and already assigned an ID to the empty store.
         """
         siblings = self._places.root.parent.glob(f"*/{self._places.volume_history.name}")
-        return any(_text(path) == UPGRADED_EMPTY for path in siblings)
+        return any(_read_text_or_empty(path) == HISTORY_UPGRADED_WITH_EMPTY_STORE for path in siblings)
 
     @contextlib.contextmanager
     def _locked(self) -> Iterator[None]:
@@ -183,13 +195,13 @@ def _move_or_link(source: Path, target: Path) -> None:
     sync_directory(target.parent)
 
 
-def _identity(directory: Path, scope: Path) -> str:
+def _directory_identity(directory: Path, scope: Path) -> str:
     """Return a value that is the same for two nodes only if they see the same directory, not copies of it."""
     status = directory.stat()
-    return hashlib.sha256(f"{_text(scope)} {status.st_dev} {status.st_ino}".encode()).hexdigest()[:16]
+    return hashlib.sha256(f"{_read_text_or_empty(scope)} {status.st_dev} {status.st_ino}".encode()).hexdigest()[:16]
 
 
-def _text(path: Path) -> str:
+def _read_text_or_empty(path: Path) -> str:
     try:
         return path.read_text().strip()
     except FileNotFoundError:

@@ -66,7 +66,7 @@ def _remove_directory(directory: Path) -> None:
 T = TypeVar("T")
 
 
-class StoreRequests:
+class VolumeStoreHandlers:
     def __init__(self, store: VolumeStore):
         self._store = store
         self._deletions: dict[str, asyncio.Future[None]] = {}

@@ -13,7 +13,7 @@ from prometheus_client.registry import Collector
 from kubus.actors.kubelet.environment.files import PodFileManager
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.volumes.space import file_system_usage
-from kubus.actors.kubelet.volumes.volumes import plugin_of
+from kubus.actors.kubelet.volumes.volumes import volume_plugin_name
 
 CLAIM_LABELS = ("namespace", "persistentvolumeclaim")
 VOLUME_STATS = {
@@ -34,7 +34,7 @@ class VolumeMetrics(Collector):
     watched: Callable[[], Iterable[pods.Pod]]
 
     def collect(self) -> Iterator[Metric]:
-        yield self._totals()
+        yield self._volume_count_metric()
         duration = HistogramMetricFamily(
             "storage_operation_duration_seconds",
             "Storage operation duration.",
@@ -45,11 +45,11 @@ class VolumeMetrics(Collector):
         yield duration
         yield from self._claims()
 
-    def _totals(self) -> Metric:
+    def _volume_count_metric(self) -> Metric:
         counts: Counter[tuple[str, str]] = Counter()
         for pod in self.watched():
             for volume in pod["spec"].get("volumes") or ():
-                plugin = plugin_of(volume)
+                plugin = volume_plugin_name(volume)
                 counts[plugin, "desired_state_of_world"] += 1
                 counts[plugin, "actual_state_of_world"] += self.files.has_volume(pod, volume)
         total = GaugeMetricFamily(

@@ -21,7 +21,7 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.runtime.runtime import Device, Mount, Propagation
-from kubus.actors.kubelet.stats.histograms import Durations
+from kubus.actors.kubelet.stats.histograms import DurationHistograms
 from kubus.actors.kubelet.volumes import atomic, content, image_volumes, mounting, ownership
 from kubus.actors.kubelet.volumes.claims import VolumeLocation
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeys
@@ -29,23 +29,23 @@ from kubus.actors.kubelet.volumes.content import Tokens
 from kubus.api.quantity import bytes_of
 from kubus.runtime.failpoint import passing
 
-FILLED = content.CONTENT_SOURCES
-SECRET_KINDS = ("secret", "projected")  # on a tmpfs
-PLUGINS = {
+PROJECTED_SOURCE_TYPES = content.CONTENT_SOURCES
+TMPFS_SOURCE_TYPES = ("secret", "projected")  # on a tmpfs
+PLUGIN_NAME_BY_SOURCE = {
     "emptyDir": "empty-dir",
     "configMap": "configmap",
     "secret": "secret",
     "downwardAPI": "downward-api",
     "projected": "projected",
-    "image": image_volumes.PLUGIN,
+    "image": image_volumes.IMAGE_VOLUME_PLUGIN_NAME,
 }
-CLAIMED = "kubernetes.io/local-volume"
-MOUNT_BOUNDS_S = (0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0)
+PVC_PLUGIN_NAME = "kubernetes.io/local-volume"
+MOUNT_DURATION_BUCKETS_S = (0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0)
 EMPTY_DIR_MODE = 0o777
-SHARED_MEMORY = Path("/dev/shm")
-HUGE_PAGES = "hugepages-"  # the resource name prefix, followed by the page size
-GROUP_OWNS = 0o2070  # the mode bits that fsGroup adds to a directory
-_PROPAGATION = {
+SHARED_MEMORY_PATH = Path("/dev/shm")
+HUGEPAGES_RESOURCE_PREFIX = "hugepages-"  # the resource name prefix, followed by the page size
+FS_GROUP_DIR_MODE_BITS = 0o2070  # the mode bits that fsGroup adds to a directory
+_MOUNT_PROPAGATION_MODES = {
     "None": Propagation.PRIVATE,
     "HostToContainer": Propagation.HOST_TO_CONTAINER,
     "Bidirectional": Propagation.BIDIRECTIONAL,
@@ -80,7 +80,7 @@ class Volumes:
         self._log = log
         self._may_mount = True
         self._made: dict[str, set[str]] = {}  # Pod UID -> volumes that this kubelet process has set up
-        self.mounts_s = Durations(MOUNT_BOUNDS_S)  # by plugin and outcome
+        self.mounts_s = DurationHistograms(MOUNT_DURATION_BUCKETS_S)  # by plugin and outcome
 
     def prepare(self, pod: pods.Pod, sources: PodEnvironment, tokens: Tokens) -> list[VolumeError]:
         """Create or update all volumes of a Pod. Raises `VolumeError` for the first one that cannot be created.
@@ -103,25 +103,27 @@ class Volumes:
             else:
                 self._made.setdefault(pods.uid(pod), set()).add(volume["name"])
             finally:
-                self.mounts_s.observe(time.perf_counter() - begun_s, plugin_of(volume), status)
+                self.mounts_s.observe(time.perf_counter() - begun_s, volume_plugin_name(volume), status)
         return outdated
 
     def have_content(self, pod: pods.Pod) -> bool:
         """Return whether every configMap, secret, downwardAPI and projected volume has been written at least once."""
-        filled = (item for item in pod["spec"].get("volumes") or () if any(kind in item for kind in FILLED))
+        filled = (
+            item for item in pod["spec"].get("volumes") or () if any(kind in item for kind in PROJECTED_SOURCE_TYPES)
+        )
         return all(self._was_set_up(pod, volume) for volume in filled)
 
     def _was_set_up(self, pod: pods.Pod, volume: dict[str, Any]) -> bool:
         """Return whether a volume was set up earlier. For volumes with projected files, this survives a restart."""
-        if any(field in volume for field in FILLED):
-            return (self.path(pod, volume) / atomic.DATA).is_dir()
+        if any(field in volume for field in PROJECTED_SOURCE_TYPES):
+            return (self.path(pod, volume) / atomic.DATA_LINK_NAME).is_dir()
         return volume["name"] in self._made.get(pods.uid(pod), ())
 
     def path(self, pod: pods.Pod, volume: dict[str, Any]) -> Path:
         """Return a volume's path on the node."""
         if "hostPath" in volume:
             return self._places.on_node(volume["hostPath"]["path"])
-        for field, plugin in PLUGINS.items():
+        for field, plugin in PLUGIN_NAME_BY_SOURCE.items():
             if field in volume:
                 return self._places.volume(pods.uid(pod), plugin, volume["name"])
         location = self._location_of(pods.uid(pod), volume["name"])
@@ -135,14 +137,14 @@ class Volumes:
 
         Image volumes always are. With hostIPC, the node's /dev/shm is checked too.
         """
-        sources = [SHARED_MEMORY] if pod["spec"].get("hostIPC") else []
+        sources = [SHARED_MEMORY_PATH] if pod["spec"].get("hostIPC") else []
         for volume in pod["spec"].get("volumes") or ():
             if "image" in volume:
                 return True
             location = self._location_of(pods.uid(pod), volume["name"])
             if "hostPath" in volume or location is not None:
                 sources.append(self.path(pod, volume))
-        return any(mounting.has_flags(source) for source in sources)
+        return any(mounting.has_restrictive_mount_flags(source) for source in sources)
 
     def exists(self, pod: pods.Pod, volume: dict[str, Any]) -> bool:
         """Return whether a volume's path exists on the node."""
@@ -159,7 +161,7 @@ class Volumes:
         if volume is None or "emptyDir" not in volume:
             raise ConfigError(f'volume "{name}" of env file "{path}" is not an emptyDir of the pod')
         try:
-            return mounting.read_below(self.path(pod, volume), path, env_files.MAX_BYTES)
+            return mounting.read_file_in_volume(self.path(pod, volume), path, env_files.MAX_ENV_FILE_BYTES)
         except FileNotFoundError:
             return None
         except OSError as error:
@@ -177,10 +179,10 @@ class Volumes:
             if location is not None and location.is_block:
                 raise ConfigError(f"volume {wanted['name']} has volumeMode Block, but is specified in volumeMounts")
             if location is not None:
-                _check_stored(location)  # the runtime would create a missing directory
+                _check_volume_data_exists(location)  # the runtime would create a missing directory
             source = self.path(pod, volume)
             subpath = wanted.get("subPath") or expand_strictly(wanted.get("subPathExpr") or "", variables)
-            recursive = _is_recursive(wanted) and source.is_dir()
+            recursive = _should_mount_recursive_readonly(wanted) and source.is_dir()
             if subpath or recursive:
                 target = self._places.subpath(pods.uid(pod), volume["name"], container["name"], index)
                 try:
@@ -194,7 +196,7 @@ class Volumes:
                 source = target
             if recursive or "image" in volume:  # already read-only; the runtime would replace the mount's flags
                 wanted = {**wanted, "readOnly": False}
-            mounts.append(_mount(wanted, source, location is not None and location.readonly))
+            mounts.append(_build_mount(wanted, source, location is not None and location.readonly))
             if (
                 self._keys is not None
                 and ("hostPath" in volume or location is not None)
@@ -242,7 +244,7 @@ class Volumes:
         group = (pod["spec"].get("securityContext") or {}).get("fsGroup")
         location = self._location_of(pods.uid(pod), volume["name"])
         if location is not None:
-            _check_stored(location)
+            _check_volume_data_exists(location)
             _check_host_path(location.path, location.kind)
             return
         if "emptyDir" in volume:
@@ -251,9 +253,9 @@ class Volumes:
         if not path.is_dir():
             path.mkdir(parents=True)
             path.chmod(0o755)
-        if any(kind in volume for kind in SECRET_KINDS):
+        if any(kind in volume for kind in TMPFS_SOURCE_TYPES):
             self._mount_tmpfs(path)
-        atomic.write(path, content.payload(pod, volume, sources, tokens), group)
+        atomic.write(path, content.build_volume_files(pod, volume, sources, tokens), group)
 
     def _apply_fs_group(self, pod: pods.Pod, volume: str) -> str:
         """Apply fsGroup to a local PersistentVolume, and return a warning, if any."""
@@ -263,7 +265,9 @@ class Volumes:
         security = pod["spec"].get("securityContext") or {}
         group = None if location.readonly else security.get("fsGroup")
         policy = security.get("fsGroupChangePolicy") or "Always"
-        return ownership.apply_at_mount(self._places, pods.uid(pod), location.name, location.path, group, policy)
+        return ownership.apply_fs_group_on_first_mount(
+            self._places, pods.uid(pod), location.name, location.path, group, policy
+        )
 
     def _prepare_empty_dir(
         self, path: Path, source: dict[str, Any], group: int | None, pod: pods.Pod, sources: PodEnvironment
@@ -283,7 +287,7 @@ class Volumes:
         path.chmod(EMPTY_DIR_MODE)
         if group is not None:
             os.chown(path, -1, group)
-            path.chmod(EMPTY_DIR_MODE | GROUP_OWNS)
+            path.chmod(EMPTY_DIR_MODE | FS_GROUP_DIR_MODE_BITS)
 
     def _mount_tmpfs(self, path: Path, size_bytes: int = 0) -> None:
         if not self._may_mount:
@@ -298,13 +302,16 @@ class Volumes:
             self._log.warning("cannot mount tmpfs; storing Secrets and memory volumes on disk", error=str(error))
 
 
-def plugin_of(volume: dict[str, Any]) -> str:
+def volume_plugin_name(volume: dict[str, Any]) -> str:
     """Return the volume plugin name to use in metrics."""
     if "hostPath" in volume:
         return "kubernetes.io/host-path"
     if "csi" in volume:
         return "kubernetes.io/csi"
-    return next((f"kubernetes.io/{plugin}" for field, plugin in PLUGINS.items() if field in volume), CLAIMED)
+    return next(
+        (f"kubernetes.io/{plugin}" for field, plugin in PLUGIN_NAME_BY_SOURCE.items() if field in volume),
+        PVC_PLUGIN_NAME,
+    )
 
 
 def memory_size_limit(pod: pods.Pod, size_bytes: int, sources: PodEnvironment) -> int:
@@ -321,7 +328,11 @@ def huge_page_bytes(medium: str, pod: pods.Pod) -> int:
     """
     owners = [*pods.all_containers(pod), pod["spec"]]
     names = {name for owner in owners for name in (owner.get("resources") or {}).get("requests") or {}}
-    asked = {bytes_of(name.removeprefix(HUGE_PAGES)) for name in names if name.startswith(HUGE_PAGES)}
+    asked = {
+        bytes_of(name.removeprefix(HUGEPAGES_RESOURCE_PREFIX))
+        for name in names
+        if name.startswith(HUGEPAGES_RESOURCE_PREFIX)
+    }
     wanted = asked if medium == "HugePages" else asked & {bytes_of(medium.removeprefix("HugePages-"))}
     if len(wanted) > 1:
         raise ConfigError(f"medium {medium} is ambiguous: the Pod requests several huge page sizes")
@@ -330,12 +341,12 @@ def huge_page_bytes(medium: str, pod: pods.Pod) -> int:
     return wanted.pop()
 
 
-def _check_stored(location: VolumeLocation) -> None:
+def _check_volume_data_exists(location: VolumeLocation) -> None:
     if location.if_lost and not location.path.is_dir():
         raise ConfigError(location.if_lost)
 
 
-def _is_recursive(wanted: dict[str, Any]) -> bool:
+def _should_mount_recursive_readonly(wanted: dict[str, Any]) -> bool:
     """Return whether to make a mount recursively read-only. Raises `ConfigError` if required but unsupported."""
     mode = wanted.get("recursiveReadOnly") or "Disabled"
     if mode == "Disabled" or not wanted.get("readOnly"):
@@ -349,12 +360,12 @@ def _is_privileged(container: pods.ContainerDict) -> bool:
     return bool((container.get("securityContext") or {}).get("privileged"))
 
 
-def _mount(wanted: dict[str, Any], source: Path, is_readonly: bool = False) -> Mount:
+def _build_mount(wanted: dict[str, Any], source: Path, is_readonly: bool = False) -> Mount:
     return Mount(
         host_path=str(source),
         container_path=wanted["mountPath"] if wanted["mountPath"].startswith("/") else f"/{wanted['mountPath']}",
         readonly=bool(wanted.get("readOnly")) or is_readonly,
-        propagation=_PROPAGATION[wanted.get("mountPropagation") or "None"],
+        propagation=_MOUNT_PROPAGATION_MODES[wanted.get("mountPropagation") or "None"],
     )
 
 

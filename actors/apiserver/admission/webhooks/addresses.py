@@ -11,7 +11,7 @@ from typing import Any
 from kubus.actors.apiserver.admission.webhooks.configuration import ServiceReference
 from kubus.actors.apiserver.http.client.destinations import allowed_destination_ip
 from kubus.actors.apiserver.storage.cache.watch_cache import WatchCache
-from kubus.actors.kubelet.messages import SIMULATED
+from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME
 
 SERVICES_PREFIX = b"/registry/services/"
 NODES_PREFIX = b"/registry/nodes/"
@@ -62,4 +62,4 @@ def _ready_endpoints(cache: WatchCache, reference: ServiceReference, port_name: 
 def _is_on_real_node(cache: WatchCache, endpoint: Object) -> bool:
     node = cache.at(NODES_PREFIX).entries.get(NODES_PREFIX + (endpoint.get("nodeName") or "").encode())
     info = {} if node is None else (node.content().get("status") or {}).get("nodeInfo") or {}
-    return not info.get("containerRuntimeVersion", "").startswith(f"{SIMULATED}:")
+    return not info.get("containerRuntimeVersion", "").startswith(f"{SIMULATED_RUNTIME_NAME}:")

@@ -19,7 +19,7 @@ from kubus.actors.kubelet.messages import (
     FAILED,
     NOT_FOUND,
     NOT_RUNNING,
-    UNHEARD_BYTES,
+    MAX_DISCARDED_OUTPUT_BYTES,
     UNREACHABLE,
     UNSUPPORTED,
     Accepted,
@@ -151,7 +151,7 @@ async def _forward_output(client: CommandClient, kubelet: KubeletStream, node: s
                 case Output(data, is_stderr):
                     if discarded_bytes or not await _try_send_output(client, data, is_stderr):
                         discarded_bytes += len(data)
-                    if discarded_bytes > UNHEARD_BYTES:
+                    if discarded_bytes > MAX_DISCARDED_OUTPUT_BYTES:
                         break
                 case Exited(exit_code):
                     return exit_status(exit_code)

@@ -13,7 +13,7 @@ from kubus.actors.apiserver.verbs.connect.channels import ChannelError, Decoder
 from kubus.actors.apiserver.verbs.connect.port_forward import LINGER_TIMEOUT_S, OpenTunnel, TunnelStream
 from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError
 from kubus.actors.apiserver.verbs.connect.websocket import WebSocket
-from kubus.actors.kubelet.messages import UNHEARD_BYTES, TunnelData
+from kubus.actors.kubelet.messages import MAX_DISCARDED_OUTPUT_BYTES, TunnelData
 from kubus.bus import BusError
 
 MAX_PORTS = 100  # per request; a channel number is one byte and each port uses two
@@ -106,7 +106,7 @@ class PortChannels:
             except ConnectionClosedError:
                 pass  # the client disconnected, but the Pod may still be reading its data
             discarded_bytes += len(item.data)
-            if discarded_bytes > UNHEARD_BYTES:
+            if discarded_bytes > MAX_DISCARDED_OUTPUT_BYTES:
                 return
 
     async def _feed(self, index: int, tunnel: TunnelStream) -> None:

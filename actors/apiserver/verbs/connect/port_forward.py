@@ -12,7 +12,7 @@ from typing import Any, Protocol
 
 from kubus.actors.apiserver.request.integers import parse_port
 from kubus.actors.apiserver.verbs.connect.upgraded_connection import ConnectionClosedError
-from kubus.actors.kubelet.messages import UNHEARD_BYTES, TunnelData
+from kubus.actors.kubelet.messages import MAX_DISCARDED_OUTPUT_BYTES, TunnelData
 from kubus.api.spdy.connection import Role, SpdyError
 from kubus.api.spdy.session import ByteStream, Session, SessionEnded, SpdyStream
 from kubus.bus import BusError
@@ -151,5 +151,5 @@ async def _copy_to_client(data: SpdyStream, tunnel: TunnelStream, client_gone: a
         elif connected:
             await data.end()
         connected = True
-        if discarded_bytes > UNHEARD_BYTES:
+        if discarded_bytes > MAX_DISCARDED_OUTPUT_BYTES:
             return

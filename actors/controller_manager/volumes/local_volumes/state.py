@@ -12,7 +12,7 @@ from kubus.actors.controller_manager.control_loop.actions import (
     Patch,
     conditional_patch,
 )
-from kubus.actors.kubelet.messages import SIMULATED, VolumeCopies
+from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME, VolumeCopies
 from kubus.api.meta import get_condition
 from kubus.api.objects import local_volumes as local
 from kubus.api.objects.volume_matching import CLAIMS, VOLUMES, annotations, claim_key, is_deleting
@@ -132,7 +132,9 @@ def store_instance_id(node: Object) -> str:
 def has_real_kubelet(node: Object) -> bool:
     """Return whether a Node has a real Kubus kubelet, of this or an earlier release."""
     info = (node.get("status") or {}).get("nodeInfo") or {}
-    is_real = "+kubus" in info.get("kubeletVersion", "") and SIMULATED not in info.get("containerRuntimeVersion", "")
+    is_real = "+kubus" in info.get("kubeletVersion", "") and SIMULATED_RUNTIME_NAME not in info.get(
+        "containerRuntimeVersion", ""
+    )
     return bool(store_instance_id(node)) or (is_real and not local.node_store_ids(node))
 
 

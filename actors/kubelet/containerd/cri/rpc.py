@@ -20,7 +20,7 @@ from kubus.actors.kubelet.containerd.proto import (
     snapshots_pb2,
     tasks_pb2,
 )
-from kubus.actors.kubelet.runtime.grpc_channel import RpcError, is_connected, methods_of, open_channel
+from kubus.actors.kubelet.runtime.grpc_channel import RpcError, create_method_stubs, is_connected, open_channel
 from kubus.actors.kubelet.runtime.runtime import RuntimeUnreachableError
 
 CONTAINERD_NAMESPACE = "k8s.io"  # the containerd namespace of CRI images and containers
@@ -48,7 +48,7 @@ class Connection:
         self.socket = socket
         self._channel = open_channel(str(socket))
         services = (module.DESCRIPTOR.services_by_name[name] for module, name in (*_SERVICES, *more))
-        self._methods = methods_of(self._channel, services)
+        self._methods = create_method_stubs(self._channel, services)
         self._metadata = (
             ("containerd-namespace", CONTAINERD_NAMESPACE),
             *((("containerd-lease", lease),) if lease else ()),

@@ -20,7 +20,7 @@ from kubus.actors.kubelet.containerd.images.stale_builds import scratch_director
 from kubus.actors.kubelet.containerd.images.unsynced import sync_layers
 from kubus.actors.kubelet.containerd.paths import ContainerdPaths, containerd_paths
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
-from kubus.actors.kubelet.eviction.garbage_collection import images_of
+from kubus.actors.kubelet.eviction.garbage_collection import image_ids_in_use
 from kubus.actors.kubelet.images.pull_records import PullRecords
 from kubus.actors.kubelet.node import paths as kubelet_places
 from kubus.actors.kubelet.runtime.runtime import Container, ContainerRuntimeError, Image
@@ -46,7 +46,7 @@ class ImageRow:
 
 
 def find_containerd_nodes(data_dir: Path) -> list[ContainerdPaths]:
-    """Return the nodes of a data directory that run containerd. Raises ImagesError if there are none."""
+    """Return the nodes of a data directory that run containerd. Raises ImageCommandError if there are none."""
     folder = data_dir / "nodes"
     names = sorted(path.name for path in folder.iterdir() if path.is_dir()) if folder.is_dir() else []
     nodes = [places for places in (containerd_paths(data_dir, name) for name in names) if places.socket.is_socket()]
@@ -58,7 +58,7 @@ def find_containerd_nodes(data_dir: Path) -> list[ContainerdPaths]:
 
 
 async def import_archive(data_dir: Path, archive: Path, sockets: Sequence[Path] = ()) -> list[str]:
-    """Import an OCI or Docker archive into every node and return the image names. Raises ImagesError."""
+    """Import an OCI or Docker archive into every node and return the image names. Raises ImageCommandError."""
     if not archive.is_file():
         raise ImageCommandError(f"{archive} is not a file")
     names: list[str] = []
@@ -85,7 +85,7 @@ async def import_archive(data_dir: Path, archive: Path, sockets: Sequence[Path] 
 
 @asynccontextmanager
 async def connect_to_containerd(places: ContainerdPaths) -> AsyncIterator[Call]:
-    """Connect to a node's containerd and yield its call function. Runtime errors become ImagesError."""
+    """Connect to a node's containerd and yield its call function. Runtime errors become ImageCommandError."""
     from kubus.actors.kubelet.containerd.cri.rpc import (
         Connection,  # gRPC is slow to import, and `kubus image import` does not need it
     )
@@ -100,7 +100,7 @@ async def connect_to_containerd(places: ContainerdPaths) -> AsyncIterator[Call]:
 
 
 async def list_images(data_dir: Path) -> list[ImageRow]:
-    """Return the images of every node, by node and name. Raises ImagesError."""
+    """Return the images of every node, by node and name. Raises ImageCommandError."""
     rows: list[ImageRow] = []
     for places in find_containerd_nodes(data_dir):
         async with connect_to_containerd(places) as call:
@@ -111,7 +111,8 @@ async def list_images(data_dir: Path) -> list[ImageRow]:
 async def remove_images(data_dir: Path, names: Sequence[str], *, force: bool = False) -> list[ImageRow]:
     """Remove images from every node that has them, and return the removed images.
 
-    Raises ImagesError without removing anything if no node has one of them, or if one is in use and `force` is not set.
+    Raises ImageCommandError without removing anything if no node has one of them, or if one is in use and `force` is
+    not set.
     """
     nodes, found = find_containerd_nodes(data_dir), dict[str, list[Image]]()
     missing = set(names)
@@ -139,7 +140,7 @@ async def _query_in_use_reason(call: Call, wanted: Mapping[str, Image]) -> str:
 
 def image_in_use_reason(wanted: Mapping[str, Image], containers: Sequence[Container]) -> str:
     for name, image in wanted.items():
-        users = [item for item in containers if image.id in images_of([item], [image])]
+        users = [item for item in containers if image.id in image_ids_in_use([item], [image])]
         if users:
             pods = sorted({f"{item.pod_namespace}/{item.pod_name}" for item in users})
             return f"{name} is used by {', '.join(pods)}"
@@ -165,7 +166,7 @@ def build_archives(folder: Path) -> list[Path]:
 
 
 def import_archive_sync(data_dir: Path, archive: Path) -> list[str]:
-    """Verify a user's archive, which may be compressed, and import it into every node. Raises ImagesError."""
+    """Verify a user's archive, which may be compressed, and import it into every node. Raises ImageCommandError."""
     from kubus.actors.kubelet.containerd.images.import_check import (
         verify_and_decompress,  # `kubus up` needs no decompressors
     )

@@ -21,7 +21,7 @@ import psutil
 from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT
 from kubus.actors.kubelet.runtime.runtime import Resources
 from kubus.actors.kubelet.stats.cgroups import CgroupReader
-from kubus.actors.kubelet.stats.histograms import Durations
+from kubus.actors.kubelet.stats.histograms import DurationHistograms
 from kubus.api.config import NodeConfig
 from kubus.api.quantity import bytes_of
 
@@ -100,7 +100,7 @@ class Cgroups:
         self._is_bound = False  # written even if unlimited, to clear a previous kubelet's limit
         self._root = root
         self.unified = (root / "cgroup.controllers").exists()
-        self.durations = Durations()
+        self.durations = DurationHistograms()
         self._levels: dict[str, tuple[str, ...]] = {}  # QoS cgroup path by Pod UID
         self._weighing = threading.Lock()
 

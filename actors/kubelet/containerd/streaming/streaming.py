@@ -26,7 +26,7 @@ from kubus.actors.kubelet.containerd.proto import containers_pb2, tasks_pb2
 from kubus.actors.kubelet.containerd.proto import cri_pb2 as cri
 from kubus.actors.kubelet.containerd.streaming.attach import Attachment
 from kubus.actors.kubelet.containerd.streaming.fifo import Fifos
-from kubus.actors.kubelet.messages import UNHEARD_BYTES
+from kubus.actors.kubelet.messages import MAX_DISCARDED_OUTPUT_BYTES
 from kubus.actors.kubelet.runtime.runtime import (
     ContainerRuntimeError,
     ExecResult,
@@ -186,7 +186,7 @@ class ExecProcess:
         container_id: str,
         exec_id: str,
         fifos: Fifos,
-        on_end: "Callable[[Command], None]",
+        on_end: "Callable[[ExecProcess], None]",
     ) -> None:
         self._call, self._outliving = call, outliving
         self._container_id = container_id
@@ -268,9 +268,9 @@ class ExecProcess:
             self._on_end(self)
 
     async def _drain(self) -> None:
-        """Discard output until the process exits. Kill it if it writes more than UNHEARD_BYTES."""
+        """Discard output until the process exits. Kill it if it writes more than MAX_DISCARDED_OUTPUT_BYTES."""
         try:
-            if await self._fifos.drop(UNHEARD_BYTES):
+            if await self._fifos.drop(MAX_DISCARDED_OUTPUT_BYTES):
                 await self.wait()
         except ContainerRuntimeError:
             return  # containerd or the container is gone

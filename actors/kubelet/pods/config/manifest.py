@@ -13,15 +13,15 @@ from typing import Annotated, Any, Literal
 import msgspec
 
 from kubus.actors.kubelet.pods import pod as pods
-from kubus.actors.kubelet.pods.pod import CONFIG_HASH, CONFIG_SOURCE, FILE
+from kubus.actors.kubelet.pods.pod import CONFIG_HASH, CONFIG_SOURCE, FILE_CONFIG_SOURCE
 from kubus.api import names
 from kubus.api.quantity import parse_quantity
 
-MAX_BYTES = 1024 * 1024  # the maximum manifest size
+MAX_MANIFEST_BYTES = 1024 * 1024  # the maximum manifest size
 
-Text = Annotated[str, msgspec.Meta(min_length=1)]
+NonEmptyString = Annotated[str, msgspec.Meta(min_length=1)]
 Port = Annotated[int, msgspec.Meta(ge=1, le=65535)]
-Natural = Annotated[int, msgspec.Meta(ge=0)]
+NonNegativeInt = Annotated[int, msgspec.Meta(ge=0)]
 Quantities = dict[str, str | int | float]
 
 # Sources that need API objects.
@@ -48,35 +48,35 @@ class ContainerPort(msgspec.Struct, rename="camel"):
 
 
 class FieldRef(msgspec.Struct, rename="camel"):
-    field_path: Text
+    field_path: NonEmptyString
 
 
 class ResourceRef(msgspec.Struct, rename="camel"):
-    resource: Text
+    resource: NonEmptyString
     container_name: str | None = None
     divisor: str | int | None = None
 
 
-class FileKey(msgspec.Struct, rename="camel"):
-    volume_name: Text
-    path: Text
-    key: Text
+class FileKeySelector(msgspec.Struct, rename="camel"):
+    volume_name: NonEmptyString
+    path: NonEmptyString
+    key: NonEmptyString
     optional: bool | None = None
 
 
 class ValueFrom(msgspec.Struct, rename="camel"):
     field_ref: FieldRef | None = None
     resource_field_ref: ResourceRef | None = None
-    file_key_ref: FileKey | None = None
+    file_key_ref: FileKeySelector | None = None
 
 
-class Variable(msgspec.Struct, rename="camel"):
-    name: Text
+class EnvVar(msgspec.Struct, rename="camel"):
+    name: NonEmptyString
     value: str | None = None
     value_from: ValueFrom | None = None
 
 
-class Header(msgspec.Struct):
+class HttpHeader(msgspec.Struct):
     name: str
     value: str
 
@@ -86,15 +86,15 @@ class Exec(msgspec.Struct):
 
 
 class HttpGet(msgspec.Struct, rename="camel"):
-    port: Port | Text
+    port: Port | NonEmptyString
     path: str | None = None
     host: str | None = None
     scheme: str | None = None
-    http_headers: list[Header] | None = None
+    http_headers: list[HttpHeader] | None = None
 
 
 class TcpSocket(msgspec.Struct):
-    port: Port | Text
+    port: Port | NonEmptyString
     host: str | None = None
 
 
@@ -104,7 +104,7 @@ class Grpc(msgspec.Struct):
 
 
 class Sleep(msgspec.Struct):
-    seconds: Natural
+    seconds: NonNegativeInt
 
 
 class Handler(msgspec.Struct, rename="camel"):
@@ -116,12 +116,12 @@ class Handler(msgspec.Struct, rename="camel"):
 
 
 class Probe(Handler, rename="camel"):
-    initial_delay_seconds: Natural | None = None
-    period_seconds: Natural | None = None
-    timeout_seconds: Natural | None = None
-    success_threshold: Natural | None = None
-    failure_threshold: Natural | None = None
-    termination_grace_period_seconds: Natural | None = None
+    initial_delay_seconds: NonNegativeInt | None = None
+    period_seconds: NonNegativeInt | None = None
+    timeout_seconds: NonNegativeInt | None = None
+    success_threshold: NonNegativeInt | None = None
+    failure_threshold: NonNegativeInt | None = None
+    termination_grace_period_seconds: NonNegativeInt | None = None
 
 
 class Lifecycle(msgspec.Struct, rename="camel"):
@@ -131,8 +131,8 @@ class Lifecycle(msgspec.Struct, rename="camel"):
 
 
 class VolumeMount(msgspec.Struct, rename="camel"):
-    name: Text
-    mount_path: Text
+    name: NonEmptyString
+    mount_path: NonEmptyString
     sub_path: str | None = None
     sub_path_expr: str | None = None
     read_only: bool | None = None
@@ -141,8 +141,8 @@ class VolumeMount(msgspec.Struct, rename="camel"):
 
 
 class VolumeDevice(msgspec.Struct, rename="camel"):
-    name: Text
-    device_path: Text
+    name: NonEmptyString
+    device_path: NonEmptyString
 
 
 class Capabilities(msgspec.Struct):
@@ -150,38 +150,38 @@ class Capabilities(msgspec.Struct):
     drop: list[str] | None = None
 
 
-class Profile(msgspec.Struct, rename="camel"):
+class SecurityProfile(msgspec.Struct, rename="camel"):
     type: str
     localhost_profile: str | None = None
 
 
-class Security(msgspec.Struct, rename="camel"):
+class SecurityContext(msgspec.Struct, rename="camel"):
     """The security context of a container or a Pod."""
 
-    run_as_user: Natural | None = None
-    run_as_group: Natural | None = None
+    run_as_user: NonNegativeInt | None = None
+    run_as_group: NonNegativeInt | None = None
     run_as_non_root: bool | None = None
     privileged: bool | None = None
     allow_privilege_escalation: bool | None = None
     read_only_root_filesystem: bool | None = None
     proc_mount: str | None = None
     capabilities: Capabilities | None = None
-    seccomp_profile: Profile | None = None
-    app_armor_profile: Profile | None = None
-    fs_group: Natural | None = None
+    seccomp_profile: SecurityProfile | None = None
+    app_armor_profile: SecurityProfile | None = None
+    fs_group: NonNegativeInt | None = None
     fs_group_change_policy: str | None = None
-    supplemental_groups: list[Natural] | None = None
+    supplemental_groups: list[NonNegativeInt] | None = None
     supplemental_groups_policy: str | None = None
-    sysctls: list[Header] | None = None
+    sysctls: list[HttpHeader] | None = None
 
 
 class Container(msgspec.Struct, rename="camel"):
     name: str
-    image: Text
+    image: NonEmptyString
     command: list[str] | None = None
     args: list[str] | None = None
     working_dir: str | None = None
-    env: list[Variable] | None = None
+    env: list[EnvVar] | None = None
     env_from: list[dict[str, Any]] | None = None
     ports: list[ContainerPort] | None = None
     resources: Resources | None = None
@@ -193,7 +193,7 @@ class Container(msgspec.Struct, rename="camel"):
     liveness_probe: Probe | None = None
     readiness_probe: Probe | None = None
     startup_probe: Probe | None = None
-    security_context: Security | None = None
+    security_context: SecurityContext | None = None
     termination_message_path: str | None = None
     termination_message_policy: str | None = None
     stdin: bool | None = None
@@ -202,7 +202,7 @@ class Container(msgspec.Struct, rename="camel"):
 
 
 class HostPath(msgspec.Struct):
-    path: Text
+    path: NonEmptyString
     type: str | None = None
 
 
@@ -211,34 +211,34 @@ class EmptyDir(msgspec.Struct, rename="camel"):
     size_limit: str | int | None = None
 
 
-class Projected(msgspec.Struct, rename="camel"):
+class ProjectedVolumeSource(msgspec.Struct, rename="camel"):
     sources: list[dict[str, dict[str, Any]]] | None = None
-    default_mode: Natural | None = None
+    default_mode: NonNegativeInt | None = None
 
 
-class DownwardItem(msgspec.Struct, rename="camel"):
-    path: Text
+class DownwardApiVolumeFile(msgspec.Struct, rename="camel"):
+    path: NonEmptyString
     field_ref: FieldRef | None = None
     resource_field_ref: ResourceRef | None = None
-    mode: Natural | None = None
+    mode: NonNegativeInt | None = None
 
 
-class Downward(msgspec.Struct, rename="camel"):
-    items: list[DownwardItem] | None = None
-    default_mode: Natural | None = None
+class DownwardApiVolumeSource(msgspec.Struct, rename="camel"):
+    items: list[DownwardApiVolumeFile] | None = None
+    default_mode: NonNegativeInt | None = None
 
 
 class Volume(msgspec.Struct, rename="camel"):
     name: str
     host_path: HostPath | None = None
     empty_dir: EmptyDir | None = None
-    projected: Projected | None = None
-    downward_api: Downward | None = msgspec.field(default=None, name="downwardAPI")
+    projected: ProjectedVolumeSource | None = None
+    downward_api: DownwardApiVolumeSource | None = msgspec.field(default=None, name="downwardAPI")
     image: dict[str, str] | None = None
 
 
-class Alias(msgspec.Struct):
-    ip: Text
+class HostAlias(msgspec.Struct):
+    ip: NonEmptyString
     hostnames: list[str] | None = None
 
 
@@ -254,16 +254,16 @@ class DnsConfig(msgspec.Struct):
 
 
 class ReadinessGate(msgspec.Struct, rename="camel"):
-    condition_type: Text
+    condition_type: NonEmptyString
 
 
-class Spec(msgspec.Struct, rename="camel"):
+class PodSpec(msgspec.Struct, rename="camel"):
     containers: Annotated[list[Container], msgspec.Meta(min_length=1)]
     init_containers: list[Container] | None = None
     volumes: list[Volume] | None = None
     restart_policy: Literal["Always", "OnFailure", "Never"] | None = None
-    termination_grace_period_seconds: Natural | None = None
-    active_deadline_seconds: Natural | None = None
+    termination_grace_period_seconds: NonNegativeInt | None = None
+    active_deadline_seconds: NonNegativeInt | None = None
     node_selector: dict[str, str] | None = None
     host_network: bool | None = None
     host_pid: bool | None = msgspec.field(default=None, name="hostPID")
@@ -274,14 +274,14 @@ class Spec(msgspec.Struct, rename="camel"):
     hostname_override: str | None = None
     subdomain: str | None = None
     set_hostname_as_fqdn: bool | None = msgspec.field(default=None, name="setHostnameAsFQDN")
-    host_aliases: list[Alias] | None = None
+    host_aliases: list[HostAlias] | None = None
     dns_policy: str | None = None
     dns_config: DnsConfig | None = None
     enable_service_links: bool | None = None
     priority: int | None = None
     priority_class_name: str | None = None
     runtime_class_name: str | None = None
-    security_context: Security | None = None
+    security_context: SecurityContext | None = None
     image_pull_secrets: list[dict[str, str]] | None = None
     tolerations: list[dict[str, Any]] | None = None
     readiness_gates: list[ReadinessGate] | None = None
@@ -300,13 +300,13 @@ class Manifest(msgspec.Struct, rename="camel"):
     api_version: str
     kind: str
     metadata: Metadata
-    spec: Spec
+    spec: PodSpec
 
 
 def read_manifest(data: bytes, path: str, node: str) -> pods.Pod:
     """Parse a static Pod manifest. The node name is appended to the Pod name, and the UID is a hash of the file."""
-    if len(data) > MAX_BYTES:
-        raise InvalidManifestError(f"{path} has more than {MAX_BYTES} bytes")
+    if len(data) > MAX_MANIFEST_BYTES:
+        raise InvalidManifestError(f"{path} has more than {MAX_MANIFEST_BYTES} bytes")
     try:
         pod = msgspec.yaml.decode(data)
         shape = msgspec.convert(pod, Manifest)
@@ -324,7 +324,7 @@ def read_manifest(data: bytes, path: str, node: str) -> pods.Pod:
         "name": f"{metadata['name']}-{node}",
         "namespace": metadata.get("namespace") or "default",
         "uid": digest,
-        "annotations": {**(metadata.get("annotations") or {}), CONFIG_SOURCE: FILE, CONFIG_HASH: digest},
+        "annotations": {**(metadata.get("annotations") or {}), CONFIG_SOURCE: FILE_CONFIG_SOURCE, CONFIG_HASH: digest},
     }
     _apply_defaults(spec, node)
     return {"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": spec, "status": {}}

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from kubus.actors.kubelet.pods import pod as pods
-from kubus.actors.kubelet.pods.config.manifest import MAX_BYTES, InvalidManifestError, read_manifest
+from kubus.actors.kubelet.pods.config.manifest import MAX_MANIFEST_BYTES, InvalidManifestError, read_manifest
 from kubus.actors.kubelet.pods.pod import CONFIG_MIRROR
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
@@ -20,13 +20,13 @@ from kubus.api.meta import deep_copy, key_of, split_key
 from kubus.bus import BusError
 
 POLL_INTERVAL_S = 1.0  # the polling interval for the manifest directory
-SUFFIXES = (".yaml", ".yml", ".json")
+MANIFEST_SUFFIXES = (".yaml", ".yml", ".json")
 MIRRORED_METADATA = ("uid", "resourceVersion", "generation")
 
 PodChanged = Callable[[str, pods.Pod | None, pods.Pod | None], None]
 
 
-def mirror_of(pod: pods.Pod, node: dict[str, Any] | None) -> pods.Pod:
+def build_mirror_pod(pod: pods.Pod, node: dict[str, Any] | None) -> pods.Pod:
     """Return the mirror Pod for a static Pod."""
     metadata = pod["metadata"]
     made: dict[str, Any] = {field: metadata[field] for field in ("name", "namespace", "labels") if metadata.get(field)}
@@ -104,13 +104,13 @@ class StaticPods:
             if before is None or pods.uid(before) != pods.uid(pod):
                 self._pods[key] = pod
                 self._log.info("loaded a static pod manifest", pod=key)
-                self._changed(key, before, with_mirror_identity(pod, self._mirror(pod)))
+                self._changed(key, before, with_mirror_identity(pod, self._find_mirror_pod(pod)))
 
     def _read(self) -> dict[str, pods.Pod]:
         found: dict[str, pods.Pod] = {}
         files = sorted(self._directory.iterdir()) if self._directory.is_dir() else []
         for path in files:
-            if path.suffix not in SUFFIXES or path.name.startswith("."):
+            if path.suffix not in MANIFEST_SUFFIXES or path.name.startswith("."):
                 continue
             try:
                 pod = read_manifest(_read_manifest_file(path), str(path), self._node)
@@ -128,7 +128,7 @@ class StaticPods:
 
     # -- mirrors
 
-    def _mirror(self, pod: pods.Pod) -> pods.Pod | None:
+    def _find_mirror_pod(self, pod: pods.Pod) -> pods.Pod | None:
         for mirror in self._mirrors() or ():
             if key_of(mirror) == key_of(pod) and pods.annotations(mirror).get(CONFIG_MIRROR) == pods.uid(pod):
                 return mirror
@@ -152,7 +152,7 @@ class StaticPods:
     async def _create(self, pod: pods.Pod) -> None:
         namespace, _ = split_key(key_of(pod))
         try:
-            await self._api.create("pods", mirror_of(pod, self._node_object()), namespace)
+            await self._api.create("pods", build_mirror_pod(pod, self._node_object()), namespace)
         except ApiError as error:
             if error.reason != "AlreadyExists":
                 raise
@@ -167,8 +167,8 @@ class StaticPods:
 
 
 def _read_manifest_file(path: Path) -> bytes:
-    """Read at most `MAX_BYTES` + 1 bytes. Raises `InvalidManifestError` for a special file, such as a pipe."""
+    """Read at most `MAX_MANIFEST_BYTES` + 1 bytes. Raises `InvalidManifestError` for a special file, such as a pipe."""
     if not stat.S_ISREG(path.stat().st_mode):
         raise InvalidManifestError(f"{path} is not a file")
     with open(path, "rb") as file:
-        return file.read(MAX_BYTES + 1)
+        return file.read(MAX_MANIFEST_BYTES + 1)

@@ -7,14 +7,14 @@ The state is kept in memory, so a kubelet restart resets it.
 
 from dataclasses import dataclass
 
-INITIAL_S = 10.0  # this value and the next two are documented Kubernetes behaviour
-MAXIMUM_S = 300.0
-FORGET_AFTER_S = 2 * MAXIMUM_S
+INITIAL_BACKOFF_S = 10.0  # this value and the next two are documented Kubernetes behaviour
+MAX_BACKOFF_S = 300.0
+BACKOFF_RESET_AFTER_S = 2 * MAX_BACKOFF_S
 
 
 def restart_backoff(maximum_s: float) -> "Backoff":
-    """Return the backoff for container restarts. A maximum below `INITIAL_S` also lowers the initial delay."""
-    return Backoff(min(INITIAL_S, maximum_s), maximum_s)
+    """Return the backoff for container restarts. A maximum below `INITIAL_BACKOFF_S` also lowers the initial delay."""
+    return Backoff(min(INITIAL_BACKOFF_S, maximum_s), maximum_s)
 
 
 @dataclass(slots=True)
@@ -26,7 +26,7 @@ class _Entry:
 class Backoff:
     """Backoff delays by key. The caller waits until `due_s` and calls `started` when it retries."""
 
-    def __init__(self, initial_s: float = INITIAL_S, maximum_s: float = MAXIMUM_S):
+    def __init__(self, initial_s: float = INITIAL_BACKOFF_S, maximum_s: float = MAX_BACKOFF_S):
         self._initial_s = initial_s
         self._maximum_s = maximum_s
         self._entries: dict[str, _Entry] = {}
@@ -60,6 +60,6 @@ class Backoff:
 
     def _active_entry(self, key: str, failed_s: float) -> _Entry | None:
         entry = self._entries.get(key)
-        if entry is not None and failed_s - entry.updated_s > FORGET_AFTER_S:
+        if entry is not None and failed_s - entry.updated_s > BACKOFF_RESET_AFTER_S:
             return None
         return entry

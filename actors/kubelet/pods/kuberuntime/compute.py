@@ -13,8 +13,12 @@ from typing import Any
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
-from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited, is_alive, is_running, succeeded
-from kubus.actors.kubelet.pods.kuberuntime.restart_rules import all_restart_ns, may_restart, restarts
+from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited, has_succeeded, is_alive, is_running
+from kubus.actors.kubelet.pods.kuberuntime.restart_rules import (
+    last_restart_all_time_ns,
+    should_restart_after_exit,
+    should_restart_after_kill,
+)
 from kubus.actors.kubelet.runtime.runtime import CONTAINER_HASH, RESTART_COUNT, ContainerState, ContainerStatus
 
 NS_PER_S = 1_000_000_000
@@ -31,7 +35,7 @@ class Health:
     grace_s: float | None = None  # the failed probe's own terminationGracePeriodSeconds
 
 
-Healths = Mapping[str, Health]  # by container id
+HealthByContainerId = Mapping[str, Health]  # by container id
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +84,7 @@ class PodActions:
 
 
 def compute_pod_actions(
-    pod: pods.Pod, runtime: PodRuntime, healths: Healths, backoff: Backoff, now_s: float
+    pod: pods.Pod, runtime: PodRuntime, healths: HealthByContainerId, backoff: Backoff, now_s: float
 ) -> PodActions:
     """Return the actions that move the Pod toward its spec. Does not modify `backoff`."""
     decision = _ActionPlanner(pod, runtime, healths)
@@ -94,10 +98,10 @@ def compute_pod_actions(
 class _ActionPlanner:
     """The state of one `compute_pod_actions` call, which collects the containers to start and kill."""
 
-    def __init__(self, pod: pods.Pod, runtime: PodRuntime, healths: Healths):
+    def __init__(self, pod: pods.Pod, runtime: PodRuntime, healths: HealthByContainerId):
         self.pod, self.runtime, self.healths = pod, runtime, healths
         self.policy = pods.restart_policy(pod)
-        self.all_restart_ns = all_restart_ns(pod, runtime)
+        self.all_restart_ns = last_restart_all_time_ns(pod, runtime)
         self.recorded = pods.recorded_statuses(pod)
         self.start: list[ContainerStart] = []
         self.kill: list[ContainerKill] = []
@@ -134,7 +138,7 @@ class _ActionPlanner:
     def _is_done(self, container: pods.ContainerDict) -> bool:
         """Return whether a container has exited and will not be restarted."""
         status = self.runtime.newest(container["name"])
-        return has_exited(status) and not self._restarts(container, status)
+        return has_exited(status) and not self._should_restart(container, status)
 
     # -- inside a sandbox
 
@@ -145,12 +149,12 @@ class _ActionPlanner:
         for container in pods.ephemeral_containers(self.pod):
             if self.runtime.newest(container["name"]) is None:
                 self._schedule_start(container)
-        verdict = self._init_containers()
+        verdict = self._plan_init_containers()
         if verdict == "failed":
             return PodActions(finished=True)
         if verdict == "incomplete":
             return PodActions(kill=tuple(self.kill), start=tuple(self.start))
-        kept = [self._plan_regular(container) for container in pods.containers(self.pod)]
+        kept = [self._plan_regular_container(container) for container in pods.containers(self.pod)]
         if not any(kept):
             return PodActions(finished=True)
         return PodActions(kill=tuple(self.kill), start=tuple(self.start))
@@ -170,18 +174,18 @@ class _ActionPlanner:
         status = self.runtime.newest(name)
         return status if status is not None and status.container.created_ns > self.all_restart_ns else None
 
-    def _plan_regular(self, container: pods.ContainerDict) -> bool:
+    def _plan_regular_container(self, container: pods.ContainerDict) -> bool:
         """Compute the actions for a regular container. Return whether it is running or will run."""
         status = self._newest(container["name"])
         if status is None or not is_alive(status):
-            if status is not None and has_exited(status) and not self._restarts(container, status):
+            if status is not None and has_exited(status) and not self._should_restart(container, status):
                 return False
             self._schedule_start(container)
             return True
-        self._check_alive(container, status, restart=may_restart(self.pod, container))
+        self._plan_kill_if_needed(container, status, restart=should_restart_after_kill(self.pod, container))
         return True
 
-    def _check_alive(self, container: pods.ContainerDict, status: ContainerStatus, restart: bool) -> None:
+    def _plan_kill_if_needed(self, container: pods.ContainerDict, status: ContainerStatus, restart: bool) -> None:
         """Schedule a kill, and possibly a restart, if a container is in an unknown state, outdated or unhealthy."""
         name, running = container["name"], status.container
         health = self.healths.get(running.id)
@@ -207,7 +211,7 @@ class _ActionPlanner:
 
     # -- init containers
 
-    def _init_containers(self) -> str:
+    def _plan_init_containers(self) -> str:
         """Compute the actions for init containers. Return "complete", "incomplete" or "failed" (permanently)."""
         inits = pods.init_containers(self.pod)
         initialized = self._was_initialized()
@@ -233,12 +237,12 @@ class _ActionPlanner:
         )
 
     def _plan_init_container(self, container: pods.ContainerDict) -> str:
-        status = self._in_this_sandbox(container)
-        if succeeded(status):
+        status = self._instance_in_current_sandbox(container)
+        if has_succeeded(status):
             return "complete"
         if status is not None and is_running(status):
             return "incomplete"
-        if status is not None and has_exited(status) and not self._restarts(container, status):
+        if status is not None and has_exited(status) and not self._should_restart(container, status):
             return "failed"
         if status is not None and is_alive(status):
             self.kill.append(
@@ -249,18 +253,18 @@ class _ActionPlanner:
 
     def _plan_sidecar(self, container: pods.ContainerDict) -> bool:
         """Compute the actions for a sidecar. Return whether it has started, so that the next container can start."""
-        status = self._in_this_sandbox(container)
+        status = self._instance_in_current_sandbox(container)
         if status is None or not is_alive(status):
             self._schedule_start(container)
             return False
         killed = len(self.kill)
-        self._check_alive(container, status, restart=True)
+        self._plan_kill_if_needed(container, status, restart=True)
         if len(self.kill) > killed:
             return False
         health = self.healths.get(status.container.id)
         return health.started if health is not None else not container.get("startupProbe")
 
-    def _in_this_sandbox(self, container: pods.ContainerDict) -> ContainerStatus | None:
+    def _instance_in_current_sandbox(self, container: pods.ContainerDict) -> ContainerStatus | None:
         status, sandbox = self._newest(container["name"]), self.runtime.sandbox
         if status is None or sandbox is None or status.container.sandbox_id != sandbox.sandbox.id:
             return None
@@ -268,9 +272,9 @@ class _ActionPlanner:
 
     # -- starting
 
-    def _restarts(self, container: pods.ContainerDict, status: ContainerStatus | None) -> bool:
+    def _should_restart(self, container: pods.ContainerDict, status: ContainerStatus | None) -> bool:
         """Return whether a container should restart. A missing instance counts as failed."""
-        return restarts(self.pod, container, 1 if status is None else status.exit_code)
+        return should_restart_after_exit(self.pod, container, 1 if status is None else status.exit_code)
 
     def _start(self, container: pods.ContainerDict) -> ContainerStart:
         name = container["name"]
@@ -278,9 +282,9 @@ class _ActionPlanner:
         return ContainerStart(name, next_restart_count(newest, self.recorded.get(name)), newest)
 
     def _schedule_start(self, container: pods.ContainerDict) -> None:
-        made = self._in_this_sandbox(container)
+        made = self._instance_in_current_sandbox(container)
         start = self._start(container)
-        if made is not None and _is_to_be_started(container, made):
+        if made is not None and _is_created_but_not_started(container, made):
             start = replace(start, adopts=made.container.id)
         self.start.append(start)
 
@@ -310,7 +314,7 @@ def _is_outdated(container: pods.ContainerDict, status: ContainerStatus) -> bool
     return made_from is not None and made_from != pods.container_hash(container)
 
 
-def _is_to_be_started(container: pods.ContainerDict, status: ContainerStatus) -> bool:
+def _is_created_but_not_started(container: pods.ContainerDict, status: ContainerStatus) -> bool:
     """Return whether an up-to-date instance was created but has not started.
 
     The kubelet or runtime crashed between the two calls, or the start is in progress. Creating another instance could

@@ -11,7 +11,7 @@ from kubus.actors.kubelet.pods.kuberuntime.security import check_non_root, conta
 from kubus.actors.kubelet.runtime.runtime import (
     CONTAINER_HASH,
     CONTAINER_NAME_LABEL,
-    OWNER,
+    OWNER_ANNOTATION,
     POD_NAME_LABEL,
     POD_NAMESPACE_LABEL,
     POD_TERMINATION_GRACE_PERIOD,
@@ -29,8 +29,8 @@ from kubus.actors.kubelet.runtime.runtime import (
     SandboxSpec,
 )
 
-HOSTNAME_LIMIT = 63  # Kubernetes truncates Pod hostnames to this length; the kernel allows 64
-TERMINATION_LOG = "/dev/termination-log"
+MAX_HOSTNAME_LENGTH = 63  # Kubernetes truncates Pod hostnames to this length; the kernel allows 64
+DEFAULT_TERMINATION_LOG_PATH = "/dev/termination-log"
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +59,7 @@ def hostname_of(pod: pods.Pod, domain: str) -> str:
     if pod["spec"].get("hostnameOverride"):
         return str(pod["spec"]["hostnameOverride"])
     hostname = pod["spec"].get("hostname") or pods.name(pod)
-    hostname = hostname[:HOSTNAME_LIMIT].rstrip("-.")
+    hostname = hostname[:MAX_HOSTNAME_LENGTH].rstrip("-.")
     if pod["spec"].get("setHostnameAsFQDN"):
         return fqdn_of(pod, domain) or hostname
     return hostname
@@ -70,7 +70,7 @@ def fqdn_of(pod: pods.Pod, domain: str) -> str:
     subdomain = pod["spec"].get("subdomain")
     if not subdomain or pod["spec"].get("hostnameOverride"):
         return ""
-    hostname = (pod["spec"].get("hostname") or pods.name(pod))[:HOSTNAME_LIMIT].rstrip("-.")
+    hostname = (pod["spec"].get("hostname") or pods.name(pod))[:MAX_HOSTNAME_LENGTH].rstrip("-.")
     return f"{hostname}.{subdomain}.{pods.namespace(pod)}.svc.{domain}"
 
 
@@ -103,7 +103,7 @@ def sandbox_spec(
         dns=dns,
         port_mappings=() if pods.is_host_network(pod) else _port_mappings(pod),
         labels=(pod["metadata"].get("labels") or {}) | _pod_labels(pod),
-        annotations=pods.annotations(pod) | {OWNER: node.owner},
+        annotations=pods.annotations(pod) | {OWNER_ANNOTATION: node.owner},
         network=NamespaceMode.NODE if pods.is_host_network(pod) else NamespaceMode.POD,
         pid=pid,
         ipc=NamespaceMode.NODE if spec.get("hostIPC") else NamespaceMode.POD,
@@ -142,10 +142,10 @@ def container_spec(
         block_devices=tuple(devices),
         labels=_pod_labels(pod) | {CONTAINER_NAME_LABEL: container["name"]},
         annotations={
-            OWNER: node.owner,
+            OWNER_ANNOTATION: node.owner,
             CONTAINER_HASH: pods.container_hash(container),
             RESTART_COUNT: str(restart_count),
-            TERMINATION_MESSAGE_PATH: container.get("terminationMessagePath") or TERMINATION_LOG,
+            TERMINATION_MESSAGE_PATH: container.get("terminationMessagePath") or DEFAULT_TERMINATION_LOG_PATH,
             TERMINATION_MESSAGE_POLICY: container.get("terminationMessagePolicy") or "File",
             POD_TERMINATION_GRACE_PERIOD: str(int(pods.grace_period_s(pod))),
         },
@@ -156,11 +156,11 @@ def container_spec(
         resources=qos.container_resources(pod, container, node.memory_bytes),
         security=container_security(pod, container, node.seccomp_root, node.seccomp_default),
         target_id=target_id,
-        is_finite=_is_finite(pod, container),
+        is_finite=_runs_to_completion(pod, container),
     )
 
 
-def _is_finite(pod: pods.Pod, container: pods.ContainerDict) -> bool:
+def _runs_to_completion(pod: pods.Pod, container: pods.ContainerDict) -> bool:
     owners = pod["metadata"].get("ownerReferences") or ()
     of_job = any(owner["kind"] == "Job" for owner in owners)
     return of_job or (container in pods.init_containers(pod) and not pods.is_sidecar(container))

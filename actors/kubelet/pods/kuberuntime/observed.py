@@ -55,5 +55,5 @@ def has_exited(status: ContainerStatus | None) -> bool:
     return status is not None and status.container.state is ContainerState.EXITED
 
 
-def succeeded(status: ContainerStatus | None) -> bool:
+def has_succeeded(status: ContainerStatus | None) -> bool:
     return status is not None and has_exited(status) and status.exit_code == 0

@@ -2,7 +2,7 @@
 
 The container's restart rules apply first, then its restart policy, then the Pod's. A RestartAllContainers rule restarts
 all containers, including init containers, in the existing sandbox. Instances created before the triggering exit are
-then ignored (see `all_restart_ns`). See KEP-5307 and KEP-5532.
+then ignored (see `last_restart_all_time_ns`). See KEP-5307 and KEP-5532.
 """
 
 from typing import Any
@@ -13,33 +13,33 @@ from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exite
 RESTART, RESTART_ALL = "Restart", "RestartAllContainers"
 
 
-def policy_of(pod: pods.Pod, container: pods.ContainerDict) -> str:
+def effective_restart_policy(pod: pods.Pod, container: pods.ContainerDict) -> str:
     """Return a container's effective restart policy. Not valid for ephemeral containers."""
     return str(container.get("restartPolicy") or pods.restart_policy(pod))
 
 
-def may_restart(pod: pods.Pod, container: pods.ContainerDict) -> bool:
+def should_restart_after_kill(pod: pods.Pod, container: pods.ContainerDict) -> bool:
     """Return whether a container restarts after the kubelet kills it, for example for a failed probe."""
-    return policy_of(pod, container) != "Never"
+    return effective_restart_policy(pod, container) != "Never"
 
 
-def restarts(pod: pods.Pod, container: pods.ContainerDict, exit_code: int) -> bool:
+def should_restart_after_exit(pod: pods.Pod, container: pods.ContainerDict, exit_code: int) -> bool:
     """Return whether a container restarts after exiting with `exit_code`. The first matching rule decides."""
-    if action_of(container, exit_code) in (RESTART, RESTART_ALL):
+    if matching_rule_action(container, exit_code) in (RESTART, RESTART_ALL):
         return True
-    policy = policy_of(pod, container)
+    policy = effective_restart_policy(pod, container)
     return policy == "Always" or (policy == "OnFailure" and exit_code != 0)
 
 
-def action_of(container: pods.ContainerDict, exit_code: int) -> str:
+def matching_rule_action(container: pods.ContainerDict, exit_code: int) -> str:
     """Return the action of the first restart rule that matches the exit code, or an empty string."""
     for rule in container.get("restartPolicyRules") or ():
-        if _matches(rule.get("exitCodes") or {}, exit_code):
+        if _matches_exit_code(rule.get("exitCodes") or {}, exit_code):
             return str(rule.get("action") or "")
     return ""
 
 
-def all_restart_ns(pod: pods.Pod, runtime: PodRuntime) -> int:
+def last_restart_all_time_ns(pod: pods.Pod, runtime: PodRuntime) -> int:
     """Return the time of the last exit in this sandbox that triggered RestartAllContainers, or 0."""
     sandbox = runtime.sandbox
     ruled = [item for item in (*pods.init_containers(pod), *pods.containers(pod)) if item.get("restartPolicyRules")]
@@ -50,12 +50,12 @@ def all_restart_ns(pod: pods.Pod, runtime: PodRuntime) -> int:
         if has_exited(status)
         and sandbox is not None
         and status.container.sandbox_id == sandbox.sandbox.id
-        and action_of(container, status.exit_code) == RESTART_ALL
+        and matching_rule_action(container, status.exit_code) == RESTART_ALL
     )
     return max(ends, default=0)
 
 
-def may_restart_all(pod: pods.Pod) -> bool:
+def has_restart_all_rule(pod: pods.Pod) -> bool:
     """Return whether any container of the Pod has a RestartAllContainers rule."""
     every = (*pods.init_containers(pod), *pods.containers(pod))
     return any(rule.get("action") == RESTART_ALL for item in every for rule in item.get("restartPolicyRules") or ())
@@ -63,12 +63,12 @@ def may_restart_all(pod: pods.Pod) -> bool:
 
 def is_restarting_all(pod: pods.Pod, runtime: PodRuntime) -> bool:
     """Return whether RestartAllContainers was triggered and no container has been created since."""
-    since_ns = all_restart_ns(pod, runtime)
+    since_ns = last_restart_all_time_ns(pod, runtime)
     ephemeral = {item["name"] for item in pods.ephemeral_containers(pod)}
     made = (item.container for item in runtime.containers if item.container.name not in ephemeral)
     return since_ns > 0 and all(item.created_ns <= since_ns for item in made)
 
 
-def _matches(codes: dict[str, Any], exit_code: int) -> bool:
+def _matches_exit_code(codes: dict[str, Any], exit_code: int) -> bool:
     listed = exit_code in (codes.get("values") or ())
     return listed if codes.get("operator") == "In" else not listed

@@ -22,17 +22,18 @@ def container_security(
     capabilities = own.get("capabilities") or {}
     unmasked = own.get("procMount") == "Unmasked"
     return ContainerSecurity(
-        run_as_user=_effective("runAsUser", own, whole),
-        run_as_group=_effective("runAsGroup", own, whole),
-        supplemental_groups=_groups(whole),
+        run_as_user=_container_or_pod_setting("runAsUser", own, whole),
+        run_as_group=_container_or_pod_setting("runAsGroup", own, whole),
+        supplemental_groups=_supplemental_groups(whole),
         strict_groups=whole.get("supplementalGroupsPolicy") == "Strict",
         privileged=bool(own.get("privileged")),
         readonly_rootfs=bool(own.get("readOnlyRootFilesystem")),
         no_new_privileges=own.get("allowPrivilegeEscalation") is False and not own.get("privileged"),
-        add_capabilities=_capabilities(capabilities.get("add")),
-        drop_capabilities=_capabilities(capabilities.get("drop")),
-        seccomp=_profile(_effective("seccompProfile", own, whole), seccomp_root) or _default_seccomp(seccomp_default),
-        apparmor=_profile(_effective("appArmorProfile", own, whole), None),
+        add_capabilities=_normalize_capabilities(capabilities.get("add")),
+        drop_capabilities=_normalize_capabilities(capabilities.get("drop")),
+        seccomp=_parse_security_profile(_container_or_pod_setting("seccompProfile", own, whole), seccomp_root)
+        or _default_seccomp(seccomp_default),
+        apparmor=_parse_security_profile(_container_or_pod_setting("appArmorProfile", own, whole), None),
         masked_paths=() if unmasked else None,
         readonly_paths=() if unmasked else None,
     )
@@ -47,7 +48,7 @@ def sandbox_security(pod: pods.Pod) -> ContainerSecurity:
     return ContainerSecurity(
         run_as_user=whole.get("runAsUser"),
         run_as_group=whole.get("runAsGroup"),
-        supplemental_groups=_groups(whole),
+        supplemental_groups=_supplemental_groups(whole),
         strict_groups=whole.get("supplementalGroupsPolicy") == "Strict",
         privileged=any(_security_context(item).get("privileged") for item in pods.all_containers(pod)),
     )
@@ -56,9 +57,9 @@ def sandbox_security(pod: pods.Pod) -> ContainerSecurity:
 def check_non_root(pod: pods.Pod, container: pods.ContainerDict, image: Image) -> None:
     """Raise `ConfigError` if a container has runAsNonRoot but could run as root."""
     own, whole = _security_context(container), _security_context(pod["spec"])
-    if not _effective("runAsNonRoot", own, whole):
+    if not _container_or_pod_setting("runAsNonRoot", own, whole):
         return
-    wanted = _effective("runAsUser", own, whole)
+    wanted = _container_or_pod_setting("runAsUser", own, whole)
     if wanted is not None:
         if wanted == 0:
             raise ConfigError("container's runAsUser breaks non-root policy")
@@ -76,22 +77,22 @@ def _security_context(owner: dict[str, Any]) -> dict[str, Any]:
     return owner.get("securityContext") or {}
 
 
-def _effective(field: str, own: dict[str, Any], whole: dict[str, Any]) -> Any:
+def _container_or_pod_setting(field: str, own: dict[str, Any], whole: dict[str, Any]) -> Any:
     return own[field] if own.get(field) is not None else whole.get(field)
 
 
-def _groups(whole: dict[str, Any]) -> tuple[int, ...]:
+def _supplemental_groups(whole: dict[str, Any]) -> tuple[int, ...]:
     groups = list(whole.get("supplementalGroups") or ())
     if whole.get("fsGroup") is not None:
         groups.append(whole["fsGroup"])
     return tuple(groups)
 
 
-def _capabilities(names: list[str] | None) -> tuple[str, ...]:
+def _normalize_capabilities(names: list[str] | None) -> tuple[str, ...]:
     return tuple(name.upper().removeprefix("CAP_") for name in names or ())
 
 
-def _profile(profile: dict[str, Any] | None, root: Path | None) -> Seccomp | None:
+def _parse_security_profile(profile: dict[str, Any] | None, root: Path | None) -> Seccomp | None:
     if not profile:
         return None
     local = profile.get("localhostProfile") or ""

@@ -11,7 +11,7 @@ from kubus.actors.kubelet.devices.pod_claims import DevicePreparationError
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.environment.files import Environment, PodFileManager
 from kubus.actors.kubelet.environment.user_ids import NoFreeIdRangeError
-from kubus.actors.kubelet.images.image_names import normalized
+from kubus.actors.kubelet.images.image_names import with_default_tag
 from kubus.actors.kubelet.images.images import ImageNotReadyError, Images
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.pods import pod as pods
@@ -21,7 +21,7 @@ from kubus.actors.kubelet.pods.kuberuntime.container_spec import NodeSettings, c
 from kubus.actors.kubelet.pods.kuberuntime.observed import has_exited, is_running
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.probes.checks import ProbeTarget
-from kubus.actors.kubelet.probes.hooks import FALLBACK, POST_START_LIMIT_S, HookError, run_hook
+from kubus.actors.kubelet.probes.hooks import HTTP_FALLBACK_EVENT_REASON, POST_START_TIMEOUT_S, HookError, run_hook
 from kubus.actors.kubelet.runtime.runtime import (
     ContainerRuntimeError,
     ContainerSpec,
@@ -39,11 +39,13 @@ from kubus.runtime.clock import Clock
 from kubus.runtime.failpoint import passing
 from kubus.runtime.offload import in_thread_if, is_large
 
-STARTING_S = 0.5  # polling interval for a start that a previous kubelet process requested
-START, CREATE, SANDBOX = range(3)  # highest priority first, so that Pods in progress finish before others begin
+START_POLL_INTERVAL_S = 0.5  # polling interval for a start that a previous kubelet process requested
+START_CONTAINER_PRIORITY, CREATE_CONTAINER_PRIORITY, CREATE_SANDBOX_PRIORITY = range(
+    3
+)  # highest priority first, so that Pods in progress finish before others begin
 CONTAINER_CREATING = "ContainerCreating"  # not counted as a failure
-PREPARE_FAILED = "FailedPrepareDynamicResources"
-RETRY_S = 10.0  # retry delay for failures that have no backoff
+PREPARE_DEVICES_FAILED_REASON = "FailedPrepareDynamicResources"
+RETRY_DELAY_S = 10.0  # retry delay for failures that have no backoff
 RUNTIME_CLASSES = "runtimeclasses.node.k8s.io"
 
 GetObject = Callable[[str, str], Awaitable[dict[str, Any]]]  # (resource, name) -> object
@@ -85,7 +87,7 @@ class Starter:
         fault = "" if pods.is_host_network(pod) else self._network_fault()
         if fault:
             self._record_event(pod, "Warning", "NetworkNotReady", f"network is not ready: {fault}")
-            raise StartError(CONTAINER_CREATING, "", self._clock.wall() + RETRY_S)
+            raise StartError(CONTAINER_CREATING, "", self._clock.wall() + RETRY_DELAY_S)
         self._counts.sandbox_starts += 1
         try:
             await self._files.prepare_devices(pod)
@@ -94,7 +96,7 @@ class Starter:
             first_id = self._files.first_host_id(pod) if pod["spec"].get("hostUsers") is False else 0
             dns = self._files.dns(pod)
             spec = sandbox_spec(pod, attempt, dns, self._places.logs, self._node, handler, flags, first_id)
-            async with self._slots.of(SANDBOX):
+            async with self._slots.of(CREATE_SANDBOX_PRIORITY):
                 identity = await self._driver.run_sandbox(spec)
             passing("kubelet.sandbox-made")
             status = await self._pleg.refresh_sandbox(identity)
@@ -102,13 +104,15 @@ class Starter:
             self._counts.sandbox_faults += 1
             raise
         except DevicePreparationError as error:
-            self._record_event(pod, "Warning", PREPARE_FAILED, f"Failed to prepare dynamic resources: {error}")
-            raise StartError(CONTAINER_CREATING, "", self._clock.wall() + RETRY_S) from error
+            self._record_event(
+                pod, "Warning", PREPARE_DEVICES_FAILED_REASON, f"Failed to prepare dynamic resources: {error}"
+            )
+            raise StartError(CONTAINER_CREATING, "", self._clock.wall() + RETRY_DELAY_S) from error
         except (ContainerRuntimeError, RuntimeClassError, NoFreeIdRangeError, ConfigError) as error:
             self._counts.sandbox_faults += 1
             message = f"Failed to create pod sandbox: {error}"
             self._record_event(pod, "Warning", "FailedCreatePodSandBox", message)
-            raise StartError(CONTAINER_CREATING, "", self._clock.wall() + RETRY_S) from error
+            raise StartError(CONTAINER_CREATING, "", self._clock.wall() + RETRY_DELAY_S) from error
         if status is None:
             raise StartError(CONTAINER_CREATING, "", self._clock.wall())
         return status
@@ -127,11 +131,11 @@ class Starter:
     async def _start_container(self, pod: pods.Pod, sandbox: SandboxStatus, start: ContainerStart) -> None:
         container = pods.find_container(pod, start.name)
         assert container is not None, f"{start.name} is not in {pods.key(pod)}"
-        ips = pods.addresses(pod, sandbox.ips, self._node.host_ips)
+        ips = pods.pod_ips_or_host_ips(pod, sandbox.ips, self._node.host_ips)
         identity = start.adopts or await self._create(pod, container, sandbox, start, ips)
         passing("kubelet.container-made")
         try:
-            async with self._slots.of(START):
+            async with self._slots.of(START_CONTAINER_PRIORITY):
                 await self._driver.start_container(identity)
         except RuntimeUnreachableError:
             raise
@@ -140,7 +144,7 @@ class Starter:
         self._files.link_log(pod, start.name, start.restart_count, identity)
         self._record_event(pod, "Normal", "Started", f"Started container {start.name}", start.name)
         await self._pleg.refresh_container(identity)
-        await self._post_start(pod, container, identity, ips)
+        await self._run_post_start_hook(pod, container, identity, ips)
 
     async def _handle_start_error(
         self, pod: pods.Pod, start: ContainerStart, identity: str, error: ContainerRuntimeError
@@ -150,9 +154,9 @@ class Starter:
         if start.adopts and status is not None and status.started_ns:
             return
         if start.adopts and status is not None and status.container.state is ContainerState.CREATED:
-            raise StartError(CONTAINER_CREATING, "", self._clock.wall() + STARTING_S) from error
+            raise StartError(CONTAINER_CREATING, "", self._clock.wall() + START_POLL_INTERVAL_S) from error
         self._record_event(pod, "Warning", "Failed", f"Error: {error}", start.name)
-        again_s = 0.0 if has_exited(status) else RETRY_S  # an exited instance is restarted with crash backoff
+        again_s = 0.0 if has_exited(status) else RETRY_DELAY_S  # an exited instance is restarted with crash backoff
         raise StartError("RunContainerError", str(error), self._clock.wall() + again_s) from error
 
     async def _create(
@@ -165,14 +169,14 @@ class Starter:
     ) -> str:
         try:
             self._warn_missing_pull_secrets(pod)
-            auths = self._files.auths(pod, normalized(container.get("image", "")))
+            auths = self._files.auths(pod, with_default_tag(container.get("image", "")))
             image = await self._images.ensure(pod, container, auths)
-            await self._mount_images(pod, container)
+            await self._mount_image_volumes(pod, container)
             env = await self._files.environment(pod, container, ips)
             target = self._target(pod, container)
             spec = await in_thread_if(is_large(pod), self._spec, pod, container, start, ips, image, env, target)
             given = await self._files.container_devices(pod, container)
-            async with self._slots.of(CREATE):
+            async with self._slots.of(CREATE_CONTAINER_PRIORITY):
                 identity = await self._driver.create_container(sandbox.sandbox.id, given.apply_to(spec))
                 self._pleg.expect(identity)
         except ImageNotReadyError as error:
@@ -217,28 +221,30 @@ class Starter:
             raise ConfigError(f"unable to find target container {name}")
         return status.container.id
 
-    async def _mount_images(self, pod: pods.Pod, container: pods.ContainerDict) -> None:
+    async def _mount_image_volumes(self, pod: pods.Pod, container: pods.ContainerDict) -> None:
         """Mount a container's image volumes, each once per Pod."""
-        for volume in image_volumes.mounted_by(pod, container):
+        for volume in image_volumes.image_volumes_of_container(pod, container):
             if self._files.has_image(pod, volume["name"]):
                 continue
             source = volume["image"]
             wanted = {"image": source.get("reference", ""), "imagePullPolicy": source.get("pullPolicy")}
-            image = await self._images.ensure(pod, wanted, self._files.auths(pod, normalized(wanted["image"])))
+            image = await self._images.ensure(pod, wanted, self._files.auths(pod, with_default_tag(wanted["image"])))
             await self._files.mount_image(pod, volume["name"], image.id)
 
     def _start_error(self, pod: pods.Pod, name: str, reason: str, error: Exception) -> StartError:
         self._record_event(pod, "Warning", "Failed", f"Error: {error}", name)
-        return StartError(reason, str(error), self._clock.wall() + RETRY_S)
+        return StartError(reason, str(error), self._clock.wall() + RETRY_DELAY_S)
 
-    async def _post_start(self, pod: pods.Pod, container: dict[str, Any], identity: str, ips: Sequence[str]) -> None:
-        hook = pods.post_start(pod, container["name"])
+    async def _run_post_start_hook(
+        self, pod: pods.Pod, container: dict[str, Any], identity: str, ips: Sequence[str]
+    ) -> None:
+        hook = pods.post_start_hook(pod, container["name"])
         if not hook:
             return
         try:
-            remark = await run_hook(self._driver, ProbeTarget(identity, container, ips), hook, POST_START_LIMIT_S)
+            remark = await run_hook(self._driver, ProbeTarget(identity, container, ips), hook, POST_START_TIMEOUT_S)
             if remark:
-                self._record_event(pod, "Warning", FALLBACK, remark)
+                self._record_event(pod, "Warning", HTTP_FALLBACK_EVENT_REASON, remark)
         except HookError as error:
             self._record_event(pod, "Warning", "FailedPostStartHook", "PostStartHook failed", container["name"])
             self._log.warning(

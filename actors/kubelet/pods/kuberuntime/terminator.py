@@ -16,7 +16,7 @@ from kubus.actors.kubelet.pods.events import RecordEvent
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, is_alive, is_running
 from kubus.actors.kubelet.pods.pleg import Pleg
 from kubus.actors.kubelet.probes.checks import ProbeTarget
-from kubus.actors.kubelet.probes.hooks import FALLBACK, HookError, run_hook
+from kubus.actors.kubelet.probes.hooks import HTTP_FALLBACK_EVENT_REASON, HookError, run_hook
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus, RuntimeDriver
 from kubus.runtime.clock import Clock
 
@@ -28,7 +28,7 @@ class GracePeriod:
 
     def __init__(self, seconds: float, clock: Clock):
         self._clock = clock
-        self._deadline = clock.monotonic() + min(seconds, pods.LONGEST_GRACE_S)
+        self._deadline = clock.monotonic() + min(seconds, pods.MAX_GRACE_PERIOD_S)
         self._shrunk = asyncio.Event()
 
     @property
@@ -93,7 +93,7 @@ class Terminator:
         lifecycle = (container or {}).get("lifecycle") or {}
         hook, signal = lifecycle.get("preStop"), lifecycle.get("stopSignal") or ""
         if container is not None and hook and is_running(status) and grace.left_s > 0:
-            await self._pre_stop(pod, status, container, hook, grace)
+            await self._run_pre_stop_hook(pod, status, container, hook, grace)
         await _wait_for_predecessors(before, grace)
         with self._pleg.suppress_events(identity):
             await self._stop(identity, grace, signal)
@@ -114,7 +114,7 @@ class Terminator:
                 stopping.cancel()
                 shrinking.cancel()
 
-    async def _pre_stop(
+    async def _run_pre_stop_hook(
         self,
         pod: pods.Pod,
         status: ContainerStatus,
@@ -122,13 +122,13 @@ class Terminator:
         hook: dict[str, Any],
         grace: GracePeriod,
     ) -> None:
-        target = ProbeTarget(status.container.id, container, self._ips(pod))
+        target = ProbeTarget(status.container.id, container, self._pod_ips(pod))
         running = asyncio.ensure_future(run_hook(self._driver, target, hook, grace.left_s))
         shrinking = asyncio.ensure_future(grace.wait_shortened())
         try:
             await asyncio.wait((running, shrinking), return_when=asyncio.FIRST_COMPLETED)
             if running.done() and (remark := running.result()):
-                self._record_event(pod, "Warning", FALLBACK, remark)
+                self._record_event(pod, "Warning", HTTP_FALLBACK_EVENT_REASON, remark)
         except HookError as error:
             self._record_event(pod, "Warning", "FailedPreStopHook", "PreStopHook failed", container["name"])
             self._log.warning("a preStop hook failed", pod=pods.key(pod), container=container["name"], error=str(error))
@@ -136,9 +136,9 @@ class Terminator:
             running.cancel()
             shrinking.cancel()
 
-    def _ips(self, pod: pods.Pod) -> Sequence[str]:
+    def _pod_ips(self, pod: pods.Pod) -> Sequence[str]:
         sandbox = self._pleg.pod(pods.uid(pod)).ready_sandbox
-        return pods.addresses(pod, sandbox.ips if sandbox is not None else (), self._host_ips)
+        return pods.pod_ips_or_host_ips(pod, sandbox.ips if sandbox is not None else (), self._host_ips)
 
 
 async def _wait_for_predecessors(before: Collection["asyncio.Task[None]"], grace: GracePeriod) -> None:

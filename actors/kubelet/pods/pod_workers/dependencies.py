@@ -24,7 +24,7 @@ from kubus.runtime.clock import Clock
 from kubus.runtime.task_throttle import TaskThrottle
 from kubus.runtime.workqueue import RetryLimiter
 
-EARLY_STATUS_S = 1.0  # an intermediate status is written only if starting or stopping takes longer
+INTERMEDIATE_STATUS_DELAY_S = 1.0  # an intermediate status is written only if starting or stopping takes longer
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,7 @@ class PodWorkerState(Enum):
     TERMINATED = "TerminatedPod"
 
 
-_NEXT = {
+_NEXT_STATE = {
     PodWorkerState.SYNC: PodWorkerState.TERMINATING,
     PodWorkerState.TERMINATING: PodWorkerState.TERMINATED,
 }
@@ -89,5 +89,7 @@ class PodState:
         return pods.is_deleting(self.pod) or pods.is_terminal(self.pod)
 
     def _transition(self, state: PodWorkerState) -> None:
-        assert _NEXT.get(self._state) is state, f"invalid pod worker state transition from {self._state} to {state}"
+        assert _NEXT_STATE.get(self._state) is state, (
+            f"invalid pod worker state transition from {self._state} to {state}"
+        )
         self._state = state

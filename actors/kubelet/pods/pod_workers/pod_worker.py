@@ -13,7 +13,7 @@ from kubus.actors.kubelet.plugins.plugin import PluginCallError
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import PodActions, compute_pod_actions
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime
-from kubus.actors.kubelet.pods.kuberuntime.starter import RETRY_S
+from kubus.actors.kubelet.pods.kuberuntime.starter import RETRY_DELAY_S
 from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
 from kubus.actors.kubelet.pods.pod_workers.resizer import Resizer
@@ -21,13 +21,18 @@ from kubus.actors.kubelet.pods.pod_workers.sync_pod import PodSync
 from kubus.actors.kubelet.pods.pod_workers.terminate_pod import PodTermination
 from kubus.actors.kubelet.pods.resize import ResizeState, pod_level_status
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError
-from kubus.actors.kubelet.status.pod_status import OWN_CONDITIONS, StatusInputs, Termination, generate_pod_status
+from kubus.actors.kubelet.status.pod_status import (
+    KUBELET_OWNED_CONDITIONS,
+    StatusInputs,
+    Termination,
+    generate_pod_status,
+)
 from kubus.actors.kubelet.volumes import mounting
 from kubus.api.errors import DATA_ERRORS, ApiError
 from kubus.api.meta import parse_time
 from kubus.bus import BusError
 
-MAX_RETRY_S = 10.0
+MAX_RETRY_DELAY_S = 10.0
 
 
 class PodWorker:
@@ -158,7 +163,7 @@ class PodWorker:
                 try:
                     begun_s = self._deps.clock.monotonic()
                     await self._sync()
-                    self._count_sync(begun_s)
+                    self._record_sync_metrics(begun_s)
                     limiter.forget(self.uid)
                 except (ContainerRuntimeError, ApiError, BusError) as error:
                     self._deps.log.debug("pod sync failed; will retry", pod=pods.key(self.pod), error=str(error))
@@ -187,8 +192,8 @@ class PodWorker:
             self.schedule_sync()
 
     def _schedule_retry(self) -> None:
-        delay_s = min(self._deps.limiter.delay_s(self.uid), MAX_RETRY_S)
-        self._wake_at(self._deps.clock.wall() + delay_s)
+        delay_s = min(self._deps.limiter.delay_s(self.uid), MAX_RETRY_DELAY_S)
+        self._schedule_sync_at(self._deps.clock.wall() + delay_s)
 
     async def _sync(self) -> None:
         if not self._deps.pleg.synced.is_set():
@@ -203,7 +208,7 @@ class PodWorker:
         if not self.is_admitted:
             return  # waiting for preempted Pods to terminate
         self._deps.prober.follow(self.pod, runtime)
-        self._wake_at(await self._resizer.resize(runtime))
+        self._schedule_sync_at(await self._resizer.resize(runtime))
         runtime = self._deps.pleg.pod(self.uid)
         healths = self._deps.prober.healths(self.uid)
         actions = compute_pod_actions(self.pod, runtime, healths, self._deps.backoff, now_s)
@@ -214,7 +219,7 @@ class PodWorker:
         await self._pod_sync.sync_pod(actions)
         if not self._state.is_terminating:
             self._report_status()
-            self._wake_at(self._next_sync_time(actions, now_s))
+            self._schedule_sync_at(self._next_sync_time(actions, now_s))
 
     def _check_admission(self, runtime: PodRuntime) -> None:
         """Admit or reject the Pod. A Pod that was admitted before a kubelet restart is not checked again."""
@@ -247,14 +252,14 @@ class PodWorker:
         times = [actions.wait_until_s, self._pod_sync.refresh_at_s, *self._pod_sync.retry_s.values()]
         renew_at_s = self._deps.files.renew_at_s(self.pod)
         if renew_at_s is not None:
-            times.append(max(renew_at_s, now_s + RETRY_S))
+            times.append(max(renew_at_s, now_s + RETRY_DELAY_S))
         limit_s = self.pod["spec"].get("activeDeadlineSeconds")
         begun = self._deps.writer.last(self.pod).get("startTime")
         if limit_s and begun:
             times.append(parse_time(begun) + limit_s)
         return min((item for item in times if item is not None and item > now_s), default=None)
 
-    def _wake_at(self, wall_s: float | None) -> None:
+    def _schedule_sync_at(self, wall_s: float | None) -> None:
         if wall_s is None:
             return
         delay_s = max(0.0, wall_s - self._deps.clock.wall())
@@ -294,14 +299,14 @@ class PodWorker:
         last = self._deps.writer.last(self.pod)
         status = generate_pod_status(self.pod, runtime, last, facts)
         self._deps.writer.submit(self.pod, status)
-        self._count_start(status["phase"])
+        self._record_start_latency(status["phase"])
 
-    def _count_sync(self, begun_s: float) -> None:
+    def _record_sync_metrics(self, begun_s: float) -> None:
         kind = "kill" if self.is_terminating else "create" if self._is_new else "sync"
         self._is_new = False
         self._deps.counts.pod_syncs.observe(self._deps.clock.monotonic() - begun_s, kind)
 
-    def _count_start(self, phase: str) -> None:
+    def _record_start_latency(self, phase: str) -> None:
         if self._seen_s is None or phase == "Pending":
             return
         if phase == "Running":
@@ -331,4 +336,4 @@ def _has_external_change(before: pods.Pod, after: pods.Pod) -> bool:
 
 def _external_conditions(pod: pods.Pod) -> list[dict[str, Any]]:
     conditions = (pod.get("status") or {}).get("conditions") or ()
-    return [item for item in conditions if item["type"] not in OWN_CONDITIONS]
+    return [item for item in conditions if item["type"] not in KUBELET_OWNED_CONDITIONS]

@@ -10,7 +10,7 @@ from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
 from kubus.actors.kubelet.pods.pod_workers.dependencies import WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
-from kubus.actors.kubelet.pods.resize import IN_PROGRESS, PENDING, RETRY_S, ContainerResize, ResizeState
+from kubus.actors.kubelet.pods.resize import IN_PROGRESS, PENDING, RESIZE_RETRY_DELAY_S, ContainerResize, ResizeState
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError, RuntimeUnreachableError
 
 STARTED, COMPLETED = "started", "completed"
@@ -38,7 +38,7 @@ class Resizer:
             await self._apply(changes)
             resizing.changes(self._state.pod, runtime)
         self._record_completion()
-        return deps.clock.wall() + RETRY_S if resizing.needs_retry else None
+        return deps.clock.wall() + RESIZE_RETRY_DELAY_S if resizing.needs_retry else None
 
     def _record_progress(self, is_begun: bool) -> None:
         pod, refusal = self._state.pod, self._resizing.conditions.get(PENDING)

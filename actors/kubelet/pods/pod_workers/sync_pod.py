@@ -10,9 +10,9 @@ from collections.abc import Callable
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import PodActions, backoff_key, exit_time_s
 from kubus.actors.kubelet.pods.kuberuntime.observed import has_exited
-from kubus.actors.kubelet.pods.kuberuntime.starter import RETRY_S, StartError
+from kubus.actors.kubelet.pods.kuberuntime.starter import RETRY_DELAY_S, StartError
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
-from kubus.actors.kubelet.pods.pod_workers.dependencies import EARLY_STATUS_S, WorkerDependencies
+from kubus.actors.kubelet.pods.pod_workers.dependencies import INTERMEDIATE_STATUS_DELAY_S, WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
 from kubus.actors.kubelet.pods.resize import ResizeState
 from kubus.actors.kubelet.runtime.runtime import SandboxStatus
@@ -22,8 +22,8 @@ from kubus.actors.kubelet.volumes.volumes import VolumeError
 from kubus.api.errors import ApiError
 from kubus.runtime.failpoint import passing
 
-REFRESH_S = 60.0  # retry delay after a failed volume update, unless a watch event comes first
-SANDBOX, FILES = "/sandbox", "/files"  # keys that cannot collide with container names
+VOLUME_UPDATE_RETRY_DELAY_S = 60.0  # retry delay after a failed volume update, unless a watch event comes first
+SANDBOX_RETRY_KEY, FILES_RETRY_KEY = "/sandbox", "/files"  # keys that cannot collide with container names
 
 
 class PodSync:
@@ -44,7 +44,7 @@ class PodSync:
         self.files_are_stale = True
         self.refresh_at_s: float | None = None  # wall-clock time to retry failed volume updates
         self.waiting: dict[str, Waiting] = {}
-        self.retry_s: dict[str, float] = {}  # container, SANDBOX or FILES -> wall time of the next try
+        self.retry_s: dict[str, float] = {}  # wall time of the next attempt, by container name or *_RETRY_KEY
         self.post_start_container = (
             ""  # the container whose postStart hook may be running; it is not reported as running yet
         )
@@ -60,7 +60,7 @@ class PodSync:
         due = any(at_s is not None and at_s <= self._deps.clock.wall() for at_s in times)
         if actions.is_idle and not self.files_are_stale and not due:
             return
-        early = asyncio.get_running_loop().call_later(EARLY_STATUS_S, self._report)
+        early = asyncio.get_running_loop().call_later(INTERMEDIATE_STATUS_DELAY_S, self._report)
         try:
             preparing = asyncio.ensure_future(self._prepare()) if self.files_are_stale or due else None
             try:
@@ -73,21 +73,21 @@ class PodSync:
                     await asyncio.wait((preparing,))
             if sandbox is not None and ready and await self._isolate(actions, sandbox):
                 await self._start(actions, sandbox)
-            self._note_back_off(actions)
+            self._report_crash_loop_back_off(actions)
         finally:
             early.cancel()
 
     async def _prepare(self) -> bool:
         """Create or refresh the Pod's files and volumes. Return whether containers can start."""
-        if self.retry_s.get(FILES, 0.0) > self._deps.clock.wall():
+        if self.retry_s.get(FILES_RETRY_KEY, 0.0) > self._deps.clock.wall():
             return False
         self.files_are_stale = False
-        ready, pause_s = False, RETRY_S
+        ready, pause_s = False, RETRY_DELAY_S
         try:
             outdated = await self._deps.files.prepare(self._state.pod)
             passing("kubelet.files-made")
             ready = True
-            self.refresh_at_s = self._deps.clock.wall() + REFRESH_S if outdated else None
+            self.refresh_at_s = self._deps.clock.wall() + VOLUME_UPDATE_RETRY_DELAY_S if outdated else None
             for failure in outdated or ():
                 self._deps.record_event(self._state.pod, "Warning", "FailedMount", str(failure))
         except ClaimNotReadyError as error:
@@ -95,7 +95,7 @@ class PodSync:
                 self._state.pod, "Warning", "FailedMount", f"Unable to attach or mount volumes: {error}"
             )
         except VolumeError as error:
-            pause_s = RETRY_S if error.retry_after_s is None else error.retry_after_s
+            pause_s = RETRY_DELAY_S if error.retry_after_s is None else error.retry_after_s
             self._deps.record_event(self._state.pod, "Warning", "FailedMount", str(error))
         except ApiError as error:
             self._deps.record_event(self._state.pod, "Warning", "FailedMount", f"MountVolume.SetUp failed: {error}")
@@ -105,9 +105,9 @@ class PodSync:
         finally:
             self.files_are_stale = self.files_are_stale or not ready
         if ready:
-            self.retry_s.pop(FILES, None)
+            self.retry_s.pop(FILES_RETRY_KEY, None)
         else:
-            self.retry_s[FILES] = self._deps.clock.wall() + pause_s
+            self.retry_s[FILES_RETRY_KEY] = self._deps.clock.wall() + pause_s
         return ready
 
     async def _kill(self, actions: PodActions) -> None:
@@ -136,7 +136,7 @@ class PodSync:
         """Return the Pod's sandbox, creating it if required. Return None on failure or if the Pod is terminating."""
         if not actions.create_sandbox:
             return self._deps.pleg.pod(self._state.uid).ready_sandbox
-        if self._state.terminating.is_set() or self.retry_s.get(SANDBOX, 0.0) > self._deps.clock.wall():
+        if self._state.terminating.is_set() or self.retry_s.get(SANDBOX_RETRY_KEY, 0.0) > self._deps.clock.wall():
             return None
         if actions.sandbox_attempt:
             message = "Pod sandbox changed, it will be killed and re-created."
@@ -144,10 +144,10 @@ class PodSync:
         try:
             sandbox = await self._deps.starter.start_sandbox(self._state.pod, actions.sandbox_attempt)
         except StartError as error:
-            self.retry_s[SANDBOX] = error.retry_s
+            self.retry_s[SANDBOX_RETRY_KEY] = error.retry_s
             return None
         # Container failures in the previous sandbox must not delay starts in the new one.
-        self.retry_s = {name: due_s for name, due_s in self.retry_s.items() if name == FILES}
+        self.retry_s = {name: due_s for name, due_s in self.retry_s.items() if name == FILES_RETRY_KEY}
         return sandbox
 
     async def _isolate(self, actions: PodActions, sandbox: SandboxStatus) -> bool:
@@ -167,7 +167,7 @@ class PodSync:
             if start.replaces is not None and (start.replaces.started_ns or has_exited(start.replaces)):
                 key = backoff_key(self._state.pod, start.name)
                 self._deps.backoff.started(key, exit_time_s(start.replaces, now_s), now_s)
-            self.post_start_container = start.name if pods.post_start(self._state.pod, start.name) else ""
+            self.post_start_container = start.name if pods.post_start_hook(self._state.pod, start.name) else ""
             try:
                 starting = self._deps.starter.start_container(self._resizing.view(self._state.pod), sandbox, start)
                 if not await self._state.run_unless_terminating(starting):
@@ -183,7 +183,7 @@ class PodSync:
             finally:
                 self.post_start_container = ""
 
-    def _note_back_off(self, actions: PodActions) -> None:
+    def _report_crash_loop_back_off(self, actions: PodActions) -> None:
         """Mark containers as CrashLoopBackOff, and record one Event per backoff."""
         for name, due_s in actions.back_off.items():
             where = f"{pods.name(self._state.pod)}_{pods.namespace(self._state.pod)}({self._state.uid})"

@@ -11,15 +11,15 @@ from collections.abc import Callable
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import backoff_prefix
 from kubus.actors.kubelet.pods.kuberuntime.terminator import GracePeriod
-from kubus.actors.kubelet.pods.pleg import STATUS_POLL_S
-from kubus.actors.kubelet.pods.pod_workers.dependencies import EARLY_STATUS_S, WorkerDependencies
+from kubus.actors.kubelet.pods.pleg import STATUS_POLL_DELAY_RANGE_S
+from kubus.actors.kubelet.pods.pod_workers.dependencies import INTERMEDIATE_STATUS_DELAY_S, WorkerDependencies
 from kubus.actors.kubelet.pods.pod_workers.pod_state import PodState
 from kubus.api.errors import ApiError
 from kubus.runtime.failpoint import passing
 
 # The minimum grace period, so that preStop hooks can run. It also applies to Pods that no longer exist in the API,
 # because they were force-deleted or deleted while the kubelet was down.
-SHORTEST_GRACE_S = 1.0
+MIN_GRACE_PERIOD_S = 1.0
 
 
 class PodTermination:
@@ -36,7 +36,7 @@ class PodTermination:
     def shrink(self) -> None:
         """Apply a shortened grace period to a termination in progress."""
         if self._grace is not None:
-            self._grace.shrink(self._grace_s())
+            self._grace.shrink(self._grace_period_s())
 
     async def run(self) -> None:
         """Stop the Pod and write its final status. If the Pod is deleted, also remove it from the node."""
@@ -51,7 +51,7 @@ class PodTermination:
     async def _stop_processes(self) -> None:
         deps = self._deps
         deps.prober.end(self._state.uid, deps.pleg.pod(self._state.uid))
-        early = asyncio.get_running_loop().call_later(EARLY_STATUS_S, self._report)
+        early = asyncio.get_running_loop().call_later(INTERMEDIATE_STATUS_DELAY_S, self._report)
         try:
             await self._stop_containers()
             await deps.files.release_devices(self._state.uid)
@@ -72,23 +72,23 @@ class PodTermination:
         self.volumes_removed = True
         passing("kubelet.volumes-removed")
 
-    def _grace_s(self) -> float:
+    def _grace_period_s(self) -> float:
         if self._state.is_gone and not pods.is_static(self._state.pod):
-            return SHORTEST_GRACE_S
+            return MIN_GRACE_PERIOD_S
         own_s = pods.grace_period_s(self._state.pod)
         limit_s = self._state.ending.grace_s if self._state.ending is not None else None
-        return max(SHORTEST_GRACE_S, own_s if limit_s is None else min(own_s, limit_s))
+        return max(MIN_GRACE_PERIOD_S, own_s if limit_s is None else min(own_s, limit_s))
 
     async def _stop_containers(self) -> None:
         deps = self._deps
-        self._grace = GracePeriod(self._grace_s(), deps.clock)
+        self._grace = GracePeriod(self._grace_period_s(), deps.clock)
         if self._state.was_interrupted:
             await deps.pleg.relist()  # finds anything that a cancelled start created
         pause_s = 0.0
         while (runtime := deps.pleg.pod(self._state.uid)).running() or runtime.ready_sandbox is not None:
             await asyncio.sleep(pause_s)
             await deps.terminator.stop_pod(self._state.pod, runtime, self._grace)
-            pause_s = min(max(pause_s * 2, STATUS_POLL_S[0]), STATUS_POLL_S[1])
+            pause_s = min(max(pause_s * 2, STATUS_POLL_DELAY_RANGE_S[0]), STATUS_POLL_DELAY_RANGE_S[1])
 
     async def _remove(self) -> None:
         deps = self._deps

@@ -12,14 +12,14 @@ import secrets
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from typing import Any
 
-from kubus.actors.kubelet.messages import SIMULATED
+from kubus.actors.kubelet.messages import SIMULATED_RUNTIME_NAME
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import Health
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, is_running
 from kubus.actors.kubelet.probes.probe import ContainerProbes
 from kubus.actors.kubelet.runtime.runtime import (
     CONTAINER_HASH,
-    OWNER,
+    OWNER_ANNOTATION,
     RESTART_COUNT,
     Container,
     ContainerSpec,
@@ -44,8 +44,8 @@ from kubus.actors.kubelet.runtime.runtime import (
     SandboxSpec,
     SandboxStatus,
 )
-from kubus.actors.kubelet.runtime.simulated.rules import Behaviour, behaviour, is_pullable, is_ready
-from kubus.actors.kubelet.stats.histograms import Durations, Operations
+from kubus.actors.kubelet.runtime.simulated.rules import ContainerBehavior, container_behavior, is_pullable, is_ready
+from kubus.actors.kubelet.stats.histograms import DurationHistograms, RuntimeOperationMetrics
 from kubus.actors.kubelet.streaming.process import NoStreams
 from kubus.api.meta import parse_time
 from kubus.runtime.clock import Clock
@@ -89,9 +89,9 @@ class SimulatedProber:
 
 VERSION = "1.0"
 NS_PER_S = 1_000_000_000
-KILLED = 137
-TERMINATED = 143  # the exit code after SIGTERM
-IMAGE_BYTES = 5_000_000
+SIGKILL_EXIT_CODE = 137
+SIGTERM_EXIT_CODE = 143  # the exit code after SIGTERM
+SIMULATED_IMAGE_BYTES = 5_000_000
 
 
 class SimulatedDriver:
@@ -99,10 +99,13 @@ class SimulatedDriver:
         self.streams = NoStreams()
         self._start_latency_s = start_latency_s
         self._clock = clock
-        self.operations, self.cgroup_durations = Operations(), Durations()  # always empty; there are no runtime calls
+        self.operations, self.cgroup_durations = (
+            RuntimeOperationMetrics(),
+            DurationHistograms(),
+        )  # always empty; there are no runtime calls
         self._sandboxes: dict[str, SandboxStatus] = {}
         self._containers: dict[str, ContainerStatus] = {}
-        self._behaviours: dict[str, Behaviour] = {}
+        self._behaviours: dict[str, ContainerBehavior] = {}
         self._timers: dict[str, asyncio.TimerHandle] = {}
         self._subscribers: list[asyncio.Queue[RuntimeEvent]] = []
         self._addresses: list[Iterator[str]] = [iter(())]  # unused addresses, for each podCIDR
@@ -119,7 +122,7 @@ class SimulatedDriver:
             timer.cancel()
 
     async def version(self) -> RuntimeVersion:
-        return RuntimeVersion(SIMULATED, VERSION)
+        return RuntimeVersion(SIMULATED_RUNTIME_NAME, VERSION)
 
     async def status(self) -> RuntimeStatus:
         return RuntimeStatus(runtime_ready=True, network_ready=True, features=RuntimeFeatures(strict_groups=True))
@@ -168,7 +171,7 @@ class SimulatedDriver:
         if status is None or not status.sandbox.ready:
             return
         for identity in self._containers_in(sandbox_id):
-            self._exit(identity, KILLED)
+            self._exit(identity, SIGKILL_EXIT_CODE)
         for free, ip in zip(self._free, status.ips, strict=False):
             free.append(ip)
         self._used.difference_update(status.ips)
@@ -197,7 +200,9 @@ class SimulatedDriver:
             ContainerState.CREATED, spec.image, spec.image_id, self._now_ns(), spec.annotations,
         )  # fmt: skip
         self._containers[identity] = ContainerStatus(container, image_ref=spec.image_id)
-        self._behaviours[identity] = behaviour(sandbox.annotations, spec.name, spec.is_finite, self._start_latency_s)
+        self._behaviours[identity] = container_behavior(
+            sandbox.annotations, spec.name, spec.is_finite, self._start_latency_s
+        )
         return identity
 
     async def start_container(self, container_id: str) -> None:
@@ -224,10 +229,10 @@ class SimulatedDriver:
         stop_s = self._behaviours[container_id].stop_s
         if stop_s > 0 and grace_s > 0:
             await asyncio.sleep(min(stop_s, grace_s))
-        self._exit(container_id, TERMINATED if stop_s <= grace_s else KILLED)
+        self._exit(container_id, SIGTERM_EXIT_CODE if stop_s <= grace_s else SIGKILL_EXIT_CODE)
 
     async def remove_container(self, container_id: str) -> None:
-        self._exit(container_id, KILLED)
+        self._exit(container_id, SIGKILL_EXIT_CODE)
         if self._containers.pop(container_id, None) is not None:
             self._behaviours.pop(container_id, None)
             self._emit_event(EventKind.REMOVED, container_id)
@@ -262,7 +267,7 @@ class SimulatedDriver:
     async def image_status(self, reference: str) -> Image | None:
         if not is_pullable(reference):
             return None
-        return Image(id=f"sha256:{reference}", tags=(reference,), digests=(), size_bytes=IMAGE_BYTES)
+        return Image(id=f"sha256:{reference}", tags=(reference,), digests=(), size_bytes=SIMULATED_IMAGE_BYTES)
 
     async def pull_image(self, reference: str, auth: ImageAuth | None = None) -> str:
         if not is_pullable(reference):
@@ -285,14 +290,18 @@ class SimulatedDriver:
 
     def restore(self, pod: pods.Pod, owner: str) -> None:
         """Recreate a Pod's sandbox and containers from its status, after a kubelet restart."""
-        statuses = [item for item in _all_statuses(pod) if item.get("containerID", "").startswith(f"{SIMULATED}://")]
+        statuses = [
+            item
+            for item in _all_statuses(pod)
+            if item.get("containerID", "").startswith(f"{SIMULATED_RUNTIME_NAME}://")
+        ]
         if not statuses or pods.is_terminal(pod):
             return
         sandbox_id = secrets.token_hex(32)
         host_network = pods.is_host_network(pod)
         ips = () if host_network else tuple(item["ip"] for item in pod["status"].get("podIPs") or ())
         self._used.update(ips)
-        annotations = pods.annotations(pod) | {OWNER: owner}
+        annotations = pods.annotations(pod) | {OWNER_ANNOTATION: owner}
         sandbox = PodSandbox(
             sandbox_id, pods.uid(pod), pods.name(pod), pods.namespace(pod), 0, True, self._now_ns(), annotations
         )
@@ -310,20 +319,24 @@ class SimulatedDriver:
         running, ended = status["state"].get("running"), status["state"].get("terminated")
         state = ContainerState.RUNNING if running else ContainerState.EXITED
         times = running or ended or (status.get("lastState") or {}).get("terminated") or {}
-        annotations = {OWNER: owner, CONTAINER_HASH: pods.container_hash(container), RESTART_COUNT: str(count)}
+        annotations = {
+            OWNER_ANNOTATION: owner,
+            CONTAINER_HASH: pods.container_hash(container),
+            RESTART_COUNT: str(count),
+        }
         made = Container(
             identity, sandbox.id, sandbox.pod_uid, sandbox.pod_name, sandbox.pod_namespace, status["name"], count,
-            state, status.get("image", ""), status.get("imageID", ""), _ns(times.get("startedAt")), annotations,
+            state, status.get("image", ""), status.get("imageID", ""), _time_to_ns(times.get("startedAt")), annotations,
         )  # fmt: skip
         self._containers[identity] = ContainerStatus(
             made,
             exit_code=int(times.get("exitCode", 0)),
             reason=times.get("reason", ""),
-            started_ns=_ns(times.get("startedAt")),
-            finished_ns=_ns(times.get("finishedAt")),
+            started_ns=_time_to_ns(times.get("startedAt")),
+            finished_ns=_time_to_ns(times.get("finishedAt")),
             image_ref=status.get("imageID", ""),
         )
-        rule = behaviour(sandbox.annotations, status["name"], is_finite, self._start_latency_s)
+        rule = container_behavior(sandbox.annotations, status["name"], is_finite, self._start_latency_s)
         self._behaviours[identity] = rule
         if running and rule.run_s is not None:
             self._exit_later(identity, rule.run_s, rule.exit_code)
@@ -369,7 +382,7 @@ class SimulatedDriver:
         return [key for key, item in self._containers.items() if item.container.sandbox_id == sandbox_id]
 
     def _allocate_address(self, network: int) -> str:
-        for address in itertools.chain(_drain(self._free[network]), self._addresses[network]):
+        for address in itertools.chain(_pop_all(self._free[network]), self._addresses[network]):
             if address not in self._used:
                 self._used.add(address)
                 return address
@@ -379,7 +392,7 @@ class SimulatedDriver:
         return int(self._clock.wall() * NS_PER_S)
 
 
-def _drain(free: list[str]) -> Iterator[str]:
+def _pop_all(free: list[str]) -> Iterator[str]:
     while free:
         yield free.pop(0)
 
@@ -389,5 +402,5 @@ def _all_statuses(pod: pods.Pod) -> list[dict[str, Any]]:
     return [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]
 
 
-def _ns(time: str | None) -> int:
+def _time_to_ns(time: str | None) -> int:
     return int(parse_time(time) * NS_PER_S) if time else 0

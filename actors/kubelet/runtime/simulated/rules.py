@@ -16,12 +16,12 @@ By default, init containers and Job containers succeed almost immediately, and a
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-PREFIX = "simulated.kubus.dev/"
-FINITE_RUN_S = 0.05  # the default run time of init containers and Job containers
+SIMULATION_ANNOTATION_PREFIX = "simulated.kubus.dev/"
+DEFAULT_JOB_RUN_TIME_S = 0.05  # the default run time of init containers and Job containers
 
 
 @dataclass(frozen=True, slots=True)
-class Behaviour:
+class ContainerBehavior:
     start_latency_s: float
     run_s: float | None  # None runs until stopped
     exit_code: int = 0
@@ -29,24 +29,30 @@ class Behaviour:
     start_error: str = ""
 
 
-def behaviour(annotations: Mapping[str, str], container: str, is_finite: bool, start_latency_s: float) -> Behaviour:
+def container_behavior(
+    annotations: Mapping[str, str], container: str, is_finite: bool, start_latency_s: float
+) -> ContainerBehavior:
     """Return a container's behaviour according to the Pod's annotations. Malformed numbers are ignored."""
-    rules = {key.removeprefix(PREFIX): value for key, value in annotations.items() if key.startswith(PREFIX)}
+    rules = {
+        key.removeprefix(SIMULATION_ANNOTATION_PREFIX): value
+        for key, value in annotations.items()
+        if key.startswith(SIMULATION_ANNOTATION_PREFIX)
+    }
 
-    def rule(name: str) -> str:
+    def annotation_value(name: str) -> str:
         return rules.get(f"container.{container}.{name}", rules.get(name, ""))
 
-    latency_ms = _number(rule("start-latency-ms"))
-    run_s = _number(rule("run-seconds"))
-    exit_code = _number(rule("exit-code"))
-    if run_s is None and (is_finite or rule("exit-code")):
-        run_s = FINITE_RUN_S
-    return Behaviour(
+    latency_ms = _parse_non_negative_number(annotation_value("start-latency-ms"))
+    run_s = _parse_non_negative_number(annotation_value("run-seconds"))
+    exit_code = _parse_non_negative_number(annotation_value("exit-code"))
+    if run_s is None and (is_finite or annotation_value("exit-code")):
+        run_s = DEFAULT_JOB_RUN_TIME_S
+    return ContainerBehavior(
         start_latency_s=start_latency_s if latency_ms is None else latency_ms / 1000,
         run_s=run_s,
         exit_code=int(exit_code or 0),
-        stop_s=_number(rule("stop-seconds")) or 0.0,
-        start_error=rule("start-error"),
+        stop_s=_parse_non_negative_number(annotation_value("stop-seconds")) or 0.0,
+        start_error=annotation_value("start-error"),
     )
 
 
@@ -56,10 +62,10 @@ def is_pullable(reference: str) -> bool:
 
 
 def is_ready(annotations: Mapping[str, str]) -> bool:
-    return annotations.get(PREFIX + "ready", "true") != "false"
+    return annotations.get(SIMULATION_ANNOTATION_PREFIX + "ready", "true") != "false"
 
 
-def _number(text: str) -> float | None:
+def _parse_non_negative_number(text: str) -> float | None:
     try:
         number = float(text)
     except ValueError:

@@ -15,7 +15,7 @@ from kubus.api.errors import ApiError
 from kubus.api.objects.attachments import ATTACHMENTS, attachment_name
 from kubus.bus import BusError
 
-LIMIT_S = 123.0  # the attach timeout, after which an Event is recorded, as in Kubernetes
+ATTACH_TIMEOUT_S = 123.0  # the attach timeout, after which an Event is recorded, as in Kubernetes
 
 Object = dict[str, Any]
 
@@ -37,7 +37,7 @@ class Attachments:
     async def wait(self, volume: CsiVolume) -> dict[str, str]:
         """Wait until a volume is attached, and return its publish context. Raises `NotAttachedError` on failure."""
         try:
-            async with asyncio.timeout(LIMIT_S):
+            async with asyncio.timeout(ATTACH_TIMEOUT_S):
                 while not self._is_attached(volume.unique_name):
                     await self._changed.wait()
         except TimeoutError as error:

@@ -12,7 +12,7 @@ from kubus.api.errors import ApiError
 from kubus.bus import BusError
 
 CSI_NODES = "csinodes.storage.k8s.io"
-NODE_IDS = "csi.volume.kubernetes.io/nodeid"  # a Node annotation with a JSON map from driver to node ID
+NODE_ID_ANNOTATION = "csi.volume.kubernetes.io/nodeid"  # a Node annotation with a JSON map from driver to node ID
 MAX_VOLUMES = 2**31 - 1
 
 Object = dict[str, Any]
@@ -28,7 +28,7 @@ class NodeInfo:
     max_volumes: int = 0
 
 
-def with_driver(found: Object, info: NodeInfo) -> Object | None:
+def csi_node_with_driver(found: Object, info: NodeInfo) -> Object | None:
     """Return the CSINode with the driver's entry added or updated, or None if it is unchanged."""
     entry: Object = {"name": info.name, "nodeID": info.node_id, "topologyKeys": sorted(info.topology) or None}
     if info.max_volumes > 0:
@@ -42,14 +42,14 @@ def with_driver(found: Object, info: NodeInfo) -> Object | None:
     return {**found, "spec": {**found["spec"], "drivers": [*others, kept]}}
 
 
-def without_driver(found: Object, name: str) -> Object | None:
+def csi_node_without_driver(found: Object, name: str) -> Object | None:
     """Return the CSINode without the driver's entry, or None if it is unchanged."""
     drivers = found["spec"].get("drivers") or []
     others = [item for item in drivers if item["name"] != name]
     return {**found, "spec": {**found["spec"], "drivers": others}} if len(others) < len(drivers) else None
 
 
-def node_patch(node: Object, info: NodeInfo) -> Object | None:
+def node_patch_adding_driver(node: Object, info: NodeInfo) -> Object | None:
     """Return the Node patch for a driver, or None. Raises `PluginRejectedError` if a topology label conflicts."""
     labels = node["metadata"].get("labels") or {}
     for key, value in info.topology.items():
@@ -63,20 +63,20 @@ def node_patch(node: Object, info: NodeInfo) -> Object | None:
     if any(key not in labels for key in info.topology):
         changed["labels"] = dict(info.topology)
     if ids.get(info.name) != info.node_id:
-        changed["annotations"] = {NODE_IDS: json.dumps({**ids, info.name: info.node_id})}
+        changed["annotations"] = {NODE_ID_ANNOTATION: json.dumps({**ids, info.name: info.node_id})}
     return {"metadata": changed} if changed else None
 
 
-def node_patch_without(node: Object, name: str) -> Object | None:
+def node_patch_removing_driver(node: Object, name: str) -> Object | None:
     """Return the Node patch that removes a driver's node ID. Topology labels stay, because volumes rely on them."""
     ids = _node_ids(node)
     if ids.pop(name, None) is None:
         return None
-    return {"metadata": {"annotations": {NODE_IDS: json.dumps(ids) if ids else None}}}
+    return {"metadata": {"annotations": {NODE_ID_ANNOTATION: json.dumps(ids) if ids else None}}}
 
 
 def _node_ids(node: Object) -> dict[str, str]:
-    text = (node["metadata"].get("annotations") or {}).get(NODE_IDS) or "{}"
+    text = (node["metadata"].get("annotations") or {}).get(NODE_ID_ANNOTATION) or "{}"
     try:
         found = json.loads(text)
     except ValueError:
@@ -94,8 +94,8 @@ class CsiNode:
         try:
             async with self._lock:
                 node = await self._api.get("nodes", self._name)
-                await self._patch(node_patch(node, info))
-                await self._update(with_driver(await self._ensure_csi_node(node), info))
+                await self._patch(node_patch_adding_driver(node, info))
+                await self._update(csi_node_with_driver(await self._ensure_csi_node(node), info))
         except (ApiError, BusError) as error:
             raise PluginRejectedError(f"error updating CSINode object with CSI driver node info: {error}") from error
 
@@ -104,8 +104,8 @@ class CsiNode:
         try:
             async with self._lock:
                 node = await self._api.get("nodes", self._name)
-                await self._update(without_driver(await self._ensure_csi_node(node), driver))
-                await self._patch(node_patch_without(node, driver))
+                await self._update(csi_node_without_driver(await self._ensure_csi_node(node), driver))
+                await self._patch(node_patch_removing_driver(node, driver))
         except (ApiError, BusError) as error:
             raise PluginRejectedError(f"error uninstalling CSI driver from CSINode object {error}") from error
 

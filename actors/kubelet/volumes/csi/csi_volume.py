@@ -11,7 +11,7 @@ from typing import Any
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.api.objects import attachments
 
-ONE_NODE = frozenset({"ReadWriteOnce", "ReadWriteOncePod"})
+SINGLE_NODE_ACCESS_MODES = frozenset({"ReadWriteOnce", "ReadWriteOncePod"})
 
 Object = dict[str, Any]
 Secret = tuple[str, str]  # namespace, name
@@ -61,9 +61,9 @@ def from_persistent_volume(volume: Object, readonly: bool) -> CsiVolume:
         options=tuple(spec.get("mountOptions") or ()),
         readonly=readonly,
         is_block=(spec.get("volumeMode") or "Filesystem") == "Block",
-        stage_secret=_secret(source.get("nodeStageSecretRef")),
-        publish_secret=_secret(source.get("nodePublishSecretRef")),
-        expand_secret=_secret(source.get("nodeExpandSecretRef")),
+        stage_secret=_secret_reference(source.get("nodeStageSecretRef")),
+        publish_secret=_secret_reference(source.get("nodePublishSecretRef")),
+        expand_secret=_secret_reference(source.get("nodeExpandSecretRef")),
     )
 
 
@@ -84,11 +84,11 @@ def from_inline_volume(pod: pods.Pod, volume: Object) -> CsiVolume:
     )
 
 
-def _secret(reference: Object | None) -> Secret | None:
+def _secret_reference(reference: Object | None) -> Secret | None:
     return (reference["namespace"], reference["name"]) if reference else None
 
 
-def check_mode(volume: CsiVolume, driver: Object | None) -> None:
+def check_lifecycle_mode(volume: CsiVolume, driver: Object | None) -> None:
     """Raise `InvalidVolumeError` unless the CSIDriver object (None if missing) supports the volume's lifecycle mode."""
     mode = "Ephemeral" if volume.is_inline else "Persistent"
     if driver is None:
@@ -114,7 +114,7 @@ def supports_fs_group(volume: CsiVolume, driver: Object | None) -> bool:
     policy = ((driver or {}).get("spec") or {}).get("fsGroupPolicy") or "ReadWriteOnceWithFSType"
     if policy == "None" or volume.readonly or volume.is_block:
         return False
-    return policy == "File" or (bool(volume.fs_type) and not ONE_NODE.isdisjoint(volume.access_modes))
+    return policy == "File" or (bool(volume.fs_type) and not SINGLE_NODE_ACCESS_MODES.isdisjoint(volume.access_modes))
 
 
 def pod_attributes(pod: pods.Pod, volume: CsiVolume, driver: Object | None) -> dict[str, str]:

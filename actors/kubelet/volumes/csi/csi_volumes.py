@@ -38,7 +38,7 @@ from kubus.runtime.offload import in_thread
 from kubus.runtime.workqueue import RetryLimiter
 
 CSI_DRIVERS = "csidrivers.storage.k8s.io"
-TOKENS = "csi.storage.k8s.io/serviceAccount.tokens"
+SERVICE_ACCOUNT_TOKENS_KEY = "csi.storage.k8s.io/serviceAccount.tokens"
 
 Object = dict[str, Any]
 
@@ -84,7 +84,7 @@ class DriverInputs:
             return {}
         await self._tokens.acquire(pod, sources)
         found = {source.get("audience") or "": self._tokens.status(pod, source) for source in sources}
-        return {TOKENS: json.dumps(found)}
+        return {SERVICE_ACCOUNT_TOKENS_KEY: json.dumps(found)}
 
 
 RESIZE_PENDING_CONDITION = "FileSystemResizePending"
@@ -123,9 +123,9 @@ def expansion_done_patch(claim: Object, size: str) -> Object:
     return {"metadata": {"uid": claim["metadata"]["uid"]}, "status": status}
 
 
-RETRY_S = (0.5, 122.0)  # initial and maximum retry delay, as in Kubernetes
-REPUBLISH_S = 60.0  # the interval for drivers that set requiresRepublish
-NEVER = float("inf")
+RETRY_DELAY_RANGE_S = (0.5, 122.0)  # initial and maximum retry delay, as in Kubernetes
+REPUBLISH_INTERVAL_S = 60.0  # the interval for drivers that set requiresRepublish
+NEVER_REPUBLISH = float("inf")
 
 
 @dataclass(slots=True)
@@ -167,7 +167,7 @@ class _Mount:
         return bool(((self.csi_driver or {}).get("spec") or {}).get(what))
 
     def capability(self) -> csi.VolumeCapability:
-        return requests.capability(self.volume, self.driver.capabilities, self.group)
+        return requests.build_volume_capability(self.volume, self.driver.capabilities, self.group)
 
 
 class CsiVolumes:
@@ -186,7 +186,7 @@ class CsiVolumes:
         self.drivers = drivers
         self._places, self._attachments, self._inputs = places, attachments, inputs
         self._api, self._report, self._clock, self._log = api, report, clock, log
-        self._limiter = RetryLimiter(*RETRY_S)
+        self._limiter = RetryLimiter(*RETRY_DELAY_RANGE_S)
         self._published: dict[tuple[str, str], float] = {}  # (Pod UID, volume) -> wall-clock time of the next republish
         self._volumes: dict[str, _Volume] = {}
         self._load_records()
@@ -202,7 +202,7 @@ class CsiVolumes:
 
     def renew_at_s(self, uid: str) -> float | None:
         """Return the wall-clock time at which one of a Pod's volumes must be republished."""
-        due = (due_s for (owner, _), due_s in self._published.items() if owner == uid and due_s < NEVER)
+        due = (due_s for (owner, _), due_s in self._published.items() if owner == uid and due_s < NEVER_REPUBLISH)
         return min(due, default=None)
 
     async def mount(self, pod: pods.Pod, volume: CsiVolume) -> None:
@@ -213,7 +213,7 @@ class CsiVolumes:
         step = "SetUp"
         try:
             driver, csi_driver = self.drivers.find(volume.driver), await self._inputs.csi_driver(volume.driver)
-            csi_volume.check_mode(volume, csi_driver)
+            csi_volume.check_lifecycle_mode(volume, csi_driver)
             known = self._add_user(pods.uid(pod), volume)
             mount = _Mount(pod, volume, driver, csi_driver, await self._wait_for_attach(known, volume, csi_driver))
             async with known.lock:
@@ -225,7 +225,9 @@ class CsiVolumes:
         except (PluginCallError, InvalidVolumeError, NotAttachedError, ApiError, BusError) as error:
             raise VolumeError(volume.name, str(error), step, self._limiter.delay_s(key)) from error
         self._limiter.forget(key)
-        self._published[key] = self._clock.wall() + REPUBLISH_S if mount.wants("requiresRepublish") else NEVER
+        self._published[key] = (
+            self._clock.wall() + REPUBLISH_INTERVAL_S if mount.wants("requiresRepublish") else NEVER_REPUBLISH
+        )
 
     async def expand(self, uid: str, volume: CsiVolume, claim: Object) -> None:
         """Expand a resized volume's file system and update the PVC's status. Raises `VolumeError` on failure."""
@@ -235,11 +237,13 @@ class CsiVolumes:
             if size:
                 driver = self.drivers.find(volume.driver)
                 secrets = await self._inputs.secrets("NodeExpandSecretRef", volume.expand_secret)
-                path = driver.path(records.published(self._places, uid, volume).path)
+                path = driver.path(records.published_volume_record(self._places, uid, volume).path)
                 staged = self._volumes[volume.unique_name].staged
                 paths = (driver.path(staged.path) if staged is not None else "", path)
-                use = requests.capability(volume, driver.capabilities, None)
-                await driver.call("NodeExpandVolume", requests.expand(volume, use, paths, bytes_of(size), secrets))
+                use = requests.build_volume_capability(volume, driver.capabilities, None)
+                await driver.call(
+                    "NodeExpandVolume", requests.build_expand_request(volume, use, paths, bytes_of(size), secrets)
+                )
             patch = expansion_done_patch(claim, found["spec"]["capacity"]["storage"])
             namespace, name = claim["metadata"]["namespace"], claim["metadata"]["name"]
             await self._api.patch("persistentvolumeclaims", name, patch, namespace, subresource="status")
@@ -305,11 +309,11 @@ class CsiVolumes:
             return
         volume, driver = mount.volume, mount.driver
         secrets = await self._inputs.secrets("NodeStageSecretRef", volume.stage_secret)
-        was_there, known.staged = known.staged, records.staged(self._places, volume, known.is_attachable)
+        was_there, known.staged = known.staged, records.staged_volume_record(self._places, volume, known.is_attachable)
         records.write(known.staged)
         known.staged.path.mkdir(exist_ok=True)
         path = driver.path(known.staged.path)
-        request = requests.stage(volume, mount.capability(), path, mount.context, secrets)
+        request = requests.build_stage_request(volume, mount.capability(), path, mount.context, secrets)
         try:
             await driver.call("NodeStageVolume", request)
         except PluginCallError as error:
@@ -325,12 +329,12 @@ class CsiVolumes:
         about = csi_volume.pod_attributes(mount.pod, volume, mount.csi_driver)
         tokens = await self._inputs.tokens(mount.pod, mount.csi_driver)
         (secrets if mount.wants("serviceAccountTokenInSecrets") else about).update(tokens)
-        record = records.published(self._places, pods.uid(mount.pod), volume, known.is_attachable)
-        was_there = records.is_written(record)
+        record = records.published_volume_record(self._places, pods.uid(mount.pod), volume, known.is_attachable)
+        was_there = records.record_exists(record)
         was_used = was_there and self._is_used(mount.pod, record)
         records.write(record)
         paths = (driver.path(known.staged.path) if known.staged is not None else "", driver.path(record.path))
-        request = requests.publish(volume, mount.capability(), paths, mount.context, secrets, about)
+        request = requests.build_publish_request(volume, mount.capability(), paths, mount.context, secrets, about)
         try:
             await driver.call("NodePublishVolume", request)
         except PluginCallError as error:

@@ -14,9 +14,9 @@ from kubus.actors.kubelet.plugins.proto import csi_pb2 as csi
 from kubus.actors.kubelet.volumes.csi.csi_node import CsiNode, NodeInfo
 from kubus.api import names
 
-CALL_S = 120.0  # long enough to format a volume, as in Kubernetes
-LONGEST_NAME = 63
-_VERSION = re.compile(r"v?(\d+)(\.\d+)*.*")
+CALL_TIMEOUT_S = 120.0  # long enough to format a volume, as in Kubernetes
+MAX_DRIVER_NAME_LENGTH = 63
+_VERSION_PATTERN = re.compile(r"v?(\d+)(\.\d+)*.*")
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ class CsiDrivers:
         return driver
 
     async def register(self, plugin: Plugin) -> None:
-        check(plugin)
+        validate_plugin(plugin)
         told = await _call(plugin, "NodeGetCapabilities", csi.NodeGetCapabilitiesRequest())
         info = await _call(plugin, "NodeGetInfo", csi.NodeGetInfoRequest())
         if not info.node_id:
@@ -80,9 +80,9 @@ class CsiDrivers:
         await self._node.uninstall(plugin.name)
 
 
-def check(plugin: Plugin) -> None:
+def validate_plugin(plugin: Plugin) -> None:
     """Raise `PluginRejectedError` if a driver's name is invalid or it does not support CSI 1.x."""
-    if len(plugin.name) > LONGEST_NAME or names.dns_subdomain(plugin.name.lower()):
+    if len(plugin.name) > MAX_DRIVER_NAME_LENGTH or names.dns_subdomain(plugin.name.lower()):
         raise PluginRejectedError(f"validation failed for CSI Driver {plugin.name!r}: invalid driver name")
     if 1 not in major_versions(plugin.versions):
         listed = ",".join(plugin.versions)
@@ -93,11 +93,11 @@ def check(plugin: Plugin) -> None:
 
 
 def major_versions(versions: Sequence[str]) -> set[int]:
-    return {int(found[1]) for found in map(_VERSION.fullmatch, versions) if found}
+    return {int(found[1]) for found in map(_VERSION_PATTERN.fullmatch, versions) if found}
 
 
 async def _call(plugin: Plugin, method: str, request: Message) -> Any:
     from kubus.actors.kubelet.plugins.connection import PluginConnection  # must not load before the fork
 
     async with PluginConnection(plugin.endpoint, csi) as connection:
-        return await connection.call(method, request, CALL_S)
+        return await connection.call(method, request, CALL_TIMEOUT_S)

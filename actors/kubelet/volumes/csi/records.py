@@ -15,9 +15,9 @@ from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume
 from kubus.api.objects.attachments import unique_name
 
-PLUGIN = "csi"
-FILE = "vol_data.json"
-MOUNT, DEVICE, STAGED = "mount", "device", "globalmount"
+CSI_PLUGIN_NAME = "csi"
+RECORD_FILE_NAME = "vol_data.json"
+PUBLISHED_MOUNT_NAME, PUBLISHED_DEVICE_NAME, STAGING_MOUNT_NAME = "mount", "device", "globalmount"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,16 +34,20 @@ class Record:
         return unique_name({"driver": self.driver, "volumeHandle": self.handle})
 
 
-def published(places: KubeletPaths, uid: str, volume: CsiVolume, is_attachable: bool = False) -> Record:
+def published_volume_record(places: KubeletPaths, uid: str, volume: CsiVolume, is_attachable: bool = False) -> Record:
     """Return the record for a volume published to a Pod."""
-    path = places.volume(uid, PLUGIN, volume.name) / (DEVICE if volume.is_block else MOUNT)
+    path = places.volume(uid, CSI_PLUGIN_NAME, volume.name) / (
+        PUBLISHED_DEVICE_NAME if volume.is_block else PUBLISHED_MOUNT_NAME
+    )
     return Record(volume.driver, volume.handle, path, is_attachable)
 
 
-def staged(places: KubeletPaths, volume: CsiVolume, is_attachable: bool) -> Record:
+def staged_volume_record(places: KubeletPaths, volume: CsiVolume, is_attachable: bool) -> Record:
     """Return the record for a volume's staging mount, which all Pods on the node share."""
     handle = hashlib.sha256(volume.handle.encode()).hexdigest()
-    return Record(volume.driver, volume.handle, _staging_root(places) / volume.driver / handle / STAGED, is_attachable)
+    return Record(
+        volume.driver, volume.handle, _staging_root(places) / volume.driver / handle / STAGING_MOUNT_NAME, is_attachable
+    )
 
 
 def write(record: Record) -> None:
@@ -55,13 +59,13 @@ def write(record: Record) -> None:
         "path": record.path.name,
         "attachable": record.is_attachable,
     }
-    new = folder / f".{FILE}"
+    new = folder / f".{RECORD_FILE_NAME}"
     new.write_text(json.dumps(text))
-    new.replace(folder / FILE)
+    new.replace(folder / RECORD_FILE_NAME)
 
 
-def is_written(record: Record) -> bool:
-    return (record.path.parent / FILE).exists()
+def record_exists(record: Record) -> bool:
+    return (record.path.parent / RECORD_FILE_NAME).exists()
 
 
 def remove(record: Record) -> None:
@@ -70,12 +74,12 @@ def remove(record: Record) -> None:
         record.path.rmdir()
     else:
         record.path.unlink(missing_ok=True)
-    (record.path.parent / FILE).unlink(missing_ok=True)
+    (record.path.parent / RECORD_FILE_NAME).unlink(missing_ok=True)
     record.path.parent.rmdir()
 
 
 def published_for_pod(places: KubeletPaths, uid: str) -> list[Record]:
-    return list(_read(places.volumes(uid, PLUGIN).glob(f"*/{FILE}")))
+    return list(_read_records(places.volumes(uid, CSI_PLUGIN_NAME).glob(f"*/{RECORD_FILE_NAME}")))
 
 
 def all_published(places: KubeletPaths) -> dict[str, list[Record]]:
@@ -86,14 +90,14 @@ def all_published(places: KubeletPaths) -> dict[str, list[Record]]:
 
 def all_staged(places: KubeletPaths) -> list[Record]:
     """Return the records of all staged volumes."""
-    return list(_read(_staging_root(places).glob(f"*/*/{FILE}")))
+    return list(_read_records(_staging_root(places).glob(f"*/*/{RECORD_FILE_NAME}")))
 
 
 def _staging_root(places: KubeletPaths) -> Path:
-    return places.plugins / "kubernetes.io" / PLUGIN
+    return places.plugins / "kubernetes.io" / CSI_PLUGIN_NAME
 
 
-def _read(files: Any) -> Iterator[Record]:
+def _read_records(files: Any) -> Iterator[Record]:
     for file in sorted(files):
         try:
             found = json.loads(file.read_text())

@@ -8,22 +8,26 @@ from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume
 Capability = csi.NodeServiceCapability.RPC
 Mode = csi.VolumeCapability.AccessMode
 
-_MODES = {
+_CSI_ACCESS_MODES = {
     "ReadWriteOnce": Mode.SINGLE_NODE_WRITER,
     "ReadOnlyMany": Mode.MULTI_NODE_READER_ONLY,
     "ReadWriteMany": Mode.MULTI_NODE_MULTI_WRITER,
     "ReadWriteOncePod": Mode.SINGLE_NODE_WRITER,
 }
 # Access modes for drivers with the SINGLE_NODE_MULTI_WRITER capability.
-_FINER_MODES = {
+_SINGLE_NODE_MULTI_WRITER_MODES = {
     "ReadWriteOnce": Mode.SINGLE_NODE_MULTI_WRITER,
     "ReadWriteOncePod": Mode.SINGLE_NODE_SINGLE_WRITER,
 }
 
 
-def capability(volume: CsiVolume, capabilities: Collection[int], group: int | None) -> csi.VolumeCapability:
+def build_volume_capability(
+    volume: CsiVolume, capabilities: Collection[int], group: int | None
+) -> csi.VolumeCapability:
     """Return the VolumeCapability. `capabilities` holds the driver's capabilities, and `group` is the Pod's fsGroup."""
-    modes = _MODES | (_FINER_MODES if Capability.SINGLE_NODE_MULTI_WRITER in capabilities else {})
+    modes = _CSI_ACCESS_MODES | (
+        _SINGLE_NODE_MULTI_WRITER_MODES if Capability.SINGLE_NODE_MULTI_WRITER in capabilities else {}
+    )
     mode = Mode(mode=modes.get(volume.access_modes[0], Mode.UNKNOWN))
     if volume.is_block:
         return csi.VolumeCapability(block=csi.VolumeCapability.BlockVolume(), access_mode=mode)
@@ -33,7 +37,7 @@ def capability(volume: CsiVolume, capabilities: Collection[int], group: int | No
     return csi.VolumeCapability(mount=mount, access_mode=mode)
 
 
-def stage(
+def build_stage_request(
     volume: CsiVolume, use: csi.VolumeCapability, path: str, context: Mapping[str, str], secrets: Mapping[str, str]
 ) -> csi.NodeStageVolumeRequest:
     return csi.NodeStageVolumeRequest(
@@ -46,7 +50,7 @@ def stage(
     )
 
 
-def publish(
+def build_publish_request(
     volume: CsiVolume,
     use: csi.VolumeCapability,
     paths: tuple[str, str],
@@ -67,7 +71,7 @@ def publish(
     )
 
 
-def expand(
+def build_expand_request(
     volume: CsiVolume, use: csi.VolumeCapability, paths: tuple[str, str], size_bytes: int, secrets: Mapping[str, str]
 ) -> csi.NodeExpandVolumeRequest:
     """Build an expand request. `paths` is (staging path or "", published path)."""

@@ -12,7 +12,7 @@ import structlog
 from kubus.actors.apiserver.http import server as https_server
 from kubus.actors.apiserver.http.dispatch import HttpDispatcher
 from kubus.actors.apiserver.http.server import HttpsServer, ListenError, listen, server_tls
-from kubus.actors.kubelet.server.server import tls_of as kubelets_tls_of
+from kubus.actors.kubelet.server.server import load_tls_context as kubelets_tls_of
 from kubus.api.config import ClusterConfig
 from kubus.cluster.keys.pki import PkiPaths, ensure_pki, issue_client
 from tests.actors.apiserver.api_harness import ADMIN, serving

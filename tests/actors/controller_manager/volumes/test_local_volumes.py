@@ -56,7 +56,7 @@ class Cluster:
             reply = store.delete(request.name, Path(request.former) if request.former else None)
         else:
             verb = request.method.removeprefix("kubelet.").removesuffix("_volume")
-            reply = await getattr(store_requests.StoreRequests(store), verb)(request, None)
+            reply = await getattr(store_requests.VolumeStoreHandlers(store), verb)(request, None)
         self.world.faults.after()
         return reply
 

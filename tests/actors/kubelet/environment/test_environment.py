@@ -10,9 +10,9 @@ from kubus.actors.kubelet.environment.env_files import MAX_FILES
 from kubus.actors.kubelet.environment.environment import (
     PodEnvironment,
     environment,
-    expand,
     expand_strictly,
-    references,
+    expand_variables,
+    referenced_objects,
 )
 from tests.actors.kubelet.sample_pods import container, pod
 
@@ -48,7 +48,7 @@ def variables(around: PodEnvironment = AROUND, **fields: Any) -> dict[str, str]:
     ],
 )
 def test_variable_references_are_expanded(text: str, expected: str) -> None:
-    assert expand(text, {"A": "1"}) == expected
+    assert expand_variables(text, {"A": "1"}) == expected
 
 
 def test_variables_can_reference_earlier_variables() -> None:
@@ -64,7 +64,7 @@ def test_oversized_expansion_is_rejected() -> None:
     with pytest.raises(ConfigError, match="more than 8388608 characters"):
         variables(env=[{"name": "A0", "value": "x"}, *doubled])
     with pytest.raises(ConfigError, match="more than 8388608 characters"):
-        expand("$(A)" * 100_000, {"A": "x" * 100_000})
+        expand_variables("$(A)" * 100_000, {"A": "x" * 100_000})
 
 
 def test_binary_data_is_not_used_for_variables() -> None:
@@ -169,7 +169,7 @@ def test_references_are_collected_from_all_containers() -> None:
         container("web", envFrom=[{"secretRef": {"name": "s"}}]),
         inits=(container("i", env=[{"name": "A", "valueFrom": {"configMapKeyRef": {"name": "cm", "key": "a"}}}]),),
     )
-    assert references(spec) == {("secrets", "s"), ("configmaps", "cm")}
+    assert referenced_objects(spec) == {("secrets", "s"), ("configmaps", "cm")}
 
 
 def service(name: str, namespace: str = "default", address: str = "10.96.0.7") -> dict[str, Any]:

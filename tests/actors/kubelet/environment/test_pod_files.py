@@ -12,7 +12,7 @@ from kubus.actors.kubelet.environment.objects import ObjectCache
 from kubus.actors.kubelet.environment.pod_files import PodFiles
 from kubus.actors.kubelet.environment.tokens import Tokens
 from kubus.actors.kubelet.node.paths import KubeletPaths
-from kubus.actors.kubelet.volumes.claims import Claims
+from kubus.actors.kubelet.volumes.claims import PvcResolver
 from kubus.runtime.clock import SystemClock
 from kubus.runtime.informer import Informer
 from tests.actors.kubelet.sample_pods import pod
@@ -25,7 +25,7 @@ def files_of(directory: Path) -> PodFiles:
     log, clock = structlog.get_logger(), SystemClock()
     services = Informer(SimpleNamespace(), name="services", log=log, clock=clock)  # type: ignore[arg-type]
     objects = ObjectCache(api, lambda work, name: asyncio.ensure_future(work), lambda uid: None, log, clock)
-    claims = Claims(api, objects.get, lambda: None, lambda: (), lambda uid: None, KubeletPaths(directory))
+    claims = PvcResolver(api, objects.get, lambda: None, lambda: (), lambda uid: None, KubeletPaths(directory))
     devices: Any = SimpleNamespace()
     tokens, domain = Tokens(api, clock, log), "cluster.local"
     return PodFiles(

@@ -22,18 +22,18 @@ from kubus.actors.kubelet.eviction.garbage_collection import (
 )
 from kubus.actors.kubelet.eviction.ranking import eviction_message, rank_for_eviction
 from kubus.actors.kubelet.eviction.thresholds import (
-    MEMORY,
-    NODE_FS,
-    PIDS,
+    SIGNAL_MEMORY_AVAILABLE,
+    SIGNAL_NODE_FS_AVAILABLE,
+    SIGNAL_PID_AVAILABLE,
     PressureTracker,
     SignalValue,
     Threshold,
-    signals_of,
-    thresholds_of,
+    observe_signals,
+    parse_thresholds,
 )
 from kubus.actors.kubelet.pods.admission import NodeInfo, check_admission
 from kubus.actors.kubelet.runtime.runtime import Image
-from kubus.actors.kubelet.stats.usage import ContainerUsage, Disk, NodeUsage, PodUsage, Sample, Usage
+from kubus.actors.kubelet.stats.usage import ContainerUsage, DiskUsage, NodeUsage, PodUsage, Sample, Usage
 from kubus.actors.kubelet.status.pod_status import StatusInputs, Termination, generate_pod_status
 from kubus.api.config import KubeletConfig
 from kubus.runtime.clock import ManualClock
@@ -58,28 +58,37 @@ def usage(name: str, memory_bytes: int = 0, disk_bytes: int = 0, pids: int = 0) 
 
 
 def test_thresholds_are_parsed_from_the_config() -> None:
-    usual = {item.signal: item.value for item in thresholds_of(KubeletConfig())}
-    assert (usual[MEMORY], usual[NODE_FS], usual["imagefs.available"], usual[PIDS]) == ("100Mi", "10%", "15%", "5%")
-    soft = KubeletConfig(eviction_hard={}, eviction_soft={MEMORY: "1Gi"}, eviction_soft_grace_period_s={MEMORY: 60})
-    assert thresholds_of(soft) == (Threshold(MEMORY, "1Gi", 60),)
+    usual = {item.signal: item.value for item in parse_thresholds(KubeletConfig())}
+    assert (
+        usual[SIGNAL_MEMORY_AVAILABLE],
+        usual[SIGNAL_NODE_FS_AVAILABLE],
+        usual["imagefs.available"],
+        usual[SIGNAL_PID_AVAILABLE],
+    ) == ("100Mi", "10%", "15%", "5%")
+    soft = KubeletConfig(
+        eviction_hard={},
+        eviction_soft={SIGNAL_MEMORY_AVAILABLE: "1Gi"},
+        eviction_soft_grace_period_s={SIGNAL_MEMORY_AVAILABLE: 60},
+    )
+    assert parse_thresholds(soft) == (Threshold(SIGNAL_MEMORY_AVAILABLE, "1Gi", 60),)
     with pytest.raises(ValueError, match="eviction signal 'memory'"):
-        thresholds_of(KubeletConfig(eviction_hard={"memory": "1"}))
+        parse_thresholds(KubeletConfig(eviction_hard={"memory": "1"}))
 
 
 def test_thresholds_are_amounts_or_percentages() -> None:
-    assert Threshold(MEMORY, "100Mi").is_met(SignalValue(99 << 20, GIB))
-    assert not Threshold(MEMORY, "100Mi").is_met(SignalValue(100 << 20, GIB))
-    assert Threshold(NODE_FS, "10%").is_met(SignalValue(9, 100))
-    assert Threshold(NODE_FS, "10%", reclaim="5%").is_met(SignalValue(14, 100), with_reclaim=True)
+    assert Threshold(SIGNAL_MEMORY_AVAILABLE, "100Mi").is_met(SignalValue(99 << 20, GIB))
+    assert not Threshold(SIGNAL_MEMORY_AVAILABLE, "100Mi").is_met(SignalValue(100 << 20, GIB))
+    assert Threshold(SIGNAL_NODE_FS_AVAILABLE, "10%").is_met(SignalValue(9, 100))
+    assert Threshold(SIGNAL_NODE_FS_AVAILABLE, "10%", reclaim="5%").is_met(SignalValue(14, 100), with_reclaim=True)
 
 
 def test_eviction_signals_are_read_from_node_usage() -> None:
-    node = NodeUsage(Usage(processes=50), 1, 2, Disk(10, 5, 100, 7), max_pids=60)
-    found = signals_of(node, Disk(20, 3))
-    assert found[PIDS] == SignalValue(10, 60)
+    node = NodeUsage(Usage(processes=50), 1, 2, DiskUsage(10, 5, 100, 7), max_pids=60)
+    found = observe_signals(node, DiskUsage(20, 3))
+    assert found[SIGNAL_PID_AVAILABLE] == SignalValue(10, 60)
     assert found["imagefs.available"] == SignalValue(3, 20)
     assert "imagefs.inodesFree" not in found
-    assert NODE_FS not in signals_of(NodeUsage(), None), "what is not measured signals nothing"
+    assert SIGNAL_NODE_FS_AVAILABLE not in observe_signals(NodeUsage(), None), "what is not measured signals nothing"
 
 
 # -- one at a time
@@ -108,7 +117,7 @@ class Starved:
 
 
 def starved(victims: tuple[Victim, ...], clock: ManualClock) -> EvictionManager:
-    config = KubeletConfig(eviction_hard={PIDS: "10%"})
+    config = KubeletConfig(eviction_hard={SIGNAL_PID_AVAILABLE: "10%"})
     unused: Any = None
     driver: Any = SimpleNamespace(images_dir=None)
     log = structlog.get_logger()
@@ -132,7 +141,7 @@ def test_next_eviction_waits_for_the_previous_pod() -> None:
     bomb.volumes_removed = True
     assert asyncio.run(eviction.synchronize()) and calm.is_terminating
     assert eviction.conditions == {"PIDPressure"}
-    assert eviction.evictions == {PIDS: 2}
+    assert eviction.evictions == {SIGNAL_PID_AVAILABLE: 2}
 
 
 def test_stuck_pod_delays_the_next_eviction_until_a_timeout() -> None:
@@ -149,16 +158,18 @@ def test_stuck_pod_delays_the_next_eviction_until_a_timeout() -> None:
 @pytest.mark.parametrize(
     ("disk", "pressed"),
     [
-        (Disk(100, 16, 100, 6), False),
-        (Disk(100, 14, 100, 50), True),  # below the imagefs threshold, above the nodefs one
-        (Disk(100, 50, 100, 4), True),
+        (DiskUsage(100, 16, 100, 6), False),
+        (DiskUsage(100, 14, 100, 50), True),  # below the imagefs threshold, above the nodefs one
+        (DiskUsage(100, 50, 100, 4), True),
     ],
 )
 def test_imagefs_thresholds_apply_on_a_shared_file_system(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, disk: Disk, pressed: bool
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, disk: DiskUsage, pressed: bool
 ) -> None:
-    monkeypatch.setattr("kubus.actors.kubelet.eviction.eviction.disk_of", lambda place: disk)
-    sampler: Any = SimpleNamespace(sample=lambda: Sample(0.0, NodeUsage(Usage(), 1 << 30, 1 << 30, Disk(100, 50)), ()))
+    monkeypatch.setattr("kubus.actors.kubelet.eviction.eviction.disk_usage", lambda place: disk)
+    sampler: Any = SimpleNamespace(
+        sample=lambda: Sample(0.0, NodeUsage(Usage(), 1 << 30, 1 << 30, DiskUsage(100, 50)), ())
+    )
     unused: Any = None
     eviction = EvictionManager(
         KubeletConfig(), list, sampler, SimpleNamespace(images_dir=tmp_path), unused,  # type: ignore[arg-type]
@@ -172,18 +183,18 @@ def test_imagefs_thresholds_apply_on_a_shared_file_system(
 
 
 def test_pressure_condition_persists_for_the_transition_period() -> None:
-    pressure = PressureTracker((Threshold(MEMORY, "10"),), transition_s=300)
-    low, well = {MEMORY: SignalValue(5, 100)}, {MEMORY: SignalValue(50, 100)}
+    pressure = PressureTracker((Threshold(SIGNAL_MEMORY_AVAILABLE, "10"),), transition_s=300)
+    low, well = {SIGNAL_MEMORY_AVAILABLE: SignalValue(5, 100)}, {SIGNAL_MEMORY_AVAILABLE: SignalValue(50, 100)}
     verdict = pressure.evaluate(low, 0.0)
-    assert (verdict.conditions, verdict.due) == ({"MemoryPressure"}, Threshold(MEMORY, "10"))
+    assert (verdict.conditions, verdict.due) == ({"MemoryPressure"}, Threshold(SIGNAL_MEMORY_AVAILABLE, "10"))
     verdict = pressure.evaluate(well, 299.0)
     assert (verdict.conditions, verdict.due) == ({"MemoryPressure"}, None)
     assert pressure.evaluate(well, 301.0).conditions == set()
 
 
 def test_soft_threshold_must_be_met_for_its_whole_grace_period() -> None:
-    pressure = PressureTracker((Threshold(MEMORY, "10", grace_s=30),), transition_s=0)
-    low, well = {MEMORY: SignalValue(5, 100)}, {MEMORY: SignalValue(50, 100)}
+    pressure = PressureTracker((Threshold(SIGNAL_MEMORY_AVAILABLE, "10", grace_s=30),), transition_s=0)
+    low, well = {SIGNAL_MEMORY_AVAILABLE: SignalValue(5, 100)}, {SIGNAL_MEMORY_AVAILABLE: SignalValue(50, 100)}
     assert pressure.evaluate(low, 0.0).due is None
     assert pressure.evaluate(well, 20.0).due is None
     assert pressure.evaluate(low, 25.0).due is None
@@ -192,9 +203,9 @@ def test_soft_threshold_must_be_met_for_its_whole_grace_period() -> None:
 
 
 def test_memory_pressure_is_relieved_before_disk_pressure() -> None:
-    disk, memory = Threshold(NODE_FS, "10%"), Threshold(MEMORY, "10%")
+    disk, memory = Threshold(SIGNAL_NODE_FS_AVAILABLE, "10%"), Threshold(SIGNAL_MEMORY_AVAILABLE, "10%")
     verdict = PressureTracker((disk, memory), 0).evaluate(
-        {NODE_FS: SignalValue(1, 100), MEMORY: SignalValue(1, 100)}, 0.0
+        {SIGNAL_NODE_FS_AVAILABLE: SignalValue(1, 100), SIGNAL_MEMORY_AVAILABLE: SignalValue(1, 100)}, 0.0
     )
     assert verdict.due == memory
     assert verdict.conditions == {"DiskPressure", "MemoryPressure"}
@@ -219,7 +230,9 @@ def test_pods_are_ranked_in_eviction_order() -> None:
 
 
 def test_eviction_message_reports_resource_usage() -> None:
-    text = eviction_message(Threshold(MEMORY, "100Mi"), SignalValue(80 << 20, GIB), named("p"), usage("p", 60 << 20))
+    text = eviction_message(
+        Threshold(SIGNAL_MEMORY_AVAILABLE, "100Mi"), SignalValue(80 << 20, GIB), named("p"), usage("p", 60 << 20)
+    )
     assert text == (
         "The node was low on resource: memory. Threshold quantity: 100Mi, available: 80Mi. "
         "Container c was using 60Mi, request is 0, has larger consumption of memory. "
@@ -259,9 +272,9 @@ def test_exceeded_ephemeral_storage_limits_are_detected() -> None:
 
 def test_image_gc_target_follows_the_thresholds() -> None:
     limits = ImageGCThresholds(85, 80)
-    assert bytes_to_free(Disk(100, 20), limits) == 0
-    assert bytes_to_free(Disk(100, 10), limits) == 10
-    assert bytes_to_free(Disk(), limits) == 0
+    assert bytes_to_free(DiskUsage(100, 20), limits) == 0
+    assert bytes_to_free(DiskUsage(100, 10), limits) == 10
+    assert bytes_to_free(DiskUsage(), limits) == 0
 
 
 def test_images_in_use_are_not_removed() -> None:

@@ -169,7 +169,7 @@ def test_tail_text_returns_the_end_of_the_log(log: Path) -> None:
 
 
 def test_large_logs_are_rotated_and_old_files_deleted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(log_rotation, "MAX_BYTES", 10)
+    monkeypatch.setattr(log_rotation, "MAX_LOG_FILE_BYTES", 10)
     path = tmp_path / "0.log"
     for number in range(8):
         path.write_text(f"a log that is too long {number}")

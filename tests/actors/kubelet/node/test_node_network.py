@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import structlog
 
-from kubus.actors.kubelet.node.node_network import WAITING, NodeNetwork, pod_cidrs
+from kubus.actors.kubelet.node.node_network import WAITING_FOR_POD_CIDR_MESSAGE, NodeNetwork, pod_cidrs
 from kubus.actors.kubelet.runtime.errors import ContainerRuntimeError, RuntimeRejectedError, RuntimeUnreachableError
 from kubus.runtime.virtual_time import run
 
@@ -51,7 +51,7 @@ def played(play: Callable[[World], Coroutine[Any, Any, None]]) -> None:
 def test_network_is_set_up_once_and_again_after_a_runtime_outage() -> None:
     async def play(world: World) -> None:
         await world.look()
-        assert (world.made, world.network.fault) == ([], WAITING)
+        assert (world.made, world.network.fault) == ([], WAITING_FOR_POD_CIDR_MESSAGE)
         world.node = NODE
         await world.look()
         await world.look()

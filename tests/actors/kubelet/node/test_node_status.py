@@ -12,10 +12,10 @@ from kubus.actors.kubelet.node.node import (
     Machine,
     NodeObservation,
     allocatable,
-    as_patch,
     initial_taints,
     node_status,
-    reserved,
+    node_status_patch,
+    reserved_resources,
     transition_events,
 )
 from kubus.actors.kubelet.runtime.runtime import HandlerFeatures, RuntimeFeatures
@@ -25,7 +25,7 @@ CAPACITY = {"cpu": "4", "memory": "8Gi", "ephemeral-storage": "100Gi", "pods": "
 
 
 def test_reserved_resources_are_excluded_from_allocatable() -> None:
-    kept = reserved(CAPACITY, {"cpu": "500m"}, {"memory.available": "1Gi", "nodefs.available": "10%"})
+    kept = reserved_resources(CAPACITY, {"cpu": "500m"}, {"memory.available": "1Gi", "nodefs.available": "10%"})
     left = allocatable(Machine(CAPACITY, kept))
     assert left == CAPACITY | {"cpu": "3500m", "memory": "6Gi", "ephemeral-storage": "90Gi"}
 
@@ -107,8 +107,8 @@ def test_status_patch_preserves_both_node_addresses():
     node = {"kind": "Node", "apiVersion": "v1", "metadata": {"name": "w1"}, "status": both}
     row = REGISTRY.by_kind("v1", "Node")
     assert row is not None
-    body = orjson.dumps({"status": as_patch(both)})
+    body = orjson.dumps({"status": node_status_patch(both)})
     patched, _ = apply_patch(row, node, body, "application/strategic-merge-patch+json", "Strict")
     assert patched["status"]["addresses"] == both["addresses"]
     alone = status({})
-    assert as_patch(alone) == alone
+    assert node_status_patch(alone) == alone

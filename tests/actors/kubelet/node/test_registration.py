@@ -6,7 +6,7 @@ from typing import Any
 import structlog
 
 from kubus.actors.kubelet.node.node import Machine, NodeObservation
-from kubus.actors.kubelet.node.registration import LEASES, Registration
+from kubus.actors.kubelet.node.registration import LEASES, NodeRegistration
 from kubus.api.config import KubeletConfig
 from kubus.runtime.clock import SystemClock
 from tests.actors.kubelet.fake_api import FakeApi
@@ -30,7 +30,7 @@ class Life:
     def __init__(self) -> None:
         self.api, self.seen, self.faults = FakeApi(), Seen(), 0
         self.told: list[tuple[str, str, str]] = []
-        self.registration = Registration(
+        self.registration = NodeRegistration(
             "w1", MACHINE, KubeletConfig(), {}, [], self._observe, self.seen, self.api,  # type: ignore[arg-type]
             asyncio.Semaphore(8), lambda *event: self.told.append(event), SystemClock(), structlog.get_logger(),
         )  # fmt: skip

@@ -11,7 +11,7 @@ import structlog
 
 from kubus.actors.kubelet.node.machine import simulated_machine
 from kubus.actors.kubelet.node.node_kubelet import NodeKubelet
-from kubus.actors.kubelet.node.shared import BY_NODE, SharedDependencies, node_of
+from kubus.actors.kubelet.node.shared import BY_NODE_INDEX, SharedDependencies, node_name_index_keys
 from kubus.api.client.events import EventBroadcaster
 from kubus.api.config import ClusterConfig, KubeletConfig, NodeConfig
 from kubus.runtime.background import LoopExceptionHandler
@@ -60,7 +60,7 @@ class World:
         pods, nodes = (
             Informer(source(name), name=name, log=log, clock=self.clock, in_slices=True) for name in ("pods", "nodes")
         )
-        pods.add_index(BY_NODE, node_of)
+        pods.add_index(BY_NODE_INDEX, node_name_index_keys)
         return SharedDependencies(
             cluster=ClusterConfig(nodes={}),
             config=NodeConfig(roles=["kubelet"], runtime="simulated", kubelet=self.config),

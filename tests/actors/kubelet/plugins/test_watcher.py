@@ -134,8 +134,8 @@ def test_files_that_are_not_sockets_are_ignored(tmp_path):
     for name in ("below/a.sock", ".hidden.sock"):
         with socket.socket(socket.AF_UNIX) as made:
             made.bind(str(tmp_path / name))
-    assert [path for path, _ in watcher.sockets_in(tmp_path)] == [tmp_path / "below/a.sock"]
-    assert list(watcher.sockets_in(tmp_path / "gone")) == []
+    assert [path for path, _ in watcher.find_sockets(tmp_path)] == [tmp_path / "below/a.sock"]
+    assert list(watcher.find_sockets(tmp_path / "gone")) == []
 
 
 @pytest.mark.parametrize(

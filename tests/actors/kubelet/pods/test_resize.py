@@ -4,10 +4,10 @@ from typing import Any
 
 from kubus.actors.kubelet.pods.resize import (
     ResizeState,
+    desired_resources,
     needs_restart,
     pending_resize_reason,
     recover_allocation,
-    resources_of,
     with_resources,
 )
 from kubus.actors.kubelet.status.pod_status import Termination
@@ -62,7 +62,7 @@ def test_resize_that_does_not_fit_is_deferred() -> None:
     state.allocate(wanted, lambda pod: NO_ROOM)
     assert state.conditions == {"PodResizePending": ("Deferred", NO_ROOM.message)}
     assert state.needs_retry
-    assert resources_of(state.view(wanted)) == resources_of(asking("100m")), "it goes on with what it has"
+    assert desired_resources(state.view(wanted)) == desired_resources(asking("100m")), "it goes on with what it has"
     state.allocate(wanted, lambda pod: None)
     assert len(state.changes(wanted, RUNNING)) == 1
 
@@ -103,7 +103,7 @@ def test_resource_claims_are_preserved_after_a_restart() -> None:
 
 def test_sidecars_are_resized_but_init_containers_are_not() -> None:
     made = pod(container("web"), inits=(container("s", restartPolicy="Always"), container("i")))
-    assert set(resources_of(made)) == {"web", "s"}
+    assert set(desired_resources(made)) == {"web", "s"}
     given = with_resources(made, {"s": {"requests": {"cpu": "1"}}})
     assert given["spec"]["initContainers"][0]["resources"] == {"requests": {"cpu": "1"}}
     assert "resources" not in given["spec"]["containers"][0]

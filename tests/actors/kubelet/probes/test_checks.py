@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kubus.actors.kubelet.probes.checks import ProbeResult, ProbeTarget, check
+from kubus.actors.kubelet.probes.checks import ProbeResult, ProbeTarget, run_probe_handler
 from tests.actors.kubelet.sample_pods import container
 
 
@@ -32,5 +32,5 @@ def test_probe_of_a_closed_port_fails(handler: dict[str, dict[str, Any]], timeou
         port = silent.getsockname()[1]
         asked = {kind: {**action, "port": port} for kind, action in handler.items()}
         target = ProbeTarget("c", container("web"), ["127.0.0.1"])
-        outcome = asyncio.run(check(None, target, asked, timeout_s))  # type: ignore[arg-type]
+        outcome = asyncio.run(run_probe_handler(None, target, asked, timeout_s))  # type: ignore[arg-type]
     assert outcome == ProbeResult(False, said.format(port=port))

@@ -12,7 +12,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from prometheus_client import CollectorRegistry, generate_latest
 
 from kubus.actors.kubelet.pods.kuberuntime.compute import Health
-from kubus.actors.kubelet.probes.checks import ProbeResult, ProbeTarget, check
+from kubus.actors.kubelet.probes.checks import ProbeResult, ProbeTarget, run_probe_handler
 from kubus.actors.kubelet.probes.prober import Prober
 from kubus.actors.kubelet.runtime.runtime import ExecTimeoutError, RuntimeRejectedError, RuntimeUnreachableError
 from kubus.actors.kubelet.stats.metrics import ProbeMetrics
@@ -141,7 +141,7 @@ def test_exec_probe_maps_runtime_errors_to_results(fault: Exception, is_known: b
             raise fault
 
     target = ProbeTarget("web-0", container("web"), ())
-    outcome = asyncio.run(check(Driver(), target, {"exec": {"command": ["x"]}}, 1.0))  # type: ignore[arg-type]
+    outcome = asyncio.run(run_probe_handler(Driver(), target, {"exec": {"command": ["x"]}}, 1.0))  # type: ignore[arg-type]
     assert (outcome.passed, outcome.is_known) == (False, is_known)
 
 
@@ -237,7 +237,7 @@ def test_grpc_probe_sends_its_service_name_and_ignores_proxies(service: str, mon
         await server.start()
         try:
             target = ProbeTarget("web-0", container("web"), ("127.0.0.1",))
-            return await check(None, target, {"grpc": {"port": port, "service": service}}, 5.0)  # type: ignore[arg-type]
+            return await run_probe_handler(None, target, {"grpc": {"port": port, "service": service}}, 5.0)  # type: ignore[arg-type]
         finally:
             await server.stop(None)
 
@@ -264,7 +264,7 @@ def test_unhealthy_grpc_server_fails_the_probe(answer: bytes | None, said: str) 
         await server.start()
         try:
             target = ProbeTarget("web-0", container("web"), ("127.0.0.1",))
-            return await check(None, target, {"grpc": {"port": port}}, 5.0)  # type: ignore[arg-type]
+            return await run_probe_handler(None, target, {"grpc": {"port": port}}, 5.0)  # type: ignore[arg-type]
         finally:
             await server.stop(None)
 

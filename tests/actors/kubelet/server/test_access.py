@@ -4,7 +4,14 @@ import asyncio
 
 import pytest
 
-from kubus.actors.kubelet.server.access import AccessControl, ReviewFailedError, User, subresources_of, user_of, verb_of
+from kubus.actors.kubelet.server.access import (
+    AccessControl,
+    ReviewFailedError,
+    User,
+    authorization_verb,
+    subresources_for_path,
+    user_from_certificate,
+)
 from kubus.runtime.clock import ManualClock
 from tests.actors.kubelet.server.fake_reviews import SCRAPER, Api
 
@@ -29,18 +36,24 @@ def access(api: Api, clock: ManualClock | None = None) -> AccessControl:
     ],
 )
 def test_paths_map_to_node_subresources(path: str, wanted: list[str]) -> None:
-    assert subresources_of(path) == wanted
+    assert subresources_for_path(path) == wanted
 
 
 def test_exec_requires_the_create_verb_for_any_method() -> None:
-    assert [verb_of("GET", path) for path in ("/exec/a/b/c", "//run/a/b/c", "/pods")] == ["create", "create", "get"]
+    assert [authorization_verb("GET", path) for path in ("/exec/a/b/c", "//run/a/b/c", "/pods")] == [
+        "create",
+        "create",
+        "get",
+    ]
 
 
 def test_client_certificate_identifies_the_user() -> None:
     subject = ((("organizationName", "system:masters"),), (("commonName", "admin"),))
-    assert user_of({"subject": subject}) == User("admin", groups=("system:masters", "system:authenticated"))
-    assert user_of({"subject": ()}) is None
-    assert user_of(None) is None
+    assert user_from_certificate({"subject": subject}) == User(
+        "admin", groups=("system:masters", "system:authenticated")
+    )
+    assert user_from_certificate({"subject": ()}) is None
+    assert user_from_certificate(None) is None
 
 
 def test_token_reviews_are_cached() -> None:

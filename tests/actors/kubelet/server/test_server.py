@@ -147,7 +147,7 @@ def test_idle_unauthenticated_connections_do_not_lock_out_clients(pki: Path, mon
             writer.close()
         for one in raw:
             one.close()
-        monkeypatch.setattr(door, "HEAD_S", 0.1)  # lowered now that no client needs the time
+        monkeypatch.setattr(door, "FIRST_REQUEST_TIMEOUT_S", 0.1)  # lowered now that no client needs the time
         reader, writer = await world.connected(as_admin=False)
         assert await reader.read() == b"", "who keeps silent is sent away though there is room"
         writer.close()

@@ -10,17 +10,17 @@ from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.actors.kubelet.stats.exposition import cadvisor_metrics, resource_metrics
 from kubus.actors.kubelet.stats.handlers import node_stat
 from kubus.actors.kubelet.stats.machine import directory_bytes, node_usage, parse_net_dev, read_interface_stats
-from kubus.actors.kubelet.stats.summary import summary
+from kubus.actors.kubelet.stats.summary import build_summary
 from kubus.actors.kubelet.stats.usage import (
     ContainerUsage,
-    Interface,
+    InterfaceStats,
     NodeUsage,
     PodUsage,
     Sample,
     ThrottlingAndIo,
     Usage,
-    counters,
-    rates_between,
+    cpu_counters,
+    cpu_rates_between,
 )
 
 
@@ -32,7 +32,7 @@ def write(path: Path, text: str) -> None:
 def sample(**fields: object) -> Sample:
     container = ContainerUsage("c", "id1", Usage(2_000_000_000, 5 << 20, 6 << 20, 4 << 20), 1_700_000_000_000_000_000)
     used = Usage(2_100_000_000, 6 << 20, 7 << 20)
-    eth0 = Interface("eth0", 1000, 0, 2000, 3)
+    eth0 = InterfaceStats("eth0", 1000, 0, 2000, 3)
     pod = PodUsage("u1", "default", "p", used, (container,), volumes={"v": 4096}, interfaces=(eth0,))
     node = NodeUsage(Usage(9_000_000_000, 1 << 30, 2 << 30), 3 << 30, 4 << 30)
     return Sample(1_700_000_100.0, node, (pod,), **fields)  # type: ignore[arg-type]
@@ -59,9 +59,9 @@ def test_missing_cgroup_returns_none(tmp_path: Path) -> None:
 
 
 def test_rates_skip_recreated_cgroups() -> None:
-    assert rates_between({"a": 100, "b": 100, "c": 1}, {"a": 300, "b": 50, "d": 1}, 2.0) == {"a": 100}
-    assert rates_between({"a": 1}, {"a": 2}, 0.0) == {}
-    assert counters(sample()) == {"": 9_000_000_000, "u1": 2_100_000_000, "id1": 2_000_000_000}
+    assert cpu_rates_between({"a": 100, "b": 100, "c": 1}, {"a": 300, "b": 50, "d": 1}, 2.0) == {"a": 100}
+    assert cpu_rates_between({"a": 1}, {"a": 2}, 0.0) == {}
+    assert cpu_counters(sample()) == {"": 9_000_000_000, "u1": 2_100_000_000, "id1": 2_000_000_000}
 
 
 def test_stats_reply_omits_pods_without_a_rate() -> None:
@@ -72,7 +72,7 @@ def test_stats_reply_omits_pods_without_a_rate() -> None:
 
 
 def test_the_summary_api_has_node_and_pods() -> None:
-    made = summary("w1", sample(rates={"u1": 7}))
+    made = build_summary("w1", sample(rates={"u1": 7}))
     assert made["node"]["memory"]["availableBytes"] == 3 << 30
     (pod,) = made["pods"]
     assert pod["podRef"] == {"name": "p", "namespace": "default", "uid": "u1"}
@@ -129,7 +129,7 @@ def test_network_interfaces_are_read_from_proc() -> None:
     lo:  100       1    0    0    0     0          0         0      100       1    0    0    0     0       0          0
   eth0:1936     24    2    0    0     0          0         0     1286      17    5    0    0     0       0          0
 """
-    assert parse_net_dev(text) == (Interface("eth0", 1936, 2, 1286, 5, 24, 0, 17, 0),)
+    assert parse_net_dev(text) == (InterfaceStats("eth0", 1936, 2, 1286, 5, 24, 0, 17, 0),)
     assert all(item.name != "lo" for item in read_interface_stats("self"))
     assert read_interface_stats(0) == ()
 

@@ -11,7 +11,7 @@ import pytest
 from kubus.actors.kubelet.node.paths import KubeletPaths
 from kubus.actors.kubelet.volumes.claims import (
     ClaimNotReadyError,
-    Claims,
+    PvcResolver,
     VolumeLocation,
     check_claim,
     claim_volumes,
@@ -128,7 +128,7 @@ def test_read_write_once_pod_pvc_stays_with_its_first_pod() -> None:
     there = [early, late]
     woken: list[str] = []
     places = KubeletPaths(Path("/data/nodes/w1"))
-    claims = Claims(OneVolume(), lambda *key: claim, lambda: NODE, lambda: there, woken.append, places)  # type: ignore[arg-type]
+    claims = PvcResolver(OneVolume(), lambda *key: claim, lambda: NODE, lambda: there, woken.append, places)  # type: ignore[arg-type]
 
     async def scenario() -> None:
         with pytest.raises(

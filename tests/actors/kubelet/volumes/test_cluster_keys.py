@@ -74,7 +74,7 @@ def test_mounting_the_keys_directly_is_rejected(keys, data, path):
 def test_keys_are_protected_through_other_mount_points(keys, data, tmp_path, monkeypatch):
     table = tmp_path / "mountinfo"
     table.write_text(f"21 1 254:0 / / rw - ext4 a rw\n22 21 254:0 {data} /mnt/again rw - ext4 a rw\n")
-    monkeypatch.setattr(cluster_keys, "MOUNTS", table)
+    monkeypatch.setattr(cluster_keys, "MOUNTINFO_PATH", table)
     assert covered(keys, Path("/mnt")) == ["/host/again/admin", "/host/again/pki", "/host/again/run"]
     with pytest.raises(ConfigError):
         keys.masking_mounts(Path("/mnt/again/pki"), "/host")

@@ -13,9 +13,9 @@ from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.environment.environment import PodEnvironment
 from kubus.actors.kubelet.messages import FAILED, NOT_FOUND, CreateVolumeRequest, DeleteVolumeRequest
 from kubus.actors.kubelet.node.paths import KubeletPaths
-from kubus.actors.kubelet.volumes.claims import ClaimNotReadyError, VolumeLocation, stored_location
+from kubus.actors.kubelet.volumes.claims import ClaimNotReadyError, VolumeLocation, location_in_volume_store
 from kubus.actors.kubelet.volumes.store import VolumeStore
-from kubus.actors.kubelet.volumes.store_requests import StoreRequests
+from kubus.actors.kubelet.volumes.store_requests import VolumeStoreHandlers
 from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
 from kubus.api.machine.volume_store import StoredVolume, list_volumes
 from kubus.api.objects import local_volumes as local
@@ -38,7 +38,7 @@ def started(data_dir: Path, node: str = "w1", *, is_upgrade: bool = False) -> Vo
 def locate(store: VolumeStore, path: Path, annotations: dict[str, str], *, has_run: bool = False) -> VolumeLocation:
     spec = {"claimRef": {"uid": "c1"}, "hostPath": {"path": str(path)}}
     volume = {"metadata": {"name": "pv", "annotations": annotations}, "spec": spec}
-    return stored_location(store, CLAIM, volume, {"metadata": {"name": "w1"}}, has_run)
+    return location_in_volume_store(store, CLAIM, volume, {"metadata": {"name": "w1"}}, has_run)
 
 
 def with_data(directory: Path, text: str = "data") -> Path:
@@ -130,7 +130,7 @@ def test_a_directory_on_another_file_system_is_linked_and_later_deleted(tmp_path
 def test_requests_for_another_store_or_an_invalid_name_fail(tmp_path: Path, name: str, is_own: bool, kind: str) -> None:
     store = started(tmp_path)
     with_data(store.path("pv"))
-    requests, identity = StoreRequests(store), store.ids()[0] if is_own else "other"
+    requests, identity = VolumeStoreHandlers(store), store.ids()[0] if is_own else "other"
     for call in (
         lambda: requests.create(CreateVolumeRequest(name, identity, "default/data"), None),
         lambda: requests.delete(DeleteVolumeRequest(name, identity), None),

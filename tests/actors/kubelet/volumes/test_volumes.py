@@ -25,7 +25,9 @@ AROUND = PodEnvironment(lookup=lambda kind, name: OBJECTS.get((kind, name)))
 
 
 def files(volume: dict[str, Any]) -> dict[str, tuple[bytes, int]]:
-    made = content.payload(pod(), {"name": "v", **volume}, AROUND, lambda source: f"token-{source.get('audience')}")
+    made = content.build_volume_files(
+        pod(), {"name": "v", **volume}, AROUND, lambda source: f"token-{source.get('audience')}"
+    )
     return {name: (file.data, file.mode) for name, file in made.items()}
 
 
@@ -75,7 +77,7 @@ def test_a_projected_volume_joins_its_sources() -> None:
 def test_token_mode_follows_fs_group_and_run_as_user(spec: dict[str, Any], mode: int, owner: int | None) -> None:
     volume = {"name": "v", "projected": {"sources": [{"serviceAccountToken": {"path": "t"}}], "defaultMode": 0o644}}
     made = pod(**spec)
-    (file,) = content.payload(made, volume, AROUND, lambda source: "x").values()
+    (file,) = content.build_volume_files(made, volume, AROUND, lambda source: "x").values()
     assert (file.mode, file.owner) == (mode, owner)
 
 
@@ -101,7 +103,11 @@ def test_referenced_secrets_and_config_maps_are_listed() -> None:
         {"name": "b", "projected": {"sources": [{"configMap": {"name": "cm"}}, {"secret": {"name": "t"}}]}},
         {"name": "c", "emptyDir": {}},
     ]
-    assert content.references(pod(volumes=volumes)) == {("secrets", "s"), ("configmaps", "cm"), ("secrets", "t")}
+    assert content.referenced_objects(pod(volumes=volumes)) == {
+        ("secrets", "s"),
+        ("configmaps", "cm"),
+        ("secrets", "t"),
+    }
 
 
 def visible(root: Path) -> dict[str, str]:
@@ -158,11 +164,11 @@ def test_sub_path_cannot_escape_the_volume(tmp_path: Path) -> None:
     (volume / "link").symlink_to("in")
     (volume / "out").symlink_to("/etc")
     for good in ("in", "link", "in/new/er"):
-        os.close(mounting._open_below(volume, good))
+        os.close(mounting._open_path_in_volume(volume, good))
     assert (volume / "in/new/er").is_dir()
     for bad in ("out", "out/passwd", "..", "in/../../x"):
         with pytest.raises(OSError, match="leads out|link"):
-            mounting._open_below(volume, bad)
+            mounting._open_path_in_volume(volume, bad)
 
 
 def test_container_written_file_is_read_only_from_inside_the_volume(tmp_path: Path) -> None:
@@ -174,18 +180,18 @@ def test_container_written_file_is_read_only_from_inside_the_volume(tmp_path: Pa
         (volume / name).symlink_to(target)
     os.mkfifo(volume / "pipe")
     for good in ("in/file", "link"):
-        assert mounting.read_below(volume, good, 5) == b"12345"
+        assert mounting.read_file_in_volume(volume, good, 5) == b"12345"
     with pytest.raises(FileNotFoundError):
-        mounting.read_below(volume, "new/file", 5)
+        mounting.read_file_in_volume(volume, "new/file", 5)
     assert not (volume / "new").exists()
     refused = {
         "out": "leads out", "away": "leads out", "loop": "link", "pipe": "regular", "in": "regular", "a\0b": "NUL",
     }  # fmt: skip
     for bad, why in refused.items():
         with pytest.raises(OSError, match=why):
-            mounting.read_below(volume, bad, 5)
+            mounting.read_file_in_volume(volume, bad, 5)
     with pytest.raises(OSError, match="larger than 4 bytes"):
-        mounting.read_below(volume, "in/file", 4)
+        mounting.read_file_in_volume(volume, "in/file", 4)
 
 
 def test_env_file_is_read_from_an_empty_dir(tmp_path: Path) -> None:

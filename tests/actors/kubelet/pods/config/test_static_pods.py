@@ -9,8 +9,13 @@ from typing import Any
 import pytest
 
 from kubus.actors.kubelet.pods import pod as pods
-from kubus.actors.kubelet.pods.config.manifest import MAX_BYTES, InvalidManifestError, read_manifest
-from kubus.actors.kubelet.pods.config.static_pods import _read_manifest_file, is_mirror, mirror_of, with_mirror_identity
+from kubus.actors.kubelet.pods.config.manifest import MAX_MANIFEST_BYTES, InvalidManifestError, read_manifest
+from kubus.actors.kubelet.pods.config.static_pods import (
+    _read_manifest_file,
+    build_mirror_pod,
+    is_mirror,
+    with_mirror_identity,
+)
 from tests.actors.kubelet.node.world import World, scenario
 
 MANIFEST = {
@@ -68,7 +73,7 @@ def test_manifest_that_is_not_a_pod_is_rejected(text: str) -> None:
 
 def test_oversized_or_special_file_is_rejected(tmp_path: Path) -> None:
     long, pipe = tmp_path / "long.yaml", tmp_path / "pipe.yaml"
-    long.write_bytes(json.dumps(MANIFEST).encode() + b" " * MAX_BYTES)
+    long.write_bytes(json.dumps(MANIFEST).encode() + b" " * MAX_MANIFEST_BYTES)
     with pytest.raises(InvalidManifestError, match="more than"):
         read_manifest(_read_manifest_file(long), str(long), "w1")
     os.mkfifo(pipe)
@@ -78,7 +83,7 @@ def test_oversized_or_special_file_is_rejected(tmp_path: Path) -> None:
 
 def test_static_pod_takes_only_the_identity_of_its_mirror() -> None:
     made = read(MANIFEST)
-    mirror = mirror_of(made, {"metadata": {"name": "w1", "uid": "n1"}})
+    mirror = build_mirror_pod(made, {"metadata": {"name": "w1", "uid": "n1"}})
     assert is_mirror(mirror)
     assert not is_mirror(made)
     assert mirror["metadata"]["ownerReferences"][0]["uid"] == "n1"

@@ -7,7 +7,7 @@ import pytest
 
 from kubus.actors.kubelet.pods.kuberuntime.backoff import Backoff
 from kubus.actors.kubelet.pods.kuberuntime.compute import compute_pod_actions
-from kubus.actors.kubelet.pods.kuberuntime.restart_rules import may_restart, restarts
+from kubus.actors.kubelet.pods.kuberuntime.restart_rules import should_restart_after_exit, should_restart_after_kill
 from kubus.actors.kubelet.runtime.runtime import ContainerStatus
 from kubus.actors.kubelet.status.pod_status import StatusInputs, generate_pod_status
 from tests.actors.kubelet.sample_pods import NOW_S, NS, container, instance, pod, runtime
@@ -29,19 +29,19 @@ RULES = [{"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}]
 )
 def test_container_restart_policy_overrides_the_pods(policy: str, own: str | None, code: int, expected: bool) -> None:
     item = container(**({"restartPolicy": own} if own else {}))
-    assert restarts(pod(item, restartPolicy=policy), item, code) is expected
+    assert should_restart_after_exit(pod(item, restartPolicy=policy), item, code) is expected
 
 
 def test_restart_rules_match_by_exit_code() -> None:
     item = container(restartPolicy="Never", restartPolicyRules=RULES)
-    assert restarts(pod(item), item, 42)
-    assert not restarts(pod(item), item, 1)
+    assert should_restart_after_exit(pod(item), item, 42)
+    assert not should_restart_after_exit(pod(item), item, 1)
     other = container(
         restartPolicy="Never",
         restartPolicyRules=[{"action": "Restart", "exitCodes": {"operator": "NotIn", "values": [1]}}],
     )
-    assert restarts(pod(other), other, 2)
-    assert not may_restart(pod(other), other)
+    assert should_restart_after_exit(pod(other), other, 2)
+    assert not should_restart_after_kill(pod(other), other)
 
 
 def outcome(*ended: tuple[dict[str, Any], int], policy: str = "Never") -> tuple[list[str], bool, str]:

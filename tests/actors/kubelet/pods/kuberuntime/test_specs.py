@@ -11,8 +11,8 @@ import pytest
 from kubus.actors.kubelet.containerd.cri import requests
 from kubus.actors.kubelet.environment.downward import ConfigError
 from kubus.actors.kubelet.environment.hosts import hosts_file, pod_dns_config
-from kubus.actors.kubelet.images.images import normalized, pull_policy, split_reference
-from kubus.actors.kubelet.images.pull_secrets import auths_for, repository_of
+from kubus.actors.kubelet.images.images import pull_policy, split_reference, with_default_tag
+from kubus.actors.kubelet.images.pull_secrets import credentials_for_image, repository_of
 from kubus.actors.kubelet.pods import qos
 from kubus.actors.kubelet.pods.kuberuntime.container_spec import NodeSettings, container_spec, hostname_of, sandbox_spec
 from kubus.actors.kubelet.runtime import runtime as rt
@@ -181,7 +181,7 @@ def test_a_container_spec_has_names_labels_and_command() -> None:
     assert made.hostname == "h" * 63
     assert made.pid is rt.NamespaceMode.POD
     assert made.port_mappings == (rt.PortMapping("TCP", 80, 8080, ""),)
-    assert made.annotations[rt.OWNER] == "x/w1"
+    assert made.annotations[rt.OWNER_ANNOTATION] == "x/w1"
     inner = container_spec(spec, web, 3, IMAGE, (("A", "1"),), (), NODE)
     assert (list(inner.command), list(inner.args)) == (["echo", "1"], ["$(B)"])
     assert inner.log_path == "web/3.log"
@@ -234,7 +234,7 @@ def test_an_image_reference_is_split_and_has_its_pull_policy(
 ) -> None:
     assert split_reference(reference) == parts
     assert pull_policy({"image": reference}) == policy
-    assert normalized(reference).startswith(reference)
+    assert with_default_tag(reference).startswith(reference)
 
 
 def test_pull_secrets_match_by_registry_and_path() -> None:
@@ -242,10 +242,10 @@ def test_pull_secrets_match_by_registry_and_path() -> None:
     auths = {"https://r.test:5000/v1/": {"auth": auth}, "r.test:5000/team": {"username": "t", "password": "q"}}
     data = {".dockerconfigjson": base64.b64encode(json.dumps({"auths": auths}).encode()).decode()}
     secret, broken = {"data": data}, {"data": {".dockerconfigjson": base64.b64encode(b"{").decode()}}
-    found = auths_for("r.test:5000/team/app:1", [broken, secret])
+    found = credentials_for_image("r.test:5000/team/app:1", [broken, secret])
     assert [(item.username, item.password) for item in found] == [("t", "q"), ("u", "p:w")]
-    assert [item.username for item in auths_for("r.test:5000/teams/app", [secret])] == ["u"]
-    assert auths_for("other/app", [secret]) == []
+    assert [item.username for item in credentials_for_image("r.test:5000/teams/app", [secret])] == ["u"]
+    assert credentials_for_image("other/app", [secret]) == []
     assert repository_of("busybox:1") == "docker.io/busybox"
 
 
@@ -275,25 +275,25 @@ def pull_secret(auths: dict[str, Any], kind: str = ".dockerconfigjson", **fields
 )
 def test_pull_secret_server_patterns_match_images(server: str, matching: str, others: list[str]) -> None:
     secret = pull_secret({server: {"username": "u", "password": "p"}})
-    (found,) = auths_for(f"{matching}:1", [secret])
+    (found,) = credentials_for_image(f"{matching}:1", [secret])
     assert (found.username, found.password, found.server_address) == ("u", "p", ""), "no server: it would be compared"
     for other in others:
-        assert auths_for(other, [secret]) == [], other
+        assert credentials_for_image(other, [secret]) == [], other
 
 
 def test_matching_pull_secrets_are_ordered_most_specific_first() -> None:
     names = ["*.example", "r.example", "r.example/team", "r.example/team/app"]
     secrets = [pull_secret({name: {"username": name}}) for name in names]
-    assert [found.username for found in auths_for("r.example/team/app", secrets)] == names[::-1]
+    assert [found.username for found in credentials_for_image("r.example/team/app", secrets)] == names[::-1]
 
 
 def test_credentials_are_parsed_from_pull_secrets() -> None:
     packed = base64.b64encode(b"u:p").decode()
     metadata = {"uid": "1", "namespace": "a", "name": "s"}
     secret = pull_secret({"r.example": {"auth": packed.rstrip("="), "username": "other"}}, metadata=metadata)
-    (found,) = auths_for("r.example/x", [secret])
+    (found,) = credentials_for_image("r.example/x", [secret])
     assert (found.username, found.password, found.secret) == ("u", "p", "1/a/s")
-    assert len(auths_for("r.example/x", [pull_secret({"r.example": {"auth": packed}}, ".dockercfg")])) == 1
-    assert auths_for("r.example/x", [pull_secret({"r.example": {"auth": packed}}, type="Opaque")]) == []
+    assert len(credentials_for_image("r.example/x", [pull_secret({"r.example": {"auth": packed}}, ".dockercfg")])) == 1
+    assert credentials_for_image("r.example/x", [pull_secret({"r.example": {"auth": packed}}, type="Opaque")]) == []
     for broken in ({"r.example": {"auth": "%"}}, {"r.example": 5}, [], {"r.example": {"auth": "dQ=="}}):
-        assert auths_for("r.example/x", [pull_secret(broken)]) == []  # type: ignore[arg-type]
+        assert credentials_for_image("r.example/x", [pull_secret(broken)]) == []  # type: ignore[arg-type]

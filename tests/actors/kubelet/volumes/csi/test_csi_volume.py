@@ -8,9 +8,9 @@ import pytest
 from kubus.actors.kubelet.plugins.plugin import CSI, Plugin, PluginRejectedError
 from kubus.actors.kubelet.plugins.proto import csi_pb2 as csi
 from kubus.actors.kubelet.volumes.csi import csi_node, csi_volume, requests
-from kubus.actors.kubelet.volumes.csi.csi_node import NODE_IDS, NodeInfo
+from kubus.actors.kubelet.volumes.csi.csi_node import NODE_ID_ANNOTATION, NodeInfo
 from kubus.actors.kubelet.volumes.csi.csi_volume import CsiVolume, InvalidVolumeError
-from kubus.actors.kubelet.volumes.csi.drivers import check
+from kubus.actors.kubelet.volumes.csi.drivers import validate_plugin
 from tests.actors.kubelet.sample_pods import pod
 
 Able = csi.NodeServiceCapability.RPC
@@ -73,14 +73,14 @@ def test_attachment_follows_attach_required() -> None:
 
 def test_unsupported_lifecycle_mode_is_rejected() -> None:
     inline = csi_volume.from_inline_volume(pod(), {"name": "v", "csi": {"driver": "d"}})
-    csi_volume.check_mode(DISK, None)
-    csi_volume.check_mode(inline, driver(volumeLifecycleModes=["Ephemeral"]))
+    csi_volume.check_lifecycle_mode(DISK, None)
+    csi_volume.check_lifecycle_mode(inline, driver(volumeLifecycleModes=["Ephemeral"]))
     with pytest.raises(
         InvalidVolumeError, match=r'volume mode "Ephemeral" not supported by driver d \(no CSIDriver object\)'
     ):
-        csi_volume.check_mode(inline, None)
+        csi_volume.check_lifecycle_mode(inline, None)
     with pytest.raises(InvalidVolumeError, match=r'"Persistent" not supported by .* \(only supports \["Ephemeral"\]\)'):
-        csi_volume.check_mode(DISK, driver(volumeLifecycleModes=["Ephemeral"]))
+        csi_volume.check_lifecycle_mode(DISK, driver(volumeLifecycleModes=["Ephemeral"]))
 
 
 def test_pod_info_is_passed_if_the_driver_requests_it() -> None:
@@ -101,14 +101,14 @@ def test_pod_info_is_passed_if_the_driver_requests_it() -> None:
 )
 def test_access_modes_map_to_csi_modes(mode: str, plain: int, finer: int) -> None:
     volume = CsiVolume("pv", "d", "h", access_modes=(mode,))
-    assert requests.capability(volume, (), None).access_mode.mode == plain
-    assert requests.capability(volume, {Able.SINGLE_NODE_MULTI_WRITER}, None).access_mode.mode == finer
+    assert requests.build_volume_capability(volume, (), None).access_mode.mode == plain
+    assert requests.build_volume_capability(volume, {Able.SINGLE_NODE_MULTI_WRITER}, None).access_mode.mode == finer
 
 
 def test_fs_group_is_passed_to_drivers_that_apply_it() -> None:
-    assert requests.capability(DISK, {Able.VOLUME_MOUNT_GROUP}, 2000).mount.volume_mount_group == "2000"
-    assert requests.capability(DISK, (), 2000).mount.volume_mount_group == ""
-    assert requests.capability(CsiVolume("pv", "d", "h", is_block=True), (), 2000).HasField("block")
+    assert requests.build_volume_capability(DISK, {Able.VOLUME_MOUNT_GROUP}, 2000).mount.volume_mount_group == "2000"
+    assert requests.build_volume_capability(DISK, (), 2000).mount.volume_mount_group == ""
+    assert requests.build_volume_capability(CsiVolume("pv", "d", "h", is_block=True), (), 2000).HasField("block")
 
 
 INFO = NodeInfo("d", "node-7", {"example.com/zone": "a"}, 16)
@@ -117,24 +117,24 @@ INFO = NodeInfo("d", "node-7", {"example.com/zone": "a"}, 16)
 def test_driver_is_published_in_the_csinode() -> None:
     other = {"name": "other", "nodeID": "x", "topologyKeys": None}
     empty = {"metadata": {"name": "w1"}, "spec": {"drivers": [other]}}
-    changed = csi_node.with_driver(empty, INFO)
+    changed = csi_node.csi_node_with_driver(empty, INFO)
     entry = {"name": "d", "nodeID": "node-7", "topologyKeys": ["example.com/zone"], "allocatable": {"count": 16}}
     assert changed is not None and changed["spec"]["drivers"] == [other, entry]
-    assert csi_node.with_driver(changed, INFO) is None
-    assert csi_node.without_driver(changed, "d") == empty
-    assert csi_node.without_driver(empty, "d") is None
+    assert csi_node.csi_node_with_driver(changed, INFO) is None
+    assert csi_node.csi_node_without_driver(changed, "d") == empty
+    assert csi_node.csi_node_without_driver(empty, "d") is None
 
 
 def test_driver_topology_is_added_to_node_labels() -> None:
     node: dict[str, Any] = {"metadata": {"labels": {"a": "b"}}}
-    patch = csi_node.node_patch(node, INFO)
-    ids = {NODE_IDS: '{"d": "node-7"}'}
+    patch = csi_node.node_patch_adding_driver(node, INFO)
+    ids = {NODE_ID_ANNOTATION: '{"d": "node-7"}'}
     assert patch == {"metadata": {"labels": {"example.com/zone": "a"}, "annotations": ids}}
     known = {"metadata": {"labels": {"example.com/zone": "a"}, "annotations": ids}}
-    assert csi_node.node_patch(known, INFO) is None
-    assert csi_node.node_patch_without(known, "d") == {"metadata": {"annotations": {NODE_IDS: None}}}
+    assert csi_node.node_patch_adding_driver(known, INFO) is None
+    assert csi_node.node_patch_removing_driver(known, "d") == {"metadata": {"annotations": {NODE_ID_ANNOTATION: None}}}
     with pytest.raises(PluginRejectedError, match='reported "example.com/zone":"a" but existing label is .*:"b"'):
-        csi_node.node_patch({"metadata": {"labels": {"example.com/zone": "b"}}}, INFO)
+        csi_node.node_patch_adding_driver({"metadata": {"labels": {"example.com/zone": "b"}}}, INFO)
 
 
 @pytest.mark.parametrize(
@@ -149,5 +149,5 @@ def test_driver_topology_is_added_to_node_labels() -> None:
 )
 def test_invalid_drivers_are_rejected(name: str, versions: tuple[str, ...], why: str) -> None:
     with pytest.raises(PluginRejectedError, match=why):
-        check(Plugin(CSI, name, Path("/s"), versions))
-    check(Plugin(CSI, "Disk.example.com", Path("/s"), ("0.3.0", "1.5.0")))
+        validate_plugin(Plugin(CSI, name, Path("/s"), versions))
+    validate_plugin(Plugin(CSI, "Disk.example.com", Path("/s"), ("0.3.0", "1.5.0")))
