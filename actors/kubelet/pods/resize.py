@@ -50,7 +50,8 @@ def with_resources(pod: pods.Pod, allocation: Allocation) -> pods.Pod:
         resources = allocation.get(container["name"])
         return container if resources is None else {**container, "resources": resources}
 
-    lists = {field: [apply_allocation(item) for item in pod["spec"][field]] for field in ("containers", "initContainers")
+    fields = ("containers", "initContainers")
+    lists = {field: [apply_allocation(item) for item in pod["spec"][field]] for field in fields
              if pod["spec"].get(field)}  # fmt: skip
     whole = {"resources": allocation[POD_LEVEL_KEY]} if POD_LEVEL_KEY in allocation else {}
     return {**pod, "spec": {**pod["spec"], **lists, **whole}}

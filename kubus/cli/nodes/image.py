@@ -80,7 +80,7 @@ def build(
             secrets=secrets,
             say=lambda said: click.echo(said, nl=False, err=True),
         )
-    except building.ImagesError as error:
+    except building.ImageCommandError as error:
         fail(str(error))
     click.echo(f"{name}  {digest}")
 

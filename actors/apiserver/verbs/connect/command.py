@@ -17,9 +17,9 @@ from kubus.actors.apiserver.verbs.connect.websocket import WebSocket
 from kubus.actors.kubelet.messages import (
     BAD_REQUEST,
     FAILED,
+    MAX_DISCARDED_OUTPUT_BYTES,
     NOT_FOUND,
     NOT_RUNNING,
-    MAX_DISCARDED_OUTPUT_BYTES,
     UNREACHABLE,
     UNSUPPORTED,
     Accepted,
