@@ -75,7 +75,7 @@ def reconcile(stateful_set: Object, observed: ObservedState, now: float) -> list
     if wanted != status:
         actions.append(Update(STATEFUL_SETS, {**stateful_set, "status": wanted}, subresource="status"))
     # The status comes first. A rejected Pod must not block it, and its currentReplicas can decide a new Pod's revision.
-    actions += [*steps, Batch(tuple(replacements))] if replacements else steps
+    actions += [*steps, *replacements]
     live = {*names, *map(revision_of, observed.pods)}
     actions += prune_revisions(stateful_set, observed.revisions, live)
     wait_s = seconds_until_next_available(stateful_set, observed.pods, now)
