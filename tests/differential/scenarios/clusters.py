@@ -62,7 +62,7 @@ REFERENCE_FLAGS = {
         "--cluster-cidr=10.244.0.0/16",
         "--node-cidr-mask-size=28",
         # The TTL controller annotates Nodes according to the number of Nodes in all scenarios.
-        "--controllers=*,-ttl-controller,-root-ca-certificate-publisher-controller",
+        "--controllers=*,-ttl-controller",
     ],
 }
 

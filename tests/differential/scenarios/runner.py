@@ -101,7 +101,8 @@ class Runner:
             ours, theirs = await asyncio.gather(*(side.execute(step) for side in sides))
             if not ours and not theirs and step["do"] != "wait" and outcome.steps < len(steps):
                 continue  # the step had no target, so nothing has changed
-            if [code for code, _ in ours] != [code for code, _ in theirs]:
+            # With several requests, a controller may delete one target in response to the change of another.
+            if min(len(ours), len(theirs)) <= 1 and [code for code, _ in ours] != [code for code, _ in theirs]:
                 response = f"Response/{step['kind']} {step['do']}: kubus={ours} reference={theirs}"
                 outcome.differences = _unintended([response], outcome)
             is_batching = outcome.steps == len(steps) or any(kind == "Job" for kind, _ in sides[1].view.objects)
@@ -204,8 +205,7 @@ class _Side:
                 await self.plane.until(lambda version=version: self.plane.revisions[step["kind"]] >= version)
             responses.append((code, response.get("message", "") if code >= 300 else ""))
         self.plane.touch(self.view)
-        # A controller may delete one target in response to the change of another.
-        return responses if len(responses) <= 1 else []
+        return responses
 
     def _uid(self, match: re.Match[str]) -> str:
         known = self.view.seen.get((match[1], match[2]))
