@@ -17,7 +17,7 @@ FOLLOWED = {
     f"{ONE_MACHINE}::test_the_only_log_is_truncated": ["state/wal/damage.py:__init__", "state/actor.py:_open"],
     f"{ONE_MACHINE}::test_a_stray_file_is_moved_away": ["state/snapshots/snapshot.py:indexes"],
     f"{ONE_MACHINE}::test_a_damaged_data_directory_is_restored_from_a_copy": [
-        "state/wal/damage.py:RESTORE",
+        "state/wal/damage.py:RESTORE_ADVICE",
         "cli/shared_options.py:running",
     ],
     f"{ONE_MACHINE}::test_a_second_start_points_to_the_running_cluster": ["cluster/up/bringup.py:_lock_data_dir"],
@@ -70,7 +70,7 @@ FOLLOWED = {
         "cluster/nodes/machines.py:with_remote_worker",
         "cli/nodes/node.py:_is_here",
     ],
-    f"{MACHINES}::test_a_late_initial_member_joins_instead": ["state/group/bootstrap.py:_founded_without"],
+    f"{MACHINES}::test_a_late_initial_member_joins_instead": ["state/group/bootstrap.py:_cluster_id_mismatch_message"],
     "e2e/test_disaster_recovery.py::test_the_cluster_is_reset_to_the_survivor_and_grows_again": [
         "state/group/group.py:superseded_message"
     ],

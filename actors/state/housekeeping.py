@@ -17,9 +17,8 @@ from kubus.bus.errors import BusError, RemoteError
 from kubus.bus.record import Empty
 from kubus.runtime.clock import Clock
 
-HISTORY_SOFT_LIMIT_BYTES = (
-    256 << 20
-)  # above this size of superseded versions, only the last SHORT_HISTORY_RETENTION_S are retained
+# Above this size of superseded versions, only the last SHORT_HISTORY_RETENTION_S are retained.
+HISTORY_SOFT_LIMIT_BYTES = 256 << 20
 SHORT_HISTORY_RETENTION_S = 30.0  # longer than the lag of a healthy reader
 HISTORY_HARD_LIMIT_BYTES = 2 * HISTORY_SOFT_LIMIT_BYTES  # above this size, no history is retained
 

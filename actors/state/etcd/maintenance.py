@@ -150,7 +150,7 @@ class Maintenance:
 
 
 def _join_into_blobs(pieces):
-    """Join small chunks into blobs of about BLOB_BYTES."""
+    """Join small chunks into blobs of about SNAPSHOT_BLOB_BYTES."""
     held: list[bytes] = []
     size_bytes = 0
     for piece in pieces:

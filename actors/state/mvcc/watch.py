@@ -127,7 +127,7 @@ class Watcher:
         return changes, store.revision
 
     def _read_range(self, wanted: int) -> tuple[list[KeyValue], int]:
-        """Scan about SCAN_CHANGES changes, and return those in the range and the last revision scanned."""
+        """Scan about MAX_CHANGES_PER_SCAN changes, and return those in the range and the last revision scanned."""
         store = self._hub.store
         changes = store.history.changes_between(wanted, MAX_CHANGES_PER_SCAN)
         bounds = key_bounds(self.key, self.range_end)

@@ -38,7 +38,7 @@ class CertificateExpiry:
         left = self.left(now)
         if left > datetime.timedelta(days=WARN_CA_DAYS if self.is_authority else WARN_DAYS):
             return ""
-        said = f"{'has ended' if left < datetime.timedelta() else 'ends'} on {self.end:%Y-%m-%d}"
+        said = f"{'expired' if left < datetime.timedelta() else 'expires'} on {self.end:%Y-%m-%d}"
         return f"the certificate {self.name} {said}"
 
 

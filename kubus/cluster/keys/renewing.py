@@ -43,7 +43,7 @@ def renew(data_dir: Path, names: Iterable[str] = (), now: datetime.datetime | No
 
 
 async def renew_periodically(work: Callable[[], Awaitable[None]], clock: Clock) -> None:
-    """Call `work` every EVERY_S of wall-clock time, which includes time spent suspended."""
+    """Call `work` every RENEWAL_INTERVAL_S of wall-clock time, which includes time spent suspended."""
     done_at = (
         clock.wall() - RENEWAL_INTERVAL_S
     )  # run soon after startup, because a worker can renew only while the cluster runs

@@ -95,7 +95,9 @@ async def _send_keys(up_options: UpOptions, cluster: Cluster, client: Client, re
         return ""
     api = ApiClient(client, cluster.directory.work_of_role("apiserver"))
     try:
-        await api.get("namespaces", "default")  # while the API is unavailable, `with_joined` omits joined workers
+        await api.get(
+            "namespaces", "default"
+        )  # while the API is unavailable, `endpoints_with_joined_nodes` omits joined workers
     except ApiError as error:
         return error.message
     actors = key_distribution.one_actor_per_node(

@@ -195,7 +195,7 @@ async def test_a_process_that_missed_a_change_of_the_file_encrypts_with_the_new_
     encryption.write(server.directory, text)
     await server.api.must("POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "one"}})
     (stored,) = (await server.beneath.range(Range(SECRET_KEY))).result.kvs
-    assert encryption.keys_of(text)[0]["name"].encode() in stored.value
+    assert encryption.encryption_keys(text)[0]["name"].encode() in stored.value
 
 
 @with_server

@@ -97,5 +97,5 @@ def test_pod_network_of_an_external_containerd_does_not_collide(tmp_path, monkey
     (tmp_path / "route").write_text(HEAD + route("cni0", "10.244.0.0", "255.255.255.0"))
     monkeypatch.setattr(collisions, "PROC_ROUTE_FILE", tmp_path / "route")
     cluster = ClusterConfig(nodes={"w1": NodeConfig(["kubelet"], containerd_socket=socket)})
-    with pytest.raises(StartupError, match="of cni0") if refused else contextlib.nullcontext():
+    with pytest.raises(StartupError, match="on interface cni0") if refused else contextlib.nullcontext():
         check_networks(cluster, tmp_path, ())

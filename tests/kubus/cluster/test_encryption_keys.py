@@ -15,12 +15,12 @@ HOUR = datetime.timedelta(hours=1)
 
 
 def names(text: str) -> list[str]:
-    return [key["name"][:15] for key in encryption.keys_of(text)]
+    return [key["name"][:15] for key in encryption.encryption_keys(text)]
 
 
 def test_new_key_is_distributed_before_use_and_the_previous_one_is_kept():
     text = encryption.initial_config(NOON)
-    assert encryption.is_on(text)
+    assert encryption.is_encryption_enabled(text)
     known = encryption.with_next_key(text, NOON + HOUR)
     assert names(known) == ["20260301-120000", "20260301-130000"]
     assert encryption.with_next_key(known, NOON + 2 * HOUR) == known, "broken off, and begun again"
@@ -33,14 +33,14 @@ def test_new_key_is_distributed_before_use_and_the_previous_one_is_kept():
 
 def test_encryption_can_be_enabled_and_disabled_in_an_older_cluster():
     known = encryption.with_next_key("", NOON)
-    assert not encryption.is_on(known)
+    assert not encryption.is_encryption_enabled(known)
     on = encryption.with_newest_first(known)
-    assert encryption.is_on(on)
+    assert encryption.is_encryption_enabled(on)
     off = encryption.with_encryption_disabled(on)
-    assert not encryption.is_on(off)
-    assert encryption.keys_of(off) == encryption.keys_of(on)
+    assert not encryption.is_encryption_enabled(off)
+    assert encryption.encryption_keys(off) == encryption.encryption_keys(on)
     again = encryption.with_newest_first(encryption.with_next_key(off, NOON + HOUR))
-    assert encryption.keys_of(again) == encryption.keys_of(on)
+    assert encryption.encryption_keys(again) == encryption.encryption_keys(on)
 
 
 def test_manually_extended_file_is_not_changed():
@@ -60,9 +60,9 @@ def test_manually_added_resources_are_kept():
 def test_keys_created_within_one_second_stay_ordered():
     text = encryption.initial_config(NOON)
     for _ in range(3):
-        before = encryption.newest_key_name(encryption.keys_of(text))
+        before = encryption.newest_key_name(encryption.encryption_keys(text))
         text = encryption.with_newest_first(encryption.with_next_key(text, NOON))
-        assert encryption.keys_of(text)[0]["name"] > before
+        assert encryption.encryption_keys(text)[0]["name"] > before
 
 
 def test_no_key_is_created_if_the_clock_went_back():
@@ -73,7 +73,7 @@ def test_no_key_is_created_if_the_clock_went_back():
 def test_only_a_new_cluster_without_supplied_keys_gets_a_key(tmp_path):
     config = ClusterConfig(nodes={"m1": NodeConfig(roles=["apiserver"])})
     made = ensure_pki(tmp_path / "new", config).directory
-    assert encryption.is_on(encryption.read(made))
+    assert encryption.is_encryption_enabled(encryption.read(made))
     (made / encryption.FILE).unlink()
     ensure_pki(tmp_path / "new", config)
     assert not encryption.read(made)
@@ -92,7 +92,7 @@ def rotated(text: str, now: datetime.datetime) -> str:
 def test_an_old_key_is_kept_while_an_object_needs_it():
     first = encryption.initial_config(NOON)
     text = rotated(rotated(rotated(first, NOON + HOUR), NOON + 2 * HOUR), NOON + 3 * HOUR)
-    in_use = {f"k8s:enc:aesgcm:v1:{encryption.keys_of(first)[0]['name']}"}
+    in_use = {f"k8s:enc:aesgcm:v1:{encryption.encryption_keys(first)[0]['name']}"}
     assert names(encryption.without_old_keys(text, in_use)) == ["20260301-150000", "20260301-140000", "20260301-120000"]
 
 
@@ -101,7 +101,7 @@ def test_a_copy_that_missed_a_rotation_follows_the_other_and_no_key_is_dropped()
     current = encryption.without_old_keys(rotated(rotated(stale, NOON + HOUR), NOON + 2 * HOUR), in_use=())
     for merged in (merge_encryption(stale, current), merge_encryption(current, stale)):
         assert names(merged) == ["20260301-140000", "20260301-130000", "20260301-120000"]
-        assert encryption.is_on(merged)
+        assert encryption.is_encryption_enabled(merged)
     assert merge_encryption("", current) == current
     assert merge_encryption(current, "") == current
 
@@ -109,7 +109,7 @@ def test_a_copy_that_missed_a_rotation_follows_the_other_and_no_key_is_dropped()
 def test_a_merge_does_not_start_to_use_a_key_that_is_only_being_distributed():
     first = encryption.initial_config(NOON)
     assert names(merge_encryption(first, encryption.with_next_key(first, NOON + HOUR)))[0] == "20260301-120000"
-    assert not encryption.is_on(merge_encryption("", encryption.with_next_key("", NOON)))
+    assert not encryption.is_encryption_enabled(merge_encryption("", encryption.with_next_key("", NOON)))
 
 
 def test_newer_token_keys_are_merged_and_revoked_ones_are_not():
@@ -127,4 +127,4 @@ def test_a_damaged_file_is_refused(text):
 def test_manually_named_key_is_not_changed():
     text = encryption.initial_config(NOON)
     with pytest.raises(KeyFileError, match="did not create the key 'key1'"):
-        encryption.with_next_key(text.replace(encryption.keys_of(text)[0]["name"], "key1"), NOON)
+        encryption.with_next_key(text.replace(encryption.encryption_keys(text)[0]["name"], "key1"), NOON)

@@ -44,7 +44,7 @@ def test_data_without_a_group_file_is_a_single_member_group(tmp_path):
     directory = tmp_path / "actors" / "state@m1"
     directory.mkdir(parents=True)
     (directory / "1.log").write_bytes(b"")
-    with pytest.raises(BootstrapError, match="state@m2 came"):
+    with pytest.raises(BootstrapError, match="state@m2 cannot start"):
         with_initial_members(cluster("m1", "m2"), tmp_path, (), join=False)
 
 

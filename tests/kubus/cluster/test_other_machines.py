@@ -53,7 +53,7 @@ def test_state_actor_that_is_not_a_member_is_not_ready():
 
 
 def test_member_that_never_catches_up_is_not_ready():
-    with pytest.raises(NotReadyError, match="state@m2 does not vote"):
+    with pytest.raises(NotReadyError, match="state@m2 is not a voting member"):
         until_votes(Client(leader="state@m1"), within_s=0.0)
 
 

@@ -137,7 +137,7 @@ def test_trees_at_the_top_and_links_are_refused(tmp_path):
     (tmp_path / "real").mkdir()
     (tmp_path / "link").symlink_to("real")
     for path in ("/nonexistent", str(tmp_path / "link")):
-        with pytest.raises(RemovalError, match="refused"):
+        with pytest.raises(RemovalError, match="refusing"):
             remove_tree(path)
 
 

@@ -64,7 +64,7 @@ def test_certificates_of_a_running_cluster_never_expire(data_dir):
 def test_after_thirteen_months_off_the_next_start_renews_everything(data_dir):
     now = today() + 395 * DAY
     assert len(expiry.warnings(data_dir, now)) == 7
-    assert "the certificate admin has ended on" in key_checks.evaluate(data_dir, now)[0].why
+    assert "the certificate admin expired on" in key_checks.evaluate(data_dir, now)[0].why
     renew(data_dir, now=now)
     assert expiry.warnings(data_dir, now) == []
     assert ends(data_dir)["kubeconfig"] == ends(data_dir)["admin"] > now + 360 * DAY

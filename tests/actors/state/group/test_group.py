@@ -232,7 +232,7 @@ def test_a_member_that_lost_its_disk_does_not_vote_until_it_was_removed_and_adde
     lost.start()
     (alarm,) = eventually(lambda: group.status(lost.name).alarms)
     assert "LOSTDATA" in alarm and f"kubus member remove {lost.name}" in alarm
-    eventually(lambda: "a member is refused" in leader.log)
+    eventually(lambda: "rejected a peer that has lost its data" in leader.log)
     other.kill()
     with pytest.raises((DeadlineExceeded, Unavailable)):
         leader.ask(put(b"k", b"2"), timeout_s=1.0)

@@ -74,7 +74,7 @@ def test_it_does_not_elect_a_member_that_lacks_the_entries_it_lost(group):
     damage_and_truncate(repaired, b"only-on-two")
     repaired.start()
     lagging.start()
-    eventually(lambda: f"until it has reached {leader.name};" in "".join(group.status(repaired.name).alarms))
+    eventually(lambda: f"until it has contacted {leader.name};" in "".join(group.status(repaired.name).alarms))
     assert not group.status(repaired.name).can_vote
     leader.start()
     assert group.ask_leader(m.RangeRequest(m.Range(b"only-on-two"))).result.count == 1
@@ -87,7 +87,7 @@ def test_a_truncation_is_noticed_without_an_earlier_refusal(group):
     (log,) = directory_of(repaired).glob("*.log")
     os.truncate(log, log.read_bytes().index(b"key-3"))
     repaired.start()
-    eventually(lambda: "this member has caught up, and votes again" in repaired.log)
+    eventually(lambda: "this member has caught up and is voting again" in repaired.log)
     eventually(group.agree)
 
 

@@ -242,7 +242,7 @@ def test_a_newer_format_is_refused_clearly():
 def test_an_unreadable_format_file_is_refused(content):
     disk = filled()
     disk.create("format").write_at(0, content)
-    with pytest.raises(UnusableDataError, match="should say 'kubus-state 2'"):
+    with pytest.raises(UnusableDataError, match="should contain 'kubus-state 2'"):
         Storage(disk, SEGMENT_BYTES)
 
 
