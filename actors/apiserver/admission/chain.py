@@ -181,7 +181,7 @@ async def _run_mutating_plugins(attrs: AdmissionAttributes, obj: Object) -> None
     elif group_resource == "persistentvolumeclaims":
         persistent_volumes.set_default_storage_class(attrs, obj)
         persistent_volumes.add_protection_finalizer(group_resource, obj)
-    elif group_resource == "persistentvolumes":
+    elif group_resource in persistent_volumes.PROTECTION_FINALIZERS:
         persistent_volumes.add_protection_finalizer(group_resource, obj)
     elif group_resource == networking.INGRESS_RESOURCE:
         networking.set_default_ingress_class(attrs, obj)

@@ -64,7 +64,7 @@ class APIServiceStrategy(StatusSubresourceStrategy):
 
 def _validate_service_reference(spec: Object) -> list[Cause]:
     service = spec.get("service")
-    if not service:
+    if service is None:
         causes = []
         if spec.get("caBundle"):
             causes.append(field.invalid("spec.caBundle", "...", "local APIServices may not have a caBundle"))

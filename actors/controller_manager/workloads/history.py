@@ -75,6 +75,8 @@ def prune_revisions(
     Revisions named in `live` are in use and kept. `counted` of them count towards the limit nevertheless.
     """
     limit = owner["spec"].get("revisionHistoryLimit")
+    if limit is not None and limit < 0:  # only a StatefulSet allows this
+        return []
     old = sorted((found for found in revisions if found["metadata"]["name"] not in live), key=_oldest_first_sort_key)
     gone = old[: max(0, len(old) + counted - (DEFAULT_HISTORY_LIMIT if limit is None else limit))]
     return [

@@ -13,11 +13,12 @@ from kubus.api.quantity import parse_quantity
 PROTECTION_FINALIZERS = {
     "persistentvolumes": "kubernetes.io/pv-protection",
     "persistentvolumeclaims": "kubernetes.io/pvc-protection",
+    "volumeattributesclasses.storage.k8s.io": "kubernetes.io/vac-protection",
 }
 
 
 def add_protection_finalizer(plural: str, obj: dict[str, Any]) -> None:
-    """Add the protection finalizer to a new PersistentVolume or PersistentVolumeClaim."""
+    """Add the protection finalizer to a new PersistentVolume, PersistentVolumeClaim or VolumeAttributesClass."""
     metadata, finalizer = obj["metadata"], PROTECTION_FINALIZERS[plural]
     if finalizer not in (metadata.get("finalizers") or ()):
         metadata["finalizers"] = [*(metadata.get("finalizers") or ()), finalizer]

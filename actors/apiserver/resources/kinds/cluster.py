@@ -17,6 +17,10 @@ from kubus.api.errors import Cause
 
 
 class RuntimeClassStrategy(Strategy):
+    finalizers_are_ours = False
+    allow_unconditional_update = False
+    allow_create_on_update = True
+
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         causes = field.required_name("handler", obj.get("handler"), names.dns_label)
         tolerations, at = (obj.get("scheduling") or {}).get("tolerations") or [], "scheduling.tolerations"
@@ -116,16 +120,17 @@ class NodeStrategy(StatusSubresourceStrategy):
             causes.append(
                 field.invalid("spec.podCIDRs", blocks, "may specify no more than one CIDR for each IP family")
             )
-        return causes + self._validate_capacity(obj.get("status") or {})
+        status = obj.get("status") or {}
+        swap = ((status.get("nodeInfo") or {}).get("swap") or {}).get("capacity")
+        if swap is not None and swap <= 0:
+            causes.append(field.invalid("status.nodeInfo.swap.capacity", swap, "must be greater than zero"))
+        return causes + self._validate_capacity(status)
 
     def _validate_capacity(self, status: dict[str, Any]) -> list[Cause]:
         causes = []
         for kind in ("capacity", "allocatable"):
             for name, amount in (status.get(kind) or {}).items():
                 causes += validate_quantity(name, amount, f"status.{kind}.{name}")
-        swap = ((status.get("nodeInfo") or {}).get("swap") or {}).get("capacity")
-        if swap is not None and swap <= 0:
-            causes.append(field.invalid("status.nodeInfo.swap.capacity", swap, "must be greater than zero"))
         return causes
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:

@@ -41,6 +41,7 @@ CORE_EVENT_CONVERSION = Conversion("", "v1", _to_core_event, _from_core_event)
 class EventStrategy(Strategy):
     """The strategy for core/v1 Events. Most rules apply only to Events that set eventTime."""
 
+    finalizers_are_ours = False
     allow_create_on_update = True
 
     def validate_name(self, name: str, prefix: bool = False) -> list[str]:
@@ -51,16 +52,16 @@ class EventStrategy(Strategy):
             obj.setdefault(name, value)
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
-        return _validate_core_event(obj)
+        return _validate_core_event(obj, "reportingComponent")
 
 
 class EventsV1Strategy(Strategy):
-    """The strategy for events.k8s.io/v1 Events. As in Kubernetes, errors use the field names of core/v1."""
+    """The strategy for events.k8s.io/v1 Events. As in Kubernetes, most errors use the field names of core/v1."""
 
     allow_create_on_update = True
 
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
-        causes, series = _validate_core_event(_to_core_event(obj)), obj.get("series")
+        causes, series = _validate_core_event(_to_core_event(obj), "reportingController"), obj.get("series")
         if series is not None and series.get("count", 0) < 2:
             causes.append(field.invalid("series.count", "", "should be at least 2"))
         if series is not None and not series.get("lastObservedTime"):
@@ -79,7 +80,7 @@ class EventsV1Strategy(Strategy):
         return [field.immutable(name, event.get(name)) for name in changed]
 
 
-def _validate_core_event(event: dict[str, Any]) -> list[Cause]:
+def _validate_core_event(event: dict[str, Any], controller_path: str) -> list[Cause]:
     namespace, other = event["metadata"].get("namespace", ""), (event.get("involvedObject") or {}).get("namespace", "")
     if event.get("eventTime"):
         is_allowed = other or namespace in ("default", "kube-system")
@@ -88,7 +89,7 @@ def _validate_core_event(event: dict[str, Any]) -> list[Cause]:
     causes = [] if is_allowed else [field.invalid("involvedObject.namespace", other, "does not match event.namespace")]
     if not event.get("eventTime"):
         return causes
-    causes += field.required_name("reportingComponent", event.get("reportingComponent"), names.qualified_name)
+    causes += field.required_name(controller_path, event.get("reportingComponent"), names.qualified_name)
     for name in ("reportingInstance", "action", "reason"):
         if not event.get(name):
             causes.append(field.required(name))

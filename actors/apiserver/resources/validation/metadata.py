@@ -37,15 +37,24 @@ MAX_ANNOTATIONS_BYTES = 256 * 1024  # Kubernetes' limit of all annotations toget
 
 STANDARD_FINALIZERS = ("kubernetes", "orphan", "foregroundDeletion")
 BANNED_OWNERS = (("v1", "Event"),)
+# Updates of these resources check generateName only as a path segment, and not with the name rule of the kind.
+_LAX_PREFIX_RESOURCES = frozenset({
+    "cronjobs", "csidrivers", "customresourcedefinitions", "daemonsets", "deployments", "events",
+    "horizontalpodautoscalers", "leases", "podtemplates", "priorityclasses", "replicasets", "resourcequotas",
+    "resourceslices", "servicecidrs", "services", "statefulsets",
+})  # fmt: skip
 _IMMUTABLE_FIELDS = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
 
 
-def validate_object_meta(resource: Resource, obj: dict[str, Any], old: dict[str, Any] | None = None) -> list[Cause]:
+def validate_object_meta(
+    resource: Resource, obj: dict[str, Any], old: dict[str, Any] | None = None, *, is_status: bool = False
+) -> list[Cause]:
     """Validate the metadata of an object. If `old` is given, also validate the changes."""
     metadata = obj.get("metadata") or {}
-    causes = _validate_name(metadata, resource.strategy.validate_name) if old is None else []
-    if old is not None and (prefix := metadata.get("generateName")) and prefix != old["metadata"].get("generateName"):
-        causes += field.to_causes("metadata.generateName", prefix, names.path_segment(prefix, True))
+    if old is None:
+        causes = _validate_name(metadata, resource.strategy.validate_name)
+    else:
+        causes = _validate_changed_prefix(resource, metadata.get("generateName"), old["metadata"], is_status)
     causes += _validate_namespace(metadata, resource.namespaced)
     if metadata.get("generation", 0) < 0:
         causes.append(field.invalid("metadata.generation", metadata["generation"], "must be non-negative"))
@@ -74,6 +83,14 @@ def _validate_name(metadata: dict, check: Callable[..., list[str]]) -> list[Caus
     elif not generate_name:
         causes.append(field.required("metadata.name", "name or generateName is required"))
     return causes
+
+
+def _validate_changed_prefix(resource: Resource, prefix: str | None, old: dict, is_status: bool) -> list[Cause]:
+    if not prefix or prefix == old.get("generateName"):
+        return []
+    is_lax = is_status or resource.custom is not None or resource.plural in _LAX_PREFIX_RESOURCES
+    check = names.path_segment if is_lax else resource.strategy.validate_name
+    return field.to_causes("metadata.generateName", prefix, check(prefix, True))
 
 
 def _validate_namespace(metadata: dict, namespaced: bool) -> list[Cause]:

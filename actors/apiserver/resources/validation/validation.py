@@ -69,7 +69,7 @@ def _ratcheting_key(cause: Cause) -> tuple[str, str]:
 
 def validate_status(resource: Resource, obj: dict[str, Any], old: dict[str, Any]) -> None:
     """Raise ApiError (Invalid) if an update of the status subresource is invalid."""
-    causes = validate_object_meta(resource, obj, old)
+    causes = validate_object_meta(resource, obj, old, is_status=True)
     if resource.custom is None:
         causes += _ratchet(_validate_status, resource, obj, old)
     else:

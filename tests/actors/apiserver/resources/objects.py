@@ -39,8 +39,8 @@ def loaded(text: str | dict[str, Any]) -> dict[str, Any]:
     return orjson.loads(orjson.dumps(yaml.safe_load(text) if isinstance(text, str) else text))
 
 
-def decoded(kind: str, text: str | dict[str, Any] = "") -> dict[str, Any]:
-    row = resource(kind)
+def decoded(kind: str, text: str | dict[str, Any] = "", api_version: str = "") -> dict[str, Any]:
+    row = resource(kind, api_version)
     obj = loaded(text or MINIMAL[kind])
     if row.namespaced:
         obj.setdefault("metadata", {}).setdefault("namespace", "default")

@@ -14,7 +14,7 @@ class _RbacStrategy(Strategy):
     allow_create_on_update = True
 
     def validate_name(self, name: str, prefix: bool = False) -> list[str]:
-        return names.path_segment(name, prefix)
+        return names.path_segment(name)
 
 
 class RoleStrategy(_RbacStrategy):

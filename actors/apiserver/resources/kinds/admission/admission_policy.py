@@ -10,7 +10,7 @@ from kubus.actors.apiserver.resources.validation import field
 from kubus.api import names
 from kubus.api.errors import Cause
 
-VALIDATION_REASONS = ("Forbidden", "Invalid", "RequestEntityTooLarge", "Unauthorized")
+VALIDATION_REASONS = ("Forbidden", "Invalid", "RequestEntityTooLarge")
 VALIDATION_ACTIONS = ("Audit", "Deny", "Warn")
 PATCH_TYPES = ("ApplyConfiguration", "JSONPatch")
 PARAM_NOT_FOUND_ACTIONS = ("Allow", "Deny")
@@ -24,7 +24,10 @@ _CEL_RESERVED = frozenset(
 
 Object = dict[str, Any]
 DeclaredVariables = tuple[tuple[str, ...], tuple[str, ...]]  # (top-level CEL variables, names under `variables`)
-_is_field_reference = re.compile(r"(?:[\w.*@$ -]|\[[^][]*])*").fullmatch  # the outline of a JSONPath
+_PATH_NAME = r"[^ .,\[\]$@{}]*+"
+_is_field_reference = re.compile(  # a JSONPath: subscripts, fields, numbers and identifiers
+    rf"(?:[ @$]|\[[^][]*+]|\.{_PATH_NAME}|[+-]?\d++(?:\.\d*+)?+(?!\.)|[^\W\d]{_PATH_NAME})*+"
+).fullmatch
 
 
 def default_match_resources(constraints: Object | None) -> None:
@@ -38,6 +41,7 @@ def default_match_resources(constraints: Object | None) -> None:
 
 
 class ValidatingAdmissionPolicyStrategy(StatusSubresourceStrategy):
+    allow_unconditional_update = False
     finalizers_are_ours = False
 
     def default(self, obj: Object) -> None:
@@ -55,10 +59,11 @@ class ValidatingAdmissionPolicyStrategy(StatusSubresourceStrategy):
         known = _declared_variables(spec)
         for i, one in enumerate(validations):
             causes += _validate_validation_rule(one, f"spec.validations[{i}]", known)
-        return causes + _validate_audit_annotations(annotations, known)
+        return causes + _validate_audit_annotations(annotations, obj["metadata"].get("name", ""), known)
 
 
 class MutatingAdmissionPolicyStrategy(Strategy):
+    allow_unconditional_update = False
     finalizers_are_ours = False
 
     def default(self, obj: Object) -> None:
@@ -89,6 +94,7 @@ class MutatingAdmissionPolicyStrategy(Strategy):
 
 
 class AdmissionPolicyBindingStrategy(Strategy):
+    allow_unconditional_update = False
     finalizers_are_ours = False
 
     def __init__(self, *, mutating: bool) -> None:
@@ -201,7 +207,7 @@ def _validate_validation_rule(validation: Object, at: str, known: DeclaredVariab
     return causes
 
 
-def _validate_audit_annotations(annotations: list[Object], known: DeclaredVariables) -> list[Cause]:
+def _validate_audit_annotations(annotations: list[Object], policy_name: str, known: DeclaredVariables) -> list[Cause]:
     causes: list[Cause] = []
     seen: set[str] = set()
     for i, annotation in enumerate(annotations):
@@ -209,7 +215,7 @@ def _validate_audit_annotations(annotations: list[Object], known: DeclaredVariab
         if not key:
             causes.append(field.required(f"{at}.key"))
         else:
-            causes += field.to_causes(f"{at}.key", key, names.qualified_name(key))
+            causes += field.to_causes(f"{at}.key", key, names.qualified_name(f"{policy_name}/{key}"))
         if key in seen:
             causes.append(field.duplicate(f"{at}.key", key))
         seen.add(key)
@@ -259,8 +265,8 @@ def _validate_param_ref(reference: Object | None, at: str) -> list[Cause]:
 def _validate_validation_actions(actions: list[str]) -> list[Cause]:
     at = "spec.validationActions"
     causes = [] if actions else [field.required(at, "at least one validation action is required")]
-    for action in actions:
-        causes += field.one_of(at, action, VALIDATION_ACTIONS)
+    for i, action in enumerate(actions):
+        causes += field.one_of(f"{at}[{i}]", action, VALIDATION_ACTIONS)
     causes += [field.duplicate(f"{at}[{i}]", actions[i]) for i in field.duplicate_indexes(actions)]
     if "Deny" in actions and "Warn" in actions:
         detail = "must not contain both Deny and Warn (repeating the same validation failure information in the API "
@@ -269,11 +275,13 @@ def _validate_validation_actions(actions: list[str]) -> list[Cause]:
 
 
 def validate_param_kind(param_kind: Object, at: str) -> list[Cause]:
-    api_version, kind = param_kind.get("apiVersion", ""), param_kind.get("kind", "")
+    causes = field.required_name(f"{at}.apiVersion", param_kind.get("apiVersion"), _api_version_errors)
+    return causes + field.required_name(f"{at}.kind", param_kind.get("kind", "").lower(), names.dns_label_1035)
+
+
+def _api_version_errors(api_version: str) -> list[str]:
     group, _, version = api_version.rpartition("/")
-    wrong = [*(names.dns_subdomain(group) if group else ()), *names.dns_label_1035(version)] if api_version else []
-    causes = field.to_causes(f"{at}.apiVersion", api_version, wrong)
-    return causes + field.to_causes(f"{at}.kind", kind, names.dns_label_1035(kind.lower()) if kind else ())
+    return (names.dns_subdomain(group) if group else []) + names.dns_label_1035(version)
 
 
 def validate_resource_names(resource_names: list[str], path: str) -> list[Cause]:

@@ -39,7 +39,7 @@ def validate_address(address: str, path: str) -> list[Cause]:
 
 def _validate_port(port: dict[str, Any], at: str, number_needed: bool) -> list[Cause]:
     causes = []
-    if number_needed or port.get("port") is not None:
+    if number_needed or port.get("port"):
         causes += field.to_causes(f"{at}.port", port.get("port", 0), names.port_number(port.get("port", 0)))
     if name := port.get("name"):
         causes += field.to_causes(f"{at}.name", name, names.dns_label(name))
@@ -71,8 +71,6 @@ class EndpointsStrategy(Strategy):
 
 
 class EndpointSliceStrategy(Strategy):
-    allow_create_on_update = True
-
     def default(self, obj: dict[str, Any]) -> None:
         obj.setdefault("endpoints", [])
         for port in obj.get("ports") or ():

@@ -251,7 +251,7 @@ def _validate_cluster_ips(spec: dict, families: Sequence[str]) -> list[Cause]:
         return [
             field.forbidden(f"spec.{name}", "may not be set for ExternalName services")
             for name in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
-            if spec.get(name)
+            if name in spec
         ]
     causes = []
     if single == HEADLESS_CLUSTER_IP and spec["type"] in _TYPES_WITH_NODE_PORTS:
@@ -360,7 +360,7 @@ def _validate_traffic_policies(spec: dict) -> list[Cause]:
             field.forbidden("spec.LoadBalancerSourceRanges", "may only be used when `type` is 'LoadBalancer'")
         )
     for i, source in enumerate(spec.get("loadBalancerSourceRanges") or ()):
-        causes += field.to_causes(f"spec.loadBalancerSourceRanges[{i}]", source, names.cidr(source.strip()))
+        causes += field.to_causes(f"spec.LoadBalancerSourceRanges[{i}]", source, names.cidr(source.strip()))
     return causes
 
 

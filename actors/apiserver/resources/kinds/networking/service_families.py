@@ -28,7 +28,7 @@ def default_ip_families(spec: dict[str, Any], before: dict[str, Any], own: Seque
     if spec.get("type") == "ExternalName" or _is_unchanged_prefer_dual_stack(spec, before):
         return
     is_open = _is_headless_without_selector(spec)
-    if not spec.get("ipFamilyPolicy"):
+    if "ipFamilyPolicy" not in spec:
         spec["ipFamilyPolicy"] = before.get("ipFamilyPolicy") or (REQUIRE_DUAL_STACK if is_open else SINGLE_STACK)
     if spec["ipFamilyPolicy"] == SINGLE_STACK:
         for name in ("clusterIPs", "ipFamilies"):

@@ -250,11 +250,11 @@ def validate_resize(spec: dict[str, Any], before: dict[str, Any]) -> list[Cause]
         return [field.forbidden("", "windows pods cannot be resized")]
     causes: list[Cause] = []
     for kind in _RESIZABLE_LISTS:
-        if _container_names(spec, kind) != _container_names(before, kind):
-            return [
-                field.forbidden(f"spec.{kind}", f"{kind} may not be added, removed, renamed or reordered on resize")
-            ]
+        if len(spec.get(kind) or ()) != len(before.get(kind) or ()):
+            return [field.forbidden(f"spec.{kind}", f"{kind} may not be added or removed on resize")]
         for i, (container, old) in enumerate(zip(spec.get(kind) or (), before.get(kind) or (), strict=True)):
+            if container.get("name") != old.get("name"):
+                return [field.forbidden(f"spec.{kind}[{i}].name", f"{kind} may not be renamed or reordered on resize")]
             causes += _validate_container_resize(container, old, kind, f"spec.{kind}[{i}].resources")
     after, was = spec.get("resources") or {}, before.get("resources") or {}
     if after and not was:

@@ -57,6 +57,10 @@ def is_overcommit_allowed(name: str) -> bool:
     return _is_native(name) and not name.startswith(HUGE_PAGES_PREFIX)
 
 
+def is_standard_quota_resource(name: str) -> bool:
+    return name in QUOTA_RESOURCES or name.startswith(_QUOTA_HUGE_PAGES_PREFIXES)
+
+
 def _is_native(name: str) -> bool:
     return "/" not in name or "kubernetes.io/" in name
 
@@ -64,7 +68,7 @@ def _is_native(name: str) -> bool:
 def validate_resource_name(name: str, path: str) -> list[Cause]:
     if wrong := names.qualified_name(name):
         return field.to_causes(path, name, wrong)
-    if "/" in name or name in QUOTA_RESOURCES or name == "storage" or name.startswith(_QUOTA_HUGE_PAGES_PREFIXES):
+    if "/" in name or name == "storage" or is_standard_quota_resource(name):
         return []
     return [field.invalid(path, name, "must be a standard resource type or fully qualified")]
 
@@ -82,7 +86,7 @@ def validate_container_resource_name(name: str, path: str) -> list[Cause]:
 
 def _validate_quota_resource_name(name: str, path: str) -> list[Cause]:
     causes = validate_resource_name(name, path)
-    if "/" not in name and name not in QUOTA_RESOURCES and not name.startswith(_QUOTA_HUGE_PAGES_PREFIXES):
+    if "/" not in name and not is_standard_quota_resource(name):
         causes.append(field.invalid(path, name, "must be a standard resource for quota"))
     return causes
 

@@ -29,6 +29,8 @@ def validate_immutable_fields(obj: Object, old: Object, paths: tuple[str, ...], 
 
 
 class CSIDriverStrategy(Strategy):
+    allow_unconditional_update = False
+
     def default(self, obj: Object) -> None:
         spec = obj.setdefault("spec", {})
         spec.setdefault("attachRequired", True)
@@ -65,6 +67,8 @@ class CSIDriverStrategy(Strategy):
 
 
 class CSINodeStrategy(Strategy):
+    allow_unconditional_update = False
+
     def default(self, obj: Object) -> None:
         obj.setdefault("spec", {}).setdefault("drivers", [])
 
@@ -97,6 +101,8 @@ class CSINodeStrategy(Strategy):
 
 
 class CSIStorageCapacityStrategy(Strategy):
+    allow_unconditional_update = False
+
     def validate(self, obj: Object) -> list[Cause]:
         causes = field.required_name("storageClassName", obj.get("storageClassName"), names.dns_subdomain)
         return causes + validate_non_negative_quantity(obj.get("capacity") or "0", "capacity")
@@ -106,6 +112,7 @@ class CSIStorageCapacityStrategy(Strategy):
 
 
 class VolumeAttachmentStrategy(StatusSubresourceStrategy):
+    allow_unconditional_update = False
     tracks_generation = False
 
     def default(self, obj: Object) -> None:

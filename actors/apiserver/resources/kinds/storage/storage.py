@@ -47,7 +47,7 @@ def _validate_access_mode(spec: dict[str, Any], at: str = "spec") -> list[Cause]
     causes: list[Cause] = []
     for mode in modes:
         causes += field.one_of(path, mode, _ACCESS_MODES)
-    if "ReadWriteOncePod" in modes and len(modes) > 1:
+    if "ReadWriteOncePod" in modes and len(set(modes)) > 1:
         causes.append(field.forbidden(path, "may not use ReadWriteOncePod with other access modes"))
     return causes
 
@@ -355,7 +355,7 @@ class StorageClassStrategy(Strategy):
         provisioner = obj.get("provisioner", "").lower()
         causes = field.to_causes("provisioner", provisioner, names.qualified_name(provisioner)) if provisioner else []
         causes += [] if provisioner else [field.required("provisioner")]
-        causes += field.one_of("reclaimPolicy", obj["reclaimPolicy"], ("Delete", "Retain"))
+        causes += field.one_of("reclaimPolicy", obj["reclaimPolicy"] or "Delete", ("Delete", "Retain"))
         modes = ("Immediate", "WaitForFirstConsumer")
         causes += field.one_of("volumeBindingMode", obj["volumeBindingMode"], modes)
         causes += validate_parameters(obj.get("parameters") or {})

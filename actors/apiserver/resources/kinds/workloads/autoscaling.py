@@ -36,6 +36,10 @@ _V1_CURRENT_FIELDS = {
 }
 _V1_OBJECT_METRIC_FIELDS = {"averageValue": "averageValue"}  # has no prefix in a v1 object metric
 _TARGET_TYPES = {"averageUtilization": "Utilization", "averageValue": "AverageValue", "value": "Value"}
+_V1_FIELD_ORDER = (  # the order in which Go writes a metric, which is visible in the annotations
+    "name", "target", "metricName", "metricSelector", "targetAverageUtilization", "currentAverageUtilization",
+    "targetValue", "currentValue", "targetAverageValue", "currentAverageValue", "container", "selector", "averageValue",
+)  # fmt: skip
 
 
 def _metric_to_v1(metric: Object, part: str, names: dict[str, str]) -> Object:
@@ -60,7 +64,7 @@ def _metric_to_v1(metric: Object, part: str, names: dict[str, str]) -> Object:
             old["metricName"] = inner["metric"].get("name", "")
             if "selector" in inner["metric"]:
                 old[_V1_SELECTOR_FIELDS.get(source, "selector")] = inner["metric"]["selector"]
-        made[source] = old
+        made[source] = {name: old[name] for name in _V1_FIELD_ORDER if name in old}
     return made
 
 

@@ -65,25 +65,6 @@ class JobStrategy(StatusSubresourceStrategy):
         if "labels" in metadata:
             metadata["labels"] = dict(metadata["labels"])
 
-    def validate_create(self, obj: dict[str, Any]) -> list[Cause]:
-        """Unless manualSelector is set, reject labels and selectors that contradict the generated ones."""
-        spec = obj["spec"]
-        if spec.get("manualSelector"):
-            return []
-        generated, labels = (
-            _generated_labels(obj["metadata"]),
-            (spec["template"].get("metadata") or {}).get("labels") or {},
-        )
-        causes = [
-            field.invalid(f"spec.template.metadata.labels[{key}]", labels, f"must be '{value}'")
-            for key, value in generated.items()
-            if labels.get(key) != value
-        ]
-        selector = spec.get("selector") or {}
-        if not validate_label_selector(selector, "") and not selectors.matches(selector, generated):
-            causes.append(field.invalid("spec.selector", selector, "`selector` not auto-generated"))
-        return causes
-
     def validate(self, obj: dict[str, Any]) -> list[Cause]:
         spec = obj["spec"]
         causes, selector = validate_job_spec(spec, "spec"), spec.get("selector")
@@ -93,6 +74,8 @@ class JobStrategy(StatusSubresourceStrategy):
         elif not validate_label_selector(selector, "") and not selectors.matches(selector, labels):
             detail = "`selector` does not match template `labels`"
             causes.append(field.invalid("spec.template.metadata.labels", labels, detail))
+        if not spec.get("manualSelector"):
+            causes += _validate_generated_selector(selector or {}, labels, _generated_labels(obj["metadata"]))
         return causes + _validate_hostname(obj["metadata"].get("name", ""), spec)
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
@@ -191,7 +174,7 @@ def validate_job_spec(spec: dict[str, Any], path: str) -> list[Cause]:
 class CronJobStrategy(StatusSubresourceStrategy):
     def validate_name(self, name: str, prefix: bool = False) -> list[str]:
         wrong = super().validate_name(name, prefix)
-        if len(name) > MAX_CRON_JOB_NAME:
+        if not prefix and len(name) > MAX_CRON_JOB_NAME:
             wrong.append(f"must be no more than {MAX_CRON_JOB_NAME} characters")
         return wrong
 
@@ -253,6 +236,18 @@ def time_zone_error(zone: str) -> str:
 def _generated_labels(metadata: dict[str, Any]) -> dict[str, str]:
     labels = {"controller-uid": metadata.get("uid", ""), "job-name": metadata.get("name", "")}
     return labels | {_JOB_LABEL_PREFIX + key: value for key, value in labels.items()}
+
+
+def _validate_generated_selector(selector: dict, labels: dict[str, str], generated: dict[str, str]) -> list[Cause]:
+    """Reject template labels and selectors that contradict the generated labels."""
+    causes = [
+        field.invalid(f"spec.template.metadata.labels[{key}]", labels.get(key, ""), f"must be '{value}'")
+        for key, value in generated.items()
+        if labels.get(key) != value
+    ]
+    if not validate_label_selector(selector, "") and not selectors.matches(selector, generated):
+        causes.append(field.invalid("spec.selector", selector, "`selector` not auto-generated"))
+    return causes
 
 
 def _set_failure_policy_defaults(spec: dict[str, Any]) -> None:

@@ -33,7 +33,7 @@ def validate_job_policies(spec: Object, path: str) -> list[Cause]:
             causes += _validate_failure_rule(spec, rule, f"{path}.podFailurePolicy.rules[{i}]")
     if (policy := spec.get("successPolicy")) is not None:
         causes += _validate_success_policy(spec, policy, f"{path}.successPolicy")
-    if replacement := spec.get("podReplacementPolicy"):
+    if (replacement := spec.get("podReplacementPolicy")) is not None:
         supported = ("Failed",) if spec.get("podFailurePolicy") is not None else ("Failed", "TerminatingOrFailed")
         causes += field.one_of(f"{path}.podReplacementPolicy", replacement, supported)
     return causes
@@ -47,6 +47,8 @@ def _validate_per_index_limits(spec: Object, path: str) -> list[Cause]:
             causes.append(field.invalid(f"{path}.backoffLimitPerIndex", limit, "requires indexed completion mode"))
         causes += _require_restart_never(spec, path, "backoffLimitPerIndex")
     if most is not None:
+        if spec.get("completionMode") != "Indexed":
+            causes.append(field.invalid(f"{path}.maxFailedIndexes", most, "requires indexed completion mode"))
         if limit is None:
             causes.append(field.required(f"{path}.backoffLimitPerIndex", "when maxFailedIndexes is specified"))
         if completions is not None and most > completions:

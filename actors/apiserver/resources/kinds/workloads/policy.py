@@ -2,7 +2,10 @@
 
 from typing import Any
 
-from kubus.actors.apiserver.resources.kinds.pods.resource_lists import QUOTA_RESOURCES, round_up
+from kubus.actors.apiserver.resources.kinds.pods.resource_lists import (
+    is_standard_quota_resource,
+    round_up,
+)
 from kubus.actors.apiserver.resources.kinds.status_strategy import StatusSubresourceStrategy
 from kubus.actors.apiserver.resources.kinds.workloads.limit_validation import (
     LIMIT_LISTS,
@@ -16,6 +19,7 @@ from kubus.actors.apiserver.resources.kinds.workloads.scaling_rules import (
 from kubus.actors.apiserver.resources.kinds.workloads.workloads import validate_int_or_percent
 from kubus.actors.apiserver.resources.resource import Strategy
 from kubus.actors.apiserver.resources.validation import field
+from kubus.api import names
 from kubus.api.errors import Cause
 
 _CONFLICTING_SCOPES = ({"BestEffort", "NotBestEffort"}, {"Terminating", "NotTerminating"})
@@ -35,7 +39,8 @@ _RESOURCES_BY_SCOPE = {
 
 def validate_quota_scopes(spec: dict[str, Any]) -> list[Cause]:
     """Validate the scopes and scopeSelector of a ResourceQuota."""
-    hard, scopes = sorted(QUOTA_RESOURCES.intersection(spec.get("hard") or ())), spec.get("scopes") or []
+    hard = sorted(name for name in spec.get("hard") or () if is_standard_quota_resource(name))
+    scopes = spec.get("scopes") or []
     at = "spec.scopes"
     causes: list[Cause] = []
     unsupported, uncounted = _build_scope_errors(at, scopes)
@@ -57,7 +62,7 @@ def _build_scope_errors(at: str, shown: Any) -> tuple[Cause, Cause]:
 
 
 def _validate_scope_resources(scope: str, hard: list[str], uncounted: Cause) -> list[Cause]:
-    counted = _RESOURCES_BY_SCOPE.get(scope, QUOTA_RESOURCES)
+    counted = _RESOURCES_BY_SCOPE.get(scope, hard)
     return [uncounted for name in hard if name not in counted]
 
 
@@ -111,6 +116,7 @@ _DEFAULT_SCALE_DOWN = {"selectPolicy": "Max", "policies": [{"type": "Percent", "
 
 
 class PodDisruptionBudgetStrategy(StatusSubresourceStrategy):
+    allow_unconditional_update = False
     finalizers_are_ours = False
     counts = ("currentHealthy", "desiredHealthy", "disruptionsAllowed", "expectedPods")
 
@@ -128,6 +134,9 @@ class PodDisruptionBudgetStrategy(StatusSubresourceStrategy):
     def validate_status_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         status = obj["status"]
         return [cause for name in self.counts for cause in field.non_negative(f"status.{name}", status.get(name))]
+
+    def validate_name(self, name: str, prefix: bool = False) -> list[str]:
+        return names.path_segment(name, prefix)
 
 
 class PriorityClassStrategy(Strategy):
@@ -170,7 +179,7 @@ class ResourceQuotaStrategy(StatusSubresourceStrategy):
 
     def validate_update(self, obj: dict[str, Any], old: dict[str, Any]) -> list[Cause]:
         after, before = (obj.get("spec") or {}).get("scopes"), (old.get("spec") or {}).get("scopes")
-        return [] if sorted(after or ()) == sorted(before or ()) else [field.immutable("spec.scopes", after)]
+        return [] if set(after or ()) == set(before or ()) else [field.immutable("spec.scopes", after)]
 
     def default(self, obj: dict[str, Any]) -> None:
         round_up(obj.get("spec"), "hard")
@@ -206,6 +215,10 @@ class LimitRangeStrategy(Strategy):
             seen.add(kind)
             causes += validate_limit_range_item(item, at)
         return causes
+
+    def prepare_for_create(self, obj: dict[str, Any]) -> None:
+        """Name a LimitRange that has no name after its UID. It is the only kind for which a name is optional."""
+        obj["metadata"].setdefault("name", obj["metadata"]["uid"])
 
 
 class HorizontalPodAutoscalerStrategy(StatusSubresourceStrategy):

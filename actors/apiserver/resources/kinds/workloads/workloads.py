@@ -36,6 +36,8 @@ def validate_selector(spec: dict[str, Any], kind: str) -> list[Cause]:
     causes = validate_label_selector(selector, "spec.selector")
     if not selector.get("matchLabels") and not selector.get("matchExpressions"):
         causes.append(field.invalid("spec.selector", selector, f"empty selector is invalid for {kind}"))
+    elif causes and kind != "daemonset":
+        causes.append(field.invalid("spec.selector", selector, "invalid label selector"))
     if not causes and not selectors.matches(selector, labels or {}):
         causes.append(field.invalid("spec.template.metadata.labels", labels, detail))
     return causes
@@ -101,7 +103,8 @@ class WorkloadStrategy(StatusSubresourceStrategy):
         spec = obj["spec"]
         causes = field.non_negative("spec.replicas", spec.get("replicas"))
         causes += field.non_negative("spec.minReadySeconds", spec.get("minReadySeconds"))
-        causes += field.non_negative("spec.revisionHistoryLimit", spec.get("revisionHistoryLimit"))
+        if self.kind != "StatefulSet":  # there, a negative limit keeps all revisions
+            causes += field.non_negative("spec.revisionHistoryLimit", spec.get("revisionHistoryLimit"))
         causes += self.validate_selector(spec)
         return (
             causes
@@ -359,6 +362,9 @@ class StatefulSetStrategy(WorkloadStrategy):
 
     def warnings(self, obj: dict[str, Any]) -> list[str]:
         found = super().warnings(obj)
+        if obj["spec"]["revisionHistoryLimit"] < 0:
+            detail = "a negative value retains all historical revisions; a value >= 0 is recommended"
+            found.append(f"spec.revisionHistoryLimit: {detail}")
         for i, claim in enumerate(obj["spec"].get("volumeClaimTemplates") or ()):
             found += claim_spec_warnings(claim.get("spec"), f"spec.volumeClaimTemplates[{i}].spec")
         return found
