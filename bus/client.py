@@ -65,9 +65,9 @@ class Client:
             left_s = deadline - loop.time()
             sent = False
             try:
-                connection = self._connection(endpoint)
+                connection = self._get_connection(endpoint)
                 if not connection.is_up:
-                    await connection.wait_up(left_s if last else left_s * CONNECT_TIMEOUT_FRACTION)
+                    await connection.wait_connected(left_s if last else left_s * CONNECT_TIMEOUT_FRACTION)
                     left_s = deadline - loop.time()
                 sent = True
                 attempt_s = left_s if last or not retry else left_s * ATTEMPT_TIMEOUT_FRACTION
@@ -77,7 +77,7 @@ class Client:
                     raise
                 await asyncio.sleep(min(RETRY_DELAY_S * 2**attempt, deadline - loop.time()))
             else:
-                self._remember(endpoints, endpoint)
+                self._remember_last_good(endpoints, endpoint)
                 return decode(answer, request.reply)
         raise Unavailable("no endpoint to send the request to")
 
@@ -88,13 +88,13 @@ class Client:
 
         Returns False if nothing was sent because the endpoint is not connected.
         """
-        connection = self._connection(endpoint)
+        connection = self._get_connection(endpoint)
         if not connection.is_up:
             return False
         message_id = message_id or frames.new_id()
         callback = ReplyCallback(functools.partial(_deliver_reply, on_reply, request.reply))
         try:
-            connection.tell(
+            connection.request_with_callback(
                 message_id, self._request_header(request, message_id, "", timeout_s), encode(request), callback
             )
         except Unavailable:
@@ -110,7 +110,7 @@ class Client:
     async def trouble_with(self, endpoint: str, timeout_s: float) -> str:
         """Return why the endpoint did not connect within the timeout, or an empty string if it did."""
         try:
-            await self._connection(endpoint).wait_up(timeout_s)
+            await self._get_connection(endpoint).wait_connected(timeout_s)
         except (Unavailable, BadKeys) as error:
             return error.message
         return ""
@@ -126,7 +126,7 @@ class Client:
         window_bytes: int = WINDOW_BYTES,
     ) -> AsyncIterator["Records"]:
         """Open a stream at the first reachable endpoint. Read its records with `async for`."""
-        stream, _ = await self._open(endpoints, request, timeout_s, cause, window_bytes)
+        stream, _ = await self._open_stream(endpoints, request, timeout_s, cause, window_bytes)
         try:
             yield Records(stream, request.reply)
         finally:
@@ -145,7 +145,7 @@ class Client:
         """Open a bidirectional stream. Read with `async for`, and write `request.input` records with `send`."""
         if request.input is None:
             raise Refused(f"{request.method} takes no input stream; use request() or stream()")
-        stream, sender = await self._open(endpoints, request, timeout_s, cause, window_bytes)
+        stream, sender = await self._open_stream(endpoints, request, timeout_s, cause, window_bytes)
         assert sender is not None, "a bidirectional stream request must declare an input type"
         try:
             yield Duplex(stream, request.reply, sender)
@@ -157,7 +157,7 @@ class Client:
             connection.close()
         self._connections.clear()
 
-    async def _open(
+    async def _open_stream(
         self, endpoints: Endpoints, request: Request, timeout_s: float, cause: str, window_bytes: int
     ) -> tuple[InStream, ClientOutStream | None]:
         candidates = self._ordered_endpoints(endpoints)
@@ -166,15 +166,15 @@ class Client:
         fields = (request.method, self.sender, cause, int(timeout_s * 1000), window_bytes)
         header = frames.pack(Kind.REQUEST, message_id, *fields)
         for left, endpoint in zip(range(len(candidates) - 1, -1, -1), candidates, strict=True):
-            connection = self._connection(endpoint)
+            connection = self._get_connection(endpoint)
             try:
-                await connection.wait_up(timeout_s * CONNECT_TIMEOUT_FRACTION if left else timeout_s)
+                await connection.wait_connected(timeout_s * CONNECT_TIMEOUT_FRACTION if left else timeout_s)
                 stream = connection.open_stream(message_id, header, body, window_bytes)
             except Unavailable:
                 if not left:
                     raise
             else:
-                self._remember(endpoints, endpoint)
+                self._remember_last_good(endpoints, endpoint)
                 return stream, None if request.input is None else connection.open_input(message_id)
         raise Unavailable("no endpoint to send the request to")
 
@@ -196,13 +196,13 @@ class Client:
             raise
         finally:
             timer.cancel()
-            connection.forget(message_id)
+            connection.abandon_request(message_id)
 
     def _request_header(self, request: Request, message_id: str, cause: str, timeout_s: float) -> bytes:
         time_left_ms = max(1, int(timeout_s * 1000))
         return frames.pack(Kind.REQUEST, message_id, request.method, self.sender, cause, time_left_ms, 0)
 
-    def _connection(self, endpoint: str) -> Connection:
+    def _get_connection(self, endpoint: str) -> Connection:
         connection = self._connections.get(endpoint)
         if connection is None:
             connection = self._connections[endpoint] = Connection(endpoint, self._transport)
@@ -217,7 +217,7 @@ class Client:
             return candidates
         return (good, *(endpoint for endpoint in candidates if endpoint != good))
 
-    def _remember(self, endpoints: Endpoints, good: str) -> None:
+    def _remember_last_good(self, endpoints: Endpoints, good: str) -> None:
         if not isinstance(endpoints, str) and len(endpoints) > 1:
             self._last_good[tuple(endpoints)] = good
 
@@ -233,9 +233,9 @@ class Duplex(Records):
         """Send a record, waiting for credit from the server. Raises the stream's error if the stream is closed."""
         await self._sender.send(record)
 
-    def end(self) -> None:
+    def stop_unattached(self) -> None:
         """Close the sending direction of the stream."""
-        self._sender.end()
+        self._sender.stop_unattached()
 
 
 def _deliver_reply(on_reply: OnReply, kind: type[Record], body: bytes | None, error: BusError | None) -> None:
@@ -250,7 +250,7 @@ def _deliver_reply(on_reply: OnReply, kind: type[Record], body: bytes | None, er
 
 
 def _expire_callback(connection: Connection, message_id: str, callback: ReplyCallback, method: str) -> None:
-    connection.forget(message_id)
+    connection.abandon_request(message_id)
     if not callback.done():
         callback.set_exception(DeadlineExceeded(f"{method}: timed out waiting for a reply from {connection.endpoint}"))
 

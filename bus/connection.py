@@ -51,13 +51,13 @@ class Connection:
         self._inputs: dict[str, ClientOutStream] = {}  # sending ends of bidirectional streams
         self._is_up = asyncio.Event()
         self.violations = 0
-        self._port = transport.connect(endpoint, self._on_frames, self._is_up.set, self._on_down)
+        self._port = transport.connect(endpoint, self._on_frames, self._is_up.set, self._on_disconnected)
 
     @property
     def is_up(self) -> bool:
         return self._is_up.is_set()
 
-    async def wait_up(self, timeout_s: float) -> None:
+    async def wait_connected(self, timeout_s: float) -> None:
         """Wait until the peer is connected. Raises Unavailable on timeout, in which case nothing was sent."""
         if self._is_up.is_set():
             return
@@ -74,7 +74,7 @@ class Connection:
         self._waiting[message_id] = answer
         return answer
 
-    def tell(self, message_id: str, header: bytes, body: bytes, callback: ReplyCallback) -> None:
+    def request_with_callback(self, message_id: str, header: bytes, body: bytes, callback: ReplyCallback) -> None:
         """Send a request whose reply is passed to a callback."""
         self._send(header, body)
         self._waiting[message_id] = callback
@@ -90,7 +90,7 @@ class Connection:
         made = self._inputs[message_id] = ClientOutStream(message_id, self._try_send)
         return made
 
-    def forget(self, message_id: str) -> None:
+    def abandon_request(self, message_id: str) -> None:
         """Stop waiting for the reply to a request."""
         self._waiting.pop(message_id, None)
 
@@ -126,7 +126,8 @@ class Connection:
         try:
             self._port.send((header, b""))
         except CannotSend:
-            self._drop("failed to send a control message to the peer")  # a stream that misses its credit would hang
+            # a stream that misses its credit would hang
+            self._mark_disconnected("failed to send a control message to the peer")
 
     def _on_frames(self, message: list[bytes]) -> None:
         try:
@@ -174,10 +175,10 @@ class Connection:
         if sender is not None:
             sender.close(error)
 
-    def _on_down(self) -> None:
-        self._drop("the peer disconnected")
+    def _on_disconnected(self) -> None:
+        self._mark_disconnected("the peer disconnected")
 
-    def _drop(self, why: str) -> None:
+    def _mark_disconnected(self, why: str) -> None:
         self._is_up.clear()
         self._port.drain_now()  # deliver messages that arrived before the disconnect
         self._fail_all(why)
@@ -189,6 +190,6 @@ class Connection:
             if not answer.done():
                 answer.set_exception(Unavailable(f"{self.endpoint}: {why}"))
         for stream in streams.values():
-            stream.lose(f"{self.endpoint}: {why}")
+            stream.mark_lost(f"{self.endpoint}: {why}")
         for message_id in list(self._inputs):
             self._close_input(message_id, StreamLost(f"{self.endpoint}: {why}"))

@@ -109,7 +109,7 @@ class Publisher:
         for socket in self._sockets:
             socket.send((topic.encode(), frames.pack(kind, topic, self.epoch, sequence, self.sender), body))
 
-    def _acknowledge(self, prefix: str) -> None:
+    def _acknowledge_subscription(self, prefix: str) -> None:
         """Acknowledge a subscription with a bookmark for sequence 0, which never indicates a gap."""
         self._send(prefix, Kind.BOOKMARK, 0, b"")
 
@@ -123,7 +123,7 @@ class Publisher:
         on, prefix = message[0][:1], message[0][1:]
         count = self._subscriptions.get(prefix, 0) + (1 if on == b"\x01" else -1)
         if on == b"\x01":
-            self._acknowledge(prefix.decode(errors="replace"))
+            self._acknowledge_subscription(prefix.decode(errors="replace"))
         if count > 0:
             self._subscriptions[prefix] = count
         else:
@@ -175,11 +175,11 @@ class Subscriber:
 
     def close(self) -> None:
         self._socket.close()
-        self._notify()
+        self._wake_reader()
 
     def _on_frames(self, message: list[bytes]) -> None:
         try:
-            hint = self._read(message)
+            hint = self._decode_hint(message)
         except (ProtocolViolation, ValueError, msgpack.UnpackException):
             self.violations += 1
             return
@@ -189,9 +189,9 @@ class Subscriber:
             self._hints.popleft()
             self._overflowed = True
         self._hints.append(hint)
-        self._notify()
+        self._wake_reader()
 
-    def _read(self, message: list[bytes]) -> Hint:
+    def _decode_hint(self, message: list[bytes]) -> Hint:
         if len(message) != 3:
             raise ProtocolViolation(f"expected 3 frames in a notification, got {len(message)}")
         kind, topic, epoch, sequence, sender = frames.unpack(message[1])
@@ -215,6 +215,6 @@ class Subscriber:
         expected = before[1] if bookmark else before[1] + 1
         return before[0] != epoch or sequence > expected
 
-    def _notify(self) -> None:
+    def _wake_reader(self) -> None:
         if self._wake is not None and not self._wake.done():
             self._wake.set_result(None)

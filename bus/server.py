@@ -115,10 +115,10 @@ class ReplyCache:
         self._bytes = 0
         self._waiting: dict[str, dict[bytes, Send]] = {}
 
-    def answer(self, message_id: str) -> ReplyFrames | None:
+    def cached_reply(self, message_id: str) -> ReplyFrames | None:
         return self._answers.get(message_id)
 
-    def join(self, message_id: str, peer: bytes, send: Send) -> bool:
+    def wait_if_in_progress(self, message_id: str, peer: bytes, send: Send) -> bool:
         """If the request is in progress, register this peer to receive its reply too, and return True."""
         waiting = self._waiting.get(message_id)
         if waiting is None:
@@ -267,7 +267,7 @@ class Server:
         return self._traffic.by_peer()
 
     def _count_items(self, stream: OutStream) -> None:
-        if items := stream.take_count():
+        if items := stream.take_sent_count():
             self._traffic.add(*stream.subject, items)
 
     def _on_frames(self, message: list[bytes], name: str = "") -> None:
@@ -325,18 +325,18 @@ class Server:
         time_left_s = min(frames.non_negative_int((time_left_ms,)), MAX_TIME_LEFT_MS) / 1000
         context = Context(sender, message_id, cause, self._loop.time() + time_left_s, self._loop.time)
         try:
-            request_type, handler = self._admit(method, context)
+            request_type, handler = self._admit_request(method, context)
             request = decode(body, request_type)
             if request_type.stream:
                 self._open_stream(peer, request, handler, context, frames.non_negative_int((window_bytes,)))
             elif (peer, message_id) in self._in_flight:
                 return  # a retry; the pending reply answers it too
             elif not (request_type.once and self._handle_duplicate_request(peer, message_id)):
-                self._call(peer, request_type, handler, request, context)
+                self._call_handler(peer, request_type, handler, request, context)
         except BusError as error:
             self._send_error(peer, message_id, error)
 
-    def _admit(self, method: str, context: Context) -> tuple[type[Request], Handler]:
+    def _admit_request(self, method: str, context: Context) -> tuple[type[Request], Handler]:
         try:
             request_type, handler = self._methods[method]
         except KeyError:
@@ -349,13 +349,15 @@ class Server:
         return request_type, handler
 
     def _handle_duplicate_request(self, peer: bytes, message_id: str) -> bool:
-        answer = self._answered.answer(message_id)
+        answer = self._answered.cached_reply(message_id)
         if answer is not None:
             self._send(peer, answer)
             return True
-        return self._answered.join(message_id, peer, functools.partial(self._send, peer))
+        return self._answered.wait_if_in_progress(message_id, peer, functools.partial(self._send, peer))
 
-    def _call(self, peer: bytes, kind: type[Request], handler: Handler, request: Request, context: Context) -> None:
+    def _call_handler(
+        self, peer: bytes, kind: type[Request], handler: Handler, request: Request, context: Context
+    ) -> None:
         if kind.once:
             self._answered.begin(context.message_id)
         try:
@@ -364,10 +366,10 @@ class Server:
             self._reply_with_error(peer, kind, context.message_id, error)
             return
         except Exception as error:
-            self._fail(peer, kind, context.message_id, error)
+            self._on_handler_bug(peer, kind, context.message_id, error)
             raise
         if isinstance(answer, Record):
-            self._answer(peer, kind, context.message_id, answer)
+            self._send_reply(peer, kind, context.message_id, answer)
         else:
             self._await_handler(peer, kind, context, answer)
 
@@ -394,13 +396,13 @@ class Server:
             return
         error = task.exception()
         if error is None:
-            self._answer(peer, kind, message_id, task.result())
+            self._send_reply(peer, kind, message_id, task.result())
         elif isinstance(error, BusError):
             self._reply_with_error(peer, kind, message_id, error)
         else:
-            self._fail(peer, kind, message_id, error)
+            self._on_handler_bug(peer, kind, message_id, error)
 
-    def _answer(self, peer: bytes, kind: type[Request], message_id: str, record: Record) -> None:
+    def _send_reply(self, peer: bytes, kind: type[Request], message_id: str, record: Record) -> None:
         answer = (frames.pack(Kind.REPLY, message_id), encode(record))
         if kind.once:
             self._answered.finish(message_id, answer)
@@ -412,7 +414,7 @@ class Server:
             self._answered.finish(message_id, answer, keep=not isinstance(error, (DeadlineExceeded, Overloaded)))
         self._send(peer, answer)
 
-    def _fail(self, peer: bytes, kind: type[Request], message_id: str, error: BaseException) -> None:
+    def _on_handler_bug(self, peer: bytes, kind: type[Request], message_id: str, error: BaseException) -> None:
         self._reply_with_error(peer, kind, message_id, BusError(f"{self.name} failed in {kind.method}"))
         if self._on_failure is not None:
             self._on_failure(error)
@@ -461,7 +463,7 @@ class Server:
             self._count_items(stream)
         inputs = self._inputs.pop((peer, message_id), None)
         if inputs is not None:
-            inputs.lose("the stream has ended")
+            inputs.mark_lost("the stream has ended")
         if not of_peer:
             self._streams.pop(peer, None)
         if failure is not None and self._on_failure is not None:

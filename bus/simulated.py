@@ -32,13 +32,13 @@ class SimulatedNetwork:
         self._identities = itertools.count(1)
 
     def transport(self, host: str) -> "SimulatedTransport":
-        """Return the transport of one host. `cut` and `stall` act on hosts."""
+        """Return the transport of one host. `partition` and `stall` act on hosts."""
         return SimulatedTransport(self, host)
 
-    def cut(self, one: str, other: str) -> None:
+    def partition(self, one: str, other: str) -> None:
         """Partition two hosts: break their connections and prevent new ones."""
         self._cut |= {(one, other), (other, one)}
-        self._break(link for link in list(self._links) if (link.client_host, link.server_host) in self._cut)
+        self._break_links(link for link in list(self._links) if (link.client_host, link.server_host) in self._cut)
 
     def heal(self) -> None:
         """Undo all partitions and stalls."""
@@ -54,10 +54,10 @@ class SimulatedNetwork:
     def is_stalled(self, host: str) -> bool:
         return host in self._stalled
 
-    def may_connect(self, client_host: str, server_host: str) -> bool:
+    def can_connect(self, client_host: str, server_host: str) -> bool:
         return (client_host, server_host) not in self._cut
 
-    def _break(self, links: Iterable["_Link"]) -> None:
+    def _break_links(self, links: Iterable["_Link"]) -> None:
         for link in links:
             link.sever()
 
@@ -101,7 +101,7 @@ class _Listener:
         if not self.closed:
             self.closed = True
             del self._network._listeners[self._endpoint]
-            self._network._break(list(self.links.values()))
+            self._network._break_links(list(self.links.values()))
 
 
 class _Dialer:
@@ -139,7 +139,7 @@ class _Dialer:
         if self._link is not None:
             self._link.sever(tell_client=False)
 
-    def lost(self) -> None:
+    def on_link_lost(self) -> None:
         self._link = None
         if not self.closed:
             self._timer = asyncio.get_running_loop().call_later(RECONNECT_S, self._dial)
@@ -147,7 +147,7 @@ class _Dialer:
 
     def _dial(self) -> None:
         listener = self._network._listeners.get(self._endpoint)
-        if listener is None or not self._network.may_connect(self._host, listener.host):
+        if listener is None or not self._network.can_connect(self._host, listener.host):
             self._timer = asyncio.get_running_loop().call_later(RECONNECT_S, self._dial)
             return
         self._link = _Link(self._network, self, self._host, listener)
@@ -180,7 +180,7 @@ class _Link:
         self.to_server.drop()
         self.to_client.drop()
         if tell_client:
-            self._dialer.lost()
+            self._dialer.on_link_lost()
 
 
 class _Pipe:

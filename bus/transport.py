@@ -155,7 +155,7 @@ class _ConnectingPort(_ZmqPort):
         self._raw = raw
         self._socket = LoopSocket(raw, self._on_trusted_frames if self._server_key else self._on_frames)
         watched = zmq.EVENT_HANDSHAKE_SUCCEEDED | zmq.EVENT_DISCONNECTED | HANDSHAKE_REJECTION_EVENTS
-        self._monitor = LoopSocket(raw.get_monitor_socket(watched), self._on_event)
+        self._monitor = LoopSocket(raw.get_monitor_socket(watched), self._on_monitor_event)
         raw.connect(address)
 
     def _disconnect(self) -> None:
@@ -181,7 +181,7 @@ class _ConnectingPort(_ZmqPort):
             self._retry_later()
         return True
 
-    def _on_event(self, message: list[bytes]) -> None:
+    def _on_monitor_event(self, message: list[bytes]) -> None:
         event = parse_monitor_message(message)["event"]
         if event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
             if self._drop_if_untrusted():
@@ -302,13 +302,13 @@ def _with_trust_check(keyring: Keyring, on_frames: OnFrames) -> OnFrames:
 def _enable_curve_server(socket: zmq.Socket, keyring: Keyring) -> OnChange:
     secret = keyring.secret()
     service = authenticator()
-    domain = service.enter(keyring)
+    domain = service.register_keyring(keyring)
     socket.curve_server = True
     socket.curve_secretkey = secret
     socket.zap_domain = domain
     socket.setsockopt(zmq.ZAP_ENFORCE_DOMAIN, 1)  # reject all peers if the ZAP handler is unavailable
     socket.setsockopt(zmq.HANDSHAKE_IVL, HANDSHAKE_TIMEOUT_MS)
-    return functools.partial(service.leave, domain)
+    return functools.partial(service.release_domain, domain)
 
 
 def _set_network_options(socket: zmq.Socket, address: str) -> None:

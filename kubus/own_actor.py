@@ -156,12 +156,14 @@ class Actor(RuntimeActor):
         finally:
             await elector.release()
 
-    def _inspection(self) -> dict[str, Any]:
+    def _collect_diagnostics(self) -> dict[str, Any]:
         leads = {"leader": self._elector.is_leader} if self._elector is not None else {}
-        return {"methods": [each.name + each.signature for each in self._methods]} | leads | super()._inspection()
+        return (
+            {"methods": [each.name + each.signature for each in self._methods]} | leads | super()._collect_diagnostics()
+        )
 
-    def _leads(self) -> bool | None:
-        return self._elector.is_leader if self._elector is not None else super()._leads()
+    def _leadership_status(self) -> bool | None:
+        return self._elector.is_leader if self._elector is not None else super()._leadership_status()
 
     async def _work(self, queue: WorkQueue, work: Work) -> None:
         while True:

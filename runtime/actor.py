@@ -110,7 +110,7 @@ class Actor:
         self._transport = ZmqTransport(setup.keyring)
         self.client = Client(setup.name, self._transport)
         self.server = self._create_server("work")
-        self.publisher = Publisher(setup.name, self._endpoint("events"))  # local subscribers only
+        self.publisher = Publisher(setup.name, self._local_endpoint("events"))  # local subscribers only
         self.dir = Path(setup.data_dir) / "actors" / setup.name
         self.dir.mkdir(parents=True, exist_ok=True, mode=0o700)
         self.state = "starting"
@@ -164,9 +164,9 @@ class Actor:
         if lifeline is not None:
             loop.add_reader(lifeline, self._on_supervisor_exit, lifeline)
         try:
-            await self._serve()
+            await self._serve_until_stopped()
         finally:
-            await self._end()
+            await self._shut_down_actor()
         if isinstance(self.failure, CannotServe):
             self._write_exit_reason(str(self.failure))
             return EXIT_CANNOT_SERVE
@@ -178,7 +178,7 @@ class Actor:
         else:
             exit_reason_path(Path(self.setup.run_dir), self.name).write_text(text)
 
-    def _endpoint(self, socket: str) -> str:
+    def _local_endpoint(self, socket: str) -> str:
         if self.setup.is_confined:
             return ipc_endpoint(self.setup.run_dir, self.name, socket)
         return self.setup.directory.endpoint(self.name, socket)
@@ -191,14 +191,14 @@ class Actor:
         return [self.setup.listen[socket]] if socket in self.setup.listen else []
 
     def _create_server(self, socket: str) -> Server:
-        endpoint = self._endpoint(socket)
+        endpoint = self._local_endpoint(socket)
         also = self._network_endpoints(socket)
         return Server(self.name, endpoint, also=also, on_failure=self.fail, transport=self._transport)
 
     def _open_control_socket(self) -> None:
-        self._control.register(HealthRequest, self._health)
-        self._control.register(InspectRequest, lambda request, context: Inspection(self._inspection()))
-        self._control.register(StopRequest, self._stop)
+        self._control.register(HealthRequest, self._handle_health)
+        self._control.register(InspectRequest, lambda request, context: Inspection(self._collect_diagnostics()))
+        self._control.register(StopRequest, self._handle_stop_request)
         self._control.register(ListenRequest, self._handle_listen)
         self._control.register(FailpointRequest, self._handle_failpoint)
         self._control.register(FailpointsRequest, lambda request, context: Failpoints(sorted(self.failpoints())))
@@ -212,7 +212,7 @@ class Actor:
         self._control.start()
         self._open_gateways(self._control, "control")
 
-    async def _serve(self) -> None:
+    async def _serve_until_stopped(self) -> None:
         starting = asyncio.ensure_future(self._start())
         stopping = asyncio.ensure_future(self._stopping.wait())
         await asyncio.wait((starting, stopping), return_when=asyncio.FIRST_COMPLETED)
@@ -231,11 +231,11 @@ class Actor:
         self.server.start()
         self._open_gateways(self.server, "work")
         if not self.setup.is_confined:
-            rundir.grant_group_access(self.setup.run_dir, self._endpoint("work"))
+            rundir.grant_group_access(self.setup.run_dir, self._local_endpoint("work"))
         self.state = "serving"
         self.log.info("serving", pid=os.getpid())
 
-    async def _end(self) -> None:
+    async def _shut_down_actor(self) -> None:
         self.state = "stopping"
         try:
             async with asyncio.timeout(STOP_DEADLINE_S):
@@ -258,16 +258,16 @@ class Actor:
         self._control.close()
         self.log.info("stopped")
 
-    def _health(self, request: HealthRequest, context: Context) -> Health:
-        return Health(self.state, leader=self._leads() if self.state == "serving" else None)
+    def _handle_health(self, request: HealthRequest, context: Context) -> Health:
+        return Health(self.state, leader=self._leadership_status() if self.state == "serving" else None)
 
-    def _leads(self) -> bool | None:
+    def _leadership_status(self) -> bool | None:
         return self.inspect().get("leader")
 
-    def _inspection(self) -> dict[str, Any]:
+    def _collect_diagnostics(self) -> dict[str, Any]:
         return {"name": self.name, "pid": os.getpid(), "state": self.state, "bus": self.server.load} | self.inspect()
 
-    def _stop(self, request: StopRequest, context: Context) -> Empty:
+    def _handle_stop_request(self, request: StopRequest, context: Context) -> Empty:
         asyncio.get_running_loop().call_soon(self.request_stop)
         return Empty()
 

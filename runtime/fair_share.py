@@ -86,7 +86,7 @@ class ConnectionLimit(FairShare[asyncio.StreamWriter]):
     """The connections of an `asyncio.start_server` server, grouped by source address."""
 
     @contextmanager
-    def holding(self, writer: asyncio.StreamWriter) -> Iterator[None]:
+    def track_connection(self, writer: asyncio.StreamWriter) -> Iterator[None]:
         """Count a connection while the block runs, and close it afterwards. An evicted connection is aborted."""
         evicted = self.add(peer_ip(writer), writer)
         if evicted is not None:

@@ -99,7 +99,7 @@ async def start_http_server(handler: PathHandler, max_connections: int, **addres
     connections = ConnectionLimit(max_connections)
 
     async def serve_connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with connections.holding(writer):
+        with connections.track_connection(writer):
             try:
                 async with asyncio.timeout(REQUEST_TIMEOUT_S):
                     await send(writer, _handle_request(handler, await reader.readuntil(b"\r\n\r\n")))

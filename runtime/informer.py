@@ -136,7 +136,7 @@ class Informer:
             try:
                 if not self._version:
                     await self._relist()
-                await self._follow()
+                await self._watch_changes()
             except VersionExpiredError:
                 self._version = ""
                 self._log.info("watch expired; relisting", informer=self.name)
@@ -151,21 +151,21 @@ class Informer:
         objects, version = await self._source.list()
         self.relists += 1
         for key in [key for key in self._objects if key not in objects]:
-            self._set(key, None)
+            self._update_cache(key, None)
         for number, (key, found) in enumerate(objects.items(), 1):
-            self._set(key, found)
+            self._update_cache(key, found)
             if self._in_slices and number % RELIST_BATCH_SIZE == 0:
                 await asyncio.sleep(0)
         self._version = version
         self._synced.set()
 
-    async def _follow(self) -> None:
+    async def _watch_changes(self) -> None:
         async for key, found, version in self._source.watch(self._version):
             self._version = version
             if key:
-                self._set(key, found)
+                self._update_cache(key, found)
 
-    def _set(self, key: str, new: Object | None) -> None:
+    def _update_cache(self, key: str, new: Object | None) -> None:
         old = self._objects.get(key)
         if old is None and new is None:
             return

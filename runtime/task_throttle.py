@@ -17,16 +17,16 @@ class TaskThrottle:
         self._waiting: deque[asyncio.Future[None]] = deque()
         self._admitted = 0  # tasks admitted in this event-loop iteration
 
-    async def next(self) -> None:
+    async def acquire(self) -> None:
         """Wait until the caller may proceed. Returns immediately unless this iteration's quota is used up."""
         if self._admitted < TASKS_PER_ITERATION:
-            self._admit()
+            self._count_admission()
             return
         waiter = asyncio.get_running_loop().create_future()
         self._waiting.append(waiter)
         await waiter
 
-    def _admit(self) -> None:
+    def _count_admission(self) -> None:
         if not self._admitted:
             asyncio.get_running_loop().call_soon(self._on_next_iteration)
         self._admitted += 1
@@ -37,4 +37,4 @@ class TaskThrottle:
             waiter = self._waiting.popleft()
             if not waiter.done():  # otherwise its task was cancelled
                 waiter.set_result(None)
-                self._admit()
+                self._count_admission()

@@ -90,7 +90,7 @@ def of_pods(data_dir: Path, node: str, inside: list[str]) -> list[str]:
     others find nothing. The mount for crun belongs to the node while its kubelet runs.
     """
     places = containerd_paths(data_dir, node)
-    mounts = [line for line in _mounts(data_dir) if not line.endswith(f"/{places.crun_readonly.name}")]
+    mounts = [line for line in _mounts(data_dir) if not line.endswith(f"/{places.crun_readonly_mount_point.name}")]
     found = [*_pod_files(places), *mounts, *_pod_cgroups(places), *_shims(places)]
     return found or [*_pod_links(inside), *_in_containerd(places)]
 
@@ -151,9 +151,9 @@ def of_gone_pods(data_dir: Path, node: str, known: set[str]) -> list[str]:
 
 def _pod_files(places: ContainerdPaths) -> list[str]:
     node = places.data_dir / "nodes" / places.node
-    folders = (node / "pods", node / "logs" / "pods", places.commands)
+    folders = (node / "pods", node / "logs" / "pods", places.exec_fifos_dir)
     found = [f"file {path}" for folder in folders for path in folder.glob("*")]
-    leases = (path for path in places.cni_addresses.rglob("*") if path.is_file() and path.name[:1].isdigit())
+    leases = (path for path in places.ipam_data_dir.rglob("*") if path.is_file() and path.name[:1].isdigit())
     return found + [f"address {path.name}" for path in leases]
 
 

@@ -133,7 +133,9 @@ class ApiServerActor(Actor):
             metrics=self.metrics,
         )
         self._extensions = ApiExtensions(self._server, pki)
-        self._handler = Handler(self._server, RequestMetrics(self.metrics), self._checks, self._publish_sample)
+        self._handler = Handler(
+            self._server, RequestMetrics(self.metrics), self._readiness_checks, self._publish_sample
+        )
         self._audit = self._start_audit(config.apiserver.audit)
         front = HttpDispatcher(self._handler, self._server.authorizer, self._server.bearer, self.log, nodes)
         tls = server_tls(pki / "apiserver.crt", pki / "apiserver.key", pki / "ca.crt")
@@ -149,15 +151,15 @@ class ApiServerActor(Actor):
         for issuer in self._server.issuers:
             self.spawn(issuer.run(), "OIDC key fetch")
         await self.cache.wait_loaded()
-        await self._catch_up()
-        await nodes.settle()  # before accepting clients, so that nodes removed in the meantime are rejected
+        await self._wait_for_cache_sync()
+        await nodes.sync_keys_to_disk()  # before accepting clients, so that nodes removed in the meantime are rejected
         self.spawn(nodes.run(), "node key sync")
         await ensure_system_objects(self._server, self._handler, self._for_pods or self._https.address)
-        await self._extensions.ensure(partial(send_loopback_request, self._handler))
+        await self._extensions.ensure_authentication_config(partial(send_loopback_request, self._handler))
         _freeze_gc()
-        await self._open(config)
+        await self._start_serving(config)
 
-    async def _open(self, config: Any) -> None:
+    async def _start_serving(self, config: Any) -> None:
         """Start accepting requests, publish the endpoint, and start the background controllers."""
         identities = BusIdentities(config)
         bus_front = BusRequestHandler(self._handler, identities)
@@ -166,11 +168,11 @@ class ApiServerActor(Actor):
         self._https.start()
         if self._https_for_pods is not None:
             self._https_for_pods.start()
-            self.spawn(self._https_for_pods.sweep(), "Pod connection sweep")
+            self.spawn(self._https_for_pods.close_idle_connections(), "Pod connection sweep")
         host, port = self._https.address
         self._write_endpoint(str(Address(host, port)))
-        self.spawn(self._https.sweep(), "connection sweep")
-        self.spawn(self._handler.deadlines.sweep(), "request timeouts")
+        self.spawn(self._https.close_idle_connections(), "connection sweep")
+        self.spawn(self._handler.deadlines.run_sweep_loop(), "request timeouts")
         self.spawn(self._send_bookmarks(), "bookmarks")
         self.spawn(self._extensions.run(), "custom resources")
         self.spawn(ConfigEnsurer(self.cache, self.clock, self._write_as_self).run(), "flow control objects")
@@ -194,7 +196,7 @@ class ApiServerActor(Actor):
         pki, directory = Path(self.setup.data_dir) / "pki", self.setup.directory
         keys = KeyRotationHandler(pki, self._keyring, self._state, self.cache, self._server.tokens)
         keys.register(self.server)
-        self.spawn(keys.follow_tokens(), "token key reload")
+        self.spawn(keys.watch_token_key_files(), "token key reload")
         remote = {name: directory.work(name) for name in directory.of_role("apiserver") if name in directory.remote}
         if remote:
             peers = PeerKeyFetcher(keys, self.client, remote, self.log)
@@ -212,7 +214,7 @@ class ApiServerActor(Actor):
         await self._https.stop()
         if self._https_for_pods is not None:
             await self._https_for_pods.stop()
-        await self._handler.drained()
+        await self._handler.wait_until_drained()
         await self._server.hooks.close()
         if self._audit is not None:
             self._audit.flush()
@@ -321,14 +323,14 @@ class ApiServerActor(Actor):
             "priority_levels": self._handler.gate.dump(),
         }
 
-    def _checks(self) -> dict[str, str]:
+    def _readiness_checks(self) -> dict[str, str]:
         """Return the error message of each readiness check, or an empty string for a check that passes."""
         return {
             "ping": "",
             "etcd": "" if self._reflector.connected else "the datastore watch is disconnected",
-            STATE_ANSWERS: self._state_health.wrong(),
+            STATE_ANSWERS: self._state_health.last_error(),
             "informer-sync": "" if self.cache.loaded else "not loaded",
-            **self._keyring.faults(),
+            **self._keyring.plugin_errors(),
             "shutdown": "the API server is stopping" if self._handler.stopping else "",
         }
 
@@ -352,11 +354,11 @@ class ApiServerActor(Actor):
                 self.log.warning("previous port is in use; choosing another", error=str(error))
         return listen(address, port or free_port(address), is_shared=self._is_shared)
 
-    async def _catch_up(self) -> None:
+    async def _wait_for_cache_sync(self) -> None:
         """Wait until the watch cache has the latest revision, retrying for as long as the datastore is unavailable."""
         while True:
             try:
-                await self._server.barrier.fresh()
+                await self._server.barrier.wait_until_fresh()
             except BusError as error:
                 self.log.warning("waiting for the datastore", error=str(error))
             else:

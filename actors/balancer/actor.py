@@ -52,8 +52,10 @@ class BalancerActor(Actor):
         listener = self._listen(wanted)
         self._address = Address(*listener.getsockname()[:2])
         for name in self._nodes:
-            self.spawn(self._watch(name), f"health of {name}")
-        self._server = await asyncio.get_running_loop().create_server(self._accept, sock=listener, backlog=BACKLOG)
+            self.spawn(self._poll_backend_health(name), f"health of {name}")
+        self._server = await asyncio.get_running_loop().create_server(
+            self._create_client_protocol, sock=listener, backlog=BACKLOG
+        )
         self._write_endpoint(self._address)
         self.log.info("listening", address=str(self._address), servers=list(self._nodes))
 
@@ -72,15 +74,15 @@ class BalancerActor(Actor):
 
     # Health
 
-    async def _watch(self, name: str) -> None:
+    async def _poll_backend_health(self, name: str) -> None:
         """Poll one API server until cancelled. Probes overlap, so that a hung probe does not delay the next."""
         while True:
             self.spawn(self._probe(name), f"probe of {name}")
             await asyncio.sleep(PROBE_PERIOD_S)
             now = self.clock.monotonic()
-            if self.backends.silent(name, now):
+            if self.backends.mark_down_if_unresponsive(name, now):
                 self._abort_connections(name, "the API server is not responding")
-            elif self.backends.forsaken(name, now):
+            elif self.backends.should_fail_over(name, now):
                 self._abort_connections(name, "the API server cannot reach the datastore")
 
     async def _probe(self, name: str) -> None:
@@ -88,13 +90,15 @@ class BalancerActor(Actor):
         try:
             reply = await self.client.request(endpoint, ApiRequest("GET", "/readyz"), timeout_s=PROBE_TIMEOUT_S)
         except DeadlineExceeded:
-            return  # `_watch` detects missing responses
+            return  # `_poll_backend_health` detects missing responses
         except BusError as error:
             self.log.debug("API server health check failed", server=name, error=str(error))
             return
         before = self.backends[name].health
         is_lost = _DATASTORE_CHECK_FAILED in reply.body
-        self.backends.answered(name, is_ready=reply.status == 200, is_lost=is_lost, now=self.clock.monotonic())
+        self.backends.record_probe_response(
+            name, is_ready=reply.status == 200, is_lost=is_lost, now=self.clock.monotonic()
+        )
         if self.backends[name].health is not before:
             self.log.info("API server health changed", server=name, health=self.backends[name].health.name)
 
@@ -108,8 +112,8 @@ class BalancerActor(Actor):
 
     # Connections
 
-    def _accept(self) -> RelayConnection:
-        client = RelayConnection(lambda: self._closed(client))
+    def _create_client_protocol(self) -> RelayConnection:
+        client = RelayConnection(lambda: self._on_client_closed(client))
         client.on_made = lambda: self._on_client_connected(client)  # until then there is no transport to abort
         return client
 
@@ -118,9 +122,9 @@ class BalancerActor(Actor):
             client.abort()
             return
         self._mark_inactive(client)
-        task = asyncio.get_running_loop().create_task(self._open(client), name="a connection")
+        task = asyncio.get_running_loop().create_task(self._open_relay(client), name="a connection")
         self._opening.add(task)
-        task.add_done_callback(self._opened)
+        task.add_done_callback(self._on_relay_task_done)
 
     def _mark_inactive(self, client: RelayConnection) -> None:
         if client.transport is not None and client not in self._inactive:
@@ -130,17 +134,17 @@ class BalancerActor(Actor):
 
     def _on_server_closed(self, client: RelayConnection) -> None:
         if client.transport is not None:
-            client.linger()
+            client.start_linger_timer()
             self._mark_inactive(client)
 
-    def _opened(self, task: "asyncio.Task[None]") -> None:
+    def _on_relay_task_done(self, task: "asyncio.Task[None]") -> None:
         self._opening.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             self.fail(error)
 
-    async def _open(self, client: RelayConnection) -> None:
+    async def _open_relay(self, client: RelayConnection) -> None:
         """Relay a client to the first API server, in order of preference, that accepts a connection."""
-        for name in self.backends.in_order():
+        for name in self.backends.names_by_preference():
             server = await self._connect(name, client)
             if server is None:
                 continue
@@ -149,7 +153,7 @@ class BalancerActor(Actor):
                 return
             self._relays[client] = name
             self.backends[name].connections += 1
-            client.join(server)
+            client.start_relaying_to(server)
             return
         self.log.warning("no API server accepted the connection")
         client.abort()
@@ -166,7 +170,7 @@ class BalancerActor(Actor):
                 await asyncio.get_running_loop().create_connection(lambda: server, address.host, address.port)
         except (OSError, TimeoutError) as error:
             self.log.info("not connected", server=name, error=str(error))
-            self.backends.refused(name, self.clock.monotonic())
+            self.backends.record_connection_failure(name, self.clock.monotonic())
             return None
         return server
 
@@ -179,7 +183,7 @@ class BalancerActor(Actor):
             return True
         return await self.client.reaches(self.setup.directory.work(name), CONNECT_TIMEOUT_S)
 
-    def _closed(self, client: RelayConnection) -> None:
+    def _on_client_closed(self, client: RelayConnection) -> None:
         self._inactive.discard(client)
         name = self._relays.pop(client, None)
         if name is not None:

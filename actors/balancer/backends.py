@@ -48,7 +48,7 @@ class Backend:
     since: float = 0.0
     is_forsaken: bool = False
 
-    def become(self, health: Health, now: float) -> None:
+    def set_health(self, health: Health, now: float) -> None:
         if health is not self.health:
             self.health, self.since, self.is_forsaken = health, now, False
 
@@ -65,24 +65,24 @@ class Backends:
     def __iter__(self) -> Iterator[Backend]:
         return iter(self._backends.values())
 
-    def answered(self, name: str, *, is_ready: bool, now: float, is_lost: bool = False) -> None:
+    def record_probe_response(self, name: str, *, is_ready: bool, now: float, is_lost: bool = False) -> None:
         backend = self._backends[name]
         backend.heard_at = now
-        backend.become(Health.UP if is_ready else Health.LOST if is_lost else Health.DRAINING, now)
+        backend.set_health(Health.UP if is_ready else Health.LOST if is_lost else Health.DRAINING, now)
 
-    def silent(self, name: str, now: float) -> bool:
+    def mark_down_if_unresponsive(self, name: str, now: float) -> bool:
         """Update the health from the age of the last response. Return True if the server has just become DOWN."""
         backend = self._backends[name]
         silence_s = now - backend.heard_at
         if silence_s >= DOWN_AFTER_S:
             was_alive = backend.health is not Health.DOWN
-            backend.become(Health.DOWN, now)
+            backend.set_health(Health.DOWN, now)
             return was_alive
         if silence_s >= SUSPECT_AFTER_S:
-            backend.become(Health.SUSPECT, now)
+            backend.set_health(Health.SUSPECT, now)
         return False
 
-    def forsaken(self, name: str, now: float) -> bool:
+    def should_fail_over(self, name: str, now: float) -> bool:
         """Return whether to abort the connections of an API server that cannot reach the datastore.
 
         Returns True once, when the server has been LOST and another has been UP for FAILOVER_DELAY_S.
@@ -95,11 +95,11 @@ class Backends:
         backend.is_forsaken = is_better and backend.since <= steady_since
         return backend.is_forsaken
 
-    def refused(self, name: str, now: float) -> None:
+    def record_connection_failure(self, name: str, now: float) -> None:
         """Mark a server as DOWN after a failed connection attempt."""
-        self._backends[name].become(Health.DOWN, now)
+        self._backends[name].set_health(Health.DOWN, now)
 
-    def in_order(self) -> list[str]:
+    def names_by_preference(self) -> list[str]:
         """Return the servers to try for a new connection, ordered by health and then by fewest connections.
 
         Servers that are DOWN are included last, because their state may be outdated.

@@ -47,7 +47,7 @@ class RelayConnection(asyncio.Protocol):
         if self.on_made is not None:
             self.on_made()
 
-    def join(self, other: "RelayConnection") -> None:
+    def start_relaying_to(self, other: "RelayConnection") -> None:
         """Start relaying data between two connected sides."""
         for side, opposite in ((self, other), (other, self)):
             side.other = opposite
@@ -97,7 +97,7 @@ class RelayConnection(asyncio.Protocol):
         if self.transport is not None:
             self.transport.close()
 
-    def linger(self) -> None:
+    def start_linger_timer(self) -> None:
         """Start a timer that aborts this connection unless it closes within LINGER_S seconds."""
         if self._linger is None:
             self._linger = asyncio.get_running_loop().call_later(LINGER_S, self.abort)

@@ -53,10 +53,10 @@ class UpstreamServerProvider:
     def __call__(self) -> UpstreamServers:
         if time.monotonic() - self._read_at > RESOLV_CONF_REFRESH_S:
             self._read_at = time.monotonic()
-            self._now = self._read()
+            self._now = self._read_upstream_servers()
         return self._now
 
-    def _read(self) -> UpstreamServers:
+    def _read_upstream_servers(self) -> UpstreamServers:
         node = self._node_dns()
         found = self._configured or tuple(
             Address(each, NAME_SERVER_PORT) for each in node.servers if node != NO_LOOKUPS
@@ -100,13 +100,13 @@ class DnsActor(Actor):
         self._tcp: list[TcpServer] = []
         self._problems: dict[str, str] = {}  # bind errors by listener
         api = ApiClient.of_node(self.client, setup.directory, setup.node)
-        self._services = self._informer(api, "services", transforms.trim_service)
-        self._slices = self._informer(api, "endpointslices.discovery.k8s.io", transforms.trim_endpoint_slice)
-        self._namespaces = self._informer(api, "namespaces", transforms.trim_namespace)
-        self._services.on_change(lambda key, old, new: self._answers.outdated(self._records.put_service(key, new)))
-        self._slices.on_change(self._on_slice)
+        self._services = self._create_informer(api, "services", transforms.trim_service)
+        self._slices = self._create_informer(api, "endpointslices.discovery.k8s.io", transforms.trim_endpoint_slice)
+        self._namespaces = self._create_informer(api, "namespaces", transforms.trim_namespace)
+        self._services.on_change(lambda key, old, new: self._answers.invalidate(self._records.put_service(key, new)))
+        self._slices.on_change(self._on_endpoint_slice)
         self._namespaces.on_change(
-            lambda key, old, new: self._answers.outdated(self._records.put_namespace(key, new is not None))
+            lambda key, old, new: self._answers.invalidate(self._records.put_namespace(key, new is not None))
         )
 
         self.metrics.register(DnsCollector(self._metric_values))
@@ -148,16 +148,16 @@ class DnsActor(Actor):
             "dns_spared_questions": self._forwarder.spared,
         }
 
-    def _informer(self, api: ApiClient, resource: str, transform: Transform) -> Informer:
+    def _create_informer(self, api: ApiClient, resource: str, transform: Transform) -> Informer:
         return Informer(
             TransformingSource(api.source(resource), transform), name=resource.partition(".")[0], log=self.log
         )
 
-    def _on_slice(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_endpoint_slice(self, key: str, old: Object | None, new: Object | None) -> None:
         if old is not None and (new is None or new["service"] != old["service"]):
-            self._answers.outdated(self._records.put_slice(old["service"], key, None))
+            self._answers.invalidate(self._records.put_slice(old["service"], key, None))
         if new is not None:
-            self._answers.outdated(self._records.put_slice(new["service"], key, new))
+            self._answers.invalidate(self._records.put_slice(new["service"], key, new))
 
     async def _mark_synced(self) -> None:
         for informer in (self._services, self._slices, self._namespaces):

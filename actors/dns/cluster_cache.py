@@ -79,12 +79,12 @@ class ClusterCache:
     def __len__(self) -> int:
         return len(self._cache)
 
-    def known(self, message: bytes) -> bytes | None:
+    def get_cached_response(self, message: bytes) -> bytes | None:
         """Return the cached response to a query, or None. Both exclude the message ID."""
         found = self._cache.get(message)
-        return self._rotate(found) if isinstance(found, AddressResponse) else found
+        return self._rotate_addresses(found) if isinstance(found, AddressResponse) else found
 
-    def outdated(self, sources: Iterable[str]) -> None:
+    def invalidate(self, sources: Iterable[str]) -> None:
         """Invalidate the cached responses that depend on the given Services, Namespaces or IP addresses."""
         for source in sources:
             for message in self._by_source.pop(source, ()):
@@ -101,7 +101,7 @@ class ClusterCache:
         aliases: list[Record] = []
         name, zone = query.labels, len(self._domain)
         while True:
-            found, source = self._find(name, query.kind)
+            found, source = self._lookup_records(name, query.kind)
             if found is None:
                 return UpstreamLookup(name, tuple(aliases))
             sources.append(source)
@@ -115,16 +115,16 @@ class ClusterCache:
             zone = 2
         made = self._build_response(query, found, aliases, zone)
         if message and query.is_usual:
-            self._remember(message, made, sources)
-        return made if isinstance(made, bytes) else self._rotate(made)
+            self._cache_response(message, made, sources)
+        return made if isinstance(made, bytes) else self._rotate_addresses(made)
 
-    def _find(self, name: Labels, kind: int) -> tuple[LookupResult | None, str]:
+    def _lookup_records(self, name: Labels, kind: int) -> tuple[LookupResult | None, str]:
         """Return the DNS records of a name (None if external) and the key of the object that they come from."""
         below = len(name) - len(self._domain)
         if below >= 0 and name[below:] == self._domain:
-            return self._records.of_name(name[:below], kind)
+            return self._records.lookup_name(name[:below], kind)
         if name[-2:] in REVERSE_LOOKUP_ZONES and (address := parse_reverse_name(name)):
-            return self._records.of_address(address, kind), address
+            return self._records.lookup_ptr(address, kind), address
         return None, ""
 
     def _build_response(
@@ -142,7 +142,7 @@ class ClusterCache:
             return wire.encode_record_response(query, rcode, found.records, found.additional, TTL_S)
         return get_loaded_slow_path().answer(query, found, TTL_S)
 
-    def _remember(self, message: bytes, made: bytes | AddressResponse, sources: Iterable[str]) -> None:
+    def _cache_response(self, message: bytes, made: bytes | AddressResponse, sources: Iterable[str]) -> None:
         if len(self._cache) >= MAX_CACHED_RESPONSES:
             self._cache.clear()
             self._by_source.clear()
@@ -150,9 +150,9 @@ class ClusterCache:
         for source in sources:
             self._by_source[source].add(message)
 
-    def _rotate(self, found: AddressResponse) -> bytes:
+    def _rotate_addresses(self, found: AddressResponse) -> bytes:
         self._turn += 1
-        return found.turned(self._turn)
+        return found.encode_rotated(self._turn)
 
 
 def link_cname_chain(aliases: Sequence[Record]) -> tuple[Record, ...]:

@@ -44,7 +44,7 @@ class UpstreamServers(NamedTuple):
     stubs: Mapping[Labels, Sequence[Address]] = {}
     searches: Sequence[Labels] = ()
 
-    def of(self, name: Labels) -> Sequence[Address]:
+    def servers_for_name(self, name: Labels) -> Sequence[Address]:
         """Return the servers for a name, by the longest matching stub domain."""
         domains = (name[start:] for start in range(len(name)))
         return next((self.stubs[domain] for domain in domains if domain in self.stubs), self.others)
@@ -78,7 +78,7 @@ class Forwarder:
     def __len__(self) -> int:
         return len(self._cache)
 
-    def kept(self, name: Labels, query: Query) -> tuple[Reply, int] | None:
+    def get_cached_reply(self, name: Labels, query: Query) -> tuple[Reply, int] | None:
         """Return the cached response for a name and its age in seconds, or None."""
         asked = _query_key(name, query)
         came_at, reply = self._cache.get(asked, (0.0, None))
@@ -90,36 +90,36 @@ class Forwarder:
         del self._cache[asked]
         return None
 
-    async def reply(self, name: Labels, query: Query, client: str = "") -> tuple[Reply, int]:
+    async def resolve(self, name: Labels, query: Query, client: str = "") -> tuple[Reply, int]:
         """Return the response for a name and its age in seconds. It is an error response if no server replies."""
-        if found := self.kept(name, query):
+        if found := self.get_cached_reply(name, query):
             return found
         above = _ancestor_under_search_domain(name, self._servers().searches)
         if above and above[0] in self._known_tlds:
             reply, age_s = await self._lookup(above, query._replace(kind=wire.A), client)
             if reply.rcode == NXDOMAIN and reply.soa:
                 self.spared += 1
-                return reply.of_all_below(), age_s
+                return reply.as_subtree_nxdomain(), age_s
         return await self._lookup(name, query, client)
 
     async def _lookup(self, name: Labels, query: Query, client: str) -> tuple[Reply, int]:
         """Return a cached or fetched response. Identical queries share one upstream query."""
-        if found := self.kept(name, query):
+        if found := self.get_cached_reply(name, query):
             return found
         asked = _query_key(name, query)
-        task = self._asked.get(asked) or self._start(name, asked, client)
+        task = self._asked.get(asked) or self._start_upstream_query(name, asked, client)
         if task is None:
             return upstream_response.REFUSED_REPLY, 0
         await asyncio.wait((task,))  # does not cancel the task, which other clients may be waiting for
         return (upstream_response.REFUSED_REPLY if task.cancelled() else task.result()), 0
 
-    def _start(self, name: Labels, asked: _QueryKey, client: str) -> "asyncio.Task[Reply] | None":
+    def _start_upstream_query(self, name: Labels, asked: _QueryKey, client: str) -> "asyncio.Task[Reply] | None":
         """Start an upstream query, or return None if the client has used its share of MAX_IN_FLIGHT.
 
         A client has a separate share for each set of upstream servers, so an unresponsive server of one stub domain
         does not affect its other queries.
         """
-        share = client, tuple(self._servers().of(name))
+        share = client, tuple(self._servers().servers_for_name(name))
         if self._slots.is_exhausted_for(share):
             return None
         task = asyncio.get_running_loop().create_task(self._fetch(name, asked), name="upstream DNS query")
@@ -133,7 +133,7 @@ class Forwarder:
 
     async def _fetch(self, name: Labels, asked: _QueryKey) -> Reply:
         known = self._servers()
-        servers = known.of(name)
+        servers = known.servers_for_name(name)
         if not servers:
             return upstream_response.REFUSED_REPLY
         reply = await self._query_servers_in_order(servers, asked)

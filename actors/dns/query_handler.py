@@ -24,7 +24,7 @@ class QueryHandler:
         self._answers, self._forwarder = answers, forwarder
         self.knows_cluster = False  # until the informers have synced, a missing name may still exist
 
-    def at_once(self, message: bytes) -> bytes | None:
+    def try_answer_synchronously(self, message: bytes) -> bytes | None:
         """Return the response to a UDP query, or None if it must be handled asynchronously."""
         query = wire.parse_query(message)
         if query is None or not self.knows_cluster:
@@ -35,8 +35,8 @@ class QueryHandler:
             return None
         if isinstance(found, bytes):
             return found
-        kept = None if found.aliases else self._forwarder.kept(found.name, query)
-        return kept[0].to(query, kept[1]) if kept else None
+        kept = None if found.aliases else self._forwarder.get_cached_reply(found.name, query)
+        return kept[0].encode_for_query(query, kept[1]) if kept else None
 
     async def answer(self, message: bytes, by_tcp: bool = False, client: str = "") -> bytes | None:
         """Return the response to a query, or None if it must be ignored. `client` is the source address."""
@@ -50,12 +50,12 @@ class QueryHandler:
         if by_tcp:
             query = query._replace(room=wire.MAX_TCP_BYTES)
         try:
-            return await self._answer(query, client)
+            return await self._answer_parsed_query(query, client)
         except SlowPathNotLoadedError:
             await _import_slow_path()
-            return await self._answer(query, client)
+            return await self._answer_parsed_query(query, client)
 
-    async def _answer(self, query: Query, client: str) -> bytes:
+    async def _answer_parsed_query(self, query: Query, client: str) -> bytes:
         found = self._answers.answer(query)
         if isinstance(found, UpstreamLookup):
             return await self._forward(query, found, client)
@@ -63,14 +63,14 @@ class QueryHandler:
 
     async def _forward(self, query: Query, found: UpstreamLookup, client: str) -> bytes:
         if not found.aliases:
-            reply, age_s = await self._forwarder.reply(found.name, query, client)
-            return reply.to(query, age_s)
+            reply, age_s = await self._forwarder.resolve(found.name, query, client)
+            return reply.encode_for_query(query, age_s)
         named = query._replace(
             question=wire.encode_question(found.name, query.kind), room=wire.MAX_TCP_BYTES, has_edns=False
         )
-        reply, age_s = await self._forwarder.reply(found.name, named, client)
+        reply, age_s = await self._forwarder.resolve(found.name, named, client)
         try:
-            whole = reply.to(named, age_s)
+            whole = reply.encode_for_query(named, age_s)
             return await _call_slow_path(
                 "external_name_response", query, found.aliases, OWN_TTL_S, whole, size_bytes=len(whole)
             )

@@ -67,7 +67,7 @@ class ClusterRecords:
         return [name]
 
     def put_service(self, key: str, service: Object | None) -> list[str]:
-        before = set(self._addresses(key))
+        before = set(self._service_and_endpoint_ips(key))
         if service is None:
             self._services.pop(key, None)
         else:
@@ -76,7 +76,7 @@ class ClusterRecords:
 
     def put_slice(self, service: str, key: str, endpoint_slice: Object | None) -> list[str]:
         """Add, update or remove an EndpointSlice. Its Service does not have to exist."""
-        before = set(self._addresses(service))
+        before = set(self._service_and_endpoint_ips(service))
         if endpoint_slice is not None:
             self._slices[service][key] = endpoint_slice
         elif service in self._slices:
@@ -85,7 +85,7 @@ class ClusterRecords:
                 del self._slices[service]
         return [service, *self._reindex_addresses(service, before)]
 
-    def _addresses(self, key: str) -> Iterator[str]:
+    def _service_and_endpoint_ips(self, key: str) -> Iterator[str]:
         yield from cluster_ips(self._services.get(key) or {})
         for endpoint_slice in self._slices.get(key, {}).values():
             for endpoint in endpoint_slice["endpoints"]:
@@ -93,7 +93,7 @@ class ClusterRecords:
 
     def _reindex_addresses(self, key: str, before: set[str]) -> list[str]:
         """Update the address index for a Service, and return the addresses whose PTR records may have changed."""
-        after = set(self._addresses(key))
+        after = set(self._service_and_endpoint_ips(key))
         for address in before - after:
             self._services_by_address[address].discard(key)
             if not self._services_by_address[address]:
@@ -104,7 +104,7 @@ class ClusterRecords:
 
     # -- names ------------------------------------------------------------------------------------------------------
 
-    def of_name(self, labels: Labels, kind: int) -> tuple[LookupResult, str]:
+    def lookup_name(self, labels: Labels, kind: int) -> tuple[LookupResult, str]:
         """Look up a name, given without the cluster domain. Return the result and its cache invalidation key."""
         match labels:
             case ():
@@ -144,26 +144,26 @@ class ClusterRecords:
             case ():
                 return self._service_name_records(key, service, name, kind)
             case (port, protocol) if port[:1] == protocol[:1] == "_":
-                return _srv_result(kind, *self._ports(key, service, name, protocol[1:], port[1:]))
+                return _srv_result(kind, *self._srv_records(key, service, name, protocol[1:], port[1:]))
             case (protocol,) if protocol[:1] == "_":
-                records, _ = self._ports(key, service, name, protocol[1:])
+                records, _ = self._srv_records(key, service, name, protocol[1:])
                 return LookupResult() if records else NAME_NOT_FOUND
             case (hostname,):
-                found = [each.address for each in self._endpoints(key) if each.hostname == hostname]
+                found = [each.address for each in self._published_endpoints(key) if each.hostname == hostname]
                 return _address_lookup_result(found, kind) if found else NAME_NOT_FOUND
         return NAME_NOT_FOUND
 
     def _service_name_records(self, key: str, service: Object, name: str, kind: int) -> LookupResult:
         """Return the records of a Service's own name. A headless Service without endpoints has no name."""
-        found = cluster_ips(service) or [each.address for each in self._endpoints(key)]
+        found = cluster_ips(service) or [each.address for each in self._published_endpoints(key)]
         if not found:
             return NAME_NOT_FOUND
         if kind == SRV:
-            records, additional = self._ports(key, service, name)
+            records, additional = self._srv_records(key, service, name)
             return LookupResult(True, tuple(records), tuple(additional))
         return _address_lookup_result(found, kind)
 
-    def _ports(
+    def _srv_records(
         self, key: str, service: Object, name: str, protocol: str = "", port: str = ""
     ) -> tuple[list[Record], list[Record]]:
         """Return the SRV records of the matching ports and the addresses of their targets. Empty filters match all."""
@@ -184,7 +184,7 @@ class ClusterRecords:
         targets: dict[Record, None] = {}
         for endpoint_slice in self._slices.get(key, {}).values():
             numbers = matching_port_numbers(endpoint_slice["ports"])[: MAX_RECORDS + 1]
-            for endpoint in self._ready(endpoint_slice, key) if numbers else ():
+            for endpoint in self._ready_endpoints_in_slice(endpoint_slice, key) if numbers else ():
                 target = f"{endpoint.hostname}.{name}"
                 found |= dict.fromkeys(Record(SRV, f"{PRIORITY} {WEIGHT} {number} {target}") for number in numbers)
                 targets[_address_record(endpoint.address, target)] = None
@@ -192,12 +192,16 @@ class ClusterRecords:
                     return list(found), []
         return list(found), list(targets)
 
-    def _endpoints(self, key: str) -> list[Endpoint]:
+    def _published_endpoints(self, key: str) -> list[Endpoint]:
         """Return the published endpoints without duplicates, because one can briefly be in two slices."""
         slices = self._slices.get(key, {}).values()
-        return list(dict.fromkeys(each for endpoint_slice in slices for each in self._ready(endpoint_slice, key)))
+        return list(
+            dict.fromkeys(
+                each for endpoint_slice in slices for each in self._ready_endpoints_in_slice(endpoint_slice, key)
+            )
+        )
 
-    def _ready(self, endpoint_slice: Object, key: str) -> Iterator[Endpoint]:
+    def _ready_endpoints_in_slice(self, endpoint_slice: Object, key: str) -> Iterator[Endpoint]:
         are_all = (self._services.get(key) or {"spec": {}})["spec"].get("publishNotReadyAddresses")
         for endpoint in endpoint_slice["endpoints"]:
             if are_all or endpoint["ready"]:
@@ -206,7 +210,7 @@ class ClusterRecords:
 
     # -- addresses --------------------------------------------------------------------------------------------------
 
-    def of_address(self, address: str, kind: int) -> LookupResult | None:
+    def lookup_ptr(self, address: str, kind: int) -> LookupResult | None:
         """Return the PTR records of an address (RFC 1035, 3.5), or None if it does not belong to the cluster."""
         names: list[str] = []
         for key in sorted(self._services_by_address.get(address, ())):
@@ -216,7 +220,9 @@ class ClusterRecords:
             if address in ips:
                 return _filter_by_type(kind, Record(PTR, name))
             if key in self._services and not ips:
-                names += [f"{each.hostname}.{name}" for each in self._endpoints(key) if each.address == address]
+                names += [
+                    f"{each.hostname}.{name}" for each in self._published_endpoints(key) if each.address == address
+                ]
         if names:
             return _filter_by_type(kind, *(Record(PTR, each) for each in names))
         return NAME_NOT_FOUND if any(ipaddress.ip_address(address) in network for network in self._networks) else None

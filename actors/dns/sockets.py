@@ -57,21 +57,21 @@ class UdpServer:
         self.questions = self.unheard = 0
 
     def open(self) -> None:
-        asyncio.get_running_loop().add_reader(self._socket.fileno(), self._read)
+        asyncio.get_running_loop().add_reader(self._socket.fileno(), self._read_queries)
 
     def close(self) -> None:
         asyncio.get_running_loop().remove_reader(self._socket.fileno())
         self._socket.close()
 
-    def _read(self) -> None:
-        receive, known = self._socket.recvfrom, self._answers.known
+    def _read_queries(self) -> None:
+        receive, known = self._socket.recvfrom, self._answers.get_cached_response
         for _ in range(MAX_READS_PER_ITERATION):
             try:
                 message, client = receive(MAX_UDP_BYTES)
             except OSError:
                 return  # no query is waiting, or an earlier send was refused
             self.questions += 1
-            answer = known(message[MESSAGE_ID_BYTES:]) or self._questions.at_once(message)
+            answer = known(message[MESSAGE_ID_BYTES:]) or self._questions.try_answer_synchronously(message)
             if answer is not None:
                 self._send(message, answer, client)
             else:
@@ -109,7 +109,7 @@ class TcpServer:
             self._server.close()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with self._connections.holding(writer):
+        with self._connections.track_connection(writer):
             try:
                 await self._answer_queries(reader, writer)
             except (OSError, TimeoutError, asyncio.IncompleteReadError):

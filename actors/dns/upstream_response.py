@@ -53,7 +53,7 @@ class Reply(NamedTuple):
     def rcode(self) -> int:
         return self.flags & RCODE
 
-    def to(self, query: Query, age_s: int = 0) -> bytes:
+    def encode_for_query(self, query: Query, age_s: int = 0) -> bytes:
         """Encode this upstream reply as the response to `query`, without the ID and within the client's size limit."""
         answers, authorities, additional = self.counts
         records, after = self._records_with_reduced_ttls(age_s), wire.encode_opt_record(query)
@@ -75,7 +75,7 @@ class Reply(NamedTuple):
             aged[place : place + 4] = left.to_bytes(4, "big")
         return bytes(aged)
 
-    def of_all_below(self) -> "Reply":
+    def as_subtree_nxdomain(self) -> "Reply":
         """Return this NXDOMAIN response in a form that applies to every name below the queried one (RFC 8020)."""
         return Reply(self.flags, (0, 1, 0), self.soa, (_end_of_name(self.soa, 0) + 4,), (), self.lifetime_s, self.soa)
 
@@ -114,18 +114,18 @@ class _RecordParser:
     def read(self, flags: int, answers: int, authorities: int, additional: int) -> Reply:
         ends = []
         for _ in range(answers):
-            self._record()
+            self._read_next_record()
             ends.append(self._position - self._start)
         answer_s = self._least_s
         soa, denial_s = b"", 0
         for _ in range(authorities):
-            start, kind, ttl_s = self._record()
+            start, kind, ttl_s = self._read_next_record()
             if kind == SOA:
                 minimum_s = int.from_bytes(self._message[self._position - 4 : self._position], "big")
                 soa, denial_s = self._expand_soa(start), min(ttl_s, minimum_s, MAX_NEGATIVE_CACHE_TTL_S)
         end, kept = self._position, 0
         for _ in range(additional):
-            _, kind, _ = self._record()
+            _, kind, _ = self._read_next_record()
             if kind == OPT:  # OPT is hop-by-hop, so drop it and what follows
                 self._times_at.pop()
                 break
@@ -136,7 +136,7 @@ class _RecordParser:
         records = self._message[self._start : end]
         return Reply(flags, (answers, authorities, kept), records, tuple(self._times_at), tuple(ends), lifetime_s, soa)
 
-    def _record(self) -> tuple[int, int, int]:
+    def _read_next_record(self) -> tuple[int, int, int]:
         """Advance past the next record and return its offset, type and TTL."""
         start = self._position
         place = _end_of_name(self._message, start)

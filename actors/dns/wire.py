@@ -111,7 +111,7 @@ class AddressResponse(NamedTuple):
     room: int  # bytes available for records; the rest are omitted
     after: bytes
 
-    def turned(self, turn: int) -> bytes:
+    def encode_rotated(self, turn: int) -> bytes:
         start = turn * self.size % len(self.records)
         return self.before + (self.records[start:] + self.records[:start])[: self.room] + self.after
 

@@ -63,10 +63,10 @@ class KubeletActor(Actor):
         api = ApiClient.of_node(self.client, directory, self.setup.node)
         names = self._node_names()
         only = names[0] if len(names) == 1 else ""
-        self._pods = self._informer(api, "pods", f"spec.nodeName={only}" if only else "spec.nodeName!=")
+        self._pods = self._create_informer(api, "pods", f"spec.nodeName={only}" if only else "spec.nodeName!=")
         self._pods.add_index(BY_NODE_INDEX, node_name_index_keys)
-        self._nodes = self._informer(api, "nodes", f"metadata.name={only}" if only else "")
-        services = None if self._simulated else self._informer(api, "services", "")
+        self._nodes = self._create_informer(api, "nodes", f"metadata.name={only}" if only else "")
+        services = None if self._simulated else self._create_informer(api, "services", "")
         self._port = open_port(
             preferred_port(self._cluster, self.setup.node), self.setup.data_dir / "pki", self._https_server, self.log
         )
@@ -91,12 +91,14 @@ class KubeletActor(Actor):
             isolation=None if self._simulated else NetworkIsolation(self.client, proxies, self.log),
             turns=self._turns,
         )
-        self._kubelets = {name: NodeKubelet(name, self._driver(name), self._machine(), shared) for name in names}
+        self._kubelets = {
+            name: NodeKubelet(name, self._create_runtime_driver(name), self._detect_machine(), shared) for name in names
+        }
         self._pods.on_change(self._pod_changed)
         self._nodes.on_change(self._on_node_changed)
-        self._container_serving = ContainerHandlers(self._find, self.clock)
+        self._container_serving = ContainerHandlers(self._find_pod, self.clock)
         self._container_serving.register(self.server)
-        StreamHandlers(self._find).register(self.server)
+        StreamHandlers(self._find_pod).register(self.server)
         HostPathRemovalHandler(self.setup.data_dir / "volumes").register(self.server)
         if not self._simulated:
             VolumeStoreHandlers(self._kubelets[self.setup.node].store).register(self.server)
@@ -140,11 +142,11 @@ class KubeletActor(Actor):
 
         node = self.setup.node
         access = AccessControl(node, ApiClient.of_node(self.client, self.setup.directory, node), self.clock)
-        pages = HttpHandlers(node, self._paths, self._container_serving, StreamHandlers(self._find))
+        pages = HttpHandlers(node, self._paths, self._container_serving, StreamHandlers(self._find_pod))
         return HttpsServer(listener, self.setup.data_dir / "pki", access, pages, self.log)
 
     def _create_node_router(self, api: ApiClient) -> NodeRouter:
-        paths = NodeRouter(self._kubelets, self._pods_of)
+        paths = NodeRouter(self._kubelets, self._pods_on_node)
         paths.register(self.server)
         stats = StatsHandlers({name: kubelet.sampler for name, kubelet in self._kubelets.items()})
         stats.register(self.server)
@@ -153,8 +155,8 @@ class KubeletActor(Actor):
         metrics = MetricsHandlers(process, {name: kubelet.metrics for name, kubelet in self._kubelets.items()})
         plegs = {name: kubelet.pleg for name, kubelet in self._kubelets.items()}
         views = debug_endpoints.debug_handlers_by_path(self._cluster, self._config, plegs)
-        for path, answer in (stats.paths() | metrics.paths() | views).items():
-            paths.serve(path, answer)
+        for path, answer in (stats.handlers_by_path() | metrics.handlers_by_path() | views).items():
+            paths.add_handler(path, answer)
         return paths
 
     def _node_names(self) -> list[str]:
@@ -162,11 +164,11 @@ class KubeletActor(Actor):
             return [self.setup.node]
         return [f"{self.setup.node}-{number}" for number in range(self._config.count)]
 
-    def _informer(self, api: ApiClient, resource: str, field_selector: str) -> Informer:
+    def _create_informer(self, api: ApiClient, resource: str, field_selector: str) -> Informer:
         source = api.source(resource, field_selector=field_selector)
         return Informer(source, name=resource, log=self.log, clock=self.clock, in_slices=True)
 
-    def _driver(self, name: str) -> RuntimeDriver:
+    def _create_runtime_driver(self, name: str) -> RuntimeDriver:
         if self._simulated:
             return SimulatedDriver(self._config.kubelet.start_latency_ms / 1000, self.clock)
         # Imported lazily because simulated nodes do not need containerd's dependencies.
@@ -177,7 +179,7 @@ class KubeletActor(Actor):
         self.log.info("container runtime", handlers=names, default=driver.handlers.why)
         return driver
 
-    def _machine(self) -> Machine:
+    def _detect_machine(self) -> Machine:
         config, overrides = self._config.kubelet, self._config.capacity
         if self._simulated:
             return simulated_machine(config.max_pods, overrides, self._config.address or own_address())
@@ -198,17 +200,17 @@ class KubeletActor(Actor):
         if kubelet is not None:
             kubelet.node_changed()
 
-    def _pods_of(self, node: str) -> list[dict[str, Any]]:
+    def _pods_on_node(self, node: str) -> list[dict[str, Any]]:
         return self._pods.by_index(BY_NODE_INDEX, node)
 
     async def _initial_sync(self) -> None:
         """Sync all Pods after the initial Pod list, which is needed to detect orphans."""
         await self._pods.synced()
         for kubelet in self._kubelets.values():
-            await self._turns.next()
+            await self._turns.acquire()
             kubelet.pods.sync_all()
 
-    def _find(self, key: str) -> PodLookupResult | None:
+    def _find_pod(self, key: str) -> PodLookupResult | None:
         for kubelet in self._kubelets.values():
             worker = kubelet.pods.find(key)
             if worker is not None:

@@ -60,7 +60,7 @@ class NftablesTable:
     def family(self) -> IpFamily:
         return family_of(self.pod_cidr)
 
-    def seen_from(self, locality: Locality) -> Locality:
+    def locality_for_family(self, locality: Locality) -> Locality:
         """Return a copy of the node's `Locality` that has the Pod CIDR of this table's IP family."""
         return locality if locality.pod_cidr == self.pod_cidr else replace(locality, pod_cidr=self.pod_cidr)
 
@@ -96,7 +96,7 @@ class SyncRateLimiter:
         self._saved_s = SYNC_BURST_CPU_S
         self._at: float | None = None
 
-    def pause_s(self, now: float, took_s: float) -> float:
+    def delay_after_sync_s(self, now: float, took_s: float) -> float:
         """Return how long to wait after a transaction that used `took_s` of CPU time."""
         earned_s = (now - self._at) * SYNC_CPU_FRACTION if self._at is not None else 0.0
         self._at = now
@@ -149,7 +149,7 @@ class ProxyActor(Actor):
         self._slices = Informer(source, name="endpointslices", log=self.log)
         self._slices.add_index("service", lambda endpoint_slice: [_service_key_of_slice(endpoint_slice)])
         self._services.on_change(lambda key, old, new: self._mark_dirty(key))
-        self._slices.on_change(self._on_slice)
+        self._slices.on_change(self._on_endpoint_slice)
         self._nodes = Informer(self.api.source("nodes", field_selector=f"metadata.name={setup.node}"), name="nodes",
                                log=self.log)  # fmt: skip
         self._nodes.on_change(lambda key, old, new: self._on_node(new))
@@ -189,7 +189,7 @@ class ProxyActor(Actor):
         for informer in (self._services, self._slices, self._nodes):
             self.spawn(informer.run(), f"informer {informer.name}")
         self.spawn(self._policies.run(), "network policies")
-        self.server.register(IsolateRequest, self._isolate)
+        self.server.register(IsolateRequest, self._handle_isolate_request)
         if not self.simulated:
             self._problems = await kernel.enable_forwarding(self._families)
             for problem in self._problems:
@@ -199,12 +199,13 @@ class ProxyActor(Actor):
             if not node_config_from_settings(
                 self.setup.settings
             ).own_network:  # otherwise the host's proxy announces them
-                self.spawn(self._announced.keep(), "load balancers")
+                self.spawn(self._announced.sync_forever(), "load balancers")
             if self._others is not None:
                 self.spawn(self._others.run(), "informer remote nodes")
                 near = (self.network.pod_cidrs[0], self.network.node_cidr)
                 self.spawn(
-                    self._machines.keep(self.setup.node, self._address, self._node_gateways, near), "other machines"
+                    self._machines.maintain_routes(self.setup.node, self._address, self._node_gateways, near),
+                    "other machines",
                 )
             self.spawn(self._detect_flushed_rules(), "look")
             self.spawn(self._delete_stale_flows(), "conntrack")
@@ -213,7 +214,7 @@ class ProxyActor(Actor):
 
     async def stop(self) -> None:
         if not self.simulated:
-            await self._announced.leave()
+            await self._announced.release_addresses()
 
     def inspect(self) -> dict[str, Any]:
         return {
@@ -226,17 +227,17 @@ class ProxyActor(Actor):
             "items": sum(len(table.ruleset) for table in self.tables),
             "synced": not (self._needs_full_sync or self._dirty or self._is_syncing) and self._policies.is_written,
             "error": self._error,
-            "problems": self._problems + self._checks.problems,
+            "problems": self._problems + self._checks.listener_errors,
             "routed": self._routed,
         }
 
-    async def _isolate(self, request: IsolateRequest, context: Context) -> Empty:
+    async def _handle_isolate_request(self, request: IsolateRequest, context: Context) -> Empty:
         """Apply NetworkPolicies to a starting Pod. Only local kubelets may call this, although any node can connect."""
         if node_of(context.sender) not in self._local_nodes:
             raise Refused(f"{context.sender} is not on this machine")
-        return await self._policies.isolate(request, context)
+        return await self._policies.wait_for_pod_rules(request, context)
 
-    def _on_slice(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_endpoint_slice(self, key: str, old: Object | None, new: Object | None) -> None:
         for found in (old, new):
             if found is not None and (service := _service_key_of_slice(found)):
                 self._mark_dirty(service)
@@ -267,7 +268,7 @@ class ProxyActor(Actor):
         self._dirty.add(service)
         if service == cluster_dns.DNS_SERVICE_KEY:
             self._dirty.add(NODE_ITEMS_OWNER)
-        self._checks.changed()
+        self._checks.record_pending_change()
         self._wake.set()
 
     async def _sync_forever(self) -> None:
@@ -284,7 +285,7 @@ class ProxyActor(Actor):
             self._is_syncing = False
             if has_all:
                 retry_s = INITIAL_RETRY_DELAY_S
-                await asyncio.sleep(pace.pause_s(self.clock.monotonic(), _cpu_time_s() - began_s))
+                await asyncio.sleep(pace.delay_after_sync_s(self.clock.monotonic(), _cpu_time_s() - began_s))
                 await self._wake.wait()
             else:
                 await asyncio.sleep(retry_s)
@@ -294,7 +295,7 @@ class ProxyActor(Actor):
         """Wait for NetworkPolicies to sync. Rules written without them would briefly allow traffic that was blocked."""
         try:
             async with asyncio.timeout(POLICY_SYNC_TIMEOUT_S):
-                await self._policies.complete()
+                await self._policies.wait_until_synced()
         except TimeoutError:
             self.log.warning("NetworkPolicies have not synced yet; writing Service rules without them")
 
@@ -303,14 +304,14 @@ class ProxyActor(Actor):
         with self._sync_s.time():
             dirty, self._dirty = self._dirty, set()
             for service in dirty:
-                await self._render(service)
+                await self._render_service_or_node(service)
             rulesets = [table.ruleset for table in self.tables]
             await self._policies.render(rulesets)
             whole = self._needs_full_sync
             if whole:
                 for ruleset in rulesets:
                     ruleset.forget_written()
-            is_much = sum(ruleset.touched for ruleset in rulesets) > LARGE_SYNC_ITEM_COUNT
+            is_much = sum(ruleset.dirty_item_count for ruleset in rulesets) > LARGE_SYNC_ITEM_COUNT
             differences, text = await in_thread_if(is_much, self._build_transaction, whole)
             if not any(differences) and not whole:
                 self._on_synced()
@@ -326,15 +327,15 @@ class ProxyActor(Actor):
         self._error = ""
         self._needs_full_sync = self._needs_full_sync and not whole  # a flush may have been detected during the write
         for ruleset, difference in zip(rulesets, differences, strict=True):
-            await in_thread_if(len(difference) > LARGE_SYNC_ITEM_COUNT, ruleset.written, difference)
+            await in_thread_if(len(difference) > LARGE_SYNC_ITEM_COUNT, ruleset.mark_written, difference)
         self._on_synced()
         self._syncs.labels("success").inc()
         return True
 
     def _on_synced(self) -> None:
-        self._policies.written()
-        self._checks.written()
-        self._announced.written()
+        self._policies.on_rules_written()
+        self._checks.record_sync()
+        self._announced.on_rules_written()
         self._first_sync_done.set()
         if self._udp.changed:
             self._flows_stale.set()
@@ -353,25 +354,25 @@ class ProxyActor(Actor):
             self.log.error("could not write the nftables rules; will retry", error=why)
         self._error = why
 
-    async def _render(self, key: str) -> None:
+    async def _render_service_or_node(self, key: str) -> None:
         if key == NODE_ITEMS_OWNER:
             own, configured = self._nodes.get(self.setup.node), self.network.node_port_addresses
             for table in self.tables:
                 networks = node_port_networks(configured, own, self._has_kubelet, table.family)
                 table.ruleset.put(
-                    key, render_node_items(networks, filter(table.family.has, self._pod_facing_addresses()))
+                    key, render_node_items(networks, filter(table.family.matches_address, self._pod_facing_addresses()))
                 )
             return
         service, slices = self._services.get(key), self._slices.by_index("service", key)
         udp = await in_thread_if(is_large(service, slices), self._update_service_rules, key, service, slices)
         if not self.simulated:
-            self._udp.put(key, udp)
-            self._checks.put(key, service, slices, self._locality.nodes)
-            self._announced.put(key, service)
+            self._udp.set_frontends(key, udp)
+            self._checks.update_service(key, service, slices, self._locality.local_node_names)
+            self._announced.update_service(key, service)
 
     def _update_service_rules(self, key: str, service: Object | None, slices: list[Object]) -> EndpointsByFrontend:
         for table in self.tables:
-            table.ruleset.put(key, render_service(service, slices, table.seen_from(self._locality)))
+            table.ruleset.put(key, render_service(service, slices, table.locality_for_family(self._locality)))
         return udp_frontends(service, slices, self._families)
 
     def _pod_facing_addresses(self) -> list[str]:
@@ -387,7 +388,7 @@ class ProxyActor(Actor):
             await self._flows_stale.wait()
             self._flows_stale.clear()
             try:
-                await delete_stale_flows(self._udp.take(), kernel.local_addresses(), self._families)
+                await delete_stale_flows(self._udp.snapshot_and_reset(), kernel.local_addresses(), self._families)
             except CommandError as error:
                 self.log.info("could not delete stale UDP flows; they will time out", error=str(error))
 

@@ -85,7 +85,7 @@ class UdpServices:
         self._gone: set[Frontend] = set()  # deleted frontends whose flows are not yet cleaned up
         self.changed = False
 
-    def put(self, service: str, frontends: EndpointsByFrontend) -> None:
+    def set_frontends(self, service: str, frontends: EndpointsByFrontend) -> None:
         """Replace the UDP addresses and endpoints of a Service. Pass an empty mapping for a deleted Service."""
         before = self._by_service.pop(service, {})
         if frontends:
@@ -96,7 +96,7 @@ class UdpServices:
         self._gone = (self._gone | gone) - frontends.keys()
         self.changed = self.changed or before != frontends
 
-    def take(self) -> EndpointsByFrontend:
+    def snapshot_and_reset(self) -> EndpointsByFrontend:
         """Return the endpoints by frontend, including frontends deleted since the last call, and reset `changed`."""
         answering = dict(self._answering)
         for frontend in self._gone:

@@ -32,7 +32,7 @@ class Locality:
         return family_of(self.pod_cidr)
 
     @property
-    def nodes(self) -> frozenset[str]:
+    def local_node_names(self) -> frozenset[str]:
         return self.behind | {self.node}
 
 
@@ -81,7 +81,7 @@ class SlicesByPort:
 
 def endpoints_of(slices: SlicesByPort, port_name: str, protocol: str, locality: Locality) -> Endpoints:
     """Return the cluster-wide and the node-local endpoints that receive traffic for a port."""
-    found = _unique_candidates(slices, port_name, protocol, locality.nodes)
+    found = _unique_candidates(slices, port_name, protocol, locality.local_node_names)
     return Endpoints(
         _ready_or_serving_endpoints(_filter_by_hints(found, locality)),
         _ready_or_serving_endpoints([candidate for candidate in found if candidate.local]),

@@ -38,7 +38,7 @@ class RemotePodRoutes:
         self._known: dict[str, NextHop] | None = None  # None until a previous proxy's routes have been read
         self._own_subnet = ""  # the subnet of the VXLAN device's current address
 
-    async def ensure(self, wanted: Mapping[str, str], own: str, own_subnet: str) -> None:
+    async def sync_routes(self, wanted: Mapping[str, str], own: str, own_subnet: str) -> None:
         """Route each subnet in `wanted` to its machine's address. Raises CommandError.
 
         `own` is this machine's address and `own_subnet` is its Pod subnet, if any. A machine without Pods gets a

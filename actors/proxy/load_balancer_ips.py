@@ -101,7 +101,7 @@ class AnnouncedAddresses:
         self._is_stale = True  # a previous proxy may have left addresses behind
         self._written = asyncio.Event()
 
-    def put(self, key: str, service: Object | None) -> None:
+    def update_service(self, key: str, service: Object | None) -> None:
         """Record a Service's load balancer IPs. They are assigned only after its nftables rules are written."""
         before = self._by_service.pop(key, None)
         if service is not None and (by := announcer(service)):
@@ -109,13 +109,13 @@ class AnnouncedAddresses:
             self._by_service[key] = _ServiceAnnouncement(by, tuple(ips))
         self._is_stale = self._is_stale or before != self._by_service.get(key)
 
-    def written(self) -> None:
+    def on_rules_written(self) -> None:
         """Record that the rules for all updated Services are in the kernel."""
         if self._is_stale:
             self._is_stale = False
             self._written.set()
 
-    def wanted(self, own: Collection[str]) -> set[str]:
+    def desired_addresses(self, own: Collection[str]) -> set[str]:
         """Return the load balancer IPs that belong on the machine with the addresses `own`."""
         ours = [
             found
@@ -124,13 +124,13 @@ class AnnouncedAddresses:
         ]
         return {ip for found in ours for ip in found.ips}
 
-    async def keep(self) -> None:
+    async def sync_forever(self) -> None:
         """Keep the assigned addresses in sync with the Services until cancelled."""
         await self._written.wait()
         said, announced = "", dict[str, int]()
         while True:
             self._written.clear()
-            wanted = self.wanted(kernel.local_addresses())
+            wanted = self.desired_addresses(kernel.local_addresses())
             announced = {address: announced.get(address, 0) for address in wanted}
             try:
                 await self._reconcile(wanted)
@@ -146,7 +146,7 @@ class AnnouncedAddresses:
                 async with asyncio.timeout(ADDRESS_CHECK_PERIOD_S if wanted or said else None):
                     await self._written.wait()
 
-    async def leave(self) -> None:
+    async def release_addresses(self) -> None:
         """Remove all addresses before shutdown, so that another machine can take them over."""
         if self._by_service:
             self._by_service.clear()

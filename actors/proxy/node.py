@@ -33,12 +33,12 @@ def node_port_networks(
     The default is the Node's internal IPs, or all addresses on a machine without a kubelet.
     """
     if configured:
-        return tuple(family.collapsed(filter(family.has, configured)))
+        return tuple(family.merge_overlapping_networks(filter(family.matches_address, configured)))
     if node is None:
         return () if has_kubelet else (ALL_ADDRESSES_CIDR[family],)
     listed = (node.get("status") or {}).get("addresses") or ()
     found = {each["address"] for each in listed if each.get("type") == "InternalIP"}
-    return tuple(sorted(filter(family.has, found)))
+    return tuple(sorted(filter(family.matches_address, found)))
 
 
 def render_node_items(networks: Sequence[str], for_pods: Iterable[str] = ()) -> dict[RulesetItem, ItemValue]:

@@ -26,7 +26,7 @@ class RemoteRouteManager:
         nodes.on_change(lambda key, old, new: self._changed.set())
         slices.on_change(lambda key, old, new: self._changed.set() if key == API_SERVER_ENDPOINT_SLICE_KEY else None)
 
-    async def keep(self, node: str, address: str, ways: Mapping[str, str], near: Sequence[str]) -> None:
+    async def maintain_routes(self, node: str, address: str, ways: Mapping[str, str], near: Sequence[str]) -> None:
         """Maintain the routes of a node until cancelled. `address` is the fallback if its Node has no internal IP.
 
         `ways` overrides the next hop for some nodes, and `near` lists the networks that are on this machine.
@@ -61,4 +61,6 @@ class RemoteRouteManager:
 
     async def _apply_routes(self, wanted: Sequence[Mapping[str, str]], own: Object, address: str) -> None:
         for links, networks in zip(self._links, wanted, strict=True):
-            await links.ensure(networks, internal_ip(own) or address, next(iter(pod_cidrs_of(own, links.family)), ""))
+            await links.sync_routes(
+                networks, internal_ip(own) or address, next(iter(pod_cidrs_of(own, links.family)), "")
+            )

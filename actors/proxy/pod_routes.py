@@ -51,7 +51,7 @@ def remote_api_servers(api_servers: Object | None, own: Collection[str], near: S
     `api_servers` is the EndpointSlice of the `kubernetes` Service. Addresses in the `near` networks are skipped.
     """
     endpoints = (api_servers or {}).get("endpoints") or ()
-    hosts = {address for endpoint in endpoints for address in endpoint["addresses"] if IPV4.has(address)}
+    hosts = {address for endpoint in endpoints for address in endpoint["addresses"] if IPV4.matches_address(address)}
     return {
         derived_vxlan_address(host): host
         for host in hosts.difference(own)
@@ -72,7 +72,7 @@ def is_simulated(node: Object) -> bool:
 
 def pod_cidrs_of(node: Object, family: IpFamily = IPV4) -> list[str]:
     spec = node["spec"]
-    return list(filter(family.has, spec.get("podCIDRs") or [spec.get("podCIDR") or ""]))
+    return list(filter(family.matches_address, spec.get("podCIDRs") or [spec.get("podCIDR") or ""]))
 
 
 def internal_ip(node: Object) -> str:

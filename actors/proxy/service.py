@@ -37,7 +37,7 @@ class ServicePort:
 def service_ports(service: Object, family: IpFamily = IPV4) -> tuple[ServicePort, ...]:
     """Return the ports of a Service to proxy for one IP family."""
     spec, metadata = service["spec"], service["metadata"]
-    cluster_ips = tuple(filter(family.has, spec.get("clusterIPs") or [spec.get("clusterIP") or ""]))
+    cluster_ips = tuple(filter(family.matches_address, spec.get("clusterIPs") or [spec.get("clusterIP") or ""]))
     if spec.get("type") == "ExternalName" or not cluster_ips:
         return ()
     exposed = spec.get("type") in ("NodePort", "LoadBalancer")
@@ -45,9 +45,11 @@ def service_ports(service: Object, family: IpFamily = IPV4) -> tuple[ServicePort
         "namespace": metadata["namespace"],
         "name": metadata["name"],
         "cluster_ips": cluster_ips,
-        "external_ips": tuple(filter(family.has, spec.get("externalIPs") or ())),
+        "external_ips": tuple(filter(family.matches_address, spec.get("externalIPs") or ())),
         "load_balancer_ips": load_balancer_ips(service, family),
-        "source_ranges": tuple(r.strip() for r in spec.get("loadBalancerSourceRanges") or () if family.has(r)),
+        "source_ranges": tuple(
+            r.strip() for r in spec.get("loadBalancerSourceRanges") or () if family.matches_address(r)
+        ),
         "affinity_timeout_s": _affinity_timeout_s(spec),
         "internal_local": spec.get("internalTrafficPolicy") == "Local",
         "external_local": spec.get("externalTrafficPolicy") == "Local",
@@ -69,7 +71,9 @@ def load_balancer_ips(service: Object, family: IpFamily = IPV4) -> tuple[str, ..
     if service["spec"].get("type") != "LoadBalancer":
         return ()
     ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-    return tuple(i["ip"] for i in ingress if family.has(i.get("ip") or "") and i.get("ipMode", "VIP") == "VIP")
+    return tuple(
+        i["ip"] for i in ingress if family.matches_address(i.get("ip") or "") and i.get("ipMode", "VIP") == "VIP"
+    )
 
 
 def _affinity_timeout_s(spec: Object) -> int:

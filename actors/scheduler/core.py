@@ -152,7 +152,7 @@ class SchedulerCore:
         self._gated.clear()
         with self._limit:
             while len(decisions) < limit:
-                self._limit.lift()
+                self._limit.disable()
                 key = self.queue.pop(now_s)
                 if key is None:
                     break
@@ -164,7 +164,7 @@ class SchedulerCore:
 
     def binding_acknowledged(self, key: str, now_s: float) -> None:
         """Record that the API server bound the Pod. The Pod stays assumed until the watch confirms it."""
-        self.volumes.release(key)
+        self.volumes.forget_selected_node(key)
         self.cache.on_binding_acknowledged(key, now_s)
 
     def binding_failed(self, key: str, now_s: float) -> None:
@@ -203,7 +203,7 @@ class SchedulerCore:
             self.queue.retry_with_backoff(key, now_s)
             return NotScheduledDecision(key, pod, SCHEDULER_ERROR, f"scheduling exceeded its CPU time limit: {error}")
         except AllocationError as refused:
-            self._limit.lift()
+            self._limit.disable()
             self.queue.retry_with_backoff(key, now_s)
             message = f'running "{device_claims.NAME}" filter plugin: {refused}'
             return NotScheduledDecision(key, pod, SCHEDULER_ERROR, message)
@@ -255,7 +255,7 @@ class SchedulerCore:
                 message = f"{refused.message} {missing}." if missing else refused.message
                 refused = Diagnosis(message, refused.plugins | {claim_conflicts.NAME})
             return self._try_preemption(key, pod, requirements, refused, now_s)
-        self._limit.lift()
+        self._limit.disable()
         node = self.arrays.names[row]
         if nominated_node:
             self._nominations.remove(key)
@@ -289,7 +289,7 @@ class SchedulerCore:
 
     def _release_volumes(self, key: str, now_s: float) -> None:
         """Offer the volumes that were chosen for a Pod to other Pods, because the Pod will not be bound."""
-        if self.volumes.release(key):
+        if self.volumes.forget_selected_node(key):
             self.volumes_changed(now_s)
 
     def _any_node_has_label(self, key: str) -> bool:
@@ -297,7 +297,7 @@ class SchedulerCore:
 
     def _mark_unschedulable(self, key: str, pod: Object, plugin: str, why: str, now_s: float) -> NotScheduledDecision:
         """Mark the Pod as unschedulable for a reason that preemption cannot fix."""
-        self._limit.lift()
+        self._limit.disable()
         self.queue.mark_unschedulable(key, frozenset({plugin}), now_s)
         message = f"0/{len(self.arrays)} nodes are available: {why}."
         return NotScheduledDecision(
@@ -319,12 +319,12 @@ class SchedulerCore:
         """
         message, plugins = refused
         if not len(self.arrays):
-            self._limit.lift()
+            self._limit.disable()
             self.queue.mark_unschedulable(key, plugins, now_s)
             return NotScheduledDecision(key, pod, UNSCHEDULABLE, message)
         nominated_node = self._nominations.nominated_node(key)
         attempt = self._preemption.try_preempt(pod, requirements, nominated_node, self._random, holders)
-        self._limit.lift()
+        self._limit.disable()
         if attempt.is_hopeless and self._nominations.remove(key):
             self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
         self.queue.mark_unschedulable(key, plugins, now_s, backs_off=not attempt.is_waiting)
@@ -359,7 +359,7 @@ class SchedulerCore:
             requirements = self._requirements_of(devices.pod, requirements.volumes, conflicts)
         if not idle:
             return self._try_preemption(key, pod, requirements, refused, now_s)
-        self._limit.lift()
+        self._limit.disable()
         self.queue.mark_unschedulable(key, refused.plugins, now_s)
         return NotScheduledDecision(key, pod, UNSCHEDULABLE, refused.message, idle=idle)
 

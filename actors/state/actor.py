@@ -57,7 +57,7 @@ class StateActor(Actor):
         storage, recovered = await asyncio.to_thread(self._open)
         if storage.group.superseded_by:
             raise CannotServe(superseded_message(self.name, storage.group.superseded_by))
-        node = self._node(recovered)
+        node = self._create_raft_node(recovered)
         if damage_marker.is_set(storage.disk):
             node.recovery = Recovery(storage.incarnations.names)
         else:
@@ -71,7 +71,7 @@ class StateActor(Actor):
             incarnations=storage.incarnations,
             endpoint_of=self.setup.directory.work,
             spawn=self.spawn,
-            join=storage.join,
+            join=storage.record_cluster_id,
             log=self.log,
         )
         committer = Committer(
@@ -95,23 +95,23 @@ class StateActor(Actor):
         peers.serve(self.server, committer)
         housekeeping = Housekeeping(service, self.clock, self.log)
         committer.listeners += (service.on_applied, housekeeping.on_applied, self._on_applied)
-        committer.on_lead.append(service.on_lead)
-        committer.on_install.append(service.on_install)
+        committer.on_lead.append(service.on_leadership_changed)
+        committer.on_install.append(service.on_snapshot_installed)
         self._service = service
         _register_metrics(service, self.metrics)
         endpoint_of = self.setup.directory.work
         term = recovered.hard.term
         bootstrap = Bootstrap(self.name, storage, self.client, endpoint_of, term=term, log=self.log)
         bootstrap.register(self.server)
-        if bootstrap.is_due:
+        if bootstrap.is_pending:
             self.spawn(self._bootstrap(bootstrap, committer), "bootstrap")
         else:
-            committer.begin()
+            committer.campaign_if_single_member()
             self.spawn(committer.run(), "raft")
         if node.recovery is not None:
             self.spawn(self._finish_recovery(committer), "recovery")
         self.spawn(committer.poll_disk_space(), "room")
-        self.spawn(housekeeping.end_leases(), "leases")
+        self.spawn(housekeeping.revoke_expired_leases(), "leases")
         self.spawn(housekeeping.compact(config.compact_every_s), "compaction")
         self.spawn(housekeeping.prune(), "pruning")
         self.spawn(self._publish_commit_events(service), "hints")
@@ -149,7 +149,7 @@ class StateActor(Actor):
             "history_bytes": store.history.superseded_bytes,
             "leases": len(store.leases),
             "watchers": len(self._service.hub),
-            "pending": committer.core.pending,
+            "pending": committer.core.pending_command_count,
             "log_bytes": committer.storage.log.size_bytes,
             "log_segments": committer.storage.log.segment_count,
             "snapshot_index": committer.storage.snapshot_index,
@@ -161,7 +161,7 @@ class StateActor(Actor):
         begin_s = self.clock.monotonic()
         config = cluster_config_from_settings(self.setup.settings)
         try:
-            storage, recovered = self._read(DirectoryDisk(self.dir), config)
+            storage, recovered = self._recover_from_disk(DirectoryDisk(self.dir), config)
         except (UnusableDataError, DataDirInUseError, NoSpaceError) as error:
             restart = f", then run `kubus restart {self.name}`" if isinstance(error, RepairableError) else ""
             raise CannotServe(f"the data directory cannot be used: {error}{restart}") from error
@@ -185,7 +185,7 @@ class StateActor(Actor):
         )
         return storage, recovered
 
-    def _read(self, disk: DirectoryDisk, config: ClusterConfig) -> tuple[Storage, RecoveredState]:
+    def _recover_from_disk(self, disk: DirectoryDisk, config: ClusterConfig) -> tuple[Storage, RecoveredState]:
         """Recover from the data directory, and set or clear its damage marker."""
         if damage_marker.was_log_truncated(disk, config.state.segment_bytes):
             damage_marker.write(disk)
@@ -199,36 +199,40 @@ class StateActor(Actor):
             if len(self.setup.directory.of_role("state")) > 1 and incarnations.has_recorded_peers(disk):
                 raise CannotServe(advice_for_member(error, self.name)) from error
             raise
-        if damage_marker.is_set(disk) and self._node(recovered).is_alone and not storage.incarnations.names:
+        if (
+            damage_marker.is_set(disk)
+            and self._create_raft_node(recovered).is_single_member
+            and not storage.incarnations.names
+        ):
             self.log.warning("the log was repaired, and writes may be lost; all clients must relist")
-            recovered = storage.jump_ahead(recovered)
+            recovered = storage.bump_revision_after_data_loss(recovered)
             damage_marker.remove(disk)
         return storage, recovered
 
     async def _finish_recovery(self, committer: Committer) -> None:
         self.log.warning("the log was repaired; this member does not vote until it has caught up")
         node = committer.core.node
-        while not await committer.until(lambda: node.recovery is None, RECOVERY_LOG_INTERVAL_S):
+        while not await committer.wait_until(lambda: node.recovery is None, RECOVERY_LOG_INTERVAL_S):
             self.log.warning("still recovering", alarm=committer.recovery_alarm)
         await asyncio.to_thread(damage_marker.remove, committer.storage.disk)
         self.log.info("this member has caught up and is voting again")
 
     async def _bootstrap(self, bootstrap: Bootstrap, committer: Committer) -> None:
         """Start Raft after all initial members have confirmed the cluster ID."""
-        await bootstrap.done()
+        await bootstrap.wait_for_initial_members()
         await committer.run()
 
     def _initial_group(self, config: ClusterConfig) -> Group:
         """Return the group to record in a new data directory."""
         members = config.state.initial_members or self.setup.directory.of_role("state")
         if self.name not in members:
-            return Group.joining()
-        return Group.founded(config.name, members)
+            return Group.for_joining_member()
+        return Group.with_initial_members(config.name, members)
 
     def _check_config(self, members: Members) -> None:
         """Raise CannotServe if the configured members cannot form a quorum of the stored group."""
         configured = self.setup.directory.of_role("state")
-        if members.lacks_quorum_of(configured):
+        if members.is_known_minority(configured):
             missing = ", ".join(sorted(members.voters.difference(configured)))
             raise CannotServe(
                 f"the config lists only {', '.join(configured)}, which cannot form a quorum of this datastore "
@@ -237,7 +241,7 @@ class StateActor(Actor):
                 "`kubus down`, then `kubus member reset`"
             )
 
-    def _node(self, recovered: RecoveredState) -> Node:
+    def _create_raft_node(self, recovered: RecoveredState) -> Node:
         return Node(
             self.name,
             recovered.members,

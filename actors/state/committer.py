@@ -56,7 +56,7 @@ class PendingProposals:
         self._waiting[index] = term, future, answer
         return future
 
-    def answer(self, applied: AppliedCommand) -> None:
+    def complete(self, applied: AppliedCommand) -> None:
         """Complete the future of an applied command, if there is one."""
         found = self._waiting.pop(applied.index, None)
         if found is None:
@@ -74,7 +74,7 @@ class PendingProposals:
         else:
             future.set_result(answer(applied.outcome))
 
-    def give_up(self, error: Callable[[], BusError]) -> None:
+    def fail_all(self, error: Callable[[], BusError]) -> None:
         """Fail all pending proposals with the given error."""
         waiting, self._waiting = self._waiting, {}
         for _, future, _ in waiting.values():
@@ -166,23 +166,23 @@ class Committer:
         self._idle.clear()
         self._proposed += 1
         if self._proposed >= MAX_PROPOSALS_PER_ITERATION and not more_follow:
-            self._turn()
+            self._run_iteration()
         else:
-            self.turn_soon()
+            self.schedule_processing()
         return future
 
-    def barrier(self) -> "asyncio.Future[None] | None":
+    def read_barrier(self) -> "asyncio.Future[None] | None":
         """Return the future that a linearizable read must await, or None if it can proceed immediately."""
-        if self.core.is_alone:
+        if self.core.is_single_member_leader:
             return None
-        self.turn_soon()
+        self.schedule_processing()
         return self.reads.wait()
 
-    async def until(self, condition: Callable[[], bool], limit_s: float) -> bool:
+    async def wait_until(self, condition: Callable[[], bool], limit_s: float) -> bool:
         """Wait until `condition` is true, checking it after each pass over pending work. Return False on timeout."""
         waiter: tuple[Callable[[], bool], asyncio.Future[None]] = condition, self._loop.create_future()
         self._waiters.append(waiter)
-        self.turn_soon()
+        self.schedule_processing()
         try:
             async with asyncio.timeout(limit_s):
                 await waiter[1]
@@ -199,20 +199,20 @@ class Committer:
                 self.snapshots.fetch(sender, message)
             else:
                 self.core.step(sender, message)
-        self.turn_soon()
+        self.schedule_processing()
 
-    def unreachable(self, peer: str) -> None:
+    def on_peer_unreachable(self, peer: str) -> None:
         """Report to Raft that messages for a peer were dropped."""
         self.core.node.report_unreachable(peer)
 
-    def lost(self, peer: str) -> None:
+    def on_peer_disconnected(self, peer: str) -> None:
         """Handle a broken connection to a peer. Messages in flight may be lost, and the peer may be down."""
         self.core.node.report_unreachable(peer)
-        self.snapshots.lost(peer)
+        self.snapshots.on_peer_disconnected(peer)
         if self.core.leader == peer:
-            self.core.node.leader_is_gone()
+            self.core.node.on_leader_disconnected()
 
-    def barred_by(self, peer: str, reason: str) -> None:
+    def on_data_loss_reported(self, peer: str, reason: str) -> None:
         """Record a peer's report that this member lost its data. An empty reason clears the report.
 
         This member is excluded from elections while any peer's report is active.
@@ -223,38 +223,38 @@ class Committer:
             self.barred.pop(peer, None)
         self.core.node.is_barred = bool(self.barred)
 
-    def superseded_by(self, peer: str) -> None:
+    def on_reset_reported(self, peer: str) -> None:
         """Stop after a reset has replaced this member's group, and mark the data so that it is never served again."""
         if not self._is_broken:
-            self._break(CannotServe(superseded_message(self.core.node.name, peer)))
-            self.storage.supersede(peer)
+            self._on_fatal_error(CannotServe(superseded_message(self.core.node.name, peer)))
+            self.storage.mark_superseded(peer)
 
-    def install(self, sender: str, offer: InstallSnapshot, received: ReceivedSnapshot) -> None:
+    def install_snapshot(self, sender: str, offer: InstallSnapshot, received: ReceivedSnapshot) -> None:
         """Pass a fully received snapshot to Raft, which ignores it if it is no longer needed."""
         self._writer.received = received
         restored = received.restored
         covered = InstallSnapshot(offer.term, restored.machine.applied, restored.term, restored.members)
         self.core.step(sender, covered)
-        self.turn_soon()
+        self.schedule_processing()
 
-    def turn_soon(self) -> None:
+    def schedule_processing(self) -> None:
         if not self._turn_is_due:
             self._turn_is_due = True
-            self._loop.call_soon(self._turn)
+            self._loop.call_soon(self._run_iteration)
 
     # Lifecycle
 
-    def begin(self) -> None:
+    def campaign_if_single_member(self) -> None:
         """Elect the only member of a group immediately, so that the first request finds a leader."""
-        if self.core.node.is_alone:
+        if self.core.node.is_single_member:
             self.core.node.campaign()
-            self._turn()
+            self._run_iteration()
 
     async def run(self) -> None:
         """Advance Raft's clock until the committer is closed or fails."""
         while not self._is_broken:
-            self.turn_soon()
-            await asyncio.sleep(SINGLE_MEMBER_TICK_S if self.core.is_alone else TICK_S)
+            self.schedule_processing()
+            await asyncio.sleep(SINGLE_MEMBER_TICK_S if self.core.is_single_member_leader else TICK_S)
             self.core.tick()
             self.reads.tick()
             self.snapshots.tick()
@@ -276,7 +276,7 @@ class Committer:
             self._feeds = names
             self._peers.connect(names)
             for name in self.barred.keys() - names:
-                self.barred_by(name, "")
+                self.on_data_loss_reported(name, "")
 
     @property
     def recovery_alarm(self) -> str:
@@ -284,7 +284,7 @@ class Committer:
         node = self.core.node
         if node.recovery is None:
             return ""
-        if not node.awaits_reports:
+        if not node.is_awaiting_recovery_reports:
             return "its log was repaired, and it is fetching the lost entries"
         missing = ", ".join(recovering.members_without_report(node, node.recovery))
         return (
@@ -300,11 +300,11 @@ class Committer:
                 continue
             if (blocked := self._blocked) is not None:
                 self._blocked = None
-                self._store(blocked)
-                self.turn_soon()
+                self._queue_for_persistence(blocked)
+                self.schedule_processing()
                 continue
             try:
-                await self._disk.do(self.storage.log.make_room)
+                await self._disk.submit(self.storage.log.reserve_space)
             except NoSpaceError as error:
                 self.alarm = str(error)
             else:
@@ -312,21 +312,21 @@ class Committer:
 
     async def close(self) -> None:
         """Transfer leadership, reject new commands, finish pending ones and close the files."""
-        await self._hand_over()
+        await self._transfer_leadership()
         self._is_closing = True
         if self.alarm is None and not self._is_broken:
             await self._idle.wait()
         await self.snapshots.close()
         self._is_broken = True  # no turn comes after this
-        await self._disk.do(self.storage.close)
+        await self._disk.submit(self.storage.close)
         self._disk.close()
 
-    async def _hand_over(self) -> None:
+    async def _transfer_leadership(self) -> None:
         core = self.core
-        if not core.is_leader or not (successors := core.node.successors()):
+        if not core.is_leader or not (successors := core.node.leadership_candidates()):
             return
-        core.node.transfer(successors[0])
-        await self.until(lambda: not core.is_leader, LEADERSHIP_TRANSFER_TIMEOUT_S)
+        core.node.transfer_leadership(successors[0])
+        await self.wait_until(lambda: not core.is_leader, LEADERSHIP_TRANSFER_TIMEOUT_S)
 
     def _step_down_if_disk_hangs(self) -> None:
         """Transfer leadership if the disk hangs.
@@ -335,45 +335,45 @@ class Committer:
         until it has stored their writes itself.
         """
         node = self.core.node
-        if not (self._writer.hangs and self.core.is_leader) or node.leading.transferee:
+        if not (self._writer.is_hung and self.core.is_leader) or node.leading.transferee:
             return
-        if successors := node.successors():
+        if successors := node.leadership_candidates():
             self._log.warning("a disk write is hanging; transferring leadership", to=successors[0])
-            node.transfer(successors[0])
+            node.transfer_leadership(successors[0])
 
     # A turn
 
-    def _turn(self) -> None:
+    def _run_iteration(self) -> None:
         self._turn_is_due = False
         self._proposed = 0
         if self._is_broken:
             return
         try:
-            self._work()
+            self._process_ready_batches()
             self._start_pending_write()
         except Exception as error:  # noqa: BLE001 - it ends the process, which a callback's exception would not
-            self._break(error)
+            self._on_fatal_error(error)
 
-    def _work(self) -> None:
-        if self.alarm is not None and self.core.node.is_alone:
+    def _process_ready_batches(self) -> None:
+        if self.alarm is not None and self.core.node.is_single_member:
             return  # no progress is possible while the disk is full
-        self.reads.ask()
+        self.reads.request_read_index()
         for _ in range(MAX_READY_BATCHES_PER_ITERATION):
             ready = self.core.ready()
             if ready is None:
                 break
             self._send(ready.messages)
             if ready.must_persist:
-                self._store(ready)
+                self._queue_for_persistence(ready)
             if ready.committed:
                 self._apply(ready)
             for context, index in ready.reads:
-                self.reads.answered(context, index)
+                self.reads.on_read_index(context, index)
             for context in ready.lost_reads:
-                self.reads.lost(context)
-            self.reads.applied(self.core.machine.applied)
+                self.reads.on_request_dropped(context)
+            self.reads.on_applied(self.core.machine.applied)
         else:
-            self.turn_soon()
+            self.schedule_processing()
         self._check_leadership()
         for condition, future in self._waiters:
             if not future.done() and condition():
@@ -384,24 +384,24 @@ class Committer:
     def _send(self, envelopes: list[Envelope]) -> None:
         for envelope in envelopes:
             if isinstance(envelope.message, InstallSnapshot):
-                self.snapshots.offered(envelope.to)
+                self.snapshots.on_snapshot_offered(envelope.to)
         self._peers.send(envelopes)
 
     def _apply(self, ready: Ready) -> None:
         for entry in ready.committed:
             if entry.votes is not None:
-                self._peers.keep_only(entry.votes)
+                self._peers.forget_removed_members(entry.votes)
         for applied in self.core.apply(ready.committed):
             for listener in self.listeners:
                 listener(applied)
-            self._proposals.answer(applied)
+            self._proposals.complete(applied)
 
-    def _store(self, ready: Ready) -> None:
+    def _queue_for_persistence(self, ready: Ready) -> None:
         """Schedule a Ready for persistence, or complete it immediately if it contains nothing new to write."""
         hard = ready.hard_state
         is_same_vote = hard is None or (hard.term, hard.vote) == self.core.node.durable_vote
         if not ready.entries and ready.snapshot is None and is_same_vote:
-            self._send(self.core.persisted(ready))
+            self._send(self.core.mark_persisted(ready))
             return
         self._to_store = ready
 
@@ -413,7 +413,7 @@ class Committer:
         """
         ready, self._to_store = self._to_store, None
         if ready is not None:
-            self._writer.begin(ready, is_alone=self.core.is_alone, waiting=len(self._proposals))
+            self._writer.start_write(ready, is_alone=self.core.is_single_member_leader, waiting=len(self._proposals))
 
     def _on_stored(self, ready: Ready, failure: Exception | None) -> None:
         if self._is_broken:
@@ -422,23 +422,23 @@ class Committer:
             self._on_no_space(ready, str(failure))
             return
         if failure is not None:
-            self._break(failure)
+            self._on_fatal_error(failure)
             return
         failpoint.passing("state.persisted")
         if self.alarm is not None:
             self._clear_space_alarm()
-        self._send(self.core.persisted(ready))
+        self._send(self.core.mark_persisted(ready))
         if ready.snapshot is not None:
             self._on_snapshot_persisted()
         self.snapshots.take_if_due()
-        self._turn()
+        self._run_iteration()
 
     def _on_snapshot_persisted(self) -> None:
         received, self._writer.received = self._writer.received, None
         assert received is not None
         restored: RestoredState = received.restored
         before = self.core.machine.store.revision
-        self.core.install(restored)
+        self.core.install_snapshot(restored)
         self._log.info(
             "installed a snapshot from the leader", index=restored.machine.applied, bytes=received.size_bytes
         )
@@ -462,8 +462,8 @@ class Committer:
             listener(lead[0])
 
     def _fail_pending_proposals(self) -> None:
-        self.core.give_up()
-        self._proposals.give_up(
+        self.core.drop_pending_commands()
+        self._proposals.fail_all(
             lambda: Unavailable("leadership was lost before the write was committed; it may still be applied")
         )
 
@@ -472,23 +472,23 @@ class Committer:
     def _on_no_space(self, ready: Ready, reason: str) -> None:
         self.alarm = reason
         self._log.error("the disk is full; rejecting writes", reason=reason, refused=len(self._proposals))
-        if self.core.node.is_alone and ready.snapshot is None:
-            self.core.abandon(ready)
-            self._proposals.give_up(lambda: errors.no_space(reason))
+        if self.core.node.is_single_member and ready.snapshot is None:
+            self.core.discard_unpersisted(ready)
+            self._proposals.fail_all(lambda: errors.no_space(reason))
         else:
             self._blocked = ready
-            if successors := self.core.node.successors():
-                self.core.node.transfer(successors[0])
-        self.turn_soon()
+            if successors := self.core.node.leadership_candidates():
+                self.core.node.transfer_leadership(successors[0])
+        self.schedule_processing()
 
     def _clear_space_alarm(self) -> None:
         self.alarm = None
         self._log.info("disk space is available again; accepting writes")
-        if self.core.node.is_alone and not self.core.is_leader:
+        if self.core.node.is_single_member and not self.core.is_leader:
             self.core.node.campaign()
-        self.turn_soon()
+        self.schedule_processing()
 
-    def _break(self, error: Exception) -> None:
+    def _on_fatal_error(self, error: Exception) -> None:
         self._is_broken = True
         self._idle.set()
         self._fail(error)

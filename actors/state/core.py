@@ -50,7 +50,7 @@ class MemberCore:
         self.pinned: dict[object, int] = {}  # entries after these indexes stay in memory during a snapshot transfer
         self._commands: dict[int, tuple[int, Command]] = {}  # proposed here and not applied: (term, command)
         log = node.log
-        kept = log.between(log.offset, log.applied)
+        kept = log.entries_between(log.offset, log.applied)
         self._kept_bytes = sum(len(entry.data) + ENTRY_OVERHEAD_BYTES for entry in kept)
 
     @property
@@ -58,16 +58,16 @@ class MemberCore:
         return self.node.role is Role.LEADER
 
     @property
-    def is_alone(self) -> bool:
+    def is_single_member_leader(self) -> bool:
         """Whether this member leads a single-member group, where stored entries are committed and reads are current."""
-        return self.node.is_alone and self.node.role is Role.LEADER
+        return self.node.is_single_member and self.node.role is Role.LEADER
 
     @property
     def leader(self) -> str:
         return self.node.leader
 
     @property
-    def pending(self) -> int:
+    def pending_command_count(self) -> int:
         """The number of commands proposed on this member that are not yet applied."""
         return len(self._commands)
 
@@ -99,16 +99,16 @@ class MemberCore:
     def ready(self) -> Ready | None:
         return self.node.ready()
 
-    def persisted(self, ready: Ready) -> list[Envelope]:
+    def mark_persisted(self, ready: Ready) -> list[Envelope]:
         """Mark `ready` as persisted and return the messages that can now be sent."""
-        return self.node.persisted(ready)
+        return self.node.mark_persisted(ready)
 
-    def abandon(self, ready: Ready) -> None:
+    def discard_unpersisted(self, ready: Ready) -> None:
         """Discard `ready` and all later entries after a single-member group ran out of disk space."""
-        self.node.abandon(ready)
+        self.node.discard_unpersisted(ready)
         self._commands.clear()
 
-    def give_up(self) -> None:
+    def drop_pending_commands(self) -> None:
         """Drop the pending commands after losing leadership. The next leader may still commit them."""
         self._commands.clear()
 
@@ -124,19 +124,19 @@ class MemberCore:
             if command is None or term != entry.term:
                 command = commands.decode(entry.data)
             yield AppliedCommand(entry.index, entry.term, command, machine.apply(entry.index, command))
-        self.node.applied(machine.applied)
+        self.node.mark_applied(machine.applied)
         self._trim_log()
 
-    def capture(self, cluster_id: str) -> image.StateImage:
+    def capture_snapshot(self, cluster_id: str) -> image.StateImage:
         """Return a snapshot image of the applied state."""
         index = self.machine.applied
         term = self.node.log.term(index)
         assert term is not None, f"entry {index} is applied and not in the log"
-        return image.capture(self.machine, term, self.node.history.at(index).votes, cluster_id)
+        return image.capture(self.machine, term, self.node.history.members_at(index).votes, cluster_id)
 
-    def install(self, restored: RestoredState) -> None:
+    def install_snapshot(self, restored: RestoredState) -> None:
         """Replace the state machine's content with a snapshot that has been persisted."""
-        self.machine.become(restored.machine)
+        self.machine.replace_content(restored.machine)
         self._commands.clear()
         self._kept_bytes = 0
 
@@ -144,14 +144,14 @@ class MemberCore:
         """Drop old applied entries from memory. A follower that still needs them gets a snapshot."""
         if self._kept_bytes <= MIN_TRIM_BYTES:
             return
-        keep_bytes = 0 if self.node.is_alone else RETAINED_LOG_BYTES
+        keep_bytes = 0 if self.node.is_single_member else RETAINED_LOG_BYTES
         if self._kept_bytes <= keep_bytes + MIN_TRIM_BYTES:
             return
         log = self.node.log
         through = min((log.applied, *self.pinned.values()))
         freed_bytes = 0
         index = log.offset
-        for entry in log.between(log.offset, max(log.offset, through)):
+        for entry in log.entries_between(log.offset, max(log.offset, through)):
             if self._kept_bytes - freed_bytes <= keep_bytes:
                 break
             freed_bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES

@@ -75,13 +75,13 @@ class Housekeeping:
         if isinstance(applied.command, CompactCommand):
             self._compacted.set()
 
-    async def end_leases(self) -> None:
+    async def revoke_expired_leases(self) -> None:
         """Revoke expired leases."""
         while True:
             await asyncio.sleep(LEASE_TICK_S)
             if not self._committer.core.is_leader:
                 continue
-            expired = self._service.lessor.expired(self._clock.monotonic())
+            expired = self._service.lessor.pop_expired(self._clock.monotonic())
             for position in range(0, len(expired), MAX_CONCURRENT_REVOCATIONS):
                 await asyncio.gather(
                     *map(self._revoke_lease, expired[position : position + MAX_CONCURRENT_REVOCATIONS])
@@ -94,7 +94,7 @@ class Housekeeping:
             if isinstance(error, RemoteError) and error.kind == LEASE_NOT_FOUND:
                 self._service.lessor.forget(lease)  # its owner revoked it meanwhile
             else:  # disk full, overloaded or no longer the leader
-                self._service.lessor.retry(lease, self._clock.monotonic())
+                self._service.lessor.retry_revocation(lease, self._clock.monotonic())
 
     async def compact(self, every_s: float) -> None:
         """Compact history when it is old, or too large."""

@@ -44,12 +44,12 @@ class LinearizableReads:
         self._new.append(future)
         return future
 
-    def ask(self) -> None:
+    def request_read_index(self) -> None:
         """Send one ReadIndex request for all reads that arrived since the previous request."""
         if self._new:
             batch = _ReadBatch(self._new, self._clock.monotonic())
             self._new = []
-            self._ask(batch)
+            self._send_read_index_request(batch)
 
     def tick(self) -> None:
         """Retry unanswered requests and fail the reads that have timed out."""
@@ -65,21 +65,21 @@ class LinearizableReads:
             if now_s - batch.since_s > READ_TIMEOUT_S:
                 _fail_with_no_leader(batch.waiting)
             else:
-                self._ask(batch)
+                self._send_read_index_request(batch)
 
-    def answered(self, context: int, index: int) -> None:
+    def on_read_index(self, context: int, index: int) -> None:
         """Record the read index that Raft returned for a request."""
         batch = self._asked.pop(context, None)
         if batch is not None:
             self._applying.append((index, batch.waiting))
 
-    def lost(self, context: int) -> None:
+    def on_request_dropped(self, context: int) -> None:
         """Queue a request for retry after Raft dropped it."""
         batch = self._asked.pop(context, None)
         if batch is not None:
             self._unasked.append(batch)
 
-    def applied(self, index: int) -> None:
+    def on_applied(self, index: int) -> None:
         """Release the reads whose read index is at most the applied `index`."""
         if not self._applying:
             return
@@ -93,7 +93,7 @@ class LinearizableReads:
                     future.set_result(None)
         self._applying = still
 
-    def _ask(self, batch: _ReadBatch) -> None:
+    def _send_read_index_request(self, batch: _ReadBatch) -> None:
         context = next(self._contexts)
         batch.asked_s = self._clock.monotonic()
         self._asked[context] = batch

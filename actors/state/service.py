@@ -57,12 +57,12 @@ class DatastoreService:
         server.register(m.LeaseListRequest, self.lease_list)
         server.register(m.StatusRequest, self.status)
 
-    def on_lead(self, leads: bool) -> None:
+    def on_leadership_changed(self, leads: bool) -> None:
         """Reset all leases to their full TTL when this member becomes the leader."""
         if leads:
             self.lessor.renew_all(self.store.leases.items(), self._clock.monotonic())
 
-    def on_install(self, revision: int) -> None:
+    def on_snapshot_installed(self, revision: int) -> None:
         """Resume watches and reset leases after a snapshot replaced the store, which was at `revision`."""
         self.hub.resume(revision)
         self.lessor.renew_all(self.store.leases.items(), self._clock.monotonic())
@@ -116,9 +116,9 @@ class DatastoreService:
                 answers.append(self._txn(wanted, message_id, more_follow=number < last))
             except BusError as error:
                 answers.append(error)
-        return self._all(answers)
+        return self._await_batch_outcomes(answers)
 
-    async def _all(self, answers: "list[ReplyOrAwaitable | BusError]") -> Record:
+    async def _await_batch_outcomes(self, answers: "list[ReplyOrAwaitable | BusError]") -> Record:
         """Wait for all transactions of a batch and return their outcomes."""
         return m.TxnsReply(await batch_outcomes(answers), self.store.revision)
 
@@ -165,7 +165,7 @@ class DatastoreService:
         """Yield the starting revision, then batches of changes, with progress notifications while idle."""
         if request.progress_ms < 0:
             raise errors.invalid(f"progress_ms must not be negative: {request.progress_ms}")
-        if not request.start_revision and (current := self.committer.barrier()) is not None:
+        if not request.start_revision and (current := self.committer.read_barrier()) is not None:
             await current  # start at the leader's current revision
         watcher = self.hub.watch(request.key, request.range_end, request.start_revision, request.prev_kv)
         try:
@@ -173,7 +173,7 @@ class DatastoreService:
             watcher.wake = awake.set
             yield m.WatchBatch(_initial_watch_revision(request.start_revision, self.store.revision), [])
             while True:
-                if (batch := watcher.take()) is not None:
+                if (batch := watcher.next_batch()) is not None:
                     _check_watch_batch_size(batch)
                     if batch.events:
                         yield batch
@@ -181,7 +181,7 @@ class DatastoreService:
                     continue
                 awake.clear()
                 if not await _wait_for_event(awake, request.progress_ms / 1000 or None):
-                    yield watcher.progress()
+                    yield watcher.progress_batch()
         finally:
             self.hub.cancel(watcher)
 
@@ -224,7 +224,7 @@ class DatastoreService:
         return m.LeaseReply(request.lease, int(left_s), self.store.leases.ttl_s(request.lease), keys)
 
     def lease_list(self, request: m.LeaseListRequest, context: Context) -> ReplyOrAwaitable:
-        return self._read_linearizably(lambda: m.LeaseListReply(self.lessor.by_end(self.store.leases.ids())))
+        return self._read_linearizably(lambda: m.LeaseListReply(self.lessor.sort_by_expiry(self.store.leases.ids())))
 
     # The member
 
@@ -258,7 +258,7 @@ class DatastoreService:
 
     def _read_linearizably(self, read: Callable[[], Record]) -> ReplyOrAwaitable:
         """Run `read` linearizably. Return its result, or an awaitable if the read index is needed first."""
-        current = self.committer.barrier()
+        current = self.committer.read_barrier()
         return read() if current is None else _read_after_barrier(current, read)
 
     def _revision_reply(self) -> Record:

@@ -49,15 +49,15 @@ class InStream:
         if body is not None:
             self._bodies.append(body)
             self.unread_bytes += len(body) + ITEM_COST_BYTES
-            self._notify()
+            self._wake_reader()
 
     def end(self, error: BusError | None) -> None:
         self._ended, self._error = True, error
         if self._watchdog is not None:
             self._watchdog.cancel()
-        self._notify()
+        self._wake_reader()
 
-    def lose(self, why: str) -> None:
+    def mark_lost(self, why: str) -> None:
         if not self._ended:
             self.end(StreamLost(why))
 
@@ -65,7 +65,7 @@ class InStream:
         """Cancel the stream and mark it as lost."""
         if not self._ended:
             self._connection.cancel(self._id)
-            self.lose(why)
+            self.mark_lost(why)
 
     def close(self) -> None:
         """Cancel the stream and end the iteration without an error."""
@@ -101,7 +101,7 @@ class InStream:
     ) -> None:
         self.close()
 
-    def _notify(self) -> None:
+    def _wake_reader(self) -> None:
         if self._wake is not None and not self._wake.done():
             self._wake.set_result(None)
 

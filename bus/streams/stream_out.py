@@ -47,7 +47,7 @@ class OutStream:
     def start(self, on_end: Callable[[BaseException | None], None]) -> None:
         """Start sending. When the stream closes, `on_end` is called with the handler's unexpected exception or None."""
         loop = asyncio.get_running_loop()
-        self._task = loop.create_task(self._run())
+        self._task = loop.create_task(self._send_items())
         pulse = loop.create_task(self._send_heartbeats())
 
         def on_task_done(task: asyncio.Task[None]) -> None:
@@ -68,15 +68,15 @@ class OutStream:
             self._cancelled = True
             self._task.cancel()
 
-    def take_count(self) -> int:
+    def take_sent_count(self) -> int:
         """Return how many items were sent since the last call."""
         count, self._uncounted = self._uncounted, 0
         return count
 
-    async def _run(self) -> None:
+    async def _send_items(self) -> None:
         try:
             async for record in self._items:
-                if not self._put(encode(record)):
+                if not self._send_item(encode(record)):
                     return
                 if self._credit <= 0:
                     self._may_send.clear()
@@ -90,7 +90,7 @@ class OutStream:
         finally:
             await self._items.aclose()  # type: ignore[attr-defined]
 
-    def _put(self, body: bytes) -> bool:
+    def _send_item(self, body: bytes) -> bool:
         self._credit -= len(body) + ITEM_COST_BYTES
         self._quiet = False
         self._uncounted += 1

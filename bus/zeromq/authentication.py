@@ -32,7 +32,7 @@ class Authenticator:
         self._numbers = itertools.count(1)
         self._socket: LoopSocket | None = None
 
-    def enter(self, keyring: Keyring) -> bytes:
+    def register_keyring(self, keyring: Keyring) -> bytes:
         """Register a keyring and return its ZAP domain. Only one event loop per process can do this at a time."""
         domain = next((name for name, known in self._domains.items() if known is keyring), None)
         if domain is None:
@@ -43,7 +43,7 @@ class Authenticator:
         self._users[domain] += 1
         return domain
 
-    def leave(self, domain: bytes) -> None:
+    def release_domain(self, domain: bytes) -> None:
         """Release a domain after one of its sockets is closed."""
         self._users[domain] -= 1
         if self._users[domain] <= 0:

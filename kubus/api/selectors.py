@@ -105,7 +105,7 @@ def parse_label_selector(text: str) -> Selector:
     """Parse a `labelSelector` query parameter. Raises SelectorError if it is invalid."""
     if not text.strip():
         return EVERYTHING
-    return Selector(tuple(_LabelSelectorParser(text).requirements()))
+    return Selector(tuple(_LabelSelectorParser(text).parse_requirements()))
 
 
 class _LabelSelectorParser:
@@ -117,13 +117,13 @@ class _LabelSelectorParser:
         self._text = text
         self._tokens = _TOKEN_PATTERN.findall(text)
         if "".join(self._tokens) != re.sub(r"\s+", "", text):
-            raise self._error("unexpected characters")
+            raise self._parse_error("unexpected characters")
         self._at = 0
 
-    def requirements(self) -> list[Requirement]:
+    def parse_requirements(self) -> list[Requirement]:
         found = [self._parse_requirement()]
         while self._peek() == ",":
-            self._next()
+            self._next_token()
             found.append(self._parse_requirement())
         if self._peek():
             raise SelectorError(f"found '{self._peek()}', expected: ',' or 'end of string'")
@@ -131,66 +131,66 @@ class _LabelSelectorParser:
 
     def _parse_requirement(self) -> Requirement:
         if self._peek() == "!":
-            self._next()
-            return Requirement(self._key(), "!exists")
-        key = self._key()
+            self._next_token()
+            return Requirement(self._parse_key(), "!exists")
+        key = self._parse_key()
         operator = self._peek()
         if operator in ("", ","):
             return Requirement(key, "exists")
-        self._next()
+        self._next_token()
         if operator in ("=", "=="):
-            return Requirement(key, "in", frozenset((self._value(),)))
+            return Requirement(key, "in", frozenset((self._parse_value(),)))
         if operator == "!=":
-            return Requirement(key, "notin", frozenset((self._value(),)))
+            return Requirement(key, "notin", frozenset((self._parse_value(),)))
         if operator in (">", "<"):
-            return Requirement(key, "gt" if operator == ">" else "lt", frozenset((self._number(),)))
+            return Requirement(key, "gt" if operator == ">" else "lt", frozenset((self._parse_integer(),)))
         if operator in ("in", "notin"):
-            return Requirement(key, operator, self._values())
-        raise self._error(f"found '{operator}', expected: in, notin, =, ==, !=, gt, lt")
+            return Requirement(key, operator, self._parse_value_set())
+        raise self._parse_error(f"found '{operator}', expected: in, notin, =, ==, !=, gt, lt")
 
-    def _key(self) -> str:
-        key = self._next()
+    def _parse_key(self) -> str:
+        key = self._next_token()
         self._raise_if_invalid(key, names.qualified_name(key))
         return key
 
-    def _value(self) -> str:
+    def _parse_value(self) -> str:
         if self._peek() in ("", ","):
             return ""
-        value = self._next()
+        value = self._next_token()
         self._raise_if_invalid(value, names.label_value(value))
         return value
 
-    def _number(self) -> str:
-        value = self._next()
+    def _parse_integer(self) -> str:
+        value = self._next_token()
         if not re.fullmatch(r"-?\d{1,19}", value):
-            raise self._error(f"{value!r} is not an integer")
+            raise self._parse_error(f"{value!r} is not an integer")
         return value
 
-    def _values(self) -> frozenset[str]:
-        if (token := self._next()) != "(":
-            raise self._error(f"found '{token}' expected: '('")
+    def _parse_value_set(self) -> frozenset[str]:
+        if (token := self._next_token()) != "(":
+            raise self._parse_error(f"found '{token}' expected: '('")
         values = []
         while True:
-            values.append("" if self._peek() in (",", ")") else self._value())
-            token = self._next()
+            values.append("" if self._peek() in (",", ")") else self._parse_value())
+            token = self._next_token()
             if token == ")":
                 return frozenset(values)
             if token != ",":
-                raise self._error(f"found '{token}', expected: ',' or ')'")
+                raise self._parse_error(f"found '{token}', expected: ',' or ')'")
 
     def _peek(self) -> str:
         return self._tokens[self._at] if self._at < len(self._tokens) else ""
 
-    def _next(self) -> str:
+    def _next_token(self) -> str:
         token = self._peek()
         self._at += 1
         return token
 
     def _raise_if_invalid(self, word: str, wrong: Sequence[str]) -> None:
         if wrong:
-            raise self._error(f"{word[:256]!r}: {'; '.join(wrong)}")
+            raise self._parse_error(f"{word[:256]!r}: {'; '.join(wrong)}")
 
-    def _error(self, why: str) -> SelectorError:
+    def _parse_error(self, why: str) -> SelectorError:
         return SelectorError(f"unable to parse requirement: {why}")
 
 

@@ -53,9 +53,9 @@ def checking_environment(
     builder = _MessageTypeBuilder()
     types = {name: builder.type_of(value) for name, value in variables.items()}
     made = {} if made is None else made
-    known = builder.description() + "".join(f"{name}:{kind.name()};" for name, kind in types.items()).encode()
+    known = builder.serialized_descriptor() + "".join(f"{name}:{kind.name()};" for name, kind in types.items()).encode()
     if known not in made:
-        made[known] = Environment(types, builder.pool())
+        made[known] = Environment(types, builder.build_pool())
     return made[known]
 
 
@@ -69,10 +69,10 @@ class _MessageTypeBuilder:
         self._names: dict[int, str] = {}
         self._kept: list[Declared] = []  # keeps the objects alive, so that id() values are not reused
 
-    def description(self) -> bytes:
+    def serialized_descriptor(self) -> bytes:
         return self._file.SerializeToString()
 
-    def pool(self) -> Any:
+    def build_pool(self) -> Any:
         pool = descriptor_pool.DescriptorPool()
         for file in _WELL_KNOWN_PROTO_FILES:
             pool.AddSerializedFile(file.DESCRIPTOR.serialized_pb)
@@ -83,7 +83,7 @@ class _MessageTypeBuilder:
     def type_of(self, value: Declared) -> Any:
         """Return the checker's type of a variable."""
         if value.kind == declared.OBJECT:
-            return cel.Type(f"{_PACKAGE}.{self._message(value)}")
+            return cel.Type(f"{_PACKAGE}.{self._define_message(value)}")
         if value.kind == declared.OPAQUE:
             return cel.Type(value.name)
         if value.kind == declared.LIST and value.element is not None:
@@ -92,7 +92,7 @@ class _MessageTypeBuilder:
             return cel.Type.Map(cel.Type.STRING, self.type_of(value.element))
         return _CEL_TYPES.get(value.kind, cel.Type.DYN)
 
-    def _message(self, value: Declared) -> str:
+    def _define_message(self, value: Declared) -> str:
         """Return the name of the message type of an object."""
         name = self._names.get(id(value))
         if name is None:
@@ -101,32 +101,34 @@ class _MessageTypeBuilder:
             message = self._file.message_type.add(name=name)
             message.options.deprecated_legacy_json_field_conflicts = True  # allows both some_name and someName
             for number, (field, inner) in enumerate(value.fields.items(), 1):
-                self._add(message, field, number, inner)
+                self._add_field(message, field, number, inner)
         return name
 
-    def _add(self, message: Any, name: str, number: int, value: Declared) -> None:
+    def _add_field(self, message: Any, name: str, number: int, value: Declared) -> None:
         if value.kind == declared.LIST and value.element is not None and not _is_container(value.element):
-            self._set(message.field.add(name=name, number=number, label=_Field.LABEL_REPEATED), value.element)
+            self._set_field_type(
+                message.field.add(name=name, number=number, label=_Field.LABEL_REPEATED), value.element
+            )
         elif value.kind == declared.MAP and value.element is not None and _can_be_map(message, name, value.element):
             entry = message.nested_type.add(name=_map_entry_name(name))
             entry.options.map_entry = True
             entry.field.add(name="key", number=1, type=_Field.TYPE_STRING, label=_Field.LABEL_OPTIONAL)
-            self._set(entry.field.add(name="value", number=2, label=_Field.LABEL_OPTIONAL), value.element)
+            self._set_field_type(entry.field.add(name="value", number=2, label=_Field.LABEL_OPTIONAL), value.element)
             full_name = f".{_PACKAGE}.{message.name}.{entry.name}"
             message.field.add(
                 name=name, number=number, label=_Field.LABEL_REPEATED, type=_Field.TYPE_MESSAGE, type_name=full_name
             )
         else:
-            self._set(message.field.add(name=name, number=number, label=_Field.LABEL_OPTIONAL), value)
+            self._set_field_type(message.field.add(name=name, number=number, label=_Field.LABEL_OPTIONAL), value)
 
-    def _set(self, field: Any, value: Declared) -> None:
+    def _set_field_type(self, field: Any, value: Declared) -> None:
         """Set the type of a field descriptor."""
         if value.kind in _SCALAR_FIELD_TYPES:
             field.type = _SCALAR_FIELD_TYPES[value.kind]
             return
         field.type = _Field.TYPE_MESSAGE
         if value.kind == declared.OBJECT:
-            field.type_name = f".{_PACKAGE}.{self._message(value)}"
+            field.type_name = f".{_PACKAGE}.{self._define_message(value)}"
         elif value.kind == declared.OPAQUE:
             field.type_name = f".{value.name}"
         else:

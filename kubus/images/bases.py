@@ -66,7 +66,7 @@ def credentials(reference: str) -> list[ImageAuth]:
 
 async def _export(image: Image, node: ContainerdPaths, place: Path) -> Path:
     name = f"{image.id.replace(':', '-')}.{boot_id()}"  # archives from an earlier boot may not have been synced
-    archive, kept = place / name, node.builds / "bases" / name
+    archive, kept = place / name, node.builds_dir / "bases" / name
     if not bring(kept, archive):
         await importer.export_archive(node.socket, (image.tags or image.digests)[0], archive)
         keep(archive, kept)

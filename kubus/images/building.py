@@ -88,7 +88,7 @@ def build_image(
             Running(data_dir, place, runner, say, known) as running,
         ):
             nodes = Nodes(data_dir, place, runner, running, say)
-            cache = Cache(containerd_paths(data_dir, "").builds / "layers", used=use_cache)
+            cache = Cache(containerd_paths(data_dir, "").builds_dir / "layers", used=use_cache)
             archive, digest = build(folder, name, plan, place, nodes, cache)
             if output is None:
                 runner.run(import_archive(data_dir, archive))

@@ -78,7 +78,7 @@ class Running:
         node = self.enter()
         self._say(f"{wanted.line}\n".encode())
         with (
-            mounted(wanted.mounts, node.builds / "mounts", self._place) as mounts,
+            mounted(wanted.mounts, node.builds_dir / "mounts", self._place) as mounts,
             _tmpfs_directory(self._place) as bundle,
         ):
             files, variables = hand(wanted.mounts, self._secrets, bundle)
@@ -121,7 +121,7 @@ class Running:
         return node
 
     def _command(self, node: ContainerdPaths, bundle: Path) -> list[str]:
-        runtime = handlers.load_handlers(node.handlers).all[0]
+        runtime = handlers.load_handlers(node.handlers_file).all[0]
         words = ["--root", str(bundle / "records"), "run", "--bundle", str(bundle), self._name]
         found = list[str]()
         for program, *rest in (*BOUND, (runtime.program or runtime.name, *words)):

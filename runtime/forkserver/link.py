@@ -90,7 +90,7 @@ class ForkServerLink:
         self._on_message = on_message
         self._on_lost = on_lost
         reader, self._writer = await asyncio.open_connection(sock=self._pair)
-        self._reading = asyncio.create_task(self._read(reader), name="warm-link")
+        self._reading = asyncio.create_task(self._read_messages(reader), name="warm-link")
 
     def send(self, message: StartActor | StartCommand) -> None:
         """Queue a message. If the fork server dies before handling it, `on_lost` is called."""
@@ -101,7 +101,7 @@ class ForkServerLink:
         """Kill a fork server that hangs. `on_lost` is called afterwards."""
         self.process.kill()
 
-    def end(self) -> None:
+    def stop_unattached(self) -> None:
         """Stop a fork server that was never attached, and block until it exits."""
         self._disconnect()
         self.process.kill()
@@ -116,7 +116,7 @@ class ForkServerLink:
         else:
             await self._reap()
 
-    async def _read(self, reader: "asyncio.StreamReader") -> None:
+    async def _read_messages(self, reader: "asyncio.StreamReader") -> None:
         import asyncio
 
         while True:

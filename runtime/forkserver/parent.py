@@ -73,17 +73,17 @@ class ForkServer:
         ready = {key.fd for key, _ in self._selector.select(0 if self._preload else None)}
         if self._woken in ready:
             os.read(self._woken, 4096)
-            self._reap()
+            self._reap_children()
         if self._pair.fileno() in ready:
             self._handle(self._receive())
         elif self._preload:
             _preload_module(self._preload.popleft())
 
     def _receive(self) -> Initialize | StartActor | StartCommand:
-        (length,) = LENGTH_PREFIX.unpack(self._read(LENGTH_PREFIX.size))
-        return request_decoder.decode(self._read(length))
+        (length,) = LENGTH_PREFIX.unpack(self._read_exactly(LENGTH_PREFIX.size))
+        return request_decoder.decode(self._read_exactly(length))
 
-    def _read(self, count: int) -> bytes:
+    def _read_exactly(self, count: int) -> bytes:
         data = b""
         while len(data) < count:
             more = self._pair.recv(count - len(data))
@@ -105,11 +105,11 @@ class ForkServer:
             _preload_module("kubus.runtime.actor")
             _preload_module(module)
         try:
-            self._fork(message)
+            self._fork_child(message)
         except OSError as error:
             self._pair.sendall(pack(ForkFailed(message.name, message.incarnation, str(error))))
 
-    def _fork(self, message: StartActor | StartCommand) -> None:
+    def _fork_child(self, message: StartActor | StartCommand) -> None:
         gc.freeze()  # so that garbage collection in a child does not write to shared pages
         parent = os.getpid()
         pid = os.fork()
@@ -128,7 +128,7 @@ class ForkServer:
         os.close(self._woken)
         os.close(self._waker)
 
-    def _reap(self) -> None:
+    def _reap_children(self) -> None:
         while self._children:
             pid, status = _reap_next(self._children)
             if not pid:

@@ -50,7 +50,7 @@ class CpuLimit:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.lift()
+        self.disable()
         if self._is_armed:
             self._is_armed = False
             signal.setitimer(signal.ITIMER_PROF, 0)
@@ -65,11 +65,11 @@ class CpuLimit:
                 self._is_armed = True
                 signal.setitimer(signal.ITIMER_PROF, self._most_s)
 
-    def lift(self) -> None:
+    def disable(self) -> None:
         """Disable the limit, so that the remaining work is not interrupted."""
         self._ends_s = UNLIMITED_S
 
-    def timer_ran_out(self) -> None:
+    def raise_if_exceeded(self) -> None:
         """Raise CpuLimitExceededError if this thread used up its time. The timer also counts other threads."""
         self._is_armed = False
         if self._ends_s == UNLIMITED_S:
@@ -81,18 +81,18 @@ class CpuLimit:
         elif self._holds:
             self._is_late = True
         else:
-            self.lift()
+            self.disable()
             raise CpuLimitExceededError(f"processing took more than {self._most_s:g} s of CPU time")
 
     @contextmanager
-    def held(self) -> Iterator[None]:
+    def defer_interruption(self) -> Iterator[None]:
         self._holds += 1
         try:
             yield
         finally:
             self._holds -= 1
         if self._is_late and not self._holds:
-            self.timer_ran_out()
+            self.raise_if_exceeded()
 
 
 def _on_timer(_: int, frame: types.FrameType | None) -> None:
@@ -101,7 +101,7 @@ def _on_timer(_: int, frame: types.FrameType | None) -> None:
     if _discards_exceptions(frame):
         signal.setitimer(signal.ITIMER_PROF, TIMER_RETRY_S)
     else:
-        CpuLimit._running.timer_ran_out()
+        CpuLimit._running.raise_if_exceeded()
 
 
 def _discards_exceptions(frame: types.FrameType | None) -> bool:
@@ -120,7 +120,7 @@ def uninterrupted() -> Iterator[None]:
     if CpuLimit._running is None:
         yield
     else:
-        with CpuLimit._running.held():
+        with CpuLimit._running.defer_interruption():
             yield
 
 

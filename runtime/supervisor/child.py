@@ -76,7 +76,7 @@ class Child:
         self.probe_at = None
         return [Fork(self.name, self.incarnation), Announce(self.name, "starting")]
 
-    def forked(self, pid: int, now: float) -> list[Action]:
+    def on_forked(self, pid: int, now: float) -> list[Action]:
         self.pid = pid
         self.is_killed = False
         self.started_at = now
@@ -90,7 +90,7 @@ class Child:
         self.probe_at = None
         return [Probe(self.name, self.incarnation)]
 
-    def probed(self, answer: ProbeResult, now: float) -> list[Action]:
+    def on_probe_result(self, answer: ProbeResult, now: float) -> list[Action]:
         if answer.health == SERVING_STATE:
             self.answered = now, answer.cpu
         if self.phase is Phase.STARTING:
@@ -144,7 +144,7 @@ class Child:
             cpu.waited_s - before.waited_s > (now - since) / 2 and cpu.had_s - before.had_s < self.policy.enough_cpu_s
         )
 
-    def overdue(self, now: float) -> list[Action]:
+    def on_deadline_missed(self, now: float) -> list[Action]:
         """Handle a missed deadline for forking, starting or stopping."""
         if not self.pid:
             self.wake_at = now + self.spec.stop_deadline_s
@@ -179,7 +179,7 @@ class Child:
         self.wake_at = now + self.spec.stop_deadline_s
         return [Signal(self.name, self.pid, signal.SIGTERM)]
 
-    def ended(self, detail: str, now: float) -> list[Action]:
+    def on_exited(self, detail: str, now: float) -> list[Action]:
         """Handle the exit of the process, whatever caused it."""
         stopping = self.phase is Phase.STOPPING
         self.pid = 0
@@ -195,16 +195,16 @@ class Child:
         self.restarts += 1
         return [told]
 
-    def cannot_serve(self, why: str, now: float) -> list[Action]:
+    def on_cannot_serve(self, why: str, now: float) -> list[Action]:
         """Handle an exit that needs an operator's action, where a quick restart would not help."""
         if self.phase is Phase.STOPPING:
-            return self.ended(why, now)
+            return self.on_exited(why, now)
         self.pid = 0
         self.is_healthy = False
         self.probe_at = None
         self.restarts += 1
         self.reason = why
-        return self._fail(now, why)
+        return self._mark_failed(now, why)
 
     def _record_exit_reason(self, detail: str) -> str:
         self.reason = f"{detail} ({self.reason})" if self.reason else detail
@@ -232,19 +232,19 @@ class Child:
         if self.gave_up or len(self.crashes) > self.policy.intensity:
             policy = self.policy
             often = f"crashed more than {policy.intensity} times within {policy.window_s:g} s"
-            return self._fail(now, f"{often}; last crash: {self.reason}")
+            return self._mark_failed(now, f"{often}; last crash: {self.reason}")
         self.phase = Phase.BACKOFF
         self.wake_at = now + self.policy.backoff_s(len(self.crashes))
         return []
 
-    def _fail(self, now: float, why: str) -> list[Action]:
+    def _mark_failed(self, now: float, why: str) -> list[Action]:
         self.phase = Phase.FAILED
         self.gave_up = True
         self.crashes.clear()
         self.wake_at = now + self.policy.failed_retry_s
         return [Announce(self.name, "failed", f"{why}; next try in {self.policy.failed_retry_s:g} s")]
 
-    def lost_with_parent(self) -> list[Action]:
+    def on_fork_server_lost(self) -> list[Action]:
         """Handle an exit caused by the fork server's death. It is not a crash, so the child restarts without
         backoff.
         """

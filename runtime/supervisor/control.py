@@ -50,10 +50,10 @@ class ControlSocket:
         self._gateways: list[Server] = []
 
     def open(self) -> None:
-        self._server.register(StatusRequest, self._status)
-        self._server.register(StopRequest, self._stop)
-        self._server.register(RestartRequest, self._restart)
-        self._server.register(KillRequest, self._kill)
+        self._server.register(StatusRequest, self._handle_status)
+        self._server.register(StopRequest, self._handle_stop)
+        self._server.register(RestartRequest, self._handle_restart)
+        self._server.register(KillRequest, self._handle_kill)
         self._server.start()
         grant_group_access(self._supervisor.cluster.run_dir, self._server.endpoint)  # controllers call it to add nodes
         cluster = self._supervisor.cluster
@@ -72,7 +72,7 @@ class ControlSocket:
         body = {"name": announcement.name, "what": announcement.what, "detail": announcement.detail, "pid": pid}
         self._publisher.publish(LIFECYCLE_TOPIC, body)
 
-    async def _status(self, request: StatusRequest, context: Context) -> Status:
+    async def _handle_status(self, request: StatusRequest, context: Context) -> Status:
         supervisor = self._supervisor
         children = list(supervisor.core.children.values())
         leads = await asyncio.gather(*(self._is_leader(child) for child in children))
@@ -102,16 +102,16 @@ class ControlSocket:
         except TimeoutError:
             return None
 
-    def _stop(self, request: StopRequest, context: Context) -> Empty:
+    def _handle_stop(self, request: StopRequest, context: Context) -> Empty:
         asyncio.get_running_loop().call_soon(self._supervisor.stop)
         return Empty()
 
-    def _restart(self, request: RestartRequest, context: Context) -> Empty:
+    def _handle_restart(self, request: RestartRequest, context: Context) -> Empty:
         self._require_child(request.name)
-        self._supervisor.tell(Restart(request.name))
+        self._supervisor.handle_event(Restart(request.name))
         return Empty()
 
-    def _kill(self, request: KillRequest, context: Context) -> Killed:
+    def _handle_kill(self, request: KillRequest, context: Context) -> Killed:
         self._require_child(request.name)
         if request.signal not in signal.valid_signals():
             raise RemoteError(f"{request.signal} is not a valid signal number", kind="invalid")

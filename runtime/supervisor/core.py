@@ -60,11 +60,11 @@ class SupervisorStateMachine:
         self._dependents: dict[str, list[Child]] = {}
         self._leaving: set[str] = set()
         self._last_incarnation = 0  # of removed children, so that their late events never match a new child
-        self._add(list(specs))
+        self._add_children(list(specs))
 
     def handle(self, event: Event, now: float) -> list[Action]:
         """Process one event and return the actions to perform, in order."""
-        return self._dispatch_event(event, now) + self._advance(now)
+        return self._dispatch_event(event, now) + self._next_actions(now)
 
     def next_wake(self) -> float | None:
         """Return the time at which the next TimerFired event is due, or None."""
@@ -79,7 +79,7 @@ class SupervisorStateMachine:
     def _dispatch_event(self, event: Event, now: float) -> list[Action]:
         match event:
             case Start():
-                return self._start_parent(now)
+                return self._start_fork_server(now)
             case ForkServerReady():
                 self.parent = ForkServerPhase.READY
                 self._parent_wake_at = None
@@ -93,7 +93,7 @@ class SupervisorStateMachine:
                 self.children[name].is_killed = True
                 return []
             case AddChildren(specs):
-                self._add(specs)
+                self._add_children(specs)
                 return []
             case RemoveChildren(names):
                 self._leaving |= names & self.children.keys()
@@ -103,7 +103,7 @@ class SupervisorStateMachine:
                 self._parent_wake_at = None
                 return []
             case TimerFired():
-                return self._wake(now)
+                return self._on_timer(now)
             case _:
                 return self._handle_child_event(event, now)
 
@@ -112,23 +112,23 @@ class SupervisorStateMachine:
             case Forked(name, incarnation, pid):
                 child = self.children[name]
                 assert child.incarnation == incarnation and child.pid == 0, f"a second process was forked for {name}"
-                return child.forked(pid, now)
+                return child.on_forked(pid, now)
             case ForkFailed(name, _, reason):
-                return self.children[name].ended(f"fork failed: {reason}", now)
+                return self.children[name].on_exited(f"fork failed: {reason}", now)
             case Exited(name, pid, code, signal, last_words):
                 child = self.children[name]
                 if pid != child.pid:
                     return []
                 if last_words:
-                    return child.cannot_serve(last_words, now)
-                return child.ended(f"signal {signal}" if signal else f"exit code {code}", now)
+                    return child.on_cannot_serve(last_words, now)
+                return child.on_exited(f"signal {signal}" if signal else f"exit code {code}", now)
             case ProbeResult(name, incarnation):
                 asked = self.children.get(name)  # None if it has been removed
-                return asked.probed(event, now) if asked and incarnation == asked.incarnation else []
+                return asked.on_probe_result(event, now) if asked and incarnation == asked.incarnation else []
             case _:
                 raise AssertionError(f"unknown supervisor event: {event!r}")
 
-    def _add(self, specs: Sequence[ChildSpec]) -> None:
+    def _add_children(self, specs: Sequence[ChildSpec]) -> None:
         check_specs([*(child.spec for child in self.children.values()), *specs])
         for spec in specs:
             self.children[spec.name] = Child(spec, self.policy, self._last_incarnation)
@@ -137,7 +137,7 @@ class SupervisorStateMachine:
             for needed in spec.after:
                 self._dependents[needed].append(self.children[spec.name])
 
-    def _start_parent(self, now: float) -> list[Action]:
+    def _start_fork_server(self, now: float) -> list[Action]:
         self.parent = ForkServerPhase.STARTING
         self._parent_wake_at = now + FORK_SERVER_START_TIMEOUT_S
         return [StartForkServer()]
@@ -146,7 +146,7 @@ class SupervisorStateMachine:
         if self._parent_wake_at is None or now < self._parent_wake_at:
             return []
         if self.parent is ForkServerPhase.BACKOFF:
-            return self._start_parent(now)
+            return self._start_fork_server(now)
         self._parent_wake_at = now + FORK_SERVER_START_TIMEOUT_S
         return [KillForkServer("timed out waiting for the fork server to start")]
 
@@ -154,7 +154,7 @@ class SupervisorStateMachine:
         actions: list[Action] = [Announce(FORK_SERVER_NAME, "exited", reason)]
         for child in self.children.values():
             if child.phase in ALIVE_PHASES:
-                actions += child.lost_with_parent()
+                actions += child.on_fork_server_lost()
         self.parent = ForkServerPhase.DOWN
         if self.stopping:
             return actions
@@ -162,21 +162,21 @@ class SupervisorStateMachine:
         self.parent_crashes = [*recent, now][-self.policy.intensity - 1 :]
         backoff_s = self.policy.backoff_s(len(self.parent_crashes))
         if backoff_s == 0.0:
-            return actions + self._start_parent(now)
+            return actions + self._start_fork_server(now)
         self.parent = ForkServerPhase.BACKOFF
         self._parent_wake_at = now + backoff_s
         return actions
 
-    def _wake(self, now: float) -> list[Action]:
+    def _on_timer(self, now: float) -> list[Action]:
         actions = self._check_fork_server_timer(now)
         for child in self.children.values():
             if child.probe_at is not None and now >= child.probe_at:
                 actions += child.probe()
             if child.wake_at is not None and now >= child.wake_at and child.phase in ALIVE_PHASES:
-                actions += child.overdue(now)
+                actions += child.on_deadline_missed(now)
         return actions
 
-    def _advance(self, now: float) -> list[Action]:
+    def _next_actions(self, now: float) -> list[Action]:
         """Return the starts and stops that are now possible."""
         if self.stopping:
             return self._next_stop_actions(now)
@@ -197,11 +197,11 @@ class SupervisorStateMachine:
                 continue
             actions += child.stop(now, again=False)
             if child.phase is Phase.STOPPED:
-                self._forget(child)
+                self._remove_child(child)
                 actions.append(Removed(name))
         return actions
 
-    def _forget(self, child: Child) -> None:
+    def _remove_child(self, child: Child) -> None:
         self._leaving.discard(child.name)
         self._last_incarnation = max(self._last_incarnation, child.incarnation)
         del self.children[child.name], self._dependents[child.name]

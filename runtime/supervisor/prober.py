@@ -26,7 +26,7 @@ class Prober:
     async def probe(self, spec: ChildSpec) -> Health:
         """Return a child's health. If it does not respond, the state is empty and the detail gives the reason."""
         if isinstance(spec.launch, CommandLaunch):
-            return await self._command(spec.launch)
+            return await self._probe_external_program(spec.launch)
         endpoint = self._directory.control(spec.name)
         client = self._clients.get(spec.name)
         if client is None:
@@ -40,7 +40,7 @@ class Prober:
         assert isinstance(health, Health)
         return health
 
-    def forget(self, spec: ChildSpec) -> None:
+    def clean_up_after_exit(self, spec: ChildSpec) -> None:
         """Close the client and delete the socket of an exited child, so that neither is mistaken for its
         successor's.
         """
@@ -58,7 +58,7 @@ class Prober:
             client.close()
         self._clients.clear()
 
-    async def _command(self, launch: CommandLaunch) -> Health:
+    async def _probe_external_program(self, launch: CommandLaunch) -> Health:
         if not launch.socket:
             return Health(SERVING_STATE)
         try:

@@ -40,7 +40,7 @@ class ChildRecorder:
         self._children: dict[str, ChildRecord] = {}
         self._is_behind = False  # the last write failed, for example on a full disk
 
-    def end_left_over(self) -> list[str]:
+    def kill_leftover_processes(self) -> list[str]:
         """Kill the previous supervisor's remaining children and return their names. Raises LeftoverProcessError."""
         found = [child for child in self._load() if process.kill(child.pid, child.started)]
         for child in found:
@@ -58,12 +58,12 @@ class ChildRecorder:
         if self._children.pop(name, None) is not None:
             self._save()
 
-    def catch_up(self) -> None:
+    def retry_failed_save(self) -> None:
         """Write children.json again if the last write failed."""
         if self._is_behind:
             self._save()
 
-    def started(self, name: str) -> int:
+    def start_time_of(self, name: str) -> int:
         """Return the start time of a child's process, 0 when there is none."""
         child = self._children.get(name)
         return child.started if child is not None else 0

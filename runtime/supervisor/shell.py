@@ -99,23 +99,23 @@ class Supervisor:
         """Start all children and supervise them until stopped. `link` is a fork server that is already running."""
         self.link = link
         self._control.open()
-        for name in await asyncio.to_thread(self.records.end_left_over):
+        for name in await asyncio.to_thread(self.records.kill_leftover_processes):
             self._journal.write("killed a process left by the previous run", "warning", child=name)
         self._journal.write("starting", pid=os.getpid(), children=list(self.core.children))
         upkeep = [self._spawn(self._rotate_logs())]
         if self.cluster.custom_users:
             upkeep.append(self._spawn(self._copy_keys_on_change()))
-        self.tell(events.Start())
+        self.handle_event(events.Start())
         try:
             await self.stopped.wait()
         finally:
             for task in upkeep:
                 task.cancel()
-            await self._end()
+            await self._shut_down()
         if self._failure is not None:
             raise self._failure
 
-    def tell(self, event: events.Event) -> None:
+    def handle_event(self, event: events.Event) -> None:
         """Pass an event to the state machine and perform its actions. Events that this causes are queued behind it."""
         self._events.append(event)
         if self._is_handling:
@@ -124,7 +124,7 @@ class Supervisor:
         try:
             while self._events:
                 for action in self.core.handle(self._events.popleft(), self.clock.monotonic()):
-                    self._act(action)
+                    self._perform_action(action)
         finally:
             self._is_handling = False
         self._set_timer()
@@ -134,7 +134,7 @@ class Supervisor:
         if self.core.stopping:
             for child in self.records.all():
                 process.kill(child.pid, child.started)
-        self.tell(events.Stop())
+        self.handle_event(events.Stop())
 
     def register(self, request: type[Request], handler: Handler) -> None:
         """Serve an additional method on the control socket. Call this before `run`."""
@@ -146,9 +146,9 @@ class Supervisor:
         self.cluster = msgspec.structs.replace(
             self.cluster, actors=[*self.cluster.actors, *actors], listen={**self.cluster.listen, **(listen or {})}
         )
-        self.tell(events.AddChildren(tuple(specs)))
+        self.handle_event(events.AddChildren(tuple(specs)))
 
-    async def open_to_networks(self, listen: Mapping[str, dict[str, str]], keys_dir: Path) -> None:
+    async def enable_network_listeners(self, listen: Mapping[str, dict[str, str]], keys_dir: Path) -> None:
         """Make running actors also listen on encrypted network endpoints. Raises BusError."""
         self._copy_keys(keys_dir)
         await self._request_listen(listen, keys_dir)
@@ -193,7 +193,7 @@ class Supervisor:
         """Gracefully stop and remove children, and wait until they have exited."""
         there = frozenset(names) & self.core.children.keys()
         gone = {name: self._removals.setdefault(name, self._loop.create_future()) for name in there}
-        self.tell(events.RemoveChildren(there))
+        self.handle_event(events.RemoveChildren(there))
         await asyncio.gather(*map(asyncio.shield, gone.values()))
         kept = [name for name in self.cluster.actors if name not in there]
         self.cluster = msgspec.structs.replace(self.cluster, actors=kept)
@@ -203,10 +203,10 @@ class Supervisor:
                 for directory in (self.cluster.run_dir, *gateways):
                     (directory / f"{name}.{socket}").unlink(missing_ok=True)
 
-    def _act(self, action: events.Action) -> None:
+    def _perform_action(self, action: events.Action) -> None:
         match action:
             case events.StartForkServer():
-                self._spawn(self._start_parent())
+                self._spawn(self._launch_fork_server())
             case events.KillForkServer(reason):
                 self._journal.write("killing the fork server", "error", reason=reason)
                 if self.link is not None:
@@ -227,13 +227,13 @@ class Supervisor:
     def signal(self, name: str, number: int) -> int:
         """Send a signal to a child and return its PID, or 0 if it has no process."""
         pid = self.core.children[name].pid
-        if not pid or not process.kill(pid, self.records.started(name), number):
+        if not pid or not process.kill(pid, self.records.start_time_of(name), number):
             return 0
         if number in (signal.SIGKILL, signal.SIGTERM):
-            self.tell(events.KilledOnRequest(name))
+            self.handle_event(events.KilledOnRequest(name))
         return pid
 
-    async def _start_parent(self) -> None:
+    async def _launch_fork_server(self) -> None:
         if self.link is None:
             self.link = ForkServerLink(self.cluster.log_path(PARENT), self.cluster.preload)
         await self.link.attach(self._on_fork_server_message, self._on_fork_server_lost)
@@ -241,15 +241,15 @@ class Supervisor:
     def _on_fork_server_message(self, message: warm.FromParent) -> None:
         match message:
             case warm.Ready():
-                self.tell(events.ForkServerReady())
+                self.handle_event(events.ForkServerReady())
             case warm.Forked(name, incarnation, pid):
                 self.records.add(name, pid)
-                self.tell(events.Forked(name, incarnation, pid))
+                self.handle_event(events.Forked(name, incarnation, pid))
             case warm.ForkFailed(name, incarnation, reason):
-                self.tell(events.ForkFailed(name, incarnation, reason))
+                self.handle_event(events.ForkFailed(name, incarnation, reason))
             case warm.Exited(name, pid, code, number):
-                self._forget(name)
-                self.tell(events.Exited(name, pid, code, number, self._exit_reason(name, code)))
+                self._clean_up_child(name)
+                self.handle_event(events.Exited(name, pid, code, number, self._exit_reason(name, code)))
 
     def _exit_reason(self, name: str, code: int) -> str:
         """Return the reason why an exited child cannot serve, or an empty string for other exits."""
@@ -264,9 +264,9 @@ class Supervisor:
                 text = file.read(MAX_EXIT_REASON_BYTES)
         return text or "the actor cannot start; see its log for the reason"
 
-    def _forget(self, name: str) -> None:
+    def _clean_up_child(self, name: str) -> None:
         self.records.remove(name)
-        self.prober.forget(self.core.children[name].spec)
+        self.prober.clean_up_after_exit(self.core.children[name].spec)
 
     def _on_fork_server_lost(self, link: ForkServerLink, reason: str) -> None:
         self.link = None
@@ -279,16 +279,16 @@ class Supervisor:
         for child in self.records.all():
             if not await asyncio.to_thread(process.wait_for_exit, child.pid, child.started, 10.0):
                 self._journal.write("process did not exit after SIGKILL", "error", child=child.name, pid=child.pid)
-            self._forget(child.name)
-        self.tell(events.ForkServerLost(reason))
+            self._clean_up_child(child.name)
+        self.handle_event(events.ForkServerLost(reason))
 
     def _fork(self, name: str, incarnation: int) -> None:
         child = self.core.children[name]
         launch, log_path, namespace = child.spec.launch, str(self.cluster.log_path(name)), child.spec.network_namespace
         assert self.link is not None, "cannot fork without a running fork server"
-        self.prober.forget(child.spec)
+        self.prober.clean_up_after_exit(child.spec)
         if isinstance(launch, ActorLaunch):
-            setup = self._setup(child.spec, launch)
+            setup = self._build_actor_setup(child.spec, launch)
             sandbox = launch.sandbox if child.spec.role in self.cluster.custom_users else None
             if sandbox is not None:
                 self._copy_keys(self.cluster.keys_dir)
@@ -299,7 +299,7 @@ class Supervisor:
             env = {**os.environ, **launch.env}
             self.link.send(warm.StartCommand(name, incarnation, launch.argv, env, launch.cwd, log_path, namespace))
 
-    def _setup(self, spec: ChildSpec, launch: ActorLaunch) -> dict[str, Any]:
+    def _build_actor_setup(self, spec: ChildSpec, launch: ActorLaunch) -> dict[str, Any]:
         cluster = self.cluster
         return {
             "name": spec.name,
@@ -321,7 +321,9 @@ class Supervisor:
         if child is None:  # removed before this task ran
             return
         health = await self.prober.probe(child.spec)
-        self.tell(events.ProbeResult(name, incarnation, health.state, health.detail, process.cpu_time(child.pid)))
+        self.handle_event(
+            events.ProbeResult(name, incarnation, health.state, health.detail, process.cpu_time(child.pid))
+        )
 
     def _announce(self, announcement: events.Announce) -> None:
         name, what, detail = announcement.name, announcement.what, announcement.detail
@@ -339,16 +341,16 @@ class Supervisor:
         at = self.core.next_wake()
         if at is not None and not self.stopped.is_set():
             delay_s = max(0.0, at - self.clock.monotonic())
-            self._timer = self._loop.call_later(delay_s, self.tell, events.TimerFired())
+            self._timer = self._loop.call_later(delay_s, self.handle_event, events.TimerFired())
 
-    def note(self, event: str, detail: str) -> None:
+    def log_event(self, event: str, detail: str) -> None:
         """Write an event to the supervisor's log."""
         self._journal.write(event, detail=detail)
 
     async def _rotate_logs(self) -> None:
         while True:
             await asyncio.sleep(journal.ROTATE_EVERY_S)
-            self.records.catch_up()
+            self.records.retry_failed_save()
             for name in await asyncio.to_thread(journal.rotate_logs, self.cluster.data_dir / "logs"):
                 self._journal.write("log rotated", log=name)
 
@@ -366,7 +368,7 @@ class Supervisor:
             self._failure = self._failure or error
             self.stopped.set()
 
-    async def _end(self) -> None:
+    async def _shut_down(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
         for waiting in (*self._tasks, *self._removals.values()):

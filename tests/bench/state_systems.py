@@ -157,7 +157,7 @@ class Etcd:
                 seen() if response.events else opened.release()
 
         peers = [MemberConnections(self._etcd.endpoints, None, Path()) for _ in range(STREAMS)]
-        calls = [(await each.ready()).call("Watch")() for each in peers]
+        calls = [(await each.get_connected_member()).call("Watch")() for each in peers]
         loop = asyncio.get_running_loop()
         tasks = [loop.create_task(follow(call)) for call in calls]
         for number, key in enumerate(keys):

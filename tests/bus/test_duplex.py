@@ -189,7 +189,7 @@ def test_duplex_stream_works_on_the_simulated_network_until_a_partition():
         async with client.duplex("inproc://a", Talk()) as stream:
             await stream.send(Line(b"1"))
             assert await anext(aiter(stream)) == Line(b"1")
-            network.cut("a", "b")
+            network.partition("a", "b")
             with pytest.raises(StreamLost):
                 await anext(aiter(stream))
             with pytest.raises(StreamLost):

@@ -79,7 +79,7 @@ def test_retried_write_is_applied_once_despite_faults(seed):
         async def trouble():
             while True:
                 await asyncio.sleep(network.random.uniform(0, 0.2))
-                network.cut("a", f"h{network.random.randrange(3)}")
+                network.partition("a", f"h{network.random.randrange(3)}")
                 await asyncio.sleep(network.random.uniform(0, 0.1))
                 network.heal()
 

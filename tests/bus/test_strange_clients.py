@@ -54,7 +54,7 @@ async def served(tmp_path):
     server.start()
     connection = Connection(server.endpoint, ZMQ)
     try:
-        await connection.wait_up(LIMIT_S)
+        await connection.wait_connected(LIMIT_S)
         yield service, server, connection
     finally:
         connection.close()

@@ -288,7 +288,7 @@ def _secrets_in(file: Path) -> dict[str, str]:
     (text,) = (each.content.decode() for each in saved.files if each.path == "pki/encryption.yaml")
     keys = {key["name"].encode(): base64.b64decode(key["secret"]) for key in encryption_keys(text)}
     found = {}
-    for kv in saved.restored.machine.store.live():
+    for kv in saved.restored_state.machine.store.current_key_values():
         if not kv.key.startswith(SECRETS_PREFIX):
             continue
         value = kv.value

@@ -229,9 +229,9 @@ def test_orphaned_pod_cgroup_is_removed(own_real_cluster: Cluster):
     """An OCI runtime that outlives its kubelet and containerd can create a cgroup for a deleted Pod."""
     node = Cgroups(containerd_paths(own_real_cluster.data_dir, "w1").cgroup)
     uid = str(uuid.uuid4())
-    node.make_pod(uid, Resources(), "BestEffort")
-    assert uid in node.pods()
-    eventually(lambda: uid not in node.pods(), "it goes", 20)
+    node.ensure_pod_cgroup(uid, Resources(), "BestEffort")
+    assert uid in node.pod_uids()
+    eventually(lambda: uid not in node.pod_uids(), "it goes", 20)
 
 
 def shims_of(cluster: Cluster) -> list[psutil.Process]:

@@ -63,7 +63,7 @@ def test_a_snapshot_by_etcdctl_holds_the_objects_and_no_keys(saved, tmp_path):
     assert "without keys" in cluster.kubus(*words, "--config", str(cluster.config)).stdout
     assert not (data_dir / "pki").exists()
     storage = Storage(DirectoryDisk(data_dir / "actors" / "state@m1"), 1 << 20, "state@m1")
-    keys = {kv.key for kv in storage.recover().machine.store.live()}
+    keys = {kv.key for kv in storage.recover().machine.store.current_key_values()}
     storage.close()
     assert {b"/registry/configmaps/default/counter", b"/registry/secrets/default/password"} <= keys
 

@@ -67,10 +67,10 @@ class DeadKubelets:
         raise Unavailable("no such kubelet")
         yield b""
 
-    def duplex(self, node: str, request: Request) -> Any:
+    def open_duplex_stream(self, node: str, request: Request) -> Any:
         raise Unavailable("no such kubelet")
 
-    async def ask(self, node: str, request: Request) -> Any:
+    async def request(self, node: str, request: Request) -> Any:
         raise Unavailable("no such kubelet")
 
     async def stats(self, nodes: Iterable[str]) -> list[NodeStat]:

@@ -45,7 +45,7 @@ def chosen() -> list[Place]:
     return [place for place in in_order() if str(place) in DEAREST]
 
 
-MAKE_FILES = NodeKubelet._files
+MAKE_FILES = NodeKubelet._create_file_manager
 
 
 def files_of(node: NodeKubelet) -> PodFileManager:
@@ -63,7 +63,7 @@ def files_of(node: NodeKubelet) -> PodFileManager:
 @pytest.fixture
 def real_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Create real files inside the test's directory, but no mounts."""
-    monkeypatch.setattr(NodeKubelet, "_files", files_of)
+    monkeypatch.setattr(NodeKubelet, "_create_file_manager", files_of)
     monkeypatch.setattr(pod_files, "SystemLogs", partial(pod_files.SystemLogs, system=tmp_path / "log"))
     for name in ("mount_tmpfs", "mount_huge_pages", "bind_subpath", "make_recursive_readonly"):
         monkeypatch.setattr(mounting, name, lambda *_: None)

@@ -76,7 +76,7 @@ async def cost_of(api: Api, place: Place, sent: Sent) -> tuple[float, float, int
     with watched() as stalls:
         began = time.process_time()
         status = await answered(api, sent)
-        await api.server.barrier.fresh()  # its event has been told
+        await api.server.barrier.wait_until_fresh()  # its event has been told
         await api.delete(f"{own}?gracePeriodSeconds=0")
         took_s = time.process_time() - began
     await api.patch(own, {"metadata": {"finalizers": None}})  # which kept it, where they were what is large

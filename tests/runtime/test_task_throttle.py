@@ -10,7 +10,7 @@ def test_tasks_proceed_in_order_a_few_per_iteration():
         turns, been, rounds = TaskThrottle(), [], []
 
         async def one(number):
-            await turns.next()
+            await turns.acquire()
             been.append(number)
 
         crowd = [asyncio.ensure_future(one(number)) for number in range(3 * TASKS_PER_ITERATION)]
@@ -28,7 +28,7 @@ def test_single_task_does_not_wait():
     async def scenario():
         turns = TaskThrottle()
         for _ in range(3):
-            turn = turns.next()
+            turn = turns.acquire()
             try:
                 turn.send(None)
             except StopIteration:
@@ -42,7 +42,7 @@ def test_single_task_does_not_wait():
 def test_cancelled_task_does_not_use_a_slot():
     async def scenario():
         turns = TaskThrottle()
-        crowd = [asyncio.ensure_future(turns.next()) for _ in range(4 * TASKS_PER_ITERATION)]
+        crowd = [asyncio.ensure_future(turns.acquire()) for _ in range(4 * TASKS_PER_ITERATION)]
         await asyncio.sleep(0)
         for task in crowd[TASKS_PER_ITERATION : 3 * TASKS_PER_ITERATION]:
             task.cancel()
@@ -50,6 +50,6 @@ def test_cancelled_task_does_not_use_a_slot():
             await asyncio.wait(crowd)
         assert [task.cancelled() for task in crowd].count(False) == 2 * TASKS_PER_ITERATION
         async with asyncio.timeout(20):
-            await turns.next()
+            await turns.acquire()
 
     asyncio.run(scenario())

@@ -177,7 +177,7 @@ class World:
             member.contacts |= self.up(member).members.votes.keys()
         member.disk.write(ready, member.writing_state)
         member.writing_state = None
-        self.send(member, self.up(member).persisted(ready))
+        self.send(member, self.up(member).mark_persisted(ready))
         if not self.calm and self.random.random() < self.faults.crash_after_write:
             self.crash(member)
 
@@ -190,7 +190,7 @@ class World:
         member.applied.append(entry.data)
         self.acknowledged = max(self.acknowledged, entry.index)
         node = self.up(member)
-        node.applied(entry.index)
+        node.mark_applied(entry.index)
 
     def commit(self, member: Member, entry: Entry) -> None:
         """Record the first application of an entry by any member."""
@@ -237,7 +237,8 @@ class World:
             _, _, envelope, state = heapq.heappop(self.network)
             receiver = self.members.get(envelope.to)
             is_unreachable = receiver is None or receiver.node is None or (envelope.sender, envelope.to) in self.cuts
-            if is_unreachable or (state is not None and receiver.node.awaits_reports):  # which fetches no snapshot
+            # which fetches no snapshot
+            if is_unreachable or (state is not None and receiver.node.is_awaiting_recovery_reports):
                 sender = self.members[envelope.sender]
                 if sender.node is not None:
                     if state is not None:
@@ -273,9 +274,9 @@ class World:
             elif chance() < faults.compact:
                 self.compact(member)
             elif chance() < faults.transfer:
-                self.up(member).transfer(self.random.choice(names))
+                self.up(member).transfer_leadership(self.random.choice(names))
             elif chance() < faults.suspect:
-                self.up(member).leader_is_gone()
+                self.up(member).on_leader_disconnected()
             elif chance() < faults.change:
                 self.change(member)
         elif member.node is None and chance() < faults.revive:
@@ -327,7 +328,7 @@ class World:
         node = self.up(member)
         index = min(len(member.applied), node.log.stable)
         if index > member.disk.offset and member.writing is None and index == len(member.applied):
-            member.disk.compact(index, tuple(member.applied[:index]), node.history.at(index).votes)
+            member.disk.compact(index, tuple(member.applied[:index]), node.history.members_at(index).votes)
             node.compact(index)
 
     def change(self, member: Member) -> None:
@@ -349,7 +350,7 @@ class World:
         if learners:
             return members.with_voter(learners[0])
         if len(members.votes) > 3 and self.random.random() < 0.6:
-            return members.without(self.random.choice(list(members.votes)))
+            return members.without_member(self.random.choice(list(members.votes)))
         return members.with_learner(f"n{len(self.members) + 1}")
 
     # Checks
@@ -386,7 +387,7 @@ class World:
                 continue
             log = member.node.log
             term_before = log.offset_term
-            for entry in log.between(log.offset, log.last_index):
+            for entry in log.entries_between(log.offset, log.last_index):
                 held = (term_before, entry.data)
                 known = seen.setdefault((entry.index, entry.term), held)
                 assert known == held, f"log matching at {entry.index} of {member.name}"

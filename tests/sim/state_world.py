@@ -36,7 +36,7 @@ REPEATS = 0.1  # of commands repeat an earlier request
 
 @dataclass
 class StateMember(Member):
-    group: Group = field(default_factory=Group.joining)
+    group: Group = field(default_factory=Group.for_joining_member)
     storage: Storage | None = None
     core: MemberCore | None = None
     incoming: tuple[RestoredState, int] | None = None  # a snapshot that Raft has taken and that is being stored
@@ -49,7 +49,7 @@ def seen_by_readers(machine: StateMachine) -> tuple[object, ...]:
     revisions = {first, store.revision, (first + store.revision) // 2}
     everything = [store.range(Range(b"\0", b"\0", revision=revision)).kvs for revision in sorted(revisions)]
     changes = store.history.changes_since(store.compact_revision)
-    answers = machine.answers.all(), machine.answers.forgotten_revision
+    answers = machine.answers.all_responses(), machine.answers.forgotten_revision
     leases = sorted(store.leases.items()), [store.leases.keys(lease) for lease in store.leases.ids()]
     return machine.applied, store.revision, store.compact_revision, everything, changes, leases, answers
 
@@ -88,7 +88,7 @@ class StateWorld(World):
         )
         member.storage, member.node, member.core = storage, node, MemberCore(recovered.machine, node)
         log = recovered.entries
-        for entry in log.between(log.offset, recovered.machine.applied):
+        for entry in log.entries_between(log.offset, recovered.machine.applied):
             self.learn(member, entry)
         member.applied = [entry.data for entry in self.committed[: recovered.machine.applied]]
         self.recoveries += 1
@@ -170,7 +170,7 @@ class StateWorld(World):
     def finish_write(self, member):
         ready, member.writing = member.writing, None
         self.store(member, ready)
-        self.send(member, member.core.persisted(ready))
+        self.send(member, member.core.mark_persisted(ready))
         if ready.snapshot is not None:
             restored, _ = member.incoming
             member.incoming = None

@@ -30,7 +30,7 @@ def vote_for_everybody(monkeypatch):
 
 
 def vote_whatever_the_log_holds(monkeypatch):
-    monkeypatch.setattr(RaftLog, "may_follow", lambda self, last_index, last_term: True)
+    monkeypatch.setattr(RaftLog, "is_up_to_date", lambda self, last_index, last_term: True)
 
 
 def promise_before_it_is_on_disk(monkeypatch):
@@ -74,7 +74,7 @@ def append_without_looking_at_what_came_before(monkeypatch):
 def read_without_asking_whether_it_still_leads(monkeypatch):
     monkeypatch.setattr(leading, "read", lambda node, who, context: leading.answer(node, who, context))
     answer = lambda node, who, context: (  # noqa: E731
-        node.answer_read(context, node.log.commit) if who == node.name else leading._reject_read(node, who, context)
+        node.complete_read(context, node.log.commit) if who == node.name else leading._reject_read(node, who, context)
     )
     monkeypatch.setattr(leading, "answer", answer, raising=False)
 

@@ -37,16 +37,16 @@ class AdmissionAttributes:
         """Return a Forbidden error for this request."""
         return errors.forbidden(self.resource.group_resource, self.name, reason)
 
-    def entry(self, prefix: bytes, name: str) -> Entry | None:
+    def cached_entry(self, prefix: bytes, name: str) -> Entry | None:
         """Return the cached entry of an object. For a namespaced object, `name` is `namespace/name`."""
         key = prefix + name.encode()
-        return self.deps.cache.at(prefix).entries.get(key)
+        return self.deps.cache.for_prefix(prefix).entries.get(key)
 
     def namespace_labels(self) -> dict[str, str]:
         """Return the labels of the object's namespace, or {} if the namespace is not in the cache."""
-        namespaces = self.deps.cache.at(NAMESPACES_PREFIX)
+        namespaces = self.deps.cache.for_prefix(NAMESPACES_PREFIX)
         entry = namespaces.entries.get(NAMESPACES_PREFIX + self.namespace.encode())
-        return entry.traits(namespaces.fields)[0] if entry is not None else {}
+        return entry.labels_and_fields(namespaces.fields)[0] if entry is not None else {}
 
 
 NAMESPACES_PREFIX = b"/registry/namespaces/"

@@ -64,20 +64,20 @@ def can_skip_admission(hooks: DynamicAdmission, attrs: AdmissionAttributes) -> b
         and resource.group != rbac.GROUP
         and resource.group_resource not in _RESOURCES_WITH_PLUGINS
         and not _denies_external_ips(attrs)
-        and not hooks.concern(attrs)
+        and not hooks.may_apply_to(attrs)
     )
 
 
 async def admit_create(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj: Object) -> None:
     """Run mutating admission for a new object whose namespace is already checked. Raises ApiError if denied."""
     attrs.operation = CREATE
-    await hooks.catch_up(attrs)
+    await hooks.wait_until_compiled(attrs)
     await _run_mutating_plugins(attrs, obj)
     if attrs.resource.group == rbac.GROUP:
         await rbac.admit(attrs, obj, None)
     elif attrs.resource.group_resource == certificates.RESOURCE:
         certificates.admit_create(attrs, obj)
-    if hooks.mutates(attrs):
+    if hooks.has_mutators(attrs):
         await hooks.mutate(attrs, obj, None, _run_mutating_plugins)
     if attrs.identity.nodes:
         node_restriction.admit_create(attrs, obj)
@@ -86,7 +86,7 @@ async def admit_create(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj:
 async def admit_update(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj: Object, old: Object) -> None:
     """Run mutating admission for an update. Raises ApiError if denied."""
     attrs.operation = UPDATE
-    await hooks.catch_up(attrs)
+    await hooks.wait_until_compiled(attrs)
     if attrs.resource.group == rbac.GROUP:
         await rbac.admit(attrs, obj, old)
     elif attrs.resource.group_resource == certificates.RESOURCE:
@@ -98,7 +98,7 @@ async def admit_update(hooks: DynamicAdmission, attrs: AdmissionAttributes, obj:
             await offload_if_large(attrs.size_bytes, pod_runtime.force_image_pulls, obj["spec"], old["spec"])
     if attrs.subresource == limit_ranger.RESIZE:  # a resize cannot change the annotation that lists the defaults
         await limit_ranger.apply_limit_range_defaults(attrs, {"metadata": {}, "spec": obj["spec"]})
-    if hooks.mutates(attrs):
+    if hooks.has_mutators(attrs):
         await hooks.mutate(attrs, obj, old, None)
     if attrs.identity.nodes:
         node_restriction.admit_update(attrs, obj, old)
@@ -125,23 +125,23 @@ async def run_validating_admission(
         await device_admin_access.check(attrs, obj, old)
     elif _denies_external_ips(attrs):
         networking.deny_new_external_ips(attrs, obj, old)
-    if hooks.validates(attrs):
+    if hooks.has_validators(attrs):
         await hooks.validate(attrs, obj, old)
 
 
 async def admit_delete(hooks: DynamicAdmission, attrs: AdmissionAttributes, old: Object) -> None:
     """Run admission for a delete request. Raises ApiError if denied."""
     attrs.operation = DELETE
-    await hooks.catch_up(attrs)
+    await hooks.wait_until_compiled(attrs)
     if attrs.resource.group_resource == "namespaces":
         namespace_lifecycle.admit_delete(attrs)
     elif attrs.resource.group_resource == _PRIORITY_CLASSES:
         priority.admit_delete(attrs)
     if attrs.identity.nodes:
         node_restriction.admit_delete(attrs, old)
-    if hooks.mutates(attrs):
+    if hooks.has_mutators(attrs):
         await hooks.mutate(attrs, None, old, None)
-    if hooks.validates(attrs):
+    if hooks.has_validators(attrs):
         await hooks.validate(attrs, None, old)
 
 
@@ -150,10 +150,10 @@ async def admit_subresource_body(hooks: DynamicAdmission, attrs: AdmissionAttrib
 
     The operation is CREATE or CONNECT. Raises ApiError if denied.
     """
-    await hooks.catch_up(attrs)
-    if hooks.mutates(attrs):
+    await hooks.wait_until_compiled(attrs)
+    if hooks.has_mutators(attrs):
         await hooks.mutate(attrs, body, None, None)
-    if hooks.validates(attrs):
+    if hooks.has_validators(attrs):
         await hooks.validate(attrs, body, None)
 
 

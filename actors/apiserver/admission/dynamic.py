@@ -108,12 +108,12 @@ class DynamicAdmission:
         self._configured = CompiledConfig()
         self._plans: dict[Key, AdmissionPlan] | None = None  # None if no policy or webhook exists
 
-    def concern(self, attrs: AdmissionAttributes) -> bool:
+    def may_apply_to(self, attrs: AdmissionAttributes) -> bool:
         """Return whether a policy or webhook matches this request, or might match once compilation finishes."""
-        plan = self._plan(attrs)
+        plan = self._get_plan(attrs)
         return self._is_behind or (plan is not EMPTY_PLAN and bool(plan.mutators or plan.policies or plan.hooks))
 
-    async def catch_up(self, attrs: AdmissionAttributes) -> None:
+    async def wait_until_compiled(self, attrs: AdmissionAttributes) -> None:
         """Wait until all policies and webhooks that existed before this request are compiled. Raises ApiError."""
         self._refresh(attrs.deps)
         while self._is_behind and attrs.resource.group != GROUP:
@@ -122,22 +122,22 @@ class DynamicAdmission:
             await asyncio.shield(self._catching_up)
             self._refresh(attrs.deps)
 
-    def mutates(self, attrs: AdmissionAttributes) -> bool:
-        return bool(self._plan(attrs).mutators)
+    def has_mutators(self, attrs: AdmissionAttributes) -> bool:
+        return bool(self._get_plan(attrs).mutators)
 
-    def validates(self, attrs: AdmissionAttributes) -> bool:
-        plan = self._plan(attrs)
+    def has_validators(self, attrs: AdmissionAttributes) -> bool:
+        plan = self._get_plan(attrs)
         return bool(plan.policies or plan.hooks)
 
     async def mutate(
         self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None, fill_in: BuiltinMutator | None
     ) -> None:
         """Run the matching mutating policies and webhooks. Raises ApiError if denied."""
-        await run_mutators(self._plan(attrs).mutators, attrs, obj, old, fill_in)
+        await run_mutators(self._get_plan(attrs).mutators, attrs, obj, old, fill_in)
 
     async def validate(self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None) -> None:
         """Run the matching validating policies and webhooks. Raises ApiError if denied."""
-        plan = self._plan(attrs)
+        plan = self._get_plan(attrs)
         if plan.policies:
             from kubus.actors.apiserver.admission.policies.validation import validate  # loads CEL
 
@@ -148,7 +148,7 @@ class DynamicAdmission:
     async def close(self) -> None:
         await self._dispatcher.close()
 
-    def _plan(self, attrs: AdmissionAttributes) -> AdmissionPlan:
+    def _get_plan(self, attrs: AdmissionAttributes) -> AdmissionPlan:
         self._refresh(attrs.deps)
         if self._plans is None:
             return EMPTY_PLAN
@@ -166,9 +166,9 @@ class DynamicAdmission:
         if seen == self._seen:
             return
         if not self._sources:
-            self._sources = tuple(deps.cache.at(_PREFIX + name.encode() + b"/") for name in SOURCES)
+            self._sources = tuple(deps.cache.for_prefix(_PREFIX + name.encode() + b"/") for name in SOURCES)
             seen = tuple(map(changed_revision_of, self._sources))
-        changes = self._changes()
+        changes = self._uncompiled_changes()
         self._is_behind = size_bytes(changes) > LARGE_OBJECT_BYTES
         if not self._is_behind:
             self._set_compiled_config(apply_changes(self._configured, changes), seen)
@@ -176,15 +176,18 @@ class DynamicAdmission:
     async def _compile_in_thread(self) -> None:
         try:
             seen = tuple(map(changed_revision_of, self._sources))
-            self._set_compiled_config(await run_in_thread(apply_changes, self._configured, self._changes()), seen)
+            self._set_compiled_config(
+                await run_in_thread(apply_changes, self._configured, self._uncompiled_changes()), seen
+            )
         finally:
             self._catching_up = None
 
-    def _changes(self) -> list[Changes]:
+    def _uncompiled_changes(self) -> list[Changes]:
         seen = self._seen or (-1,) * len(self._sources)
         known = self._configured.compiled
         return [
-            source.changes(*since) for source, since in zip(self._sources, zip(seen, known, strict=True), strict=True)
+            source.changes_since(*since)
+            for source, since in zip(self._sources, zip(seen, known, strict=True), strict=True)
         ]
 
     def _set_compiled_config(self, configured: CompiledConfig, seen: tuple[int, ...]) -> None:

@@ -47,10 +47,10 @@ class Aggregator:
     def api_services(self) -> dict[str, Object]:
         return dict(self._all)
 
-    def known(self) -> list[ApiServiceInfo]:
+    def remote_api_services(self) -> list[ApiServiceInfo]:
         return list(self._known.values())
 
-    def remote_of(self, group: str, version: str) -> ExtensionServer | None:
+    def extension_server_for(self, group: str, version: str) -> ExtensionServer | None:
         """Return the extension API server for a group version, or None. Raises ApiError if it is unavailable."""
         known = self._known.get((group, version))
         if known is None or self._is_local(group, version):
@@ -74,7 +74,7 @@ class Aggregator:
             for known in self._proxied_api_services()
         }
 
-    def learn(self, known: ApiServiceInfo, resources: list[Row] | None) -> None:
+    def cache_discovery(self, known: ApiServiceInfo, resources: list[Row] | None) -> None:
         """Cache the resources that an extension API server reported. None means that they are unknown."""
         if known.resources != resources:
             known.resources = resources
@@ -95,7 +95,7 @@ class Aggregator:
         self.generation += 1
         self._all.clear()
         for version in list(self._known):
-            self._forget(version)
+            self._remove_group_version(version)
         for entry in entries:
             self._add_or_update(entry.content())
 
@@ -106,24 +106,24 @@ class Aggregator:
             self._add_or_update(api_service)
             return
         self._all.pop(api_service["metadata"]["name"], None)
-        self._forget(_group_version(api_service))
+        self._remove_group_version(_group_version(api_service))
 
-    def _forget(self, version: tuple[str, str]) -> None:
+    def _remove_group_version(self, version: tuple[str, str]) -> None:
         if self._known.pop(version, None) is not None:
-            self._registry.resume(*version)
+            self._registry.resume_serving(*version)
 
     def _add_or_update(self, api_service: Object) -> None:
         self._all[api_service["metadata"]["name"]] = api_service
         key = _group_version(api_service)
         if not api_service["spec"].get("service"):
-            self._forget(key)
+            self._remove_group_version(key)
             return
         before = self._known.get(key)
         if before is not None and before.api_service["spec"] == api_service["spec"]:
             before.api_service = api_service
         else:
             self._known[key] = ApiServiceInfo(api_service, ExtensionServer(api_service, self._proxy))
-            self._registry.replace(*key)
+            self._registry.stop_serving(*key)
 
 
 def _group_version(api_service: Object) -> GroupVersion:

@@ -52,7 +52,7 @@ class AvailabilityController:
 
     async def run(self) -> None:
         """Reconcile the APIServices until cancelled."""
-        await self._server.barrier.fresh()
+        await self._server.barrier.wait_until_fresh()
         # separate tasks, so that local APIServices never wait for a remote check
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._run_periodically(self._sync_if_changed))
@@ -67,13 +67,13 @@ class AvailabilityController:
                 self._seen = None
             await asyncio.sleep(RECONCILE_INTERVAL_S)
 
-    async def round(self) -> None:
+    async def reconcile_once(self) -> None:
         """Run one reconciliation round. Raises ApiError or BusError."""
         await self._sync_if_changed()
         await self._check_remote_servers()
 
     async def _sync_if_changed(self) -> None:
-        cache = self._server.cache.of(self._resource)
+        cache = self._server.cache.for_resource(self._resource)
         seen = (self._served.generation, cache.changed_revision)
         if seen != self._seen:
             await self._sync_local_services()
@@ -81,13 +81,17 @@ class AvailabilityController:
 
     async def _check_remote_servers(self) -> None:
         """Run the availability checks that are due, concurrently so that a hung server does not delay the others."""
-        slices = self._server.cache.at(ENDPOINT_SLICES_PREFIX).changed_revision
+        slices = self._server.cache.for_prefix(ENDPOINT_SLICES_PREFIX).changed_revision
         moved, self._slices = slices != self._slices, slices
         now = self._server.clock.monotonic()
-        due = [one for one in self._aggregator.known() if now >= one.check_at or (moved and one.resources is None)]
+        due = [
+            one
+            for one in self._aggregator.remote_api_services()
+            if now >= one.check_at or (moved and one.resources is None)
+        ]
         for known in due:
             known.check_at = now + CHECK_INTERVAL_S
-        for failure in await asyncio.gather(*map(self._check, due), return_exceptions=True):
+        for failure in await asyncio.gather(*map(self._check_availability, due), return_exceptions=True):
             if failure is not None:
                 raise failure
 
@@ -145,11 +149,11 @@ class AvailabilityController:
 
         await self._update(name, delete_write)
 
-    async def _check(self, known: ApiServiceInfo) -> None:
+    async def _check_availability(self, known: ApiServiceInfo) -> None:
         """Check an extension API server and update the Available condition of its APIService."""
         status, reason, message = await self._probe(known)
         if status != "True":
-            self._aggregator.learn(known, None)
+            self._aggregator.cache_discovery(known, None)
         now = now_rfc3339(self._server.clock)
 
         async def update_condition(current: Object, entry: Entry) -> Write:
@@ -176,15 +180,17 @@ class AvailabilityController:
         path = f"/apis/{remote.group}/{remote.version}"
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):
-                response = await remote.ask(server, path, "application/json", APISERVER_USER)
+                response = await remote.get(server, path, "application/json", APISERVER_USER)
         except (ApiError, TimeoutError) as error:
             where = f"https://{remote.reference.host}:{remote.reference.port}{path}"
             reason = str(error) or "timed out"
             return "False", "FailedDiscoveryCheck", f"failing or missing response from {where}: {reason}"
-        self._aggregator.learn(known, await self._resources(known, response))
+        self._aggregator.cache_discovery(known, await self._parse_discovery_response(known, response))
         return "True", "Passed", "all checks passed"
 
-    async def _resources(self, known: ApiServiceInfo, response: ApiResponse | StreamResponse) -> list[Row] | None:
+    async def _parse_discovery_response(
+        self, known: ApiServiceInfo, response: ApiResponse | StreamResponse
+    ) -> list[Row] | None:
         """Parse a discovery response, or return None if it is invalid. The server is still considered available."""
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):

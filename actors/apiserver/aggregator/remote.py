@@ -65,9 +65,9 @@ class ExtensionServer:
         stack = AsyncExitStack()
         try:
             async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-                pipe = await self._open(deps, stack)
+                pipe = await self._connect(deps, stack)
                 exchange = HttpExchange(pipe, call.method, may_upgrade=bool(call.upgrade))
-                await exchange.begin(self._head(call), call.body)
+                await exchange.send_request(self._build_request_head(call), call.body)
         except TimeoutError:
             await stack.aclose()
             raise errors.timeout(f"{self.reference.host} did not respond in time") from None
@@ -80,7 +80,7 @@ class ExtensionServer:
         passed = [pair for pair in exchange.headers if pair[0] not in HOP_BY_HOP_HEADERS and pair[0] != "content-type"]
         return await proxied_response(exchange, pipe, stack, passed)
 
-    async def ask(self, deps: Dependencies, path: str, accept: str, identity: Identity) -> ApiResponse | StreamResponse:
+    async def get(self, deps: Dependencies, path: str, accept: str, identity: Identity) -> ApiResponse | StreamResponse:
         """Send a GET request and return the response once its headers arrive. Raises ApiError unless it succeeds."""
         response = await self.forward(deps, ApiCall(identity, "GET", path, accept=accept))
         if 200 <= response.status < 300:
@@ -89,7 +89,7 @@ class ExtensionServer:
             await response.close()
         raise errors.unavailable(f"bad status from https://{self.reference.host}{path}: {response.status}")
 
-    async def _open(self, deps: Dependencies, stack: AsyncExitStack) -> TlsPipe:
+    async def _connect(self, deps: Dependencies, stack: AsyncExitStack) -> TlsPipe:
         tls = self._tls_context()
         address, port = find_address(deps.cache, self.reference, deps.random)
         below = await TcpPipe.open(address, port)
@@ -107,7 +107,7 @@ class ExtensionServer:
             self._tls = tls_context(TlsSettings(self._bundle, certificate, key, is_insecure=self._is_insecure))
         return self._tls
 
-    def _head(self, call: ApiCall) -> bytes:
+    def _build_request_head(self, call: ApiCall) -> bytes:
         headers: HeaderList = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in call.others]
         headers = [pair for pair in headers if not pair[0].startswith(REMOTE_HEADER_PREFIX)]
         for name, value in (

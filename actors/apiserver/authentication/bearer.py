@@ -89,7 +89,7 @@ class BearerTokens:
     async def review(self, token: str, audiences: Sequence[str]) -> dict[str, Any]:
         """Return the status of a TokenReview. A token without audiences is valid for the API server's audiences."""
         wanted = list(audiences) or list(self._accounts.audiences)
-        verified = self._accounts.verified(token)
+        verified = self._accounts.verify_token(token)
         if verified is not None:
             identity, meant = verified.identity, verified.audiences
         else:

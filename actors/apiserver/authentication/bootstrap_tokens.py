@@ -27,7 +27,7 @@ _SECRET_KEY_PREFIX = b"/registry/secrets/"
 
 class BootstrapTokens:
     def __init__(self, cache: WatchCache, clock: Clock) -> None:
-        self._secrets = cache.at(_SECRET_KEY_PREFIX)
+        self._secrets = cache.for_prefix(_SECRET_KEY_PREFIX)
         self._clock = clock
 
     def authenticate(self, token: str) -> Identity | None:

@@ -28,7 +28,7 @@ class BusIdentities:
         self._config = config
         self._known: dict[str, Identity] = {}
 
-    def of(self, sender: str, role: str) -> Identity | None:
+    def for_sender(self, sender: str, role: str) -> Identity | None:
         """Return an actor's identity, or None if its role has no API access."""
         known = self._known.get(sender)
         if known is None:

@@ -44,7 +44,7 @@ class JoinedNodes:
         assert secrets is not None
         cache.observe(secrets, self._on_replace, self._on_event)
 
-    def kubelet_of(self, node: str) -> str:
+    def kubelet_endpoint(self, node: str) -> str:
         """Return the bus endpoint of a joined node's kubelet, or "" if no such node has joined."""
         known = self._known.get(node)
         if known is None or known.config is None:
@@ -62,10 +62,10 @@ class JoinedNodes:
         """Keep the keys on disk in sync with the node records until cancelled."""
         while True:
             await self._has_changed.wait()
-            if not await self.settle():
+            if not await self.sync_keys_to_disk():
                 await asyncio.sleep(RETRY_INTERVAL_S)
 
-    async def settle(self) -> bool:
+    async def sync_keys_to_disk(self) -> bool:
         """Apply pending key changes to disk and return whether that succeeded.
 
         Revoked keys are deleted first, so that revocation works on a full disk.

@@ -70,7 +70,7 @@ class Issuer:
     authority: str = ""  # CA certificates in PEM; if empty, `authority_file` or the system CAs are used
     authority_file: str = ""
 
-    def identity_of(self, claims: Mapping[str, Any]) -> Identity:
+    def identity_from_claims(self, claims: Mapping[str, Any]) -> Identity:
         """Map a token's claims to an identity. Raises InvalidClaimsError if they fail validation."""
         for name, value in self.required:
             if claims.get(name) != value:

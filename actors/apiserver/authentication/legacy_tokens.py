@@ -26,7 +26,7 @@ class LegacyTokens:
     def __init__(self, tokens: ServiceAccountTokens, cache: WatchCache) -> None:
         """`tokens` provides the verification keys."""
         self._tokens = tokens
-        self._secrets, self._accounts = cache.at(_SECRETS), cache.at(_ACCOUNTS)
+        self._secrets, self._accounts = cache.for_prefix(_SECRETS), cache.for_prefix(_ACCOUNTS)
 
     def authenticate(self, token: str) -> Identity | None:
         """Return the token's identity, or None if it is not a valid legacy token."""
@@ -46,7 +46,7 @@ class LegacyTokens:
         return authenticated_identity(f"system:serviceaccount:{namespace}:{name}", groups, uid)
 
     def _secret_has_token(self, name: str, token: str) -> bool:
-        stored = self._find(self._secrets, _SECRETS + name.encode())
+        stored = self._get_live_object(self._secrets, _SECRETS + name.encode())
         try:
             held = base64.b64decode((stored.get("data") or {}).get("token") or "")
         except binascii.Error:
@@ -54,10 +54,10 @@ class LegacyTokens:
         return hmac.compare_digest(held, token.encode())
 
     def _account_exists(self, name: str, uid: str) -> bool:
-        account = self._find(self._accounts, _ACCOUNTS + name.encode())
+        account = self._get_live_object(self._accounts, _ACCOUNTS + name.encode())
         return (account.get("metadata") or {}).get("uid") == uid
 
-    def _find(self, cache: Any, key: bytes) -> dict[str, Any]:
+    def _get_live_object(self, cache: Any, key: bytes) -> dict[str, Any]:
         entry = cache.entries.get(key)
         obj = {} if entry is None else entry.content()
         return {} if (obj.get("metadata") or {}).get("deletionTimestamp") else obj

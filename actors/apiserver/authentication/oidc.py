@@ -72,12 +72,12 @@ class OidcTokens:
         if key is None:
             return None
         try:
-            claims = self._verified(token, key, now)
-            identity = self._issuer.identity_of(claims)
+            claims = self._verify_claims(token, key, now)
+            identity = self._issuer.identity_from_claims(claims)
         except (jwt.PyJWTError, InvalidClaimsError) as error:
             self._log.info("ID token rejected", error=str(error))
             return None
-        self._remember(token, min(now + CACHE_TTL_S, _time_claim(claims, "exp")), identity)
+        self._cache_identity(token, min(now + CACHE_TTL_S, _time_claim(claims, "exp")), identity)
         return identity
 
     def needs_keys(self, token: str) -> bool:
@@ -109,7 +109,7 @@ class OidcTokens:
             return False
         return claims.get("iss") == self._issuer.url
 
-    def _verified(self, token: str, key: jwt.PyJWK, now: float) -> dict[str, Any]:
+    def _verify_claims(self, token: str, key: jwt.PyJWK, now: float) -> dict[str, Any]:
         claims = jwt.decode(
             token,
             key,
@@ -124,7 +124,7 @@ class OidcTokens:
             raise InvalidClaimsError("the token is not valid yet")
         return claims
 
-    def _remember(self, token: str, until: float, identity: Identity) -> None:
+    def _cache_identity(self, token: str, until: float, identity: Identity) -> None:
         self._known[token] = (until, identity)
         if len(self._known) > CACHE_SIZE:
             self._known.popitem(last=False)
@@ -176,7 +176,7 @@ def create_https_fetcher(ca_file: str, authority: str = "") -> Fetch:
         if not url.startswith("https://"):
             raise ProviderError(f"{url!r} is not an https URL")
         try:
-            reply = await client.ask(Request("GET", url, _HEADERS, trust, b"", MAX_DOCUMENT_BYTES), FETCH_TIMEOUT_S)
+            reply = await client.send(Request("GET", url, _HEADERS, trust, b"", MAX_DOCUMENT_BYTES), FETCH_TIMEOUT_S)
         except RequestFailedError as error:
             raise ProviderError(f'Get "{url}": {error}') from error
         if reply.status != 200:

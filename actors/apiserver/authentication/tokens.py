@@ -111,7 +111,7 @@ class ServiceAccountTokens:
 
     def authenticate(self, token: str, audiences: Sequence[str] = ()) -> Identity | None:
         """Return the token's identity, or None if it is invalid or not intended for any of `audiences`."""
-        verified = self.verified(token)
+        verified = self.verify_token(token)
         if verified is None:
             return None
         wanted = audiences or self.audiences
@@ -120,7 +120,7 @@ class ServiceAccountTokens:
                 return verified.identity
         return None
 
-    def verified(self, token: str) -> VerifiedToken | None:
+    def verify_token(self, token: str) -> VerifiedToken | None:
         """Return the token's verified claims, or None if it is invalid or expired or a bound object is gone."""
         known = self._verified.get(token)
         if known is None:
@@ -166,7 +166,7 @@ class ServiceAccountTokens:
             return None
 
     def _bound_object_exists(self, key: bytes, uid: str) -> bool:
-        cache = self._cache.find(key)
+        cache = self._cache.for_key(key)
         entry = cache.entries.get(key) if cache is not None else None
         if entry is None:
             return False

@@ -35,7 +35,7 @@ class Authorizer:
             return True, ""
         if self._has_node and identity.nodes and self.node.allows(identity, attrs):
             return True, ""
-        reason = self.rbac.why_allowed(identity, attrs) if self._has_rbac else None
+        reason = self.rbac.allow_reason(identity, attrs) if self._has_rbac else None
         return reason is not None, reason or ""
 
     async def decide_with_webhooks(self, identity: Identity, attrs: Attributes) -> Decision:
@@ -54,7 +54,7 @@ class Authorizer:
             elif step == NODE:
                 if identity.nodes and self.node.allows(identity, attrs):
                     return Decision(True)
-            elif (reason := self.rbac.why_allowed(identity, attrs)) is not None:
+            elif (reason := self.rbac.allow_reason(identity, attrs)) is not None:
                 return Decision(True, reason)
         return Decision(None, "\n".join(reasons), ", ".join(failures))
 
@@ -67,7 +67,9 @@ class Authorizer:
 
     def check(self, identity: Identity, info: RequestInfo) -> None:
         """Raise ApiError Forbidden unless the request is allowed."""
-        if identity.is_master or (self._has_rbac and info.is_resource and self.rbac.is_known(identity, info)):
+        if identity.is_master or (
+            self._has_rbac and info.is_resource and self.rbac.is_cached_as_allowed(identity, info)
+        ):
             return
         attrs = attributes(info)
         if not self.allows(identity, attrs):

@@ -26,7 +26,7 @@ class Grant(NamedTuple):
     subject: dict[str, Any]
 
     @property
-    def why(self) -> str:
+    def reason(self) -> str:
         """The authorization reason for access reviews and audit events, worded as in Kubernetes."""
         named = f'"{self.binding}/{self.namespace}"' if self.namespace else f'"{self.binding}"'
         bound = f"{'RoleBinding' if self.namespace else 'ClusterRoleBinding'} {named}"
@@ -50,14 +50,14 @@ class Bindings:
 
     def refresh(self) -> None:
         """Apply the changes since the last refresh."""
-        changes = self._cache.changes(self._seen, self._subjects)
+        changes = self._cache.changes_since(self._seen, self._subjects)
         self._seen = self._cache.changed_revision
         for key, entry in changes.items():
             self._remove(key)
             if entry is not None:
                 self._add(entry)
 
-    def of(self, identity: Identity, namespace: str) -> Iterator[Grant]:
+    def grants_for(self, identity: Identity, namespace: str) -> Iterator[Grant]:
         """Yield the grants of a user and their groups in a namespace, or cluster-wide if `namespace` is ""."""
         yield from self._grants.get((USER, identity.user, namespace), {}).values()
         for group in identity.groups:

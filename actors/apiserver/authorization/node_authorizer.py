@@ -50,7 +50,7 @@ _VOLUME_ATTACHMENTS_PREFIX = b"/registry/storage.k8s.io/volumeattachments/"
 class NodeAuthorizer:
     def __init__(self, cache: WatchCache) -> None:
         self._cache = cache
-        self.graph = PodGraph(cache.at(b"/registry/pods/"))
+        self.graph = PodGraph(cache.for_prefix(b"/registry/pods/"))
 
     def allows(self, identity: Identity, attrs: Attributes) -> bool:
         """Return whether a kubelet that acts for `identity.nodes` may perform a request."""
@@ -80,7 +80,7 @@ class NodeAuthorizer:
             if attrs.resource == "csinodes":
                 return attrs.verb == "create" or (attrs.verb in _OWN_VERBS and attrs.name in identity.nodes)
             if attrs.resource == "volumeattachments":
-                return attrs.verb == "get" and self._is_attached(identity, attrs.name)
+                return attrs.verb == "get" and self._is_attachment_for_node(identity, attrs.name)
         if attrs.group == "resource.k8s.io":
             if attrs.resource == "resourceslices":
                 return self._allows_slice(identity, attrs)
@@ -92,7 +92,9 @@ class NodeAuthorizer:
         if attrs.subresource:
             return False
         if attrs.verb in _OWN_VERBS:
-            return (self._find(_RESOURCE_SLICES_PREFIX, attrs.name).get("spec") or {}).get("nodeName") in identity.nodes
+            return (self._get_cached_object(_RESOURCE_SLICES_PREFIX, attrs.name).get("spec") or {}).get(
+                "nodeName"
+            ) in identity.nodes
         return attrs.verb == "create" or required_field_value(attrs.field_selector, "spec.nodeName") in identity.nodes
 
     def _allows_node(self, identity: Identity, attrs: Attributes) -> bool:
@@ -135,9 +137,9 @@ class NodeAuthorizer:
     def _is_volume_secret(self, identity: Identity, attrs: Attributes) -> bool:
         """Return whether a CSI driver needs the Secret to mount a PersistentVolume of one of the node's Pods."""
         wanted = {"namespace": attrs.namespace, "name": attrs.name}
-        for claim in self.graph.named(identity.nodes, "persistentvolumeclaims"):
-            found = self._find(_PVC_PREFIX, "/".join(claim)).get("spec") or {}
-            volume = self._find(_PV_PREFIX, found.get("volumeName") or "").get("spec") or {}
+        for claim in self.graph.referenced_names(identity.nodes, "persistentvolumeclaims"):
+            found = self._get_cached_object(_PVC_PREFIX, "/".join(claim)).get("spec") or {}
+            volume = self._get_cached_object(_PV_PREFIX, found.get("volumeName") or "").get("spec") or {}
             bound = volume.get("claimRef") or {}
             source = volume.get("csi") or {}
             if (bound.get("namespace"), bound.get("name")) == claim and wanted in map(source.get, _NODE_SECRETS):
@@ -149,15 +151,17 @@ class NodeAuthorizer:
 
     def _is_volume_used_by_node(self, identity: Identity, volume: str) -> bool:
         """Return whether a PersistentVolume is bound to a claim that one of the node's Pods references."""
-        claim = (self._find(_PV_PREFIX, volume).get("spec") or {}).get("claimRef") or {}
+        claim = (self._get_cached_object(_PV_PREFIX, volume).get("spec") or {}).get("claimRef") or {}
         namespace, name = claim.get("namespace", ""), claim.get("name", "")
         return bool(name) and self.graph.is_referenced(identity.nodes, "persistentvolumeclaims", namespace, name)
 
-    def _is_attached(self, identity: Identity, attachment: str) -> bool:
-        return (self._find(_VOLUME_ATTACHMENTS_PREFIX, attachment).get("spec") or {}).get("nodeName") in identity.nodes
+    def _is_attachment_for_node(self, identity: Identity, attachment: str) -> bool:
+        return (self._get_cached_object(_VOLUME_ATTACHMENTS_PREFIX, attachment).get("spec") or {}).get(
+            "nodeName"
+        ) in identity.nodes
 
-    def _find(self, prefix: bytes, name: str) -> dict:
-        cache = self._cache.find(prefix + name.encode())
+    def _get_cached_object(self, prefix: bytes, name: str) -> dict:
+        cache = self._cache.for_key(prefix + name.encode())
         entry = cache.entries.get(prefix + name.encode()) if cache is not None else None
         return {} if entry is None else entry.content()
 

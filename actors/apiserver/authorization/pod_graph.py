@@ -40,7 +40,7 @@ class PodGraph:
         wanted = (plural, namespace, name)
         return any(wanted in self._references_for_node(node) for node in nodes)
 
-    def named(self, nodes: Iterable[str], plural: str) -> set[tuple[str, str]]:
+    def referenced_names(self, nodes: Iterable[str], plural: str) -> set[tuple[str, str]]:
         """Return (namespace, name) for all objects of a resource that Pods on these nodes reference."""
         self._refresh()
         return {
@@ -65,7 +65,7 @@ class PodGraph:
         revision = self._pods.changed_revision
         if revision == self._seen:
             return
-        events = self._pods.since(self._seen) if self._seen >= 0 else None
+        events = self._pods.events_since(self._seen) if self._seen >= 0 else None
         self._seen = revision
         if events is None:
             self._node_of, self._bound, self._names, self._named = {}, {}, {}, {}
@@ -78,7 +78,7 @@ class PodGraph:
                 self._add(event.entry)
 
     def _add(self, entry: Entry) -> None:
-        node = entry.traits(self._pods.fields)[1].get("spec.nodeName")
+        node = entry.labels_and_fields(self._pods.fields)[1].get("spec.nodeName")
         if not node:
             return
         self._node_of[entry.key] = node

@@ -23,7 +23,7 @@ PREFIX = f"/registry/{GROUP}/"
 class Rbac:
     def __init__(self, cache: WatchCache) -> None:
         self._roles, self._cluster_roles, bindings, cluster_bindings = self._caches = tuple(
-            cache.at(f"{PREFIX}{plural}/".encode())
+            cache.for_prefix(f"{PREFIX}{plural}/".encode())
             for plural in ("roles", "clusterroles", "rolebindings", "clusterrolebindings")
         )
         self._bindings, self._cluster_bindings = Bindings(bindings), Bindings(cluster_bindings)
@@ -32,7 +32,7 @@ class Rbac:
         self._built: tuple[int, ...] = (-1,) * len(self._caches)
         self._known: set[tuple] = set()  # requests allowed by rules without resourceNames
 
-    def is_known(self, identity: Identity, attrs: "Attributes | RequestInfo") -> bool:
+    def is_cached_as_allowed(self, identity: Identity, attrs: "Attributes | RequestInfo") -> bool:
         """Return whether a cached decision allows this request for any object name. False means a full check is
         needed.
         """
@@ -40,9 +40,9 @@ class Rbac:
         return _cache_key(identity, attrs) in self._known
 
     def allows(self, identity: Identity, attrs: Attributes) -> bool:
-        return self.why_allowed(identity, attrs) is not None
+        return self.allow_reason(identity, attrs) is not None
 
-    def why_allowed(self, identity: Identity, attrs: Attributes) -> str | None:
+    def allow_reason(self, identity: Identity, attrs: Attributes) -> str | None:
         """Return a description of the binding that allows a request, or None if none does."""
         for rules, grant in self._iter_granted_rules(identity, attrs.namespace):
             for rule in rules:
@@ -51,10 +51,10 @@ class Rbac:
                         if len(self._known) >= CACHE_SIZE:
                             self._known.clear()
                         self._known.add(_cache_key(identity, attrs))
-                    return grant.why
+                    return grant.reason
         return None
 
-    def rules_of(self, identity: Identity, namespace: str) -> list[Rule]:
+    def rules_for_user(self, identity: Identity, namespace: str) -> list[Rule]:
         """Return all rules that apply to a user in a namespace, including cluster-wide rules."""
         return [rule for rules, _ in self._iter_granted_rules(identity, namespace) for rule in rules]
 
@@ -65,10 +65,10 @@ class Rbac:
 
     def _iter_granted_rules(self, identity: Identity, namespace: str) -> Iterator[tuple[tuple[Rule, ...], Grant]]:
         self._refresh()
-        for grant in self._cluster_bindings.of(identity, ""):
+        for grant in self._cluster_bindings.grants_for(identity, ""):
             yield self._resolve_role_ref(grant.reference, "") or (), grant
         if namespace:
-            for grant in self._bindings.of(identity, namespace):
+            for grant in self._bindings.grants_for(identity, namespace):
                 yield self._resolve_role_ref(grant.reference, namespace) or (), grant
 
     def _refresh(self) -> None:
@@ -88,7 +88,7 @@ class Rbac:
         """Compile the roles that are new or changed."""
         self._effective.clear()
         of_cache = (key for key in list(self._compiled) if key.startswith(cache.prefix))
-        for key, entry in cache.changes(seen, of_cache).items():
+        for key, entry in cache.changes_since(seen, of_cache).items():
             if entry is None:
                 self._compiled.pop(key, None)
             else:
@@ -117,7 +117,7 @@ class Rbac:
         if not wanted:
             return
         for other, entry in self._cluster_roles.entries.items():
-            labels = entry.traits(self._cluster_roles.fields)[0]
+            labels = entry.labels_and_fields(self._cluster_roles.fields)[0]
             if other not in seen and any(selector.matches(labels) for selector in wanted):
                 yield from self._iter_aggregated_rules(other, seen)
 

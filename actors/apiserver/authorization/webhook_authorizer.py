@@ -72,7 +72,7 @@ class WebhookAuthorizer:
             except MatchConditionError as error:
                 unclear = unclear or f"match condition {error}"
         if unclear:
-            return self._failed(unclear)
+            return self._decision_on_failure(unclear)
         spec = without_empty_fields(whole)
         body = orjson.dumps(spec, option=orjson.OPT_SORT_KEYS)
         known = self._known.get(body)
@@ -81,8 +81,8 @@ class WebhookAuthorizer:
         try:
             found = parse_decision(await self._post_with_retries(spec))
         except WebhookError as error:
-            return self._failed(str(error))
-        self._remember(body, found)
+            return self._decision_on_failure(str(error))
+        self._cache_decision(body, found)
         return found
 
     async def _post_with_retries(self, spec: dict[str, Any]) -> bytes:
@@ -101,11 +101,11 @@ class WebhookAuthorizer:
         except TimeoutError:
             raise WebhookError("context deadline exceeded") from None
 
-    def _failed(self, reason: str) -> Decision:
+    def _decision_on_failure(self, reason: str) -> Decision:
         self._log.warning("authorization webhook call failed", webhook=self._webhook.name, error=reason)
         return Decision(False if self._webhook.denies_on_failure else None, failure=reason)
 
-    def _remember(self, body: bytes, found: Decision) -> None:
+    def _cache_decision(self, body: bytes, found: Decision) -> None:
         ttl = self._webhook.authorized_ttl_s if found.allowed else self._webhook.unauthorized_ttl_s
         if ttl <= 0 or len(body) > MAX_CACHED_BYTES:
             return
@@ -166,7 +166,7 @@ def create_review_poster(endpoint: Endpoint) -> PostReview:
 
     async def post(body: bytes) -> bytes:
         try:
-            reply = await client.ask(Request("POST", url, headers, trust, body, MAX_RESPONSE_BYTES), REQUEST_TIMEOUT_S)
+            reply = await client.send(Request("POST", url, headers, trust, body, MAX_RESPONSE_BYTES), REQUEST_TIMEOUT_S)
         except RequestFailedError as error:
             kind = RetryableWebhookError if error.was_reset else WebhookError
             raise kind(f'Post "{url}": {error}') from error

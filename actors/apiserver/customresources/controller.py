@@ -42,14 +42,14 @@ class CrdController:
         self._served = served
         self._queue = WorkQueue(server.clock)
         self._resource = crd_resource()
-        served.on_change = self._changed
+        served.on_change = self._on_crd_changed
 
     async def run(self) -> None:
         """Reconcile CRDs until cancelled. Each pass waits for a fresh cache, so it never acts on replayed history."""
         while True:
             name = await self._queue.get()
             try:
-                await self._server.barrier.fresh()
+                await self._server.barrier.wait_until_fresh()
                 await self.reconcile(name)
             except (ApiError, BusError) as error:
                 self._server.log.info("CRD reconciliation failed; retrying", definition=name, why=str(error))
@@ -69,15 +69,15 @@ class CrdController:
                 await self._remove_objects(definition)
             return
         now = now_rfc3339(self._server.clock)
-        others = self._served.definitions_of(definition["spec"]["group"])
+        others = self._served.crds_in_group(definition["spec"]["group"])
         if conditions.desired_status(definition, others, now) != definition.get("status"):
             await self._write_status(name, now)
 
-    def _changed(self, name: str) -> None:
+    def _on_crd_changed(self, name: str) -> None:
         """Queue a changed CRD, and the CRDs in its group that wait for a name that it may have released."""
         self._queue.add(name)
         group = name.partition(".")[2]
-        for other in self._served.definitions_of(group):
+        for other in self._served.crds_in_group(group):
             if not _has_accepted_names(other):
                 self._queue.add(other["metadata"]["name"])
 
@@ -85,7 +85,7 @@ class CrdController:
         async def apply_status(current: Object, entry: Entry) -> Write:
             if conditions.is_deleting(current):
                 return Write(current)
-            status = conditions.desired_status(current, self._served.definitions_of(current["spec"]["group"]), now)
+            status = conditions.desired_status(current, self._served.crds_in_group(current["spec"]["group"]), now)
             return Write({**current, "status": status})
 
         await self._update(name, apply_status)
@@ -123,7 +123,7 @@ class CrdController:
             info = RequestInfo(f"/apis/{resource.api_version}/{resource.plural}", "deletecollection", {}, True)
             info.group, info.version, info.resource = resource.group, resource.version, resource.plural
             await delete_collection(self._server, ApiCall(APISERVER_USER, "DELETE", info.path), info, resource)
-            await self._server.barrier.fresh()
+            await self._server.barrier.wait_until_fresh()
         return not cache.entries
 
     def _storage_version_resource(self, definition: Object) -> Resource:

@@ -46,9 +46,9 @@ class ServedResources(Registry):
         self._by_version: dict[tuple[str, str], list[Resource]] = {}
         self._replaced_rows: dict[tuple[str, str], list[Resource]] = {}  # resources that an APIService took over
         self._indexed = -1
-        cache.observe(crd_resource(), self._on_cache_reloaded, self._changed, self._preload)
+        cache.observe(crd_resource(), self._on_cache_reloaded, self._on_crd_event, self._preload)
 
-    def definitions_of(self, group: str) -> list[Object]:
+    def crds_in_group(self, group: str) -> list[Object]:
         """Return the CRDs of a group, without their schemas."""
         return list(self._by_group.get(group, {}).values())
 
@@ -58,7 +58,7 @@ class ServedResources(Registry):
     def is_builtin(self, group: str) -> bool:
         return group in self._builtin_groups
 
-    def replace(self, group: str, version: str) -> None:
+    def stop_serving(self, group: str, version: str) -> None:
         """Stop serving a version of one of `REPLACEABLE_GROUPS`, because an APIService names another server."""
         rows = self.resources_in_group_version(group, version)
         if group in REPLACEABLE_GROUPS and rows:
@@ -66,8 +66,8 @@ class ServedResources(Registry):
                 self.remove(row)
             self._replaced_rows[group, version] = rows
 
-    def resume(self, group: str, version: str) -> None:
-        """Resume serving a version that `replace` removed."""
+    def resume_serving(self, group: str, version: str) -> None:
+        """Resume serving a version that `stop_serving` removed."""
         for row in self._replaced_rows.pop((group, version), ()):
             self.add(row)
 
@@ -84,7 +84,7 @@ class ServedResources(Registry):
         """Decode CRDs ahead of a cache reload. Yield after each one, because there may be thousands."""
         self._read_ahead = {}
         for entry in entries:
-            self._read_ahead[entry.key] = _Definition.of(entry)
+            self._read_ahead[entry.key] = _Definition.from_entry(entry)
             yield
 
     def _on_cache_reloaded(self, entries: list[Entry]) -> None:
@@ -93,15 +93,17 @@ class ServedResources(Registry):
         names = set()
         for entry in entries:
             known = read.get(entry.key)
-            names.add(self._register(known if known is not None and known.entry is entry else _Definition.of(entry)))
+            names.add(
+                self._register(known if known is not None and known.entry is entry else _Definition.from_entry(entry))
+            )
         for name in [name for name in self._definitions if name not in names]:
             self._unregister(name)
 
-    def _changed(self, event: CacheEvent) -> None:
+    def _on_crd_event(self, event: CacheEvent) -> None:
         if event.kind == DELETED:
             self._unregister(event.entry.key.rpartition(b"/")[2].decode())
         else:
-            self._register(_Definition.of(event.entry))
+            self._register(_Definition.from_entry(event.entry))
 
     def _register(self, known: "_Definition") -> str:
         definition, identity = known.definition, known.identity
@@ -158,7 +160,7 @@ class _Definition(NamedTuple):
     identity: bytes
 
     @classmethod
-    def of(cls, entry: Entry) -> "_Definition":
+    def from_entry(cls, entry: Entry) -> "_Definition":
         definition = entry.content()
         identity = _serving_digest(definition) if conditions.is_established(definition) else b""
         return cls(entry, without_schemas(definition), identity)

@@ -31,10 +31,10 @@ class ApiExtensions:
     def __init__(self, server: Server, pki: Path | None = None) -> None:
         assert isinstance(server.registry, ServedResources), "custom resources require a ServedResources registry"
         self._webhooks = ConversionWebhooks(server)
-        server.registry.converter_of = self._webhooks.converter_of
+        server.registry.converter_of = self._webhooks.converter_for
         self.controller = CrdController(server, server.registry)
-        self._policies = server.cache.at(POLICIES)
-        self._definitions = server.cache.of(crd_resource())
+        self._policies = server.cache.for_prefix(POLICIES)
+        self._definitions = server.cache.for_resource(crd_resource())
         proxy = FrontProxy(pki) if pki is not None and FrontProxy(pki).certificate.exists() else None
         self.aggregator = Aggregator(server.registry, server.cache, proxy)
         server.aggregator = server.discovery.others = self.aggregator
@@ -43,7 +43,7 @@ class ApiExtensions:
             [] if proxy is None or pki is None else authentication_info.authentication_objects(pki / "ca.crt", proxy)
         )
 
-    async def ensure(self, write: Write) -> None:
+    async def ensure_authentication_config(self, write: Write) -> None:
         """Create or update the objects that extension API servers need to authenticate requests from this server.
 
         `write` sends a request as the API server itself, like `send_as_self`.
@@ -57,9 +57,9 @@ class ApiExtensions:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.controller.run())
             tasks.create_task(self.availability.run())
-            tasks.create_task(self.try_expressions())
+            tasks.create_task(self.run_cel_self_check())
 
-    async def try_expressions(self) -> None:
+    async def run_cel_self_check(self) -> None:
         """Run the CEL self-check at startup if any policy or CRD uses CEL. Otherwise CEL is not loaded."""
         definitions = list(self._definitions.entries.values())
         if self._policies.entries or any(VALIDATIONS_MARKER in entry.body for entry in definitions):

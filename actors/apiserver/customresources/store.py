@@ -45,7 +45,7 @@ class VersionedStore(Store):
             entry = await super().create(resource, namespace, name, obj, allocations, charges, size_bytes)
             return await self._wait_until_served(resource, entry)
         stored = await custom.to_stored(obj)
-        return await custom.view(
+        return await custom.convert_entry(
             await super().create(resource, namespace, name, stored, allocations, charges, size_bytes)
         )
 
@@ -58,14 +58,14 @@ class VersionedStore(Store):
             return await self._wait_until_served(resource, entry), stays
 
         async def change_in_request_version(_: dict[str, Any], entry: Entry) -> Write:
-            view = await custom.view(entry)
+            view = await custom.convert_entry(entry)
             write = await change(await offload_if_large(len(view.body), view.decode), view)
             if write.obj is None:
                 return write
             return replace(write, obj=await custom.to_stored(write.obj))
 
         entry, stays = await super().update(resource, namespace, name, change_in_request_version, dry_run=dry_run)
-        return await custom.view(entry), stays
+        return await custom.convert_entry(entry), stays
 
     async def _wait_until_served(self, resource: Resource, entry: Entry) -> Entry:
         """Return a written entry. For a CRD, first wait until this server has applied it, so the client can use it."""

@@ -72,5 +72,5 @@ class CustomStrategy(StatusSubresourceStrategy):
         if not shape.schema.fits(obj):
             shape.schema.validate(obj, "", causes, old)
         if not causes and shape.rules is not None:
-            causes = shape.rules.causes(obj, old)
+            causes = shape.rules.validate_object(obj, old)
         return causes

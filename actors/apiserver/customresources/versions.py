@@ -100,17 +100,17 @@ class Version:
             if self._cache is None:
                 self._create_cache(views)
             self._views = None
-        await self.cache.settled()
+        await self.cache.wait_until_synced()
 
     async def _convert_existing_objects(self) -> Views:
         """Convert the existing objects. Skip compiling the schema if there are none, as for most CRDs."""
-        if self._stored.entries or self._stored.window():
+        if self._stored.entries or self._stored.recent_events():
             await self._ensure_schema_compiled()
         return await self._convert_all() if self._conversion.convert is None else {}
 
     async def _ensure_schema_compiled(self) -> None:
-        if not self.shape.is_ready(is_write=False):
-            await self.shape.get_ready(is_write=False)
+        if not self.shape.is_compiled(is_write=False):
+            await self.shape.compile_in_thread(is_write=False)
 
     def _create_cache(self, views: Views) -> "VersionCache":
         self._cache = VersionCache(self._stored, self.fields, self, views)
@@ -119,7 +119,9 @@ class Version:
         return self._cache
 
     async def _convert_all(self) -> Views:
-        recent = (one for event in self._stored.window() for one in (event.entry, event.previous) if one is not None)
+        recent = (
+            one for event in self._stored.recent_events() for one in (event.entry, event.previous) if one is not None
+        )
         views: Views = dict.fromkeys((*self._stored.entries.values(), *recent))
         for number, entry in enumerate(views):
             views[entry] = await offload_if_large(len(entry.body), self.try_convert, entry)
@@ -144,7 +146,7 @@ class Version:
 
     def try_convert(self, entry: Entry) -> Entry | None:
         """Convert an entry to this version. Return None if that needs the webhook or the schema is not yet compiled."""
-        if not self.shape.is_ready(is_write=False):
+        if not self.shape.is_compiled(is_write=False):
             return None
         obj = entry.decode()
         changed = obj["apiVersion"] != self.api_version
@@ -167,11 +169,11 @@ class Version:
             return Entry(entry.key, entry.body, entry.revision) if self._fields else entry
         return Entry(entry.key, with_resource_version(encode_stored(obj), entry.revision), entry.revision)
 
-    async def view(self, entry: Entry) -> Entry:
+    async def convert_entry(self, entry: Entry) -> Entry:
         """Convert an entry to this version. Raises ApiError if the conversion webhook fails."""
-        return (await self.views([entry]))[0]
+        return (await self.convert_entries([entry]))[0]
 
-    async def views(self, entries: Sequence[Entry]) -> list[Entry]:
+    async def convert_entries(self, entries: Sequence[Entry]) -> list[Entry]:
         """Convert entries to this version, keeping their order. Raises ApiError if the conversion webhook fails."""
         await self._ensure_schema_compiled()
         shown = [await offload_if_large(len(entry.body), self.try_convert, entry) for entry in entries]
@@ -218,14 +220,14 @@ class VersionCache(DerivedCache):
         for watcher in self.watchers():
             watcher.close()
 
-    def restart(self) -> None:
+    def rebuild(self) -> None:
         """Close all watches and rebuild the cache, because the stored objects were reloaded and events may be lost."""
         for watcher in self.watchers():
             watcher.close()
         self._waiting = []
         self._load({})
 
-    def follow(self, events: Iterable[CacheEvent]) -> None:
+    def apply_source_events(self, events: Iterable[CacheEvent]) -> None:
         """Apply changes of the stored objects, and queue those that cannot be converted immediately."""
         if self._waiting:
             self._waiting.extend(events)
@@ -238,16 +240,16 @@ class VersionCache(DerivedCache):
                 break
         self.publish(OVERFLOW_LINE)
 
-    async def settled(self) -> None:
+    async def wait_until_synced(self) -> None:
         """Wait until all queued events are applied. Raises ApiError if the conversion webhook fails."""
         while self._waiting and not self._is_closed:
             if self._busy is None:
                 self._busy = asyncio.ensure_future(self._drain())
-                self._busy.add_done_callback(self._drained)
+                self._busy.add_done_callback(self._on_drain_done)
             await asyncio.shield(self._busy)
 
-    async def shown(self, entry: Entry) -> Entry:
-        return await self._version.view(entry)
+    async def to_served_version(self, entry: Entry) -> Entry:
+        return await self._version.convert_entry(entry)
 
     def _load(self, known: Views) -> None:
         """Load the current objects and the recent events, so that watches can resume."""
@@ -263,10 +265,10 @@ class VersionCache(DerivedCache):
             self.horizon = max(self.horizon, self._stored.changed_revision)
             return
         self.replace([view for view in memo.values() if view is not None], self._stored.horizon)
-        self._adopt(self._stored.window(), {**known, **memo})
+        self._copy_recent_events(self._stored.recent_events(), {**known, **memo})
         self.changed_revision = self._stored.changed_revision
 
-    def _adopt(self, events: list[CacheEvent], memo: Views) -> None:
+    def _copy_recent_events(self, events: list[CacheEvent], memo: Views) -> None:
         """Convert and copy the window of recent events. Keep none if any cannot be converted immediately."""
 
         def convert_cached(entry: Entry | None) -> Entry | None:
@@ -283,7 +285,7 @@ class VersionCache(DerivedCache):
                 self.horizon = self._stored.changed_revision
                 return
             made.append(CacheEvent(event.kind, entry, previous))
-        self.adopt(made)
+        self.restore_history(made)
 
     def _apply_event(self, event: CacheEvent, converted: Entry | None) -> bool:
         """Apply one event. Return False if its object cannot be converted immediately."""
@@ -301,7 +303,7 @@ class VersionCache(DerivedCache):
         while (waiting := self._waiting) and not self._is_closed:
             some = waiting[:MAX_CONVERTED]
             kept = [event for event in some if event.kind != DELETED]
-            views = iter(await self._version.views([event.entry for event in kept]))
+            views = iter(await self._version.convert_entries([event.entry for event in kept]))
             if self._waiting is not waiting:
                 continue  # the cache was restarted in the meantime
             for event in some:
@@ -310,7 +312,7 @@ class VersionCache(DerivedCache):
             self.publish(OVERFLOW_LINE)
         self._retry_s = RETRY_FIRST_S
 
-    def _drained(self, done: "asyncio.Future[None]") -> None:
+    def _on_drain_done(self, done: "asyncio.Future[None]") -> None:
         """Schedule a retry with backoff if the conversion failed and there are watchers."""
         self._busy = None
         if done.cancelled() or done.exception() is None:
@@ -326,8 +328,8 @@ class VersionCache(DerivedCache):
         self._retry = loop.call_later(delay_s, lambda: spawn(self._drain_in_background(), "conversion"))
 
     async def _drain_in_background(self) -> None:
-        """Drain the queue in the background. Errors are ignored because `_drained` schedules the retry."""
+        """Drain the queue in the background. Errors are ignored because `_on_drain_done` schedules the retry."""
         try:
-            await self.settled()
+            await self.wait_until_synced()
         except (ApiError, BusError):
             return

@@ -48,7 +48,7 @@ class ConversionWebhooks:
         self._parts = parts
         self._client: WebhookClient | None = None
 
-    def converter_of(self, definition: Object) -> "Converter | None":
+    def converter_for(self, definition: Object) -> "Converter | None":
         """Return the webhook converter of a CRD, or None if its conversion strategy is not Webhook."""
         conversion = definition["spec"].get("conversion") or {}
         if conversion.get("strategy") != "Webhook":

@@ -67,8 +67,8 @@ def desired_status(schema: Object, levels: set[str], now: str) -> Object | None:
 class ConfigEnsurer:
     def __init__(self, cache: WatchCache, clock: Clock, send: SendRequest) -> None:
         self._caches = {
-            "FlowSchema": cache.at(SCHEMAS_PREFIX),
-            "PriorityLevelConfiguration": cache.at(LEVELS_PREFIX),
+            "FlowSchema": cache.for_prefix(SCHEMAS_PREFIX),
+            "PriorityLevelConfiguration": cache.for_prefix(LEVELS_PREFIX),
         }
         self._clock = clock
         self._send = send

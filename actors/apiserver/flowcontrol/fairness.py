@@ -39,7 +39,7 @@ class FairnessDispatcher:
 
         Running requests continue. Waiting requests are requeued under the new settings of their level.
         """
-        waiting = [request for queues in self._queues.values() for request in queues.waiting()]
+        waiting = [request for queues in self._queues.values() for request in queues.waiting_requests()]
         specs = {
             obj["metadata"]["name"]: (obj["metadata"].get("uid", ""), obj.get("spec") or {})
             for obj in (*defaults.MANDATORY_LEVELS, *levels)
@@ -52,35 +52,39 @@ class FairnessDispatcher:
         ]
         return seated + self._seat_waiting(max((request.arrived for request in waiting), default=0.0))
 
-    def enter(self, identity: Identity, info: RequestInfo, width: int, now: float) -> QueuedRequest:
+    def seat_or_enqueue(self, identity: Identity, info: RequestInfo, width: int, now: float) -> QueuedRequest:
         """Seat or queue a request. Raises RequestRejectedError if neither is possible."""
-        schema = self.classifier.schema_of(identity, info)
+        schema = self.classifier.classify(identity, info)
         level = self.seats.levels[schema.level]
         request = QueuedRequest(schema, level, 1 if width <= 1 else max(1, min(width, level.nominal)), now)
-        if not level.waiting and self._can_bypass_queue(level, request.width) and self.seats.take(level, request.width):
+        if (
+            not level.waiting
+            and self._can_bypass_queue(level, request.width)
+            and self.seats.try_acquire(level, request.width)
+        ):
             request.seated = True
             schema.dispatched += 1
             return request
         queues = self._queues[schema.level]
-        if queues.rejects:
+        if queues.is_queuing_disabled:
             raise self._record_rejection(schema, CONCURRENCY_LIMIT)
-        request.flow = (schema.name, schema.flow(identity, info))
-        if not queues.join(request):
+        request.flow = (schema.name, schema.flow_distinguisher(identity, info))
+        if not queues.enqueue(request):
             raise self._record_rejection(schema, QUEUE_FULL)
         level.waiting += 1
         self.waiting += 1
         return request
 
-    def leave(self, request: QueuedRequest, now: float) -> Iterable[QueuedRequest]:
+    def finish_request(self, request: QueuedRequest, now: float) -> Iterable[QueuedRequest]:
         """Release the seats of a finished request, and return the requests that get seats as a result."""
         self.seats.release(request.level, request.width)
         if request.queue is not None:
-            request.queue.settle(request, now - request.started)
+            request.queue.charge_actual_duration(request, now - request.started)
         return self._seat_waiting(now) if self.waiting else _NO_REQUESTS
 
-    def abandon(self, request: QueuedRequest) -> None:
+    def cancel_waiting(self, request: QueuedRequest) -> None:
         """Remove a waiting request that timed out or whose client disconnected."""
-        self._queues[request.level.name].abandon(request)
+        self._queues[request.level.name].remove_waiting(request)
         request.level.waiting -= 1
         self.waiting -= 1
         self._record_rejection(request.schema, TIME_OUT)
@@ -98,10 +102,10 @@ class FairnessDispatcher:
     def _seat_waiting(self, now: float) -> list[QueuedRequest]:
         seated: list[QueuedRequest] = []
         while self.waiting:
-            request = self._next()
+            request = self._take_next_request()
             if request is None:
                 break
-            self._queues[request.level.name].serve(request)
+            self._queues[request.level.name].dispatch(request)
             request.level.waiting -= 1
             self.waiting -= 1
             request.started, request.seated = now, True
@@ -109,19 +113,19 @@ class FairnessDispatcher:
             seated.append(request)
         return seated
 
-    def _next(self) -> QueuedRequest | None:
+    def _take_next_request(self) -> QueuedRequest | None:
         """Take seats for the next request of the least loaded level that can get them, and return that request.
 
         No level may borrow while another waits for its own seats. Otherwise a request that needs many seats could
         starve.
         """
-        levels = sorted((one for one in self.seats.levels.values() if one.waiting), key=lambda one: one.load)
+        levels = sorted((one for one in self.seats.levels.values() if one.waiting), key=lambda one: one.utilization)
         is_owed = False
         for level in levels:
-            request = self._queues[level.name].next()
+            request = self._queues[level.name].peek()
             assert request is not None, "a waiting request must be in a queue"
             is_own = level.in_use + request.width <= level.nominal
-            if (is_own or not is_owed) and self.seats.take(level, request.width):
+            if (is_own or not is_owed) and self.seats.try_acquire(level, request.width):
                 return request
             is_owed = is_owed or is_own
         return None
@@ -143,11 +147,11 @@ class FairnessDispatcher:
         request.queue = None
         request.level = self.seats.levels.get(request.level.name) or self.seats.levels[FALLBACK_LEVEL]
         queues = self._queues.get(request.level.name)
-        if queues is not None and not queues.rejects and queues.join(request):
+        if queues is not None and not queues.is_queuing_disabled and queues.enqueue(request):
             request.level.waiting += 1
             self.waiting += 1
             return True
-        self.seats.force_take(request.level, request.width)
+        self.seats.force_acquire(request.level, request.width)
         request.seated = True
         return False
 

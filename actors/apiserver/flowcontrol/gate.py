@@ -36,7 +36,7 @@ class Gate:
         self._cache = cache
         self._registry = registry
         self._clock = clock
-        self._schemas, self._levels = cache.at(SCHEMAS_PREFIX), cache.at(LEVELS_PREFIX)
+        self._schemas, self._levels = cache.for_prefix(SCHEMAS_PREFIX), cache.for_prefix(LEVELS_PREFIX)
         self._configured = (-1, -1)
         self._heads: dict[str, bytes] = {}
         self._waiting: dict[QueuedRequest, asyncio.Future[None]] = {}
@@ -49,7 +49,7 @@ class Gate:
             self._configure()
         width = self._list_seats(info) if info.verb == "list" else 1
         try:
-            request = self.fairness.enter(call.identity, info, width, self._clock.monotonic())
+            request = self.fairness.seat_or_enqueue(call.identity, info, width, self._clock.monotonic())
         except RequestRejectedError as rejected:
             raise _too_many_requests_error(rejected.args[0]) from rejected
         call.response_headers += self._heads[request.schema.name]
@@ -64,27 +64,27 @@ class Gate:
                 await seat
         except TimeoutError:
             if not request.seated:
-                self.fairness.abandon(request)
+                self.fairness.cancel_waiting(request)
                 raise _too_many_requests_error("time-out") from None
         except asyncio.CancelledError:
             if request.seated:
-                self.leave(request)
+                self.release(request)
             else:
-                self.fairness.abandon(request)
+                self.fairness.cancel_waiting(request)
             raise
         finally:
             self._waiting.pop(request, None)
         level = request.level.name
         self.waited_s[level] = self.waited_s.get(level, 0.0) + request.started - request.arrived
 
-    def leave(self, request: QueuedRequest) -> None:
+    def release(self, request: QueuedRequest) -> None:
         """Release the seats of a finished request, and wake the requests that get them."""
         if self.fairness.waiting or request.queue is not None:
-            self._wake(self.fairness.leave(request, self._clock.monotonic()))
+            self._wake_seated_requests(self.fairness.finish_request(request, self._clock.monotonic()))
         else:
-            self.fairness.leave(request, request.started)
+            self.fairness.finish_request(request, request.started)
 
-    def _wake(self, seated: Any) -> None:
+    def _wake_seated_requests(self, seated: Any) -> None:
         for request in seated:
             seat = self._waiting.get(request)
             if seat is not None and not seat.done():
@@ -93,7 +93,9 @@ class Gate:
     def _configure(self) -> None:
         self._configured = (self._schemas.changed_revision, self._levels.changed_revision)
         schemas = [entry.content() for entry in self._schemas.entries.values()]
-        self._wake(self.fairness.configure(schemas, [entry.content() for entry in self._levels.entries.values()]))
+        self._wake_seated_requests(
+            self.fairness.configure(schemas, [entry.content() for entry in self._levels.entries.values()])
+        )
         classifier = self.fairness.classifier
         self._heads = {
             schema.name: self._response_headers(schema) for schema in (*classifier.schemas, classifier.fallback)
@@ -113,7 +115,7 @@ class Gate:
         resource = self._registry.lookup(info.group, info.version, info.resource)
         if resource is None or resource.is_virtual:
             return 1
-        cache = self._cache.at(resource.storage_prefix)  # per-version caches may not exist yet
+        cache = self._cache.for_prefix(resource.storage_prefix)  # per-version caches may not exist yet
         if info.namespace and resource.namespaced:
             prefix = cache.prefix + f"{info.namespace}/".encode()
             count = cache.count(prefix, prefix)

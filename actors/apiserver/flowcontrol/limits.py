@@ -47,7 +47,7 @@ class InFlightLimiter:
                 raise self._reject()
             self.writes += 1
 
-    def leave(self, is_read: bool) -> None:
+    def release(self, is_read: bool) -> None:
         if is_read:
             self.reads -= 1
         else:
@@ -97,7 +97,7 @@ class MemoryBudget:
         self.reserved_bytes = 0
 
     @property
-    def waiting(self) -> int:
+    def waiting_count(self) -> int:
         return sum(map(len, self._waiting.values()))
 
     async def reserve(self, user: str, size_bytes: int) -> Release:
@@ -153,7 +153,7 @@ class RequestMemory:
         self.medium_writes = MemoryBudget(MEDIUM_WRITE_BUDGET_BYTES)
         self.large_writes = MemoryBudget(LARGE_WRITE_BUDGET_BYTES)
 
-    def limited(self, user: str, estimate_bytes: int, write: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    def run_within_budget(self, user: str, estimate_bytes: int, write: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Return the write, which starts once its estimated memory is available."""
         return write() if estimate_bytes <= EXEMPT_BYTES else self._reserve_and_run(user, estimate_bytes, write)
 

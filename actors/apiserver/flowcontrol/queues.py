@@ -44,10 +44,10 @@ class Queue:
         self.in_use = 0  # seats held by requests dispatched from this queue
 
     @property
-    def work(self) -> int:
+    def total_seats(self) -> int:
         return self.waiting_seats + self.in_use
 
-    def settle(self, request: QueuedRequest, took_s: float) -> None:
+    def charge_actual_duration(self, request: QueuedRequest, took_s: float) -> None:
         """Replace the estimated duration of a finished request with its actual duration."""
         self.in_use -= request.width
         self.finish += request.width * (took_s - ESTIMATED_SERVICE_S)
@@ -66,12 +66,12 @@ class FairQueues:
         self._virtual = 0.0
 
     @property
-    def rejects(self) -> bool:
+    def is_queuing_disabled(self) -> bool:
         return not self._count
 
-    def join(self, request: QueuedRequest) -> bool:
+    def enqueue(self, request: QueuedRequest) -> bool:
         """Enqueue a request. Return False if its queue is full."""
-        queue = min((self._queue(i) for i in self._hand_for_flow(request.flow)), key=lambda one: one.work)
+        queue = min((self._queue(i) for i in self._hand_for_flow(request.flow)), key=lambda one: one.total_seats)
         if len(queue.turns) >= self._length_limit:
             return False
         if not queue.turns:
@@ -82,36 +82,36 @@ class FairQueues:
         request.queue = queue
         return True
 
-    def next(self) -> QueuedRequest | None:
+    def peek(self) -> QueuedRequest | None:
         """Return the next request to dispatch, without removing it."""
         if not self._active:
             return None
         return min(self._active.values(), key=lambda queue: queue.finish).turns[0]
 
-    def serve(self, request: QueuedRequest) -> None:
-        """Dequeue the request that `next` returned, and charge its queue."""
+    def dispatch(self, request: QueuedRequest) -> None:
+        """Dequeue the request that `peek` returned, and charge its queue."""
         queue = request.queue
         assert queue is not None, "only a queued request can be dispatched"
         assert queue.turns[0] is request, "requests are served in arrival order"
         self._virtual = max(self._virtual, queue.finish)
         queue.turns.popleft()
-        self._left(queue, request)
+        self._on_request_removed(queue, request)
         queue.in_use += request.width
         queue.finish += request.width * ESTIMATED_SERVICE_S
 
-    def abandon(self, request: QueuedRequest) -> None:
+    def remove_waiting(self, request: QueuedRequest) -> None:
         """Remove a waiting request from its queue."""
         queue = request.queue
         assert queue is not None, "only a queued request can be removed"
         queue.turns.remove(request)
-        self._left(queue, request)
+        self._on_request_removed(queue, request)
         request.queue = None
 
-    def waiting(self) -> list[QueuedRequest]:
+    def waiting_requests(self) -> list[QueuedRequest]:
         """Return all waiting requests in order of arrival."""
         return sorted((request for queue in self._active.values() for request in queue.turns), key=lambda t: t.arrived)
 
-    def _left(self, queue: Queue, request: QueuedRequest) -> None:
+    def _on_request_removed(self, queue: Queue, request: QueuedRequest) -> None:
         queue.waiting_seats -= request.width
         if not queue.turns:
             del self._active[id(queue)]

@@ -89,7 +89,7 @@ class Rules:
             else:
                 self._users.add(prefix + account.get("name", ""))
 
-    def concern(self, identity: Identity) -> bool:
+    def matches_subject(self, identity: Identity) -> bool:
         """Return whether the identity matches one of the subjects."""
         if identity.user in self._users or ALL in self._users or ALL in self._groups:
             return True
@@ -119,7 +119,7 @@ class Schema:
         self.dispatched = 0
         self.rejected: dict[str, int] = {}  # by reason
 
-    def flow(self, identity: Identity, info: RequestInfo) -> str:
+    def flow_distinguisher(self, identity: Identity, info: RequestInfo) -> str:
         """Return the flow distinguisher of a request."""
         if self._distinguisher == "ByUser":
             return identity.user
@@ -136,22 +136,22 @@ class Classifier:
         self.fallback = fallback
         self._candidates: dict[tuple[str, tuple[str, ...]], list[tuple[Schema, list[Rules]]]] = {}
 
-    def schema_of(self, identity: Identity, info: RequestInfo) -> Schema:
+    def classify(self, identity: Identity, info: RequestInfo) -> Schema:
         candidates = self._candidates.get((identity.user, identity.groups))
         if candidates is None:
-            candidates = self._remember(identity)
+            candidates = self._cache_candidates(identity)
         for schema, rules in candidates:
             for one in rules:
                 if one.matches(info):
                     return schema
         return self.fallback
 
-    def _remember(self, identity: Identity) -> list[tuple[Schema, list[Rules]]]:
+    def _cache_candidates(self, identity: Identity) -> list[tuple[Schema, list[Rules]]]:
         if len(self._candidates) >= SUBJECT_CACHE_SIZE:
             self._candidates.clear()
         found = []
         for schema in self.schemas:
-            rules = [one for one in schema.rules if one.concern(identity)]
+            rules = [one for one in schema.rules if one.matches_subject(identity)]
             if rules:
                 found.append((schema, rules))
         self._candidates[identity.user, identity.groups] = found

@@ -28,7 +28,7 @@ class PriorityLevel:
         self.waiting = 0  # requests
 
     @property
-    def load(self) -> float:
+    def utilization(self) -> float:
         """The fraction of the level's nominal seats that is in use."""
         return self.in_use / self.nominal if self.nominal else math.inf
 
@@ -65,7 +65,7 @@ class SeatPool:
             max(0, level.in_use - level.sure) for level in self.levels.values() if not level.is_exempt
         )
 
-    def take(self, level: PriorityLevel, width: int) -> bool:
+    def try_acquire(self, level: PriorityLevel, width: int) -> bool:
         """Take seats if the level's limits allow it, and return whether they were taken."""
         used = level.in_use + width
         if used > level.sure and not level.is_exempt:
@@ -77,7 +77,7 @@ class SeatPool:
         level.executing += 1
         return True
 
-    def force_take(self, level: PriorityLevel, width: int) -> None:
+    def force_acquire(self, level: PriorityLevel, width: int) -> None:
         """Take seats regardless of the limits. They are released in the usual way."""
         if not level.is_exempt:
             self._pool_used += max(0, level.in_use + width - max(level.sure, level.in_use))

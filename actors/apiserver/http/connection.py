@@ -47,13 +47,13 @@ class RequestDispatcher(Protocol):
     async def serve(self, connection: "Connection", request: Request) -> None:
         """Handle one request and write its response."""
 
-    async def admits(self, connection: "Connection", request: Request) -> bool:
+    async def preauthorize(self, connection: "Connection", request: Request) -> bool:
         """Return whether the request is authorized based on its headers, so that its body should be read."""
 
-    async def reserve(self, request: Request, size_bytes: int) -> Release:
+    async def reserve_body_memory(self, request: Request, size_bytes: int) -> Release:
         """Wait for memory for the body of an admitted request."""
 
-    def failed(self, error: BaseException) -> None:
+    def report_error(self, error: BaseException) -> None:
         """Report an internal error in a connection."""
 
 
@@ -125,7 +125,7 @@ class Connection(ResponseWriter):
         self.closing = True
         self.resume_writing()
         if self._wire is not None:
-            self._wire.end()
+            self._wire.feed_eof()
         if self._wire is not None:
             return  # the upgraded protocol reads the remaining data and then EOF
         if self._worker is not None and (self.is_streaming or self._current is None):
@@ -266,7 +266,7 @@ class Connection(ResponseWriter):
 
     def _enqueue(self, request: Request) -> None:
         if self._current is None:
-            self._begin(request)
+            self._start_request(request)
         else:
             self._waiting.append(request)
             if len(self._waiting) >= PIPELINE_PAUSE_THRESHOLD and not self._paused:
@@ -284,10 +284,10 @@ class Connection(ResponseWriter):
 
     async def _read_if_admitted(self, request: Request) -> None:
         try:
-            is_admitted = await self._front.admits(self, request) and await self._reserve_body_memory(request)
+            is_admitted = await self._front.preauthorize(self, request) and await self._reserve_body_memory(request)
         except Exception as error:  # noqa: BLE001 - an internal error closes only this connection
             self._transport.abort()
-            self._front.failed(error)
+            self._front.report_error(error)
             return
         self._authorizing = None
         if self._request is not request:  # the whole body arrived with the first read
@@ -304,13 +304,13 @@ class Connection(ResponseWriter):
 
     async def _reserve_body_memory(self, request: Request) -> bool:
         """Reserve memory for the rest of a body. Return False if none becomes available in time."""
-        announced_bytes = request.announced_bytes
+        announced_bytes = request.content_length
         size_bytes = MAX_BODY_BYTES if announced_bytes is None else min(announced_bytes, MAX_BODY_BYTES)
         if size_bytes <= UNAUTHORIZED_BODY_BYTES or self._request is not request:
             return True
         try:
             async with asyncio.timeout(MEMORY_WAIT_TIMEOUT_S):
-                release = await self._front.reserve(request, size_bytes)
+                release = await self._front.reserve_body_memory(request, size_bytes)
         except TimeoutError:
             request.is_shed = self._request is request
             return False
@@ -320,7 +320,7 @@ class Connection(ResponseWriter):
             release()
         return True
 
-    def _release(self) -> None:
+    def _release_body_memory(self) -> None:
         """Release the memory reserved for the request that just finished."""
         if self._current in self._reserved:
             self._reserved.pop(self._current)()
@@ -340,10 +340,10 @@ class Connection(ResponseWriter):
         """The task that handles this connection's requests."""
         return self._worker
 
-    def _begin(self, request: Request) -> None:
+    def _start_request(self, request: Request) -> None:
         self._set_current(request)
         if self._worker is None:
-            self._worker = self._loop.create_task(self._work())
+            self._worker = self._loop.create_task(self._serve_requests())
         elif self._wake is not None and not self._wake.done():
             self._wake.set_result(None)
         self._tasks.add(self._worker)
@@ -354,7 +354,7 @@ class Connection(ResponseWriter):
         if not request.keep_alive or not self._chunked or request.upgrades:
             self.closing = True  # also after a rejected upgrade, because the following data was not parsed as HTTP
 
-    async def _work(self) -> None:
+    async def _serve_requests(self) -> None:
         """Handle requests in order until the connection closes."""
         worker = self._worker
         assert worker is not None, "this is it"
@@ -362,21 +362,21 @@ class Connection(ResponseWriter):
             while self._current is not None:
                 await self._front.serve(self, self._current)
                 if self._reserved:
-                    self._release()
+                    self._release_body_memory()
                 self._current = None
-                if not self._advance():
+                if not self._advance_to_next_request():
                     self._tasks.discard(worker)
                     self._wake = self._loop.create_future()
                     await self._wake
         except Exception as error:  # noqa: BLE001 - an internal error closes only this connection
             self._transport.abort()
-            self._front.failed(error)
+            self._front.report_error(error)
         finally:
-            self._release()
+            self._release_body_memory()
             self._current = None
             self._tasks.discard(worker)
 
-    def _advance(self) -> bool:
+    def _advance_to_next_request(self) -> bool:
         """Close the connection, start the next request, or resume reading. Return False if the worker must wait."""
         self.since = self._loop.time()
         if self.closing:
@@ -390,7 +390,7 @@ class Connection(ResponseWriter):
             self._resume_reading()
         return False
 
-    def take_over(self, headers: bytes) -> UpgradedConnection:
+    def switch_protocols(self, headers: bytes) -> UpgradedConnection:
         """Write a 101 response with these header lines, and return a Wire that takes over the connection."""
         self.is_streaming = True
         wire = self._wire = UpgradedConnection(self._transport, lambda: self._drained)

@@ -116,9 +116,9 @@ class HttpDispatcher:
                 identity = await self._authenticate_with_key_refresh(connection.token or "")
             if not connection.is_authenticated and identity is not ANONYMOUS:
                 connection.mark_authenticated()
-            self._prepare(call, identity, request)
+            self._set_call_identity(call, identity, request)
         except errors.ApiError as error:
-            response = self._handler.refuse(call, error)
+            response = self._handler.reject_request(call, error)
         else:
             response = await self._handler.handle(call)
         if isinstance(response, ApiResponse):
@@ -143,9 +143,9 @@ class HttpDispatcher:
                 _encode_response_headers(response),
                 call.response_headers,
             )
-            await self._stream(connection, response, head)
+            await self._write_stream(connection, response, head)
 
-    async def admits(self, connection: Connection, request: Request) -> bool:
+    async def preauthorize(self, connection: Connection, request: Request) -> bool:
         """Return whether the request is authorized based on its headers. `serve` reports any error later."""
         call = _to_api_call(request)
         try:
@@ -154,21 +154,21 @@ class HttpDispatcher:
             identity = self._authenticate(connection, request.authorization)
             if identity is None:
                 identity = await self._authenticate_with_key_refresh(connection.token or "")
-            self._prepare(call, identity, request)
+            self._set_call_identity(call, identity, request)
             request.user = call.identity.user
-            return await self._handler.admits(call)
+            return await self._handler.preauthorize(call)
         except errors.ApiError:
             return False
 
-    async def reserve(self, request: Request, size_bytes: int) -> Release:
+    async def reserve_body_memory(self, request: Request, size_bytes: int) -> Release:
         """Wait for memory for the body of an admitted request."""
         return await self._handler.memory.bodies.reserve(request.user, size_bytes)
 
-    def failed(self, error: BaseException) -> None:
+    def report_error(self, error: BaseException) -> None:
         """Log an internal error that closed a connection."""
         self._log.error("a connection failed", error=repr(error), exc_info=error)
 
-    def _prepare(self, call: ApiCall, identity: Identity, request: Request) -> None:
+    def _set_call_identity(self, call: ApiCall, identity: Identity, request: Request) -> None:
         """Set the call's identity, applying impersonation. Raises ApiError if that is denied or the request is
         invalid.
         """
@@ -218,7 +218,7 @@ class HttpDispatcher:
             connection.begin_stream(response.status, response.content_type, head)
             async for piece in compress_chunks(response):
                 await connection.write_chunk(piece)
-                if connection.is_lost:
+                if connection.is_disconnected:
                     return
             whole = True
         finally:
@@ -227,16 +227,16 @@ class HttpDispatcher:
     async def _upgrade(self, connection: Connection, response: UpgradeResponse) -> None:
         """Hand the connection to the upgraded protocol, and close it when that finishes."""
         try:
-            await response.run(connection.take_over(_encode_response_headers(response)))
+            await response.run(connection.switch_protocols(_encode_response_headers(response)))
         except ConnectionClosedError:
             return
         except asyncio.CancelledError:
-            if not connection.is_lost:
+            if not connection.is_disconnected:
                 raise
         finally:
             await response.close()
 
-    async def _stream(self, connection: Connection, response: StreamResponse, head: bytes) -> None:
+    async def _write_stream(self, connection: Connection, response: StreamResponse, head: bytes) -> None:
         whole = False
         try:
             connection.begin_stream(response.status, response.content_type, head)
@@ -244,13 +244,13 @@ class HttpDispatcher:
                 response.push_to(connection.push_chunk)
             async for chunk in response.chunks:
                 await connection.write_chunk(chunk)
-                if connection.is_lost:
+                if connection.is_disconnected:
                     return
             whole = True
         except errors.ApiError as error:
             self._log.info("streaming response failed", error=error.message)  # too late to send a Status
         except asyncio.CancelledError:
-            if not connection.is_lost:
+            if not connection.is_disconnected:
                 raise
         finally:
             try:

@@ -25,6 +25,6 @@ class Request:
         self.is_shed = False  # no memory became available for the body, so it was not read
 
     @property
-    def announced_bytes(self) -> int | None:
+    def content_length(self) -> int | None:
         """The Content-Length, which the parser has validated; None for a chunked body."""
         return next((int(value.lstrip(b"0 \t") or 0) for name, value in self.others if name == b"content-length"), None)

@@ -64,7 +64,7 @@ class ResponseWriter(asyncio.Protocol):
             drained.set_result(None)
 
     @property
-    def is_lost(self) -> bool:
+    def is_disconnected(self) -> bool:
         return self._transport.is_closing()
 
     def write_response(self, response: ApiResponse, headers: bytes, *, is_head: bool) -> None:

@@ -77,7 +77,7 @@ class HttpsServer:
     def start(self) -> None:
         self._loop.add_reader(self._listener.fileno(), self._accept)
 
-    async def sweep(self) -> None:
+    async def close_idle_connections(self) -> None:
         """Periodically close connections that are idle or slow to send a request, until cancelled."""
         loop = asyncio.get_running_loop()
         while True:
@@ -109,11 +109,13 @@ class HttpsServer:
                 return
             except OSError as error:
                 if error.errno in RESOURCE_EXHAUSTED_ERRNOS:
-                    self._pause()
+                    self._pause_accepting()
                     return
                 continue  # the client disconnected before accept()
             try:
-                transport = TlsTransport(accepted, self._tls.context, self._connection, self._unauthenticated.discard)
+                transport = TlsTransport(
+                    accepted, self._tls.context, self._create_connection, self._unauthenticated.discard
+                )
             except OSError:  # the client just disconnected
                 accepted.close()
                 continue
@@ -121,10 +123,10 @@ class HttpsServer:
             if evicted is not None:
                 evicted.abort()
 
-    def _connection(self) -> Connection:
+    def _create_connection(self) -> Connection:
         return Connection(self._front, self._connections, self._tasks, self._unauthenticated.discard)
 
-    def _pause(self) -> None:
+    def _pause_accepting(self) -> None:
         self._loop.remove_reader(self._listener.fileno())
         self._loop.call_later(ACCEPT_BACKOFF_S, self._resume_accepting)
 

@@ -110,7 +110,7 @@ class TlsTransport(asyncio.Transport):
                 self._shutdown_tls()
 
     def abort(self) -> None:
-        self._end(None)
+        self._force_close(None)
 
     def pause_reading(self) -> None:
         if not self._is_paused and not self._is_closing:
@@ -120,7 +120,7 @@ class TlsTransport(asyncio.Transport):
     def resume_reading(self) -> None:
         if self._is_paused and not self._is_closing:
             self._is_paused = False
-            self._loop.add_reader(self._descriptor, self._readable)
+            self._loop.add_reader(self._descriptor, self._on_readable)
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         if name == "peername":
@@ -143,11 +143,11 @@ class TlsTransport(asyncio.Transport):
             return
         self._timer.cancel()
         self._remove_writer()
-        self._loop.add_reader(self._descriptor, self._readable)
+        self._loop.add_reader(self._descriptor, self._on_readable)
         self._protocol = self._make_protocol()
         self._protocol.connection_made(self)
 
-    def _readable(self) -> None:
+    def _on_readable(self) -> None:
         protocol, connection = self._protocol, self._socket
         assert protocol is not None, "the TLS handshake must be complete"
         for _ in range(RECEIVE_BYTES // RECORD_BYTES):
@@ -156,7 +156,7 @@ class TlsTransport(asyncio.Transport):
             except ssl.SSLWantReadError:
                 return
             except OSError as error:  # includes SSLWantWriteError, which means that the client is not reading
-                self._end(error)
+                self._force_close(error)
                 return
             if not size:
                 self._on_eof()
@@ -179,7 +179,7 @@ class TlsTransport(asyncio.Transport):
         self._unsent.append(data)
         self._unsent_bytes += len(data)
         if not self._is_waiting:
-            self._wait_writable(self._writable)
+            self._wait_writable(self._on_writable)
         if self._unsent_bytes > HIGH_WATER_BYTES and not self._is_write_paused and self._protocol is not None:
             self._is_write_paused = True
             self._protocol.pause_writing()
@@ -196,7 +196,7 @@ class TlsTransport(asyncio.Transport):
         finally:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
 
-    def _writable(self) -> None:
+    def _on_writable(self) -> None:
         unsent = self._unsent
         try:
             while unsent:
@@ -239,7 +239,7 @@ class TlsTransport(asyncio.Transport):
                     self._protocol.data_received(bytes(_RECEIVE_BUFFER[:size]))
             except OSError:
                 pass  # no more input
-        self._end(error)
+        self._force_close(error)
 
     def _shutdown_tls(self) -> None:
         """Send close_notify and wait for the client to close its side."""
@@ -251,13 +251,13 @@ class TlsTransport(asyncio.Transport):
             except OSError:
                 self.abort()
             else:
-                self._loop.add_reader(self._descriptor, self._linger)
+                self._loop.add_reader(self._descriptor, self._discard_input)
         except OSError as error:
-            self._end(error)
+            self._force_close(error)
         else:
             self.abort()
 
-    def _linger(self) -> None:
+    def _discard_input(self) -> None:
         """Discard incoming data without decrypting it, because TLS is already shut down."""
         try:
             if not self._socket.recv_into(_RECEIVE_BUFFER, RECEIVE_BYTES):
@@ -265,9 +265,9 @@ class TlsTransport(asyncio.Transport):
         except BlockingIOError:
             return
         except OSError as error:
-            self._end(error)
+            self._force_close(error)
 
-    def _end(self, error: Exception | None) -> None:
+    def _force_close(self, error: Exception | None) -> None:
         if self._is_closed:
             return
         self._is_closing = self._is_closed = True

@@ -38,7 +38,7 @@ class DeprecatedRequests(Collector):
 
     asked: set[tuple[str, str, str, str]] = field(default_factory=set)
 
-    def note(self, resource: Resource, subresource: str) -> None:
+    def record_request(self, resource: Resource, subresource: str) -> None:
         self.asked.add((resource.group, resource.version, resource.plural, subresource))
 
     def collect(self) -> Iterator[Metric]:

@@ -60,7 +60,7 @@ class BusComponentHealthChecker:
     def _lease_error(self, name: str, apart_from: str = "") -> str:
         leases = REGISTRY.lookup("coordination.k8s.io", "v1", "leases")
         assert leases is not None, "Leases are built in"
-        entry = self._cache.of(leases).entries.get(leases.key("kube-system", name))
+        entry = self._cache.for_resource(leases).entries.get(leases.key("kube-system", name))
         spec = (entry.decode().get("spec") or {}) if entry is not None else {}
         if spec.get("holderIdentity", "") in ("", apart_from) or not spec.get("renewTime"):
             return f"no other instance holds the lease kube-system/{name}"

@@ -57,7 +57,7 @@ class RequestMetrics(Collector):
         registry.register(self)
         registry.register(self.deprecated)
 
-    def count(self, info: RequestInfo | None, code: int, seconds: float, size_bytes: int | None) -> None:
+    def record_response(self, info: RequestInfo | None, code: int, seconds: float, size_bytes: int | None) -> None:
         """Count a response. For a stream, `size_bytes` is None and neither size nor duration is recorded."""
         key = _series_key(info, code)
         series = self._series.get(key)

@@ -34,7 +34,7 @@ class BusRequestHandler:
 
     async def request(self, request: ApiRequest, context: Context) -> ApiReply:
         self._reject_if_stopping(request.path)
-        call = self._call(context, request.verb, request.path, request.query)
+        call = self._build_api_call(context, request.verb, request.path, request.query)
         call.content_type = request.content_type
         call.accept = request.accept
         call.body = request.body
@@ -52,7 +52,7 @@ class BusRequestHandler:
 
     async def stream(self, request: ApiStreamRequest, context: Context) -> AsyncIterator[ApiChunk]:
         self._reject_if_stopping(request.path)
-        call = self._call(context, "GET", request.path, request.query)
+        call = self._build_api_call(context, "GET", request.path, request.query)
         call.unhurried = request.unhurried
         response = await self._handler.handle(call)
         if isinstance(response, ApiResponse):
@@ -74,8 +74,8 @@ class BusRequestHandler:
         if self._handler.stopping and not is_health_path(path):
             raise Overloaded("the API server is stopping", {"retry_after_ms": STOPPING_RETRY_MS})
 
-    def _call(self, context: Context, method: str, path: str, query: str) -> ApiCall:
-        identity = self._identities.of(context.sender, context.role)
+    def _build_api_call(self, context: Context, method: str, path: str, query: str) -> ApiCall:
+        identity = self._identities.for_sender(context.sender, context.role)
         if identity is None:
             raise Refused(f"bus sender {context.sender} is not mapped to an API user")
         agent = USER_AGENT_OF_ROLE.get(context.role, context.role)

@@ -62,10 +62,10 @@ class ResponseEncoding(Protocol):
     def check(self, api_version: str, kind: str, is_watch: bool) -> None:
         """Raise ApiError (NotAcceptable) if this kind cannot be sent in this encoding."""
 
-    def takes_long(self, response: "ApiResponse | StreamResponse") -> bool:
+    def needs_thread(self, response: "ApiResponse | StreamResponse") -> bool:
         """Return whether encoding this response is slow enough to need a thread."""
 
-    def of(self, response: "ApiResponse | StreamResponse") -> "ApiResponse | StreamResponse":
+    def encode_response(self, response: "ApiResponse | StreamResponse") -> "ApiResponse | StreamResponse":
         """Return the response in this encoding."""
 
 
@@ -228,7 +228,7 @@ class StreamResponse:
         self.headers: Mapping[str, str] = NO_HEADERS
         self._release = release
 
-    def when_closed(self, action: Callable[[], None]) -> None:
+    def add_close_callback(self, action: Callable[[], None]) -> None:
         """Register a callback for when the stream is closed for any reason."""
         self._on_close.append(action)
 

@@ -26,20 +26,20 @@ class RequestDeadlines:
         self._late: set[asyncio.Task[Any]] = set()
         self.timed_out = 0
 
-    def begin(self, info: RequestInfo, task: "asyncio.Task[Any] | None" = None) -> "asyncio.Task[Any]":
+    def track(self, info: RequestInfo, task: "asyncio.Task[Any] | None" = None) -> "asyncio.Task[Any]":
         """Start tracking a request in `task` (by default, the current one) and return the task. Raises ApiError."""
         task = task or asyncio.current_task()
         assert task is not None, "a request must run in an asyncio task"
         self._running[task] = self._clock.monotonic() + request_timeout_s(info)
         return task
 
-    def end(self, task: "asyncio.Task[Any]") -> None:
+    def untrack(self, task: "asyncio.Task[Any]") -> None:
         """Stop tracking a request."""
         del self._running[task]
         if self._late:
             self._late.discard(task)
 
-    def outcome(self, task: "asyncio.Task[Any]", cancelled: asyncio.CancelledError) -> BaseException:
+    def exception_for_cancellation(self, task: "asyncio.Task[Any]", cancelled: asyncio.CancelledError) -> BaseException:
         """Return the exception for a cancelled request: a Timeout error if it timed out, or else the cancellation."""
         if task not in self._late:
             return cancelled
@@ -47,7 +47,7 @@ class RequestDeadlines:
         self.timed_out += 1
         return errors.timeout("request did not complete within the allotted timeout")
 
-    def running(self) -> list[asyncio.Task[Any]]:
+    def running_tasks(self) -> list[asyncio.Task[Any]]:
         """Return the tasks of all running requests."""
         return list(self._running)
 
@@ -59,7 +59,7 @@ class RequestDeadlines:
                 self._late.add(task)
                 task.cancel()
 
-    async def sweep(self) -> None:
+    async def run_sweep_loop(self) -> None:
         while True:
             await asyncio.sleep(SWEEP_INTERVAL_S)
             self.cancel_overdue()

@@ -89,7 +89,7 @@ class Handler:
             info = parse(call.method, call.raw_path, call.query)
             if self.auditor is not None:
                 trail = self.auditor.begin(call, info)
-            response = await self._begin(call, info)
+            response = await self._begin_request(call, info)
         except errors.ApiError as error:
             response = error_response(error)
         except BusError as error:
@@ -102,27 +102,27 @@ class Handler:
         except Exception as error:  # noqa: BLE001 - a bug in one request must not stop the server
             response = self._internal_error(call, error)
         if trail is not None:
-            trail.end(response)
+            trail.record_response(response)
         if call.encoding is not None:
             response = await self._encode(response, call.encoding)
-        self._count(call, info, response, began)
+        self._record_metrics(call, info, response, began)
         return response
 
     async def _encode(
         self, response: ApiResponse | StreamResponse, encoding: ResponseEncoding
     ) -> ApiResponse | StreamResponse:
-        if not encoding.takes_long(response):
-            return encoding.of(response)
+        if not encoding.needs_thread(response):
+            return encoding.encode_response(response)
         async with self._translations:
-            return await asyncio.to_thread(encoding.of, response)
+            return await asyncio.to_thread(encoding.encode_response, response)
 
-    async def drained(self) -> None:
+    async def wait_until_drained(self) -> None:
         """Wait up to DRAIN_S for the running requests to finish."""
-        running = self.deadlines.running()
+        running = self.deadlines.running_tasks()
         if running:
             await asyncio.wait(running, timeout=DRAIN_TIMEOUT_S)
 
-    def refuse(self, call: ApiCall, error: errors.ApiError) -> ApiResponse:
+    def reject_request(self, call: ApiCall, error: errors.ApiError) -> ApiResponse:
         """Return the response for a request that failed before handling, and record it in the audit log and metrics."""
         response = error_response(error)
         if error.code == 401:
@@ -131,21 +131,21 @@ class Handler:
             with contextlib.suppress(ValueError):  # an unparsable query is still counted below
                 trail = self.auditor.begin(call, parse(call.method, call.raw_path, call.query))
                 if trail is not None:
-                    trail.end(response)
-        self._count(call, None, response, self._server.clock.monotonic())
+                    trail.record_response(response)
+        self._record_metrics(call, None, response, self._server.clock.monotonic())
         return response
 
-    def _count(
+    def _record_metrics(
         self, call: ApiCall, info: RequestInfo | None, response: ApiResponse | StreamResponse, began: float
     ) -> None:
         now = self._server.clock.monotonic()
         size_bytes = response.size_bytes if isinstance(response, ApiResponse) else None
-        self.metrics.count(info, response.status, now - began, size_bytes)
+        self.metrics.record_response(info, response.status, now - began, size_bytes)
         if self._hint is not None and now >= self._hint_after:
             self._hint_after = now + SAMPLE_PERIOD_S
             self._hint(_build_request_sample(call, response))
 
-    def _begin(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
+    def _begin_request(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
         """Return an awaitable that handles the request. Raises ApiError if it is rejected up front.
 
         This and the following steps are plain functions where possible, because every nested coroutine adds overhead to
@@ -169,10 +169,10 @@ class Handler:
 
     def _dispatch(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
         if info.is_resource and (info.verb == "watch" or info.subresource in _STREAMING_SUBRESOURCES):
-            return self._stream(call, info)
+            return self._handle_streaming_request(call, info)
         return self._handle_with_limits(call, info)
 
-    async def admits(self, call: ApiCall) -> bool:
+    async def preauthorize(self, call: ApiCall) -> bool:
         """Authorize a request without running it. Return False if it is malformed. Raises ApiError if it is denied."""
         try:
             info = parse(call.method, call.raw_path, call.query)
@@ -204,7 +204,7 @@ class Handler:
         is_read = call.method in _READ_METHODS
         limits.admit(is_read)
         try:
-            task = self.deadlines.begin(info, call.task)
+            task = self.deadlines.track(info, call.task)
             try:
                 request = gate.enter(call, info)
                 if not request.seated:
@@ -212,15 +212,15 @@ class Handler:
                 try:
                     return await self._authorize_and_route(call, info)
                 finally:
-                    gate.leave(request)
+                    gate.release(request)
             except asyncio.CancelledError as cancelled:
-                raise self.deadlines.outcome(task, cancelled) from None
+                raise self.deadlines.exception_for_cancellation(task, cancelled) from None
             finally:
-                self.deadlines.end(task)
+                self.deadlines.untrack(task)
         finally:
-            limits.leave(is_read)
+            limits.release(is_read)
 
-    async def _watch(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
+    async def _start_watch(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
         """Start a watch, holding a seat only while it is set up."""
         request = self.gate.enter(call, info)
         if not request.seated:
@@ -228,9 +228,9 @@ class Handler:
         try:
             return await self._authorize_and_route(call, info)
         finally:
-            self.gate.leave(request)
+            self.gate.release(request)
 
-    async def _stream(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
+    async def _handle_streaming_request(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
         limits = self.in_flight
         if self.stopping:
             raise errors.unavailable("the API server is stopping", RETRY_AFTER_S)
@@ -243,7 +243,7 @@ class Handler:
         limits.admit_stream()
         response: ApiResponse | StreamResponse | None = None
         try:
-            response = await (self._watch(call, info) if is_watch else self._authorize_and_route(call, info))
+            response = await (self._start_watch(call, info) if is_watch else self._authorize_and_route(call, info))
             if protocol is not None and not isinstance(response, UpgradeResponse):
                 response = websocket_watch.upgrade_to_websocket(call, response, protocol, is_watch=is_watch)
         finally:
@@ -251,10 +251,10 @@ class Handler:
                 limits.streams -= 1
         if isinstance(response, ApiResponse):
             return response
-        response.when_closed(self._stream_ended)
+        response.add_close_callback(self._on_stream_closed)
         return response
 
-    def _stream_ended(self) -> None:
+    def _on_stream_closed(self) -> None:
         self.in_flight.streams -= 1
 
     def _authorize_and_route(self, call: ApiCall, info: RequestInfo) -> Awaitable[ApiResponse | StreamResponse]:
@@ -275,7 +275,7 @@ class Handler:
         """Return an awaitable that handles an authorized resource request."""
         server = self._server
         if server.aggregator is not None and info.group:
-            elsewhere = server.aggregator.remote_of(info.group, info.version)
+            elsewhere = server.aggregator.extension_server_for(info.group, info.version)
             if elsewhere is not None:
                 return elsewhere.forward(server, encodings.restore_accept(call))
         resource = server.registry.lookup(info.group, info.version, info.resource)
@@ -284,9 +284,9 @@ class Handler:
         verb = handler_for(info, resource)
         if call.accept != JSON or call.encoding is not None:
             _check_accept_header(call, info, resource)
-        return self._run(verb, call, info, resource)
+        return self._run_verb_handler(verb, call, info, resource)
 
-    def _run(
+    def _run_verb_handler(
         self, verb: Verb, call: ApiCall, info: RequestInfo, resource: Resource
     ) -> Awaitable[ApiResponse | StreamResponse]:
         """Return an awaitable that runs a verb handler. A write of a large object first waits for memory."""
@@ -299,9 +299,13 @@ class Handler:
             return verb(server, call, info, resource)  # deletecollection waits for each of its objects
         needed_bytes = estimate_write_memory(call.body, call.content_type)
         if info.name and not resource.is_virtual:
-            stored = server.cache.at(resource.storage_prefix).entries.get(resource.key(info.namespace, info.name))
+            stored = server.cache.for_prefix(resource.storage_prefix).entries.get(
+                resource.key(info.namespace, info.name)
+            )
             needed_bytes += estimate_write_memory(stored.body) if stored is not None else 0
-        return self.memory.limited(call.identity.user, needed_bytes, partial(verb, server, call, info, resource))
+        return self.memory.run_within_budget(
+            call.identity.user, needed_bytes, partial(verb, server, call, info, resource)
+        )
 
     async def _handle_nonresource(self, call: ApiCall, info: RequestInfo) -> ApiResponse | StreamResponse:
         server = self._server
@@ -325,7 +329,7 @@ class Handler:
         """
         server = self._server
         if resource is None and "." in info.group:
-            await server.barrier.fresh()
+            await server.barrier.wait_until_fresh()
             resource = server.registry.lookup(info.group, info.version, info.resource)
         if resource is None:
             is_served = any(
@@ -335,10 +339,10 @@ class Handler:
         verb = handler_for(info, resource)
         _check_accept_header(call, info, resource)
         if resource.custom is not None and not _is_schema_ready(resource, call):
-            await resource.custom.shape.get_ready(is_write=True)
-        response = await self._run(verb, call, info, resource)
+            await resource.custom.shape.compile_in_thread(is_write=True)
+        response = await self._run_verb_handler(verb, call, info, resource)
         if resource.warning:
-            self.metrics.deprecated.note(resource, info.subresource)
+            self.metrics.deprecated.record_request(resource, info.subresource)
             if isinstance(response, ApiResponse):
                 response.warnings = [resource.warning, *(response.warnings or ())]
         return response
@@ -356,7 +360,7 @@ def _is_discovery(path: str) -> bool:
 
 def _is_schema_ready(resource: Resource, call: ApiCall) -> bool:
     """Return whether the request can run without first compiling a custom resource's schema for writes."""
-    return resource.custom is None or call.method in _READ_METHODS or resource.custom.shape.is_ready(is_write=True)
+    return resource.custom is None or call.method in _READ_METHODS or resource.custom.shape.is_compiled(is_write=True)
 
 
 def _check_accept_header(call: ApiCall, info: RequestInfo, resource: Resource) -> None:

@@ -67,37 +67,37 @@ class KeyRotationHandler:
         self._cache = cache
         self._tokens = tokens
         self._barrier = ConsistentRead(state, cache)
-        self._marks = self._file_marks()
+        self._marks = self._token_key_fingerprints()
         self._busy = asyncio.Lock()  # a request of an interrupted command finishes before the next command's begins
 
     def register(self, server: Server) -> None:
-        server.register(KeyringRequest, self.keyring)
-        server.register(RewriteRequest, self.rewrite)
+        server.register(KeyringRequest, self.handle_keyring)
+        server.register(RewriteRequest, self.handle_rewrite)
         server.register(KeyUsageRequest, self.key_usage)
         server.register(CompactHistoryRequest, self.compact_history)
 
-    async def follow_tokens(self) -> None:
+    async def watch_token_key_files(self) -> None:
         """Load the token keys whenever another process has changed them."""
         while True:
             await asyncio.sleep(TOKEN_KEY_POLL_INTERVAL_S)
             self._reload_token_keys()
 
-    async def keyring(self, request: KeyringRequest, context: Context) -> KeyringReply:
+    async def handle_keyring(self, request: KeyringRequest, context: Context) -> KeyringReply:
         if strange := request.files.keys() - SHARED_KEYS:
             raise RemoteError(f"{min(strange)!r} is not a key file that control-plane nodes share")
         if request.files:
             async with self._busy:
                 await self._check_admin_lock_holder(request.holder)
-                await self._replace(request.files, request.expected)
+                await self._replace_key_files(request.files, request.expected)
         fault = self._reload()
-        revision = await self._settle() if request.settle else 0
-        chain = self._keyring.selection.named("secrets") or self._keyring.selection.plain
+        revision = await self._wait_for_pending_writes() if request.settle else 0
+        chain = self._keyring.selection.for_resource_name("secrets") or self._keyring.selection.plain
         reads = [prefix.decode().rstrip(":") for prefix in chain.prefixes]
         files = {name: self._read(name) for name in REPORTED_KEYS}
         unreadable = len(self._cache.unreadable)
         return KeyringReply(str(self._keyring.file), reads[0], reads, unreadable, fault, files, revision)
 
-    async def rewrite(self, request: RewriteRequest, context: Context) -> RewriteReply:
+    async def handle_rewrite(self, request: RewriteRequest, context: Context) -> RewriteReply:
         async with self._busy:
             return await rewrite(self._state.beneath, self._keyring.selection, request.start)
 
@@ -112,7 +112,7 @@ class KeyRotationHandler:
                 raise
         return Empty()
 
-    async def merge(self, files: Mapping[str, bytes]) -> bool:
+    async def merge_peer_keys(self, files: Mapping[str, bytes]) -> bool:
         """Add the keys of another API server's files. Return whether any was new. Raises KeyFileError, OSError."""
         async with self._busy, self._lock_key_files():
             own = {name: self._read(name) for name in REPORTED_KEYS}
@@ -139,7 +139,7 @@ class KeyRotationHandler:
         if current != holder:
             raise RemoteError("the command no longer holds the administrative lock")
 
-    async def _replace(self, files: Mapping[str, bytes], expected: Mapping[str, str]) -> None:
+    async def _replace_key_files(self, files: Mapping[str, bytes], expected: Mapping[str, str]) -> None:
         async with self._lock_key_files():
             for name in files.keys() & expected.keys():
                 current = self._read(name)
@@ -150,10 +150,10 @@ class KeyRotationHandler:
             except OSError as error:
                 raise RemoteError(f"cannot write to {self._pki}: {error.strerror}") from error
 
-    async def _settle(self) -> int:
+    async def _wait_for_pending_writes(self) -> int:
         async with self._busy:
             await self._state.drain()
-            await self._barrier.fresh()
+            await self._barrier.wait_until_fresh()
             return self._cache.revision
 
     @asynccontextmanager
@@ -185,7 +185,7 @@ class KeyRotationHandler:
 
     def _reload_token_keys(self) -> str:
         """Reload the token keys if their files changed, and return an error message or ""."""
-        marks = self._file_marks()
+        marks = self._token_key_fingerprints()
         if marks == self._marks:
             return ""
         try:
@@ -196,7 +196,7 @@ class KeyRotationHandler:
         self._marks = marks
         return ""
 
-    def _file_marks(self) -> list[Fingerprint]:
+    def _token_key_fingerprints(self) -> list[Fingerprint]:
         return [file_fingerprint(self._pki / name) for name in (TOKEN_KEY_FILE, TOKEN_PUBLIC_FILE)]
 
 
@@ -245,7 +245,7 @@ class PeerKeyFetcher:
             return
         self._unanswered.discard(name)
         try:
-            if await self._keys.merge(reply.files):
+            if await self._keys.merge_peer_keys(reply.files):
                 self._log.info("fetched missing keys from a peer API server", peer=name)
         except (KeyFileError, BusError, OSError, UnicodeError) as error:
             self._log.warning("failed to merge the keys of a peer API server", peer=name, error=str(error))

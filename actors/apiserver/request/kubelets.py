@@ -51,7 +51,7 @@ class BusKubeletClient:
 
     async def logs(self, node: str, request: LogsRequest) -> AsyncGenerator[bytes, None]:
         """Yield a container's log. Raises ApiError if the kubelet is unknown, unreachable or rejects the request."""
-        endpoint = self._endpoint(node)
+        endpoint = self._require_endpoint(node)
         try:
             async with self._client.stream(endpoint, request, timeout_s=OPEN_TIMEOUT_S) as chunks:
                 async for chunk in chunks:
@@ -64,19 +64,19 @@ class BusKubeletClient:
             raise errors.unavailable(f"the kubelet of node {node} is not responding: {error}", 1) from error
 
     @asynccontextmanager
-    async def duplex(
+    async def open_duplex_stream(
         self, node: str, request: Request, window_bytes: int = STREAM_WINDOW_BYTES
     ) -> AsyncGenerator[Duplex, None]:
         """Open a bidirectional stream. Raises ApiError if the node has no kubelet. The stream raises BusError."""
-        endpoint = self._endpoint(node)
+        endpoint = self._require_endpoint(node)
         async with self._client.duplex(
             endpoint, request, timeout_s=OPEN_TIMEOUT_S, window_bytes=window_bytes
         ) as stream:
             yield stream
 
-    async def ask(self, node: str, request: Request) -> Any:
+    async def request(self, node: str, request: Request) -> Any:
         """Send a request to a node's kubelet. Raises ApiError if it has none, or BusError if the request fails."""
-        return await self._client.request(self._endpoint(node), request, timeout_s=OPEN_TIMEOUT_S)
+        return await self._client.request(self._require_endpoint(node), request, timeout_s=OPEN_TIMEOUT_S)
 
     async def stats(self, nodes: Iterable[str]) -> list[NodeStat]:
         """Return the resource usage of the nodes whose kubelets respond. `nodes` must list all nodes.
@@ -91,7 +91,7 @@ class BusKubeletClient:
 
     async def _fetch_all_stats(self, nodes: Iterable[str]) -> list[NodeStat]:
         """Query all kubelets concurrently, skipping removed ones, which would delay the result until they time out."""
-        found = dict.fromkeys(endpoint for node in nodes if (endpoint := self._find(node)))
+        found = dict.fromkeys(endpoint for node in nodes if (endpoint := self._find_endpoint(node)))
         endpoints = [endpoint for endpoint in found if not _has_kubelet_exited(endpoint)]
         responses = await asyncio.gather(*(self._fetch_stats(endpoint) for endpoint in endpoints))
         return [stat for nodes in responses for stat in nodes]
@@ -107,14 +107,14 @@ class BusKubeletClient:
         self._unresponsive.discard(endpoint)
         return reply.nodes
 
-    def _endpoint(self, node: str) -> str:
-        if not (endpoint := self._find(node)):
+    def _require_endpoint(self, node: str) -> str:
+        if not (endpoint := self._find_endpoint(node)):
             raise errors.not_found("nodes", node)
         return endpoint
 
-    def _find(self, node: str) -> str:
+    def _find_endpoint(self, node: str) -> str:
         """Return the bus endpoint of a node's kubelet, or "" if it has none."""
-        if self._joined is not None and (endpoint := self._joined.kubelet_of(node)):
+        if self._joined is not None and (endpoint := self._joined.kubelet_endpoint(node)):
             return endpoint
         actor = self._actors.get(node, f"kubelet@{node}")
         is_there = actor in self._directory.names or node in self._added.all()

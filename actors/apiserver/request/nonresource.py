@@ -73,7 +73,9 @@ def extension_server_for(server: Server, path: str) -> "ExtensionServer | None":
     if server.aggregator is None:
         return None
     parts = path.strip("/").removeprefix("openapi/v3/").split("/")
-    return server.aggregator.remote_of(parts[1], parts[2]) if len(parts) == 3 and parts[0] == "apis" else None
+    return (
+        server.aggregator.extension_server_for(parts[1], parts[2]) if len(parts) == 3 and parts[0] == "apis" else None
+    )
 
 
 async def _serve_discovery(server: Server, call: ApiCall, path: str) -> ApiResponse:

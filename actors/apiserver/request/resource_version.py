@@ -20,7 +20,7 @@ async def wait_for_version(server: Server, version: str, resource: Resource | No
         await wait_for_revision(server, parse_version(version), resource)
         return
     if not version:
-        await server.barrier.fresh()
+        await server.barrier.wait_until_fresh()
     if resource is not None and resource.custom is not None:
         await resource.custom.wait_for_cache_sync()
 

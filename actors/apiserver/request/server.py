@@ -32,10 +32,10 @@ class KubeletClient(Protocol):
     def logs(self, node: str, request: LogsRequest) -> AsyncGenerator[bytes, None]:
         """Yield a container's log. Raises ApiError if the kubelet is unreachable or rejects the request."""
 
-    def duplex(self, node: str, request: Request) -> AbstractAsyncContextManager[Duplex]:
+    def open_duplex_stream(self, node: str, request: Request) -> AbstractAsyncContextManager[Duplex]:
         """Open a bidirectional stream. Raises ApiError if the node has no kubelet. The stream raises BusError."""
 
-    async def ask(self, node: str, request: Request) -> Any:
+    async def request(self, node: str, request: Request) -> Any:
         """Send a request to a node's kubelet. Raises ApiError if it has none, or BusError if the request fails."""
 
     async def stats(self, nodes: Iterable[str]) -> list[NodeStat]:

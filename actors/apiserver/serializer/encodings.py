@@ -60,11 +60,11 @@ class Encoding:
         if form == TABLE or (form == OBJECT and not protobuf.is_supported_kind(api_version, kind)):
             raise errors.not_acceptable(not_acceptable_message(is_watch))
 
-    def takes_long(self, answer: ApiResponse | StreamResponse) -> bool:
+    def needs_thread(self, answer: ApiResponse | StreamResponse) -> bool:
         """Return whether the response is large enough to be encoded in a thread."""
         return isinstance(answer, ApiResponse) and answer.size_bytes > MAX_INLINE_BYTES
 
-    def of(self, answer: ApiResponse | StreamResponse) -> ApiResponse | StreamResponse:
+    def encode_response(self, answer: ApiResponse | StreamResponse) -> ApiResponse | StreamResponse:
         """Return the response in this encoding. Non-JSON responses are unchanged. Safe to call from any thread."""
         if not answer.content_type.startswith(JSON) or answer.status == NOT_ACCEPTABLE:
             return answer

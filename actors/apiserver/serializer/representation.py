@@ -53,7 +53,7 @@ class Representation:
         own = "" if self.is_plain else f"{resource.api_version}/{self._include}/{wanted.version}"
         self.name = wanted.form + own
 
-    def one(self, body: bytes) -> bytes:
+    def render_object(self, body: bytes) -> bytes:
         """Return the response body for a single object."""
         return self._render_bytes(body) + b"\n"
 
@@ -61,7 +61,7 @@ class Representation:
         """Render an object without the trailing newline, for embedding in another document."""
         return body if self.is_plain else orjson.dumps(self._render(self._decode_and_convert(body)))
 
-    def many(self, bodies: Sequence[bytes], metadata: dict[str, Any]) -> bytes:
+    def render_list(self, bodies: Sequence[bytes], metadata: dict[str, Any]) -> bytes:
         """Return the response body for a list. `metadata` is its ListMeta."""
         resource = self._resource
         if self.is_plain:
@@ -80,7 +80,7 @@ class Representation:
             items = [self._to_partial_metadata(obj) for obj in objs]
         return _encode_json({"kind": kind, "apiVersion": version, "metadata": metadata, "items": items})
 
-    def listed(self, bodies: list[bytes], metadata: dict[str, Any]) -> ApiResponse:
+    def list_response(self, bodies: list[bytes], metadata: dict[str, Any]) -> ApiResponse:
         """Return the response to a list request. Large plain lists are sent in chunks."""
         if self.is_plain and len(bodies) > 1:
             size_bytes = sum(map(len, bodies))
@@ -93,7 +93,7 @@ class Representation:
                 return LargeResponse(
                     partial(_iter_list_chunks, head, bodies, per_chunk, skipped), size_bytes, self.content_type
                 )
-        return ApiResponse(200, self.many(bodies, metadata), self.content_type)
+        return ApiResponse(200, self.render_list(bodies, metadata), self.content_type)
 
     def _skipped_bytes(self, bodies: Sequence[bytes]) -> int:
         """Return the length of the prefix that a list leaves out of each object to drop its kind and apiVersion.
@@ -103,7 +103,7 @@ class Representation:
         return 0 if self._typed_items or not bodies else bodies[0].index(b'"metadata"')
 
     @property
-    def of_events(self) -> Callable[[bytes], bytes] | None:
+    def watch_event_renderer(self) -> Callable[[bytes], bytes] | None:
         """The function that renders each object of a watch, or None if the stored bytes are sent."""
         return None if self.is_plain else self._render_bytes
 

@@ -35,7 +35,7 @@ class DatastoreHealthCheck:
         self._probed_at = self._loop.time() - PROBE_INTERVAL_S
         self._error = ""
 
-    def wrong(self) -> str:
+    def last_error(self) -> str:
         """Return the last known error, or "" if the datastore is healthy. Starts a new probe if one is due."""
         waited_s = self._loop.time() - self._probed_at
         if self._probe_task is None or self._probe_task.done():
@@ -49,7 +49,7 @@ class DatastoreHealthCheck:
     async def _probe(self) -> None:
         try:
             async with asyncio.timeout(PROBE_TIMEOUT_S):
-                await self._state.answers()
+                await self._state.ping_leader()
         except TimeoutError:
             self._error = UNRESPONSIVE_MESSAGE
         except BusError as error:

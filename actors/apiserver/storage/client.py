@@ -74,7 +74,7 @@ class StateClient(Protocol):
 
     async def lease_grant(self, ttl_s: int) -> int: ...
 
-    async def answers(self) -> None:
+    async def ping_leader(self) -> None:
         """Return once the member that accepts writes has responded. Raises BusError if it does not."""
 
     def watch(self, request: WatchRequest) -> AbstractAsyncContextManager[AsyncIterator[WatchBatch]]: ...
@@ -111,7 +111,7 @@ class BusStateClient:
         reply: LeaseReply = await self._request(LeaseGrantRequest(ttl_s), WRITE_TIMEOUT_S)
         return reply.lease
 
-    async def answers(self) -> None:
+    async def ping_leader(self) -> None:
         await self._request(LeaseTimeToLiveRequest(NO_LEASE), READ_TIMEOUT_S)
 
     @asynccontextmanager
@@ -263,7 +263,7 @@ class BusStateClient:
         """Switch to the next member after a failure, unless another request has already switched."""
         self._failed_at[failed] = asyncio.get_running_loop().time()
         if self._target == failed:
-            self._target = self._next(failed)
+            self._target = self._next_member(failed)
 
     def _follow_leader_hint(self, asked: str, error: RemoteError) -> None:
         """Switch to the leader named in a NOT_LEADER error, or to the next member if it is unknown or just failed."""
@@ -271,9 +271,9 @@ class BusStateClient:
         if leader in self._endpoints and leader != asked and not self._has_failed_recently(leader):
             self._target = leader
         elif self._target == asked:
-            self._target = self._next(asked)
+            self._target = self._next_member(asked)
 
-    def _next(self, name: str) -> str:
+    def _next_member(self, name: str) -> str:
         """Return the member after this one, preferring those that have not just failed."""
         start = self._names.index(name) + 1
         others = self._names[start:] + self._names[:start]

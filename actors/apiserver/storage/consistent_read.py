@@ -19,7 +19,7 @@ class ConsistentRead:
         self._next: list[asyncio.Future[None]] = []
         self._task: asyncio.Task[None] | None = None
 
-    async def fresh(self) -> None:
+    async def wait_until_fresh(self) -> None:
         """Wait until the cache has every write that was acknowledged before this call. Raises BusError or ApiError."""
         loop = asyncio.get_running_loop()
         waiter: asyncio.Future[None] = loop.create_future()
@@ -39,4 +39,4 @@ class ConsistentRead:
                         waiter.set_exception(error)
                 continue
             for waiter in waiters:
-                self._cache.when(revision, waiter)
+                self._cache.resolve_at_revision(revision, waiter)

@@ -20,7 +20,7 @@ class ObjectLeases:
         self._lifetimes_s = {prefix: lifetime_s for prefix, lifetime_s in lifetimes_s.items() if lifetime_s > 0}
         self._leases: dict[bytes, tuple[int, float]] = {}  # prefix -> (lease ID, reusable until)
 
-    def are_limited(self, prefix: bytes) -> bool:
+    def has_ttl(self, prefix: bytes) -> bool:
         return prefix in self._lifetimes_s
 
     async def lease(self, prefix: bytes) -> int:
@@ -33,6 +33,6 @@ class ObjectLeases:
         self._leases[prefix] = lease, now_s + LEASE_REUSE_S
         return lease
 
-    def forget(self, prefix: bytes) -> None:
+    def invalidate_lease(self, prefix: bytes) -> None:
         """Stop reusing a lease that no longer exists, because it was revoked or the datastore was restored."""
         self._leases.pop(prefix, None)

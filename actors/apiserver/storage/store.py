@@ -143,7 +143,7 @@ class Store:
     ) -> Entry:
         key = resource.key(namespace, name)
         value = await offload_if_large(size_bytes, encode_stored, obj)
-        limited = self._lifetimes.are_limited(resource.storage_prefix)
+        limited = self._lifetimes.has_ttl(resource.storage_prefix)
         put = Put(key, value, await self._lease(resource) if limited else 0)
         txn = Txn([Compare(key, "mod", "=", 0)], [put], [Range(key)])
         if allocations or charges:
@@ -154,7 +154,7 @@ class Store:
         if reply.result.succeeded:
             if _affects_other_requests(resource):
                 await self._wait_for_cache(reply.revision)
-            return self._written(key, value, reply.revision)
+            return self._record_written_entry(key, value, reply.revision)
         existing = _entry_from_failed_txn(reply.result)
         if existing is None:
             raise _conflict_error(reply.result, allocations, charges)
@@ -177,7 +177,7 @@ class Store:
         written.
         """
         key = resource.key(namespace, name)
-        entry = self._cache.at(resource.storage_prefix).entries.get(key)
+        entry = self._cache.for_prefix(resource.storage_prefix).entries.get(key)
         newest = entry is None
         if entry is None:
             entry = await self.read(key)
@@ -212,9 +212,9 @@ class Store:
             newest = True
         raise errors.conflict(resource.group_resource, name, "the object is being changed too often; try again")
 
-    def _written(self, key: bytes, value: bytes, revision: int) -> Entry:
-        entry = Entry.of_stored(key, value, revision)
-        self._cache.expect(entry)
+    def _record_written_entry(self, key: bytes, value: bytes, revision: int) -> Entry:
+        entry = Entry.from_stored(key, value, revision)
+        self._cache.remember_own_write(entry)
         return entry
 
     async def _wait_for_cache(self, revision: int) -> None:
@@ -228,7 +228,7 @@ class Store:
     async def _lease(self, resource: Resource) -> int:
         """Return the lease that expires objects of this resource, or 0 if they do not expire."""
         prefix = resource.storage_prefix
-        return await self._lifetimes.lease(prefix) if self._lifetimes.are_limited(prefix) else 0
+        return await self._lifetimes.lease(prefix) if self._lifetimes.has_ttl(prefix) else 0
 
     async def _txn(self, resource: Resource, txn: Txn, lease: int) -> TxnReply:
         try:
@@ -236,7 +236,7 @@ class Store:
         except RemoteError as error:
             if not lease or error.kind != LEASE_NOT_FOUND:
                 raise
-            self._lifetimes.forget(resource.storage_prefix)
+            self._lifetimes.invalidate_lease(resource.storage_prefix)
             raise errors.unavailable(
                 f"the storage lease for {resource.plural} no longer exists; try again", retry_after_s=1
             ) from error
@@ -287,7 +287,7 @@ class Store:
         if reply.result.succeeded:
             if _affects_other_requests(resource):
                 await self._wait_for_cache(reply.revision)
-            return (old if value is None else self._written(key, value, reply.revision)), None
+            return (old if value is None else self._record_written_entry(key, value, reply.revision)), None
         existing = _entry_from_failed_txn(reply.result)
         if existing is None:
             return None, None
@@ -311,7 +311,7 @@ async def _encode_write(old: Entry, wanted: Write) -> tuple[bytes | None, Entry]
     if shown is None:
         return None, old
     value = await offload_if_large(max(len(old.body), wanted.size_bytes), encode_stored, shown)
-    return None if wanted.obj is None else value, Entry.of_stored(old.key, value, old.revision)
+    return None if wanted.obj is None else value, Entry.from_stored(old.key, value, old.revision)
 
 
 def _extra_puts(allocations: list[Allocation], charges: Sequence[QuotaCharge]) -> list[Operation]:
@@ -354,4 +354,4 @@ def _conflict_error(
 
 
 def _entry_from_kv(kv: KeyValue) -> Entry:
-    return Entry.of_stored(kv.key, kv.value, kv.mod_revision)
+    return Entry.from_stored(kv.key, kv.value, kv.mod_revision)

@@ -48,16 +48,16 @@ class TxnBatcher:
         loop = asyncio.get_running_loop()
         if not self._txns:
             self._known_revision = known_revision
-            loop.call_soon(self._send)
+            loop.call_soon(self._flush)
         self._txns.append(txn)
         self._bytes += _size_bytes(txn)
         waiter: asyncio.Future[TxnReply] = loop.create_future()
         self._waiters.append(waiter)
         if len(self._txns) >= MAX_TXNS or self._bytes >= MAX_BYTES:
-            self._send()
+            self._flush()
         return waiter
 
-    def _send(self) -> None:
+    def _flush(self) -> None:
         if not self._txns:  # already sent because the batch was full
             return
         txns, message_id = self._txns, new_id()

@@ -37,11 +37,11 @@ def respond_to_get_or_list(
         found = next((obj for obj in result if obj["metadata"]["name"] == info.name), None)
         if found is None:
             raise errors.not_found(resource.group_resource, info.name)
-        return ApiResponse(200, representation.one(orjson.dumps(found)), representation.content_type)
+        return ApiResponse(200, representation.render_object(orjson.dumps(found)), representation.content_type)
     if wanted.form == METADATA:
         raise errors.not_acceptable("a list cannot be returned as PartialObjectMetadata")
     bodies = [orjson.dumps(obj) for obj in _filter_by_selectors(result, info)]
-    return ApiResponse(200, representation.many(bodies, {}), representation.content_type)
+    return ApiResponse(200, representation.render_list(bodies, {}), representation.content_type)
 
 
 def _filter_by_selectors(result: Iterable[Object], info: RequestInfo) -> list[Object]:
@@ -69,7 +69,7 @@ async def serve_resource_metrics(server: Server, call: ApiCall, info: RequestInf
         raise errors.path_not_found()
     nodes = server.registry.lookup("", "v1", "nodes")
     assert nodes is not None, "nodes are built in"
-    names = [key.removeprefix(nodes.storage_prefix).decode() for key in server.cache.of(nodes).entries]
+    names = [key.removeprefix(nodes.storage_prefix).decode() for key in server.cache.for_resource(nodes).entries]
     stats = await server.kubelets.stats(names)
     await wait_for_version(server, "")
     result = (
@@ -81,7 +81,7 @@ async def serve_resource_metrics(server: Server, call: ApiCall, info: RequestInf
 def _list_node_metrics(server: Server, stats: Iterable[NodeStat]) -> list[Object]:
     resource = server.registry.lookup("", "v1", "nodes")
     assert resource is not None, "nodes are built in"
-    entries = server.cache.of(resource).entries
+    entries = server.cache.for_resource(resource).entries
     result = []
     for stat in stats:
         entry = entries.get(resource.key(None, stat.node))
@@ -96,7 +96,7 @@ def _list_node_metrics(server: Server, stats: Iterable[NodeStat]) -> list[Object
 def _list_pod_metrics(server: Server, stats: Iterable[NodeStat], namespace: str) -> list[Object]:
     resource = server.registry.lookup("", "v1", "pods")
     assert resource is not None, "pods are built in"
-    entries = server.cache.of(resource).entries
+    entries = server.cache.for_resource(resource).entries
     result = []
     for stat in stats:
         for pod in stat.pods:

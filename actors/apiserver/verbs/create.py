@@ -159,7 +159,7 @@ def _store_object(server: Server, attrs: AdmissionAttributes, obj: dict[str, Any
     """Return an awaitable that stores the object. Most objects take the fast path of one plain transaction."""
     resource = attrs.resource
     allocator = allocator_for(server, resource)
-    if allocator or resource.conversion or attrs.dry_run or server.quotas.concerns(attrs):
+    if allocator or resource.conversion or attrs.dry_run or server.quotas.applies_to(attrs):
         return _store_slow_path(server, allocator, attrs, obj)
     return server.store.create(resource, attrs.namespace, obj["metadata"]["name"], obj, size_bytes=attrs.size_bytes)
 
@@ -171,7 +171,7 @@ async def _store_slow_path(
     resource, namespace = attrs.resource, attrs.namespace
     name = obj["metadata"]["name"]
     for _ in range(ALLOCATION_ATTEMPTS if allocator else 1):
-        allocations = await allocator.fill_in(obj, None) if allocator else ()
+        allocations = await allocator.allocate(obj, None) if allocator else ()
         stored = obj if resource.conversion is None else resource.conversion.to_stored(obj)
         if attrs.dry_run:
             return await _dry_run_create(server, attrs, obj, stored)
@@ -180,12 +180,12 @@ async def _store_slow_path(
             return server.store.create(resource, namespace, name, stored, allocations, charges, attrs.size_bytes)
 
         try:
-            if server.quotas.concerns(attrs):
+            if server.quotas.applies_to(attrs):
                 return await resource_quota.write_with_charges(server.quotas, attrs, obj, None, write)
             return await write([])
         except AlreadyAllocatedError as taken:
             assert allocator is not None, "an allocation conflict requires an allocator"
-            allocator.refuse(taken.keys)
+            allocator.mark_taken(taken.keys)
     raise errors.internal(f"no free address was found for {resource.group_resource} {name}")
 
 
@@ -201,8 +201,8 @@ async def _dry_run_create(
     """Return the object as a dry run would store it, without a resourceVersion."""
     resource, name = attrs.resource, obj["metadata"]["name"]
     key = resource.key(attrs.namespace, name)
-    if key in server.cache.of(resource).entries:
+    if key in server.cache.for_resource(resource).entries:
         raise errors.already_exists(resource.group_resource, name)
-    if server.quotas.concerns(attrs):
+    if server.quotas.applies_to(attrs):
         await resource_quota.compute_charges(server.quotas, attrs, obj, None)
     return Entry(key, await offload_if_large(attrs.size_bytes, encode_stored, stored), 0)

@@ -51,7 +51,7 @@ async def delete(server: Server, call: ApiCall, info: RequestInfo, resource: Res
 
 async def delete_collection(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     options = await offload_if_large(len(call.body), read_delete_options, call, info)
-    selection = parse(resource, info.query, server.cache.fields_of(resource))
+    selection = parse(resource, info.query, server.cache.selectable_fields(resource))
     page = await find_page(server, info, resource, selection)
     left = iter(page.entries)
     prefix = len(resource.storage_prefix)
@@ -63,7 +63,7 @@ async def delete_collection(server: Server, call: ApiCall, info: RequestInfo, re
                 delete_object, server, delete_attributes(server, call, resource, namespace, name, options), options
             )
             try:
-                await server.memory.limited(call.identity.user, estimate_write_memory(entry.body), deletion)
+                await server.memory.run_within_budget(call.identity.user, estimate_write_memory(entry.body), deletion)
             except errors.ApiError as error:
                 if error.reason != "NotFound":  # already deleted by another client
                     raise
@@ -71,7 +71,7 @@ async def delete_collection(server: Server, call: ApiCall, info: RequestInfo, re
     await asyncio.gather(*(delete_worker() for _ in range(min(COLLECTION_WORKERS, len(page.entries)))))
     representation = Representation(resource, DEFAULT_FORMAT, info.query, server.clock, typed_items=call.over_bus)
     return ApiResponse(
-        200, representation.many([e.body for e in page.entries], {"resourceVersion": str(page.revision)})
+        200, representation.render_list([e.body for e in page.entries], {"resourceVersion": str(page.revision)})
     )
 
 
@@ -115,7 +115,7 @@ async def delete_object(
 async def _to_request_version(resource: Resource, obj: dict[str, Any], entry: Entry) -> dict[str, Any]:
     """Convert a stored object to the requested API version."""
     if resource.custom is not None:
-        return (await resource.custom.view(entry)).decode()
+        return (await resource.custom.convert_entry(entry)).decode()
     return obj if resource.conversion is None else resource.conversion.from_stored(obj)
 
 

@@ -16,11 +16,11 @@ async def get(server: Server, call: ApiCall, info: RequestInfo, resource: Resour
         raise errors.not_acceptable("a single object cannot be returned as PartialObjectMetadataList")
     await wait_for_version(server, info.query.get("resourceVersion", ""), resource)
     key = resource.key(info.namespace, info.name)
-    entry = server.cache.of(resource).entries.get(key)
+    entry = server.cache.for_resource(resource).entries.get(key)
     if entry is None:
         server.cache.check_readable(key)
         raise errors.not_found(resource.group_resource, info.name)
     if wanted is DEFAULT_FORMAT and resource.conversion is None:
         return ApiResponse(200, entry.body + b"\n")
     representation = Representation(resource, wanted, info.query, server.clock)
-    return ApiResponse(200, representation.one(entry.body), representation.content_type)
+    return ApiResponse(200, representation.render_object(entry.body), representation.content_type)

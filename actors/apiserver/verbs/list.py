@@ -63,7 +63,7 @@ async def list_(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
     wanted = negotiate(call.accept)
     if wanted.form == METADATA:
         raise errors.not_acceptable("a list cannot be returned as PartialObjectMetadata")
-    selection = parse(resource, info.query, server.cache.fields_of(resource))
+    selection = parse(resource, info.query, server.cache.selectable_fields(resource))
     page = await find_page(server, info, resource, selection)
     representation = Representation(resource, wanted, info.query, server.clock, typed_items=call.over_bus)
     metadata: dict = {"resourceVersion": str(page.revision)}
@@ -75,8 +75,8 @@ async def list_(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
         metadata["continue"] = ""
     bodies = [entry.body for entry in page.entries]
     if representation.is_plain:  # no re-encoding needed
-        return representation.listed(bodies, metadata)
-    return await offload_if_large(sum(map(len, bodies)), representation.listed, bodies, metadata)
+        return representation.list_response(bodies, metadata)
+    return await offload_if_large(sum(map(len, bodies)), representation.list_response, bodies, metadata)
 
 
 def storage_prefix(resource: Resource, namespace: str) -> bytes:
@@ -100,13 +100,13 @@ async def find_page(server: Server, info: RequestInfo, resource: Resource, selec
         if revision == ANY_REVISION:
             await wait_for_version(server, "", resource)
             return await _read_page_from_cache(
-                server, server.cache.of(resource), prefix, selection, limit, server.cache.revision, start
+                server, server.cache.for_resource(resource), prefix, selection, limit, server.cache.revision, start
             )
         return await _page_at_revision(server, resource, prefix, selection, limit, revision, start)
     if match == EXACT or (limit and not match and version not in ("", "0")):
         return await _page_at_revision(server, resource, prefix, selection, limit, parse_version(version), prefix)
     await wait_for_version(server, version, resource)
-    cache = server.cache.of(resource)
+    cache = server.cache.for_resource(resource)
     return await _read_page_from_cache(server, cache, prefix, selection, limit, server.cache.revision, prefix)
 
 
@@ -115,7 +115,7 @@ async def _page_at_revision(
 ) -> Page:
     """Return a page at an exact revision."""
     await wait_for_revision(server, revision, resource)
-    cache = server.cache.of(resource)
+    cache = server.cache.for_resource(resource)
     try:
         if revision < server.cache.revision:
             await server.state.range(Range(prefix, count_only=True, revision=revision))  # fails if compacted
@@ -150,7 +150,7 @@ async def _read_page_from_cache(
     server: Server, cache: ResourceCache, prefix: bytes, selection: Selection, limit: int, revision: int, start: bytes
 ) -> Page:
     server.cache.check_readable(prefix)
-    found = cache.within(prefix, start if start != prefix else b"")
+    found = cache.entries_with_prefix(prefix, start if start != prefix else b"")
     if not selection.is_everything:
         found = await _matching_entries(list(found), selection, limit + 1 if limit else None)
     if not limit:
@@ -178,7 +178,7 @@ async def _read_page_from_datastore(
         step = limit - len(entries) + 1 if limit and selection.is_everything else DATASTORE_PAGE_SIZE
         reply = await server.state.range(Range(start, prefix[:-1] + b"0", limit=step, revision=revision))
         for kv in reply.result.kvs:
-            entry = await cache.shown(Entry.of_stored(kv.key, kv.value, kv.mod_revision))
+            entry = await cache.to_served_version(Entry.from_stored(kv.key, kv.value, kv.mod_revision))
             if not selection.matches(entry):
                 continue
             if limit and len(entries) == limit:

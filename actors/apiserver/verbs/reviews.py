@@ -147,7 +147,7 @@ def _self_subject_rules_review(server: Server, call: ApiCall, info: RequestInfo,
     if call.identity.is_master:
         resources.append({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]})
         paths.append({"verbs": ["*"], "nonResourceURLs": ["*"]})
-    for rule in server.authorizer.rbac.rules_of(call.identity, namespace):
+    for rule in server.authorizer.rbac.rules_for_user(call.identity, namespace):
         source = rule.source
         if rule.paths:
             paths.append({"verbs": source["verbs"], "nonResourceURLs": source["nonResourceURLs"]})

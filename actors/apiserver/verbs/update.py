@@ -152,12 +152,12 @@ class ObjectUpdate:
     async def run(self, make: Any) -> Entry:
         """Store the result of `make(current)`, which must not share any mutable data with `current`."""
         quotas = self._server.quotas
-        if not quotas.concerns(self._attrs):
-            return await self._run(make)
+        if not quotas.applies_to(self._attrs):
+            return await self._update_with_retries(make)
         async with quotas.lock(self._info.namespace):
-            return await self._run(make)
+            return await self._update_with_retries(make)
 
-    async def _run(self, make: Any) -> Entry:
+    async def _update_with_retries(self, make: Any) -> Entry:
         server, info, resource = self._server, self._info, self._resource
 
         async def build_write(current: dict[str, Any], entry: Entry) -> Write:
@@ -170,9 +170,9 @@ class ObjectUpdate:
                 )
             except AlreadyAllocatedError as taken:
                 assert self._allocator is not None, "an allocation conflict requires an allocator"
-                self._allocator.refuse(taken.keys)
+                self._allocator.mark_taken(taken.keys)
             except QuotaChangedError as moved:
-                server.quotas.learn(moved.entries)
+                server.quotas.remember_updates(moved.entries)
             else:
                 if self._charges and not self._dry_run:
                     resource_quota.record_charges(server.quotas, self._charges, entry.revision)
@@ -189,7 +189,7 @@ class ObjectUpdate:
         check_preconditions(resource, obj, entry, stored)
         attrs.annotations.clear()
         self._charges = []
-        old = await offload_if_large(size, self._prepare, obj, stored)
+        old = await offload_if_large(size, self._prepare_for_update, obj, stored)
         await admit_update(self._server.hooks, attrs, obj, old)
         attrs.warnings += await offload_if_large_or_slow(size, self._validate, obj, old)
         await run_validating_admission(self._server.hooks, attrs, obj, old)
@@ -201,11 +201,11 @@ class ObjectUpdate:
         allocations: list[Allocation] = []
         releases: list[bytes] = []
         if self._allocator is not None:
-            allocations = await self._allocator.fill_in(obj, old)
-            releases = self._allocator.released(obj, old)
+            allocations = await self._allocator.allocate(obj, old)
+            releases = self._allocator.released_keys(obj, old)
         if await offload_if_large(size, self._finish, obj, old, stored):
             return Write(current)
-        if self._server.quotas.concerns(attrs):
+        if self._server.quotas.applies_to(attrs):
             self._charges = await resource_quota.compute_charges(self._server.quotas, attrs, obj, stored)
         return Write(self._to_storage_version(obj), allocations, releases, self._charges, size_bytes=size)
 
@@ -214,7 +214,7 @@ class ObjectUpdate:
         conversion = self._resource.conversion
         return obj if conversion is None else conversion.to_stored(obj)
 
-    def _prepare(self, obj: dict[str, Any], stored: dict[str, Any]) -> dict[str, Any]:
+    def _prepare_for_update(self, obj: dict[str, Any], stored: dict[str, Any]) -> dict[str, Any]:
         """Set defaults, update managedFields, and restore the fields that the client may not change.
 
         Return the stored object in the form in which the later steps compare it with `obj`.

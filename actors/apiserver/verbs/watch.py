@@ -41,7 +41,7 @@ INITIAL_EVENTS_END = {"k8s.io/initial-events-end": "true"}
 async def watch(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> StreamResponse:
     query = info.query
     representation = Representation(resource, negotiate(call.accept), query, server.clock)
-    selection = parse(resource, query, server.cache.fields_of(resource))
+    selection = parse(resource, query, server.cache.selectable_fields(resource))
     initial = _parse_send_initial_events(info)
     version = query.get("resourceVersion", "")
     timeout_s = _timeout_s(query.get("timeoutSeconds", ""))
@@ -51,11 +51,11 @@ async def watch(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
         await wait_for_version(server, version, resource)
     else:
         await wait_for_revision(server, parse_version(version), resource)
-    channel = server.cache.of(resource).channel(
+    channel = server.cache.for_resource(resource).channel(
         storage_prefix(resource, info.namespace),
         selection,
         representation.name,
-        representation.of_events,
+        representation.watch_event_renderer,
         unhurried=call.unhurried,
     )
     start: _InitialObjects | _MissedChanges
@@ -63,12 +63,12 @@ async def watch(server: Server, call: ApiCall, info: RequestInfo, resource: Reso
         start = _InitialObjects(server, resource, channel, representation if initial and bookmarks else None)
     else:
         start = _MissedChanges(server, resource, channel, int(version or server.cache.revision))
-    watcher = Watcher(lambda closed: server.cache.of(resource).leave(channel, closed))
+    watcher = Watcher(lambda closed: server.cache.for_resource(resource).unsubscribe(channel, closed))
     if bookmarks:
         watcher.bookmark_due = server.clock.monotonic() + BOOKMARK_PERIOD_S
         watcher.bookmark = representation.bookmark
     if not start.error:
-        server.cache.of(resource).join(channel, watcher)
+        server.cache.for_resource(resource).subscribe(channel, watcher)
     return StreamResponse(
         _stream_events(start, watcher, timeout_s),
         representation.content_type,
@@ -89,12 +89,12 @@ class _InitialObjects:
     ) -> None:
         self._channel = channel
         server.cache.check_readable(channel.prefix)
-        self._entries = list(server.cache.of(resource).within(channel.prefix))
+        self._entries = list(server.cache.for_resource(resource).entries_with_prefix(channel.prefix))
         self._end = closed_by.bookmark(server.cache.revision, INITIAL_EVENTS_END) if closed_by else b""
 
     def chunks(self) -> Iterator[bytes]:
         channel = self._channel
-        lines = (channel.line_of_existing(one) if channel.selection.matches(one) else b"" for one in self._entries)
+        lines = (channel.encode_initial_event(one) if channel.selection.matches(one) else b"" for one in self._entries)
         yield from _join_into_chunks(lines)
         if self._end:
             yield self._end
@@ -104,15 +104,15 @@ class _MissedChanges:
     """The initial events of a watch that resumes from a revision."""
 
     def __init__(self, server: Server, resource: Resource, channel: WatchChannel, revision: int) -> None:
-        events = server.cache.of(resource).since(revision)
+        events = server.cache.for_resource(resource).events_since(revision)
         self.error = b""
         self._lines: list[bytes] = []
         if events is None:
-            oldest = server.cache.of(resource).horizon
+            oldest = server.cache.for_resource(resource).horizon
             status = errors.gone(f"too old resource version: {revision} ({oldest})").status()
             self.error = encode_event(ERROR, orjson.dumps(status))
         else:
-            self._lines = channel.lines_of(events)
+            self._lines = channel.encode_visible_events(events)
 
     def chunks(self) -> Iterator[bytes]:
         return _join_into_chunks(self._lines)
@@ -145,13 +145,13 @@ async def _stream_events(
                 yield chunk
             await asyncio.sleep(0)
         while True:
-            data = watcher.take()
+            data = watcher.take_buffered()
             if data:
                 yield data
             elif watcher.closed:
                 return
             else:
-                await watcher.ready()
+                await watcher.wait_for_data()
     finally:
         timer.cancel()
         watcher.close()

@@ -144,7 +144,7 @@ def write_response(
     if wanted is DEFAULT_FORMAT and resource.conversion is None:
         return ApiResponse(status, entry.body + b"\n", warnings=warnings)
     representation = Representation(resource, wanted, info.query, server.clock)
-    return ApiResponse(status, representation.one(entry.body), representation.content_type, warnings=warnings)
+    return ApiResponse(status, representation.render_object(entry.body), representation.content_type, warnings=warnings)
 
 
 DecodedBody = tuple[dict[str, Any], list[str]]  # (object, warnings)

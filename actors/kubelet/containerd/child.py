@@ -73,14 +73,14 @@ def detect_container_prerequisites(places: ContainerdPaths, handler: str = "") -
 
 def prepare_directories_and_config(places: ContainerdPaths, handler: str = "") -> None:
     """Create containerd's directories and write its config. Idempotent, and safe while containers run."""
-    for folder in (places.root, places.state, places.cni_conf, places.registry_hosts, places.run):
+    for folder in (places.root, places.state_dir, places.cni_conf, places.registry_hosts, places.socket_dir):
         folder.mkdir(parents=True, exist_ok=True)
-    for private in (places.home, places.run):
+    for private in (places.base_dir, places.socket_dir):
         private.chmod(0o711)  # non-root Pods must traverse it; the subdirectories are stricter
     handlers.delete_seccomp_cache(places)
     machine = detect_container_prerequisites(places, handler)
     write_if_changed(places.config, render_config(places, machine))
-    handlers.save_handlers(places.handlers, machine.handlers)
+    handlers.save_handlers(places.handlers_file, machine.handlers)
 
 
 def containerd_child(data_dir: Path, run_dir: Path, node: str, config: ClusterConfig) -> dict[str, Any]:

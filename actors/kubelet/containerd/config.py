@@ -54,7 +54,7 @@ def render_config(places: ContainerdPaths, machine: MachineFeatures) -> str:
     tree: dict[str, Any] = {
         "version": version,
         "root": str(places.root),
-        "state": str(places.state),
+        "state": str(places.state_dir),
         "disabled_plugins": list(DISABLED_PLUGINS),
         "imports": [],
         "grpc": {"address": str(places.socket)},
@@ -102,7 +102,7 @@ def _runtime_handler_tables(
 
 def _runtime_handler_options(places: ContainerdPaths, handler: Handler) -> dict[str, Any]:
     """Return a handler's options. Its state directory is overridden, because the default is shared machine-wide."""
-    options = {"SystemdCgroup": False, "Root": str(places.records_of(handler.name))}
+    options = {"SystemdCgroup": False, "Root": str(places.runtime_state_dir(handler.name))}
     return {**options, "BinaryName": handler.program} if handler.program else options
 
 

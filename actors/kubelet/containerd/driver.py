@@ -195,13 +195,13 @@ class ContainerdDriver:
         self._network_repair = NetworkRepair(self._instance, self._tables, self.places.cni_conf, self._host_ports)
         self._connection: Any = None
         self._detached: DetachedCalls | None = None
-        self.streams = ContainerdStreams(self._call, self._call_detached, self.places.commands)
+        self.streams = ContainerdStreams(self._call, self._call_detached, self.places.exec_fifos_dir)
         self._existing: existing.ExistingContainerd | None = None
         self._features = RuntimeFeatures()
         self._images, self._layers = ImageStore(self._call), ImageLayers(self._call)
         self._node_images = NodeImages(self._images, self.places, self.socket, self._is_external)
         self._orphaned_shims = OrphanedShimCleaner(self._call, self.places)
-        self._readonly_crun = ReadOnlyMount(self.places.crun_readonly)
+        self._readonly_crun = ReadOnlyMount(self.places.crun_readonly_mount_point)
 
     # -- lifecycle --
 
@@ -214,7 +214,7 @@ class ContainerdDriver:
             self._pause_seccomp = Seccomp("Localhost", str(self.places.pause_profile))
         if any(handler.program == str(self.places.crun_script) for handler in self.handlers.all):
             with contextlib.suppress(OSError):  # without the mount, crun protects its binary itself, more slowly
-                await asyncio.to_thread(self._readonly_crun.hold, find_program(CRUN) or "")
+                await asyncio.to_thread(self._readonly_crun.mount, find_program(CRUN) or "")
         self._connection = Connection(self.socket)
         self._detached = DetachedCalls(Connection, self.socket, LONG_OPERATION_TIMEOUT_S)
 
@@ -224,7 +224,7 @@ class ContainerdDriver:
             await self._connection.close()
         if self._detached is not None:
             await self._detached.close()
-        await asyncio.to_thread(self._readonly_crun.let_go)
+        await asyncio.to_thread(self._readonly_crun.unmount)
 
     async def _call(self, method: str, request: Any, timeout_s: float | None) -> Any:
         """Call containerd. Failpoints before and after the call let tests crash the kubelet at those points."""
@@ -251,11 +251,15 @@ class ContainerdDriver:
         return (
             Handlers((), "as configured in the external containerd")
             if self._is_external
-            else load_handlers(self.places.handlers)
+            else load_handlers(self.places.handlers_file)
         )
 
     def cgroup_of(self, pod_uid: str, container_id: str = "") -> str:
-        return self.cgroups.container(pod_uid, container_id) if container_id else self.cgroups.pod(pod_uid)
+        return (
+            self.cgroups.container_cgroup_path(pod_uid, container_id)
+            if container_id
+            else self.cgroups.pod_cgroup_path(pod_uid)
+        )
 
     @property
     def images_dir(self) -> Path:
@@ -286,20 +290,20 @@ class ContainerdDriver:
             await self._adopt_external_settings()
         state = await self.list()
         if not self._is_external:
-            used = await self._host_ports.find(state)
-            await self._network_repair.make(self._pod_network(pod_cidrs), used)
+            used = await self._host_ports.recover_open_ports(state)
+            await self._network_repair.configure(self._pod_network(pod_cidrs), used)
             await crash_cleanup.delete_stale_leases(self._call, self.socket)
             known = {item.id for item in state.sandboxes} | {item.id for item in state.containers}
-            await self._orphaned_shims.sweep(known)
-            await self._node_images.drop_doubtful()
-            await asyncio.to_thread(network_repair.delete_empty_ipam_leases, self.places.cni_addresses)
-        await self._node_images.ensure()
-        await self.streams.sweep()
+            await self._orphaned_shims.clean_up_unknown_containers(known)
+            await self._node_images.remove_possibly_corrupt_images()
+            await asyncio.to_thread(network_repair.delete_empty_ipam_leases, self.places.ipam_data_dir)
+        await self._node_images.ensure_initial_images()
+        await self.streams.kill_orphaned_execs()
         await _wait_for_network(self.status)
         await asyncio.to_thread(library_memory.unmap_clean_pages)
 
     async def repair_network(self, pod_cidrs: Sequence[str]) -> bool:
-        return not self._is_external and await self._network_repair.mend(self._pod_network(pod_cidrs))
+        return not self._is_external and await self._network_repair.repair_if_needed(self._pod_network(pod_cidrs))
 
     def _pod_network(self, pod_cidrs: Sequence[str]) -> PodNetwork:
         return PodNetwork(
@@ -307,7 +311,7 @@ class ContainerdDriver:
             bridge=self._bridge,
             subnets=tuple(pod_cidrs),
             cluster_cidrs=self._network.pod_cidrs,
-            addresses=str(self.places.cni_addresses),
+            addresses=str(self.places.ipam_data_dir),
             mtu=network.uplink_mtu(),
             masquerade=self._network.masquerade,
         )
@@ -320,7 +324,7 @@ class ContainerdDriver:
         """
         containers = await self._call("ListContainers", cri.ListContainersRequest(), READ_TIMEOUT_S)
         sandboxes = await self._call("ListPodSandbox", cri.ListPodSandboxRequest(), READ_TIMEOUT_S)
-        self._sandbox_configs.containers_are({item.id: item.pod_sandbox_id for item in containers.containers})
+        self._sandbox_configs.replace_containers({item.id: item.pod_sandbox_id for item in containers.containers})
         return replies.parse_runtime_state(sandboxes, containers)
 
     def _runtime_handler_for_pod(self, spec: SandboxSpec) -> str:
@@ -333,7 +337,9 @@ class ContainerdDriver:
     async def run_sandbox(self, spec: SandboxSpec) -> str:
         handler = self._runtime_handler_for_pod(spec)
         try:
-            parent = await asyncio.to_thread(self.cgroups.make_pod, spec.pod_uid, spec.pod_resources, spec.qos_class)
+            parent = await asyncio.to_thread(
+                self.cgroups.ensure_pod_cgroup, spec.pod_uid, spec.pod_resources, spec.qos_class
+            )
         except OSError as error:
             raise RuntimeRejectedError(f"cannot create the pod's cgroup: {error}") from error
         config = requests.sandbox_config(spec, parent, self._pause_seccomp)
@@ -345,7 +351,7 @@ class ContainerdDriver:
         finally:
             if not sandbox_id:
                 self.cgroups.remove_pod(spec.pod_uid)
-        self._sandbox_configs.sandbox_made(sandbox_id, config)
+        self._sandbox_configs.add_sandbox(sandbox_id, config)
         if spec.port_mappings and spec.network is NamespaceMode.POD and not self._is_external:
             await self._open_host_ports(sandbox_id, spec.port_mappings)
         return sandbox_id
@@ -368,7 +374,7 @@ class ContainerdDriver:
         except RuntimeRejectedError as fault:
             if "sandbox image" not in str(fault):
                 raise
-        await self._node_images.ensure()  # the pause image was removed
+        await self._node_images.ensure_initial_images()  # the pause image was removed
         return await make()
 
     async def sandbox_status(self, sandbox_id: str) -> SandboxStatus:
@@ -389,13 +395,13 @@ class ContainerdDriver:
                 "RemovePodSandbox", cri.RemovePodSandboxRequest(pod_sandbox_id=sandbox_id)
             )
         await self._remove_orphaned_shim(sandbox_id)
-        self._sandbox_configs.sandbox_removed(sandbox_id)
+        self._sandbox_configs.remove_sandbox(sandbox_id)
 
     def pods_with_cgroups(self) -> Collection[str]:
-        return self.cgroups.pods()
+        return self.cgroups.pod_uids()
 
     async def remove_pod(self, pod_uid: str) -> None:
-        if not await asyncio.to_thread(self.cgroups.end_pod, pod_uid):
+        if not await asyncio.to_thread(self.cgroups.remove_or_kill_pod_cgroup, pod_uid):
             raise RuntimeRejectedError(f"processes in the cgroup of pod {pod_uid} have not exited yet")
 
     async def _stop_or_remove_sandbox(self, method: str, request: Any) -> None:
@@ -417,12 +423,12 @@ class ContainerdDriver:
         resources = config.linux.resources
         if resources.oom_score_adj < 0 and not self._may_lower_oom_score:
             resources.oom_score_adj = 0  # in containerd 1.6, restrict_oom_score_adj covers only the pause container
-        if not self.handlers.keep_flags(sandbox.annotations.get(RUNTIME_HANDLER_ANNOTATION, "")):
+        if not self.handlers.preserves_mount_flags(sandbox.annotations.get(RUNTIME_HANDLER_ANNOTATION, "")):
             await asyncio.to_thread(_propagate_readonly_to_mounts, config)
         sandbox = requests.sandbox_config_for_container(spec, sandbox)
         request = cri.CreateContainerRequest(pod_sandbox_id=sandbox_id, config=config, sandbox_config=sandbox)
         reply = await self._call("CreateContainer", request, LONG_OPERATION_TIMEOUT_S)
-        self._sandbox_configs.container_made(reply.container_id, sandbox_id)
+        self._sandbox_configs.add_container(reply.container_id, sandbox_id)
         return str(reply.container_id)
 
     async def start_container(self, container_id: str) -> None:
@@ -449,16 +455,16 @@ class ContainerdDriver:
                 "RemoveContainer", cri.RemoveContainerRequest(container_id=container_id), LONG_OPERATION_TIMEOUT_S
             )
         await self._remove_orphaned_shim(container_id)
-        self._sandbox_configs.container_removed(container_id)
+        self._sandbox_configs.remove_container(container_id)
 
     async def _remove_orphaned_shim(self, identity: str) -> None:
         if not self._is_external:
-            await self._orphaned_shims.clear(identity)
+            await self._orphaned_shims.clean_up_container(identity)
 
     async def update_resources(self, container_id: str, resources: Resources) -> None:
         """Update a container's resources. Reject a memory limit below its usage, which would kill it or fail."""
         uid = (await self._sandbox_configs.config_of(await self._sandbox_configs.sandbox_of(container_id))).metadata.uid
-        held_bytes = await asyncio.to_thread(self.cgroups.held_memory, self.cgroup_of(uid, container_id))
+        held_bytes = await asyncio.to_thread(self.cgroups.working_set_bytes, self.cgroup_of(uid, container_id))
         limit_bytes = resources.memory_limit_bytes
         if limit_bytes and held_bytes > limit_bytes:
             raise RuntimeRejectedError(
@@ -505,7 +511,7 @@ class ContainerdDriver:
         await self._images.remove(image_id)
 
     async def image_layers(self, image_id: str, key: str) -> Sequence[str]:
-        return await self._layers.view(image_id, key)
+        return await self._layers.create_view(image_id, key)
 
     async def release_image_layers(self, key: str) -> None:
         await self._layers.release(key)

@@ -29,73 +29,73 @@ class ContainerdPaths:
     instance: str
 
     @property
-    def home(self) -> Path:
+    def base_dir(self) -> Path:
         return self.data_dir / "nodes" / self.node / "containerd"
 
     @property
     def root(self) -> Path:
         """The directory of images, snapshots and metadata, which persists across reboots."""
-        return self.home / "root"
+        return self.base_dir / "root"
 
     @property
-    def state(self) -> Path:
+    def state_dir(self) -> Path:
         """The directory of running containers' bundles, network namespaces and FIFOs."""
-        return self.home / "state"
+        return self.base_dir / "state"
 
     @property
-    def bundles(self) -> Path:
+    def bundles_dir(self) -> Path:
         """The directory with the OCI bundle of each container, named by its ID."""
-        return self.state / "io.containerd.runtime.v2.task" / "k8s.io"
+        return self.state_dir / "io.containerd.runtime.v2.task" / "k8s.io"
 
-    def records_of(self, handler: str) -> Path:
+    def runtime_state_dir(self, handler: str) -> Path:
         """Return an OCI runtime's state directory, which has a subdirectory per containerd namespace."""
-        return self.state / handler
+        return self.state_dir / handler
 
     @property
-    def handlers(self) -> Path:
+    def handlers_file(self) -> Path:
         """The file that records which OCI runtimes were chosen for this node, and why."""
-        return self.home / "handlers.json"
+        return self.base_dir / "handlers.json"
 
     @property
     def crun_script(self) -> Path:
         """The crun wrapper script. Running shims depend on this path."""
-        return self.home / "crun"
+        return self.base_dir / "crun"
 
     @property
-    def crun_readonly(self) -> Path:
+    def crun_readonly_mount_point(self) -> Path:
         """An empty file on which crun is mounted read-only while a kubelet runs."""
-        return self.home / "crun-readonly"
+        return self.base_dir / "crun-readonly"
 
     @property
-    def sandboxes(self) -> Path:
+    def sandboxes_dir(self) -> Path:
         """The directory with a subdirectory for each sandbox, named by its ID."""
-        return self.state / "io.containerd.grpc.v1.cri" / "sandboxes"
+        return self.state_dir / "io.containerd.grpc.v1.cri" / "sandboxes"
 
     @property
-    def commands(self) -> Path:
+    def exec_fifos_dir(self) -> Path:
         """The directory with the stdio FIFOs of exec processes, in one subdirectory each."""
-        return self.home / "commands"
+        return self.base_dir / "commands"
 
     @property
     def config(self) -> Path:
-        return self.home / "config.toml"
+        return self.base_dir / "config.toml"
 
     @property
     def pause_profile(self) -> Path:
         """The seccomp profile of pause containers."""
-        return self.home / "pause-seccomp.json"
+        return self.base_dir / "pause-seccomp.json"
 
     @property
     def registry_hosts(self) -> Path:
         """The directory of registry mirrors and certificates, in containerd's hosts.toml layout."""
-        return self.home / "certs.d"
+        return self.base_dir / "certs.d"
 
     @property
     def cni_conf(self) -> Path:
         return self.data_dir / "nodes" / self.node / "cni" / "net.d"
 
     @property
-    def cni_addresses(self) -> Path:
+    def ipam_data_dir(self) -> Path:
         """The data directory of the host-local IPAM plugin, with a file for each allocated address."""
         return self.data_dir / "nodes" / self.node / "cni" / "addresses"
 
@@ -105,29 +105,29 @@ class ContainerdPaths:
         return self.data_dir / "cache" / "images"
 
     @property
-    def builds(self) -> Path:
+    def builds_dir(self) -> Path:
         """The working directory and cache of `kubus image build`."""
         return self.data_dir / "cache" / "builds"
 
     @property
-    def unsynced(self) -> Path:
+    def unsynced_markers_dir(self) -> Path:
         """The directory of markers for images that are not yet synced to disk."""
-        return self.home / "unsynced"
+        return self.base_dir / "unsynced"
 
     @property
-    def run(self) -> Path:
+    def socket_dir(self) -> Path:
         """The directory of containerd's sockets."""
-        if len(str(self.home / LONGEST_SOCKET_NAME).encode()) <= SOCKET_PATH_MAX:
-            return self.home
-        return self.short_run / self.node
+        if len(str(self.base_dir / LONGEST_SOCKET_NAME).encode()) <= SOCKET_PATH_MAX:
+            return self.base_dir
+        return self.fallback_socket_dir / self.node
 
     @property
-    def short_run(self) -> Path:
+    def fallback_socket_dir(self) -> Path:
         return fallback_socket_dir(self.instance)
 
     @property
     def socket(self) -> Path:
-        return self.run / "containerd.sock"
+        return self.socket_dir / "containerd.sock"
 
     @property
     def cgroup(self) -> str:

@@ -40,7 +40,7 @@ class PluginResource:
     listening: "asyncio.Task[Any] | None" = None
 
     @property
-    def healthy(self) -> set[str]:
+    def healthy_device_ids(self) -> set[str]:
         return {name for name, is_healthy in self.devices.items() if is_healthy}
 
 
@@ -56,13 +56,13 @@ class DevicePlugins:
     def get(self, resource: str) -> PluginResource | None:
         return self._offered.get(resource)
 
-    def offered(self) -> ItemsView[str, PluginResource]:
+    def advertised_resources(self) -> ItemsView[str, PluginResource]:
         """Return the (resource name, resource) pairs of all plugins."""
         return self._offered.items()
 
-    def amounts(self) -> Mapping[str, tuple[str, str]]:
+    def capacity_and_allocatable(self) -> Mapping[str, tuple[str, str]]:
         """Return (capacity, allocatable) by resource name."""
-        return {name: (str(len(one.devices)), str(len(one.healthy))) for name, one in self._offered.items()}
+        return {name: (str(len(one.devices)), str(len(one.healthy_device_ids))) for name, one in self._offered.items()}
 
     async def run(self) -> None:
         """Serve the registration socket until cancelled. Plugins register again when they see it recreated."""

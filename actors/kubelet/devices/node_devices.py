@@ -28,6 +28,6 @@ class NodeDevices:
         given = await self._of_plugins.for_container(pod, container["name"])
         return given + ContainerDevices(cdi_ids=self._claims.cdi_ids(pod, container))
 
-    def users(self) -> Iterable[str]:
+    def pod_uids_with_devices(self) -> Iterable[str]:
         """Return the UIDs of Pods that hold devices."""
-        return {*self._claims.users(), *self._of_plugins.users()}
+        return {*self._claims.pod_uids_with_devices(), *self._of_plugins.pod_uids_with_devices()}

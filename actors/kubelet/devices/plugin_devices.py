@@ -44,18 +44,18 @@ class PluginDevices:
         for container in (*pods.init_containers(pod), *pods.containers(pod)):
             for resource, count in self._requested_resources(pod, container):
                 async with self._lock:
-                    await self._prepare(pod, container["name"], resource, count)
+                    await self._allocate_for_container(pod, container["name"], resource, count)
 
     async def for_container(self, pod: pods.Pod, container: str) -> ContainerDevices:
         """Return the devices for a new container. Raises `DevicePreparationError` on failure."""
-        shares = self.shares(pods.uid(pod), container)
+        shares = self.allocations_for_container(pods.uid(pod), container)
         for share in shares:
             offered = self._plugins.get(share.resource)
             if offered is not None and offered.prepares:
                 await self._pre_start(share)
         return sum((_parse_allocation(share.answer) for share in shares), NO_DEVICES)
 
-    def shares(self, uid: str, container: str) -> list[DeviceAllocation]:
+    def allocations_for_container(self, uid: str, container: str) -> list[DeviceAllocation]:
         """Return a container's device allocations."""
         return [share for share in self._shares.get(uid, ()) if share.container == container]
 
@@ -63,7 +63,7 @@ class PluginDevices:
         if self._shares.pop(uid, None) is not None:
             (self._folder / f"{uid}.json").unlink(missing_ok=True)
 
-    def users(self) -> Iterable[str]:
+    def pod_uids_with_devices(self) -> Iterable[str]:
         return self._shares.keys()
 
     def _requested_resources(self, pod: pods.Pod, container: pods.ContainerDict) -> Iterator[tuple[str, int]]:
@@ -73,7 +73,7 @@ class PluginDevices:
             if resource not in claimed and self._plugins.get(resource) is not None and to_integer(amount):
                 yield resource, to_integer(amount)
 
-    async def _prepare(self, pod: pods.Pod, container: str, resource: str, count: int) -> None:
+    async def _allocate_for_container(self, pod: pods.Pod, container: str, resource: str, count: int) -> None:
         uid, shares = pods.uid(pod), self._shares.get(pods.uid(pod), [])
         if any((one.container, one.resource) == (container, resource) for one in shares):
             return
@@ -92,16 +92,18 @@ class PluginDevices:
         offered = self._plugins.get(resource)
         shares = (share for shares in self._shares.values() for share in shares if share.resource == resource)
         taken = {device for share in shares for device in share.devices}
-        free = sorted((offered.healthy if offered is not None else set()) - taken)
+        free = sorted((offered.healthy_device_ids if offered is not None else set()) - taken)
         first, left = list(own[:count]), max(0, count - len(own))
         if len(free) < left:
             said = f"requested number of devices unavailable for {resource}"
             raise DevicePreparationError(f"{said}. Requested: {count}, Available: {len(first) + len(free)}")
         if left and offered is not None and offered.prefers:
-            free = await self._preferred(resource, count, first, free)
+            free = await self._sort_by_plugin_preference(resource, count, first, free)
         return [*first, *free[:left]]
 
-    async def _preferred(self, resource: str, count: int, first: list[str], free: list[str]) -> list[str]:
+    async def _sort_by_plugin_preference(
+        self, resource: str, count: int, first: list[str], free: list[str]
+    ) -> list[str]:
         """Return the free devices, sorted so that those the plugin prefers come first."""
         from kubus.actors.kubelet.plugins.proto import device_plugin_pb2 as messages
 

@@ -59,27 +59,27 @@ class PreparedClaims:
     def get(self, uid: str) -> PreparedClaim | None:
         return self._claims.get(uid)
 
-    def of_pod(self, uid: str) -> Iterator[PreparedClaim]:
+    def claims_of_pod(self, uid: str) -> Iterator[PreparedClaim]:
         yield from [claim for claim in self._claims.values() if uid in claim.pods]
 
-    def named(self, namespace: str, name: str) -> PreparedClaim | None:
+    def find_by_name(self, namespace: str, name: str) -> PreparedClaim | None:
         found = (claim for claim in self._claims.values() if (claim.namespace, claim.name) == (namespace, name))
         return next(found, None)
 
-    def pods(self) -> set[str]:
+    def pod_uids(self) -> set[str]:
         return {uid for claim in self._claims.values() for uid in claim.pods}
 
     def put(self, claim: PreparedClaim) -> None:
         if self._claims.get(claim.uid) != claim:
             make_directory(self._folder)
-            atomic_write(self._file(claim), msgspec.json.encode(claim))
+            atomic_write(self._checkpoint_path(claim), msgspec.json.encode(claim))
             self._claims[claim.uid] = claim
 
     def remove(self, claim: PreparedClaim) -> None:
-        self._file(claim).unlink(missing_ok=True)
+        self._checkpoint_path(claim).unlink(missing_ok=True)
         self._claims.pop(claim.uid, None)
 
-    def _file(self, claim: PreparedClaim) -> Path:
+    def _checkpoint_path(self, claim: PreparedClaim) -> Path:
         return self._folder / f"{claim.uid}.json"
 
 
@@ -108,7 +108,7 @@ class DraDrivers:
         if self._drivers.get(plugin.name) == plugin:
             del self._drivers[plugin.name]
 
-    def check(self, name: str) -> None:
+    def check_registered(self, name: str) -> None:
         """Raise `PluginCallError` if the driver is not registered."""
         if name not in self._drivers:
             raise PluginCallError("UNAVAILABLE", f"DRA driver {name} is not registered")
@@ -118,7 +118,7 @@ class DraDrivers:
         from kubus.actors.kubelet.plugins.connection import PluginConnection  # gRPC must not load before the fork
         from kubus.actors.kubelet.plugins.proto import dra_pb2
 
-        self.check(name)
+        self.check_registered(name)
         async with PluginConnection(self._drivers[name].endpoint, dra_pb2) as driver:
             return await driver.call(method, request, DRA_CALL_TIMEOUT_S)
 
@@ -149,16 +149,16 @@ class PodClaims:
         claims = [_to_prepared_claim(claim) async for claim in self._fetch_pod_claims(pod)]
         try:
             for driver in sorted({driver for claim in claims for driver in claim.drivers}):
-                self._drivers.check(driver)
+                self._drivers.check_registered(driver)
             for claim in claims:
                 async with self._claim_lock(claim.uid):
-                    await self._prepare(claim, pods.uid(pod))
+                    await self._prepare_claim(claim, pods.uid(pod))
         except PluginCallError as error:
             raise DevicePreparationError(str(error)) from error
 
     async def release(self, uid: str) -> None:
         """Unprepare the Pod's claims that no other Pod uses. A `PluginCallError` blocks the Pod's termination."""
-        for found in list(self._to_prepared_device.of_pod(uid)):
+        for found in list(self._to_prepared_device.claims_of_pod(uid)):
             async with self._claim_lock(found.uid):
                 claim = self._to_prepared_device.get(found.uid)
                 if claim is None:
@@ -188,13 +188,13 @@ class PodClaims:
             if given["containerName"] == container["name"]:
                 requests.setdefault(names[EXTENDED_RESOURCES_CLAIM_KEY] or "", []).append(given["requestName"])
         for name, asked in requests.items():
-            claim = self._to_prepared_device.named(pods.namespace(pod), name)
+            claim = self._to_prepared_device.find_by_name(pods.namespace(pod), name)
             if claim is not None:
                 yield claim, [device for device in claim.devices if any(_matches_request(device, one) for one in asked)]
 
-    def users(self) -> Iterable[str]:
+    def pod_uids_with_devices(self) -> Iterable[str]:
         """Return the UIDs of Pods that use prepared claims."""
-        return self._to_prepared_device.pods()
+        return self._to_prepared_device.pod_uids()
 
     async def _fetch_pod_claims(self, pod: pods.Pod) -> AsyncIterator[Object]:
         made = {one["name"] for one in pod["spec"].get("resourceClaims") or () if one.get("resourceClaimTemplateName")}
@@ -212,8 +212,8 @@ class PodClaims:
                 raise DevicePreparationError(why)
             yield claim
 
-    async def _prepare(self, claim: PreparedClaim, pod: str) -> None:
-        other = self._to_prepared_device.named(claim.namespace, claim.name)
+    async def _prepare_claim(self, claim: PreparedClaim, pod: str) -> None:
+        other = self._to_prepared_device.find_by_name(claim.namespace, claim.name)
         if other is not None and other.uid != claim.uid:
             why = f"old ResourceClaim with same name {other.name} and different UID {other.uid} still exists"
             raise DevicePreparationError(why)

@@ -62,8 +62,8 @@ class PodResources:
         self._check_rate_limit()
         found = [
             one
-            for name, offered in self._plugins.offered()
-            for one in self._device_entries(name, sorted(offered.healthy))
+            for name, offered in self._plugins.advertised_resources()
+            for one in self._device_entries(name, sorted(offered.healthy_device_ids))
         ]
         return messages.AllocatableResourcesResponse(devices=found)
 
@@ -82,7 +82,7 @@ class PodResources:
         return messages.PodResources(name=pods.name(pod), namespace=pods.namespace(pod), containers=containers)
 
     def _container_entry(self, pod: pods.Pod, container: pods.ContainerDict) -> Any:
-        shares = self._of_plugins.shares(pods.uid(pod), container["name"])
+        shares = self._of_plugins.allocations_for_container(pods.uid(pod), container["name"])
         return messages.ContainerResources(
             name=container["name"],
             devices=[one for share in shares for one in self._device_entries(share.resource, share.devices)],

@@ -47,20 +47,20 @@ class PodFileManager(Protocol):
     async def container_devices(self, pod: pods.Pod, container: pods.ContainerDict) -> ContainerDevices:
         """Return the devices for a container. Raises `DevicePreparationError` on failure."""
 
-    def need_mount_flags(self, pod: pods.Pod) -> bool:
+    def needs_mount_flags(self, pod: pods.Pod) -> bool:
         """Return whether a volume has noexec, nosuid or nodev flags that must also apply in containers."""
 
-    def first_host_id(self, pod: pods.Pod) -> int:
+    def first_host_uid(self, pod: pods.Pod) -> int:
         """Return the first host UID of the Pod's user namespace. Raises `NoFreeIdRangeError` or `OSError`."""
 
     def dns(self, pod: pods.Pod) -> Dns | None: ...
 
-    def auths(self, pod: pods.Pod, reference: str) -> Sequence[ImageAuth]: ...
+    def image_pull_credentials(self, pod: pods.Pod, reference: str) -> Sequence[ImageAuth]: ...
 
     def missing_pull_secrets(self, pod: pods.Pod) -> Sequence[str]:
         """Return the names of the Pod's image pull Secrets that do not exist."""
 
-    def has_image(self, pod: pods.Pod, volume: str) -> bool:
+    def is_image_volume_mounted(self, pod: pods.Pod, volume: str) -> bool:
         """Return whether an image volume is mounted."""
 
     async def mount_image(self, pod: pods.Pod, volume: str, image_id: str) -> None:
@@ -88,11 +88,11 @@ class PodFileManager(Protocol):
     def has_volume(self, pod: pods.Pod, volume: dict[str, Any]) -> bool:
         """Return whether a Pod's volume has been set up."""
 
-    def claimed(self, pod: pods.Pod) -> Mapping[str, tuple[str, Path]]:
+    def pvc_volume_paths(self, pod: pods.Pod) -> Mapping[str, tuple[str, Path]]:
         """Return the PVC name and host path of each PVC volume, except block volumes."""
 
     @property
-    def mounts_s(self) -> DurationHistograms:
+    def volume_setup_durations(self) -> DurationHistograms:
         """The durations of volume setup, by plugin and outcome."""
 
 
@@ -125,22 +125,22 @@ class NoopFileManager:
     async def container_devices(self, pod: pods.Pod, container: pods.ContainerDict) -> ContainerDevices:
         return NO_DEVICES
 
-    def need_mount_flags(self, pod: pods.Pod) -> bool:
+    def needs_mount_flags(self, pod: pods.Pod) -> bool:
         return False
 
-    def first_host_id(self, pod: pods.Pod) -> int:
+    def first_host_uid(self, pod: pods.Pod) -> int:
         return 0
 
     def dns(self, pod: pods.Pod) -> Dns | None:
         return None
 
-    def auths(self, pod: pods.Pod, reference: str) -> Sequence[ImageAuth]:
+    def image_pull_credentials(self, pod: pods.Pod, reference: str) -> Sequence[ImageAuth]:
         return ()
 
     def missing_pull_secrets(self, pod: pods.Pod) -> Sequence[str]:
         return ()
 
-    def has_image(self, pod: pods.Pod, volume: str) -> bool:
+    def is_image_volume_mounted(self, pod: pods.Pod, volume: str) -> bool:
         return True
 
     async def mount_image(self, pod: pods.Pod, volume: str, image_id: str) -> None:
@@ -164,9 +164,9 @@ class NoopFileManager:
     def has_volume(self, pod: pods.Pod, volume: dict[str, Any]) -> bool:
         return True
 
-    def claimed(self, pod: pods.Pod) -> Mapping[str, tuple[str, Path]]:
+    def pvc_volume_paths(self, pod: pods.Pod) -> Mapping[str, tuple[str, Path]]:
         return {}
 
     @property
-    def mounts_s(self) -> DurationHistograms:
+    def volume_setup_durations(self) -> DurationHistograms:
         return DurationHistograms()

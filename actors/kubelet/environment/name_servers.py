@@ -20,7 +20,7 @@ class NameServers:
     resolver: str | None = None
     has_dns: bool = False  # the built-in DNS server runs on this machine
 
-    def of_cluster(self, service: dict[str, Any] | None) -> tuple[str, ...]:
+    def cluster_dns_addresses(self, service: dict[str, Any] | None) -> tuple[str, ...]:
         """Return the cluster DNS addresses. `service` is the kube-dns Service, if it exists."""
         if self.configured:
             return self.configured
@@ -29,7 +29,7 @@ class NameServers:
             return ()
         return (address,)
 
-    def of_node(self) -> Dns:
+    def node_dns_config(self) -> Dns:
         return node_dns(self.resolver)
 
 

@@ -74,14 +74,16 @@ class PodFiles:
     async def prepare(self, pod: pods.Pod) -> Sequence[VolumeError]:
         namespace = pods.namespace(pod)
         named = (
-            environment.referenced_objects(pod) | content.referenced_objects(pod) | set(self._claims.references(pod))
+            environment.referenced_objects(pod)
+            | content.referenced_objects(pod)
+            | set(self._claims.referenced_pvcs(pod))
         )
         named |= {("secrets", item["name"]) for item in pod["spec"].get("imagePullSecrets") or ()}
         await self._objects.acquire(pods.uid(pod), ((kind, namespace, name) for kind, name in named))
         try:
             await self._tokens.acquire(pod, content.token_sources(pod))
         except (ApiError, BusError):
-            if not self._volumes.have_content(pod):
+            if not self._volumes.are_all_populated(pod):
                 raise
         await self._claims.resolve(pod)
         outdated = await self._mount_csi_volumes(pod)
@@ -90,7 +92,7 @@ class PodFiles:
         outdated += await self._prepare_volumes(pod)
         folder = log_directory(self._places.logs, pod).name
         names = [container["name"] for container in pods.all_containers(pod)]
-        await in_thread_if(is_large(pod), self._logs.make, folder, names)
+        await in_thread_if(is_large(pod), self._logs.create_pod_log_directory, folder, names)
         return outdated
 
     async def _mount_csi_volumes(self, pod: pods.Pod) -> list[VolumeError]:
@@ -145,7 +147,7 @@ class PodFiles:
         mounts = self._volumes.mounts(pod, container, dict(env))
         targets = {mount.container_path for mount in mounts}
         if "/etc/hosts" not in targets and (not pods.is_host_network(pod) or pod["spec"].get("hostAliases")):
-            mounts.append(self._hosts(pod, pod_ips))
+            mounts.append(self._write_hosts_file_mount(pod, pod_ips))
         message_path = container.get("terminationMessagePath") or DEFAULT_TERMINATION_LOG_PATH
         if message_path not in targets:
             mounts.append(self._create_termination_log_mount(pod, container["name"], count, message_path))
@@ -163,23 +165,23 @@ class PodFiles:
     async def container_devices(self, pod: pods.Pod, container: pods.ContainerDict) -> ContainerDevices:
         return await self._node_devices.for_container(pod, container)
 
-    def need_mount_flags(self, pod: pods.Pod) -> bool:
-        return self._volumes.need_mount_flags(pod)
+    def needs_mount_flags(self, pod: pods.Pod) -> bool:
+        return self._volumes.needs_mount_flags(pod)
 
-    def has_image(self, pod: pods.Pod, volume: str) -> bool:
+    def is_image_volume_mounted(self, pod: pods.Pod, volume: str) -> bool:
         return self._image_volumes.is_mounted(pods.uid(pod), volume)
 
     async def mount_image(self, pod: pods.Pod, volume: str, image_id: str) -> None:
         await self._image_volumes.mount(pods.uid(pod), volume, image_id)
 
-    def first_host_id(self, pod: pods.Pod) -> int:
-        return self._user_ids.first_of(pods.uid(pod))
+    def first_host_uid(self, pod: pods.Pod) -> int:
+        return self._user_ids.first_host_uid(pods.uid(pod))
 
     def dns(self, pod: pods.Pod) -> Dns | None:
-        cluster = self._name_servers.of_cluster(self._services.get(DNS_SERVICE))
-        return pod_dns_config(pod, cluster, self._domain, self._name_servers.of_node())
+        cluster = self._name_servers.cluster_dns_addresses(self._services.get(DNS_SERVICE))
+        return pod_dns_config(pod, cluster, self._domain, self._name_servers.node_dns_config())
 
-    def auths(self, pod: pods.Pod, reference: str) -> Sequence[ImageAuth]:
+    def image_pull_credentials(self, pod: pods.Pod, reference: str) -> Sequence[ImageAuth]:
         return credentials_for_image(reference, (secret for _, secret in self._pull_secrets(pod) if secret is not None))
 
     def missing_pull_secrets(self, pod: pods.Pod) -> Sequence[str]:
@@ -216,12 +218,15 @@ class PodFiles:
         logs = os.listdir(self._places.logs) if self._places.logs.is_dir() else ()
         parts = (folder.split("_") for folder in logs)  # NAMESPACE_NAME_UID; no part can contain "_"
         named = {part[2]: (part[0], part[1]) for part in parts if len(part) == 3}
-        return dict.fromkeys((*self._volumes.pods_on_disk(), *self._node_devices.users()), UNKNOWN_POD) | named
+        return (
+            dict.fromkeys((*self._volumes.pods_on_disk(), *self._node_devices.pod_uids_with_devices()), UNKNOWN_POD)
+            | named
+        )
 
     def has_volume(self, pod: pods.Pod, volume: dict[str, Any]) -> bool:
         return self._volumes.exists(pod, volume)
 
-    def claimed(self, pod: pods.Pod) -> Mapping[str, tuple[str, Path]]:
+    def pvc_volume_paths(self, pod: pods.Pod) -> Mapping[str, tuple[str, Path]]:
         found = {}
         for volume, (claim, _) in claim_volumes(pod).items():
             location = self._claims.location(pods.uid(pod), volume)
@@ -230,7 +235,7 @@ class PodFiles:
         return found
 
     @property
-    def mounts_s(self) -> DurationHistograms:
+    def volume_setup_durations(self) -> DurationHistograms:
         return self._volumes.mounts_s
 
     def _pod_environment(self, pod: pods.Pod, pod_ips: Sequence[str]) -> PodEnvironment:
@@ -244,10 +249,10 @@ class PodFiles:
             pod_ips=pod_ips or (self._host_ips if pods.is_host_network(pod) else ()),
             host_ips=self._host_ips,
             allocatable=self._allocatable(),
-            env_file=functools.partial(self._volumes.env_file, pod),
+            env_file=functools.partial(self._volumes.read_env_file, pod),
         )
 
-    def _hosts(self, pod: pods.Pod, pod_ips: Sequence[str]) -> Mount:
+    def _write_hosts_file_mount(self, pod: pods.Pod, pod_ips: Sequence[str]) -> Mount:
         path = self._places.hosts_file(pods.uid(pod))
         path.parent.mkdir(parents=True, exist_ok=True)
         own = NODE_HOSTS_FILE.read_text() if pods.is_host_network(pod) and NODE_HOSTS_FILE.is_file() else ""

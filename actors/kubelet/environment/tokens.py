@@ -47,7 +47,10 @@ class Tokens:
         wanted = list({_token_cache_key(pod, source): source for source in sources}.items())
         for first in range(0, len(wanted), MAX_CONCURRENT_REQUESTS):
             await asyncio.gather(
-                *(self._ensure(pod, key, source) for key, source in wanted[first : first + MAX_CONCURRENT_REQUESTS])
+                *(
+                    self._ensure_valid_token(pod, key, source)
+                    for key, source in wanted[first : first + MAX_CONCURRENT_REQUESTS]
+                )
             )
 
     def get(self, pod: pods.Pod, source: dict[str, Any]) -> str:
@@ -71,18 +74,18 @@ class Tokens:
         for key in [key for key in self._tokens if key[0] == uid]:
             del self._tokens[key]
 
-    async def _ensure(self, pod: pods.Pod, key: _Key, source: dict[str, Any]) -> None:
+    async def _ensure_valid_token(self, pod: pods.Pod, key: _Key, source: dict[str, Any]) -> None:
         token, now_s = self._tokens.get(key), self._clock.wall()
         if token is not None and now_s < token.renew_at_s():
             return
         try:
-            self._tokens[key] = await self._request(pod, source, now_s)
+            self._tokens[key] = await self._request_token(pod, source, now_s)
         except (ApiError, BusError) as error:
             if token is None or now_s >= token.expires_s:
                 raise
             self._log.warning("could not renew a service account token", pod=pods.key(pod), error=str(error))
 
-    async def _request(self, pod: pods.Pod, source: dict[str, Any], now_s: float) -> _Token:
+    async def _request_token(self, pod: pods.Pod, source: dict[str, Any], now_s: float) -> _Token:
         request = {
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenRequest",

@@ -27,7 +27,7 @@ class UidRangeAllocator:
             1 + zlib.crc32(owner.encode()) % (UID_RANGE_COUNT // RANGES_PER_NODE_OFFSET - 1) * RANGES_PER_NODE_OFFSET
         )
 
-    def first_of(self, uid: str) -> int:
+    def first_host_uid(self, uid: str) -> int:
         """Return a Pod's first host UID, allocating a range on first use. Raises `NoFreeIdRangeError` or `OSError`."""
         known = self._recorded_first_id(uid)
         if known:
@@ -39,7 +39,7 @@ class UidRangeAllocator:
         if not first:
             raise NoFreeIdRangeError("this node has no free UID range for a Pod with hostUsers: false")
         mapping = [{"hostId": first, "containerId": 0, "length": UID_RANGE_SIZE}]
-        path = self._places.user_ids(uid)
+        path = self._places.user_namespace_file(uid)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(json.dumps({"uidMappings": mapping, "gidMappings": mapping}))
         return first
@@ -47,6 +47,6 @@ class UidRangeAllocator:
     def _recorded_first_id(self, uid: str) -> int:
         """Return the first host UID recorded for a Pod, or 0."""
         try:
-            return int(json.loads(self._places.user_ids(uid).read_bytes())["uidMappings"][0]["hostId"])
+            return int(json.loads(self._places.user_namespace_file(uid).read_bytes())["uidMappings"][0]["hostId"])
         except (FileNotFoundError, NotADirectoryError, ValueError):
             return 0

@@ -154,7 +154,7 @@ class EvictionManager:
         if await self._evict_pods_over_storage_limits():
             return True
         is_eviction_pending = self._is_eviction_pending()
-        verdict, signals = self._observe()
+        verdict, signals = self._evaluate_thresholds()
         if is_eviction_pending:
             return True
         if verdict.due is None:
@@ -167,14 +167,14 @@ class EvictionManager:
         if NODE_CONDITION_BY_SIGNAL[due.signal] == "DiskPressure":
             await self._reclaim_disk()
             self._sampler.refresh()
-            verdict, signals = self._observe()
+            verdict, signals = self._evaluate_thresholds()
             if verdict.due is None or verdict.due != due:
                 return False
         return await self._evict_one_pod(due, signals[due.signal])
 
     # -- observing
 
-    def _observe(self) -> tuple[PressureStatus, dict[str, SignalValue]]:
+    def _evaluate_thresholds(self) -> tuple[PressureStatus, dict[str, SignalValue]]:
         signals = observe_signals(self._sampler.sample().node, self._image_fs_usage())
         verdict = self._pressure.evaluate(signals, self._clock.monotonic())
         if verdict.conditions != self.conditions:
@@ -195,7 +195,7 @@ class EvictionManager:
             for identity in dead_containers(self._pleg.pod(worker.uid)):
                 await self._driver.remove_container(identity)
                 self._pleg.forget(identity)
-        await self._images.free(UNLIMITED_BYTES, self._clock.wall(), min_age_s=0.0)
+        await self._images.free_space(UNLIMITED_BYTES, self._clock.wall(), min_age_s=0.0)
 
     async def _remove_sandboxes(self) -> None:
         for worker in list(self._workers()):
@@ -216,7 +216,7 @@ class EvictionManager:
     async def _evict_one_pod(self, due: Threshold, amount: SignalValue) -> bool:
         resource = RESOURCE_BY_SIGNAL[due.signal]
         on_disk = NODE_CONDITION_BY_SIGNAL[due.signal] == "DiskPressure"
-        sample = await self._sampler.with_disk() if on_disk else self._sampler.sample()
+        sample = await self._sampler.sample_with_disk_usage() if on_disk else self._sampler.sample()
         usages = {usage.uid: usage for usage in sample.pods}
         alive = {worker.uid: worker for worker in self._workers() if not worker.is_terminating}
         order = rank_for_eviction((worker.pod for worker in alive.values()), usages, resource)
@@ -251,7 +251,7 @@ class EvictionManager:
         if not limited:
             return False
         acted = False
-        for usage in (await self._sampler.with_disk()).pods:
+        for usage in (await self._sampler.sample_with_disk_usage()).pods:
             worker = limited.get(usage.uid)
             broken = find_exceeded_storage_limit(worker.pod, usage) if worker is not None else None
             if worker is not None and broken is not None and not worker.is_terminating:

@@ -75,13 +75,13 @@ class ImageGC:
         if not wanted:
             await self._scan_images(now_s)
             return ""
-        freed = await self.free(wanted, now_s)
+        freed = await self.free_space(wanted, now_s)
         if freed >= wanted:
             return ""
         return f"Failed to garbage collect required amount of images. Attempted to free {wanted} bytes, but only " \
             f"found {freed} bytes eligible to free."  # fmt: skip
 
-    async def free(self, wanted_bytes: int, now_s: float, min_age_s: float = MIN_IMAGE_AGE_S) -> int:
+    async def free_space(self, wanted_bytes: int, now_s: float, min_age_s: float = MIN_IMAGE_AGE_S) -> int:
         """Remove least recently used images until `wanted_bytes` are freed. Return the number of bytes freed."""
         async with self._lock:
             freed = 0

@@ -28,11 +28,13 @@ def select_victims(pod: pods.Pod, node_info: NodeInfo) -> list[pods.Pod]:
         if not is_critical(other) and pods.uid(other) != pods.uid(pod):
             classes[qos.qos_class(other)].append(other)
     best_effort, burstable = classes[BEST_EFFORT], classes[BURSTABLE]
-    if choice.without(lacks, [*best_effort, *burstable, *classes[GUARANTEED]]):
+    if choice.remaining_shortage(lacks, [*best_effort, *burstable, *classes[GUARANTEED]]):
         return []
-    first = choice.nearest(classes[GUARANTEED], choice.without(lacks, [*best_effort, *burstable]))
-    second = choice.nearest(burstable, choice.without(lacks, [*best_effort, *first]))
-    third = choice.nearest(best_effort, choice.without(lacks, [*first, *second]))
+    first = choice.choose_closest_pods(
+        classes[GUARANTEED], choice.remaining_shortage(lacks, [*best_effort, *burstable])
+    )
+    second = choice.choose_closest_pods(burstable, choice.remaining_shortage(lacks, [*best_effort, *first]))
+    third = choice.choose_closest_pods(best_effort, choice.remaining_shortage(lacks, [*first, *second]))
     return [*third, *second, *first]
 
 
@@ -40,7 +42,7 @@ class _VictimSelector:
     def __init__(self, node_info: NodeInfo):
         self._node_info = node_info
 
-    def without(self, lacks: Amounts, gone: Iterable[pods.Pod]) -> dict[str, int]:
+    def remaining_shortage(self, lacks: Amounts, gone: Iterable[pods.Pod]) -> dict[str, int]:
         """Return the shortage that remains after removing the given Pods."""
         left = dict(lacks)
         for pod in gone:
@@ -48,22 +50,24 @@ class _VictimSelector:
                 left[name] -= self._requested_amount(pod, name)
         return {name: amount for name, amount in left.items() if amount > 0}
 
-    def nearest(self, candidates: Sequence[pods.Pod], lacks: Amounts) -> list[pods.Pod]:
+    def choose_closest_pods(self, candidates: Sequence[pods.Pod], lacks: Amounts) -> list[pods.Pod]:
         """Greedily choose Pods that cover the shortage, each time the one that leaves the smallest remainder."""
         chosen: list[pods.Pod] = []
         rest, left = list(candidates), dict(lacks)
         while left and rest:
-            best = min(rest, key=lambda pod: (self._distance_to_shortage(pod, left), self._size(pod)))
+            best = min(
+                rest, key=lambda pod: (self._distance_to_shortage(pod, left), self._memory_and_cpu_requests(pod))
+            )
             rest.remove(best)
             chosen.append(best)
-            left = self.without(left, [best])
+            left = self.remaining_shortage(left, [best])
         return chosen
 
     def _distance_to_shortage(self, pod: pods.Pod, lacks: Amounts) -> float:
         parts = (max(0, amount - self._requested_amount(pod, name)) / amount for name, amount in lacks.items())
         return sum(part**2 for part in parts)
 
-    def _size(self, pod: pods.Pod) -> tuple[int, int]:
+    def _memory_and_cpu_requests(self, pod: pods.Pod) -> tuple[int, int]:
         return self._requested_amount(pod, "memory"), self._requested_amount(pod, "cpu")
 
     def _requested_amount(self, pod: pods.Pod, name: str) -> int:

@@ -79,7 +79,7 @@ class Images:
     def _can_use_cached_image(self, reference: str, image: Image, auths: Sequence[ImageAuth]) -> bool:
         if self._records is None or reference.startswith(LOCAL_REGISTRY):
             return True
-        return self._records.may_use(reference, image.id, auths)
+        return self._records.can_use_cached_image(reference, image.id, auths)
 
     def _invalid_name_error(self, pod: pods.Pod, container: pods.ContainerDict, why: str) -> ImageNotReadyError:
         written = container.get("image", "")
@@ -93,7 +93,7 @@ class Images:
         written, name = container["image"], container.get("name", "")
         key = f"{pods.uid(pod)}/{reference}"
         failed_s, why = self._failures.get(key, (0.0, ""))
-        due_s = self._backoff.due_s(key, failed_s)
+        due_s = self._backoff.next_retry_time_s(key, failed_s)
         if due_s > self._clock.wall():
             message = f'Back-off pulling image "{written}"'
             self._record_event(pod, "Normal", "BackOff", message, name)
@@ -112,7 +112,7 @@ class Images:
     def _record_failure(self, pod: pods.Pod, key: str, container: pods.ContainerDict, why: str) -> ImageNotReadyError:
         name = container.get("name", "")
         now_s = self._clock.wall()
-        self._backoff.started(key, now_s, now_s)
+        self._backoff.record_retry(key, now_s, now_s)
         self._failures[key] = (now_s, why)
         self._record_event(pod, "Warning", "Failed", f'Failed to pull image "{container["image"]}": {why}', name)
         return ImageNotReadyError("ErrImagePull", why, now_s + ERR_IMAGE_PULL_DISPLAY_S)
@@ -134,7 +134,7 @@ class Images:
 
     async def _pull_trying_all_credentials(self, reference: str, auths: Sequence[ImageAuth]) -> str:
         """Try each credential in order, and raise the last error if all fail."""
-        with self._records.pulling(reference) if self._records else contextlib.nullcontext():
+        with self._records.record_pull_intent(reference) if self._records else contextlib.nullcontext():
             async with self._slots:
                 for auth in auths[:-1]:
                     try:
@@ -146,11 +146,11 @@ class Images:
     async def _pull_with_credentials(self, reference: str, auth: ImageAuth | None) -> str:
         image_id = await self._driver.pull_image(reference, auth)
         if self._records is not None:
-            self._records.pulled(reference, image_id, auth, self._clock.wall())
+            self._records.record_pull(reference, image_id, auth, self._clock.wall())
         return image_id
 
     def forget(self, uid: str) -> None:
-        self._backoff.forget_all(f"{uid}/")
+        self._backoff.forget_with_prefix(f"{uid}/")
         for key in [key for key in self._failures if key.startswith(f"{uid}/")]:
             del self._failures[key]
 

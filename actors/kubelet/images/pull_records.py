@@ -35,7 +35,7 @@ class VerificationPolicy:
     policy: Policy = "NeverVerifyPreloadedImages"
     allowlist: Sequence[str] = ()  # exempt repositories for NeverVerifyAllowlistedImages
 
-    def is_due(self, reference: str, pulled_by_kubelet: bool) -> bool:
+    def requires_verification(self, reference: str, pulled_by_kubelet: bool) -> bool:
         if self.policy == "NeverVerifyPreloadedImages":
             return pulled_by_kubelet
         if self.policy == "NeverVerifyAllowlistedImages":
@@ -50,12 +50,12 @@ class PullRecords:
         self._verification = verification
         self._in_flight: Counter[str] = Counter()  # pulls by reference
 
-    def may_use(self, reference: str, image_id: str, auths: Iterable[ImageAuth]) -> bool:
+    def can_use_cached_image(self, reference: str, image_id: str, auths: Iterable[ImageAuth]) -> bool:
         """Return whether a Pod with these credentials can use a cached image without pulling it."""
         record = _read_record(_record_path(self._pulled, image_id))
         loaded = _record_path(self._loaded, full_name_of(reference)).exists()
         is_pulled = not loaded and (record is not None or _record_path(self._pulling, reference).exists())
-        if not self._verification.is_due(reference, is_pulled):
+        if not self._verification.requires_verification(reference, is_pulled):
             return True
         known = (record or {}).get("credentialMapping", {}).get(full_repository_of(reference), {})
         if known.get("nodePodsAccessible"):
@@ -69,7 +69,7 @@ class PullRecords:
         return False
 
     @contextlib.contextmanager
-    def pulling(self, reference: str) -> Iterator[None]:
+    def record_pull_intent(self, reference: str) -> Iterator[None]:
         """Record a pull intent. It stays after an interrupted pull, so that the image is not treated as preloaded."""
         intent = _record_path(self._pulling, reference)
         self._in_flight[reference] += 1
@@ -88,22 +88,22 @@ class PullRecords:
                 if is_known:
                     intent.unlink(missing_ok=True)
 
-    def pulled(self, reference: str, image_id: str, auth: ImageAuth | None, now_s: float) -> None:
+    def record_pull(self, reference: str, image_id: str, auth: ImageAuth | None, now_s: float) -> None:
         """Record a successful pull and its credentials, if any."""
         self._add_credentials(reference, image_id, auth, now_s)
         _record_path(self._loaded, full_name_of(reference)).unlink(missing_ok=True)
 
-    def loaded(self, references: Iterable[str]) -> None:
+    def record_imported(self, references: Iterable[str]) -> None:
         """Record that images were imported, so that they count as preloaded."""
         for reference in references:
             _write_record(_record_path(self._loaded, full_name_of(reference)), {"image": reference})
 
-    def loaded_names(self) -> set[str]:
+    def imported_names(self) -> set[str]:
         """Return the full names of the images that were imported. Some may have been removed since."""
         records = (_read_record(path) or {} for path in self._loaded.glob("sha256-" + "?" * 64))
         return {full_name_of(record["image"]) for record in records if record.get("image")}
 
-    def forget_loaded(self) -> None:
+    def forget_imported(self) -> None:
         for path in self._loaded.glob("*"):
             path.unlink(missing_ok=True)
 

@@ -17,7 +17,9 @@ INOTIFY_READ_BYTES = 4096
 
 
 class FileWatch:
-    """An async context manager that watches one file. Changes made before the first `changed` call are not lost."""
+    """An async context manager that watches one file. Changes made before the first `wait_for_change` call are not
+    lost.
+    """
 
     def __init__(self, path: Path):
         self._path = path
@@ -34,7 +36,7 @@ class FileWatch:
     ) -> None:
         self._close()
 
-    async def changed(self) -> None:
+    async def wait_for_change(self) -> None:
         """Wait until the file has changed since the last call."""
         if self._handle < 0:
             await asyncio.sleep(FALLBACK_POLL_INTERVAL_S)
@@ -43,7 +45,7 @@ class FileWatch:
         self._changed.clear()
 
     def wake(self) -> None:
-        """Wake a pending `changed` call, even though the file has not changed."""
+        """Wake a pending `wait_for_change` call, even though the file has not changed."""
         self._changed.set()
 
     def _open(self) -> None:

@@ -36,7 +36,7 @@ class _Line:
     text: bytes  # includes the newline if the line is complete
 
     @staticmethod
-    def of(raw: bytes) -> "_Line | None":
+    def parse(raw: bytes) -> "_Line | None":
         parts = raw.rstrip(b"\n").split(b" ", 3)
         if len(parts) < 3 or parts[1] not in (b"stdout", b"stderr"):
             return None
@@ -59,7 +59,7 @@ class LogReader:
         self._left = options.limit_bytes
 
     @property
-    def is_full(self) -> bool:
+    def has_reached_limit(self) -> bool:
         """Whether `limit_bytes` has been reached."""
         return self._left is not None and self._left <= 0
 
@@ -73,7 +73,7 @@ class LogReader:
             self._has_begun = True
             end = offset_of_end(file, end)
             file.seek(self._start_offset(file, end))
-        while not self.is_full:
+        while not self.has_reached_limit:
             block = file.read(min(BLOCK_BYTES, end - file.tell()))
             if not block:
                 return
@@ -82,13 +82,13 @@ class LogReader:
                 yield self._apply_limit(text)
 
     def was_rotated(self) -> bool:
-        """Return whether the log was rotated. If so, finish reading this file and then call `begin_next`."""
+        """Return whether the log was rotated. If so, finish reading this file and then call `switch_to_new_file`."""
         if self._file is None or not self._path.exists():
             return False
         here, there = os.fstat(self._file.fileno()), self._path.stat()
         return (here.st_dev, here.st_ino) != (there.st_dev, there.st_ino)
 
-    def begin_next(self) -> None:
+    def switch_to_new_file(self) -> None:
         """Continue from the start of the new log file after a rotation."""
         self.close()
         self._options = LogOptions(timestamps=self._options.timestamps, stream=self._options.stream)
@@ -122,10 +122,10 @@ class LogReader:
         if len(self._rest) > MAX_LINE_BYTES:
             lines.append(self._rest)
             self._rest = b""
-        return b"".join(self._text(raw) for raw in lines)
+        return b"".join(self._format_line(raw) for raw in lines)
 
-    def _text(self, raw: bytes) -> bytes:
-        line = _Line.of(raw)
+    def _format_line(self, raw: bytes) -> bytes:
+        line = _Line.parse(raw)
         if line is None:
             return raw + b"\n"
         if self._stream and line.stream != self._stream:
@@ -159,7 +159,7 @@ def offset_of_tail(file: BinaryIO, lines: int, end: int) -> int:
     found = 0
     heard: set[bytes] = set()  # streams for which a later entry has been seen
     for offset, raw in _lines_backwards(file, end):
-        line = _Line.of(raw)
+        line = _Line.parse(raw)
         if line is None or line.whole or line.stream not in heard:
             if found == lines:
                 return offset + len(raw)
@@ -175,7 +175,7 @@ def offset_of_time(file: BinaryIO, since_s: float, end: int) -> int:
     while low < high:
         middle = (low + high) // 2
         begin, raw = _line_at(file, middle)
-        line = _Line.of(raw) if raw else None
+        line = _Line.parse(raw) if raw else None
         if not raw or begin >= high:
             high = middle
         elif line is not None and _parse_timestamp(line.time) < since_s:

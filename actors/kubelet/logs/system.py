@@ -24,18 +24,18 @@ class SystemLogs:
         """`own` is DATA/nodes/NODE/logs/pods."""
         self._own, self._pods, self._containers = own, system / "pods", system / "containers"
 
-    def make(self, folder: str, containers: Iterable[str]) -> None:
+    def create_pod_log_directory(self, folder: str, containers: Iterable[str]) -> None:
         """Create a Pod's log directory, with a subdirectory for each container."""
         own, shown = self._own / folder, self._pods / folder
         if not own.is_symlink() and not own.is_dir():
             self._own.mkdir(parents=True, exist_ok=True)
-            if not self._link(own, shown):
+            if not self._create_linked_directory(own, shown):
                 own.mkdir()
         place = own.resolve()
         for name in containers:
             (place / name).mkdir(parents=True, exist_ok=True)
 
-    def _link(self, own: Path, shown: Path) -> bool:
+    def _create_linked_directory(self, own: Path, shown: Path) -> bool:
         """Create a directory under /var/log. The symlink is created first, so that a crash leaves nothing untracked."""
         if shown.exists():
             return False

@@ -41,7 +41,7 @@ class NodeAdmission:
             return Termination("NodeShutdown", "Pod was rejected as the node is shutting down.")
         return check_admission(pod, self._node_info())
 
-    def preempt_for(self, pod: pods.Pod) -> bool:
+    def preempt_for_critical_pod(self, pod: pods.Pod) -> bool:
         """Start gracefully preempting Pods for a critical Pod. Return whether it will fit afterwards."""
         chosen = [] if self.is_shutting_down else select_victims(pod, self._node_info())
         uids = {pods.uid(victim) for victim in chosen}
@@ -60,7 +60,7 @@ class NodeAdmission:
     def check_resize(self, pod: pods.Pod) -> Termination | None:
         """Return the reason why a Pod's resize is deferred or infeasible, or None if it fits."""
         free = self._allocatable()
-        others = NodeInfo(allocatable=free, others=self._node_pods().admitted())
+        others = NodeInfo(allocatable=free, others=self._node_pods().admitted_pods())
         return pending_resize_reason(
             pod, check_resources(pod, NodeInfo(allocatable=free)), check_resources(pod, others)
         )
@@ -71,8 +71,8 @@ class NodeAdmission:
             self._base_info(),
             node=self._node(),
             allocatable=self._allocatable(),
-            others=node_pods.admitted(),
-            request_of=node_pods.request_of,
+            others=node_pods.admitted_pods(),
+            request_of=node_pods.resource_request,
         )
 
     def _allocatable(self) -> Mapping[str, str]:

@@ -114,7 +114,7 @@ class NodeKubelet:
         self._machine = machine
         self._places = KubeletPaths(shared.data_dir / "nodes" / name)
         self.store = VolumeStore(self._places)
-        self._store_labels()  # before anything else creates files in the node's directory
+        self._volume_store_labels()  # before anything else creates files in the node's directory
         self._owner = f"{shared.owner}/{name}"
         self._has_apparmor = shared.services is None or has_apparmor()
         self._counts = NodeCounters()
@@ -142,7 +142,7 @@ class NodeKubelet:
         self.sampler = self._create_sampler(deps.files)
         self.eviction = self._create_eviction_manager()
         own = NodeMetrics(name, deps.counts, self.pleg, self.pods, self.eviction.evictions, driver)
-        volumes = VolumeMetrics(deps.files, self.pods.active)
+        volumes = VolumeMetrics(deps.files, self.pods.active_pods)
         self.metrics = NodeCollectors((own, volumes), ProbeMetrics(deps.prober))
         self.static = self._create_static_pods()
         # Simulated nodes emit no Node Events, because there can be thousands of them.
@@ -150,8 +150,8 @@ class NodeKubelet:
         taints = initial_taints(shared.cluster, shared.config)
         self.registration = NodeRegistration(
             name, machine, shared.config.kubelet, dict(shared.config.labels), taints,
-            self._observe, shared.nodes, shared.api, shared.heartbeats, record_event, shared.clock, shared.log,
-            self._store_labels,
+            self._observe_node_state, shared.nodes, shared.api, shared.heartbeats, record_event, shared.clock, shared.log,
+            self._volume_store_labels,
         )  # fmt: skip
 
     async def start(self) -> None:
@@ -189,7 +189,7 @@ class NodeKubelet:
     def pod_changed(self, key: str, old: pods.Pod | None, new: pods.Pod | None) -> None:
         """Handle a Pod watch event. Mirror Pods go to the static Pod manager instead of a Pod worker."""
         if is_mirror(new or old or {"metadata": {}}):
-            self.static.mirror_changed(key, new)
+            self.static.on_mirror_pod_changed(key, new)
         else:
             self.pods.pod_changed(key, old, new)
 
@@ -198,12 +198,12 @@ class NodeKubelet:
         self._network.schedule_check()
         self._attachments.node_changed()
         if self.registration.node is None:
-            self.registration.changed()
+            self.registration.schedule_status_update()
 
     def inspect(self) -> dict[str, Any]:
         return {
             "pods": len(self.pods),
-            "ended": len(self.pods.ended()),
+            "ended": len(self.pods.pods_awaiting_cleanup()),
             "runtime": f"{self._runtime.version.name}://{self._runtime.version.version}",
             "faults": self._not_ready_reasons(),
             "status_writes": self.writer.writes,
@@ -213,12 +213,12 @@ class NodeKubelet:
 
     # -- parts ------------------------------------------------------------------------------------------------------
 
-    def _store_labels(self) -> dict[str, str]:
+    def _volume_store_labels(self) -> dict[str, str]:
         """Return the Node's labels for its volume store. A node whose store is unusable still runs other Pods."""
         if self._shared.services is None:
             return {STORE_LABEL + SIMULATED_STORE: "true"}
         try:
-            self.store.record_history()
+            self.store.record_upgrade_history()
             return self.store.labels()
         except OSError as error:
             self._shared.log.error("cannot initialize the volume store", path=str(self.store.root), error=str(error))
@@ -226,7 +226,7 @@ class NodeKubelet:
 
     def _worker_dependencies(self) -> WorkerDependencies:
         shared, driver = self._shared, self.driver
-        files, prober, counts = self._files(), self._create_prober(), self._counts
+        files, prober, counts = self._create_file_manager(), self._create_prober(), self._counts
         images = Images(driver, self.record_pod_event, shared.clock, self._pull_records)
         node = NodeSettings(
             memory_bytes=bytes_of(self._machine.capacity["memory"]),
@@ -254,7 +254,7 @@ class NodeKubelet:
             writer=self.writer,
             check_admission=self._admission.check,
             check_resize=self._admission.check_resize,
-            preempt_for=self._admission.preempt_for,
+            preempt_for=self._admission.preempt_for_critical_pod,
             api=shared.api,
             backoff=restart_backoff(shared.config.kubelet.max_container_restart_period_s),
             limiter=RetryLimiter(base_s=0.05),
@@ -273,7 +273,7 @@ class NodeKubelet:
         config = self._shared.config.kubelet
         allowed = config.preloaded_images_verification_allowlist
         verification = VerificationPolicy(config.image_pull_credentials_verification_policy, allowed)
-        return PullRecords(self._places.image_manager, verification)
+        return PullRecords(self._places.image_pull_records_dir, verification)
 
     def _create_start_slots(self) -> StartSlots:
         if isinstance(self.driver, SimulatedDriver):
@@ -289,14 +289,14 @@ class NodeKubelet:
             reader = SimulatedReader(shared.clock, bytes_of(capacity["memory"]), cpu_millis(capacity["cpu"]) // 1000)
         else:
             reader = KernelReader(self.driver.cgroup_of, self._places.node_fs)
-        watched = self.pods.watched
-        return Sampler(reader, watched, self.driver, self._places, shared.clock, shared.log, files.claimed)
+        watched = self.pods.pods_with_runtime_state
+        return Sampler(reader, watched, self.driver, self._places, shared.clock, shared.log, files.pvc_volume_paths)
 
     def _create_eviction_manager(self) -> EvictionManager:
         shared = self._shared
         return EvictionManager(
             shared.config.kubelet, self.pods.workers, self.sampler, self.driver, self.pleg,
-            self._record_node_event, lambda: self.registration.changed(), shared.clock, shared.log, self._pull_records,
+            self._record_node_event, lambda: self.registration.schedule_status_update(), shared.clock, shared.log, self._pull_records,
         )  # fmt: skip
 
     def _create_plugin_watcher(self) -> PluginWatcher:
@@ -310,27 +310,27 @@ class NodeKubelet:
         shared = self._shared
         directory = Path(shared.config.kubelet.pod_manifests or "none")
         return StaticPods(
-            directory, self.name, shared.api, self._mirrors, lambda: shared.nodes.get(self.name),
+            directory, self.name, shared.api, self._mirror_pods, lambda: shared.nodes.get(self.name),
             self.pods.pod_changed, shared.log,
         )  # fmt: skip
 
-    def _mirrors(self) -> list[pods.Pod] | None:
+    def _mirror_pods(self) -> list[pods.Pod] | None:
         if not self._shared.pods.has_synced:
             return None
         return [pod for pod in self._shared.pods.by_index(BY_NODE_INDEX, self.name) if is_mirror(pod)]
 
     def _record_node_event(self, kind: str, reason: str, message: str) -> None:
-        node = self.registration.known
+        node = self.registration.registered_node
         if node is not None:
             self.recorder.event(node, kind, reason, message)
 
-    def _files(self) -> PodFileManager:
+    def _create_file_manager(self) -> PodFileManager:
         shared = self._shared
         if shared.services is None:
             return NoopFileManager()
         objects = ObjectCache(shared.api, shared.spawn, self._on_referenced_objects_changed, shared.log, shared.clock)
         free = allocatable(self._machine)
-        node, others = lambda: shared.nodes.get(self.name), lambda: self.pods.admitted()
+        node, others = lambda: shared.nodes.get(self.name), lambda: self.pods.admitted_pods()
         claims = PvcResolver(shared.api, objects.get, node, others, self._on_referenced_objects_changed, self._places)
         tokens = Tokens(shared.api, shared.clock, shared.log)
         self._csi = self._create_csi_volumes(tokens)
@@ -346,8 +346,11 @@ class NodeKubelet:
         from kubus.actors.kubelet.devices.pod_resources import PodResources
 
         plugins, places = self._device_plugins, self._places
-        claims = PodClaims(places.device_claims, self._dra_drivers, self._shared.api.get)
-        of_plugins, admitted = PluginDevices(places.device_shares, plugins), lambda: self.pods.admitted()
+        claims = PodClaims(places.dra_checkpoint_dir, self._dra_drivers, self._shared.api.get)
+        of_plugins, admitted = (
+            PluginDevices(places.device_plugin_checkpoint_dir, plugins),
+            lambda: self.pods.admitted_pods(),
+        )
         self._pod_resources = PodResources(
             places.pod_resources, plugins, of_plugins, claims, admitted, self._find_pod, self._shared.clock
         )
@@ -362,7 +365,7 @@ class NodeKubelet:
         from kubus.actors.kubelet.volumes.csi.csi_volumes import CsiVolumes
         from kubus.actors.kubelet.volumes.csi.drivers import CsiDrivers
 
-        shared, report = self._shared, lambda: self.registration.changed()
+        shared, report = self._shared, lambda: self.registration.schedule_status_update()
         drivers = CsiDrivers(self._places, CsiNode(shared.api, self.name), self._on_csi_driver_registered)
         inputs = DriverInputs(shared.api, tokens)
         return CsiVolumes(
@@ -386,7 +389,7 @@ class NodeKubelet:
         if isinstance(self.driver, SimulatedDriver):
             return SimulatedProber()
         ask = functools.partial(run_probe_handler, self.driver)
-        changed = lambda uid: self.pods.health_changed(uid)  # noqa: E731 - self.pods does not exist yet
+        changed = lambda uid: self.pods.on_probe_result_changed(uid)  # noqa: E731 - self.pods does not exist yet
         return Prober(ask, changed, self._record_probe_event, self._shared.clock, self._machine.addresses)
 
     def _record_probe_event(self, pod: pods.Pod, container: str, reason: str, message: str) -> None:
@@ -402,33 +405,33 @@ class NodeKubelet:
         self.pods.schedule_sync(uid)
 
     def _on_referenced_objects_changed(self, uid: str) -> None:
-        self.pods.objects_changed(uid)
+        self.pods.on_referenced_objects_changed(uid)
 
     def _on_runtime_changed(self) -> None:
         self._network.schedule_check()
         if self.pleg.reachable:
-            self.registration.changed()
+            self.registration.schedule_status_update()
             self.pods.sync_all()
         else:
-            self._runtime.start_grace_period(self.registration.changed)
+            self._runtime.start_grace_period(self.registration.schedule_status_update)
 
     async def _observe_runtime(self) -> None:
         if isinstance(self.driver, SimulatedDriver):
             await self._shared.pods.synced()
             for pod in self._shared.pods.by_index(BY_NODE_INDEX, self.name):
-                await self._shared.turns.next()
+                await self._shared.turns.acquire()
                 self.driver.restore(pod, self._owner)
         await self._runtime.load_version()
         await self.pleg.run()
 
     def _on_devices_changed(self) -> None:
         """Update the Node status, and sync the Pods that may be waiting for devices."""
-        self.registration.changed()
+        self.registration.schedule_status_update()
         self.pods.sync_all()
 
     def _on_network_changed(self) -> None:
         self.registration.settled.set()
-        self.registration.changed()
+        self.registration.schedule_status_update()
         self.pods.sync_all()
 
     # -- the node's status ------------------------------------------------------------------------------------------
@@ -436,7 +439,7 @@ class NodeKubelet:
     def _not_ready_reasons(self) -> list[str]:
         if self._admission.is_shutting_down:
             return ["node is shutting down"]
-        if fault := self._runtime.fault():
+        if fault := self._runtime.not_ready_reason():
             return [fault]
         if self._network.fault:
             return [f"container runtime network not ready: {self._network.fault}"]
@@ -451,7 +454,7 @@ class NodeKubelet:
             has_strict_groups=self._runtime.features.strict_groups,
         )
 
-    async def _observe(self) -> NodeObservation:
+    async def _observe_node_state(self) -> NodeObservation:
         faults, images, version = self._not_ready_reasons(), await self._runtime.images(), self._runtime.version
         return NodeObservation(
             now_s=self._shared.clock.wall(),
@@ -461,6 +464,6 @@ class NodeKubelet:
             images=images,
             port=self._shared.port,
             features=self._runtime.features,
-            volumes_in_use=self._csi.in_use if self._csi is not None else (),
-            devices=self._device_plugins.amounts(),
+            volumes_in_use=self._csi.volumes_in_use if self._csi is not None else (),
+            devices=self._device_plugins.capacity_and_allocatable(),
         )

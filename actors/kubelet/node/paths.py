@@ -25,12 +25,12 @@ class KubeletPaths:
         return self.root / "logs" / "pods"
 
     @property
-    def image_manager(self) -> Path:
+    def image_pull_records_dir(self) -> Path:
         """The directory that records which credentials each image was pulled with."""
         return self.root / "image_manager"
 
     @property
-    def volume_history(self) -> Path:
+    def upgrade_history_file(self) -> Path:
         """The file that records whether a kubelet of an earlier release ran in this directory."""
         return self.root / "volume-history"
 
@@ -54,12 +54,12 @@ class KubeletPaths:
         return self.root / "device-plugins"
 
     @property
-    def device_claims(self) -> Path:
+    def dra_checkpoint_dir(self) -> Path:
         """The location of the checkpoints of ResourceClaims that DRA drivers were called to prepare."""
         return self.root / "device_claims"
 
     @property
-    def device_shares(self) -> Path:
+    def device_plugin_checkpoint_dir(self) -> Path:
         """The location of the checkpoints of device plugin allocations."""
         return self.root / "device_shares"
 
@@ -68,12 +68,12 @@ class KubeletPaths:
         """The directory for the socket of the PodResources API."""
         return self.root / "pod-resources"
 
-    def on_node(self, path: str | Path) -> Path:
+    def to_node_path(self, path: str | Path) -> Path:
         """Map a host path under /var/lib/kubelet to this node's directory, because nodes can share a machine."""
         plain = Path("/" + os.path.normpath(path).lstrip("/"))
         return self.root / plain.relative_to(KUBELET_ROOT) if plain.is_relative_to(KUBELET_ROOT) else Path(path)
 
-    def in_containers(self, path: Path) -> Path:
+    def to_container_path(self, path: Path) -> Path:
         """Map a path in this node's directory to the /var/lib/kubelet path that driver containers see."""
         return KUBELET_ROOT / path.relative_to(self.root)
 
@@ -92,18 +92,18 @@ class KubeletPaths:
     def subpath(self, uid: str, volume: str, container: str, index: int) -> Path:
         return self.subpaths(uid) / volume / container / str(index)
 
-    def user_ids(self, uid: str) -> Path:
+    def user_namespace_file(self, uid: str) -> Path:
         return self.pod(uid) / "userns"
 
     def hosts_file(self, uid: str) -> Path:
         return self.pod(uid) / "etc-hosts"
 
-    def volume_user(self, uid: str, volume: str) -> Path:
+    def volume_in_use_marker(self, uid: str, volume: str) -> Path:
         """Return the file that exists while a PersistentVolume is mounted for a Pod."""
         return self.pod(uid) / "persistent-volumes" / volume
 
-    def volume_users(self, volume: str) -> list[Path]:
-        """Return the `volume_user` files of all Pods on all nodes in this data directory."""
+    def volume_in_use_markers(self, volume: str) -> list[Path]:
+        """Return the `volume_in_use_marker` files of all Pods on all nodes in this data directory."""
         return list(self.root.parent.glob(f"*/pods/*/persistent-volumes/{volume}"))
 
     def containers(self, uid: str) -> Path:

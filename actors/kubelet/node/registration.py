@@ -84,11 +84,11 @@ class NodeRegistration:
         return self._nodes.get(self.name)
 
     @property
-    def known(self) -> dict[str, Any] | None:
+    def registered_node(self) -> dict[str, Any] | None:
         """The registered Node, even if the informer has not received it yet."""
-        return self._known()
+        return self._get_registered_node()
 
-    def changed(self) -> None:
+    def schedule_status_update(self) -> None:
         """Schedule a Node status update."""
         self._changed.set()
 
@@ -120,7 +120,7 @@ class NodeRegistration:
         while True:
             try:
                 async with self._write_slots:
-                    await self._renew()
+                    await self._renew_lease()
                 self._limiter.forget("lease")
                 pause_s = self._config.lease_renew_s * random.uniform(0.96, 1.04)
             except (ApiError, BusError) as error:
@@ -129,7 +129,7 @@ class NodeRegistration:
             await asyncio.sleep(pause_s)
 
     async def _write_status(self) -> None:
-        node = self._known()
+        node = self._get_registered_node()
         if node is None:
             async with self._write_slots:
                 node = await self._register()
@@ -172,7 +172,7 @@ class NodeRegistration:
         for event in transition_events(self.name, self._written or before, after):
             self._record_event(*event)
 
-    def _known(self) -> dict[str, Any] | None:
+    def _get_registered_node(self) -> dict[str, Any] | None:
         """Return the Node if it is registered. A lagging informer does not mean that the Node was deleted."""
         if not self.registered.is_set():
             return None
@@ -195,13 +195,13 @@ class NodeRegistration:
         except ApiError as error:
             if error.reason != "AlreadyExists":
                 raise
-            node = await self._adopt(wanted)
+            node = await self._update_existing_node(wanted)
         self._written_s = float("-inf")
         self._uncached_node = node
         self.registered.set()
         return node
 
-    async def _adopt(self, wanted: dict[str, Any]) -> dict[str, Any]:
+    async def _update_existing_node(self, wanted: dict[str, Any]) -> dict[str, Any]:
         node = await self._api.get("nodes", self.name)
         labels = node["metadata"].get("labels") or {}
         own = default_labels(self.name, self.machine) | self._labels
@@ -210,9 +210,11 @@ class NodeRegistration:
             node = await self._api.patch("nodes", self.name, {"metadata": {"labels": missing}})
         return node
 
-    async def _renew(self) -> None:
+    async def _renew_lease(self) -> None:
         """Renew the Lease. This kubelet is the only holder, so a conflict only requires reading it again."""
-        made = build_node_lease(self.name, self._clock.wall(), self._config.lease_duration_s, self._known())
+        made = build_node_lease(
+            self.name, self._clock.wall(), self._config.lease_duration_s, self._get_registered_node()
+        )
         if self._lease is None:
             self._lease, is_new = await self._create_or_read_lease(made)
             if is_new:

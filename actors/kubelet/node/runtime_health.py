@@ -42,7 +42,7 @@ class RuntimeHealth:
         self._grace_until_s = self._clock.monotonic() + UNREACHABLE_GRACE_PERIOD_S
         asyncio.get_running_loop().call_later(UNREACHABLE_GRACE_PERIOD_S, on_expiry)
 
-    def fault(self) -> str:
+    def not_ready_reason(self) -> str:
         """Return why the runtime is down, or an empty string if it is reachable or within its grace period."""
         if self._pleg.reachable or self._clock.monotonic() < self._grace_until_s:
             return ""

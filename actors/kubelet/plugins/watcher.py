@@ -60,17 +60,17 @@ class PluginRegistrationTracker:
             self._sockets[action.socket].is_busy = True
         return actions
 
-    def registered(self, socket: Path, plugin: Plugin) -> None:
+    def mark_registered(self, socket: Path, plugin: Plugin) -> None:
         self._sockets[socket].plugin = plugin
         self._sockets[socket].is_busy = False
         self._limiter.forget(socket)
 
-    def failed(self, socket: Path, now_s: float) -> None:
+    def mark_failed(self, socket: Path, now_s: float) -> None:
         """Record that a socket's operation failed, and schedule a retry."""
         self._sockets[socket].due_s = now_s + self._limiter.delay_s(socket)
         self._sockets[socket].is_busy = False
 
-    def deregistered(self, socket: Path) -> None:
+    def mark_deregistered(self, socket: Path) -> None:
         self._forget(socket)
 
     def _deregistrations(
@@ -136,10 +136,10 @@ class PluginWatcher:
             plugin = await self._handshake(action.socket)
         except (PluginCallError, PluginRejectedError) as error:
             self._log.warning("could not register a plugin", socket=str(action.socket), error=str(error))
-            self._registrations.failed(action.socket, self._clock.monotonic())
+            self._registrations.mark_failed(action.socket, self._clock.monotonic())
         else:
             self._log.info("registered a plugin", kind=plugin.kind, name=plugin.name)
-            self._registrations.registered(action.socket, plugin)
+            self._registrations.mark_registered(action.socket, plugin)
 
     async def _deregister(self, action: DeregisterAction) -> None:
         plugin = action.plugin
@@ -147,10 +147,10 @@ class PluginWatcher:
             await self._handlers[plugin.kind].deregister(plugin)
         except PluginRejectedError as error:
             self._log.warning("could not deregister a plugin", name=plugin.name, error=str(error))
-            self._registrations.failed(action.socket, self._clock.monotonic())
+            self._registrations.mark_failed(action.socket, self._clock.monotonic())
         else:
             self._log.info("deregistered a plugin", kind=plugin.kind, name=plugin.name)
-            self._registrations.deregistered(action.socket)
+            self._registrations.mark_deregistered(action.socket)
 
     async def _handshake(self, socket: Path) -> Plugin:
         """Call GetInfo on a socket, register the plugin with its handler, and notify the plugin of the result."""
@@ -183,7 +183,7 @@ class PluginWatcher:
     def _build_plugin(self, socket: Path, kind: str, name: str, endpoint: str, versions: tuple[str, ...]) -> Plugin:
         """Build a `Plugin`. An endpoint under /var/lib/kubelet means that the plugin runs in a container."""
         is_real = bool(endpoint) and not Path(endpoint).is_relative_to(KUBELET_ROOT)
-        where = self._places.on_node(endpoint) if endpoint else socket
+        where = self._places.to_node_path(endpoint) if endpoint else socket
         return Plugin(kind, name, where, versions, is_in_container=not is_real)
 
 

@@ -23,7 +23,7 @@ class NetworkIsolation:
         """`proxies` are the bus endpoints of this machine's proxy actors, one of which writes the rules."""
         self._client, self._proxies, self._log = client, proxies, log
 
-    async def isolate(self, pod: pods.Pod, sandbox: SandboxStatus) -> None:
+    async def apply_network_policies(self, pod: pods.Pod, sandbox: SandboxStatus) -> None:
         if not self._proxies or not sandbox.ips or sandbox.host_network:
             return
         known = {"podIP": sandbox.ips[0], "podIPs": [{"ip": ip} for ip in sandbox.ips]}

@@ -37,24 +37,26 @@ class NodePods:
         """Return the worker of the current Pod with this namespace/name key."""
         return self._workers.get(self._by_key.get(key, ""))
 
-    def active(self) -> list[pods.Pod]:
+    def active_pods(self) -> list[pods.Pod]:
         """Return the Pods that are not in a terminal phase."""
         return [worker.pod for worker in self._workers.values() if not pods.is_terminal(worker.pod)]
 
     def workers(self) -> list[PodWorker]:
         return list(self._workers.values())
 
-    def admitted(self) -> list[pods.Pod]:
+    def admitted_pods(self) -> list[pods.Pod]:
         """Return the admitted Pods that have not terminated, with their allocated resources."""
         return [
-            worker.allocated for worker in self._workers.values() if worker.is_admitted and not worker.is_terminated
+            worker.pod_with_allocated_resources
+            for worker in self._workers.values()
+            if worker.is_admitted and not worker.is_terminated
         ]
 
-    def ended(self) -> list[pods.Pod]:
+    def pods_awaiting_cleanup(self) -> list[pods.Pod]:
         """Return the deleted Pods that have released their processes and IPs but are not yet cleaned up."""
         return [worker.pod for worker in self._workers.values() if worker.is_gone and worker.is_terminated]
 
-    def request_of(self, pod: pods.Pod, resource: str) -> int:
+    def resource_request(self, pod: pods.Pod, resource: str) -> int:
         """Return a Pod's resource request. It is cached, because each admission sums the requests of all Pods."""
         uid, spec = pods.uid(pod), pod["spec"]
         known = self._requests.get(uid)
@@ -64,7 +66,7 @@ class NodePods:
             known[1][resource] = qos.pod_request(pod, resource)
         return known[1][resource]
 
-    def watched(self) -> list[tuple[pods.Pod, PodRuntime]]:
+    def pods_with_runtime_state(self) -> list[tuple[pods.Pod, PodRuntime]]:
         """Return the API object and runtime state of each Pod that has not terminated."""
         runtime_state = self._deps.pleg.pod
         return [(worker.pod, runtime_state(uid)) for uid, worker in self._workers.items() if not worker.is_terminated]
@@ -92,7 +94,7 @@ class NodePods:
         if worker is not None:
             worker.update(new)
         else:
-            self._add(new).schedule_sync()
+            self._add_worker(new).schedule_sync()
 
     def schedule_sync(self, uid: str) -> None:
         """Sync a Pod after a change on the node, or clean it up if it is an orphan."""
@@ -102,16 +104,16 @@ class NodePods:
         elif self._is_orphan(uid):
             self._terminate_orphan(uid)
 
-    def health_changed(self, uid: str) -> None:
+    def on_probe_result_changed(self, uid: str) -> None:
         """Notify a Pod's worker that a probe result has changed."""
         worker = self._workers.get(uid)
         if worker is not None:
-            worker.health_changed()
+            worker.on_probe_result_changed()
 
-    def objects_changed(self, uid: str) -> None:
+    def on_referenced_objects_changed(self, uid: str) -> None:
         worker = self._workers.get(uid)
         if worker is not None:
-            worker.objects_changed()
+            worker.on_referenced_objects_changed()
 
     def sync_all(self) -> None:
         """Sync all Pods without waiting for retry delays, and check for orphans."""
@@ -132,8 +134,8 @@ class NodePods:
             if uid not in self._workers and self._is_orphan(uid):
                 self._terminate_orphan(uid, key)
 
-    def _add(self, pod: pods.Pod) -> PodWorker:
-        worker = self._workers[pods.uid(pod)] = PodWorker(self._deps, pod, self._drop)
+    def _add_worker(self, pod: pods.Pod) -> PodWorker:
+        worker = self._workers[pods.uid(pod)] = PodWorker(self._deps, pod, self._on_worker_finished)
         return worker
 
     def _handle_deletion(self, key: str, uid: str) -> None:
@@ -144,14 +146,14 @@ class NodePods:
             return
         worker.mark_deleted()
         if worker.is_removed:
-            self._forget(uid)
+            self._remove_worker(uid)
 
-    def _drop(self, worker: PodWorker) -> None:
+    def _on_worker_finished(self, worker: PodWorker) -> None:
         """Forget a finished worker once the API confirms the deletion, so that the Pod is not started again."""
         if worker.is_gone:
-            self._forget(worker.uid)
+            self._remove_worker(worker.uid)
 
-    def _forget(self, uid: str) -> None:
+    def _remove_worker(self, uid: str) -> None:
         worker = self._workers.pop(uid, None)
         self._requests.pop(uid, None)
         key = pods.key(worker.pod) if worker is not None else ""
@@ -164,7 +166,7 @@ class NodePods:
     def _terminate_orphan(self, uid: str, key: tuple[str, str] = UNKNOWN_POD) -> None:
         pod = placeholder_pod_for_orphan(uid, self._deps.pleg, key)
         self._deps.log.info("cleaning up an orphaned pod", uid=uid, pod=pods.key(pod))
-        self._add(pod).mark_deleted()
+        self._add_worker(pod).mark_deleted()
 
 
 def placeholder_pod_for_orphan(uid: str, pleg: Pleg, key: tuple[str, str]) -> dict[str, Any]:

@@ -82,7 +82,7 @@ class Pleg:
         found = self._built.get(uid)
         if found is None:
             ids = self._pods.get(uid, ())
-            found = self._built[uid] = PodRuntime.of(
+            found = self._built[uid] = PodRuntime.from_statuses(
                 (self._sandboxes[item] for item in ids if item in self._sandboxes),
                 (self._containers[item] for item in ids if item in self._containers),
             )
@@ -101,27 +101,27 @@ class Pleg:
 
     async def refresh_container(self, container_id: str) -> ContainerStatus | None:
         """Query and cache a container's status. Return None if the container does not exist."""
-        with self._query() as ticket:
+        with self._track_query() as ticket:
             try:
                 status = await self._driver.container_status(container_id)
             except NotInRuntimeError:
-                self._drop(container_id, ticket)
+                self._remove_from_cache(container_id, ticket)
                 return None
             self._cache_container(self._complete(status), ticket)
         return status
 
     async def refresh_sandbox(self, sandbox_id: str) -> SandboxStatus | None:
-        with self._query() as ticket:
+        with self._track_query() as ticket:
             try:
                 status = await self._driver.sandbox_status(sandbox_id)
             except NotInRuntimeError:
-                self._drop(sandbox_id, ticket)
+                self._remove_from_cache(sandbox_id, ticket)
                 return None
             self._cache_sandbox(status, ticket)
         return status
 
     @contextmanager
-    def _query(self) -> Iterator[int]:
+    def _track_query(self) -> Iterator[int]:
         """Track a runtime query while its response is processed. Yields a sequence number that orders responses."""
         self._in_flight += 1
         try:
@@ -131,7 +131,7 @@ class Pleg:
             if not self._in_flight:
                 self._gone.clear()
 
-    def expect(self, identity: str) -> None:
+    def expect_events_for(self, identity: str) -> None:
         """Start handling events for a newly created sandbox or container. The caller must refresh it afterwards.
 
         Otherwise an exit event could be lost while a response with the state "running" is still in flight.
@@ -143,7 +143,7 @@ class Pleg:
         ticket = next(self._ticket)
         inside = [key for key, item in self._containers.items() if item.container.sandbox_id == identity]
         for key in (*inside, identity):
-            self._drop(key, ticket)
+            self._remove_from_cache(key, ticket)
 
     @contextmanager
     def suppress_events(self, identity: str) -> Iterator[None]:
@@ -166,7 +166,7 @@ class Pleg:
         state = await self._driver.list()
         there = {item.id for item in state.sandboxes} | {item.id for item in state.containers}
         for identity in [key for key in (*self._sandboxes, *self._containers) if key not in there]:
-            self._drop(identity, ticket)
+            self._remove_from_cache(identity, ticket)
         sandboxes = (item for item in state.sandboxes if item.annotations.get(OWNER_ANNOTATION) == self._owner)
         containers = (item for item in state.containers if item.annotations.get(OWNER_ANNOTATION) == self._owner)
         changed: list[Any] = [self.refresh_sandbox(item.id) for item in sandboxes if self._has_sandbox_changed(item)]
@@ -186,13 +186,13 @@ class Pleg:
                     await self.relist()
                     self._set_reachable(True, "")
                     pause_s = RECONNECT_DELAY_RANGE_S[0]
-                    await self._follow(events)
+                    await self._watch_and_relist(events)
             except ContainerRuntimeError as error:
                 self._set_reachable(False, str(error))
             await asyncio.sleep(pause_s)
             pause_s = min(pause_s * 2, RECONNECT_DELAY_RANGE_S[1])
 
-    async def _follow(self, events: Any) -> None:
+    async def _watch_and_relist(self, events: Any) -> None:
         """Process events and relist periodically until either task fails. Both tasks are stopped on exit."""
         both = [asyncio.ensure_future(self._relist_loop()), asyncio.ensure_future(self._consume_events(events))]
         try:
@@ -217,13 +217,13 @@ class Pleg:
             what = (event.kind, event.id)
             if event.id in self._suppressed or what in self._settling:
                 continue
-            task = self._settling[what] = spawn(self._settle(event), f"event of {event.id}")
+            task = self._settling[what] = spawn(self._poll_until_status_matches(event), f"event of {event.id}")
             task.add_done_callback(partial(self._on_status_poll_done, what))
 
     def _on_status_poll_done(self, what: tuple[EventKind, str], _: "asyncio.Task[None]") -> None:
         del self._settling[what]
 
-    async def _settle(self, event: RuntimeEvent) -> None:
+    async def _poll_until_status_matches(self, event: RuntimeEvent) -> None:
         """Poll the runtime until the status of the event's sandbox or container reflects the event."""
         pause_s, waited_s = STATUS_POLL_DELAY_RANGE_S[0], 0.0
         while True:
@@ -272,7 +272,7 @@ class Pleg:
         before = self._sandboxes.get(identity)
         self._sandboxes[identity] = status
         if before != status:
-            self._changed(status.sandbox.pod_uid, identity)
+            self._notify_pod_changed(status.sandbox.pod_uid, identity)
 
     def _cache_container(self, status: ContainerStatus, ticket: int) -> None:
         identity = status.container.id
@@ -283,13 +283,13 @@ class Pleg:
         before = self._containers.get(identity)
         self._containers[identity] = status
         if before != status:
-            self._changed(status.container.pod_uid, identity)
+            self._notify_pod_changed(status.container.pod_uid, identity)
 
     def _is_outdated(self, identity: str, ticket: int) -> bool:
         """Return whether a later response or removal is already recorded for this ID."""
         return max(self._cached_tickets.get(identity, 0), self._gone.get(identity, 0)) > ticket
 
-    def _drop(self, identity: str, ticket: int) -> None:
+    def _remove_from_cache(self, identity: str, ticket: int) -> None:
         if self._is_outdated(identity, ticket):
             return
         if self._in_flight:
@@ -307,7 +307,7 @@ class Pleg:
         self._built.pop(uid, None)
         self._on_change(uid)
 
-    def _changed(self, uid: str, identity: str) -> None:
+    def _notify_pod_changed(self, uid: str, identity: str) -> None:
         self._pods.setdefault(uid, set()).add(identity)
         self._built.pop(uid, None)
         self._on_change(uid)

@@ -128,7 +128,7 @@ class ResizeState:
             for item in runtime.containers
         }
 
-    def view(self, pod: pods.Pod) -> pods.Pod:
+    def pod_with_allocated_resources(self, pod: pods.Pod) -> pods.Pod:
         """Return the Pod with its allocated resources in place of the desired ones."""
         if self._allocated is None or self._allocated == desired_resources(pod):
             return pod
@@ -147,13 +147,13 @@ class ResizeState:
             self._pending = refused.reason, refused.message
         return refused is None
 
-    def changes(self, pod: pods.Pod, runtime: PodRuntime) -> list[ContainerResize]:
+    def pending_container_resizes(self, pod: pods.Pod, runtime: PodRuntime) -> list[ContainerResize]:
         """Return the changes needed to bring running containers to their allocated resources."""
         found, allocated = [], self._allocated or {}
-        view, whole = self.view(pod), allocated.get(POD_LEVEL_KEY, {})
+        view, whole = self.pod_with_allocated_resources(pod), allocated.get(POD_LEVEL_KEY, {})
         named = {container["name"]: container for container in pods.all_containers(view)}
         for name, resources in allocated.items():
-            status, container = runtime.newest(name), named.get(name)
+            status, container = runtime.newest_instance(name), named.get(name)
             if status is None or container is None or not is_running(status):
                 continue
             identity = status.container.id
@@ -185,7 +185,7 @@ class ResizeState:
         self._pod_level_by_container[identity] = (self._allocated or {}).get(POD_LEVEL_KEY, {})
 
     @property
-    def pod_level(self) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
+    def pod_level_resources(self) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
         """The allocated and the actual Pod-level resources."""
         return (self._allocated or {}).get(POD_LEVEL_KEY, {}), self._pod_level
 
@@ -207,7 +207,7 @@ class ResizeState:
             found[IN_PROGRESS] = (ERROR if self._error else "", self._error)
         return found
 
-    def statuses(self, runtime: PodRuntime) -> dict[str, dict[str, Any]]:
+    def container_resource_statuses(self, runtime: PodRuntime) -> dict[str, dict[str, Any]]:
         """Return the `allocatedResources` and `resources` status fields, by container name."""
         found: dict[str, dict[str, Any]] = {}
         for name, resources in (self._allocated or {}).items():
@@ -217,7 +217,7 @@ class ResizeState:
             requests = {**(resources.get("limits") or {}), **(resources.get("requests") or {})}
             if requests:
                 fields["allocatedResources"] = requests
-            newest = runtime.newest(name)
+            newest = runtime.newest_instance(name)
             actual = self._actual.get(newest.container.id) if newest is not None else None
             fields["resources"] = _limits_and_requests(resources if actual is None else actual)
             found[name] = fields
@@ -226,7 +226,7 @@ class ResizeState:
 
 def pod_level_status(resizing: ResizeState) -> dict[str, Any]:
     """Return the Pod-level `allocatedResources` and `resources` status fields."""
-    whole, actual = resizing.pod_level
+    whole, actual = resizing.pod_level_resources
     if not whole:
         return {}
     requests = {**(whole.get("limits") or {}), **(whole.get("requests") or {})}

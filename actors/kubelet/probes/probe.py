@@ -42,7 +42,7 @@ class ProbeSpec:
     grace_s: float | None
 
     @staticmethod
-    def of(probe: dict[str, Any]) -> "ProbeSpec":
+    def from_probe(probe: dict[str, Any]) -> "ProbeSpec":
         grace = probe.get("terminationGracePeriodSeconds")
         return ProbeSpec(
             handler=probe,
@@ -80,7 +80,7 @@ class ContainerProbes:
         self._series: dict[ProbeKind, _ProbeState] = {}
         for kind, field in SPEC_FIELD_BY_PROBE_KIND.items():
             if container.get(field):
-                spec = ProbeSpec.of(container[field])
+                spec = ProbeSpec.from_probe(container[field])
                 self._series[kind] = _ProbeState(spec, kind is ProbeKind.LIVENESS, started_s + spec.initial_delay_s)
         self._failed: ProbeKind | None = None
         self._is_terminating = False
@@ -104,7 +104,7 @@ class ContainerProbes:
             grace_s=self._series[self._failed].spec.grace_s if self._failed else None,
         )
 
-    def end(self) -> None:
+    def mark_terminating(self) -> None:
         """Mark the container as terminating, so that only its readiness probe continues."""
         self._is_terminating = True
 
@@ -114,12 +114,12 @@ class ContainerProbes:
         asked = [(series.due_s, kind) for kind, series in every if kind not in but and self._is_active(kind)]
         return min(asked, key=lambda item: item[0], default=None)
 
-    def begin(self, kind: ProbeKind, now_s: float) -> None:
+    def mark_probe_started(self, kind: ProbeKind, now_s: float) -> None:
         """Record that a probe has started. The next run is due one period later, regardless of this run's duration."""
         series = self._series[kind]
         series.due_s = max(series.due_s, now_s - series.spec.period_s) + series.spec.period_s
 
-    def observe(self, kind: ProbeKind, passed: bool) -> bool:
+    def record_result(self, kind: ProbeKind, passed: bool) -> bool:
         """Record a result and return whether `health` changed. Late results of a stopped probe are ignored."""
         if not self._is_active(kind):
             return False
@@ -130,7 +130,7 @@ class ContainerProbes:
             self._failed = kind
         return self.health != before
 
-    def adopt(self, started: bool, ready: bool) -> None:
+    def restore_state(self, started: bool, ready: bool) -> None:
         """Restore the started and ready state after a kubelet restart, until new results replace it."""
         if ProbeKind.STARTUP in self._series:
             self._series[ProbeKind.STARTUP].verdict = started

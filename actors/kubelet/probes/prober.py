@@ -28,11 +28,11 @@ Check = Callable[[ProbeTarget, dict[str, Any], float], Awaitable[ProbeResult]]
 class ProberInterface(Protocol):
     """The prober interface that Pod workers use, for real and simulated containers."""
 
-    def follow(self, pod: pods.Pod, runtime: PodRuntime) -> None: ...
+    def sync_pod_probes(self, pod: pods.Pod, runtime: PodRuntime) -> None: ...
 
-    def healths(self, uid: str) -> Mapping[str, Health]: ...
+    def health_by_container(self, uid: str) -> Mapping[str, Health]: ...
 
-    def end(self, uid: str, runtime: PodRuntime) -> None:
+    def stop_liveness_and_startup(self, uid: str, runtime: PodRuntime) -> None:
         """Stop all probes of a terminating Pod, except the readiness probes of its running containers."""
 
     def forget(self, uid: str) -> None: ...
@@ -72,12 +72,12 @@ class Prober:
         self._results: dict[str, dict[tuple[str, ...], int]] = {}  # Pod UID -> other labels -> count
         self._durations: dict[str, DurationHistograms] = {}  # by Pod UID
 
-    def follow(self, pod: pods.Pod, runtime: PodRuntime) -> None:
+    def sync_pod_probes(self, pod: pods.Pod, runtime: PodRuntime) -> None:
         """Start probing the Pod's running containers, and stop probing the others."""
         of_pod = self._watched.get(pods.uid(pod), {})
         wanted = {}
         for container in pods.all_containers(pod):
-            status = runtime.newest(container["name"])
+            status = runtime.newest_instance(container["name"])
             if status is not None and is_running(status) and ContainerProbes.has_probes(container):
                 wanted[status.container.id] = (container, status)
         for gone in [identity for identity in of_pod if identity not in wanted]:
@@ -88,20 +88,22 @@ class Prober:
             for identity, (container, status) in wanted.items():
                 if identity not in of_pod:
                     before = recorded.get(container["name"])
-                    of_pod[identity] = self._watch(pod, identity, container, status.started_ns, ips, before)
+                    of_pod[identity] = self._start_probing_container(
+                        pod, identity, container, status.started_ns, ips, before
+                    )
         if of_pod:
             self._watched[pods.uid(pod)] = of_pod
         else:
             self._watched.pop(pods.uid(pod), None)
 
-    def healths(self, uid: str) -> dict[str, Health]:
+    def health_by_container(self, uid: str) -> dict[str, Health]:
         return {identity: item.probes.health for identity, item in self._watched.get(uid, {}).items()}
 
-    def end(self, uid: str, runtime: PodRuntime) -> None:
+    def stop_liveness_and_startup(self, uid: str, runtime: PodRuntime) -> None:
         """Keep only readiness probes running. Results of exited containers are retained for the final statuses."""
         running = {status.container.id for status in runtime.containers if is_running(status)}
         for identity, item in self._watched.get(uid, {}).items():
-            item.probes.end()
+            item.probes.mark_terminating()
             if identity in running:
                 self._cancel_probes(item, (ProbeKind.STARTUP, ProbeKind.LIVENESS))
                 self._schedule_next_probe(item)
@@ -122,7 +124,7 @@ class Prober:
     def durations(self) -> Iterable[DurationHistograms]:
         return self._durations.values()
 
-    def _watch(
+    def _start_probing_container(
         self,
         pod: pods.Pod,
         identity: str,
@@ -134,7 +136,7 @@ class Prober:
         age_s = max(0.0, self._clock.wall() - started_ns / NS_PER_S)
         probes = ContainerProbes(container, self._clock.monotonic() - age_s)
         if recorded and recorded.get("containerID", "").endswith("//" + identity):
-            probes.adopt(bool(recorded.get("started")), bool(recorded.get("ready")))
+            probes.restore_state(bool(recorded.get("started")), bool(recorded.get("ready")))
         item = _ProbedContainer(pod, ProbeTarget(identity, container, ips), probes)
         self._schedule_next_probe(item)
         return item
@@ -150,7 +152,7 @@ class Prober:
 
     def _start_probe(self, item: _ProbedContainer, kind: ProbeKind) -> None:
         item.timer = None
-        item.probes.begin(kind, self._clock.monotonic())
+        item.probes.mark_probe_started(kind, self._clock.monotonic())
         item.asking[kind] = spawn(self._run_probe(item, kind), f"{kind.value} probe of {pods.key(item.pod)}")
         self._schedule_next_probe(item)
 
@@ -165,7 +167,7 @@ class Prober:
         self._schedule_next_probe(item)
 
     def _record_outcome(self, item: _ProbedContainer, kind: ProbeKind, outcome: ProbeResult) -> None:
-        self._count(item, kind, outcome)
+        self._count_result(item, kind, outcome)
         if not outcome.is_known:
             why = f"{kind.value} probe errored and resulted in unknown state: {outcome.message}"
             self._on_failure(item.pod, item.target.container["name"], "Unhealthy", why)
@@ -175,10 +177,10 @@ class Prober:
             self._on_failure(item.pod, name, "Unhealthy", f"{kind.value} probe failed: {outcome.message}")
         elif outcome.message:
             self._on_failure(item.pod, name, "ProbeWarning", f"{kind.value} probe warning: {outcome.message}")
-        if item.probes.observe(kind, outcome.passed):
+        if item.probes.record_result(kind, outcome.passed):
             self._on_change(pods.uid(item.pod))
 
-    def _count(self, item: _ProbedContainer, kind: ProbeKind, outcome: ProbeResult) -> None:
+    def _count_result(self, item: _ProbedContainer, kind: ProbeKind, outcome: ProbeResult) -> None:
         result = ("successful" if outcome.passed else "failed") if outcome.is_known else "unknown"
         labels = (kind.value, result, item.target.container["name"], pods.name(item.pod), pods.namespace(item.pod))
         counts = self._results.setdefault(pods.uid(item.pod), {})

@@ -32,7 +32,7 @@ class StartSlots:
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []  # a heap, ordered by rank and then by age
 
     @asynccontextmanager
-    async def of(self, rank: int) -> AsyncIterator[None]:
+    async def hold_slot(self, rank: int) -> AsyncIterator[None]:
         """Hold a slot for the duration of the context. Waiters with a lower rank go first."""
         await self._acquire(rank)
         try:

@@ -83,7 +83,7 @@ class AccessControl:
         self._decisions: _TtlCache[bool] = _TtlCache(clock)
         self._review_slots = asyncio.Semaphore(MAX_CONCURRENT_REVIEWS)
 
-    async def user(self, by_certificate: User | None, authorization: str) -> User | None:
+    async def authenticate(self, by_certificate: User | None, authorization: str) -> User | None:
         """Return a request's authenticated user, or None. Raises `ReviewFailedError` if the TokenReview fails."""
         kind, _, token = authorization.partition(" ")
         if by_certificate is not None or kind.lower() != "bearer" or not token.strip():
@@ -95,7 +95,7 @@ class AccessControl:
             self._users.put(key, _user_from_review(status), TOKEN_TTL_S)
         return self._users.get(key)
 
-    async def allows(self, user: User, method: str, path: str) -> bool:
+    async def is_authorized(self, user: User, method: str, path: str) -> bool:
         """Return whether the user is authorized for a request. Raises `ReviewFailedError` if the review fails."""
         verb = authorization_verb(method, path)
         for subresource in subresources_for_path(path):

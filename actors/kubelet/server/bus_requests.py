@@ -48,7 +48,7 @@ class ContainerHandlers:
         yield LogChunk(b"")  # confirms immediately that the log exists, even if it is empty
         if not status.log_path:
             return
-        reader = LogReader(Path(status.log_path), self._options(request))
+        reader = LogReader(Path(status.log_path), self._log_options(request))
         try:
             if request.follow:
                 async for data in _follow_log(reader, status, runtime_state):
@@ -62,7 +62,7 @@ class ContainerHandlers:
     async def exec(self, request: ExecRequest, context: Context) -> ExecReply:
         pod, runtime_state, driver = find_pod(self._find, request.namespace, request.pod, request.uid)
         container = resolve_container(pod, request.container)
-        status = runtime_state().newest(container["name"])
+        status = runtime_state().newest_instance(container["name"])
         if status is None or not is_running(status):
             raise RemoteError(f"container {container['name']} is not running", kind=NOT_RUNNING)
         if not request.command:
@@ -76,7 +76,7 @@ class ContainerHandlers:
             raise RemoteError(str(error), kind=NOT_RUNNING) from error
         return ExecReply(result.exit_code, result.stdout[:MAX_EXEC_OUTPUT_BYTES], result.stderr[:MAX_EXEC_OUTPUT_BYTES])
 
-    def _options(self, request: LogsRequest) -> LogOptions:
+    def _log_options(self, request: LogsRequest) -> LogOptions:
         if request.since_seconds is not None and request.since_time:
             raise RemoteError("at most one of sinceTime or sinceSeconds may be specified", kind=BAD_REQUEST)
         since_s: float | None = None
@@ -123,7 +123,7 @@ def resolve_container(pod: pods.Pod, wanted: str) -> dict[str, Any]:
 
 def _container_instance_for_logs(pod: pods.Pod, name: str, runtime: PodRuntime, previous: bool) -> ContainerStatus:
     """Return the container instance whose log to read: the newest that has run, or the previous one."""
-    newest = runtime.newest(name)
+    newest = runtime.newest_instance(name)
     begun = [item for item in runtime.instances(name) if item.started_ns or has_exited(item)]
     if previous:
         ended = [item for item in begun if item is not newest or (has_exited(item) and _is_waiting(pod, name))]
@@ -154,13 +154,13 @@ async def _follow_log(
                 ended = not _is_alive(status, runtime_state())
                 for data in reader.read():
                     yield data
-                if ended or reader.is_full:
+                if ended or reader.has_reached_limit:
                     return
                 if reader.was_rotated():
                     await asyncio.sleep(POST_ROTATION_WAIT_S)
                     for data in reader.read():
                         yield data
-                    reader.begin_next()
+                    reader.switch_to_new_file()
                     break
                 await _wait_for_change(watch, status, runtime_state)
 
@@ -170,7 +170,7 @@ async def _wait_for_change(watch: FileWatch, status: ContainerStatus, runtime_st
     while _is_alive(status, runtime_state()):
         try:
             async with asyncio.timeout(EXIT_POLL_INTERVAL_S):
-                await watch.changed()
+                await watch.wait_for_change()
                 return
         except TimeoutError:
             continue

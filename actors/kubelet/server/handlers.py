@@ -35,7 +35,7 @@ class HttpHandlers:
     def __init__(self, node: str, paths: NodeRouter, serving: ContainerHandlers, streams: StreamHandlers):
         self._node, self._paths, self._serving, self._streams = node, paths, serving, streams
 
-    async def answer(self, request: Request) -> Response:
+    async def handle_request(self, request: Request) -> Response:
         """Handle a request, and return a complete response or a stream of body chunks."""
         try:
             return await self._route(request)
@@ -47,15 +47,17 @@ class HttpHandlers:
     async def _route(self, request: Request) -> Response:
         first, *rest = request.path.strip("/").split("/")
         if first == "run" and len(rest) in (3, 4):
-            return await self._run(request, rest)
+            return await self._handle_run(request, rest)
         if first == "containerLogs" and len(rest) == 3 and request.method == "GET":
-            return await self._logs(request, rest)
+            return await self._handle_container_logs(request, rest)
         if request.method not in ("GET", "HEAD") and first != "checkpoint":
             return text_response(405, "405: Method Not Allowed")
-        found = self._paths.answer(NodeRequest(self._node, request.path, request.query), self._context())
+        found = self._paths.handle_request(
+            NodeRequest(self._node, request.path, request.query), self._bus_request_context()
+        )
         return await found if inspect.isawaitable(found) else found
 
-    async def _logs(self, request: Request, words: list[str]) -> Response:
+    async def _handle_container_logs(self, request: Request, words: list[str]) -> Response:
         options = request.options()
         namespace, pod, container = words
         wanted = LogsRequest(
@@ -71,35 +73,35 @@ class HttpHandlers:
             limit_bytes=_int_option(options, "limitBytes"),
             stream_name=options.get("stream", "All"),
         )
-        chunks = self._serving.logs(wanted, self._context())
+        chunks = self._serving.logs(wanted, self._bus_request_context())
         await anext(chunks)  # raises if the log does not exist
         return (chunk.data async for chunk in chunks)
 
-    async def _run(self, request: Request, words: list[str]) -> NodeReply:
+    async def _handle_run(self, request: Request, words: list[str]) -> NodeReply:
         if request.method != "POST":
             return text_response(405, "405: Method Not Allowed")
         namespace, pod, *uid, container = words
         command = " ".join(request.query_values("cmd")).split()
         wanted = ExecRequest(namespace=namespace, pod=pod, container=container, uid="".join(uid), command=command)
-        done = await self._serving.exec(wanted, self._context())
+        done = await self._serving.exec(wanted, self._bus_request_context())
         said = done.stdout + done.stderr
         if done.exit_code:
             said += f"command terminated with exit code {done.exit_code}".encode()
         return NodeReply(500 if done.exit_code else 200, TEXT, said)
 
-    async def process(
+    async def start_exec_or_attach(
         self, wanted: ExecStreamRequest | AttachRequest, inputs: AsyncIterator[ProcessInput]
     ) -> NodeReply | AsyncIterator[ProcessOutput]:
         """Start an exec or attach, and return its output stream or an error response."""
         run = self._streams.attach if isinstance(wanted, AttachRequest) else self._streams.exec
-        outputs = run(wanted, self._context(), inputs)  # type: ignore[arg-type]
+        outputs = run(wanted, self._bus_request_context(), inputs)  # type: ignore[arg-type]
         try:
             await anext(outputs)
         except RemoteError as error:
             return text_response(HTTP_STATUS_BY_ERROR_KIND.get(error.kind, 500), error.message)
         return outputs
 
-    def _context(self) -> Context:
+    def _bus_request_context(self) -> Context:
         loop = asyncio.get_running_loop()
         return Context(f"kubelet@{self._node}", "", "", loop.time() + RUN_COMMAND_TIMEOUT_S, loop.time)
 

@@ -61,9 +61,9 @@ class KubeletPort:
         self._listener, self._make = listener, make
         self._server: Server | None = None
         self.port: int = listener.getsockname()[1]
-        asyncio.get_running_loop().add_reader(listener.fileno(), self._open)
+        asyncio.get_running_loop().add_reader(listener.fileno(), self._start_server)
 
-    def _open(self) -> None:
+    def _start_server(self) -> None:
         asyncio.get_running_loop().remove_reader(self._listener.fileno())
         self._server = self._make(self._listener)
         self._server.start()

@@ -145,7 +145,7 @@ class HttpsServer:
             if request.upgrades:
                 await self._serve_upgrade(request, reader, writer)
                 return
-            answer = await self._handlers.answer(request)
+            answer = await self._handlers.handle_request(request)
             if isinstance(answer, NodeReply):
                 await _write_response(writer, request, answer, keep_alive)
             else:
@@ -161,7 +161,7 @@ class HttpsServer:
         terminal = terminals.ChannelWebSocket(reader, writer)
         wanted, why = terminals.parse_stream_request(request), terminals.upgrade_error(request)
         if wanted is not None and not why:
-            outputs = await self._handlers.process(wanted, terminal.inputs())
+            outputs = await self._handlers.start_exec_or_attach(wanted, terminal.inputs())
         if not isinstance(outputs, AsyncIterator):
             await _write_response(
                 writer,
@@ -182,10 +182,10 @@ class HttpsServer:
     async def _check_access(self, request: Request, by_certificate: User | None) -> NodeReply | None:
         """Return an error response if authentication or authorization fails, or else None."""
         try:
-            user = await self._access.user(by_certificate, request.headers.get("authorization", ""))
+            user = await self._access.authenticate(by_certificate, request.headers.get("authorization", ""))
             if user is None:
                 return text_response(401, "Unauthorized")
-            if await self._access.allows(user, request.method, request.path):
+            if await self._access.is_authorized(user, request.method, request.path):
                 return None
         except ReviewFailedError as error:
             return text_response(500, f"Authorization error: {error}")

@@ -107,7 +107,7 @@ class ChannelWebSocket:
             self._socket.send_binary(bytes((channel,)) + data)
             await self._flush()
 
-    async def finish(self, status: dict[str, Any]) -> None:
+    async def send_status_and_close(self, status: dict[str, Any]) -> None:
         await self.send(ERROR, json.dumps(status).encode())
         if self._socket.state is State.OPEN:
             self._socket.send_close(CloseCode.NORMAL_CLOSURE)
@@ -148,7 +148,7 @@ async def forward_output(terminal: ChannelWebSocket, outputs: AsyncIterator[Proc
                     status = _exit_status(item.exit_code)
     except RemoteError as error:
         status = {"metadata": {}, "status": "Failure", "message": error.message, "reason": "InternalError", "code": 500}
-    await terminal.finish(status)
+    await terminal.send_status_and_close(status)
 
 
 def _exit_status(exit_code: int) -> dict[str, Any]:

@@ -22,7 +22,7 @@ class CgroupReader:
         except OSError:
             return None
 
-    def process(self, cgroup: str) -> int:
+    def any_pid(self, cgroup: str) -> int:
         """Return the PID of a process in the cgroup, or 0 if there is none."""
         folder = self._root if self.unified else self._root / "cpuacct"
         try:

@@ -37,7 +37,7 @@ class NodeCounters:
         self.worker_faults = 0  # syncs that failed on malformed Pod data
         self.pod_syncs = DurationHistograms()  # by operation: "create", "sync" or "kill"
 
-    def pod_started(self, seconds: float) -> None:
+    def observe_pod_start(self, seconds: float) -> None:
         """Record the time from first seeing a Pod until it is running."""
         self.pod_start_buckets[bisect_left(POD_START_BUCKETS_S, seconds)] += 1
         self.pod_start_seconds += seconds

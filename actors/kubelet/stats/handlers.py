@@ -33,11 +33,11 @@ class StatsHandlers:
     def register(self, server: Server) -> None:
         server.register(StatsRequest, self.stats)
 
-    def paths(self) -> dict[str, PathHandler]:
+    def handlers_by_path(self) -> dict[str, PathHandler]:
         """Return the handlers by URL path."""
         return {
             "/stats/summary": self._serve_summary,
-            "/metrics/resource": lambda node, query: self._reply(
+            "/metrics/resource": lambda node, query: self._render_sample_reply(
                 node, CONTENT_TYPE, lambda s: resource_metrics(s).encode()
             ),
             "/metrics/cadvisor": self._serve_cadvisor_metrics,
@@ -47,7 +47,7 @@ class StatsHandlers:
         """Serve /stats/summary. Disk usage is included unless `only_cpu_and_memory` is true."""
         sampler = self._samplers[node]
         is_short = parse_qs(query).get("only_cpu_and_memory") == ["true"]
-        sample = sampler.sample() if is_short else await sampler.with_disk()
+        sample = sampler.sample() if is_short else await sampler.sample_with_disk_usage()
         return NodeReply(200, JSON, orjson.dumps(build_summary(node, sample)))
 
     def _serve_cadvisor_metrics(self, node: str, query: str) -> NodeReply:
@@ -61,7 +61,7 @@ class StatsHandlers:
             raise RemoteError(f'node "{request.node}" is not run by this kubelet', kind=NOT_FOUND)
         return StatsReply([node_stat(name, self._samplers[name].sample()) for name in wanted])
 
-    def _reply(self, node: str, content_type: str, render: Callable[[Sample], bytes]) -> NodeReply:
+    def _render_sample_reply(self, node: str, content_type: str, render: Callable[[Sample], bytes]) -> NodeReply:
         return NodeReply(200, content_type, render(self._samplers[node].sample()))
 
 

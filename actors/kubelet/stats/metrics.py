@@ -62,18 +62,18 @@ class NodeMetrics(Collector):
         name = GaugeMetricFamily("kubelet_node_name", "The node's name. The count is always 1.", labels=["node"])
         name.add_metric([self.node], 1)
         yield name
-        yield from self._running()
+        yield from self._running_pod_metrics()
         yield from self._start_count_metrics()
         yield self._pod_start_duration_metric()
         yield from self._sync_metrics()
-        yield from self._runtime()
+        yield from self._runtime_operation_metrics()
         # The upstream name has no `_total` suffix, which prometheus_client would add to a counter.
         evictions = Metric("kubelet_evictions", "Pods evicted, by eviction signal.", "unknown")
         for signal, count in self.evictions.items():
             evictions.add_sample("kubelet_evictions", {"eviction_signal": signal}, count)
         yield evictions
 
-    def _running(self) -> Iterator[Metric]:
+    def _running_pod_metrics(self) -> Iterator[Metric]:
         ready = {item.sandbox.pod_uid for item in self.pleg.sandboxes() if item.sandbox.ready}
         yield GaugeMetricFamily("kubelet_running_pods", "Pods that have a running sandbox.", len(ready))
         states = Counter(item.container.state for item in self.pleg.containers())
@@ -125,7 +125,7 @@ class NodeMetrics(Collector):
         between = HistogramMetricFamily(interval, "Interval between PLEG relists.", labels=())
         yield self.pleg.relist_interval_s.add_to(between)
 
-    def _runtime(self) -> Iterator[Metric]:
+    def _runtime_operation_metrics(self) -> Iterator[Metric]:
         operations, labels = self.driver.operations, ["operation_type"]
         total = CounterMetricFamily("kubelet_runtime_operations", "Container runtime operations.", labels=labels)
         for (name, *_), durations in operations.durations.by_labels.items():
@@ -169,7 +169,7 @@ class MetricsHandlers:
         """`process` holds the process-wide collectors, which are served for every node."""
         self._process, self._nodes = process, nodes
 
-    def paths(self) -> dict[str, PathHandler]:
+    def handlers_by_path(self) -> dict[str, PathHandler]:
         """Return the handlers by URL path."""
         return {
             "/metrics": lambda node, query: _metrics_reply(*self._process, *self._nodes[node].of_node),

@@ -1,7 +1,7 @@
 """Periodic and on-demand sampling of Pod and node resource usage.
 
-A sample reads three small files per container and two per Pod. Disk usage is measured only by `with_disk`, which walks
-emptyDirs and log directories in a thread.
+A sample reads three small files per container and two per Pod. Disk usage is measured only by `sample_with_disk_usage`,
+which walks emptyDirs and log directories in a thread.
 """
 
 import asyncio
@@ -44,11 +44,11 @@ PodsToSample = tuple[pods.Pod, PodRuntime]
 class UsageReader(Protocol):
     """A source of usage data. `pod` returns None for a Pod that has no usage data."""
 
-    def pod(self, pod: pods.Pod, runtime: PodRuntime) -> PodUsage | None: ...
+    def pod_usage(self, pod: pods.Pod, runtime: PodRuntime) -> PodUsage | None: ...
 
-    def node(self) -> NodeUsage: ...
+    def read_node_usage(self) -> NodeUsage: ...
 
-    def rates(self, sample: Sample) -> dict[str, int] | None:
+    def cpu_rates(self, sample: Sample) -> dict[str, int] | None:
         """Return the CPU rates if the reader knows them directly, or None to compute them from two samples."""
 
     def throttling_and_io(self, pod: PodUsage, container: ContainerUsage) -> ThrottlingAndIo:
@@ -59,7 +59,7 @@ class KernelReader:
     def __init__(self, cgroup_of: Callable[..., str], node_fs: Path, cgroups: CgroupReader | None = None):
         self._cgroup_of, self._node_fs, self._cgroups = cgroup_of, node_fs, cgroups or CgroupReader()
 
-    def pod(self, pod: pods.Pod, runtime: PodRuntime) -> PodUsage | None:
+    def pod_usage(self, pod: pods.Pod, runtime: PodRuntime) -> PodUsage | None:
         parent = self._cgroup_of(pods.uid(pod))
         whole = self._cgroups.read(parent)
         if whole is None:
@@ -80,13 +80,13 @@ class KernelReader:
         sandbox = runtime.ready_sandbox
         if sandbox is None or sandbox.host_network:
             return ()
-        pid = self._cgroups.process(self._cgroup_of(sandbox.sandbox.pod_uid, sandbox.sandbox.id))
+        pid = self._cgroups.any_pid(self._cgroup_of(sandbox.sandbox.pod_uid, sandbox.sandbox.id))
         return read_interface_stats(pid) if pid else ()
 
-    def node(self) -> NodeUsage:
+    def read_node_usage(self) -> NodeUsage:
         return replace(node_usage(self._node_fs), interfaces=read_interface_stats("self"))
 
-    def rates(self, sample: Sample) -> dict[str, int] | None:
+    def cpu_rates(self, sample: Sample) -> dict[str, int] | None:
         return None
 
     def throttling_and_io(self, pod: PodUsage, container: ContainerUsage) -> ThrottlingAndIo:
@@ -101,10 +101,10 @@ class SimulatedReader:
         self._used = (0.0, 0)  # (core-seconds, bytes) of the Pods read since the last `node` call
         self._rates: dict[str, int] = {"": 0}
 
-    def pod(self, pod: pods.Pod, runtime: PodRuntime) -> PodUsage | None:
+    def pod_usage(self, pod: pods.Pod, runtime: PodRuntime) -> PodUsage | None:
         found = []
         for container in pods.containers(pod):
-            status = runtime.newest(container["name"])
+            status = runtime.newest_instance(container["name"])
             if status is None or status.container.state is not ContainerState.RUNNING:
                 continue
             cores, memory = _simulated_cpu_and_memory(pod, container)
@@ -120,13 +120,13 @@ class SimulatedReader:
         memory = sum(item.working_set_bytes for item in used)
         return _pod_usage(pod, Usage(sum(item.cpu_ns for item in used), memory, memory, memory), found)
 
-    def node(self) -> NodeUsage:
+    def read_node_usage(self) -> NodeUsage:
         cores, memory = self._used
         self._used = (0.0, 0)
         usage = Usage(int(cores * NS_PER_S), memory, memory, memory)
         return NodeUsage(usage, self._capacity_bytes - memory, self._capacity_bytes, cpus=self._cpus)
 
-    def rates(self, sample: Sample) -> dict[str, int] | None:
+    def cpu_rates(self, sample: Sample) -> dict[str, int] | None:
         found, self._rates = self._rates, {"": 0}
         return found
 
@@ -188,19 +188,21 @@ class Sampler:
         """Return the CPU throttling and block I/O counters by container ID."""
         return {item.id: self._reader.throttling_and_io(pod, item) for pod in sample.pods for item in pod.containers}
 
-    async def with_disk(self) -> Sample:
+    async def sample_with_disk_usage(self) -> Sample:
         """Return a recent sample that includes each Pod's disk usage."""
         sample = self.sample()
-        layers = await self._layers()
+        layers = await self._writable_layer_sizes()
         known = {pods.uid(pod): pod for pod, _ in self._watched()}
-        found = await asyncio.to_thread(self._measure, sample.pods, known, layers)
+        found = await asyncio.to_thread(self._measure_disk_usage, sample.pods, known, layers)
         return replace(sample, pods=found)
 
     def _take_sample(self) -> Sample:
-        read = [self._reader.pod(pod, runtime) for pod, runtime in self._watched()]
-        sample = Sample(self._clock.wall(), self._reader.node(), tuple(item for item in read if item is not None))
+        read = [self._reader.pod_usage(pod, runtime) for pod, runtime in self._watched()]
+        sample = Sample(
+            self._clock.wall(), self._reader.read_node_usage(), tuple(item for item in read if item is not None)
+        )
         now_s, counted = self._clock.monotonic(), cpu_counters(sample)
-        known = self._reader.rates(sample)
+        known = self._reader.cpu_rates(sample)
         if known is not None:
             sample = replace(sample, window_s=SAMPLE_INTERVAL_S, rates=known)
         elif self._before is not None:
@@ -211,7 +213,7 @@ class Sampler:
         self._latest = sample
         return sample
 
-    async def _layers(self) -> dict[str, int]:
+    async def _writable_layer_sizes(self) -> dict[str, int]:
         """Return the sizes of the writable layers by container ID, or {} if the runtime call fails."""
         try:
             return {item.id: item.rootfs_bytes for item in await self._driver.stats()}
@@ -219,7 +221,7 @@ class Sampler:
             self._log.debug("could not read container stats from the runtime", error=str(error))
             return {}
 
-    def _measure(
+    def _measure_disk_usage(
         self, found: Iterable[PodUsage], known: dict[str, pods.Pod], layers: dict[str, int]
     ) -> tuple[PodUsage, ...]:
         return tuple(self._add_pod_disk_usage(item, known[item.uid], layers) for item in found if item.uid in known)
@@ -235,9 +237,9 @@ class Sampler:
             for volume in pod["spec"].get("volumes") or ()
             if "emptyDir" in volume and (volume["emptyDir"] or {}).get("medium") != "Memory"
         }
-        return replace(usage, containers=containers, volumes=volumes, claims=self._claims(pod))
+        return replace(usage, containers=containers, volumes=volumes, claims=self._pvc_usage(pod))
 
-    def _claims(self, pod: pods.Pod) -> dict[str, ClaimUsage]:
+    def _pvc_usage(self, pod: pods.Pod) -> dict[str, ClaimUsage]:
         found = {}
         for volume, (claim, path) in self._claimed(pod).items():
             space = file_system_usage(path)

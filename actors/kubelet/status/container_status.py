@@ -70,7 +70,7 @@ class _ListContext:
     is_init: bool
     missed_start: bool  # the Pod has finished, and its init containers succeeded
 
-    def is_ordinary_init(self, container: pods.ContainerDict) -> bool:
+    def is_non_sidecar_init_container(self, container: pods.ContainerDict) -> bool:
         """Return whether this is a non-sidecar init container, which is ready once it has succeeded."""
         return self.is_init and not pods.is_sidecar(container)
 
@@ -84,13 +84,13 @@ def _build_container_status(
     of: _ListContext,
 ) -> dict[str, Any]:
     name = container["name"]
-    newest = runtime.newest(name)
+    newest = runtime.newest_instance(name)
     if newest is None:
         return _status_without_runtime_container(pod, container, before, facts, of)
     state, last = _current_and_last_state(pod, container, runtime, newest, before, facts)
     running = "running" in state
     started, ready = started_and_ready(container, newest, facts.healths) if running else (False, False)
-    if of.is_ordinary_init(container):
+    if of.is_non_sidecar_init_container(container):
         ready = has_exited(newest) and newest.exit_code == 0
         started = running
     count = restart_count_of(newest)
@@ -251,7 +251,7 @@ def _status_without_runtime_container(
     ended = (before.get("state") or {}).get("terminated")
     if ended is None and "running" in (before.get("state") or {}):
         ended = CONTAINER_STATUS_UNKNOWN_STATE
-    is_done = ended is not None and of.is_ordinary_init(container) and ended["exitCode"] == 0
+    is_done = ended is not None and of.is_non_sidecar_init_container(container) and ended["exitCode"] == 0
     if ended is not None and (is_done or facts.finished or pods.is_deleting(pod)):
         status["state"] = {"terminated": ended}
         status["ready"] = is_done
@@ -262,7 +262,9 @@ def _status_without_runtime_container(
 
 def _is_initialized(pod: pods.Pod, runtime: PodRuntime) -> bool:
     return all(
-        has_succeeded(runtime.newest(item["name"])) for item in pods.init_containers(pod) if not pods.is_sidecar(item)
+        has_succeeded(runtime.newest_instance(item["name"]))
+        for item in pods.init_containers(pod)
+        if not pods.is_sidecar(item)
     )
 
 

@@ -69,7 +69,7 @@ def generate_pod_status(
         pod, pods.ephemeral_containers(pod), runtime, previous, facts, "ephemeralContainerStatuses"
     )
     phase = _compute_phase(pod, regular, inits, facts, str(previous.get("phase") or "Pending"))
-    if phase in pods.TERMINAL_PHASES and runtime.running():
+    if phase in pods.TERMINAL_PHASES and runtime.running_containers():
         phase = str(previous.get("phase") or "Pending")
     status: dict[str, Any] = {"phase": phase}
     if pod["metadata"].get("generation"):

@@ -69,7 +69,7 @@ class StatusWriter:
             entry.written = None
             self.submit(pod, entry.wanted or {})
 
-    def last(self, pod: pods.Pod) -> dict[str, Any]:
+    def last_status(self, pod: pods.Pod) -> dict[str, Any]:
         """Return the last submitted status, or else the status in the Pod object."""
         entry = self._entries.get(pod["metadata"]["uid"])
         if entry is not None and entry.wanted is not None:
@@ -81,7 +81,7 @@ class StatusWriter:
         entry = self._entries.get(pod["metadata"]["uid"])
         return str((entry.wanted or {}).get("phase", "")) if entry is not None else ""
 
-    async def flushed(self, uid: str) -> None:
+    async def wait_until_written(self, uid: str) -> None:
         """Wait until the Pod's latest status is written or the Pod no longer exists."""
         entry = self._entries.get(uid)
         if entry is not None:

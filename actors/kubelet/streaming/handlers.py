@@ -105,7 +105,7 @@ class StreamHandlers:
         found = runtime_state().ready_sandbox
         if found is None:
             raise RemoteError(f"pod {pods.name(pod)} is not running", kind=NOT_RUNNING)
-        namespace = await driver.streams.namespace(found.sandbox.id)
+        namespace = await driver.streams.network_namespace_path(found.sandbox.id)
         if request.inside:
             return await connect(namespace, LOOPBACK_ADDRESSES, request.port)
         status = pod.get("status") or {}
@@ -119,7 +119,7 @@ class StreamHandlers:
     ) -> tuple[pods.ContainerDict, ContainerStatus, RuntimeDriver]:
         pod, runtime_state, driver = find_pod(self._find, request.namespace, request.pod, request.uid)
         container = resolve_container(pod, request.container)
-        status = runtime_state().newest(container["name"])
+        status = runtime_state().newest_instance(container["name"])
         if status is None or not is_running(status):
             raise RemoteError(f'container not found ("{container["name"]}"): it is not running', kind=NOT_RUNNING)
         if isinstance(driver.streams, NoStreams):
@@ -157,14 +157,14 @@ async def _forward_input_to_process(process: Process, inputs: Inputs, was_left: 
                 case Input(data):
                     await process.write(data)
                 case InputEnd():
-                    await process.end_stdin()
+                    await process.close_stdin()
                 case Resize(width, height):
                     await process.resize(width, height)
                 case HangUp():
                     was_left.set()
-                    await process.leave()
+                    await process.detach()
                     return
-        await process.end_stdin()
+        await process.close_stdin()
     except (ContainerRuntimeError, BusError):
         return
 
@@ -173,7 +173,7 @@ async def _forward_input_to_connection(connection: SocketConnection, inputs: Inp
     try:
         async for item in inputs:
             await connection.write(item.data)
-        connection.end()
+        connection.close_write()
     except (OSError, BusError):
         return
 

@@ -83,7 +83,7 @@ class SocketConnection:
     async def write(self, data: bytes) -> None:
         await send(self._writer, data)
 
-    def end(self) -> None:
+    def close_write(self) -> None:
         """Close the sending direction. Reading can continue."""
         if self._writer.can_write_eof() and not self._writer.is_closing():
             self._writer.write_eof()

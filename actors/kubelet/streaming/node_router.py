@@ -30,13 +30,13 @@ class NodeRouter:
         }
 
     def register(self, server: Server) -> None:
-        server.register(NodeRequest, self.answer)
+        server.register(NodeRequest, self.handle_request)
 
-    def serve(self, path: str, answer: PathHandler) -> None:
+    def add_handler(self, path: str, answer: PathHandler) -> None:
         """Add a handler for a path."""
         self._paths[path] = answer
 
-    def answer(self, request: NodeRequest, context: Context) -> Response:
+    def handle_request(self, request: NodeRequest, context: Context) -> Response:
         if request.node not in self._nodes:
             raise RemoteError(f'node "{request.node}" is not run by this kubelet', kind=NOT_FOUND)
         found = self._paths.get(request.path.rstrip("/") or "/")

@@ -47,7 +47,7 @@ class Process(Protocol):
     async def write(self, data: bytes) -> None:
         """Write to stdin. The data is dropped if the process has stopped reading."""
 
-    async def end_stdin(self) -> None:
+    async def close_stdin(self) -> None:
         """Close the process's stdin."""
 
     async def resize(self, width: int, height: int) -> None:
@@ -56,7 +56,7 @@ class Process(Protocol):
     async def wait(self) -> int:
         """Return the exit code. Call this after `read` has returned None."""
 
-    async def leave(self) -> None:
+    async def detach(self) -> None:
         """Detach after the client disconnects. Stdin and `read` end, and `close` no longer kills the command."""
 
     async def close(self) -> None:
@@ -70,7 +70,7 @@ class Streams(Protocol):
     async def attach(self, container_id: str, stdio: Stdio) -> Process:
         """Attach to the standard streams of a container's main process."""
 
-    async def namespace(self, sandbox_id: str) -> Path | None:
+    async def network_namespace_path(self, sandbox_id: str) -> Path | None:
         """Return the path of a sandbox's network namespace, or None with hostNetwork."""
 
 
@@ -85,5 +85,5 @@ class NoStreams:
     async def attach(self, container_id: str, stdio: Stdio) -> Process:
         raise StreamsUnsupportedError(self.why)
 
-    async def namespace(self, sandbox_id: str) -> Path | None:
+    async def network_namespace_path(self, sandbox_id: str) -> Path | None:
         raise StreamsUnsupportedError(self.why)

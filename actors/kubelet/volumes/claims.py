@@ -212,7 +212,7 @@ class PvcResolver:
         self._waiting: set[str] = set()  # UIDs of Pods waiting for a ReadWriteOncePod PVC
         self._locations: dict[str, Mapping[str, VolumeLocation]] = {}  # pod uid -> volume name -> location
 
-    def references(self, pod: pods.Pod) -> Iterable[tuple[str, str]]:
+    def referenced_pvcs(self, pod: pods.Pod) -> Iterable[tuple[str, str]]:
         """Return the (kind, name) of the PVCs to watch for a Pod."""
         return {(CLAIMS, claim) for claim, _ in claim_volumes(pod).values()}
 
@@ -235,14 +235,14 @@ class PvcResolver:
         self._locations[uid] = {name: with_pod_path(found, self._places, uid) for name, found in locations.items()}
 
     async def _locate(self, pod: pods.Pod, claim: Object, name: str, readonly: bool) -> VolumeLocation:
-        volume = await self._volume(name)
+        volume = await self._fetch_persistent_volume(name)
         if not local_volumes.is_local(volume):
             return location_of(claim, volume, self._node(), readonly)
         for wait_s in VOLUME_CREATION_POLL_DELAYS_S:
             if not local_volumes.is_unused(volume):
                 break
             await asyncio.sleep(wait_s)
-            volume = await self._volume(name)
+            volume = await self._fetch_persistent_volume(name)
         node = self._node() or {"metadata": {"name": self._places.root.name}}
         has_run = self._places.containers(pods.uid(pod)).exists()
         return replace(
@@ -277,7 +277,7 @@ class PvcResolver:
         for other in waiting:
             self._wake(other)
 
-    async def _volume(self, name: str) -> Object:
+    async def _fetch_persistent_volume(self, name: str) -> Object:
         try:
             return await self._api.get(VOLUMES, name)
         except ApiError as error:

@@ -31,7 +31,7 @@ class MountEntry:
 def find_cluster_keys(data_dir: Path, nodes: Iterable[str], nothing: Path) -> "ClusterKeys":
     """Return the directories to hide for a cluster's data directory and nodes."""
     secret = (*(data_dir / name for name in ("pki", "actors", "admin")), find(data_dir))
-    return ClusterKeys(secret, {containerd_paths(data_dir, name).run for name in nodes}, nothing)
+    return ClusterKeys(secret, {containerd_paths(data_dir, name).socket_dir for name in nodes}, nothing)
 
 
 class ClusterKeys:

@@ -23,12 +23,12 @@ def apply_fs_group_on_first_mount(
 
     Return a warning if the volume keeps a different group; else an empty string.
     """
-    record, warning = places.volume_user(uid, volume), ""
+    record, warning = places.volume_in_use_marker(uid, volume), ""
     if record.exists():
         return ""
     # A kubelet of an earlier release wrote no record, but it mounted all volumes before it created a container.
     if group is not None and not places.containers(uid).exists():
-        users = places.volume_users(volume)
+        users = places.volume_in_use_markers(volume)
         if not any(user.is_relative_to(places.root) for user in users):
             # The record of another node on this machine can outlive that node, so it must not block a new group.
             set_volume_ownership(root, group, ON_ROOT_MISMATCH if users else policy)

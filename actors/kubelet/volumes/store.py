@@ -61,9 +61,9 @@ class VolumeStore:
         instance = _directory_identity(self.root / STORES, MACHINE_ID)
         return {INSTANCE_LABEL: instance} | {STORE_LABEL + store: "true" for store in self.ids()}
 
-    def record_history(self) -> None:
+    def record_upgrade_history(self) -> None:
         """Record whether an earlier release ran this node here. Call it before the kubelet creates anything else."""
-        if self._places.volume_history.exists():
+        if self._places.upgrade_history_file.exists():
             return
         history = HISTORY_NEW_NODE
         if self._places.logs.parent.is_dir() or self._places.plugins_registry.is_dir():
@@ -75,7 +75,7 @@ class VolumeStore:
                 else HISTORY_UPGRADED
             )
         make_directory(self._places.root)
-        atomic_write(self._places.volume_history, history)
+        atomic_write(self._places.upgrade_history_file, history)
 
     def create(self, name: str, claim: str) -> None:
         """Create the directory of a volume, unless it already exists."""
@@ -104,7 +104,7 @@ class VolumeStore:
         with self._locked():
             found = [
                 VolumeCopy(str(path), _directory_identity(path, BOOT_ID_PATH), not any(path.iterdir()))
-                for path in self._directories(name, former)
+                for path in self._candidate_directories(name, former)
             ]
         copies = [copy for copy in found if not copy.is_empty] or found[:1]
         return VolumeCopies(
@@ -117,7 +117,7 @@ class VolumeStore:
         with self._locked():
             if path.is_dir() and (not chosen.exists() or path.samefile(chosen)):
                 return  # in the store already, perhaps through an earlier call
-            if chosen not in self._directories(name, former):
+            if chosen not in self._candidate_directories(name, former):
                 raise OSError(errno.ENOENT, f"{chosen} is not a directory of volume {name}")
             if path.is_symlink() or (path.is_dir() and any(path.iterdir())):
                 path.rename(self.root / f"{name}.unused-{secrets.token_hex(3)}")
@@ -128,7 +128,7 @@ class VolumeStore:
     def delete(self, name: str, former: Path | None) -> None:
         """Delete a volume's files; with `former`, also the directory that an earlier release created outside."""
         path = self.path(name)
-        outside = [] if former is None else [each for each in self._directories(name, former) if each != path]
+        outside = [] if former is None else [each for each in self._candidate_directories(name, former) if each != path]
         for each in (*outside, path):
             target = each.resolve()
             if target.name == name and target.is_dir():  # a link to anything else was not created by Kubus
@@ -137,7 +137,7 @@ class VolumeStore:
         (self.root / CLAIMS / name).unlink(missing_ok=True)
         sync_directory(self.root)
 
-    def _directories(self, name: str, former: Path) -> list[Path]:
+    def _candidate_directories(self, name: str, former: Path) -> list[Path]:
         path = self.path(name)
         found = [path] if path.is_dir() else []
         if self._may_adopt(name, former) and not (found and path.samefile(former)):
@@ -159,14 +159,14 @@ class VolumeStore:
         return not any(node.is_dir() for node in former.parents[1].glob("nodes/*"))
 
     def _read_upgrade_history(self) -> str:
-        return _read_text_or_empty(self._places.volume_history) or HISTORY_NEW_NODE
+        return _read_text_or_empty(self._places.upgrade_history_file) or HISTORY_NEW_NODE
 
     def _did_other_node_find_store_empty(self) -> bool:
         """Return whether another kubelet in this data directory found the volume store empty after an upgrade.
 
         That kubelet may have started first and already assigned an ID to the empty store.
         """
-        siblings = self._places.root.parent.glob(f"*/{self._places.volume_history.name}")
+        siblings = self._places.root.parent.glob(f"*/{self._places.upgrade_history_file.name}")
         return any(_read_text_or_empty(path) == HISTORY_UPGRADED_WITH_EMPTY_STORE for path in siblings)
 
     @contextlib.contextmanager

@@ -40,10 +40,10 @@ class VolumeMetrics(Collector):
             "Storage operation duration.",
             labels=["volume_plugin", "status", "operation_name", "migrated"],
         )
-        for labels, found in self.files.mounts_s.by_labels.items():
+        for labels, found in self.files.volume_setup_durations.by_labels.items():
             found.add_to(duration, (*labels, "volume_mount", "false"))
         yield duration
-        yield from self._claims()
+        yield from self._pvc_usage_metrics()
 
     def _volume_count_metric(self) -> Metric:
         counts: Counter[tuple[str, str]] = Counter()
@@ -59,12 +59,12 @@ class VolumeMetrics(Collector):
             total.add_metric(labels, count)
         return total
 
-    def _claims(self) -> Iterator[Metric]:
+    def _pvc_usage_metrics(self) -> Iterator[Metric]:
         """Yield the usage metrics of each PVC once, even if several Pods use it."""
         places = {
             (pods.namespace(pod), claim): path
             for pod in self.watched()
-            for claim, path in self.files.claimed(pod).values()
+            for claim, path in self.files.pvc_volume_paths(pod).values()
         }
         families = {
             name: GaugeMetricFamily(f"kubelet_volume_stats_{name}", text, labels=CLAIM_LABELS)

@@ -106,7 +106,7 @@ class Volumes:
                 self.mounts_s.observe(time.perf_counter() - begun_s, volume_plugin_name(volume), status)
         return outdated
 
-    def have_content(self, pod: pods.Pod) -> bool:
+    def are_all_populated(self, pod: pods.Pod) -> bool:
         """Return whether every configMap, secret, downwardAPI and projected volume has been written at least once."""
         filled = (
             item for item in pod["spec"].get("volumes") or () if any(kind in item for kind in PROJECTED_SOURCE_TYPES)
@@ -122,7 +122,7 @@ class Volumes:
     def path(self, pod: pods.Pod, volume: dict[str, Any]) -> Path:
         """Return a volume's path on the node."""
         if "hostPath" in volume:
-            return self._places.on_node(volume["hostPath"]["path"])
+            return self._places.to_node_path(volume["hostPath"]["path"])
         for field, plugin in PLUGIN_NAME_BY_SOURCE.items():
             if field in volume:
                 return self._places.volume(pods.uid(pod), plugin, volume["name"])
@@ -132,7 +132,7 @@ class Volumes:
         source = next((name for name in volume if name != "name"), "none")
         raise ConfigError(f"volume source {source} is not supported on this node")
 
-    def need_mount_flags(self, pod: pods.Pod) -> bool:
+    def needs_mount_flags(self, pod: pods.Pod) -> bool:
         """Return whether a host-provided volume is mounted with noexec, nosuid or nodev.
 
         Image volumes always are. With hostIPC, the node's /dev/shm is checked too.
@@ -153,7 +153,7 @@ class Volumes:
         except ConfigError:
             return False
 
-    def env_file(self, pod: pods.Pod, name: str, path: str) -> bytes | None:
+    def read_env_file(self, pod: pods.Pod, name: str, path: str) -> bytes | None:
         """Read an env file from an emptyDir, or return None if it is missing. Raises `ConfigError` if it is
         unreadable.
         """

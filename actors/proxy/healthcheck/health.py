@@ -24,25 +24,25 @@ class ProxyHealth:
     updated_wall_s: float = 0.0  # time of the last complete sync
     _waiting_since: float | None = field(default=None)
 
-    def changed(self, now: float) -> None:
+    def record_pending_change(self, now: float) -> None:
         """Record that a change is waiting to be written to the kernel."""
         if self._waiting_since is None:
             self._waiting_since = now
 
-    def written(self, wall_s: float) -> None:
+    def record_sync(self, wall_s: float) -> None:
         self._waiting_since, self.updated_wall_s = None, wall_s
 
     def is_healthy(self, now: float) -> bool:
         return self._waiting_since is None or now - self._waiting_since < HEALTH_TIMEOUT_S
 
     def livez(self, now: float, wall_s: float) -> Response:
-        return self._answer(self.is_healthy(now), {}, now, wall_s)
+        return self._build_response(self.is_healthy(now), {}, now, wall_s)
 
     def healthz(self, now: float, wall_s: float) -> Response:
         healthy = self.is_healthy(now) and self.node_eligible
-        return self._answer(healthy, {"nodeEligible": self.node_eligible}, now, wall_s)
+        return self._build_response(healthy, {"nodeEligible": self.node_eligible}, now, wall_s)
 
-    def _answer(self, fine: bool, more: dict[str, Any], now: float, wall_s: float) -> Response:
+    def _build_response(self, fine: bool, more: dict[str, Any], now: float, wall_s: float) -> Response:
         healthy = self.is_healthy(now)
         updated = _format_timestamp(self.updated_wall_s)
         body = {

@@ -27,7 +27,7 @@ class HealthChecks:
             self._listeners[PROXY_LISTENER_NAME] = (host.strip("[]"), int(port), self._proxy_response)
 
     @property
-    def problems(self) -> list[str]:
+    def listener_errors(self) -> list[str]:
         return self._servers.refused
 
     @property
@@ -43,14 +43,14 @@ class HealthChecks:
         self._servers.want(self._listeners)
         await self._servers.run()
 
-    def changed(self) -> None:
+    def record_pending_change(self) -> None:
         """Record that the kernel's rules are out of date."""
-        self._health.changed(self._clock.monotonic())
+        self._health.record_pending_change(self._clock.monotonic())
 
-    def written(self) -> None:
-        self._health.written(self._clock.wall())
+    def record_sync(self) -> None:
+        self._health.record_sync(self._clock.wall())
 
-    def put(
+    def update_service(
         self, key: str, service: dict[str, Any] | None, slices: Iterable[dict[str, Any]], nodes: Collection[str]
     ) -> None:
         """Open, update or close the health check port of a Service."""

@@ -16,11 +16,11 @@ class IpFamily(NamedTuple):
     always: tuple[str, ...] = ()  # rules that apply before NetworkPolicies
     at_once: tuple[str, ...] = ()  # `ip address` flags that skip duplicate address detection
 
-    def has(self, address: str) -> bool:
+    def matches_address(self, address: str) -> bool:
         """Return whether a string is an address or network of this family."""
         return ":" in address if self is IPV6 else "." in address and ":" not in address  # ::192.0.2.1 is IPv6
 
-    def collapsed(self, networks: Iterable[str]) -> list[str]:
+    def merge_overlapping_networks(self, networks: Iterable[str]) -> list[str]:
         """Merge overlapping networks, which nft does not accept in one set."""
         if self is IPV6:
             return list(map(str, collapse_addresses(IPv6Network(each, strict=False) for each in networks)))

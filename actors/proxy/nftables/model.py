@@ -79,7 +79,7 @@ class Ruleset:
         return len(self._claims)
 
     @property
-    def touched(self) -> int:
+    def dirty_item_count(self) -> int:
         """The number of items that may differ from the kernel's state."""
         return len(self._touched)
 
@@ -106,8 +106,8 @@ class Ruleset:
                 self._claims.setdefault(item, {})[owner] = value
                 self._touched.add(item)
 
-    def wanted(self) -> dict[RulesetItem, ItemValue]:
-        return {item: self._value(item) for item in self._claims}
+    def desired_items(self) -> dict[RulesetItem, ItemValue]:
+        return {item: self._desired_value(item) for item in self._claims}
 
     def difference(self) -> RulesetDiff:
         """Return the changes that bring the kernel to the desired state."""
@@ -117,12 +117,12 @@ class Ruleset:
                 if item in self._written:
                     difference.removed.add(item)
             elif item not in self._written:
-                difference.added[item] = self._value(item)
-            elif self._written[item] != self._value(item):
-                difference.changed[item] = self._value(item)
+                difference.added[item] = self._desired_value(item)
+            elif self._written[item] != self._desired_value(item):
+                difference.changed[item] = self._desired_value(item)
         return difference
 
-    def written(self, difference: RulesetDiff) -> None:
+    def mark_written(self, difference: RulesetDiff) -> None:
         """Record that a difference was applied to the kernel."""
         self._written |= difference.added
         self._written |= difference.changed
@@ -136,8 +136,8 @@ class Ruleset:
         self._touched = set(self._claims)
 
     def _desired_value_or_none(self, item: RulesetItem) -> ItemValue | None:
-        return self._value(item) if item in self._claims else None
+        return self._desired_value(item) if item in self._claims else None
 
-    def _value(self, item: RulesetItem) -> ItemValue:
+    def _desired_value(self, item: RulesetItem) -> ItemValue:
         claims = self._claims[item]
         return claims[min(claims)]

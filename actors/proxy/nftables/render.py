@@ -77,9 +77,9 @@ class _PortRenderer:
             if self._can_use_endpoint_maps():
                 self._add_endpoint_map_elements(ip)
             else:
-                self._address(ip, self._cluster_ip_verdicts())
+                self._add_service_address(ip, self._cluster_ip_verdicts())
         for ip in port.external_ips + port.load_balancer_ips:
-            self._address(ip, self._external_traffic_verdicts())
+            self._add_service_address(ip, self._external_traffic_verdicts())
         if port.node_port:
             self._add_node_port(self._external_traffic_verdicts())
         if port.source_ranges:
@@ -99,17 +99,17 @@ class _PortRenderer:
             key = f"{ip} . {self._port.protocol} . {self._port.port}"
             self._items[Element(endpoint_map_name(number, len(endpoints)), key)] = f"{endpoint.ip} . {endpoint.port}"
 
-    def _address(self, ip: str, verdicts: tuple[str, str]) -> None:
+    def _add_service_address(self, ip: str, verdicts: tuple[str, str]) -> None:
         accepted, refused = verdicts
         key = f"{ip} . {self._port.protocol} . {self._port.port}"
-        self._verdicts(SERVICE_IPS, NO_ENDPOINT_SERVICES, key, accepted, refused)
+        self._add_verdict_elements(SERVICE_IPS, NO_ENDPOINT_SERVICES, key, accepted, refused)
 
     def _add_node_port(self, verdicts: tuple[str, str]) -> None:
         accepted, refused = verdicts
         key = f"{self._port.protocol} . {self._port.node_port}"
-        self._verdicts(SERVICE_NODEPORTS, NO_ENDPOINT_NODEPORTS, key, accepted, refused)
+        self._add_verdict_elements(SERVICE_NODEPORTS, NO_ENDPOINT_NODEPORTS, key, accepted, refused)
 
-    def _verdicts(self, services: str, refusals: str, key: str, accepted: str, refused: str) -> None:
+    def _add_verdict_elements(self, services: str, refusals: str, key: str, accepted: str, refused: str) -> None:
         if accepted:
             self._items[Element(services, key)] = accepted
         if refused:
@@ -130,7 +130,7 @@ class _PortRenderer:
         """
         if not self._endpoints.cluster:
             return "", f"goto {REJECT_CHAIN}"
-        chain = Chain(self._name("external"))
+        chain = Chain(self._nft_object_name("external"))
         service = self._service_chain()
         if not self._port.external_local:
             self._items[chain] = (f"jump {MARK_FOR_MASQUERADE}", f"goto {service}")
@@ -152,7 +152,7 @@ class _PortRenderer:
         return self._balancing_chain("local", self._endpoints.local)
 
     def _balancing_chain(self, kind: str, endpoints: tuple[Endpoint, ...]) -> str:
-        chain = Chain(self._name(kind))
+        chain = Chain(self._nft_object_name(kind))
         if chain not in self._items:
             with_affinity = self._port.affinity_timeout_s > 0
             self._items[chain] = (
@@ -179,9 +179,9 @@ class _PortRenderer:
     def _add_affinity_endpoint_chain(self, endpoint: Endpoint) -> tuple[str, str]:
         timeout_s = self._port.affinity_timeout_s
         about = f"{endpoint.ip}/{endpoint.port}"
-        chain = self._name("endpoint", about)
+        chain = self._nft_object_name("endpoint", about)
         # a set's timeout is immutable, so it is part of the name
-        clients = self._name("affinity", f"{about}/{timeout_s}s")
+        clients = self._nft_object_name("affinity", f"{about}/{timeout_s}s")
         self._items[AffinitySet(clients)] = timeout_s
         self._items[Chain(chain)] = (
             f"update @{clients} {{ {self._ip} saddr }}",
@@ -190,11 +190,11 @@ class _PortRenderer:
         return chain, clients
 
     def _add_source_range_firewall(self) -> None:
-        chain = Chain(self._name("firewall"))
+        chain = Chain(self._nft_object_name("firewall"))
         self._items[chain] = (f"{self._ip} saddr != {{ {', '.join(sorted(set(self._port.source_ranges)))} }} drop",)
         for ip in self._port.load_balancer_ips:
             key = f"{ip} . {self._port.protocol} . {self._port.port}"
             self._items[Element(FIREWALL_IPS, key)] = f"goto {chain.name}"
 
-    def _name(self, kind: str, about: str = "") -> str:
+    def _nft_object_name(self, kind: str, about: str = "") -> str:
         return unique_object_name(kind, f"{self._port.identity}/{about}" if about else self._port.identity)

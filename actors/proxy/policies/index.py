@@ -42,7 +42,7 @@ class PolicyIndex:
         return bool(self._changed)
 
     @property
-    def takes_long(self) -> bool:
+    def is_render_expensive(self) -> bool:
         """Whether rendering may be slow, because a policy changed or many Pods must be matched against selectors."""
         looks = len(self._changed) * (1 + len(self._peers) + len(self._policies))
         return looks > SLOW_RENDER_COMPARISON_COUNT or any(owner.startswith(_POLICY) for owner in self._changed)
@@ -55,7 +55,9 @@ class PolicyIndex:
         _set_membership(self._policies_in, namespace, key, new is not None)
         self._changed.add(_POLICY + key)
         if _pod_selector_and_directions(old) != _pod_selector_and_directions(new):
-            self._mark(pod for pod in self._pods_in.get(namespace, ()) if self._pods[pod].node in self._nodes)
+            self._mark_pods_changed(
+                pod for pod in self._pods_in.get(namespace, ()) if self._pods[pod].node in self._nodes
+            )
         before, after = _referenced_sets(old), _referenced_sets(new)
         self._release_sets(key, before - after)
         self._acquire_sets(key, after - before)
@@ -65,8 +67,8 @@ class PolicyIndex:
             self._namespaces.pop(name, None)
         else:
             self._namespaces[name] = labels
-        if self._peers.select_namespaces:
-            self._mark(self._pods_in.get(name, ()))
+        if self._peers.uses_namespace_labels:
+            self._mark_pods_changed(self._pods_in.get(name, ()))
 
     def put_pod(self, key: str, pod: Pod | None) -> None:
         _set_membership(self._pods_in, key.partition("/")[0], key, pod is not None)
@@ -74,9 +76,9 @@ class PolicyIndex:
             self._pods.pop(key, None)
         else:
             self._pods[key] = pod
-        self._mark((key,))
+        self._mark_pods_changed((key,))
 
-    def isolates(self, key: str) -> bool:
+    def is_pod_isolated(self, key: str) -> bool:
         """Return whether a Pod is on this machine and is selected by a policy."""
         pod = self._pods.get(key)
         return pod is not None and pod.node in self._nodes and bool(self._render_pod_isolation(pod))
@@ -98,7 +100,7 @@ class PolicyIndex:
             return {}
         items: dict[RulesetItem, ItemValue] = {
             Element(name, pod.ip): ""
-            for name in self._peers.sets_of(pod.namespace, self._namespaces.get(pod.namespace), pod.labels)
+            for name in self._peers.set_names_for_pod(pod.namespace, self._namespaces.get(pod.namespace), pod.labels)
         }
         items |= {
             Element(port.set_name, f"{pod.ip} . {number}"): ""
@@ -138,22 +140,22 @@ class PolicyIndex:
     def _update_sets(self, found: Set[PeerSet | NamedPort], has: bool) -> None:
         peers = [each for each in found if isinstance(each, PeerSet)]
         for each in peers:
-            self._peers.put(each, has)
+            self._peers.set_in_use(each, has)
         for namespace in self._matching_namespaces(selection for each in peers for selection in each.selections):
-            self._mark(self._pods_in[namespace])
+            self._mark_pods_changed(self._pods_in[namespace])
         if ports := {each for each in found if isinstance(each, NamedPort)}:
-            self._mark(key for key, pod in self._pods.items() if not ports.isdisjoint(pod.ports))
+            self._mark_pods_changed(key for key, pod in self._pods.items() if not ports.isdisjoint(pod.ports))
 
     def _matching_namespaces(self, selections: Iterable[PeerSelector]) -> Iterator[str]:
         """Yield the namespaces in which any of these selections can match Pods."""
         places = {each._replace(pods=EVERYTHING) for each in selections}
         anywhere = PeerSetIndex()
-        anywhere.put(PeerSet("", frozenset(places)), True)
+        anywhere.set_in_use(PeerSet("", frozenset(places)), True)
         for name in self._pods_in:
-            if anywhere.sets_of(name, self._namespaces.get(name), {}):
+            if anywhere.set_names_for_pod(name, self._namespaces.get(name), {}):
                 yield name
 
-    def _mark(self, pods: Iterable[str]) -> None:
+    def _mark_pods_changed(self, pods: Iterable[str]) -> None:
         self._changed.update(_POD + key for key in pods)
 
 

@@ -43,13 +43,13 @@ class NetworkPolicies:
         self._indexes = [PolicyIndex(nodes, family) for family in families]
         self._pending: list[Callable[[], None]] = []  # index updates that are not yet applied
         self._pending_is_large = self._is_rendering = False
-        self._policies = self._informer("networkpolicies.networking.k8s.io", self._read_policy, is_dear=True)
+        self._policies = self._create_informer("networkpolicies.networking.k8s.io", self._read_policy, is_dear=True)
         self._policies.on_change(self._on_policy)
         self._has_policies, self._has_no_policies = asyncio.Event(), asyncio.Event()
         self._knows_pods = False
         self._complete = asyncio.Event()
         self._starting: dict[str, str] = {}  # UIDs of Pods whose IP is known from the kubelet but not yet from the API
-        self._waiting: list[asyncio.Future[None]] = []  # `isolate` calls that wait for rendering
+        self._waiting: list[asyncio.Future[None]] = []  # `wait_for_pod_rules` calls that wait for rendering
         self._rendered: list[asyncio.Future[None]] = []
 
     def __len__(self) -> int:
@@ -68,7 +68,7 @@ class NetworkPolicies:
     def _has_synced(self) -> bool:
         return self._policies.has_synced and (self._knows_pods or not self._policies)
 
-    async def complete(self) -> None:
+    async def wait_until_synced(self) -> None:
         """Wait until all policies, and the Pods that they can refer to, have been listed."""
         await self._complete.wait()
 
@@ -81,7 +81,7 @@ class NetworkPolicies:
         waiting, self._waiting = self._waiting, []
         news, self._pending = self._pending, []
         is_long, self._pending_is_large = (
-            self._pending_is_large or any(index.takes_long for index in self._indexes),
+            self._pending_is_large or any(index.is_render_expensive for index in self._indexes),
             False,
         )
         self._is_rendering = True
@@ -96,14 +96,14 @@ class NetworkPolicies:
         for index, ruleset in zip(self._indexes, rulesets, strict=True):
             index.render(ruleset)
 
-    def written(self) -> None:
+    def on_rules_written(self) -> None:
         """Record that the rendered rules are in the kernel, and wake the callers that wait for them."""
         rendered, self._rendered = self._rendered, []
         for future in rendered:
             if not future.done():
                 future.set_result(None)
 
-    async def isolate(self, request: IsolateRequest, context: Context) -> Empty:
+    async def wait_for_pod_rules(self, request: IsolateRequest, context: Context) -> Empty:
         """Wait until the policy rules for a starting Pod are in the kernel."""
         await self._complete.wait()
         metadata = request.pod["metadata"]
@@ -113,7 +113,7 @@ class NetworkPolicies:
             return Empty()
         self._starting[key] = metadata["uid"]
         self._update_indexes(PolicyIndex.put_pod, key, pods)
-        if self._pending or any(index.isolates(key) for index in self._indexes):
+        if self._pending or any(index.is_pod_isolated(key) for index in self._indexes):
             self._waiting.append(future := asyncio.get_running_loop().create_future())
             await future
         return Empty()
@@ -129,8 +129,8 @@ class NetworkPolicies:
                 await self._watch_pods_and_namespaces()
 
     async def _watch_pods_and_namespaces(self) -> None:
-        pods = self._informer("pods", self._trimmed_pod, "spec.nodeName!=")
-        namespaces = self._informer("namespaces", self._read_namespace)
+        pods = self._create_informer("pods", self._trimmed_pod, "spec.nodeName!=")
+        namespaces = self._create_informer("namespaces", self._read_namespace)
         pods.on_change(self._on_pod)
         namespaces.on_change(
             lambda key, old, new: self._update_indexes(PolicyIndex.put_namespace, key, _values_per_family(new))
@@ -205,7 +205,9 @@ class NetworkPolicies:
         values = [parse_pod(pod, family) for family in self._families]
         return {"uids": uids, "has_ended": is_terminated(pod), "values": values}
 
-    def _informer(self, resource: str, transform: Transform, fields: str = "", is_dear: bool = False) -> Informer:
+    def _create_informer(
+        self, resource: str, transform: Transform, fields: str = "", is_dear: bool = False
+    ) -> Informer:
         source = TransformingSource(self._api.source(resource, field_selector=fields), transform, is_dear=is_dear)
         return Informer(source, name=resource.partition(".")[0], log=self._log)
 

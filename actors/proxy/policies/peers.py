@@ -37,11 +37,11 @@ class PeerSetIndex:
         return self._count
 
     @property
-    def select_namespaces(self) -> bool:
+    def uses_namespace_labels(self) -> bool:
         """Whether any peer set depends on namespace labels."""
         return self._across > 0
 
-    def put(self, peers: PeerSet, is_used: bool) -> None:
+    def set_in_use(self, peers: PeerSet, is_used: bool) -> None:
         """Add or remove a peer set."""
         change = 1 if is_used else -1
         for selection in peers.selections:
@@ -55,7 +55,7 @@ class PeerSetIndex:
                     if not found:
                         del self._found[term]
 
-    def sets_of(self, namespace: str, namespace_labels: Labels | None, labels: Labels) -> set[str]:
+    def set_names_for_pod(self, namespace: str, namespace_labels: Labels | None, labels: Labels) -> set[str]:
         """Return the names of the nftables peer sets that a Pod belongs to.
 
         If the namespace's labels are unknown, selectors with a namespaceSelector do not match.
@@ -63,7 +63,9 @@ class PeerSetIndex:
         found: set[str] = set()
         for term in _index_keys_for_pod(namespace, namespace_labels or {}, labels):
             for peers, selections in self._found.get(term, {}).items():
-                if peers.name not in found and any(s.selects(namespace, namespace_labels, labels) for s in selections):
+                if peers.name not in found and any(
+                    s.matches_pod(namespace, namespace_labels, labels) for s in selections
+                ):
                     found.add(peers.name)
         return found
 

@@ -35,7 +35,7 @@ def parse_pod(pod: Object, family: IpFamily = IPV4) -> Pod | None:
     """Return the policy view of a Pod for one IP family, or None if policies do not apply to it."""
     spec, status, metadata = pod["spec"], pod.get("status") or {}, pod["metadata"]
     known = [each["ip"] for each in status.get("podIPs") or ()] or [status.get("podIP") or ""]
-    ip = parsed_address(next(filter(family.has, known), ""))
+    ip = parsed_address(next(filter(family.matches_address, known), ""))
     if ip is None or spec.get("hostNetwork") or is_terminated(pod):
         return None
     return Pod(

@@ -29,7 +29,9 @@ class PeerSelector(NamedTuple):
     namespaces: Selector
     pods: Selector
 
-    def selects(self, namespace: str, namespace_labels: Mapping[str, str] | None, labels: Mapping[str, str]) -> bool:
+    def matches_pod(
+        self, namespace: str, namespace_labels: Mapping[str, str] | None, labels: Mapping[str, str]
+    ) -> bool:
         """Return whether a Pod is selected. A namespace selector never matches unknown namespace labels."""
         if self.namespace:
             return self.namespace == namespace and self.pods.matches(labels)
@@ -69,13 +71,13 @@ class Policy(NamedTuple):
 
     @property
     def peer_sets(self) -> set[PeerSet]:
-        return {peer for each in self._all() for peer in each.peers or () if isinstance(peer, PeerSet)}
+        return {peer for each in self._all_allow_rules() for peer in each.peers or () if isinstance(peer, PeerSet)}
 
     @property
     def named_ports(self) -> set[NamedPort]:
-        return {port for each in self._all() for port in each.ports or () if isinstance(port, NamedPort)}
+        return {port for each in self._all_allow_rules() for port in each.ports or () if isinstance(port, NamedPort)}
 
-    def _all(self) -> Iterator[AllowRule]:
+    def _all_allow_rules(self) -> Iterator[AllowRule]:
         for allowed in self.allowed.values():
             yield from allowed
 
@@ -144,7 +146,7 @@ def _normalize_cidr(cidr: str, family: IpFamily) -> str:
     """Normalize a CIDR, including legacy forms, for nft. Return an empty string if it is of the other IP family."""
     start, _, length = cidr.partition("/")
     address = parsed_address(start)
-    if address is None or not family.has(str(address)):
+    if address is None or not family.matches_address(str(address)):
         return ""
     return str(ipaddress.ip_network((address, int(length)), strict=False))
 

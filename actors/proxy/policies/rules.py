@@ -59,7 +59,7 @@ def _peer_match_expression(peer: PeerSet | IpBlock, address: str) -> str:
         return f"{address} @{peer.name}"
     found = f"{address} {peer.cidr}"
     if peer.excepted:
-        excepted = family_of(peer.cidr).collapsed(peer.excepted)
+        excepted = family_of(peer.cidr).merge_overlapping_networks(peer.excepted)
         found += f" {address} != {{ {', '.join(excepted)} }}"
     return found
 

@@ -59,7 +59,7 @@ class RequestForwarder:
             m.MoveLeaderRequest: membership.move_leader,
         }
 
-    async def ask(self, request: Request, timeout_s: float = REQUEST_TIMEOUT_S) -> Any:
+    async def request(self, request: Request, timeout_s: float = REQUEST_TIMEOUT_S) -> Any:
         """Send a request to the group and return the reply. Raises BusError (NOT_LEADER if none is elected in time)."""
         end_s = self._clock.monotonic() + timeout_s
         message_id = new_id()
@@ -87,7 +87,7 @@ class RequestForwarder:
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, MAX_RETRY_DELAY_S)
 
-    async def ask_member(self, name: str, request: Request, timeout_s: float) -> Any:
+    async def request_from_member(self, name: str, request: Request, timeout_s: float) -> Any:
         """Send a request to one member, without forwarding or retries."""
         return await self._attempt(name, request, new_id(), timeout_s)
 

@@ -107,7 +107,9 @@ class GrpcServer:
         )
         server.add_generic_rpc_handlers((AuthHandler(), HealthHandler(self._is_serving)))
         for name in SERVICES:
-            handlers = {method.name: self._handler(self._services[name], method) for method in methods_of(name)}
+            handlers = {
+                method.name: self._build_method_handler(self._services[name], method) for method in methods_of(name)
+            }
             server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(f"etcdserverpb.{name}", handlers),))
         try:
             if tls is not None:
@@ -126,7 +128,7 @@ class GrpcServer:
         if self._server is not None:
             await self._server.stop(STOP_GRACE_S)
 
-    def _handler(self, service: Any, method: Method) -> grpc.RpcMethodHandler:
+    def _build_method_handler(self, service: Any, method: Method) -> grpc.RpcMethodHandler:
         function = getattr(service, method.name)
         # Decode requests here, because gRPC would report a malformed request as an internal error.
         encode = {"response_serializer": method.encode_response}
@@ -152,7 +154,7 @@ class GrpcServer:
                 converted = to_etcd_error(error)
                 await context.abort(converted.code, converted.text)
             except Exception as error:  # noqa: BLE001 - it ends the process, which gRPC would keep alive
-                await self._break(error, context)
+                await self._on_fatal_error(error, context)
 
         return handle_unary_call
 
@@ -169,11 +171,11 @@ class GrpcServer:
             except (aio.AbortError, aio.UsageError, asyncio.InvalidStateError):
                 raise  # raised by gRPC when the client disconnects
             except Exception as error:  # noqa: BLE001 - it ends the process, which gRPC would keep alive
-                await self._break(error, context)
+                await self._on_fatal_error(error, context)
 
         return handle_streaming_call
 
-    async def _break(self, error: Exception, context: Any) -> None:
+    async def _on_fatal_error(self, error: Exception, context: Any) -> None:
         self._fail(error)
         await context.abort(StatusCode.INTERNAL, "etcdserver: internal error")
 

@@ -22,7 +22,7 @@ class ResponseHeaderFactory:
     def cluster_id(self) -> int:
         return int(self._service.committer.storage.group.cluster_id or "0", 16)
 
-    def now(self, revision: int | None = None) -> rpc_pb2.ResponseHeader:
+    def create(self, revision: int | None = None) -> rpc_pb2.ResponseHeader:
         """Return a response header for `revision`, which defaults to the member's current revision."""
         return rpc_pb2.ResponseHeader(
             cluster_id=self.cluster_id,

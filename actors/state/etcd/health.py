@@ -30,15 +30,15 @@ class HealthHandler(grpc.GenericRpcHandler):
     async def _check(self, request: bytes, context: Any) -> bytes:
         if request.startswith(SERVICE_FIELD) and len(request) > 2:
             await context.abort(grpc.StatusCode.NOT_FOUND, "unknown service")
-        return self._now()
+        return self._current_status()
 
     async def _watch(self, request: bytes, context: Any) -> AsyncIterator[bytes]:
         last_sent = b""
         while True:
-            if (now := self._now()) != last_sent:
+            if (now := self._current_status()) != last_sent:
                 yield now
                 last_sent = now
             await asyncio.sleep(POLL_S)
 
-    def _now(self) -> bytes:
+    def _current_status(self) -> bytes:
         return SERVING if self._is_serving() else NOT_SERVING

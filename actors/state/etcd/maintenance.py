@@ -47,11 +47,13 @@ class Maintenance:
         self._clock = clock
 
     async def Status(self, request: rpc_pb2.StatusRequest, context: Any) -> rpc_pb2.StatusResponse:
-        status = await self._forwarding.ask_member(self._forwarding.member, m.StatusRequest(), STATUS_TIMEOUT_S)
+        status = await self._forwarding.request_from_member(
+            self._forwarding.member, m.StatusRequest(), STATUS_TIMEOUT_S
+        )
         storage = self._service.committer.storage
         errors = list(status.alarms) if status.leader else [*status.alarms, faults.NO_LEADER[1]]
         return rpc_pb2.StatusResponse(
-            header=self._headers.now(),
+            header=self._headers.create(),
             version=API_VERSION,
             dbSize=status.log_bytes + storage.snapshot_bytes,
             leader=member_id(status.leader) if status.leader else 0,
@@ -75,7 +77,7 @@ class Maintenance:
             )
         alarms: list[rpc_pb2.AlarmMember] = []
         if request.action == rpc_pb2.AlarmRequest.GET:
-            reply = await self._forwarding.ask(m.MemberListRequest())
+            reply = await self._forwarding.request(m.MemberListRequest())
             found = await asyncio.gather(*(self._alarms_of(member.name) for member in reply.members))
             alarms = [alarm for of_member in found for alarm in of_member]
         wanted = [
@@ -83,11 +85,11 @@ class Maintenance:
             for alarm in alarms
             if request.memberID in (0, alarm.memberID) and request.alarm in (rpc_pb2.NONE, alarm.alarm)
         ]
-        return rpc_pb2.AlarmResponse(header=self._headers.now(), alarms=wanted)
+        return rpc_pb2.AlarmResponse(header=self._headers.create(), alarms=wanted)
 
     async def _alarms_of(self, member: str) -> list[rpc_pb2.AlarmMember]:
         try:
-            status = await self._forwarding.ask_member(member, m.StatusRequest(), STATUS_TIMEOUT_S)
+            status = await self._forwarding.request_from_member(member, m.StatusRequest(), STATUS_TIMEOUT_S)
         except BusError:
             return []  # the member is unreachable
         kinds = {rpc_pb2.NOSPACE if alarm.startswith("NOSPACE") else rpc_pb2.CORRUPT for alarm in status.alarms}
@@ -95,18 +97,18 @@ class Maintenance:
 
     async def Defragment(self, request: rpc_pb2.DefragmentRequest, context: Any) -> rpc_pb2.DefragmentResponse:
         await self._service.committer.snapshots.take()
-        return rpc_pb2.DefragmentResponse(header=self._headers.now())
+        return rpc_pb2.DefragmentResponse(header=self._headers.create())
 
     async def Hash(self, request: rpc_pb2.HashRequest, context: Any) -> rpc_pb2.HashResponse:
         """Return a hash of all keys and leases."""
         versions = keyspace_hash.collect_versions(self._service.store)
         leases = repr(sorted(self._service.store.leases.items())).encode()
         checksum = crc32c(leases, await asyncio.to_thread(versions.hash))
-        return rpc_pb2.HashResponse(header=self._headers.now(), hash=checksum)
+        return rpc_pb2.HashResponse(header=self._headers.create(), hash=checksum)
 
     async def HashKV(self, request: rpc_pb2.HashKVRequest, context: Any) -> rpc_pb2.HashKVResponse:
         versions = keyspace_hash.collect_versions(self._service.store, max(0, request.revision))
-        header = self._headers.now()
+        header = self._headers.create()
         return rpc_pb2.HashKVResponse(
             header=header,
             hash=await asyncio.to_thread(versions.hash),
@@ -117,10 +119,10 @@ class Maintenance:
     async def Snapshot(self, request: rpc_pb2.SnapshotRequest, context: Any) -> AsyncIterator[rpc_pb2.SnapshotResponse]:
         """Stream a snapshot file in the command line's format, but without the cluster's private keys."""
         committer = self._service.committer
-        if (current := committer.barrier()) is not None:
+        if (current := committer.read_barrier()) is not None:
             await current
-        taken = committer.core.capture(committer.storage.group.cluster_id)
-        header = self._headers.now(taken.head.revision)
+        taken = committer.core.capture_snapshot(committer.storage.group.cluster_id)
+        header = self._headers.create(taken.head.revision)
         now = now_rfc3339(self._clock)
         manifest = archive.manifest_from_header(taken.head, self._cluster_name, self._forwarding.member, now)
         store = self._service.store
@@ -137,8 +139,8 @@ class Maintenance:
             name = await self._cluster.name_by_id(request.targetID)
         except EtcdError:
             raise EtcdError(faults.BAD_TRANSFEREE) from None
-        await self._forwarding.ask(m.MoveLeaderRequest(name))
-        return rpc_pb2.MoveLeaderResponse(header=self._headers.now())
+        await self._forwarding.request(m.MoveLeaderRequest(name))
+        return rpc_pb2.MoveLeaderResponse(header=self._headers.create())
 
     async def Downgrade(self, request: rpc_pb2.DowngradeRequest, context: Any) -> rpc_pb2.DowngradeResponse:
         raise EtcdError(

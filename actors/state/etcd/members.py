@@ -33,48 +33,48 @@ class Cluster:
 
     async def MemberList(self, request: rpc_pb2.MemberListRequest, context: Any) -> rpc_pb2.MemberListResponse:
         members = await self._members()
-        return rpc_pb2.MemberListResponse(header=self._headers.now(), members=members)
+        return rpc_pb2.MemberListResponse(header=self._headers.create(), members=members)
 
     async def MemberAdd(self, request: rpc_pb2.MemberAddRequest, context: Any) -> rpc_pb2.MemberAddResponse:
         name = member_name_from_urls(request.peerURLs)
-        reply = await self._forwarding.ask(m.MemberAddRequest(name, as_learner=True))
+        reply = await self._forwarding.request(m.MemberAddRequest(name, as_learner=True))
         if not request.isLearner:
             self._spawn(self._promote(name), f"promotion of {name}")
         members = await self._describe_members(reply.members)
         added = next(described for described, member in zip(members, reply.members, strict=True) if member.name == name)
-        return rpc_pb2.MemberAddResponse(header=self._headers.now(), member=added, members=members)
+        return rpc_pb2.MemberAddResponse(header=self._headers.create(), member=added, members=members)
 
     async def MemberRemove(self, request: rpc_pb2.MemberRemoveRequest, context: Any) -> rpc_pb2.MemberRemoveResponse:
         name = await self.name_by_id(request.ID)
-        reply = await self._forwarding.ask(m.MemberRemoveRequest(name))
+        reply = await self._forwarding.request(m.MemberRemoveRequest(name))
         members = await self._describe_members(reply.members)
-        return rpc_pb2.MemberRemoveResponse(header=self._headers.now(), members=members)
+        return rpc_pb2.MemberRemoveResponse(header=self._headers.create(), members=members)
 
     async def MemberUpdate(self, request: rpc_pb2.MemberUpdateRequest, context: Any) -> rpc_pb2.MemberUpdateResponse:
         """Accept only an unchanged peer URL, because a member's address is derived from its name."""
         if member_name_from_urls(request.peerURLs) != await self.name_by_id(request.ID):
             raise EtcdError(faults.BAD_MEMBER_URLS)
-        return rpc_pb2.MemberUpdateResponse(header=self._headers.now(), members=await self._members())
+        return rpc_pb2.MemberUpdateResponse(header=self._headers.create(), members=await self._members())
 
     async def MemberPromote(self, request: rpc_pb2.MemberPromoteRequest, context: Any) -> rpc_pb2.MemberPromoteResponse:
         name = await self.name_by_id(request.ID)
-        before = (await self._forwarding.ask(m.MemberListRequest())).members
+        before = (await self._forwarding.request(m.MemberListRequest())).members
         if any(member.name == name and member.votes for member in before):
             raise EtcdError(faults.NOT_A_LEARNER)
-        reply = await self._forwarding.ask(m.MemberPromoteRequest(name))
+        reply = await self._forwarding.request(m.MemberPromoteRequest(name))
         members = await self._describe_members(reply.members)
-        return rpc_pb2.MemberPromoteResponse(header=self._headers.now(), members=members)
+        return rpc_pb2.MemberPromoteResponse(header=self._headers.create(), members=members)
 
     async def name_by_id(self, number: int) -> str:
         """Return the name of the member with this ID. Raises EtcdError if there is none."""
-        reply = await self._forwarding.ask(m.MemberListRequest())
+        reply = await self._forwarding.request(m.MemberListRequest())
         for member in reply.members:
             if member_id(member.name) == number:
                 return member.name
         raise EtcdError(faults.MEMBER_NOT_FOUND)
 
     async def _members(self) -> list[rpc_pb2.Member]:
-        return await self._describe_members((await self._forwarding.ask(m.MemberListRequest())).members)
+        return await self._describe_members((await self._forwarding.request(m.MemberListRequest())).members)
 
     async def _describe_members(self, members: Iterable[m.Member]) -> list[rpc_pb2.Member]:
         return list(await asyncio.gather(*map(self._describe_member, members)))
@@ -84,7 +84,7 @@ class Cluster:
             ID=member_id(member.name), peerURLs=[peer_url(member.name)], isLearner=not member.votes, name=member.name
         )
         try:
-            status = await self._forwarding.ask_member(member.name, m.StatusRequest(), STATUS_TIMEOUT_S)
+            status = await self._forwarding.request_from_member(member.name, m.StatusRequest(), STATUS_TIMEOUT_S)
         except BusError:
             if described.isLearner:
                 described.name = ""  # etcd lists an unstarted member without a name
@@ -95,7 +95,7 @@ class Cluster:
 
     async def _promote(self, name: str) -> None:
         try:
-            await self._forwarding.ask(m.MemberAddRequest(name), CATCH_UP_TIMEOUT_S)
+            await self._forwarding.request(m.MemberAddRequest(name), CATCH_UP_TIMEOUT_S)
         except BusError as error:
             self._log.warning("could not promote a new member to voter", member=name, reason=error.message)
 

@@ -41,12 +41,12 @@ class Lease:
     async def LeaseGrant(self, request: rpc_pb2.LeaseGrantRequest, context: Any) -> rpc_pb2.LeaseGrantResponse:
         if request.TTL > MAX_TTL_S:
             raise EtcdError(faults.LEASE_TTL_TOO_LARGE)
-        reply = await self._forwarding.ask(m.LeaseGrantRequest(max(MIN_TTL_S, request.TTL), request.ID))
-        return rpc_pb2.LeaseGrantResponse(header=self._headers.now(), ID=reply.lease, TTL=reply.ttl_s)
+        reply = await self._forwarding.request(m.LeaseGrantRequest(max(MIN_TTL_S, request.TTL), request.ID))
+        return rpc_pb2.LeaseGrantResponse(header=self._headers.create(), ID=reply.lease, TTL=reply.ttl_s)
 
     async def LeaseRevoke(self, request: rpc_pb2.LeaseRevokeRequest, context: Any) -> rpc_pb2.LeaseRevokeResponse:
-        reply = await self._forwarding.ask(m.LeaseRevokeRequest(request.ID))
-        return rpc_pb2.LeaseRevokeResponse(header=self._headers.now(reply.revision))
+        reply = await self._forwarding.request(m.LeaseRevokeRequest(request.ID))
+        return rpc_pb2.LeaseRevokeResponse(header=self._headers.create(reply.revision))
 
     async def LeaseKeepAlive(
         self, requests: AsyncIterator[rpc_pb2.LeaseKeepAliveRequest], context: Any
@@ -54,19 +54,19 @@ class Lease:
         """Renew each requested lease and return its TTL, or 0 if the lease does not exist."""
         async for request in requests:
             try:
-                ttl_s = (await self._forwarding.ask(m.LeaseKeepAliveRequest(request.ID))).ttl_s
+                ttl_s = (await self._forwarding.request(m.LeaseKeepAliveRequest(request.ID))).ttl_s
             except RemoteError as error:
                 if error.kind != m.LEASE_NOT_FOUND:
                     raise
                 ttl_s = 0
-            yield rpc_pb2.LeaseKeepAliveResponse(header=self._headers.now(), ID=request.ID, TTL=ttl_s)
+            yield rpc_pb2.LeaseKeepAliveResponse(header=self._headers.create(), ID=request.ID, TTL=ttl_s)
 
     async def LeaseTimeToLive(
         self, request: rpc_pb2.LeaseTimeToLiveRequest, context: Any
     ) -> rpc_pb2.LeaseTimeToLiveResponse:
-        reply = await self._forwarding.ask(m.LeaseTimeToLiveRequest(request.ID, request.keys))
+        reply = await self._forwarding.request(m.LeaseTimeToLiveRequest(request.ID, request.keys))
         return rpc_pb2.LeaseTimeToLiveResponse(
-            header=self._headers.now(),
+            header=self._headers.create(),
             ID=request.ID,
             TTL=reply.ttl_s,
             grantedTTL=reply.granted_ttl_s,
@@ -74,9 +74,9 @@ class Lease:
         )
 
     async def LeaseLeases(self, request: rpc_pb2.LeaseLeasesRequest, context: Any) -> rpc_pb2.LeaseLeasesResponse:
-        reply = await self._forwarding.ask(m.LeaseListRequest())
+        reply = await self._forwarding.request(m.LeaseListRequest())
         leases = [rpc_pb2.LeaseStatus(ID=lease) for lease in reply.leases]
-        return rpc_pb2.LeaseLeasesResponse(header=self._headers.now(), leases=leases)
+        return rpc_pb2.LeaseLeasesResponse(header=self._headers.create(), leases=leases)
 
 
 PRUNE_BATCH_SIZE = 1_000  # changes freed per step of a physical compaction, about 1 ms of work
@@ -91,39 +91,41 @@ class KV:
         self._store = store
 
     async def Range(self, request: rpc_pb2.RangeRequest, context: Any) -> rpc_pb2.RangeResponse:
-        reply = await self._forwarding.ask(m.RangeRequest(translate.range_from_proto(request), request.serializable))
+        reply = await self._forwarding.request(
+            m.RangeRequest(translate.range_from_proto(request), request.serializable)
+        )
         response = translate.range_to_proto(reply.result, request)
-        response.header.CopyFrom(self._headers.now(reply.revision))
+        response.header.CopyFrom(self._headers.create(reply.revision))
         return response
 
     async def Put(self, request: rpc_pb2.PutRequest, context: Any) -> rpc_pb2.PutResponse:
         revision, result = await self._run_single_operation(translate.put_from_proto(request))
         response = translate.put_to_proto(result)
-        response.header.CopyFrom(self._headers.now(revision))
+        response.header.CopyFrom(self._headers.create(revision))
         return response
 
     async def DeleteRange(self, request: rpc_pb2.DeleteRangeRequest, context: Any) -> rpc_pb2.DeleteRangeResponse:
         revision, result = await self._run_single_operation(translate.delete_from_proto(request))
         response = translate.delete_to_proto(result)
-        response.header.CopyFrom(self._headers.now(revision))
+        response.header.CopyFrom(self._headers.create(revision))
         return response
 
     async def Txn(self, request: rpc_pb2.TxnRequest, context: Any) -> rpc_pb2.TxnResponse:
-        reply = await self._forwarding.ask(m.TxnRequest(translate.txn_from_proto(request)))
+        reply = await self._forwarding.request(m.TxnRequest(translate.txn_from_proto(request)))
         response = translate.txn_to_proto(reply.result, request, reply.revision)
-        response.header.CopyFrom(self._headers.now(reply.revision))
+        response.header.CopyFrom(self._headers.create(reply.revision))
         return response
 
     async def Compact(self, request: rpc_pb2.CompactionRequest, context: Any) -> rpc_pb2.CompactionResponse:
-        reply = await self._forwarding.ask(m.CompactRequest(request.revision))
+        reply = await self._forwarding.request(m.CompactRequest(request.revision))
         if request.physical:
             while self._store.history.prune(PRUNE_BATCH_SIZE):  # noqa: ASYNC110 - it is the work, not a wait
                 await asyncio.sleep(0)
-        return rpc_pb2.CompactionResponse(header=self._headers.now(reply.revision))
+        return rpc_pb2.CompactionResponse(header=self._headers.create(reply.revision))
 
     async def _run_single_operation(self, operation: m.Operation) -> tuple[int, Any]:
         """Run one operation as a transaction, and return the new revision and the result."""
-        reply = await self._forwarding.ask(m.TxnRequest(m.Txn([], [operation])))
+        reply = await self._forwarding.request(m.TxnRequest(m.Txn([], [operation])))
         return reply.revision, reply.result.responses[0]
 
 

@@ -175,7 +175,7 @@ class _TxnRevisionTracker:
         self.now = before
         self._after = after
 
-    def after(self, result: m.Result) -> int:
+    def revision_after(self, result: m.Result) -> int:
         if _has_changes(result):
             self.now = self._after
         return self.now
@@ -201,7 +201,7 @@ def _build_response_op(
 ) -> rpc_pb2.ResponseOp:
     if isinstance(result, m.TxnResult):
         return rpc_pb2.ResponseOp(response_txn=_build_txn_response(result, request.request_txn, revisions))
-    header = rpc_pb2.ResponseHeader(revision=revisions.after(result))
+    header = rpc_pb2.ResponseHeader(revision=revisions.revision_after(result))
     made: rpc_pb2.RangeResponse | rpc_pb2.PutResponse | rpc_pb2.DeleteRangeResponse
     match result:
         case m.RangeResult():

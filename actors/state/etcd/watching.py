@@ -41,7 +41,7 @@ class StreamWatch:
         self.sent_s = 0.0  # time of the last response
         self.is_queued = False
 
-    def wanted(self, events: list[m.Event]) -> list[m.Event]:
+    def filter_events(self, events: list[m.Event]) -> list[m.Event]:
         if not self.filters:
             return events
         no_put = rpc_pb2.WatchCreateRequest.NOPUT in self.filters
@@ -63,7 +63,7 @@ class Watch:
     ) -> AsyncIterator[rpc_pb2.WatchResponse]:
         stream = _WatchStream(self, _requires_leader(context))
         reading = asyncio.ensure_future(stream.read(requests))
-        reading.add_done_callback(stream.on_end)
+        reading.add_done_callback(stream.on_requests_closed)
         try:
             async for response in stream.responses():
                 yield response
@@ -110,7 +110,7 @@ class _WatchStream:
         if request.range_end and request.range_end != b"\0" and request.range_end <= key:
             self._reject_watch("mvcc: watcher range is empty")
             return
-        if not start and (current := self._service.committer.barrier()) is not None:
+        if not start and (current := self._service.committer.read_barrier()) is not None:
             try:
                 await current  # start at the leader's current revision
             except BusError:
@@ -122,7 +122,7 @@ class _WatchStream:
             if error.kind != m.COMPACTED:
                 raise
             self._send_control(number, created=True)
-            self._end(number, error)
+            self._cancel_with_error(number, error)
             return
         revision = hub.store.revision
         watch = StreamWatch(number, request, watcher, min(start - 1, revision) if start else revision)
@@ -133,7 +133,7 @@ class _WatchStream:
         self._wake(watch)
 
     def _cancel(self, number: int) -> None:
-        if self._forget(number):
+        if self._remove_watch(number):
             self._send_control(number, canceled=True)
 
     def _allocate_watch_id(self) -> int:
@@ -142,7 +142,7 @@ class _WatchStream:
         self._next_id += 1
         return self._next_id - 1
 
-    def _forget(self, number: int) -> bool:
+    def _remove_watch(self, number: int) -> bool:
         watch = self._watches.pop(number, None)
         if watch is None:
             return False
@@ -154,7 +154,7 @@ class _WatchStream:
     async def responses(self) -> AsyncIterator[rpc_pb2.WatchResponse]:
         """Yield responses until the stream closes. Raises EtcdError if a leader is required and there is none."""
         while not self._is_over:
-            for response in self._next():
+            for response in self._next_responses():
                 yield response
             if self._control or self._due or self._progress_is_wanted:
                 continue
@@ -165,40 +165,40 @@ class _WatchStream:
             except TimeoutError:
                 self._run_periodic_checks()
 
-    def on_end(self, reading: "asyncio.Future[None]") -> None:
+    def on_requests_closed(self, reading: "asyncio.Future[None]") -> None:
         """Handle the end of the request stream. Watches continue unless reading failed or was cancelled."""
         self._is_over = reading.cancelled() or reading.exception() is not None
         self._awake.set()
 
     def close(self) -> None:
         for number in list(self._watches):
-            self._forget(number)
+            self._remove_watch(number)
 
-    def _next(self) -> Iterator[rpc_pb2.WatchResponse]:
+    def _next_responses(self) -> Iterator[rpc_pb2.WatchResponse]:
         if self._control:
             yield self._control.popleft()
         elif self._progress_is_wanted:
             self._progress_is_wanted = False
             yield self._progress_notification()
         elif self._due:
-            yield from self._take(self._due.popleft())
+            yield from self._take_next_batch(self._due.popleft())
 
-    def _take(self, watch: StreamWatch) -> Iterator[rpc_pb2.WatchResponse]:
+    def _take_next_batch(self, watch: StreamWatch) -> Iterator[rpc_pb2.WatchResponse]:
         """Yield a watch's next batch, and requeue the watch behind the others."""
         watch.is_queued = False
         if self._watches.get(watch.id) is not watch:
             return  # cancelled
         try:
-            batch = watch.watcher.take()
+            batch = watch.watcher.next_batch()
         except RemoteError as error:
-            self._forget(watch.id)
-            self._end(watch.id, error)
+            self._remove_watch(watch.id)
+            self._cancel_with_error(watch.id, error)
             return
         if batch is None:
             watch.seen = max(watch.seen, self._service.hub.store.revision)
             return
         self._wake(watch)
-        events = watch.wanted(batch.events)
+        events = watch.filter_events(batch.events)
         if events:
             watch.sent_s = self._loop.time()
             yield from self._build_event_responses(watch, events)
@@ -237,7 +237,7 @@ class _WatchStream:
     def _reject_watch(self, reason: str) -> None:
         self._send_control(NO_WATCH_ID, created=True, canceled=True, cancel_reason=reason)
 
-    def _end(self, number: int, error: RemoteError) -> None:
+    def _cancel_with_error(self, number: int, error: RemoteError) -> None:
         """Send the response that cancels a watch because of an error."""
         compact_revision = (error.detail or {}).get("compact_revision", 0)
         reason = faults.BY_KIND[error.kind][1] if error.kind in faults.BY_KIND else f"etcdserver: {error.message}"
@@ -248,7 +248,7 @@ class _WatchStream:
         self._awake.set()
 
     def _response(self, number: int, **fields: Any) -> rpc_pb2.WatchResponse:
-        return rpc_pb2.WatchResponse(header=self._service.headers.now(), watch_id=number, **fields)
+        return rpc_pb2.WatchResponse(header=self._service.headers.create(), watch_id=number, **fields)
 
 
 def _split_into_fragments(events: list[m.Event]) -> Iterator[list[m.Event]]:

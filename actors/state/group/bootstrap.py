@@ -40,20 +40,20 @@ class Bootstrap:
         self._log = log
 
     @property
-    def is_due(self) -> bool:
+    def is_pending(self) -> bool:
         """Whether this member still has to complete the bootstrap."""
         return not self._has_data and self._storage.group.begun is False
 
     def register(self, server: Server) -> None:
-        server.register(FoundingRequest, self.answer)
+        server.register(FoundingRequest, self.handle_cluster_id_check)
 
-    def answer(self, request: FoundingRequest, context: Context) -> Empty:
+    def handle_cluster_id_check(self, request: FoundingRequest, context: Context) -> Empty:
         group = self._storage.group
         if request.cluster_id != group.cluster_id:
             raise errors.wrong_cluster(request.cluster_id, group.cluster_id)
         return Empty()
 
-    async def done(self) -> None:
+    async def wait_for_initial_members(self) -> None:
         """Wait until all other founders confirm the cluster ID. Raises CannotServe on a mismatch."""
         others = [name for name in self._storage.group.founders if name != self._name]
         try:
@@ -62,7 +62,7 @@ class Bootstrap:
                     asking.create_task(self._confirm_cluster_id(name))
         except ExceptionGroup as failures:
             raise failures.exceptions[0] from None  # the first error is enough
-        self._storage.begin()
+        self._storage.mark_bootstrapped()
         self._log.info("the Raft group is bootstrapped", members=list(self._storage.group.founders))
 
     async def _confirm_cluster_id(self, other: str) -> None:

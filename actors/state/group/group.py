@@ -35,23 +35,23 @@ class Group(msgspec.Struct, frozen=True, forbid_unknown_fields=False):
     superseded_by: str = ""
 
     @classmethod
-    def founded(cls, cluster: str, names: Sequence[str]) -> "Group":
+    def with_initial_members(cls, cluster: str, names: Sequence[str]) -> "Group":
         """Return a new group with the given initial members."""
         words = "\n".join([cluster, *sorted(names)])
         cluster_id = hashlib.sha256(words.encode()).hexdigest()[:16]
         return cls(cluster_id, dict.fromkeys(names, True), begun=len(names) == 1)
 
     @classmethod
-    def alone(cls, name: str) -> "Group":
+    def single_member(cls, name: str) -> "Group":
         """Return a single-member group."""
-        return cls.founded("", [name])
+        return cls.with_initial_members("", [name])
 
     @classmethod
-    def joining(cls) -> "Group":
+    def for_joining_member(cls) -> "Group":
         """Return the empty group record of a member that will be added to an existing cluster."""
         return cls("", {}, begun=True)
 
-    def born(self) -> "Group":
+    def with_new_incarnation_id(self) -> "Group":
         """Return a copy with a new random incarnation ID."""
         return msgspec.structs.replace(self, birth=secrets.token_hex(8))
 
@@ -84,4 +84,4 @@ def write(disk: Disk, group: Group) -> None:
         file.write_at(0, msgspec.json.encode(group) + b"\n")
         file.sync()
     disk.rename(TEMP_FILE_NAME, FILE_NAME)
-    disk.sync_names()
+    disk.sync_directory()

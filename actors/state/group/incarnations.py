@@ -35,7 +35,7 @@ class Incarnations:
             raise errors.lost_data(name)
         return not birth or name in self._known
 
-    def meet(self, name: str, birth: str) -> None:
+    def record(self, name: str, birth: str) -> None:
         """Persist a member's incarnation ID. Raises LOST_DATA if it differs from the recorded one."""
         if not self.is_known(name, birth):
             self._save(self._known | {name: birth})
@@ -45,7 +45,7 @@ class Incarnations:
         if not self._known.keys() <= names:
             self._save({name: birth for name, birth in self._known.items() if name in names})
 
-    def knows_others_than(self, names: frozenset[str]) -> bool:
+    def has_members_other_than(self, names: frozenset[str]) -> bool:
         return not self._known.keys() <= names
 
     def _save(self, known: dict[str, str]) -> None:
@@ -53,7 +53,7 @@ class Incarnations:
             file.write_at(0, msgspec.json.encode(known) + b"\n")
             file.sync()
         self._disk.rename(TEMP_FILE_NAME, FILE_NAME)
-        self._disk.sync_names()
+        self._disk.sync_directory()
         self._known = known
 
 

@@ -42,9 +42,9 @@ class Membership:
 
     async def list(self, request: m.MemberListRequest, context: Context) -> Record:
         self._require_leader()
-        if (current := self._committer.barrier()) is not None:
+        if (current := self._committer.read_barrier()) is not None:
             await current
-        return self._reply()
+        return self._build_members_reply()
 
     async def add(self, request: m.MemberAddRequest, context: Context) -> Record:
         if (
@@ -54,38 +54,38 @@ class Membership:
         ):
             raise errors.invalid(f"a member name must have the form state@NODE, not {request.name!r}")
         if request.name not in self._members or request.as_learner:
-            await self._change(lambda members: members.with_learner(request.name))
+            await self._commit_membership_change(lambda members: members.with_learner(request.name))
         if not request.as_learner:
-            await self._committer.until(lambda: not self._is_learner_catching_up(request.name), CATCH_UP_TIMEOUT_S)
+            await self._committer.wait_until(lambda: not self._is_learner_catching_up(request.name), CATCH_UP_TIMEOUT_S)
             if not self._is_caught_up(request.name):
                 raise errors.unhealthy(f"{request.name} was added as a learner and has not caught up yet")
             if request.name not in self._members.voters:
-                await self._change(lambda members: members.with_voter(request.name))
-        return self._reply()
+                await self._commit_membership_change(lambda members: members.with_voter(request.name))
+        return self._build_members_reply()
 
     async def promote(self, request: m.MemberPromoteRequest, context: Context) -> Record:
         if request.name not in self._members:
             raise errors.member_not_found(request.name)
         if not self._is_caught_up(request.name):
             raise errors.unhealthy("can only promote a learner member which is in sync with leader")
-        await self._change(lambda members: members.with_voter(request.name))
-        return self._reply()
+        await self._commit_membership_change(lambda members: members.with_voter(request.name))
+        return self._build_members_reply()
 
     async def remove(self, request: m.MemberRemoveRequest, context: Context) -> Record:
         members = self._members
         if request.name not in members:
             raise errors.member_not_found(request.name)
-        if request.name == self._node.name and (successors := self._node.successors()):
-            await self._hand_over(successors[0])  # the caller retries the removal at the new leader
+        if request.name == self._node.name and (successors := self._node.leadership_candidates()):
+            await self._transfer_leadership(successors[0])  # the caller retries the removal at the new leader
             self._require_leader()
-        if not await self._committer.until(
+        if not await self._committer.wait_until(
             lambda: not self._is_needed_for_quorum(request.name), ACTIVE_QUORUM_TIMEOUT_S
         ):
             raise errors.unhealthy(
                 f"re-configuration failed: without {request.name}, the active members would not form a quorum"
             )
-        await self._change(lambda members: members.without(request.name))
-        return self._reply()
+        await self._commit_membership_change(lambda members: members.without_member(request.name))
+        return self._build_members_reply()
 
     async def move_leader(self, request: m.MoveLeaderRequest, context: Context) -> Record:
         if request.to not in self._members:
@@ -93,8 +93,8 @@ class Membership:
         if request.to not in self._members.voters:
             raise errors.unhealthy(f"{request.to} is a learner and cannot lead")
         if request.to != self._node.name:
-            await self._hand_over(request.to)
-        return self._reply()
+            await self._transfer_leadership(request.to)
+        return self._build_members_reply()
 
     @property
     def _members(self) -> Members:
@@ -132,11 +132,11 @@ class Membership:
             progress.mode is ReplicationMode.REPLICATE and self._node.log.last_index - progress.match < MAX_LAG_ENTRIES
         )
 
-    async def _change(self, change: Callable[[Members], Members]) -> None:
+    async def _commit_membership_change(self, change: Callable[[Members], Members]) -> None:
         """Wait for the previous membership change to commit, then propose this one and wait for it to commit."""
         self._require_leader()
         while not self._node.may_change_members:
-            if not await self._committer.until(self._can_change_or_lost_leadership, CHANGE_COMMIT_TIMEOUT_S):
+            if not await self._committer.wait_until(self._can_change_or_lost_leadership, CHANGE_COMMIT_TIMEOUT_S):
                 raise errors.unhealthy("the previous membership change is not committed yet")
             self._require_leader()
         try:
@@ -146,7 +146,7 @@ class Membership:
         except NotLeaderError as error:
             raise errors.not_leader(error.leader) from error
         node, term = self._node, self._node.term
-        if not await self._committer.until(
+        if not await self._committer.wait_until(
             lambda: node.log.commit >= entry.index or node.term != term, CHANGE_COMMIT_TIMEOUT_S
         ):
             raise DeadlineExceeded("the membership change is not committed yet; it may still take effect")
@@ -158,12 +158,12 @@ class Membership:
     def _can_change_or_lost_leadership(self) -> bool:
         return self._node.may_change_members or not self._committer.core.is_leader
 
-    async def _hand_over(self, to: str) -> None:
-        self._node.transfer(to)
-        if not await self._committer.until(lambda: self._committer.core.leader == to, TRANSFER_TIMEOUT_S):
+    async def _transfer_leadership(self, to: str) -> None:
+        self._node.transfer_leadership(to)
+        if not await self._committer.wait_until(lambda: self._committer.core.leader == to, TRANSFER_TIMEOUT_S):
             raise errors.unhealthy(f"{to} did not become the leader in time")
 
-    def _reply(self) -> Record:
+    def _build_members_reply(self) -> Record:
         node = self._node
         members = []
         for name, votes in node.members.votes.items():

@@ -40,12 +40,12 @@ class PeerEventHandler(Protocol):
     """The consumer of incoming Raft messages and connection events."""
 
     def receive(self, sender: str, messages: list[Message]) -> None: ...
-    def unreachable(self, peer: str) -> None: ...
-    def lost(self, peer: str) -> None: ...
-    def barred_by(self, peer: str, reason: str) -> None:
+    def on_peer_unreachable(self, peer: str) -> None: ...
+    def on_peer_disconnected(self, peer: str) -> None: ...
+    def on_data_loss_reported(self, peer: str, reason: str) -> None:
         """Record a peer's report that this member lost its data. An empty reason clears the report."""
 
-    def superseded_by(self, peer: str) -> None:
+    def on_reset_reported(self, peer: str) -> None:
         """Handle a peer's report that a reset has replaced this member's group."""
 
 
@@ -132,7 +132,7 @@ class PeerTransport:
 
     def serve(self, server: Server, receiver: PeerEventHandler) -> None:
         self._receiver = receiver
-        server.register(RaftFeedRequest, self.feed)
+        server.register(RaftFeedRequest, self.stream_messages)
 
     def connect(self, names: Iterable[str]) -> None:
         """Receive Raft messages from exactly these members, closing the streams from all others."""
@@ -147,10 +147,10 @@ class PeerTransport:
         """The members that have a stream open to receive this member's Raft messages."""
         return set(self._outboxes)
 
-    def keep_only(self, names: Iterable[str]) -> None:
+    def forget_removed_members(self, names: Iterable[str]) -> None:
         """Delete the incarnation IDs of removed members, so that they can rejoin with an empty disk."""
         members = frozenset(names)
-        if self._incarnations.knows_others_than(members):
+        if self._incarnations.has_members_other_than(members):
             self._spawn(self._update_incarnations(self._incarnations.keep_only, members), "forget a member")
 
     def send(self, envelopes: Iterable[Envelope]) -> None:
@@ -163,16 +163,16 @@ class PeerTransport:
         if unreachable:
             self._report_unreachable_soon(unreachable)
 
-    def check(self, cluster_id: str) -> None:
+    def check_cluster_id(self, cluster_id: str) -> None:
         """Raise if the cluster ID belongs to another or a replaced group. A joining member's empty ID is accepted."""
         if cluster_id in self._replaced_ids:
             raise errors.superseded()
         if cluster_id and self.cluster_id and cluster_id != self.cluster_id:
             raise errors.wrong_cluster(cluster_id, self.cluster_id)
 
-    async def feed(self, request: RaftFeedRequest, context: Context) -> AsyncIterator[Record]:
+    async def stream_messages(self, request: RaftFeedRequest, context: Context) -> AsyncIterator[Record]:
         """Stream the messages for a peer until it disconnects or opens a new feed."""
-        self.check(request.cluster_id)
+        self.check_cluster_id(request.cluster_id)
         await self._record_incarnation(context.sender, request.birth)
         outbox = self._outboxes[context.sender] = Outbox()
         try:
@@ -197,17 +197,17 @@ class PeerTransport:
             except (RemoteError, Refused) as error:
                 assert self._receiver is not None
                 if _is_reset_error(error):
-                    self._receiver.superseded_by(peer)
+                    self._receiver.on_reset_reported(peer)
                     return
                 if not complained:
                     self._log.error("a peer rejected this member", peer=peer, reason=error.message)
                 complained, pause_s = True, RECONNECT_DELAY_AFTER_REJECTION_S
                 if isinstance(error, RemoteError) and error.kind == LOST_DATA:
-                    self._receiver.barred_by(peer, error.message)
+                    self._receiver.on_data_loss_reported(peer, error.message)
             except BusError as error:
                 self._log.debug("no feed", peer=peer, reason=error.message)
             assert self._receiver is not None
-            self._receiver.lost(peer)
+            self._receiver.on_peer_disconnected(peer)
             await asyncio.sleep(pause_s)
 
     async def _read(self, peer: str) -> None:
@@ -228,7 +228,7 @@ class PeerTransport:
     async def _verify_peer(self, peer: str, birth: str) -> None:
         """Handle the first batch from a peer: clear its data-loss report and verify its incarnation ID."""
         assert self._receiver is not None
-        self._receiver.barred_by(peer, "")
+        self._receiver.on_data_loss_reported(peer, "")
         try:
             await self._record_incarnation(peer, birth)
         except RemoteError as error:
@@ -239,7 +239,7 @@ class PeerTransport:
         if self._incarnations.is_known(name, birth):
             return
         try:
-            await self._update_incarnations(self._incarnations.meet, name, birth)
+            await self._update_incarnations(self._incarnations.record, name, birth)
         except OSError as error:
             if not is_disk_full_error(error):
                 raise
@@ -265,14 +265,14 @@ class PeerTransport:
     def _report_unreachable_soon(self, names: set[str]) -> None:
         """Report unreachable peers in the next event-loop iteration, because Raft is still emitting messages."""
         if not self._unreachable:
-            asyncio.get_running_loop().call_soon(self._report)
+            asyncio.get_running_loop().call_soon(self._report_unreachable_peers)
         self._unreachable |= names
 
-    def _report(self) -> None:
+    def _report_unreachable_peers(self) -> None:
         assert self._receiver is not None
         names, self._unreachable = self._unreachable, set()
         for name in names:
-            self._receiver.unreachable(name)
+            self._receiver.on_peer_unreachable(name)
 
 
 def _is_reset_error(error: BusError) -> bool:

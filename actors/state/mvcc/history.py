@@ -33,11 +33,11 @@ class History:
 
     # Called by the store
 
-    def changed(self, kv: KeyValue) -> None:
+    def record_change(self, kv: KeyValue) -> None:
         """Record a new version of a key."""
         self._changes.append(kv)
 
-    def superseded(self, old: KeyValue) -> None:
+    def record_superseded(self, old: KeyValue) -> None:
         """Record a version that is no longer the latest of its key."""
         self.superseded_bytes += len(old.key) + len(old.value)
         versions = self._past.get(old.key)
@@ -46,14 +46,14 @@ class History:
         else:
             versions.append(old)
 
-    def buried(self, tombstone: KeyValue) -> None:
+    def record_deletion(self, tombstone: KeyValue) -> None:
         """Record the deletion of a key."""
         self.superseded_bytes += len(tombstone.key)
         self._changes.append(tombstone)
         self._past[tombstone.key].append(tombstone)
         self._gone.add(tombstone.key)
 
-    def revived(self, key: bytes) -> None:
+    def record_creation(self, key: bytes) -> None:
         """Record the creation of a key, which may have been deleted before."""
         if key in self._past:
             self._gone.remove(key)
@@ -76,7 +76,7 @@ class History:
         kv = versions[position - 1]
         return kv if kv.version else None
 
-    def merge_gone(self, keys: Iterable[bytes], bounds: tuple[bytes, bytes | None], descending: bool):
+    def merge_deleted_keys(self, keys: Iterable[bytes], bounds: tuple[bytes, bytes | None], descending: bool):
         """Merge sorted live keys with the deleted keys in the same bounds."""
         gone = self._gone.irange(*bounds, inclusive=(True, False), reverse=descending)
         return heapq.merge(keys, gone, reverse=descending)
@@ -154,7 +154,7 @@ class History:
 
     # Snapshots
 
-    def oldest(self) -> Iterator[KeyValue]:
+    def oldest_versions(self) -> Iterator[KeyValue]:
         """Return the oldest retained version or tombstone of each key. Pruning must be complete."""
         assert self._pruned == self.compact_revision, "not pruned yet"
         return map(_first_item, self._past.values())

@@ -39,7 +39,7 @@ def collect_versions(store: Store, revision: int = 0) -> VersionsToHash:
     changes = store.history.changes_since(compact_revision + 1)
     if 0 < revision < store.revision:
         changes = [kv for kv in changes if kv.mod_revision <= revision]
-    return VersionsToHash(revision or store.revision, compact_revision, store.base(), changes)
+    return VersionsToHash(revision or store.revision, compact_revision, store.versions_at_compaction(), changes)
 
 
 def _versions_in_hash_order(base: list[KeyValue], changes: list[KeyValue]) -> Iterable[KeyValue]:

@@ -79,7 +79,7 @@ class Lessor:
 
     def __init__(self) -> None:
         self._expiry_s: dict[int, float] = {}
-        self._heap: list[tuple[float, int]] = []  # may hold stale times, which `expired` skips
+        self._heap: list[tuple[float, int]] = []  # may hold stale times, which `pop_expired` skips
         self._revoking: set[int] = set()
 
     def renew_all(self, leases: Iterable[tuple[int, int]], now_s: float) -> None:
@@ -111,11 +111,11 @@ class Lessor:
             raise errors.lease_not_found(lease)
         return max(0.0, end_s - now_s)
 
-    def by_end(self, leases: Iterable[int]) -> list[int]:
+    def sort_by_expiry(self, leases: Iterable[int]) -> list[int]:
         """Sort leases by expiry time, with untracked leases last."""
         return sorted(leases, key=lambda lease: self._expiry_s.get(lease, math.inf))
 
-    def expired(self, now_s: float) -> list[int]:
+    def pop_expired(self, now_s: float) -> list[int]:
         """Return the newly expired leases. Each is returned once, and the caller must revoke it."""
         found = []
         while self._heap and self._heap[0][0] <= now_s:
@@ -125,8 +125,8 @@ class Lessor:
                 found.append(lease)
         return found
 
-    def retry(self, lease: int, now_s: float) -> None:
-        """Make `expired` return a lease again after its revocation failed."""
+    def retry_revocation(self, lease: int, now_s: float) -> None:
+        """Make `pop_expired` return a lease again after its revocation failed."""
         if lease in self._revoking:
             self._revoking.discard(lease)
             self._expiry_s[lease] = now_s

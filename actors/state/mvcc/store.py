@@ -75,7 +75,7 @@ class Store:
             return [key] if key in self._live else []
         return list(self._keys_in_bounds(key_bounds(key, range_end)))
 
-    def live(self) -> list[KeyValue]:
+    def current_key_values(self) -> list[KeyValue]:
         """Return the latest version of every key, in key order."""
         return [self._live[key] for key in self._keys]
 
@@ -127,7 +127,7 @@ class Store:
     def _range_at_past_revision(self, wanted: Range) -> tuple[list[KeyValue], int]:
         """Read at a past revision. A limited read stops early and derives its count from the later changes."""
         if not wanted.range_end:
-            kv = self._at(wanted.key, wanted.revision)
+            kv = self._version_at_revision(wanted.key, wanted.revision)
             return ([kv], 1) if kv is not None else ([], 0)
         bounds = key_bounds(wanted.key, wanted.range_end)
         stop_early = wanted.count_only or (wanted.limit and wanted.sort_target == "key")
@@ -142,26 +142,28 @@ class Store:
 
     def _scan_at_past_revision(self, wanted: Range, bounds: KeyBounds, limit: int) -> list[KeyValue]:
         descending = wanted.descending and wanted.sort_target == "key"
-        keys = self.history.merge_gone(self._keys_in_bounds(bounds, descending), bounds, descending)
-        found = (kv for key in keys if (kv := self._at(key, wanted.revision)) is not None)
+        keys = self.history.merge_deleted_keys(self._keys_in_bounds(bounds, descending), bounds, descending)
+        found = (kv for key in keys if (kv := self._version_at_revision(key, wanted.revision)) is not None)
         return list(islice(found, limit) if limit else found)
 
     def _count_at_past_revision(self, bounds: KeyBounds, revision: int) -> int:
         count = self._count(bounds)
         for key in {kv.key for kv in self.history.changes_since(revision + 1) if is_within_bounds(kv.key, bounds)}:
-            count += (self._at(key, revision) is not None) - (key in self._live)
+            count += (self._version_at_revision(key, revision) is not None) - (key in self._live)
         return count
 
-    def _at(self, key: bytes, revision: int) -> KeyValue | None:
+    def _version_at_revision(self, key: bytes, revision: int) -> KeyValue | None:
         """Return a key's version at a revision that is not compacted, or None."""
         kv = self._live.get(key)
         if kv is not None and kv.mod_revision <= revision:
             return kv
         return self.history.version_at(key, revision)
 
-    def before(self, kv: KeyValue) -> KeyValue | None:
+    def previous_version(self, kv: KeyValue) -> KeyValue | None:
         """Return the version that a change replaced; None when it created the key or the version is compacted."""
-        return self._at(kv.key, kv.mod_revision - 1) if kv.mod_revision > self.compact_revision else None
+        return (
+            self._version_at_revision(kv.key, kv.mod_revision - 1) if kv.mod_revision > self.compact_revision else None
+        )
 
     # Writing: puts and deletes, then commit
 
@@ -189,22 +191,22 @@ class Store:
         if old is None:
             kv = KeyValue(key, value, revision, revision, 1, lease)
             self._keys.add(key)
-            self.history.revived(key)
+            self.history.record_creation(key)
             self.live_bytes += len(key) + len(value)
         else:
             kv = KeyValue(old.key, value, old.create_revision, revision, old.version + 1, lease)
-            self.history.superseded(old)
+            self.history.record_superseded(old)
             self.live_bytes += len(value) - len(old.value)
         self._live[kv.key] = kv
-        self.history.changed(kv)
+        self.history.record_change(kv)
         return old
 
     def _erase(self, key: bytes) -> KeyValue:
         old = self._live.pop(key)
         self._keys.remove(key)
         self.live_bytes -= len(key) + len(old.value)
-        self.history.superseded(old)
-        self.history.buried(KeyValue(old.key, b"", 0, self.revision + 1, 0))
+        self.history.record_superseded(old)
+        self.history.record_deletion(KeyValue(old.key, b"", 0, self.revision + 1, 0))
         return old
 
     def commit(self) -> list[KeyValue]:
@@ -222,25 +224,25 @@ class Store:
             raise errors.compacted(revision, self.compact_revision)
         self.history.compact(revision)
 
-    def jump_ahead(self) -> None:
+    def bump_revision_and_compact(self) -> None:
         """Skip the revisions that lost writes may have used, and compact, so that every watcher must relist."""
         self.revision += REVISION_BUMP
         self.history.compact(self.revision)
 
     # Snapshots
 
-    def base(self) -> list[KeyValue]:
+    def versions_at_compaction(self) -> list[KeyValue]:
         """Prune, then return the versions that were current at the compaction revision (the base), unordered."""
         compact_revision = self.compact_revision
-        return [kv for kv in self.oldest() if was_current_at_compaction(kv, compact_revision)]
+        return [kv for kv in self.latest_and_oldest_versions() if was_current_at_compaction(kv, compact_revision)]
 
-    def oldest(self) -> list[KeyValue]:
+    def latest_and_oldest_versions(self) -> list[KeyValue]:
         """Prune, then return the latest and the oldest retained version of each key, a superset of the base.
 
         Filtering is slower than this call, so the caller can do it in a thread.
         """
         self.history.prune(len(self.history))
-        return [*self._live.values(), *self.history.oldest()]
+        return [*self._live.values(), *self.history.oldest_versions()]
 
     def restore(self, revision: int, compact_revision: int, base: list[KeyValue], changes: list[KeyValue]) -> None:
         """Load a snapshot's base and changes into an empty store that already has the snapshot's leases.
@@ -267,7 +269,7 @@ class Store:
                     raise InconsistentSnapshotError(f"{kv.key!r} is attached to lease {kv.lease}, which does not exist")
                 self.leases.attach(kv.lease, kv.key)
 
-    def become(self, other: "Store") -> None:
+    def replace_content(self, other: "Store") -> None:
         """Replace this store's content with that of `other`, which must not be used afterwards."""
         self.revision, self.live_bytes = other.revision, other.live_bytes
         self.leases, self.history = other.leases, other.history
@@ -287,7 +289,7 @@ class Store:
 
 
 def was_current_at_compaction(kv: KeyValue, compact_revision: int) -> bool:
-    """Return whether a version from `Store.oldest` was current at the compaction revision."""
+    """Return whether a version from `Store.latest_and_oldest_versions` was current at the compaction revision."""
     return kv.version > 0 and kv.mod_revision <= compact_revision
 
 

@@ -44,7 +44,7 @@ class Watcher:
         self._queued_bytes = 0
         self._reread_from: int | None = None  # while catching up, the first undelivered revision
 
-    def take(self) -> WatchBatch | None:
+    def next_batch(self) -> WatchBatch | None:
         """Return the next batch, or None if the watcher is up to date.
 
         A batch without events reports progress during a long catch-up. Raises COMPACTED if the watch cannot continue.
@@ -55,7 +55,7 @@ class Watcher:
             return self._take_from_queue()
         return None
 
-    def progress(self) -> WatchBatch:
+    def progress_batch(self) -> WatchBatch:
         """Return an empty batch with the current revision. Call it only after `next_batch` returned None."""
         assert self._reread_from is None and not self._queue, "the watcher still has undelivered events"
         return WatchBatch(self._hub.store.revision, [])
@@ -176,7 +176,7 @@ class WatchHub:
         for kv in changes:
             plain: Event | None = None
             with_previous: Event | None = None
-            for watcher in self._index.matching(kv.key):
+            for watcher in self._index.watchers_of_key(kv.key):
                 if watcher.prev_kv:
                     event = with_previous = with_previous or self.event(kv, True)
                 else:
@@ -189,7 +189,7 @@ class WatchHub:
 
     def event(self, kv: KeyValue, prev_kv: bool) -> Event:
         """Convert a change to a watch event. The previous version is omitted if it was compacted."""
-        return Event(kv, kv.version == 0, self.store.before(kv) if prev_kv else None)
+        return Event(kv, kv.version == 0, self.store.previous_version(kv) if prev_kv else None)
 
 
 def event_bytes(event: Event) -> int:

@@ -54,7 +54,7 @@ class WatchIndex(Generic[WatcherT]):
         elif _discard(self._by_range, key_bounds(key, range_end), member):
             self._tree = None
 
-    def matching(self, key: bytes) -> Iterator[WatcherT]:
+    def watchers_of_key(self, key: bytes) -> Iterator[WatcherT]:
         """Yield each watcher whose key, prefix or range contains `key`."""
         yield from self._by_key.get(key, ())
         for length in self._prefix_lengths:
@@ -63,7 +63,7 @@ class WatchIndex(Generic[WatcherT]):
         if self._by_range:
             if self._tree is None:
                 self._tree = _IntervalTree(list(self._by_range))
-            for bounds in self._tree.containing(key):
+            for bounds in self._tree.intervals_containing(key):
                 yield from self._by_range[bounds]
 
 
@@ -83,18 +83,22 @@ class _IntervalTree:
         self._intervals = sorted(intervals, key=lambda bounds: bounds[0])
         # The greatest interval end in each subtree, indexed by its root. None means unbounded.
         self._greatest: list[bytes | None] = [b""] * len(intervals)
-        self._measure(0, len(intervals))
+        self._compute_max_ends(0, len(intervals))
 
-    def _measure(self, low: int, high: int) -> bytes | None:
+    def _compute_max_ends(self, low: int, high: int) -> bytes | None:
         if low >= high:
             return b""
         middle = (low + high) // 2
-        ends = (self._intervals[middle][1], self._measure(low, middle), self._measure(middle + 1, high))
+        ends = (
+            self._intervals[middle][1],
+            self._compute_max_ends(low, middle),
+            self._compute_max_ends(middle + 1, high),
+        )
         greatest = None if None in ends else max(end for end in ends if end is not None)
         self._greatest[middle] = greatest
         return greatest
 
-    def containing(self, key: bytes) -> Iterator[KeyBounds]:
+    def intervals_containing(self, key: bytes) -> Iterator[KeyBounds]:
         stretches = [(0, len(self._intervals))]
         while stretches:
             low, high = stretches.pop()

@@ -24,7 +24,7 @@ def campaign(node: "Node", *, pre: bool, transfer: bool = False) -> None:
         return
     term = node.term + 1 if pre else node.term
     request = RequestVote(term, node.log.last_index, node.log.last_term, pre, transfer)
-    for voter in node.members.others(node.name):
+    for voter in node.members.other_members(node.name):
         if voter not in node.members.voters:
             continue
         # A real vote request may be sent only after this member's vote for itself is persisted.
@@ -36,7 +36,7 @@ def on_vote_request(node: "Node", sender: str, request: RequestVote) -> None:
     if node.is_barred:
         return  # this member lost data and may have acknowledged entries that it no longer has
     is_free = node.vote in ("", sender) or (request.pre and request.term > node.term)
-    granted = is_free and node.log.may_follow(request.last_index, request.last_term)
+    granted = is_free and node.log.is_up_to_date(request.last_index, request.last_term)
     if node.recovery is not None:
         granted = granted and node.recovery.permits_vote_for((request.last_term, request.last_index))
     if request.pre:

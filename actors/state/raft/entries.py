@@ -61,14 +61,14 @@ class RaftLog:
             return self._entries[place - 1].term
         return None if place else self.offset_term
 
-    def after(self, index: int, limit_bytes: int) -> list[Entry]:
+    def entries_after(self, index: int, limit_bytes: int) -> list[Entry]:
         """Return the entries after `index`, up to `limit_bytes` of data but at least one if any exist."""
         if index < self.offset:
             raise CompactedError(index)
         first = index - self.offset
         return _limit_by_size(self._entries[first : first + MAX_ENTRIES_PER_SLICE], limit_bytes, 0)
 
-    def between(self, after: int, to: int) -> list[Entry]:
+    def entries_between(self, after: int, to: int) -> list[Entry]:
         """Return the entries in (after, to]."""
         if after < self.offset:
             raise CompactedError(after)
@@ -95,11 +95,11 @@ class RaftLog:
                 return entry
         return None
 
-    def unstable(self, limit_bytes: int) -> list[Entry]:
+    def unstable_entries(self, limit_bytes: int) -> list[Entry]:
         """Return the entries that are not yet persisted, up to `limit_bytes` of data."""
-        return self.after(self.stable, limit_bytes) if self.stable < self.last_index else []
+        return self.entries_after(self.stable, limit_bytes) if self.stable < self.last_index else []
 
-    def persisted(self, index: int, term: int) -> None:
+    def mark_persisted(self, index: int, term: int) -> None:
         """Mark entries up to `index` as persisted, unless that entry has since been replaced."""
         if self.term(index) == term and index > self.stable:
             self.stable = index
@@ -114,16 +114,18 @@ class RaftLog:
         if upto <= self.handed:
             return []
         found = _limit_by_size(
-            self.between(self.handed, min(upto, self.handed + MAX_ENTRIES_PER_SLICE)), limit_bytes, ENTRY_OVERHEAD_BYTES
+            self.entries_between(self.handed, min(upto, self.handed + MAX_ENTRIES_PER_SLICE)),
+            limit_bytes,
+            ENTRY_OVERHEAD_BYTES,
         )
         self.handed = found[-1].index
         return found
 
-    def may_follow(self, last_index: int, last_term: int) -> bool:
+    def is_up_to_date(self, last_index: int, last_term: int) -> bool:
         """Return whether a log with this last index and term is at least as up to date as this one (paper, 5.4.1)."""
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
-    def last_of_term_upto(self, term: int, index: int) -> int:
+    def find_conflict_by_term(self, term: int, index: int) -> int:
         """Return the last index, at most `index`, whose entry has at most this term (paper, end of 5.3)."""
         index = min(index, self.last_index)
         while index > self.offset and (self.term(index) or 0) > term:
@@ -140,7 +142,7 @@ class RaftLog:
         del self._entries[: index - self.offset]
         self.offset, self.offset_term = index, term
 
-    def cut(self, index: int) -> None:
+    def truncate_after(self, index: int) -> None:
         """Discard the entries after `index`. None of them may be committed."""
         assert index >= self.commit, f"entry {self.commit} is committed"
         del self._entries[index - self.offset :]

@@ -43,15 +43,15 @@ def on_read_index_response(node: "Node", message: ReadIndexResponse) -> None:
     if message.context in node.following.contexts:
         node.following.contexts.discard(message.context)
         if message.index:
-            node.answer_read(message.context, message.index)
+            node.complete_read(message.context, message.index)
         else:
-            node.lose_read(message.context)
+            node.fail_read(message.context)
 
 
 def request_read_index(node: "Node", context: int) -> None:
     """Request a read index from the leader."""
     if not node.leader:
-        node.lose_read(context)
+        node.fail_read(context)
         return
     node.following.contexts.add(context)
     node.send(node.leader, ReadIndex(node.term, context))
@@ -64,7 +64,7 @@ def _on_append(node: "Node", sender: str, message: AppendEntries) -> None:
         _acknowledge(node, sender, message, log.commit)
         return
     if log.term(message.prev_index) != message.prev_term:
-        hint_index = log.last_of_term_upto(message.prev_term, message.prev_index)
+        hint_index = log.find_conflict_by_term(message.prev_term, message.prev_index)
         hint_term = log.term(hint_index) or 0
         refusal = AppendEntriesResponse(node.term, message.prev_index, True, hint_index, hint_term, message.round)
         node.send_when_persisted(sender, refusal)
@@ -90,5 +90,5 @@ def _on_snapshot(node: "Node", sender: str, message: InstallSnapshot) -> None:
         if node.log.term(message.index) == message.last_term:
             node.log.commit_to(message.index)  # the log already contains these entries
         else:
-            node.install(message)
+            node.install_snapshot(message)
     node.send_when_persisted(sender, AppendEntriesResponse(node.term, node.log.commit))

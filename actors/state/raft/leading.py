@@ -76,7 +76,7 @@ def tick(node: "Node") -> None:
     if node.elapsed < node.timing.election:
         return
     node.elapsed = 0
-    heard = {name for name, progress in node.progress.items() if progress.look()} | {node.name}
+    heard = {name for name, progress in node.progress.items() if progress.check_and_reset_activity()} | {node.name}
     if not node.members.is_quorum(heard):
         term, heir = node.term, _most_up_to_date_voter(node)
         node.become_follower(term, "")
@@ -99,9 +99,9 @@ def on_append_response(node: "Node", sender: str, message: AppendEntriesResponse
         progress.round = message.round
         _confirm_reads(node)
     if message.refused:
-        progress.refused(message.index, _next_probe_index(node, message))
+        progress.record_rejection(message.index, _next_probe_index(node, message))
         return
-    news = progress.agreed(message.index)
+    news = progress.update_match_index(message.index)
     if news:
         _advance_commit_index(node)
     if node.leading.transferee == sender and progress.match == node.log.last_index:
@@ -182,7 +182,7 @@ def send_entries_and_heartbeats(node: "Node") -> None:
 
 def _send_to_follower(node: "Node", name: str, progress: Progress, *, beat: bool) -> None:
     if beat:
-        progress.beat()
+        progress.on_heartbeat_due()
     sent = False
     while progress.may_send and progress.next <= node.log.last_index:
         if not _send_entries(node, name, progress):
@@ -196,7 +196,7 @@ def _send_entries(node: "Node", name: str, progress: Progress) -> bool:
     prev_index = progress.next - 1
     prev_term = node.log.term(prev_index)
     try:
-        entries = node.log.after(prev_index, MAX_MESSAGE_BYTES)
+        entries = node.log.entries_after(prev_index, MAX_MESSAGE_BYTES)
     except CompactedError:
         prev_term = None
         entries = []
@@ -205,7 +205,7 @@ def _send_entries(node: "Node", name: str, progress: Progress) -> bool:
         return False
     commit, round_ = node.log.commit, node.leading.round
     node.send(name, AppendEntries(node.term, prev_index, prev_term, entries, commit, round_))
-    progress.sent(entries[-1].index, size_bytes(entries))
+    progress.record_sent(entries[-1].index, size_bytes(entries))
     return True
 
 
@@ -225,8 +225,8 @@ def _send_heartbeat(node: "Node", name: str, progress: Progress) -> None:
 def _send_snapshot(node: "Node", name: str, progress: Progress) -> None:
     if not progress.is_active:
         return  # the follower's next heartbeat response triggers another attempt
-    progress.send_snapshot(node.log.offset)
-    votes = node.history.at(node.log.offset).votes
+    progress.become_snapshot(node.log.offset)
+    votes = node.history.members_at(node.log.offset).votes
     node.send(name, InstallSnapshot(node.term, node.log.offset, node.log.offset_term, votes))
 
 
@@ -234,20 +234,20 @@ def _next_probe_index(node: "Node", message: AppendEntriesResponse) -> int:
     """Return the last index at which the logs may match, skipping entries of later terms than the follower's hint."""
     if not message.hint_term:
         return message.hint_index
-    return node.log.last_of_term_upto(message.hint_term, message.hint_index)
+    return node.log.find_conflict_by_term(message.hint_term, message.hint_index)
 
 
 def _advance_commit_index(node: "Node") -> None:
     """Commit the highest entry that a quorum has persisted, if it belongs to the current term (paper, 5.4.2)."""
-    if node.is_alone:
+    if node.is_single_member:
         index = node.log.stable
     else:
         match = {name: progress.match for name, progress in node.progress.items()}
         match[node.name] = node.log.stable
-        index = node.members.agreed_index(match)
+        index = node.members.quorum_match_index(match)
     if index <= node.log.commit or node.log.term(index) != node.term:
         return
-    done = node.log.between(node.log.commit, index)
+    done = node.log.entries_between(node.log.commit, index)
     leadership = node.leading
     leadership.uncommitted_bytes = max(0, leadership.uncommitted_bytes - size_bytes(done))
     node.log.commit_to(index)
@@ -266,13 +266,13 @@ def _confirm_reads(node: "Node") -> None:
         leadership.reads.popleft()
         for who, context in asked:
             if who == node.name:
-                node.answer_read(context, index)
+                node.complete_read(context, index)
             else:
                 node.send(who, ReadIndexResponse(node.term, context, index))
 
 
 def _reject_read(node: "Node", who: str, context: int) -> None:
     if who == node.name:
-        node.lose_read(context)
+        node.fail_read(context)
     else:
         node.send(who, ReadIndexResponse(node.term, context, 0))

@@ -27,17 +27,17 @@ class Members:
     def __contains__(self, name: str) -> bool:
         return name in self.votes
 
-    def others(self, name: str) -> list[str]:
+    def other_members(self, name: str) -> list[str]:
         return [member for member in self.votes if member != name]
 
     def is_quorum(self, names: Iterable[str]) -> bool:
         return len(self.voters.intersection(names)) >= self.quorum
 
-    def lacks_quorum_of(self, names: Collection[str]) -> bool:
+    def is_known_minority(self, names: Collection[str]) -> bool:
         """Return whether `names` are all members but form no quorum. An unknown name may have a newer membership."""
         return set(names) <= self.votes.keys() and not self.is_quorum(names)
 
-    def agreed_index(self, match: Mapping[str, int]) -> int:
+    def quorum_match_index(self, match: Mapping[str, int]) -> int:
         """Return the highest index that a quorum of voters has persisted."""
         if not self.voters:
             return 0
@@ -59,7 +59,7 @@ class Members:
             raise MembershipChangeError(f"a Raft group can have at most {MAX_MEMBERS} members")
         return Members(self.votes | {name: True})
 
-    def without(self, name: str) -> "Members":
+    def without_member(self, name: str) -> "Members":
         if name not in self.votes:
             raise MembershipChangeError(f"{name} is not a member")
         rest = {member: votes for member, votes in self.votes.items() if member != name}
@@ -67,7 +67,7 @@ class Members:
             raise MembershipChangeError(f"{name} is the last voter")
         return Members(rest)
 
-    def is_one_step_from(self, other: "Members") -> bool:
+    def differs_by_at_most_one_voter(self, other: "Members") -> bool:
         """Return whether the two sets of voters differ by at most one member."""
         return len(self.voters ^ other.voters) <= 1
 
@@ -86,18 +86,18 @@ class MembershipHistory:
     def newest_index(self) -> int:
         return self._changes[-1][0]
 
-    def at(self, index: int) -> Members:
+    def members_at(self, index: int) -> Members:
         """Return the membership in force at an index of the log."""
         return next(members for changed, members in reversed(self._changes) if changed <= index)
 
     def add(self, index: int, members: Members) -> None:
         self._changes.append((index, members))
 
-    def cut(self, first: int) -> None:
+    def truncate_from(self, first: int) -> None:
         """Drop the membership changes at index `first` and later."""
         while len(self._changes) > 1 and self._changes[-1][0] >= first:
             self._changes.pop()
 
     def compact(self, index: int) -> None:
         """Drop the membership changes that were superseded at or before `index`."""
-        self._changes = [(index, self.at(index)), *(change for change in self._changes if change[0] > index)]
+        self._changes = [(index, self.members_at(index)), *(change for change in self._changes if change[0] > index)]

@@ -93,7 +93,7 @@ class Node:
         self._snapshot: InstallSnapshot | None = None
         self._persisting: Ready | None = None
         self._persisting_messages: list[Envelope] = []
-        for entry in entries.between(entries.offset, entries.last_index):
+        for entry in entries.entries_between(entries.offset, entries.last_index):
             if entry.votes is not None:
                 self.history.add(entry.index, Members(entry.votes))
         self.log.commit = max(self.log.commit, min(hard_state.commit, self.log.last_index))
@@ -106,7 +106,7 @@ class Node:
         self.elapsed += 1
         if self.recovery is not None:
             recovering.tick(self, self.recovery)
-        if self.early and not self.hears_leader:
+        if self.early and not self.has_active_leader:
             self._process_deferred_votes()
         if self.role is Role.LEADER:
             leading.tick(self)
@@ -119,7 +119,7 @@ class Node:
         if self.role is Role.FOLLOWER and self.may_campaign:
             electing.campaign(self, pre=True)
 
-    def leader_is_gone(self) -> None:
+    def on_leader_disconnected(self) -> None:
         """Shorten the election timeout after the leader disconnects.
 
         Voters campaign in name order, to avoid a split vote.
@@ -140,7 +140,7 @@ class Node:
         if type(message) is RequestVoteResponse and message.members is not None:
             recovering.on_status_report(self, sender, message)
             return
-        if self.awaits_reports:
+        if self.is_awaiting_recovery_reports:
             return
         if message.term > self.term:
             if terms.on_higher_term(self, sender, message):
@@ -189,7 +189,7 @@ class Node:
             raise MembershipChangeError(
                 "the previous membership change or this leader's first entry is not committed yet"
             )
-        if not members.is_one_step_from(self.members):
+        if not members.differs_by_at_most_one_voter(self.members):
             raise MembershipChangeError("only one voter can be added or removed at a time")
         return leading.append(self, b"", members.votes)
 
@@ -204,7 +204,7 @@ class Node:
         """Discard a pending read request."""
         self.following.contexts.discard(context)
 
-    def transfer(self, to: str) -> None:
+    def transfer_leadership(self, to: str) -> None:
         """Start a leadership transfer, which is abandoned if it takes longer than an election timeout."""
         if self.role is Role.LEADER and to in self.members.voters and to != self.name:
             leading.transfer(self, to)
@@ -226,7 +226,7 @@ class Node:
         something = ready.messages or ready.must_persist or ready.committed or ready.reads or ready.lost_reads
         return ready if something else None
 
-    def persisted(self, ready: Ready) -> list[Envelope]:
+    def mark_persisted(self, ready: Ready) -> list[Envelope]:
         """Mark `ready` as persisted and return the messages that can now be sent."""
         assert ready is self._persisting, "only the write in progress can be marked as persisted"
         self._persisting = None
@@ -235,23 +235,25 @@ class Node:
             self.durable_term = ready.hard_state.term
         if ready.entries:
             last = ready.entries[-1]
-            self.log.persisted(last.index, last.term)
+            self.log.mark_persisted(last.index, last.term)
             if self.role is Role.LEADER:
                 leading.on_entries_persisted(self)
         messages, self._persisting_messages = self._persisting_messages, []
         return messages
 
-    def abandon(self, ready: Ready) -> None:
+    def discard_unpersisted(self, ready: Ready) -> None:
         """Discard all unpersisted entries after a failed write. This is safe only in a single-member group."""
         assert ready is self._persisting, "only the write in progress can be abandoned"
-        assert self.is_alone and ready.snapshot is None, "cannot abandon entries that other members may have received"
+        assert self.is_single_member and ready.snapshot is None, (
+            "cannot abandon entries that other members may have received"
+        )
         self._persisting = None
         self._persisted_state = self._durable_state
-        self.log.cut(self.log.stable)
-        self.history.cut(self.log.stable + 1)
+        self.log.truncate_after(self.log.stable)
+        self.history.truncate_from(self.log.stable + 1)
         self.leading.uncommitted_bytes = 0
 
-    def applied(self, index: int) -> None:
+    def mark_applied(self, index: int) -> None:
         """Record that all entries up to `index` are applied."""
         self.log.applied = index
 
@@ -264,15 +266,15 @@ class Node:
         """Record whether a snapshot transfer to a member succeeded."""
         progress = self.progress.get(to)
         if self.role is Role.LEADER and progress is not None and not arrived:
-            progress.snapshot_failed()
+            progress.on_snapshot_failed()
 
     def report_unreachable(self, to: str) -> None:
         """Record that messages to a member may have been lost."""
         progress = self.progress.get(to)
         if progress is not None:
-            progress.lost()
+            progress.on_messages_lost()
 
-    def successors(self) -> list[str]:
+    def leadership_candidates(self) -> list[str]:
         """Return the other active voters that could take over leadership, the most up to date first."""
         if self.role is not Role.LEADER:
             return []
@@ -300,18 +302,18 @@ class Node:
     def append_entries(self, entries: list[Entry]) -> None:
         """Append entries, replacing conflicting ones, and update the membership history."""
         self.log.append(entries)
-        self.history.cut(entries[0].index)
+        self.history.truncate_from(entries[0].index)
         for entry in entries:
             if entry.votes is not None:
                 self.history.add(entry.index, Members(entry.votes))
 
     @property
-    def is_alone(self) -> bool:
+    def is_single_member(self) -> bool:
         """Whether this is the only member of its group."""
         return self.history.newest.only == self.name
 
     @property
-    def awaits_reports(self) -> bool:
+    def is_awaiting_recovery_reports(self) -> bool:
         """Whether this member is recovering from log loss and ignores all Raft messages until its peers report their
         logs.
         """
@@ -328,7 +330,7 @@ class Node:
         return self.name in self.members.voters and self._snapshot is None and self.may_vote
 
     @property
-    def hears_leader(self) -> bool:
+    def has_active_leader(self) -> bool:
         """Whether this member leads, or had contact with a leader within the minimum election timeout."""
         return bool(self.leader) and (self.role is Role.LEADER or self.elapsed < self.timing.election)
 
@@ -371,13 +373,13 @@ class Node:
         self._reset_election_timeout()
         leading.start_leader_term(self)
 
-    def answer_read(self, context: int, index: int) -> None:
+    def complete_read(self, context: int, index: int) -> None:
         self._reads.append((context, index))
 
-    def lose_read(self, context: int) -> None:
+    def fail_read(self, context: int) -> None:
         self._lost_reads.append(context)
 
-    def install(self, snapshot: InstallSnapshot) -> None:
+    def install_snapshot(self, snapshot: InstallSnapshot) -> None:
         """Replace the log with a snapshot."""
         self.log.restore(snapshot.index, snapshot.last_term)
         self.history = MembershipHistory(snapshot.index, Members(snapshot.members))
@@ -419,7 +421,7 @@ class Node:
     def _add_unpersisted_state(self, ready: Ready) -> None:
         state = HardState(self.term, self.vote, self.log.commit)
         before = self._persisted_state
-        ready.entries = self.log.unstable(MAX_PERSIST_BATCH_BYTES)
+        ready.entries = self.log.unstable_entries(MAX_PERSIST_BATCH_BYTES)
         ready.snapshot, self._snapshot = self._snapshot, None
         changed = (state.term, state.vote) != (before.term, before.vote)
         if not (changed or ready.entries or ready.snapshot or self._after_persist):

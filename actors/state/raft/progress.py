@@ -36,7 +36,7 @@ class Progress:
         """Whether the follower responded in the current or the previous quorum check interval."""
         return self.is_heard or self.was_heard
 
-    def look(self) -> bool:
+    def check_and_reset_activity(self) -> bool:
         """Start a new quorum check interval, and return whether the follower responded in the last one."""
         self.was_heard, self.is_heard = self.is_heard, False
         return self.was_heard
@@ -50,7 +50,7 @@ class Progress:
             return False
         return len(self._in_flight) < MAX_IN_FLIGHT_MESSAGES and self._in_flight_bytes < MAX_IN_FLIGHT_BYTES
 
-    def sent(self, last_index: int, size_bytes: int) -> None:
+    def record_sent(self, last_index: int, size_bytes: int) -> None:
         """Record that a message with entries up to `last_index` was sent."""
         if self.mode is ReplicationMode.PROBE:
             self._waits = True
@@ -59,7 +59,7 @@ class Progress:
         self._in_flight_bytes += size_bytes
         self.next = last_index + 1
 
-    def agreed(self, index: int) -> bool:
+    def update_match_index(self, index: int) -> bool:
         """Record that the follower's log matches up to `index`, and return whether the match index advanced."""
         while self._in_flight and self._in_flight[0][0] <= index:
             self._in_flight_bytes -= self._in_flight.popleft()[1]
@@ -74,7 +74,7 @@ class Progress:
         self.match = index
         return True
 
-    def refused(self, index: int, try_index: int) -> bool:
+    def record_rejection(self, index: int, try_index: int) -> bool:
         """Record that the follower rejected entries at `index`. Return False if the rejection is stale."""
         if 0 < index <= self.match:
             self.match = 0  # it lost acknowledged entries; a stale rejection costs only a probe
@@ -82,11 +82,11 @@ class Progress:
             return False
         if self.mode is ReplicationMode.SNAPSHOT:
             return False
-        self.probe()
+        self.become_probe()
         self.next = max(self.match + 1, min(index, try_index + 1))
         return True
 
-    def probe(self) -> None:
+    def become_probe(self) -> None:
         """Switch to PROBE mode to find the match index again."""
         next_index = self.match + 1
         if self.mode is ReplicationMode.SNAPSHOT:
@@ -94,21 +94,21 @@ class Progress:
         self._set_mode(ReplicationMode.PROBE)
         self.next = next_index
 
-    def lost(self) -> None:
+    def on_messages_lost(self) -> None:
         """Return to probing, because messages in flight may have been lost."""
         if self.mode is ReplicationMode.REPLICATE:
-            self.probe()
+            self.become_probe()
 
-    def send_snapshot(self, index: int) -> None:
+    def become_snapshot(self, index: int) -> None:
         self._set_mode(ReplicationMode.SNAPSHOT)
         self.snapshot_index = index
 
-    def snapshot_failed(self) -> None:
+    def on_snapshot_failed(self) -> None:
         self.snapshot_index = 0
         self._set_mode(ReplicationMode.PROBE)
         self.next = self.match + 1
 
-    def beat(self) -> None:
+    def on_heartbeat_due(self) -> None:
         """Allow another probe, because a heartbeat is due."""
         self._waits = False
 

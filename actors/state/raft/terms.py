@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 def on_higher_term(node: "Node", sender: str, message: Message) -> bool:
     """Adopt a message's later term, except for pre-votes and disruptive vote requests. Return whether to drop it."""
     if isinstance(message, RequestVote):
-        if not message.transfer and node.hears_leader:
+        if not message.transfer and node.has_active_leader:
             if message.pre:
                 node.early[sender] = message
             return True  # a rejoining member must not depose an active leader (paper, end of 6)

@@ -200,7 +200,9 @@ class PrefixValueCollector:
 
 
 class Archive:
-    """A snapshot whose checksum has been verified. The bulk parts stay on disk until `bulk` reads them."""
+    """A snapshot whose checksum has been verified. The bulk parts stay on disk until `volume_and_image_parts` reads
+    them.
+    """
 
     def __init__(
         self, path: Path, manifest: Manifest, files: list[StoredFile], state: RestoredState | None, digest: str
@@ -212,14 +214,14 @@ class Archive:
         self._state = state
 
     @property
-    def restored(self) -> RestoredState:
+    def restored_state(self) -> RestoredState:
         if self._state is None:
             raise InvalidArchiveError(
                 f"{self.path} contains no API objects: it was saved on a machine without a state actor"
             )
         return self._state
 
-    def bulk(self) -> Iterator[VolumeOrImagePart]:
+    def volume_and_image_parts(self) -> Iterator[VolumeOrImagePart]:
         """Yield the volume and image data, one frame at a time. Raises InvalidArchiveError and OSError."""
         with _open_parts(self.path) as parts:
             if next(parts, None) != self.manifest:

@@ -99,7 +99,7 @@ def capture(
 ) -> StateImage:
     """Return an image of the state machine. `term` is the term of its last applied entry."""
     store = machine.store
-    oldest = store.oldest()
+    oldest = store.latest_and_oldest_versions()
     changes = store.history.changes_since(store.compact_revision)
     head = Head(
         machine.applied,
@@ -113,7 +113,9 @@ def capture(
         cluster_id,
         len(machine.answers) + 1,  # plus the eviction marker; 0 in format 1, which has no cached responses
     )
-    return StateImage(head, oldest, changes, Answers(machine.answers.all(), machine.answers.forgotten_revision))
+    return StateImage(
+        head, oldest, changes, Answers(machine.answers.all_responses(), machine.answers.forgotten_revision)
+    )
 
 
 @dataclass(frozen=True, slots=True)

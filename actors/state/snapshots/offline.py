@@ -62,12 +62,12 @@ def read_member_from_disk(disk: Disk, name: str) -> StoppedMember:
     Raises UnusableDataError or UnreadableStateError.
     """
     data_dir.read_format(disk)
-    own_group = group.read(disk) or Group.alone(name)
+    own_group = group.read(disk) or Group.single_member(name)
     snapshot_index = max(snapshot.indexes(disk), default=0)
     log = Log.open_read_only(disk)
     replay = data_dir.begin_replay(disk, snapshot_index, own_group, name)
     try:
-        replay.take(log.batches())
+        replay.replay_batches(log.batches())
         unconfirmed_entries = replay.apply_tail()
     except LogGapError as error:
         raise UnusableDataError(disk.describe(log.reading), str(error), RESTORE_ADVICE) from error

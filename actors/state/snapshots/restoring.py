@@ -33,7 +33,7 @@ def write_single_member_group(directory: Path, survivor: StoppedMember) -> None:
     """
     replaced_ids = [each for each in (*survivor.group.replaced_ids, survivor.group.cluster_id) if each]
     new = Group(secrets.token_hex(8), {survivor.name: True}, begun=True, replaced_ids=replaced_ids)
-    survivor.machine.store.jump_ahead()
+    survivor.machine.store.bump_revision_and_compact()
     taken = image.capture(survivor.machine, survivor.term, new.founders, new.cluster_id)
     with contextlib.closing(DirectoryDisk(directory)) as disk:
         try:
@@ -56,7 +56,7 @@ def new_group(archive: Archive, members: Sequence[str]) -> Group:
 
 def restore_member(directory: Path, archive: Archive, begun: Group) -> None:
     """Create one member's data directory, which must be empty. Raises OSError or DiskFullError."""
-    restored = archive.restored
+    restored = archive.restored_state
     taken = image.capture(restored.machine, restored.term, begun.founders, begun.cluster_id)
     disk = DirectoryDisk(directory)
     try:

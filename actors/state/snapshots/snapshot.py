@@ -51,11 +51,11 @@ def write(disk: Disk, index: int, chunks: Iterable[bytes]) -> int:
             writer.write(chunk)
         size_bytes = writer.finish()
         disk.rename(TEMP_FILE_NAME, file_name_for_index(index))
-        disk.sync_names()
+        disk.sync_directory()
     except OSError as error:
         if not is_disk_full_error(error):
             raise
-        writer.abandon()
+        writer.discard()
         raise NoSpaceError(str(error)) from error
     return size_bytes
 
@@ -90,7 +90,7 @@ class SnapshotWriter:
         self._close()
         return self._offset
 
-    def abandon(self) -> None:
+    def discard(self) -> None:
         """Close and delete the temporary file."""
         self._close()
         if self._name in self._disk.names():

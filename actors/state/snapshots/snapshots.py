@@ -47,13 +47,13 @@ class Throttle:
         self._hurried = threading.Event()
         self._begin_s = clock.monotonic()
 
-    def rest(self) -> None:
+    def sleep_after_step(self) -> None:
         """Sleep in proportion to the time since the previous call."""
         took_s = self._clock.monotonic() - self._begin_s
         self._hurried.wait(min(SLEEP_TO_WORK_RATIO * took_s, MAX_THROTTLE_SLEEP_S))
         self._begin_s = self._clock.monotonic()
 
-    def hurry(self) -> None:
+    def stop_throttling(self) -> None:
         """Stop throttling and interrupt the current sleep, because a caller is waiting for the work."""
         self._hurried.set()
 
@@ -84,11 +84,11 @@ class SnapshotHost(Protocol):
     core: MemberCore
     storage: Storage
 
-    def barrier(self) -> "asyncio.Future[None] | None": ...
+    def read_barrier(self) -> "asyncio.Future[None] | None": ...
 
-    async def until(self, condition: Callable[[], bool], limit_s: float) -> bool: ...
+    async def wait_until(self, condition: Callable[[], bool], limit_s: float) -> bool: ...
 
-    def install(self, sender: str, offer: InstallSnapshot, received: ReceivedSnapshot) -> None: ...
+    def install_snapshot(self, sender: str, offer: InstallSnapshot, received: ReceivedSnapshot) -> None: ...
 
 
 class SnapshotManager:
@@ -128,14 +128,14 @@ class SnapshotManager:
     def take_if_due(self) -> None:
         """Start a snapshot if the log has reached the size threshold."""
         if self._taking is None and self._committer.storage.log.size_bytes > self._due_bytes:
-            self._begin()
+            self._start_snapshot_task()
 
     async def take(self) -> bool:
         """Take a snapshot, or wait for the one in progress. Return False if the disk had no space for it."""
         if self._taking is None:
-            self._begin()
+            self._start_snapshot_task()
         assert self._taking is not None
-        self._throttle.hurry()
+        self._throttle.stop_throttling()
         await asyncio.shield(self._taking)
         return self._had_space
 
@@ -143,16 +143,16 @@ class SnapshotManager:
         """Remove from the disk all history that was compacted before this request."""
         committer = self._committer
         storage, machine = committer.storage, committer.core.machine
-        if (current := committer.barrier()) is not None:
+        if (current := committer.read_barrier()) is not None:
             await current
         applied = machine.applied
-        if not await committer.until(lambda: storage.log.last_index >= applied, CATCH_UP_TIMEOUT_S):
+        if not await committer.wait_until(lambda: storage.log.last_index >= applied, CATCH_UP_TIMEOUT_S):
             raise Unavailable("cannot defragment: this member's log is not up to date")
         try:
-            sealed = max(applied, await self._disk.do(storage.log.seal))
+            sealed = max(applied, await self._disk.submit(storage.log.rotate_segment))
         except NoSpaceError as error:
             raise errors.no_space(str(error)) from error
-        if not await committer.until(lambda: machine.applied >= sealed, CATCH_UP_TIMEOUT_S):
+        if not await committer.wait_until(lambda: machine.applied >= sealed, CATCH_UP_TIMEOUT_S):
             raise Unavailable("cannot defragment: this member's log has uncommitted entries")
         if self._taking is not None:
             await self.take()  # it was captured too early
@@ -160,26 +160,28 @@ class SnapshotManager:
             raise errors.no_space("there is no disk space for a snapshot")
         return Empty()
 
-    def _begin(self) -> None:
+    def _start_snapshot_task(self) -> None:
         self._throttle = Throttle(self._clock)
-        self._taking = self._spawn(self._take(), "snapshot")
+        self._taking = self._spawn(self._write_snapshot(), "snapshot")
         self._taking.add_done_callback(self._on_snapshot_task_done)
 
     async def close(self) -> None:
         if self._fetching is not None:
             self._fetching.cancel()
         if self._taking is not None:
-            self._throttle.hurry()
+            self._throttle.stop_throttling()
             await self._taking
 
-    async def _take(self) -> None:
+    async def _write_snapshot(self) -> None:
         storage = self._committer.storage
         await self._free_history()
         begin_s = self._clock.monotonic()
-        taken = self._committer.core.capture(storage.group.cluster_id)
+        taken = self._committer.core.capture_snapshot(storage.group.cluster_id)
         held_s = self._clock.monotonic() - begin_s
         try:
-            size_bytes = await self._loop.run_in_executor(None, storage.save, taken, self._throttle.rest)
+            size_bytes = await self._loop.run_in_executor(
+                None, storage.save_snapshot, taken, self._throttle.sleep_after_step
+            )
         except NoSpaceError as error:
             self._due_bytes = storage.log.size_bytes + self._every_bytes // 4
             self._log.warning(
@@ -188,9 +190,9 @@ class SnapshotManager:
             self._had_space = False
             return
         self._had_space = True
-        released = await self._disk.do(storage.release, taken, size_bytes)
+        released = await self._disk.submit(storage.activate_snapshot, taken, size_bytes)
         self._due_bytes = self._next_snapshot_threshold_bytes()
-        await self._loop.run_in_executor(None, storage.remove, released, self._throttle.rest)
+        await self._loop.run_in_executor(None, storage.remove, released, self._throttle.sleep_after_step)
         took_s = round(self._clock.monotonic() - begin_s, 3)
         fields = {"index": taken.head.applied, "bytes": size_bytes, "held_ms": round(held_s * 1000, 1)}
         self._log.info("snapshot taken", took_s=took_s, **fields)
@@ -218,18 +220,18 @@ class SnapshotManager:
     # Sending
 
     def serve(self, server: Server) -> None:
-        server.register(SnapshotRequest, self.give)
+        server.register(SnapshotRequest, self.stream_to_follower)
         server.register(SaveRequest, self.save)
         server.register(DefragmentRequest, self.defragment)
 
     async def save(self, request: SaveRequest, context: Context) -> AsyncIterator[Record]:
         """Stream a linearizable snapshot to a client, for a backup."""
-        if (current := self._committer.barrier()) is not None:
+        if (current := self._committer.read_barrier()) is not None:
             await current
-        for chunk in self._committer.core.capture(self._peers.cluster_id).chunks():
+        for chunk in self._committer.core.capture_snapshot(self._peers.cluster_id).chunks():
             yield SaveChunk(chunk)
 
-    def offered(self, to: str) -> None:
+    def on_snapshot_offered(self, to: str) -> None:
         """Start the timeout for a follower to fetch the snapshot that Raft offered it."""
         self._deadlines[to] = self._clock.monotonic() + FETCH_START_TIMEOUT_S
 
@@ -242,27 +244,27 @@ class SnapshotManager:
         progress = self._committer.core.node.progress
         for name in list(self._deadlines):
             if name not in progress or progress[name].mode is not ReplicationMode.SNAPSHOT:
-                self._done(name)
+                self._end_transfer(name)
         for name in [name for name, end_s in self._deadlines.items() if now_s > end_s]:
-            self._failed(name)
+            self._fail_transfer(name)
 
-    def lost(self, name: str) -> None:
+    def on_peer_disconnected(self, name: str) -> None:
         """Fail the snapshot transfer to a member whose connection broke."""
         if name in self._deadlines:
-            self._failed(name)
+            self._fail_transfer(name)
 
-    def _done(self, name: str) -> None:
+    def _end_transfer(self, name: str) -> None:
         """Stop tracking a member's snapshot transfer, and unpin its log entries."""
         self._deadlines.pop(name, None)
         self._committer.core.pinned.pop(name, None)
 
-    async def give(self, request: SnapshotRequest, context: Context) -> AsyncIterator[Record]:
+    async def stream_to_follower(self, request: SnapshotRequest, context: Context) -> AsyncIterator[Record]:
         """Stream the current state to a follower."""
-        self._peers.check(request.cluster_id)
+        self._peers.check_cluster_id(request.cluster_id)
         core = self._committer.core
         if not core.is_leader:
             raise errors.not_leader(core.leader)
-        taken = core.capture(self._peers.cluster_id)
+        taken = core.capture_snapshot(self._peers.cluster_id)
         core.pinned[context.sender] = taken.head.applied
         self._deadlines[context.sender] = float("inf")
         is_whole = False
@@ -274,10 +276,10 @@ class SnapshotManager:
             self._log.info("gave a snapshot", to=context.sender, index=taken.head.applied)
         finally:
             if not is_whole:
-                self._failed(context.sender)
+                self._fail_transfer(context.sender)
 
-    def _failed(self, name: str) -> None:
-        self._done(name)
+    def _fail_transfer(self, name: str) -> None:
+        self._end_transfer(name)
         self._committer.core.node.report_snapshot(name, arrived=False)
 
     # Fetching
@@ -307,7 +309,7 @@ class SnapshotManager:
 
     def _is_needed(self, offer: InstallSnapshot) -> bool:
         node = self._committer.core.node
-        return offer.term >= node.term and offer.index > node.log.commit and not node.awaits_reports
+        return offer.term >= node.term and offer.index > node.log.commit and not node.is_awaiting_recovery_reports
 
     async def _fetch(self, leader: str, offer: InstallSnapshot) -> None:
         try:
@@ -316,7 +318,7 @@ class SnapshotManager:
             self._fetch_after_s = self._clock.monotonic() + FETCH_RETRY_DELAY_S
             self._log.warning("could not fetch a snapshot from the leader", leader=leader, reason=str(error))
             return
-        self._committer.install(leader, offer, received)
+        self._committer.install_snapshot(leader, offer, received)
 
     async def _receive(self, leader: str) -> ReceivedSnapshot:
         disk = self._committer.storage.disk
@@ -334,7 +336,7 @@ class SnapshotManager:
             restored = await _run_in_thread_uninterrupted(
                 lambda: image.restore(snapshot.read(disk, snapshot.INCOMING_FILE_NAME))
             )
-            self._peers.check(restored.cluster_id)
+            self._peers.check_cluster_id(restored.cluster_id)
             is_whole = True
         except OSError as error:
             if not is_disk_full_error(error):
@@ -342,7 +344,7 @@ class SnapshotManager:
             raise NoSpaceError(str(error)) from error
         finally:
             if not is_whole:
-                writer.abandon()
+                writer.discard()
         return ReceivedSnapshot(restored, size_bytes)
 
     def _on_fetched(self, task: "asyncio.Task[None]") -> None:

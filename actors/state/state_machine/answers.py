@@ -33,13 +33,13 @@ class ResponseCache:
     def __len__(self) -> int:
         return len(self._answers)
 
-    def of(self, request_id: str) -> Answer | None:
+    def get(self, request_id: str) -> Answer | None:
         return self._answers.get(request_id)
 
-    def all(self) -> list[Answer]:
+    def all_responses(self) -> list[Answer]:
         return list(self._answers.values())
 
-    def remember(self, request_id: str, revision: int, result: TxnResult | None) -> None:
+    def put(self, request_id: str, revision: int, result: TxnResult | None) -> None:
         self._add(Answer(request_id, revision, result))
         while len(self._answers) > MAX_CACHED_RESPONSES or self._bytes > MAX_CACHE_BYTES:
             _, gone = self._answers.popitem(last=False)

@@ -36,7 +36,7 @@ class StateMachine:
         assert index == self.applied + 1, f"entry {index} cannot follow entry {self.applied}"
         self.applied = index
         request_id = command.id if type(command) is TxnCommand or type(command) is GrantCommand else ""
-        if request_id and (known := self.answers.of(request_id)) is not None:
+        if request_id and (known := self.answers.get(request_id)) is not None:
             return CommandOutcome(known.result, known.revision, [])
         try:
             result = self._run(command)
@@ -44,7 +44,7 @@ class StateMachine:
             return CommandOutcome(refusal, self.store.revision, [])
         changes = self.store.commit()
         if request_id and (changes or result is None):  # a transaction without changes is safe to run again
-            self.answers.remember(request_id, self.store.revision, result)
+            self.answers.put(request_id, self.store.revision, result)
         return CommandOutcome(result, self.store.revision, changes)
 
     def skip(self, index: int) -> None:
@@ -52,9 +52,9 @@ class StateMachine:
         assert index == self.applied + 1, f"entry {index} cannot follow entry {self.applied}"
         self.applied = index
 
-    def become(self, other: "StateMachine") -> None:
+    def replace_content(self, other: "StateMachine") -> None:
         """Take over another machine's state. The store object is reused, so references to it stay valid."""
-        self.store.become(other.store)
+        self.store.replace_content(other.store)
         self.applied, self.answers = other.applied, other.answers
 
     def _run(self, command: Command) -> TxnResult | None:

@@ -34,11 +34,11 @@ class InlineSyncPolicy:
     def __init__(self) -> None:
         self._quick = 0
 
-    def took(self, seconds: float) -> None:
+    def record_sync_duration(self, seconds: float) -> None:
         """Record the duration of a sync in either thread."""
         self._quick = self._quick + 1 if seconds < FAST_SYNC_LIMIT_S else 0
 
-    def is_worth(self, sizes_bytes: list[int], waiting: int) -> bool:
+    def should_sync_inline(self, sizes_bytes: list[int], waiting: int) -> bool:
         """Return whether to sync entries of these sizes inline while `waiting` commands are pending."""
         if self._quick < REQUIRED_FAST_SYNCS or waiting != len(sizes_bytes) or waiting > MAX_INLINE_ENTRIES:
             return False
@@ -69,11 +69,11 @@ class BatchWriter:
         )
 
     @property
-    def hangs(self) -> bool:
+    def is_hung(self) -> bool:
         """Whether the current write has taken longer than HUNG_WRITE_THRESHOLD_S."""
         return self._is_writing and self._clock.monotonic() - self._begin_s > HUNG_WRITE_THRESHOLD_S
 
-    def begin(self, ready: Ready, *, is_alone: bool, waiting: int) -> None:
+    def start_write(self, ready: Ready, *, is_alone: bool, waiting: int) -> None:
         """Start writing a batch. `waiting` counts pending commands, and `is_alone` marks a single-member group."""
         failpoint.passing("state.before_persist")
         self._begin_s = self._clock.monotonic()
@@ -83,12 +83,12 @@ class BatchWriter:
             self._on_stored(ready, *call_and_capture(self._write, ready))
             self._is_writing_inline = False
         else:
-            self.disk.then(functools.partial(self._on_stored, ready), self._write, ready)
+            self.disk.submit_with_callback(functools.partial(self._on_stored, ready), self._write, ready)
 
     def _should_write_inline(self, ready: Ready, waiting: int) -> bool:
         if not self.disk.is_idle or ready.snapshot is not None or self._is_writing_inline:
             return False
-        return self._inline_sync.is_worth([len(entry.data) for entry in ready.entries], waiting)
+        return self._inline_sync.should_sync_inline([len(entry.data) for entry in ready.entries], waiting)
 
     def _write(self, ready: Ready) -> None:
         """Write a batch. Runs in the disk thread, or on the event loop while that thread is idle."""
@@ -96,7 +96,7 @@ class BatchWriter:
             received = self.received
             assert received is not None, "Raft accepted a snapshot whose data was not received"
             if not received.is_adopted:
-                self._storage.adopt(ready.snapshot.index, received.size_bytes)
+                self._storage.install_received_snapshot(ready.snapshot.index, received.size_bytes)
                 received.is_adopted = True
         self._storage.append(ready.entries, ready.hard_state)
 
@@ -105,6 +105,6 @@ class BatchWriter:
         if failure is None:
             took_s = self._clock.monotonic() - self._begin_s
             self._sync_s.observe(took_s)
-            self._inline_sync.took(took_s)
+            self._inline_sync.record_sync_duration(took_s)
             self._batch.observe(len(ready.entries))
         self._done(ready, failure)

@@ -20,12 +20,12 @@ def is_set(disk: Disk) -> bool:
 def write(disk: Disk) -> None:
     with closing_file(disk.create(FILE_NAME)) as file:
         file.sync()
-    disk.sync_names()
+    disk.sync_directory()
 
 
 def remove(disk: Disk) -> None:
     disk.remove(FILE_NAME)
-    disk.sync_names()
+    disk.sync_directory()
 
 
 def was_log_truncated(disk: Disk, segment_bytes: int) -> bool:

@@ -52,7 +52,7 @@ class RecoveredState:
 
 
 class Storage:
-    """One member's files. `log` calls, `save` and `remove` may run in different threads; two saves may not."""
+    """One member's files. `log` calls, `save_snapshot` and `remove` may run in different threads; two saves may not."""
 
     def __init__(self, disk: Disk, segment_bytes: int, name: str = "alone", founding: Group | None = None):
         """Open a data directory, or initialize it with the group `founding`.
@@ -71,7 +71,7 @@ class Storage:
                 disk.remove(temporary)
         self.disk = disk
         self.name = name
-        self.group = self._group(founding if is_new else None)
+        self.group = self._read_or_create_group(founding if is_new else None)
         self.incarnations = Incarnations(disk)
         self._removing = threading.Lock()
         self.log = Log.open(disk, segment_bytes)
@@ -85,7 +85,7 @@ class Storage:
         """Load the snapshot and apply every later entry that is known to be committed."""
         replay = self._replay()
         try:
-            replay.take(self.log.batches())
+            replay.replay_batches(self.log.batches())
         except LogGapError as error:
             raise UnusableDataError(self.disk.describe(self.log.reading), str(error), RESTORE_ADVICE) from error
         except SnapshotConflictError:
@@ -108,63 +108,63 @@ class Storage:
             self.log.cut,
         )
 
-    def jump_ahead(self, recovered: RecoveredState) -> RecoveredState:
+    def bump_revision_after_data_loss(self, recovered: RecoveredState) -> RecoveredState:
         """Advance the revision of a single-member group after lost writes, so that their revisions are not reused."""
         machine = recovered.machine
-        machine.store.jump_ahead()
+        machine.store.bump_revision_and_compact()
         machine.skip(machine.applied + 1)  # a new index, so that the snapshot supersedes the whole log
         term = max(1, recovered.hard.term, recovered.entries.last_term)
         taken = image.capture(machine, term, {self.name: True}, self.group.cluster_id)
         self.log.append([], HardState(term, self.name, recovered.hard.commit))
-        self.remove(self.release(taken, self.save(taken)))
+        self.remove(self.activate_snapshot(taken, self.save_snapshot(taken)))
         return self.recover()
 
     def append(self, entries: list[Entry], hard: HardState | None = None) -> None:
         self.log.append(entries, hard)
 
-    def adopt(self, index: int, size_bytes: int) -> None:
+    def install_received_snapshot(self, index: int, size_bytes: int) -> None:
         """Replace the local snapshot and log with the snapshot received from the leader. Raises NoSpaceError."""
         self.disk.rename(snapshot.INCOMING_FILE_NAME, snapshot.file_name_for_index(index))
-        self.disk.sync_names()
+        self.disk.sync_directory()
         self.snapshot_index, self.snapshot_bytes = index, size_bytes
         self.log.restart_after(index)
         with self._removing:
             snapshot.remove_older(self.disk, index)
 
-    def save(self, taken: StateImage, rest: ThrottleCallback = lambda: None) -> int:
+    def save_snapshot(self, taken: StateImage, rest: ThrottleCallback = lambda: None) -> int:
         """Write a snapshot and return its size.
 
         Raises NoSpaceError. `rest` is called after each step, for throttling.
         """
         return snapshot.write(self.disk, taken.head.applied, taken.chunks(rest))
 
-    def release(self, taken: StateImage, size_bytes: int) -> list[str]:
+    def activate_snapshot(self, taken: StateImage, size_bytes: int) -> list[str]:
         """Make a saved snapshot the current one, and return the obsolete files to pass to `remove`."""
         if taken.head.applied < self.snapshot_index:
             return []  # a newer snapshot from the leader has already replaced the log
         self.snapshot_index, self.snapshot_bytes = taken.head.applied, size_bytes
         older = [index for index in snapshot.indexes(self.disk) if index < self.snapshot_index]
-        return [*map(snapshot.file_name_for_index, older), *self.log.release(self.snapshot_index)]
+        return [*map(snapshot.file_name_for_index, older), *self.log.release_segments(self.snapshot_index)]
 
     def remove(self, names: list[str], rest: ThrottleCallback = lambda: None) -> None:
         """Delete released files in order. This is slow, and may run while the log is being written."""
         for name in names:
             with self._removing:
-                if name in self.disk.names():  # not if `adopt` has removed it meanwhile
+                if name in self.disk.names():  # not if `install_received_snapshot` has removed it meanwhile
                     self.disk.remove(name)
             rest()
         if names:
-            self.disk.sync_names()
+            self.disk.sync_directory()
 
-    def join(self, cluster_id: str) -> None:
+    def record_cluster_id(self, cluster_id: str) -> None:
         """Persist the ID of the cluster that this member has joined."""
         self._save_group(Group(cluster_id, {}, self.group.birth, begun=True))
 
-    def begin(self) -> None:
+    def mark_bootstrapped(self) -> None:
         """Record that the bootstrap is complete, so that this member may vote."""
         self._save_group(msgspec.structs.replace(self.group, begun=True))
 
-    def supersede(self, reported_by: str) -> None:
+    def mark_superseded(self, reported_by: str) -> None:
         """Record that a reset has replaced this member's group."""
         self._save_group(msgspec.structs.replace(self.group, superseded_by=reported_by))
 
@@ -176,12 +176,12 @@ class Storage:
         self.log.close()
         self.disk.close()
 
-    def _group(self, founding: Group | None) -> Group:
+    def _read_or_create_group(self, founding: Group | None) -> Group:
         """Read the group file, or create it. A directory of format 1 belongs to a single-member group."""
         known = group.read(self.disk)
         if known is not None and known.birth:
             return known
-        begun = (known or founding or Group.alone(self.name)).born()
+        begun = (known or founding or Group.single_member(self.name)).with_new_incarnation_id()
         try:
             group.write(self.disk, begun)
         except OSError as error:
@@ -245,7 +245,7 @@ def write_format(disk: Disk) -> None:
             handle.write_at(0, f"{_FORMAT_FILE_PREFIX} {FORMAT_VERSION}\n".encode("ascii"))
             handle.sync()
         disk.rename(_FORMAT_TEMP_FILE_NAME, FORMAT_FILE_NAME)
-        disk.sync_names()
+        disk.sync_directory()
     except OSError as error:
         raise _translate_disk_full_error(disk.describe(FORMAT_FILE_NAME), error) from error
 

@@ -54,7 +54,7 @@ class Disk(Protocol):
 
     def rename(self, old: str, new: str) -> None: ...
     def remove(self, name: str) -> None: ...
-    def sync_names(self) -> None: ...
+    def sync_directory(self) -> None: ...
     def describe(self, name: str) -> str:
         """Return the name of a file for use in error messages."""
 
@@ -107,7 +107,7 @@ class DirectoryDisk:
     def remove(self, name: str) -> None:
         os.unlink(name, dir_fd=self._directory)
 
-    def sync_names(self) -> None:
+    def sync_directory(self) -> None:
         os.fsync(self._directory)
 
     def describe(self, name: str) -> str:

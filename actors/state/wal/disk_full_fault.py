@@ -23,9 +23,9 @@ class DiskFullFault:
         self._end: asyncio.TimerHandle | None = None
 
     def register(self, server: Server) -> None:
-        server.register(DiskFullRequest, self.fill)
+        server.register(DiskFullRequest, self.simulate_full_disk)
 
-    def fill(self, request: DiskFullRequest, context: Context) -> Empty:
+    def simulate_full_disk(self, request: DiskFullRequest, context: Context) -> Empty:
         if not 0 <= request.for_s <= MAX_DURATION_S:
             raise errors.invalid(f"for_s must be from 0 to {MAX_DURATION_S:g}: {request.for_s}")
         if self._end is not None:
@@ -34,11 +34,11 @@ class DiskFullFault:
             self._log.warning("simulating a full disk, as requested", for_s=request.for_s)
         if request.for_s:
             resource.setrlimit(resource.RLIMIT_FSIZE, (0, self._limits[1]))
-            self._end = asyncio.get_running_loop().call_later(request.for_s, self._free)
+            self._end = asyncio.get_running_loop().call_later(request.for_s, self._end_simulation)
         else:
-            self._free()
+            self._end_simulation()
         return Empty()
 
-    def _free(self) -> None:
+    def _end_simulation(self) -> None:
         self._end = None
         resource.setrlimit(resource.RLIMIT_FSIZE, self._limits)

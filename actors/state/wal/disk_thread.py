@@ -26,13 +26,13 @@ class DiskThread:
         self._thread = threading.Thread(target=self._run, name="disk", daemon=True)
         self._thread.start()
 
-    def do(self, call: Callable[..., Any], *arguments: Any) -> "asyncio.Future[Any]":
+    def submit(self, call: Callable[..., Any], *arguments: Any) -> "asyncio.Future[Any]":
         """Run a call in the thread and return the future of its result."""
         future = self._loop.create_future()
-        self.then(functools.partial(_complete_future, future), call, *arguments)
+        self.submit_with_callback(functools.partial(_complete_future, future), call, *arguments)
         return future
 
-    def then(self, done: CompletionCallback, call: Callable[..., Any], *arguments: Any) -> None:
+    def submit_with_callback(self, done: CompletionCallback, call: Callable[..., Any], *arguments: Any) -> None:
         """Run a call in the thread, then call `done(result, exception)` directly on the event loop."""
         self._in_flight += 1
         self._calls.put((done, call, arguments))

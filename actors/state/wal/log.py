@@ -107,7 +107,7 @@ class Log:
         if entries:
             self.last_index = self._segments[-1].last_index = entries[-1].index
 
-    def make_room(self) -> None:
+    def reserve_space(self) -> None:
         """Reserve space for further writes after the disk was full. Raises NoSpaceError if it still is."""
         try:
             self._repair_tail()
@@ -127,7 +127,7 @@ class Log:
                 self._hard = batch.hard or self._hard
                 yield batch
 
-    def release(self, through_index: int) -> list[str]:
+    def release_segments(self, through_index: int) -> list[str]:
         """Detach the segments that a snapshot up to `through_index` covers, and return their file names.
 
         The caller must delete them in that order, and may do so while the log is being written.
@@ -137,7 +137,7 @@ class Log:
             released.append(self._segments.pop(0).name)
         return released
 
-    def seal(self) -> int:
+    def rotate_segment(self) -> int:
         """Begin a new segment, so that all earlier ones can be released. Return the index that a snapshot must cover
         for that. Raises NoSpaceError."""
         try:
@@ -164,7 +164,7 @@ class Log:
         self.last_index = index
         while len(self._segments) > 1:
             self._disk.remove(self._segments.pop(0).name)
-        self._disk.sync_names()
+        self._disk.sync_directory()
 
     def close(self) -> None:
         if self._file is not None:
@@ -219,7 +219,7 @@ class Log:
             file.write_at(0, start)
             file.sync()
             self._disk.rename(TEMP_FILE_NAME, segment.name)
-            self._disk.sync_names()
+            self._disk.sync_directory()
         except OSError:
             file.close()
             raise

@@ -53,7 +53,7 @@ class LogReplay:
         changes = (entry.votes for entry in reversed(self._tail) if entry.votes is not None)
         return next(changes, self._members[-1][1])
 
-    def take(self, batches: Iterable[Batch]) -> None:
+    def replay_batches(self, batches: Iterable[Batch]) -> None:
         """Replay all batches. Raises LogGapError or SnapshotConflictError."""
         for batch in batches:
             if batch.entries:

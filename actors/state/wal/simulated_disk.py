@@ -24,7 +24,7 @@ class _Inode:
     synced: bytearray = field(default_factory=bytearray)
     unsynced: list[tuple[int, bytes] | int] = field(default_factory=list)  # (offset, data), or a new size
 
-    def do(self, change: tuple[int, bytes] | int) -> None:
+    def apply_change(self, change: tuple[int, bytes] | int) -> None:
         _apply_change(self.seen, change)
         self.unsynced.append(change)
 
@@ -116,7 +116,7 @@ class SimulatedDisk:
         if self._count_operation():
             raise SimulatedCrash
 
-    def _check_room(self, inode: _Inode, size_bytes: int) -> None:
+    def _check_capacity(self, inode: _Inode, size_bytes: int) -> None:
         if self.capacity_bytes is None or size_bytes <= len(inode.seen):
             return
         used_bytes = sum(len(each.seen) for each in self._seen.values())
@@ -144,7 +144,7 @@ class SimulatedDisk:
             inode = _Inode()
             self._rename({**self._seen, name: inode})
         else:
-            inode.do(0)
+            inode.apply_change(0)
         return SimulatedFile(self, inode)
 
     def open(self, name: str) -> "SimulatedFile":
@@ -167,7 +167,7 @@ class SimulatedDisk:
         self._seen = names
         self._unsynced.append(names)
 
-    def sync_names(self) -> None:
+    def sync_directory(self) -> None:
         self._crash_if_due()
         self._synced = dict(self._seen)
         self._unsynced.clear()
@@ -189,23 +189,24 @@ class SimulatedFile:
     def write_at(self, offset: int, data: bytes) -> None:
         goes_down = self._disk._count_operation()
         try:
-            self._disk._check_room(self._inode, offset + len(data))
+            self._disk._check_capacity(self._inode, offset + len(data))
         except OSError:
-            self._inode.do((offset, data[: len(data) // 2]))  # a real disk also writes partially before ENOSPC
+            # a real disk also writes partially before ENOSPC
+            self._inode.apply_change((offset, data[: len(data) // 2]))
             raise
-        self._inode.do((offset, data))
+        self._inode.apply_change((offset, data))
         if goes_down:
             raise SimulatedCrash
 
     def reserve(self, size_bytes: int) -> None:
         self._disk._crash_if_due()
-        self._disk._check_room(self._inode, size_bytes)
+        self._disk._check_capacity(self._inode, size_bytes)
         if size_bytes > len(self._inode.seen):
-            self._inode.do(size_bytes)
+            self._inode.apply_change(size_bytes)
 
     def truncate(self, size_bytes: int) -> None:
         self._disk._crash_if_due()
-        self._inode.do(size_bytes)
+        self._inode.apply_change(size_bytes)
 
     def sync(self) -> None:
         if self._disk._count_operation():

@@ -294,13 +294,13 @@ class ListWatch:
             path = path_of(self._resource, self._namespace)
             async for chunk in self._api.stream(path, query, unhurried=self._unhurried):
                 for line in chunk.splitlines():
-                    yield self._read(orjson.loads(line))
+                    yield self._parse_watch_event(orjson.loads(line))
         except ApiError as error:
             if error.code == 410:
                 raise VersionExpiredError(error.message) from error
             raise ListWatchError(f"{self._resource}: {error.message}") from error
 
-    def _read(self, event: Object) -> tuple[str, Object | None, str]:
+    def _parse_watch_event(self, event: Object) -> tuple[str, Object | None, str]:
         kind, found = event["type"], event["object"]
         if kind == "ERROR":
             raise ApiError.from_status(found)

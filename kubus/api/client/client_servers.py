@@ -62,7 +62,7 @@ class Servers:
         loop = asyncio.get_running_loop()
         deadline, pause_s = loop.time() + timeout_s, PAUSE_S
         while True:
-            endpoint = self._current
+            endpoint = self._current_endpoint
             left_s = deadline - loop.time()
             may_repeat = True
             try:
@@ -83,7 +83,7 @@ class Servers:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
         for attempt in range(len(self._endpoints)):
-            endpoint = self._current
+            endpoint = self._current_endpoint
             try:
                 await self._connect(endpoint, deadline - loop.time())
                 break
@@ -92,7 +92,7 @@ class Servers:
                 if attempt + 1 == len(self._endpoints):
                     raise
         async with self._client.stream(endpoint, request, timeout_s=max(0.001, deadline - loop.time())) as records:
-            self._watch(records, endpoint)
+            self._register_stream(records, endpoint)
             try:
                 yield records
             except (StreamLost, Unavailable, DeadlineExceeded, Overloaded):
@@ -102,7 +102,7 @@ class Servers:
                 self._streams.pop(records, None)
 
     @property
-    def _current(self) -> str:
+    def _current_endpoint(self) -> str:
         if not self._endpoints:
             raise Unavailable("no API server is known")
         return self._endpoints[self._index]
@@ -153,7 +153,7 @@ class Servers:
             return False
         return True
 
-    def _watch(self, records: Records, endpoint: str) -> None:
+    def _register_stream(self, records: Records, endpoint: str) -> None:
         if len(self._endpoints) == 1:
             return
         self._streams[records] = endpoint

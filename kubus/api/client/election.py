@@ -165,15 +165,15 @@ class LeaderElector:
         began = self._clock.monotonic()
         try:
             async with asyncio.timeout(self._deadline_s):
-                if await self._step():
+                if await self._update_lease():
                     self._renewed_at = began  # the time before the write, so the local deadline errs on the early side
                     return True
         except (ApiError, BusError, TimeoutError) as error:
             self._log.debug("could not renew or acquire the leader Lease", lease=self._name, error=str(error))
         return False
 
-    async def _step(self) -> bool:
-        lease = await self._read()
+    async def _update_lease(self) -> bool:
+        lease = await self._read_lease()
         step = decide(lease, self._seen, self._identity, self._clock.monotonic())
         if step is Step.WAIT:
             return False
@@ -186,7 +186,7 @@ class LeaderElector:
             self._lease = await self._api.update(LEASES, lease | {"spec": spec})
         return True
 
-    async def _read(self) -> Object | None:
+    async def _read_lease(self) -> Object | None:
         try:
             lease = await self._api.get(LEASES, self._name, self._namespace)
         except ApiError as error:

@@ -72,7 +72,7 @@ class EventBroadcaster:
             await self._wait_for_rate_limit()
             _, key, event = self._queue.popleft()
             try:
-                self._remember(key, await self._send(key, event))
+                self._cache_for_aggregation(key, await self._send(key, event))
             except (ApiError, BusError):
                 self.dropped += 1
 
@@ -112,7 +112,7 @@ class EventBroadcaster:
                     raise
         return await self._api.create("events", event)
 
-    def _remember(self, key: _AggregationKey, event: Object) -> None:
+    def _cache_for_aggregation(self, key: _AggregationKey, event: Object) -> None:
         metadata = event["metadata"]
         self._known[key] = metadata["name"], metadata["namespace"], event["count"]
         self._known.move_to_end(key)

@@ -104,7 +104,7 @@ class Reader:
             elif len(self._buffer) < _FRAME_HEADER.size:
                 return
             else:
-                frame = self._next()
+                frame = self._parse_next_frame()
                 if frame is None:
                     return
                 if not isinstance(frame, bool):
@@ -116,7 +116,7 @@ class Reader:
         self._data_left -= len(piece)
         return Data(self._data_id, piece, self._data_fin and not self._data_left)
 
-    def _next(self) -> Control | Data | bool | None:
+    def _parse_next_frame(self) -> Control | Data | bool | None:
         """Parse a frame header. Return a complete frame, True if a data frame has started, or None if bytes are
         missing.
         """

@@ -98,7 +98,7 @@ class _CostEstimator:
 
     def _ident(self, node: Any) -> Range:
         name = node.ident_expr.name
-        local = self._local(name)
+        local = self._find_local(name)
         self._paths[node.id] = (name,) if local is None else local.path
         return ONE
 
@@ -107,9 +107,9 @@ class _CostEstimator:
         total = self.cost(select.operand)
         if select.test_only:
             return total
-        if self._type(select.operand).kind in _SELECTABLE_KINDS:
+        if self._type_of_node(select.operand).kind in _SELECTABLE_KINDS:
             total = total + ONE
-        self._paths[node.id] = (*self._path(select.operand), select.field)
+        self._paths[node.id] = (*self._path_of_node(select.operand), select.field)
         return total
 
     def _list(self, node: Any) -> Range:
@@ -136,14 +136,14 @@ class _CostEstimator:
     def _comprehension(self, node: Any) -> Range:
         loop = node.comprehension_expr
         if tree.is_bind(loop):
-            return self._bind(node, loop)
+            return self._bind_cost(node, loop)
         total = self.cost(loop.iter_range) + self.cost(loop.accu_init)
-        self._push_local(loop.accu_var, self._own(loop.accu_init))
+        self._push_local(loop.accu_var, self._local_from_node(loop.accu_init))
         if loop.iter_var2:
             self._push_local(loop.iter_var, self._key_variable(loop.iter_range))
             self._push_local(loop.iter_var2, self._value_variable(loop.iter_range))
         else:
-            of_list = self._container(loop.iter_range) == declared.LIST
+            of_list = self._container_kind(loop.iter_range) == declared.LIST
             self._push_local(loop.iter_var, (self._value_variable if of_list else self._key_variable)(loop.iter_range))
         turn = self.cost(loop.loop_condition) + self.cost(loop.loop_step)
         self._locals[loop.iter_var].pop()
@@ -158,42 +158,42 @@ class _CostEstimator:
     def _record_result_size(self, node: Any, loop: Any, turns: Range) -> None:
         kind = tree.kind_of(loop.accu_init)
         if kind == "const_expr":
-            self._set_size(node, self._size(loop.accu_init))
+            self._set_size(node, self._size_of_node(loop.accu_init))
         elif kind in ("list_expr", "struct_expr"):
             self._set_size(node, turns)
             self._set_entry_sizes(node, self._entry_sizes_of(loop.loop_step))
 
-    def _bind(self, node: Any, loop: Any) -> Range:
+    def _bind_cost(self, node: Any, loop: Any) -> Range:
         total = self.cost(loop.iter_range) + self.cost(loop.accu_init)
-        self._push_local(loop.accu_var, self._own(loop.accu_init))
+        self._push_local(loop.accu_var, self._local_from_node(loop.accu_init))
         total = total + self.cost(loop.result)
         self._locals[loop.accu_var].pop()
-        self._set_size(node, self._size(loop.result))
+        self._set_size(node, self._size_of_node(loop.result))
         self._set_entry_sizes(node, self._entry_sizes_of(loop.result))
         return total
 
     def _push_local(self, name: str, local: _LocalVariable) -> None:
         self._locals.setdefault(name, []).append(local)
 
-    def _own(self, node: Any) -> _LocalVariable:
-        return _LocalVariable(self._path(node), self._size(node), self._entry_sizes_of(node))
+    def _local_from_node(self, node: Any) -> _LocalVariable:
+        return _LocalVariable(self._path_of_node(node), self._size_of_node(node), self._entry_sizes_of(node))
 
     def _key_variable(self, ranged: Any) -> _LocalVariable:
         entries = self._entry_sizes_of(ranged)
-        step = _INDICES if self._container(ranged) == declared.LIST else _KEYS
-        return _LocalVariable(self._below(ranged, step), entries.key if entries else None, None)
+        step = _INDICES if self._container_kind(ranged) == declared.LIST else _KEYS
+        return _LocalVariable(self._child_path(ranged, step), entries.key if entries else None, None)
 
     def _value_variable(self, ranged: Any) -> _LocalVariable:
         entries = self._entry_sizes_of(ranged)
-        step = _ITEMS if self._container(ranged) == declared.LIST else _VALUES
-        return _LocalVariable(self._below(ranged, step), entries.value if entries else None, None)
+        step = _ITEMS if self._container_kind(ranged) == declared.LIST else _VALUES
+        return _LocalVariable(self._child_path(ranged, step), entries.value if entries else None, None)
 
-    def _container(self, node: Any) -> str:
+    def _container_kind(self, node: Any) -> str:
         entries = self._entry_sizes_of(node)
-        return entries.kind if entries else self._type(node).kind
+        return entries.kind if entries else self._type_of_node(node).kind
 
-    def _below(self, node: Any, step: str) -> Path:
-        return (*self._path(node), step)
+    def _child_path(self, node: Any, step: str) -> Path:
+        return (*self._path_of_node(node), step)
 
     # --- calls
 
@@ -203,7 +203,7 @@ class _CostEstimator:
         costs = [self.cost(part) for part in parts]
         total = sum(costs, NOTHING)
         if call.function == "dyn":
-            self._set_size(node, self._size(parts[0]))
+            self._set_size(node, self._size_of_node(parts[0]))
             self._set_entry_sizes(node, self._entry_sizes_of(parts[0]))
             return total + ONE
         if call.function in (_AND, _OR):
@@ -230,39 +230,39 @@ class _CostEstimator:
         if function == "_+_" and (one := self._entry_sizes_of(parts[0])) and (other := self._entry_sizes_of(parts[1])):
             self._set_entry_sizes(node, one | other)
         if function in (_INDEX, "_[?_]"):
-            of_list = self._container(parts[0]) == declared.LIST
-            self._paths[node.id] = self._below(parts[0], _ITEMS if of_list else _VALUES)
+            of_list = self._container_kind(parts[0]) == declared.LIST
+            self._paths[node.id] = self._child_path(parts[0], _ITEMS if of_list else _VALUES)
             entries = self._entry_sizes_of(parts[0])
             size = entries.value if entries else None
         if function == "_?._":
-            self._paths[node.id] = (*self._path(parts[0]), parts[1].const_expr.string_value)
-        self._set_size(node, size if size is not None else self._size(node))
+            self._paths[node.id] = (*self._path_of_node(parts[0]), parts[1].const_expr.string_value)
+        self._set_size(node, size if size is not None else self._size_of_node(node))
         return cost
 
     def _describe_argument(self, node: Any) -> _ArgumentInfo:
-        size = self._size(node)
+        size = self._size_of_node(node)
         literal = None
         if node.HasField("const_expr"):
             literal = getattr(node.const_expr, tree.constant_kind(node))
-        return _ArgumentInfo(self._type(node), size or UNKNOWN, size, self._element_size(node), literal)
+        return _ArgumentInfo(self._type_of_node(node), size or UNKNOWN, size, self._element_size(node), literal)
 
     def _element_size(self, node: Any) -> Range | None:
-        path = self._path(node)
+        path = self._path_of_node(node)
         return self._size_at((*path, _ITEMS)) if path else None
 
     # --- paths, types and sizes of AST nodes
 
-    def _local(self, name: str) -> _LocalVariable | None:
+    def _find_local(self, name: str) -> _LocalVariable | None:
         stack = self._locals.get(name)
         return stack[-1] if stack else None
 
-    def _path(self, node: Any) -> Path:
+    def _path_of_node(self, node: Any) -> Path:
         path = self._paths.get(node.id, ())
-        if node.HasField("ident_expr") and (local := self._local(node.ident_expr.name)) is not None:
+        if node.HasField("ident_expr") and (local := self._find_local(node.ident_expr.name)) is not None:
             path = local.path
         return () if path and path[0] in ("@result", "__result__") else path
 
-    def _declared(self, path: Path) -> Declared | None:
+    def _declared_type_at(self, path: Path) -> Declared | None:
         """Return the declared type at a path, or None if there is none."""
         return _resolve_path(self._variables.get(path[0]), path[1:]) if path else None
 
@@ -271,27 +271,27 @@ class _CostEstimator:
         found = _resolve_path(self._variables.get(path[0], self._root), path[1:]) if path else None
         return None if found is None else Range(0, found.max_size)
 
-    def _type(self, node: Any) -> Declared:
+    def _type_of_node(self, node: Any) -> Declared:
         """Return a node's type. Prefer the declared type, which is more precise than the checker's."""
-        path = self._path(node)
-        if path and (found := self._declared(path)) is not None:
+        path = self._path_of_node(node)
+        if path and (found := self._declared_type_at(path)) is not None:
             return found
         return _to_declared_type(self._types.get(node.id))
 
     def _size_or_unknown(self, node: Any) -> Range:
-        return self._size(node) or UNKNOWN
+        return self._size_of_node(node) or UNKNOWN
 
-    def _size(self, node: Any) -> Range | None:
+    def _size_of_node(self, node: Any) -> Range | None:
         if (known := self._sizes.get(node.id)) is not None:
             return known
         if (written := _literal_size(node)) is not None:
             return written
-        if (size := self._size_at(self._path(node))) is not None:
+        if (size := self._size_at(self._path_of_node(node))) is not None:
             self._sizes[node.id] = size
             return size
         if _is_scalar(_to_declared_type(self._types.get(node.id))):
             return ONE
-        if node.HasField("ident_expr") and (local := self._local(node.ident_expr.name)) is not None:
+        if node.HasField("ident_expr") and (local := self._find_local(node.ident_expr.name)) is not None:
             return local.size
         return None
 
@@ -306,7 +306,7 @@ class _CostEstimator:
     def _entry_sizes_of(self, node: Any) -> _EntrySizes | None:
         if (known := self._entries.get(node.id)) is not None:
             return known
-        if node.HasField("ident_expr") and (local := self._local(node.ident_expr.name)) is not None:
+        if node.HasField("ident_expr") and (local := self._find_local(node.ident_expr.name)) is not None:
             return local.entries
         return None
 

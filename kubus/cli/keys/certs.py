@@ -30,8 +30,8 @@ def check_expiration(data_dir: Path) -> None:
     now = datetime.datetime.now(datetime.UTC)
     rows = [("CERTIFICATE", "EXPIRES", "RESIDUAL TIME", "CERTIFICATE AUTHORITY")]
     for each in _read_expiries(data_dir):
-        left = f"{each.left(now).days}d" if each.end > now else "ended"
-        rows.append((each.name, f"{each.end:%b %d, %Y %H:%M} UTC", left, "" if each.is_authority else each.authority))
+        left = f"{each.time_remaining(now).days}d" if each.end > now else "ended"
+        rows.append((each.name, f"{each.end:%b %d, %Y %H:%M} UTC", left, "" if each.is_ca else each.authority))
     widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
     for row in rows:
         click.echo("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
@@ -62,7 +62,7 @@ def _renew(names: tuple[str, ...], due: bool, data_dir: Path) -> None:
     from kubus.cluster.keys.renewing import renew as renewed
 
     before = _read_expiries(data_dir)
-    own = [each.name for each in before if not each.is_authority and each.name != KUBECONFIG]
+    own = [each.name for each in before if not each.is_ca and each.name != KUBECONFIG]
     wanted = own if "all" in names else ["admin" if name == KUBECONFIG else name for name in names]
     if strange := sorted(set(wanted) - set(own)):
         fail(f"no certificate {strange[0]} to renew; there are {', '.join(own)}")

@@ -49,7 +49,8 @@ def enable(data_dir: Path) -> None:
 
     async def turn_on(masters: "KeyChangeClient") -> None:
         if is_encryption_enabled(await masters.read_encryption()):
-            await masters.turn(lambda text: text)  # an interrupted run may not have reached every API server
+            # an interrupted run may not have reached every API server
+            await masters.update_encryption_config(lambda text: text)
         else:
             await _next_key(masters)
         await _rewrite(masters)
@@ -72,9 +73,9 @@ def rotate(data_dir: Path) -> None:
         await _next_key(masters)
         await _rewrite(masters)
         # In this order: a key that no current object uses can then only be needed by history, which is compacted.
-        in_use = await masters.keys_in_use() if await masters.settle() else None
+        in_use = await masters.keys_in_use() if await masters.wait_for_pending_writes() else None
         if await _compact(masters) and in_use is not None:
-            await masters.turn(partial(encryption.without_old_keys, in_use=in_use))
+            await masters.update_encryption_config(partial(encryption.without_old_keys, in_use=in_use))
             await _defragment(masters)
 
     _change(data_dir, turn)
@@ -87,7 +88,7 @@ def disable(data_dir: Path) -> None:
     from kubus.cluster.keys import encryption
 
     async def turn_off(masters: "KeyChangeClient") -> None:
-        await masters.turn(encryption.with_encryption_disabled)
+        await masters.update_encryption_config(encryption.with_encryption_disabled)
         await _rewrite(masters)
 
     _change(data_dir, turn_off)
@@ -113,13 +114,13 @@ async def _next_key(masters: "KeyChangeClient") -> None:
     """Distribute a new key, and then encrypt with it."""
     from kubus.cluster.keys import encryption
 
-    await masters.turn(partial(encryption.with_next_key, now=datetime.datetime.now(datetime.UTC)))
-    await masters.turn(encryption.with_newest_first)
+    await masters.update_encryption_config(partial(encryption.with_next_key, now=datetime.datetime.now(datetime.UTC)))
+    await masters.update_encryption_config(encryption.with_newest_first)
 
 
 async def _rewrite(masters: "KeyChangeClient") -> None:
-    await masters.settle()
-    done, unreadable = await masters.rewrite(lambda so_far: click.echo(f"{so_far} stored anew ...", err=True))
+    await masters.wait_for_pending_writes()
+    done, unreadable = await masters.rewrite_objects(lambda so_far: click.echo(f"{so_far} stored anew ...", err=True))
     click.echo(f"{done} objects stored anew.")
     if unreadable:
         click.echo(f"{unreadable} can't be read, and were left as they are: `kubus encryption status`", err=True)
@@ -137,7 +138,7 @@ async def _compact(masters: "KeyChangeClient") -> bool:
 
 async def _defragment(masters: "KeyChangeClient") -> bool:
     """Erase compacted history from the members' disks. Return False, with a warning, if a member has not done so."""
-    if not masters.has_members:
+    if not masters.uses_state_actors:
         click.echo("Earlier versions stay in etcd's files until etcd replaces them; see `etcdctl defrag`.", err=True)
     failures = await masters.defragment()
     for name, reason in failures.items():

@@ -128,7 +128,9 @@ def remove(name: str, data_dir: Path, timeout: float, force: bool, yes: bool) ->
     is_local = is_here or (target.is_marked and name not in _recorded(data_dir).nodes)
     _warn_of_volumes(data_dir, target, is_local=is_local, yes=yes)
     # A hook calls this command too, for a Node that is already being deleted. The pool then waits for the command.
-    is_for_pool = bool(target.pool) and not (target.is_of_hook and target.is_terminating and not target.is_held)
+    is_for_pool = bool(target.pool) and not (
+        target.is_managed_by_hook and target.is_terminating and not target.is_blocked_by_volumes
+    )
     if is_here or not is_local:
         is_fenced = is_local or is_for_pool
         _with_api(
@@ -233,12 +235,12 @@ def _warn_of_volumes(data_dir: Path, target: "NodeToRemove", *, is_local: bool, 
     lines += [f"  {describe([volume])}" for volume in target.volumes]
     if is_local:
         lines.append(f"Their data stays on this machine. A new node in {data_dir} can use it again.")
-    elif target.is_of_hook:
+    elif target.is_managed_by_hook:
         lines.append(f"The hook of pool {target.pool} removes the machine, which deletes their data.")
     else:
         lines.append("Their data stays on that machine until you run `kubus down --purge` there.")
     click.echo("\n".join(lines), err=True)
-    asks = target.is_of_hook and not is_local and not yes and sys.stdin.isatty() and sys.stderr.isatty()
+    asks = target.is_managed_by_hook and not is_local and not yes and sys.stdin.isatty() and sys.stderr.isatty()
     if asks and not click.confirm("Delete it?", err=True):
         fail("canceled; nothing was stopped or deleted")
 

@@ -211,7 +211,7 @@ class TreeWriter:
         if part.depth >= len(self._directories) or part.depth > MAX_DEPTH:
             raise InvalidArchiveError(f"the volume entry {part.name!r} has no parent directory")
         self.finish(part.depth)
-        with self._naming(part):
+        with self._add_path_to_errors(part):
             self._create(part, self._directories[-1])
 
     def finish(self, depth: int = 0) -> None:
@@ -222,7 +222,7 @@ class TreeWriter:
             entry = self._unfinished.pop()
             descriptor, self._file = self._directories.pop() if self._file is None else self._file, None
             os.close(descriptor)
-            with self._naming(entry):
+            with self._add_path_to_errors(entry):
                 _set_metadata(entry, self._directories[-1])
 
     def close(self) -> None:
@@ -230,7 +230,7 @@ class TreeWriter:
             os.close(descriptor)
 
     @contextlib.contextmanager
-    def _naming(self, entry: Entry) -> Iterator[None]:
+    def _add_path_to_errors(self, entry: Entry) -> Iterator[None]:
         path = _format_path((*(parent.name for parent in self._unfinished[: entry.depth]), entry.name))
         try:
             yield

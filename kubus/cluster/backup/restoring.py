@@ -86,7 +86,7 @@ class RestorePlan:
     def persistent_volumes(self) -> dict[str, PersistentVolume]:
         if not self.state.manifest.inventory.has_state:
             return {}
-        live = self.state.restored.machine.store.live()
+        live = self.state.restored_state.machine.store.current_key_values()
         return inventory.stored_volumes({kv.key: kv.value for kv in live if kv.key.startswith(inventory.PV_PREFIX)})
 
 
@@ -333,7 +333,7 @@ def _write_volumes(wanted: RestorePlan, staging: Path) -> None:
     atomic_write(staging / OWNS_VOLUMES_MARKER, b"")
     make_directory(volumes)
     with contextlib.closing(TreeWriter(volumes)) as writer:
-        for part in wanted.archive.bulk():
+        for part in wanted.archive.volume_and_image_parts():
             if isinstance(part, ImageData):  # the images follow the volumes
                 break
             writer.add(part)
@@ -343,7 +343,7 @@ def _write_volumes(wanted: RestorePlan, staging: Path) -> None:
 
 def _write_images(wanted: RestorePlan, staging: Path) -> None:
     archives: dict[Path, bool] = {}  # whether each waits for a new node
-    for part in wanted.archive.bulk():
+    for part in wanted.archive.volume_and_image_parts():
         if isinstance(part, ImageData):
             path = staging / f"image-{wanted.archive.digest[:16]}-{part.number}.tar"
             archives[path] = part.is_waiting

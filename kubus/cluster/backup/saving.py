@@ -223,7 +223,7 @@ class _SaveJob:
                 self.warnings.append(NO_API_SERVER_WARNING)
             return self._write_stopped_state(held)
         manifest = Manifest(self._config.name, "", "", 0, 0, now_rfc3339(SystemClock()), replace(held, has_state=False))
-        self._begin(manifest)
+        self._write_manifest_and_files(manifest)
         return manifest
 
     def _write_stopped_state(self, held: Inventory) -> Manifest:
@@ -279,12 +279,12 @@ class _SaveJob:
         if manifest is None:
             manifest = archive.manifest_from_first_chunk(chunk, self._config.name, member, now_rfc3339(SystemClock()))
             manifest = replace(manifest, inventory=held)
-            self._begin(manifest)
+            self._write_manifest_and_files(manifest)
         self.volume_objects.add(chunk)
         self.output.add([Chunk(chunk)])
         return manifest
 
-    def _begin(self, manifest: Manifest) -> None:
+    def _write_manifest_and_files(self, manifest: Manifest) -> None:
         self.volume_objects.values.clear()
         self.output.begin(manifest)
         paths = [*sorted((self._data_dir / PKI).rglob("*")), self._data_dir / CONFIG_RECORD]

@@ -101,7 +101,7 @@ class MethodCaller:
 
     async def call(self, actor: str, method: str, arguments: Mapping[str, Any], *, timeout_s: float = TIMEOUT_S) -> Any:
         """Call a method and return the reply as plain data. Raises BusError."""
-        endpoint, kind = await self.find(actor, method, timeout_s)
+        endpoint, kind = await self.resolve_method(actor, method, timeout_s)
         if kind.stream:
             raise InvalidCallError(f"{kind.method} is a stream")
         return _to_plain_data(
@@ -112,7 +112,7 @@ class MethodCaller:
         self, actor: str, method: str, arguments: Mapping[str, Any], *, timeout_s: float = TIMEOUT_S
     ) -> AsyncIterator[Any]:
         """Yield the items of a streaming method, or the reply of a unary one. `timeout_s` limits only the start."""
-        endpoint, kind = await self.find(actor, method, timeout_s)
+        endpoint, kind = await self.resolve_method(actor, method, timeout_s)
         if not kind.stream:
             yield _to_plain_data(
                 await self._client.request(endpoint, _build_request(kind, arguments), timeout_s=timeout_s)
@@ -122,7 +122,7 @@ class MethodCaller:
             async for item in items:
                 yield _to_plain_data(item)
 
-    async def find(self, actor: str, method: str, timeout_s: float = TIMEOUT_S) -> tuple[str, type[Request]]:
+    async def resolve_method(self, actor: str, method: str, timeout_s: float = TIMEOUT_S) -> tuple[str, type[Request]]:
         """Return a method's endpoint and request type. Raises UnknownActorError or InvalidCallError."""
         name = find_actor([SUPERVISOR, *self._directory.names], actor)
         offered = _declared_methods(name)

@@ -79,7 +79,7 @@ class Cluster:
 
     def is_stream(self, actor: str, method: str) -> bool:
         """Return whether a method streams its replies. Raises BusError."""
-        return self._actor_client.run(lambda client: self._get_caller(client).find(actor, method))[1].stream
+        return self._actor_client.run(lambda client: self._get_caller(client).resolve_method(actor, method))[1].stream
 
     def kill(self, actor: str, signal: int | str = "KILL") -> int:
         """Send a signal to an actor's process or a node's containerd, and return its PID.
@@ -88,7 +88,7 @@ class Cluster:
         """
         number = signal_number(signal)
         name = find_actor(list(self.status()), actor)
-        return int(self._client.request(self._supervisor, KillRequest(name, number)).pid)
+        return int(self._client.request(self._supervisor_endpoint, KillRequest(name, number)).pid)
 
     def tap(self, topic: str = "") -> Iterator[Hint]:
         """Yield the events that local actors publish under the prefix `topic`, until the iterator is closed.
@@ -107,7 +107,7 @@ class Cluster:
 
     def full_status(self, *, memory: bool = True) -> Status:
         """Return the status of the supervisor and its children. `memory` adds a few milliseconds per process."""
-        answer: Status = self._client.request(self._supervisor, StatusRequest(memory=memory))
+        answer: Status = self._client.request(self._supervisor_endpoint, StatusRequest(memory=memory))
         return answer
 
     def chaos(
@@ -146,7 +146,7 @@ class Cluster:
         self.close()
 
     @property
-    def _supervisor(self) -> str:
+    def _supervisor_endpoint(self) -> str:
         return ipc_endpoint(self._run_dir, messages.SUPERVISOR_NAME, "control")
 
     @property

@@ -30,7 +30,7 @@ class LeaseReleaser:
         self._say = say
         self._tasks: set[asyncio.Task[Any]] = set()
 
-    def died(self, name: str) -> None:
+    def on_actor_exited(self, name: str) -> None:
         """Start releasing the Lease of a local actor that has exited."""
         lease = self._leases.get(name.partition("@")[0])
         if lease is not None:

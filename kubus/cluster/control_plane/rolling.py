@@ -67,18 +67,18 @@ class RollingRestart:
             self._wait(
                 lambda: self._other_members_caught_up(name), f"cannot restart {name} safely: other members still lag"
             )
-        begun, before = time.monotonic(), self._rows()[name]
+        begun, before = time.monotonic(), self._statuses_by_name()[name]
         self._request_restart(name)
         self._wait(lambda: self._is_serving_again(name, before), f"{name} is still not serving")
         if is_member:
             self._wait(lambda: self._other_members_caught_up(""), f"{name} has not caught up")
         self._say(f"{name} is serving again after {time.monotonic() - begun:.1f} s")
 
-    def _rows(self) -> Mapping[str, ChildStatus]:
+    def _statuses_by_name(self) -> Mapping[str, ChildStatus]:
         return {row.name: row for row in self._get_statuses()}
 
     def _is_serving_again(self, name: str, before: ChildStatus) -> bool:
-        row = self._rows()[name]
+        row = self._statuses_by_name()[name]
         return row.health == SERVING and row.pid not in (0, before.pid)
 
     def _other_members_caught_up(self, name: str) -> bool:

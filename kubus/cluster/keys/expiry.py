@@ -27,16 +27,16 @@ class CertificateExpiry:
     authority: str  # the issuer's common name
 
     @property
-    def is_authority(self) -> bool:
+    def is_ca(self) -> bool:
         return self.name.endswith("ca")
 
-    def left(self, now: datetime.datetime) -> datetime.timedelta:
+    def time_remaining(self, now: datetime.datetime) -> datetime.timedelta:
         return self.end - now
 
     def warning(self, now: datetime.datetime) -> str:
         """Return a warning if the certificate has expired or expires soon, and otherwise an empty string."""
-        left = self.left(now)
-        if left > datetime.timedelta(days=WARN_CA_DAYS if self.is_authority else WARN_DAYS):
+        left = self.time_remaining(now)
+        if left > datetime.timedelta(days=WARN_CA_DAYS if self.is_ca else WARN_DAYS):
             return ""
         said = f"{'expired' if left < datetime.timedelta() else 'expires'} on {self.end:%Y-%m-%d}"
         return f"the certificate {self.name} {said}"
@@ -45,7 +45,7 @@ class CertificateExpiry:
 def read_expiries(data_dir: Path) -> list[CertificateExpiry]:
     """Return all certificates on this machine, CAs last. Raises OSError, or ValueError for a damaged file."""
     found = [*_pki_file_expiries(data_dir / "pki"), *_kubeconfig_expiries(data_dir)]
-    return sorted(found, key=lambda each: (each.is_authority, each.name))
+    return sorted(found, key=lambda each: (each.is_ca, each.name))
 
 
 def warnings(data_dir: Path, now: datetime.datetime) -> list[str]:

@@ -57,7 +57,7 @@ class KeyChangeClient:
 
     async def status(self) -> dict[str, KeyringReply]:
         """Return the keys of each API server. Raises KeyChangeError."""
-        return {name: await self._keyring(name, KeyringRequest()) for name in self._names}
+        return {name: await self._request_keyring(name, KeyringRequest()) for name in self._names}
 
     async def read_encryption(self) -> str:
         """Return the encryption file with the keys of all API servers. Raises KeyChangeError, KeyFileError, OSError."""
@@ -68,25 +68,25 @@ class KeyChangeClient:
         if text := merge_encryption(await self.read_encryption(), self._read(ENCRYPTION_FILE).decode()):
             write_if_changed(self._pki / ENCRYPTION_FILE, text, file_mode(ENCRYPTION_FILE))
 
-    async def turn(self, change: Callable[[str], str]) -> None:
+    async def update_encryption_config(self, change: Callable[[str], str]) -> None:
         """Apply `change` to the encryption config on all API servers. Raises KeyChangeError, KeyFileError, OSError."""
         replies = await self.status()
         files = {ENCRYPTION_FILE: change(self._merge_encryption_configs(replies)).encode()}
         await self._write(replies, lambda current: files)
 
-    async def share(self, change: Callable[[Mapping[str, bytes]], dict[str, bytes]]) -> None:
+    async def update_shared_files(self, change: Callable[[Mapping[str, bytes]], dict[str, bytes]]) -> None:
         """Apply `change` to the shared key files of each API server's machine. Raises KeyChangeError, OSError."""
         await self._write(await self.status(), change)
 
-    async def settle(self) -> int:
+    async def wait_for_pending_writes(self) -> int:
         """Wait until no API server has a pending write that used earlier keys. Raises KeyChangeError.
 
         Return a revision that all their watch caches have reached, or 0 if one runs a release that cannot do this.
         """
         request = KeyringRequest(settle=True)
-        return min([(await self._keyring(name, request)).revision for name in self._names])
+        return min([(await self._request_keyring(name, request)).revision for name in self._names])
 
-    async def rewrite(self, report: Callable[[int], None] = lambda done: None) -> tuple[int, int]:
+    async def rewrite_objects(self, report: Callable[[int], None] = lambda done: None) -> tuple[int, int]:
         """Re-encrypt objects that do not use the current key. Return the numbers of rewritten and unreadable
         objects.
         """
@@ -109,7 +109,7 @@ class KeyChangeClient:
 
     async def compact(self) -> bool:
         """Discard the history that all API servers have seen. Return False if one is too old. Raises KeyChangeError."""
-        if revision := await self.settle():
+        if revision := await self.wait_for_pending_writes():
             await self._request(self._names[0], CompactHistoryRequest(revision), RESPONSE_TIMEOUT_S)
         return bool(revision)
 
@@ -124,7 +124,7 @@ class KeyChangeClient:
         return failures
 
     @property
-    def has_members(self) -> bool:
+    def uses_state_actors(self) -> bool:
         """Whether state actors store the objects, and not an external etcd."""
         return bool(self._directory.of_role("state"))
 
@@ -143,7 +143,7 @@ class KeyChangeClient:
             current = self._shared_files_in_reply(reply)
             files = change(current)
             expected = {file: digest_of(content) for file, content in current.items() if file in files}
-            await self._keyring(name, KeyringRequest(files, self._holder, expected))
+            await self._request_keyring(name, KeyringRequest(files, self._holder, expected))
         if not self._local:  # otherwise an API server has written them, and a later command may have done so too
             for file, content in files.items():
                 write_if_changed(self._pki / file, content, file_mode(file))
@@ -158,7 +158,7 @@ class KeyChangeClient:
         path = self._pki / name
         return path.read_bytes() if path.exists() else b""
 
-    async def _keyring(self, name: str, request: KeyringRequest) -> KeyringReply:
+    async def _request_keyring(self, name: str, request: KeyringRequest) -> KeyringReply:
         reply: KeyringReply = await self._request(name, request, RESPONSE_TIMEOUT_S)
         if reply.fault:
             raise KeyChangeError(f"{name}: {reply.fault}")

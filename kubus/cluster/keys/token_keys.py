@@ -29,8 +29,8 @@ async def rotate(masters: KeyChangeClient) -> None:
     def add_public_key(files: Mapping[str, bytes]) -> dict[str, bytes]:
         return {PUBLIC: files[PUBLIC] if public in files[PUBLIC] else public + files[PUBLIC]}
 
-    await masters.share(add_public_key)
-    await masters.share(lambda files: add_public_key(files) | {PRIVATE: private})
+    await masters.update_shared_files(add_public_key)
+    await masters.update_shared_files(lambda files: add_public_key(files) | {PRIVATE: private})
 
 
 def needs_rotation(pki: Path, now: datetime.datetime) -> bool:

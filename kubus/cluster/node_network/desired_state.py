@@ -42,7 +42,7 @@ class NodeNetworks:
     inside_ipv6: tuple[str, ...] = ()  # the IPv6 equivalent of `inside`; empty without dual-stack
 
     @property
-    def table(self) -> str:
+    def nftables_table_name(self) -> str:
         return f"kubus-{self.instance}-nodes"
 
     @property
@@ -96,7 +96,7 @@ def mac_address_for(address: str) -> str:
 def masquerade_rules(networks: NodeNetworks) -> str:
     """Return the nftables transaction that masquerades traffic from the nodes to outside the cluster."""
     both = (("ip", networks.inside), ("ip6", networks.inside_ipv6))
-    return "".join(_masquerade_table(family, networks.table, inside) for family, inside in both if inside)
+    return "".join(_masquerade_table(family, networks.nftables_table_name, inside) for family, inside in both if inside)
 
 
 def _masquerade_table(family: str, name: str, inside: tuple[str, ...]) -> str:
@@ -112,7 +112,7 @@ def node_forwarding_rules(networks: NodeNetworks, links: Iterable[str]) -> str:
     On the bridge, that traffic would pass through the host's rules and connection tracking. All of the cluster's veth
     pairs in `links` are included, even those of nodes that are not in `networks`.
     """
-    table, start = f"table netdev {networks.table}", veth_name(networks.instance)
+    table, start = f"table netdev {networks.nftables_table_name}", veth_name(networks.instance)
     first = ipaddress.IPv4Interface(networks.gateway).network.network_address
     cables = {int(link.removeprefix(start), 16): link for link in links if link.startswith(start)}
     if not cables:

@@ -82,7 +82,7 @@ def is_complete(wanted: NodeNetworks) -> bool:
     return (
         {wanted.bridge, *(node.cable for node in wanted.nodes)} <= links
         and all(is_namespace(node.namespace) for node in wanted.nodes)
-        and nftables.has_rules(wanted.table, "postrouting")
+        and nftables.has_rules(wanted.nftables_table_name, "postrouting")
         and IP_FORWARD.read_text().strip() != "0"
     )
 

@@ -39,7 +39,7 @@ class NodeToRemove:
         return (pool_of(self.node) if self.node is not None else None) or ""
 
     @property
-    def is_of_hook(self) -> bool:
+    def is_managed_by_hook(self) -> bool:
         """Whether a pool's hook destroys the node's machine."""
         return self.node is not None and bool(self.pool) and machine_creator(self.node) != SUPERVISOR
 
@@ -48,7 +48,7 @@ class NodeToRemove:
         return self.node is not None and "deletionTimestamp" in self.node["metadata"]
 
     @property
-    def is_held(self) -> bool:
+    def is_blocked_by_volumes(self) -> bool:
         """Whether the pool controller keeps the node's machine because of its volumes."""
         annotations = (self.node["metadata"].get("annotations") or {}) if self.node is not None else {}
         return bool(self.volumes) and annotations.get(DISCARD_VOLUMES) != "true"

@@ -82,20 +82,20 @@ class LocalNodeManager:
         # serializes additions, because each one rewrites files that all local nodes share
         self._adding = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
-        supervisor.register(supervisor_messages.AddNodeRequest, self._add)
-        supervisor.register(supervisor_messages.RemoveNodeRequest, self._remove)
+        supervisor.register(supervisor_messages.AddNodeRequest, self._handle_add_request)
+        supervisor.register(supervisor_messages.RemoveNodeRequest, self._handle_remove_request)
 
-    async def _add(self, request: supervisor_messages.AddNodeRequest, context: Context) -> Empty:
+    async def _handle_add_request(self, request: supervisor_messages.AddNodeRequest, context: Context) -> Empty:
         try:
             node = msgspec.convert(request.config, NodeConfig)
         except msgspec.ValidationError as error:
             raise RemoteError(str(error), kind=supervisor_messages.BAD_NODE) from error
-        return await self._change(request.name, partial(self.add, request.name, node))
+        return await self._run_change_to_completion(request.name, partial(self.add, request.name, node))
 
-    async def _remove(self, request: supervisor_messages.RemoveNodeRequest, context: Context) -> Empty:
-        return await self._change(request.name, partial(self.remove, request.name))
+    async def _handle_remove_request(self, request: supervisor_messages.RemoveNodeRequest, context: Context) -> Empty:
+        return await self._run_change_to_completion(request.name, partial(self.remove, request.name))
 
-    async def _change(self, name: str, work: Callable[[], Awaitable[None]]) -> Empty:
+    async def _run_change_to_completion(self, name: str, work: Callable[[], Awaitable[None]]) -> Empty:
         """Complete a change even if its client is killed or times out. A retry waits for it."""
 
         async def run_with_node_lock() -> None:
@@ -104,23 +104,23 @@ class LocalNodeManager:
 
         task = asyncio.create_task(run_with_node_lock(), name=f"change of node {name}")
         self._tasks.add(task)
-        task.add_done_callback(partial(self._changed, name))
+        task.add_done_callback(partial(self._on_change_done, name))
         await asyncio.shield(task)
         return Empty()
 
-    def _changed(self, name: str, task: "asyncio.Task[None]") -> None:
+    def _on_change_done(self, name: str, task: "asyncio.Task[None]") -> None:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
-            self._supervisor.note("nodes", f"could not add or remove {name}: {error}")
+            self._supervisor.log_event("nodes", f"could not add or remove {name}: {error}")
 
     async def add(self, name: str, node: NodeConfig) -> None:
         """Create a node and start its actors, or complete an earlier attempt. Raises RemoteError."""
         async with self._adding:
-            node = self._record(name, node)
+            node = self._record_node(name, node)
             if not self._actors_of(name):
                 await self._start(name, prepare=runs_containers(node))
 
-    def _record(self, name: str, node: NodeConfig) -> NodeConfig:
+    def _record_node(self, name: str, node: NodeConfig) -> NodeConfig:
         """Record a node for the next start; return it with its address. A pool's node keeps its original config."""
         known, pool = self._config.nodes.get(name), node.labels.get(POOL_LABEL)
         if known is not None and pool is not None and known.labels.get(POOL_LABEL) == pool:
@@ -168,7 +168,7 @@ class LocalNodeManager:
     async def _enable_tcp_listeners(self, listen: dict[str, dict[str, str]], keys_dir: Path) -> None:
         """Make the running actors, which so far use only Unix sockets, also listen on TCP for the new node."""
         try:
-            await self._supervisor.open_to_networks(listen, keys_dir)
+            await self._supervisor.enable_network_listeners(listen, keys_dir)
         except BusError as error:
             fault = f"the new node could not reach the cluster: {error}"
             raise RemoteError(fault, kind=supervisor_messages.FAILED) from error
@@ -193,7 +193,7 @@ class LocalNodeManager:
         await self._stop(name)
         if runs_containers(node):
             await self._run_node_task(node_tasks.CLEAN, name, supervisor_messages.REMOVE_TIMEOUT_S)
-        self._forget(name)
+        self._remove_node_record(name)
         if "proxy" in node.roles and not node.own_network:
             await self._replace_machine_proxy()
 
@@ -210,7 +210,9 @@ class LocalNodeManager:
             try:
                 await self._run_node_task(node_tasks.SAVE_IMAGES, name, supervisor_messages.REMOVE_TIMEOUT_S)
             except RemoteError as error:  # the node must go all the same, because its containers still run
-                self._supervisor.note("nodes", f"images that only {name} had must be imported again: {error.message}")
+                self._supervisor.log_event(
+                    "nodes", f"images that only {name} had must be imported again: {error.message}"
+                )
         await self._supervisor.remove([containerd])
 
     async def _replace_machine_proxy(self) -> None:
@@ -222,14 +224,14 @@ class LocalNodeManager:
                 if node.roles != before.nodes[name].roles:
                     await self._start(name, prepare=True)
 
-    def serves(self, name: str) -> bool:
+    def is_serving(self, name: str) -> bool:
         """Return whether a node runs on this machine and all its actors have started to serve."""
         children = [self._supervisor.core.children[actor] for actor in self._actors_of(name)]
         return bool(children) and all(child.has_served for child in children)
 
     def _with_node_addresses(self, wanted: ClusterConfig) -> ClusterConfig:
         """Return the config with addresses. Removed nodes that the control plane knows keep theirs reserved."""
-        data_dir, note = self._supervisor.cluster.data_dir, self._supervisor.note
+        data_dir, note = self._supervisor.cluster.data_dir, self._supervisor.log_event
         before, reserving = (
             msgspec.structs.replace(config, nodes=self._initial | config.nodes) for config in (self._config, wanted)
         )
@@ -247,7 +249,7 @@ class LocalNodeManager:
     def _actors_of(self, name: str) -> list[str]:
         return [child.name for child in self._supervisor.core.children.values() if child.spec.node == name]
 
-    def _forget(self, name: str) -> None:
+    def _remove_node_record(self, name: str) -> None:
         data_dir = self._supervisor.cluster.data_dir
         kept, added = dict(self._config.nodes), dict(added_nodes.read(data_dir))
         node = kept.pop(name)

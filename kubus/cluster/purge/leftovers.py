@@ -176,7 +176,7 @@ def _shim_sockets(nodes: Iterable[ContainerdPaths]) -> list[str]:
     for places in nodes:
         named = (shim_socket(places.socket, sandbox) for sandbox in _sandbox_ids([places]))
         sockets |= {str(path) for path in named if path.is_socket()}
-        for record in places.state.glob("io.containerd.runtime.v2.task/*/*/address"):
+        for record in places.state_dir.glob("io.containerd.runtime.v2.task/*/*/address"):
             path = Path(record.read_text().strip().removeprefix("unix://"))
             if path.is_socket():
                 sockets.add(str(path))
@@ -186,7 +186,7 @@ def _shim_sockets(nodes: Iterable[ContainerdPaths]) -> list[str]:
 def _sandbox_ids(nodes: Iterable[ContainerdPaths]) -> list[str]:
     found = []
     for places in nodes:
-        for base in (places.root, places.state):
+        for base in (places.root, places.state_dir):
             found += [path.name for path in base.glob("io.containerd.grpc.v1.cri/sandboxes/*")]
     return sorted(set(found))
 

@@ -66,7 +66,7 @@ class PurgeScope:
     number: str = ""  # that node's number on this machine
 
     @property
-    def homes(self) -> tuple[Path, Path]:
+    def containerd_directories(self) -> tuple[Path, Path]:
         """The directories that hold the containerd instances and their sockets."""
         return self.data_dir / "nodes" / self.node, fallback_socket_dir(self.instance) / self.node
 
@@ -85,7 +85,7 @@ def plan(scope: PurgeScope, found: MachineResources) -> list[Action]:
         *(Action(ActionKind.REMOVE_TREE, path) for path in found.pod_logs),
         *(
             Action(ActionKind.REMOVE_TREE, str(path))
-            for path in (scope.homes if scope.node else _cluster_directories(scope))
+            for path in (scope.containerd_directories if scope.node else _cluster_directories(scope))
         ),
     ]
 
@@ -129,7 +129,7 @@ def is_cluster_process(scope: PurgeScope, argv: Sequence[str]) -> bool:
     """
     program = os.path.basename(argv[0]) if argv else ""
     value = Path(_option_value(argv, {"containerd": "--config", SHIM_PROGRAM: "-address"}.get(program, "")))
-    return any(value.is_relative_to(home) for home in scope.homes)
+    return any(value.is_relative_to(home) for home in scope.containerd_directories)
 
 
 def _option_value(argv: Sequence[str], name: str) -> str:
@@ -149,7 +149,9 @@ def _shim_sockets(scope: PurgeScope, found: MachineResources) -> list[str]:
 
 def _cluster_mounts(scope: PurgeScope, mounts: Sequence[str]) -> list[str]:
     """Return the mounts under the cluster's directories, deepest and newest first, except the user's disks."""
-    folders = scope.homes if scope.node else (scope.moved_to or scope.data_dir, *_cluster_directories(scope))
+    folders = (
+        scope.containerd_directories if scope.node else (scope.moved_to or scope.data_dir, *_cluster_directories(scope))
+    )
     roots = [str(path) for path in folders]
     inside = [path for path in mounts if any(path == root or path.startswith(root + "/") for root in roots)]
     disks = {disk for root in roots for disk in user_disk_mounts(root, mounts)}
@@ -219,7 +221,7 @@ def build_purge_scope(data_dir: Path, bridge: str, instance: str) -> PurgeScope:
     if old is not None and data_dir_location.is_original(old, path):
         return PurgeScope(path, instance, bridge)
     nodes = node_containerd_paths(path)
-    outside = {places.short_run for places in nodes if places.short_run.exists()}
+    outside = {places.fallback_socket_dir for places in nodes if places.fallback_socket_dir.exists()}
     run_dir = rundir.find(path)
     if run_dir.exists() and not run_dir.is_relative_to(path) and run_dir.name.startswith("kubus-"):
         outside.add(run_dir)

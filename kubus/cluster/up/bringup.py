@@ -121,7 +121,7 @@ def _serve_locked_data_dir(data_dir: DataDir, up_options: UpOptions, report: Pro
     try:
         up_options, composition, run_dir = _prepare_startup(data_dir.path, up_options, report)
     except StartupError:
-        link.end()
+        link.stop_unattached()
         raise
     import asyncio
 
@@ -180,7 +180,7 @@ def _prepare_data_dir(data_dir: Path, up_options: UpOptions, say: Callable[[str]
     before = recorded_config_if_readable(data_dir)
     after_reset.prepare_start(data_dir, up_options, say)
     changes.check(before, config, changes.existing_data(data_dir, config), here, join=up_options.join)
-    ChildRecorder(data_dir).end_left_over()
+    ChildRecorder(data_dir).kill_leftover_processes()
     _thaw_pods(data_dir)
     if up_options.join:
         discard_rejected_bootstraps(config, data_dir, here)

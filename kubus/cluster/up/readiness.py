@@ -54,7 +54,7 @@ class ReadinessWaiter:
     endpoints: list[str]
     deadline: float  # monotonic
 
-    async def api(self) -> None:
+    async def wait_for_api(self) -> None:
         """Wait until /readyz succeeds. Raises NotReadyError at the deadline."""
         missing = "the API server does not respond"
         while time.monotonic() < self.deadline:
@@ -69,12 +69,12 @@ class ReadinessWaiter:
             await asyncio.sleep(POLL_S)
         raise NotReadyError(missing)
 
-    async def nodes(self, names: Collection[str]) -> None:
+    async def wait_for_nodes(self, names: Collection[str]) -> None:
         """Wait until all the named Nodes are Ready. Raises NotReadyError at the deadline."""
         missing = set(names)
         while missing and time.monotonic() < self.deadline:
             try:
-                missing -= await self._ready(missing)
+                missing -= await self._fetch_ready_nodes(missing)
             except BusError:
                 await asyncio.sleep(POLL_S)
                 continue
@@ -84,7 +84,7 @@ class ReadinessWaiter:
             some = ", ".join(sorted(missing)[:5])
             raise NotReadyError(f"{len(missing)} of {len(names)} nodes are not Ready: {some}")
 
-    async def _ready(self, names: Collection[str]) -> set[str]:
+    async def _fetch_ready_nodes(self, names: Collection[str]) -> set[str]:
         """Return the named Nodes that are Ready. A worker machine may not list Nodes, so it gets each one."""
         reply = await self._get("/api/v1/nodes")
         if reply.status == 200:

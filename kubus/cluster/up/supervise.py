@@ -91,7 +91,7 @@ async def run_supervisor(
     )
     fixed = [spec for spec in composition.specs if not is_pool_node(config, config.nodes[spec.node])]
     observer = _StartupObserver(report, up_options.begun, {spec.name for spec in fixed})
-    supervisor = Supervisor(cluster, composition.specs, observer=observer.see)
+    supervisor = Supervisor(cluster, composition.specs, observer=observer.on_announcement)
     nodes = LocalNodeManager(supervisor, config, up_options.here, composition.restraint)
     client = create_bus_client(data_dir, config, up_options.here, BUS_SENDER_NAME)
     if len(nodes_of_role(config, "scheduler")) > 1 or len(nodes_of_role(config, "controller-manager")) > 1:
@@ -99,14 +99,14 @@ async def run_supervisor(
     observer.on_failure = partial(_stop_if_superseded, supervisor, observer, report)
     handle_signals(supervisor)
     watching = asyncio.create_task(_wait_until_ready(up_options, cluster, observer, report, nodes), name="readiness")
-    renew = partial(renew_in_subprocess, data_dir, partial(supervisor.note, "certificates"))
+    renew = partial(renew_in_subprocess, data_dir, partial(supervisor.log_event, "certificates"))
     upkeep = [asyncio.create_task(renew_periodically(renew, SystemClock()), name="renewing")]
     upkeep.append(
         asyncio.create_task(
-            repair_node_networks_periodically(nodes.networks, supervisor.note), name="networks of nodes"
+            repair_node_networks_periodically(nodes.networks, supervisor.log_event), name="networks of nodes"
         )
     )
-    fencing = after_reset.distribute_replaced_keys(up_options, cluster, client, supervisor.note)
+    fencing = after_reset.distribute_replaced_keys(up_options, cluster, client, supervisor.log_event)
     upkeep.append(asyncio.create_task(fencing, name="keys after a reset"))
     if composition.restraint is not None:
         upkeep.append(
@@ -132,7 +132,7 @@ async def _take_snapshots(
     from kubus.cluster.backup import schedule, scheduler
 
     def report_failure(message: str) -> None:
-        supervisor.note("snapshots", message)
+        supervisor.log_event("snapshots", message)
         report.note(message)
 
     await asyncio.wait([readiness])
@@ -149,7 +149,9 @@ def _enable_lease_release(
     from kubus.cluster.control_plane.lease_release import LeaseReleaser
 
     api = ApiClient(client, supervisor.cluster.directory.work_of_role("apiserver"))
-    observer.on_death = LeaseReleaser(config, api, lambda name: supervisor.core.children[name].pid, report.note).died
+    observer.on_death = LeaseReleaser(
+        config, api, lambda name: supervisor.core.children[name].pid, report.note
+    ).on_actor_exited
 
 
 def _stop_if_superseded(
@@ -178,7 +180,7 @@ class _StartupObserver:
         self.served = asyncio.Event()
         self.given_up = asyncio.get_running_loop().create_future()  # resolves with the error of a crash-looping child
 
-    def see(self, announcement: Announce) -> None:
+    def on_announcement(self, announcement: Announce) -> None:
         detail = announcement.detail
         if announcement.what == "serving":
             detail = f"{detail}, at {time.monotonic() - self._begun:.2f} s" if detail else ""
@@ -220,7 +222,7 @@ async def _run_readiness_checks(
         )
         try:
             await _join_datastore(up_options, cluster, client, report)
-            await readiness.api()
+            await readiness.wait_for_api()
         finally:
             telling.cancel()
         await other_machines.wait_until_voting_members(client, cluster, deadline)
@@ -232,7 +234,7 @@ async def _run_readiness_checks(
         server = kubeconfig.server_url(cluster.data_dir, config, up_options.here)
         report.note(f"API ready after {api_after_s:.2f} s at {server}")
         names = node_names(without_pool_nodes(config), up_options.here)
-        await readiness.nodes(names)
+        await readiness.wait_for_nodes(names)
         await _wait_until_serving(observer, deadline)
         count = len(names) + await _wait_for_pools(up_options, readiness, nodes, report)
         _write_kubeconfig(up_options, cluster)  # every API server's port is known by now
@@ -260,7 +262,7 @@ async def _wait_for_pools(
 
     report.note(f"Waiting for the nodes of the pools: {', '.join(config.pools)}")
     api, since_s = ApiClient(readiness.client, readiness.endpoints), time.time() - (time.monotonic() - up_options.begun)
-    return await wait_for_minimum_pool_sizes(api, config.pools, nodes.serves, readiness.deadline, since_s)
+    return await wait_for_minimum_pool_sizes(api, config.pools, nodes.is_serving, readiness.deadline, since_s)
 
 
 def _write_kubeconfig(up_options: UpOptions, cluster: Cluster) -> str:

@@ -200,9 +200,9 @@ async def serving(state: FaultyState | None = None, *, bootstrap: bool = True, *
     try:
         await api.cache.wait_loaded()
         if bootstrap:
-            await api.server.barrier.fresh()
+            await api.server.barrier.wait_until_fresh()
             await ensure_system_objects(api.server, api.handler, ("127.0.0.1", 6443))
-            await api.server.barrier.fresh()
+            await api.server.barrier.wait_until_fresh()
         yield api
     finally:
         task.cancel()

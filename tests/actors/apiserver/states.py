@@ -49,7 +49,7 @@ class MemoryState:
         await asyncio.sleep(0)
         return RevisionReply(self.machine.store.revision, self.machine.store.compact_revision)
 
-    async def answers(self) -> None:
+    async def ping_leader(self) -> None:
         """At once."""
 
     async def lease_grant(self, ttl_s: int) -> int:
@@ -168,9 +168,9 @@ class FaultyState:
             raise DeadlineExceeded("no answer")
         return reply
 
-    async def answers(self) -> None:
+    async def ping_leader(self) -> None:
         self._check()
-        await self._driver.answers()
+        await self._driver.ping_leader()
 
     async def lease_of(self, key: bytes) -> int:
         """Return the lease that a key hangs on; 0 for none."""

@@ -25,7 +25,7 @@ class Answering:
 
 
 class Identities:
-    def of(self, sender: str, role: str) -> Identity:
+    def for_sender(self, sender: str, role: str) -> Identity:
         return MINE
 
 

@@ -8,7 +8,7 @@ NAMES = ["apiserver@m1", "apiserver@m2", "apiserver@m3"]
 def ready(now=0.0):
     backends = Backends(NAMES, now)
     for name in NAMES:
-        backends.answered(name, is_ready=True, now=now)
+        backends.record_probe_response(name, is_ready=True, now=now)
     return backends
 
 
@@ -16,13 +16,13 @@ def test_ready_backend_with_fewest_connections_is_preferred():
     backends = ready()
     backends["apiserver@m1"].connections = 2
     backends["apiserver@m3"].connections = 1
-    assert backends.in_order() == ["apiserver@m2", "apiserver@m3", "apiserver@m1"]
+    assert backends.names_by_preference() == ["apiserver@m2", "apiserver@m3", "apiserver@m1"]
 
 
 def test_draining_backend_keeps_connections_but_gets_no_new_ones():
     backends = ready()
     backends.answered("apiserver@m1", is_ready=False, now=1.0)
-    assert backends.in_order()[-1] == "apiserver@m1"
+    assert backends.names_by_preference()[-1] == "apiserver@m1"
     assert not backends.silent("apiserver@m1", 1.0 + SUSPECT_AFTER_S / 2)
     assert backends["apiserver@m1"].health is Health.DRAINING
     backends.answered("apiserver@m1", is_ready=True, now=2.0)
@@ -33,7 +33,7 @@ def test_unresponsive_backend_becomes_suspect_then_down_once():
     backends = ready()
     assert not backends.silent("apiserver@m2", SUSPECT_AFTER_S)
     assert backends["apiserver@m2"].health is Health.SUSPECT
-    assert backends.in_order()[-1] == "apiserver@m2"
+    assert backends.names_by_preference()[-1] == "apiserver@m2"
     assert backends.silent("apiserver@m2", DOWN_AFTER_S)
     assert not backends.silent("apiserver@m2", DOWN_AFTER_S + 1)
     backends.answered("apiserver@m2", is_ready=True, now=9.0)
@@ -44,31 +44,31 @@ def test_backend_that_refuses_connections_is_down_and_tried_last():
     backends = ready()
     backends.refused("apiserver@m1", 0.1)
     assert backends["apiserver@m1"].since == 0.1
-    assert backends.in_order()[-1] == "apiserver@m1"
+    assert backends.names_by_preference()[-1] == "apiserver@m1"
     assert not backends.silent("apiserver@m1", DOWN_AFTER_S), "its connections are gone by themselves"
 
 
 def test_all_backends_are_tried_at_startup():
-    assert sorted(Backends(NAMES, 100.0).in_order()) == NAMES
+    assert sorted(Backends(NAMES, 100.0).names_by_preference()) == NAMES
 
 
 def test_backend_without_datastore_is_dropped_once_if_another_is_up():
     backends = ready()
     backends.answered("apiserver@m1", is_ready=False, is_lost=True, now=1.0)
-    assert backends.in_order()[-1] == "apiserver@m1"
-    assert not backends.forsaken("apiserver@m1", 1.0), "it may hear of a new leader in a moment"
-    assert backends.forsaken("apiserver@m1", 1.0 + FAILOVER_DELAY_S)
-    assert not backends.forsaken("apiserver@m1", 2.0)
+    assert backends.names_by_preference()[-1] == "apiserver@m1"
+    assert not backends.should_fail_over("apiserver@m1", 1.0), "it may hear of a new leader in a moment"
+    assert backends.should_fail_over("apiserver@m1", 1.0 + FAILOVER_DELAY_S)
+    assert not backends.should_fail_over("apiserver@m1", 2.0)
     backends.answered("apiserver@m1", is_ready=True, now=3.0)
     backends.answered("apiserver@m1", is_ready=False, is_lost=True, now=4.0)
-    assert backends.forsaken("apiserver@m1", 5.0)
+    assert backends.should_fail_over("apiserver@m1", 5.0)
 
 
 def test_no_backend_is_dropped_while_all_lack_the_datastore():
     backends = ready()
     for name in NAMES:
         backends.answered(name, is_ready=False, is_lost=True, now=1.0)
-    assert not any(backends.forsaken(name, 2.0) for name in NAMES)
+    assert not any(backends.should_fail_over(name, 2.0) for name in NAMES)
     backends.answered("apiserver@m2", is_ready=True, now=2.0)
-    assert not backends.forsaken("apiserver@m1", 2.1), "one has just got over it"
-    assert backends.forsaken("apiserver@m1", 2.0 + FAILOVER_DELAY_S)
+    assert not backends.should_fail_over("apiserver@m1", 2.1), "one has just got over it"
+    assert backends.should_fail_over("apiserver@m1", 2.0 + FAILOVER_DELAY_S)

@@ -27,8 +27,8 @@ async def hang_up(reader, writer):
 
 
 class Balancer(balancer.BalancerActor):
-    async def _watch(self, name: str) -> None:
-        self.backends.answered(name, is_ready=True, is_lost=False, now=self.clock.monotonic())
+    async def _poll_backend_health(self, name: str) -> None:
+        self.backends.record_probe_response(name, is_ready=True, is_lost=False, now=self.clock.monotonic())
 
 
 @asynccontextmanager

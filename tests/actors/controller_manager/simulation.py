@@ -56,9 +56,9 @@ class SimulatedInformer(Informer):
     def relist(self) -> None:
         objects = self.world.objects[self.resource]
         for key in [key for key in self.keys() if key not in objects]:
-            self._set(key, None)
+            self._update_cache(key, None)
         for key, found in objects.items():
-            self._set(key, found)
+            self._update_cache(key, found)
         self.seen = len(self.world.log[self.resource])
         self._synced.set()
 
@@ -69,7 +69,7 @@ class SimulatedInformer(Informer):
     def learn(self) -> None:
         key, found = self.world.log[self.resource][self.seen]
         self.seen += 1
-        self._set(key, found)
+        self._update_cache(key, found)
 
 
 class SimulatedCaches(Caches):

@@ -21,7 +21,7 @@ def message(name: str, kind: str = "A", **edns) -> bytes:
 
 def put(answers: ClusterCache, records, asked: bytes) -> dns.message.Message:
     """Ask as a client does: first for what is known."""
-    answer = answers.known(asked[2:]) or answers.answer(parse_query(asked), asked[2:])
+    answer = answers.get_cached_response(asked[2:]) or answers.answer(parse_query(asked), asked[2:])
     return dns.message.from_wire(asked[:2] + answer)
 
 
@@ -53,9 +53,9 @@ def test_cached_response_is_invalidated_when_its_source_changes(name, kind, chan
     answers, asked = ClusterCache(records), message(name, kind)
     other = message("both.shop.svc.cluster.local")
     before = [found(put(answers, records, each)) for each in (asked, other)]
-    assert answers.known(asked[2:]) and answers.known(other[2:])
-    answers.outdated(change(records))
-    assert answers.known(asked[2:]) is None and answers.known(other[2:])
+    assert answers.get_cached_response(asked[2:]) and answers.get_cached_response(other[2:])
+    answers.invalidate(change(records))
+    assert answers.get_cached_response(asked[2:]) is None and answers.get_cached_response(other[2:])
     assert found(put(answers, records, asked)) == after != before[0]
 
 

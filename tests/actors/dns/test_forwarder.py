@@ -62,8 +62,8 @@ class World:
         sent = dns.message.make_query(name, kind).to_wire()
         query = parse_query(sent)
         assert query is not None
-        reply, age_s = await self.forwarder.reply(query.labels, query)
-        return dns.message.from_wire(sent[:2] + reply.to(query, age_s))
+        reply, age_s = await self.forwarder.resolve(query.labels, query)
+        return dns.message.from_wire(sent[:2] + reply.encode_for_query(query, age_s))
 
     def names(self) -> list[str]:
         found, self.asked = [name for name, _ in self.asked], []
@@ -189,7 +189,10 @@ def test_upstream_servers_come_from_config_or_resolv_conf():
     node = Dns(("10.0.0.1", own, "fd00:10:96::a", "fe80::1%eth0"), ("corp.Test.", "."))
     found = servers(node, stub_domains={"stub.test": ["10.0.0.3:5353"]})
     assert found.others == (FIRST, Address("fe80::1%eth0", 53)) and found.searches == (("corp", "test"),)
-    assert found.of(("x", "stub", "test")) == (STUB,) and found.of(("stub", "example")) == found.others
+    assert (
+        found.servers_for_name(("x", "stub", "test")) == (STUB,)
+        and found.servers_for_name(("stub", "example")) == found.others
+    )
     assert servers(node, upstream_nameservers=["10.0.0.2"]).others == (SECOND,)
     assert servers(NO_LOOKUPS).others == ()
 
@@ -197,7 +200,9 @@ def test_upstream_servers_come_from_config_or_resolv_conf():
 def test_long_response_is_truncated_at_a_record_boundary():
     many = tuple(f"192.0.2.{number}" for number in range(100))
     asked = Query(0x0100, encode_question(("a", "test"), 1), ("a", "test"), 1, 1)
-    cut = dns.message.from_wire(b"\0\0" + parse_reply(made("a.test.", found=many), asked.question).to(asked))
+    cut = dns.message.from_wire(
+        b"\0\0" + parse_reply(made("a.test.", found=many), asked.question).encode_for_query(asked)
+    )
     assert cut.flags & dns.flags.TC and 20 < len(cut.answer[0]) < 32
 
 
@@ -210,4 +215,4 @@ def test_arbitrary_upstream_response_does_not_crash_the_parser(noise, start):
         reply = parse_reply(sent, asked)
     except MalformedReplyError:
         return
-    assert reply.to(Query(0x0100, asked, ("www", "example", "org"), 1, 1), 5)
+    assert reply.encode_for_query(Query(0x0100, asked, ("www", "example", "org"), 1, 1), 5)

@@ -35,7 +35,7 @@ def questions_of(answer: bytes | None = None) -> QueryHandler:
 
 
 def asked(own: QueryHandler, message: bytes, by_tcp: bool = False) -> bytes | None:
-    at_once = None if by_tcp or len(message) < 2 else own.at_once(message)
+    at_once = None if by_tcp or len(message) < 2 else own.try_answer_synchronously(message)
     return at_once or asyncio.run(own.answer(message, by_tcp))
 
 

@@ -62,4 +62,4 @@ def instance(
 
 
 def runtime(*containers: rt.ContainerStatus, sandboxes: tuple[rt.SandboxStatus, ...] | None = None) -> PodRuntime:
-    return PodRuntime.of((sandbox(),) if sandboxes is None else sandboxes, containers)
+    return PodRuntime.from_statuses((sandbox(),) if sandboxes is None else sandboxes, containers)

@@ -151,7 +151,7 @@ class Net:
         self.ruleset.forget_written()
         difference = self.ruleset.difference()
         self.nft(render_full_sync(TABLE, POD_CIDR, SERVICE_CIDR, difference.added))
-        self.ruleset.written(difference)
+        self.ruleset.mark_written(difference)
 
     def put(self, obj: Object | None, *slices: Object, name: str = "web") -> str:
         """Render, write the difference and return its text."""
@@ -159,5 +159,5 @@ class Net:
         difference = self.ruleset.difference()
         text = render_incremental_sync(TABLE, difference)
         self.nft(text)
-        self.ruleset.written(difference)
+        self.ruleset.mark_written(difference)
         return text

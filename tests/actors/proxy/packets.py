@@ -27,7 +27,7 @@ class Packet(NamedTuple):
 
 
 def passes(ruleset: Ruleset, packet: Packet) -> bool:
-    rules = ruleset.wanted()
+    rules = ruleset.desired_items()
     asked = ((EGRESS_ISOLATED_MAP, packet.source), (INGRESS_ISOLATED_MAP, packet.target))
     return all(_verdict(rules, str(rules.get(Element(name, ip), "")), packet) != "drop" for name, ip in asked)
 

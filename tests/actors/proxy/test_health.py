@@ -28,15 +28,15 @@ NODE = {
 
 def test_a_proxy_is_unhealthy_once_a_change_has_waited_too_long():
     health = ProxyHealth(node_eligible=True)
-    health.written(1_700_000_000)
-    health.changed(100)
-    health.changed(150)
+    health.record_sync(1_700_000_000)
+    health.record_pending_change(100)
+    health.record_pending_change(150)
     assert health.livez(100 + HEALTH_TIMEOUT_S - 1, 1_700_000_100).status == 200
     late = health.healthz(100 + HEALTH_TIMEOUT_S, 1_700_000_100)
     assert late.status == 503
     body = json.loads(late.body)
     assert body["lastUpdated"] == "2023-11-14T22:13:20.000000Z" and not body["healthy"] and body["nodeEligible"]
-    health.written(1_700_000_200)
+    health.record_sync(1_700_000_200)
     assert health.healthz(1000, 1_700_000_300).status == 200
 
 

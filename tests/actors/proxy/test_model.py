@@ -39,12 +39,12 @@ def test_applying_differences_yields_the_desired_ruleset(steps):
         kernel |= difference.added | difference.changed
         for item in difference.removed:
             del kernel[item]
-        ruleset.written(difference)
+        ruleset.mark_written(difference)
         assert not ruleset.difference()
         expected = {}
         for name in sorted(owners, reverse=True):
             expected |= owners[name]
-        assert kernel == ruleset.wanted() == expected
+        assert kernel == ruleset.desired_items() == expected
 
 
 HERE = Locality(NODE, "10.244.0.0/16")
@@ -54,7 +54,7 @@ def written(*services) -> Ruleset:
     ruleset = Ruleset()
     for obj, slices in services:
         ruleset.put(f"default/{obj['metadata']['name']}", render_service(obj, slices, HERE))
-    ruleset.written(ruleset.difference())
+    ruleset.mark_written(ruleset.difference())
     return ruleset
 
 
@@ -102,7 +102,7 @@ def test_shared_endpoint_stays_until_its_last_service_is_deleted():
     ruleset.put("default/web", {})
     difference = ruleset.difference()
     assert difference.removed and hairpin not in difference.removed
-    ruleset.written(difference)
+    ruleset.mark_written(difference)
     ruleset.put("default/other", {})
     assert hairpin in ruleset.difference().removed
 
@@ -116,7 +116,7 @@ def test_referenced_objects_are_declared_first_and_deleted_last():
     lines = render_full_sync("t", "10.244.0.0/16", "10.96.0.0/16", difference.added).splitlines()
     kinds = [" ".join(line.split()[:2]) for line in lines if "-" in line]
     assert kinds.index("add element") > max(i for i, kind in enumerate(kinds) if kind == "add chain")
-    ruleset.written(difference)
+    ruleset.mark_written(difference)
     ruleset.put("default/web", {})
     verbs = [" ".join(line.split()[:2]) for line in render_incremental_sync("t", ruleset.difference()).splitlines()]
     order = ["delete element", "flush chain", "delete chain", "delete set"]
@@ -152,9 +152,9 @@ def test_udp_flows_without_a_serving_endpoint_are_stale():
 
 def test_deleted_udp_service_gets_one_more_flow_cleanup():
     services = UdpServices()
-    services.put("default/dns", dns("10.244.0.5"))
-    assert services.changed and services.take() == dns("10.244.0.5")
-    services.put("default/dns", dns("10.244.0.5"))
+    services.set_frontends("default/dns", dns("10.244.0.5"))
+    assert services.changed and services.snapshot_and_reset() == dns("10.244.0.5")
+    services.set_frontends("default/dns", dns("10.244.0.5"))
     assert not services.changed
     services.put("default/dns", {})
     assert services.changed and set(services.take().values()) == {frozenset()}

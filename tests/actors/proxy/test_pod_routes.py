@@ -50,11 +50,11 @@ def test_the_vxlan_gets_its_address_when_the_own_node_has_a_subnet(monkeypatch):
     monkeypatch.setattr(links, "run", run)
     monkeypatch.setattr(links, "ipv4_gateways", lambda: {"10.244.1.0/24": "10.244.1.0"} if said else {})
     ours, others = RemotePodRoutes("0badcafe", 7), {"10.244.1.0/24": "10.0.0.2"}
-    asyncio.run(ours.ensure(others, "10.0.0.1", ""))
+    asyncio.run(ours.sync_routes(others, "10.0.0.1", ""))
     assert any("via 10.244.1.0 dev kvx-0badcafe onlink" in each for each in said)
     assert not any("ip address" in each for each in said)
     for _ in range(2):
-        asyncio.run(ours.ensure(others, "10.0.0.1", "10.244.0.0/24"))
+        asyncio.run(ours.sync_routes(others, "10.0.0.1", "10.244.0.0/24"))
     assert [each for each in said if "ip address" in each] == ["ip address replace 10.244.0.0/32 dev kvx-0badcafe"]
 
 

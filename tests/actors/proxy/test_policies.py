@@ -160,12 +160,12 @@ def test_pods_without_their_own_ip_are_ignored():
 def test_a_new_pod_costs_a_few_elements_and_other_rules_one_chain():
     world = World(*(policy(name=f"p{n}", ingress=[{"from": [{"podSelector": {}}]}]) for n in range(50)))
     assert world.passes(WEB, DB)
-    world.ruleset.written(world.ruleset.difference())
+    world.ruleset.mark_written(world.ruleset.difference())
     world.put_pod(pod("shop", "new", "10.244.0.9"))
     assert world.passes(WEB, "10.244.0.9")
     difference = world.ruleset.difference()
     assert len(difference.added) == 2 and not difference.changed and not difference.removed
-    world.ruleset.written(difference)
+    world.ruleset.mark_written(difference)
     world.put_policy(policy(name="p7", ingress=[{}]))
     assert world.passes(OUTSIDE, DB)
     difference = world.ruleset.difference()
@@ -190,7 +190,7 @@ def test_a_rule_with_many_selectors_costs_a_pod_one_element():
     for rules_of_it in (at_once, in_turn):
         world = World(policy(app="db", ingress=rules_of_it))
         assert [name for name, ip in SOURCES.items() if world.passes(ip, DB)] == ["web", "far"]
-        world.ruleset.written(world.ruleset.difference())
+        world.ruleset.mark_written(world.ruleset.difference())
         world.put_pod(pod("shop", "new", "10.244.0.9"))
         assert world.passes("10.244.0.9", DB)
         assert len(world.ruleset.difference()) == 1
@@ -289,4 +289,4 @@ def follow_and_compare(at_first, changes):
 def test_isolate_request_from_a_remote_kubelet_is_rejected():
     proxy, asking = SimpleNamespace(_local_nodes={"w1"}), SimpleNamespace(sender="kubelet@w2")
     with pytest.raises(Refused, match="kubelet@w2 is not on this machine"):
-        asyncio.run(ProxyActor._isolate(proxy, IsolateRequest({}), asking))
+        asyncio.run(ProxyActor._handle_isolate_request(proxy, IsolateRequest({}), asking))

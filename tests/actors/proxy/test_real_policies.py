@@ -63,7 +63,7 @@ class Cluster(core.World):
         self.index.render(self.ruleset)
         difference = self.ruleset.difference()
         self.net.nft(render_incremental_sync(TABLE, difference))
-        self.ruleset.written(difference)
+        self.ruleset.mark_written(difference)
 
     def asks_udp(self, where: str, ip: str) -> str:
         return json.loads(self.net.inside(where, sys.executable, "-c", UDP_CLIENT, ip))

@@ -6,16 +6,16 @@ from kubus.actors.proxy.actor import MAX_SYNC_DELAY_S, SYNC_CPU_FRACTION, SyncRa
 def test_bursts_are_not_delayed_and_continuous_changes_are_rate_limited():
     pace, now, took_s, pauses = SyncRateLimiter(), 100.0, 0.008, list[float]()
     for _ in range(400):
-        pauses.append(pace.pause_s(now, took_s))
+        pauses.append(pace.delay_after_sync_s(now, took_s))
         now += took_s + pauses[-1]
     assert pauses[:10] == [0.0] * 10
     assert max(pauses) <= MAX_SYNC_DELAY_S
     steady = pauses[-100:]
     assert took_s * len(steady) / (sum(steady) + took_s * len(steady)) < SYNC_CPU_FRACTION * 1.01
-    assert pace.pause_s(now + 60, took_s) == 0.0
+    assert pace.delay_after_sync_s(now + 60, took_s) == 0.0
 
 
 def test_expensive_transaction_delays_later_ones_only_briefly():
     pace = SyncRateLimiter()
-    assert pace.pause_s(0.0, 5.0) == MAX_SYNC_DELAY_S
-    assert pace.pause_s(1.0, 0.001) == 0.0
+    assert pace.delay_after_sync_s(0.0, 5.0) == MAX_SYNC_DELAY_S
+    assert pace.delay_after_sync_s(1.0, 0.001) == 0.0

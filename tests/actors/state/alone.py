@@ -14,7 +14,7 @@ def core_of(recovered, name="alone"):
     node = Node(name, recovered.members, recovered.entries, recovered.hard, randomness=random.Random(0))
     core = MemberCore(recovered.machine, node)
     node.campaign()
-    assert core.is_alone
+    assert core.is_single_member_leader
     return core
 
 
@@ -35,7 +35,7 @@ def work(core, storage=None):
         if ready.must_persist:
             if storage is not None:
                 storage.append(ready.entries, ready.hard_state)
-            core.persisted(ready)
+            core.mark_persisted(ready)
         applied += core.apply(ready.committed)
     return applied
 

@@ -115,11 +115,11 @@ class StateProcess:
 def be_patient():
     """Let this process follow a leader that a busy machine keeps from speaking, where a test counts on the one it has
     found. The first election begins as soon as ever, and so does one after a leader's death."""
-    make_node = actor.StateActor._node
+    make_node = actor.StateActor._create_raft_node
 
     def made(self, recovered):
         node = make_node(self, recovered)
         node.timing = dataclasses.replace(node.timing, election=PATIENCE * node.timing.election)
         return node
 
-    actor.StateActor._node = made
+    actor.StateActor._create_raft_node = made

@@ -12,8 +12,8 @@ NAMES = ["state@m1", "state@m2", "state@m3"]
 
 def write_follower(directory, names=NAMES, entries=5):
     """Store one put per entry, with the keys key-1, key-2 and so on. The last two are not recorded as committed."""
-    storage = Storage(DirectoryDisk(directory), 1 << 14, directory.name, Group.founded("test", names))
-    storage.begin()
+    storage = Storage(DirectoryDisk(directory), 1 << 14, directory.name, Group.with_initial_members("test", names))
+    storage.mark_bootstrapped()
     for index in range(1, entries + 1):
         entry = Entry(index, 1, encode(TxnCommand(m.Txn([], [m.Put(b"key-%d" % index, b"value")]))))
         storage.append([entry], HardState(1, "", min(index - 1, entries - 2)))

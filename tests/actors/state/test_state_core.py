@@ -32,7 +32,7 @@ def test_nothing_is_applied_before_it_is_persisted():
     ready = core.ready()
     assert [(entry.index, entry.term, decode(entry.data)) for entry in ready.entries] == [(2, 1, put(b"k"))]
     assert (core.machine.applied, core.pending, core.ready()) == (1, 1, None)
-    core.persisted(ready)
+    core.mark_persisted(ready)
     (applied,) = core.apply(core.ready().committed)
     assert (applied.index, applied.term) == (index, term) == (2, 1)
     assert (applied.outcome.revision, [kv.key for kv in applied.outcome.changes]) == (2, [b"k"])
@@ -46,7 +46,7 @@ def test_what_is_proposed_while_a_batch_is_written_goes_into_the_next():
     core.propose(put(b"b"))
     core.propose(put(b"c"))
     assert core.ready() is None
-    core.persisted(first)
+    core.mark_persisted(first)
     second = core.ready()
     assert [entry.index for entry in second.committed] == [2]
     assert [entry.index for entry in second.entries] == [3, 4]
@@ -62,7 +62,7 @@ def test_a_batch_is_bounded_and_the_rest_follows(monkeypatch):
     while (ready := core.ready()) is not None:
         if ready.must_persist:
             sizes.append(len(ready.entries))
-            core.persisted(ready)
+            core.mark_persisted(ready)
         list(core.apply(ready.committed))
     assert sizes == [3, 3, 3, 1, 1]
 
@@ -145,7 +145,7 @@ def test_a_repeat_too_old_to_tell_is_refused(monkeypatch):
     fresh = msgspec.structs.replace(commands[0], id="id-new", repeats_since=5)
     assert repeat(core, fresh).revision == 7
     restored = image.restore(list(core.capture("").chunks())).machine
-    assert restored.answers.all() == core.machine.answers.all()
+    assert restored.answers.all_responses() == core.machine.answers.all()
     assert restored.answers.forgotten_revision == core.machine.answers.forgotten_revision
 
 

@@ -40,7 +40,7 @@ def run(data: bytes) -> bool:
 async def _query(message: bytes) -> bool:
     questions = QueryHandler(ANSWERS, Forwarder(lambda: SERVERS, _deny))
     questions.knows_cluster = True
-    by_udp = questions.at_once(message) or await questions.answer(message)
+    by_udp = questions.try_answer_synchronously(message) or await questions.answer(message)
     by_tcp = await questions.answer(message, by_tcp=True)
     if by_udp is None or by_tcp is None:
         return False

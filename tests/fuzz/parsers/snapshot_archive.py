@@ -33,8 +33,8 @@ def run(data: bytes) -> bool:
         file.flush()
         try:
             found = archive.read(Path(file.name))
-            list(found.bulk())
-            restored = found.restored
+            list(found.volume_and_image_parts())
+            restored = found.restored_state
         except archive.InvalidArchiveError:
             return False
     image.restore(image.capture(restored.machine, restored.term).chunks())  # a restore writes this image to disk

@@ -151,19 +151,19 @@ async def test_a_paused_command_that_lost_the_lease_cannot_change_keys(server: S
     late, before = server.rotation(paused.identity), encryption.read(server.directory)
     assert [await successor.try_acquire(now) for now in (0, LEASE_DURATION_S + 1)] == [False, True]
     with pytest.raises(RemoteError, match="no longer holds the administrative lock"):
-        await server.keys.keyring(late, None)
+        await server.keys.handle_keyring(late, None)
     assert encryption.read(server.directory) == before
-    await server.keys.keyring(server.rotation(successor.identity), None)
+    await server.keys.handle_keyring(server.rotation(successor.identity), None)
     assert encryption.read(server.directory) != before
 
 
 @with_server
 async def test_a_change_that_is_based_on_an_outdated_file_is_rejected(server: Server):
     first, second = server.rotation(), server.rotation()
-    await server.keys.keyring(first, None)
-    await server.keys.keyring(first, None)  # API servers on one machine share the file
+    await server.keys.handle_keyring(first, None)
+    await server.keys.handle_keyring(first, None)  # API servers on one machine share the file
     with pytest.raises(RemoteError, match="has changed since the command read it"):
-        await server.keys.keyring(second, None)
+        await server.keys.handle_keyring(second, None)
     assert encryption.read(server.directory).encode() == first.files[encryption.FILE]
 
 
@@ -180,10 +180,10 @@ async def test_settling_waits_for_a_write_that_used_the_previous_key(server: Ser
     secret = {"metadata": {"name": "one"}}
     writing = asyncio.ensure_future(server.api.must("POST", "/api/v1/namespaces/default/secrets", secret))
     await sent.wait()
-    await server.keys.keyring(server.rotation(), None)
-    settling = asyncio.ensure_future(server.keys.keyring(KeyringRequest(settle=True), None))
+    await server.keys.handle_keyring(server.rotation(), None)
+    settling = asyncio.ensure_future(server.keys.handle_keyring(KeyringRequest(settle=True), None))
     for _ in range(10):
-        await server.api.server.barrier.fresh()
+        await server.api.server.barrier.wait_until_fresh()
     assert not settling.done()
     delivered.set()
     assert (await settling).revision >= int((await writing)["metadata"]["resourceVersion"])

@@ -32,7 +32,7 @@ def test_new_members_bootstrap_together(tmp_path):
 
 
 def test_later_members_are_rejected_without_join(tmp_path):
-    begin(tmp_path, "m1", Group.founded("kubus", ["state@m1"]))
+    begin(tmp_path, "m1", Group.with_initial_members("kubus", ["state@m1"]))
     grown = cluster("m1", "m2", "m3")
     with pytest.raises(BootstrapError, match="state@m2, state@m3 cannot start: state@m1 bootstrapped"):
         with_initial_members(grown, tmp_path, (), join=False)
@@ -49,7 +49,7 @@ def test_data_without_a_group_file_is_a_single_member_group(tmp_path):
 
 
 def test_initial_member_without_data_is_not_treated_as_new(tmp_path):
-    begin(tmp_path, "m1", Group.founded("kubus", ["state@m1", "state@m2"]))
+    begin(tmp_path, "m1", Group.with_initial_members("kubus", ["state@m1", "state@m2"]))
     assert initial(cluster("m1", "m2"), tmp_path, (), join=False) == []
 
 
@@ -63,8 +63,8 @@ def test_new_member_joins_members_on_other_machines(tmp_path):
 
 
 def test_member_whose_bootstrap_was_rejected_can_join(tmp_path):
-    begin(tmp_path, "m2", Group.founded("kubus", ["state@m1", "state@m2"]))
-    begin(tmp_path, "m3", Group.joining())
+    begin(tmp_path, "m2", Group.with_initial_members("kubus", ["state@m1", "state@m2"]))
+    begin(tmp_path, "m3", Group.for_joining_member())
     grown = cluster("m1", "m2", "m3")
     discard_rejected_bootstraps(grown, tmp_path, ("m2", "m3"))
     assert new_members(grown, tmp_path, ("m2", "m3")) == ["state@m2"]

@@ -43,7 +43,7 @@ def test_renew_gives_each_object_its_own_limit():
         limit.renew()
         with pytest.raises(CpuLimitExceededError):
             work(LONG_S)
-        limit.lift()
+        limit.disable()
         assert work(LONG_S) == "done"
 
 

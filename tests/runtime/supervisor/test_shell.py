@@ -143,7 +143,7 @@ def test_network_listener_added_at_run_time_survives_a_restart(play, tmp_path):
         other = Client("cli@b", ZmqTransport(Keyring(tmp_path / "keys", "cli@b")))
         await running.until({"a@n": "serving"})
         first = running.pid("a@n")
-        await running.supervisor.open_to_networks({"a@n": {"work": address}}, tmp_path / "keys")
+        await running.supervisor.enable_network_listeners({"a@n": {"work": address}}, tmp_path / "keys")
         assert await answering() == first
         await running.ask(KillRequest("a@n"))
         async with asyncio.timeout(LIMIT_S):

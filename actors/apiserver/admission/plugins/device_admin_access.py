@@ -27,7 +27,7 @@ async def check(attrs: AdmissionAttributes, obj: Object, old: Object | None) -> 
     index = next((i for i, part in enumerate(parts) if part.get("adminAccess")), None)
     if index is None:
         return
-    await attrs.deps.barrier.fresh()  # another API server may have just changed the label
+    await attrs.deps.barrier.wait_until_fresh()  # another API server may have just changed the label
     if attrs.namespace_labels().get(NAMESPACE_LABEL) != "true":
         detail = f"admin access to devices requires the `{NAMESPACE_LABEL}: true` label on the containing namespace"
         cause = field.forbidden(f"{path}[{index}].adminAccess", detail)

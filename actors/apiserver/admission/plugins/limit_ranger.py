@@ -168,7 +168,9 @@ async def check_limit_ranges(attrs: AdmissionAttributes, obj: Object) -> None:
 
 
 def _limit_ranges(attrs: AdmissionAttributes) -> list[Object]:
-    cache = attrs.deps.cache.at(LIMIT_RANGES_PREFIX)
+    cache = attrs.deps.cache.for_prefix(LIMIT_RANGES_PREFIX)
     if not cache.entries:
         return []
-    return [entry.content() for entry in cache.within(LIMIT_RANGES_PREFIX + attrs.namespace.encode() + b"/")]
+    return [
+        entry.content() for entry in cache.entries_with_prefix(LIMIT_RANGES_PREFIX + attrs.namespace.encode() + b"/")
+    ]

@@ -20,7 +20,7 @@ _TERMINATING = b'"deletionTimestamp":'
 
 def is_active(deps: Dependencies, where: str) -> bool:
     """Return whether the namespace is known to exist and is not terminating."""
-    entry = deps.cache.at(PREFIX).entries.get(PREFIX + where.encode())
+    entry = deps.cache.for_prefix(PREFIX).entries.get(PREFIX + where.encode())
     return entry is not None and not _may_be_terminating(entry.body)
 
 
@@ -34,11 +34,11 @@ async def admit_create(deps: Dependencies, resource: Resource, where: str, name:
 
     A namespace that is not in the cache may have just been created, so check again after the cache has caught up.
     """
-    namespaces = deps.cache.at(PREFIX)
+    namespaces = deps.cache.for_prefix(PREFIX)
     key = PREFIX + where.encode()
     entry = namespaces.entries.get(key)
     if entry is None:
-        await deps.barrier.fresh()
+        await deps.barrier.wait_until_fresh()
         entry = namespaces.entries.get(key)
         if entry is None:
             raise errors.not_found("namespaces", where)

@@ -33,7 +33,7 @@ def set_default_ingress_class(attrs: AdmissionAttributes, ingress: Object) -> No
         return
     defaults = [
         found["metadata"]
-        for entry in attrs.deps.cache.at(INGRESS_CLASSES_PREFIX).entries.values()
+        for entry in attrs.deps.cache.for_prefix(INGRESS_CLASSES_PREFIX).entries.values()
         if b"is-default-class" in entry.body and _is_default_ingress_class(found := entry.content())
     ]
     newest = max((metadata["creationTimestamp"] for metadata in defaults), default="")

@@ -69,7 +69,7 @@ def _csi_driver_name(attrs: AdmissionAttributes, pod: Object, volume: Object) ->
 
 
 def _cached_object(attrs: AdmissionAttributes, prefix: bytes, name: str) -> Object:
-    entry = attrs.entry(prefix, name)
+    entry = attrs.cached_entry(prefix, name)
     return {} if entry is None else entry.content()
 
 
@@ -125,7 +125,7 @@ def admit_token(attrs: AdmissionAttributes, request: Object) -> None:
         raise _forbidden(attrs, "node requested token not bound to a pod")
     if not bound.get("uid"):
         raise _forbidden(attrs, "node requested token with a pod binding without a uid")
-    entry = attrs.entry(PODS_PREFIX, f"{attrs.namespace}/{bound['name']}")
+    entry = attrs.cached_entry(PODS_PREFIX, f"{attrs.namespace}/{bound['name']}")
     if entry is None:
         raise errors.not_found("pods", bound["name"])
     pod = entry.content()
@@ -170,7 +170,7 @@ def _check_owner(attrs: AdmissionAttributes, owners: list[Object]) -> None:
         raise _forbidden(attrs, f'node "{node}" can only create pods with a controller owner reference set to itself')
     if owner.get("blockOwnerDeletion"):
         raise _forbidden(attrs, f'node "{node}" must not set blockOwnerDeletion on an owner reference')
-    entry = attrs.entry(NODES_PREFIX, owner["name"])
+    entry = attrs.cached_entry(NODES_PREFIX, owner["name"])
     if entry is None:
         raise errors.not_found("nodes", owner["name"])
     uid = entry.content()["metadata"]["uid"]

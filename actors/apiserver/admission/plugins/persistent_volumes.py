@@ -49,7 +49,7 @@ def _find_default_class(attrs: AdmissionAttributes) -> Object | None:
     """Return the newest default StorageClass, breaking ties by name."""
     defaults = [
         found
-        for entry in attrs.deps.cache.at(STORAGE_CLASSES_PREFIX).entries.values()
+        for entry in attrs.deps.cache.for_prefix(STORAGE_CLASSES_PREFIX).entries.values()
         if b"is-default-class" in entry.body and _is_default(found := entry.content())
     ]
     newest = max((found["metadata"]["creationTimestamp"] for found in defaults), default="")
@@ -85,5 +85,5 @@ def _requested_size(claim: Object) -> str:
 def _allows_volume_expansion(attrs: AdmissionAttributes, claim: Object) -> bool:
     annotations = claim["metadata"].get("annotations") or {}
     name = annotations.get(CLASS_ANNOTATION) or claim["spec"].get("storageClassName") or ""
-    entry = attrs.entry(STORAGE_CLASSES_PREFIX, name) if name else None
+    entry = attrs.cached_entry(STORAGE_CLASSES_PREFIX, name) if name else None
     return entry is not None and bool(entry.content().get("allowVolumeExpansion"))

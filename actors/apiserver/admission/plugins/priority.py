@@ -65,7 +65,7 @@ def _resolve_class(attrs: AdmissionAttributes, name: str) -> tuple[str, int, str
         )
     if name in SYSTEM_PRIORITIES:
         return name, SYSTEM_PRIORITIES[name], PREEMPT_LOWER_PRIORITY
-    entry = attrs.entry(PRIORITY_CLASSES_PREFIX, name)
+    entry = attrs.cached_entry(PRIORITY_CLASSES_PREFIX, name)
     if entry is None:
         raise attrs.forbidden(f"no PriorityClass with name {name} was found")
     found = entry.content()
@@ -75,7 +75,7 @@ def _resolve_class(attrs: AdmissionAttributes, name: str) -> tuple[str, int, str
 def _find_default_class(attrs: AdmissionAttributes) -> Object | None:
     """Return the default PriorityClass. If there are several, return the one with the lowest priority."""
     best: Object | None = None
-    for entry in attrs.deps.cache.at(PRIORITY_CLASSES_PREFIX).entries.values():
+    for entry in attrs.deps.cache.for_prefix(PRIORITY_CLASSES_PREFIX).entries.values():
         if _GLOBAL_DEFAULT_MARKER in entry.body:
             found = orjson.loads(entry.body)
             if found.get("globalDefault") and (best is None or found.get("value", 0) < best.get("value", 0)):

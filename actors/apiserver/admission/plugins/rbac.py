@@ -60,7 +60,7 @@ async def _check_no_escalation(
 ) -> None:
     if _is_allowed(attrs, verb, plural, name):
         return
-    held = attrs.deps.authorizer.rbac.rules_of(attrs.identity, attrs.namespace)
+    held = attrs.deps.authorizer.rbac.rules_for_user(attrs.identity, attrs.namespace)
     missing = await offload_if_large(RULE_BYTES * (len(wanted) + len(held)), uncovered_permissions, wanted, held)
     if missing:
         listed = "\n".join(sorted(map(_format_rule, merge_by_verb(missing)))[:MAX_LISTED_RULES])

@@ -124,17 +124,17 @@ class QuotaAccessor:
         self._newer: dict[bytes, Entry] = {}
         self._locks: dict[str, asyncio.Lock] = {}
 
-    def concerns(self, attrs: AdmissionAttributes) -> bool:
+    def applies_to(self, attrs: AdmissionAttributes) -> bool:
         """Return whether the namespace has a quota and this request can change usage. This is cheap without quotas."""
-        cache = attrs.deps.cache.at(QUOTAS_PREFIX)
+        cache = attrs.deps.cache.for_prefix(QUOTAS_PREFIX)
         if not cache.entries or not attrs.namespace:
             return False
         if _is_pod_update(attrs):
-            quotas = cache.within(_namespace_key_prefix(attrs.namespace))
+            quotas = cache.entries_with_prefix(_namespace_key_prefix(attrs.namespace))
             return any(_has_deadline_scope(entry.content()) for entry in quotas)
         if not affects_usage(attrs.resource.group_resource, attrs.subresource, attrs.operation):
             return False
-        return next(iter(cache.within(_namespace_key_prefix(attrs.namespace))), None) is not None
+        return next(iter(cache.entries_with_prefix(_namespace_key_prefix(attrs.namespace))), None) is not None
 
     def lock(self, namespace: str) -> asyncio.Lock:
         if len(self._locks) > MAX_NAMESPACES:
@@ -144,7 +144,7 @@ class QuotaAccessor:
     def quotas(self, deps: Dependencies, namespace: str) -> list[Entry]:
         """Return the latest known version of each quota in a namespace."""
         found = []
-        for entry in deps.cache.at(QUOTAS_PREFIX).within(_namespace_key_prefix(namespace)):
+        for entry in deps.cache.for_prefix(QUOTAS_PREFIX).entries_with_prefix(_namespace_key_prefix(namespace)):
             newer = self._newer.get(entry.key)
             if newer is not None and newer.revision <= entry.revision:
                 del self._newer[entry.key]
@@ -152,7 +152,7 @@ class QuotaAccessor:
             found.append(newer or entry)
         return found
 
-    def learn(self, entries: Iterable[Entry]) -> None:
+    def remember_updates(self, entries: Iterable[Entry]) -> None:
         if len(self._newer) > MAX_NAMESPACES:
             self._newer.clear()
         for entry in entries:
@@ -163,7 +163,7 @@ async def write_with_charges(
     accessor: QuotaAccessor, attrs: AdmissionAttributes, obj: Object, old: Object | None, write: ChargedWrite
 ) -> Entry:
     """Perform a write together with its quota charges. Raises ApiError (Forbidden) if a quota would be exceeded."""
-    if not accessor.concerns(attrs):
+    if not accessor.applies_to(attrs):
         return await write([])
     async with accessor.lock(attrs.namespace):
         for _ in range(MAX_ATTEMPTS):
@@ -171,9 +171,9 @@ async def write_with_charges(
             try:
                 entry = await write(charges)
             except QuotaChangedError as moved:
-                accessor.learn(moved.entries)
+                accessor.remember_updates(moved.entries)
                 if moved.gone:
-                    await attrs.deps.barrier.fresh()
+                    await attrs.deps.barrier.wait_until_fresh()
             else:
                 record_charges(accessor, charges, entry.revision)
                 return entry
@@ -182,7 +182,7 @@ async def write_with_charges(
 
 def record_charges(accessor: QuotaAccessor, charges: Iterable[QuotaCharge], revision: int) -> None:
     """Record committed charges, so that the next write sees them before the watch cache does."""
-    accessor.learn(Entry.of_stored(charge.key, charge.value, revision) for charge in charges)
+    accessor.remember_updates(Entry.from_stored(charge.key, charge.value, revision) for charge in charges)
 
 
 async def compute_charges(
@@ -216,7 +216,7 @@ async def compute_charges(
 
 async def compute_usage(deps: Dependencies, quota: Object) -> dict[str, str]:
     """Compute a quota's usage from the watch cache, after the cache has caught up with the datastore."""
-    await deps.barrier.fresh()
+    await deps.barrier.wait_until_fresh()
     namespace = quota["metadata"]["namespace"]
     plurals = counted_resources(quota)
     devices = _device_context(deps, namespace) if RESOURCE_CLAIMS in plurals else NO_DEVICES
@@ -225,7 +225,7 @@ async def compute_usage(deps: Dependencies, quota: Object) -> dict[str, str]:
         if resource.group_resource in plurals and resource.namespaced and not resource.is_virtual:
             if resource.custom is not None:
                 await resource.custom.wait_for_cache_sync()
-            entries = deps.cache.of(resource).within(resource.key(namespace, ""))
+            entries = deps.cache.for_resource(resource).entries_with_prefix(resource.key(namespace, ""))
             objs = (entry.content() for entry in entries)
             used = add_amounts(used, total(quota, resource.group_resource, objs, deps.clock.wall(), devices))
     return to_resource_list(used)
@@ -236,10 +236,10 @@ def _device_context(deps: Dependencies, namespace: str) -> DeviceContext:
     pods, classes = resources["pods"], resources[DEVICE_CLASSES]
 
     def pod(name: str) -> Object | None:
-        entry = deps.cache.of(pods).entries.get(pods.key(namespace, name))
+        entry = deps.cache.for_resource(pods).entries.get(pods.key(namespace, name))
         return None if entry is None else entry.content()
 
-    return DeviceContext([entry.content() for entry in deps.cache.of(classes).entries.values()], pod)
+    return DeviceContext([entry.content() for entry in deps.cache.for_resource(classes).entries.values()], pod)
 
 
 def _is_pod_update(attrs: AdmissionAttributes) -> bool:

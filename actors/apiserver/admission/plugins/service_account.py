@@ -40,13 +40,13 @@ async def admit(attrs: AdmissionAttributes, pod: Object) -> None:
 
 
 async def _wait_for_service_account(attrs: AdmissionAttributes, name: str) -> Object:
-    accounts = attrs.deps.cache.at(SERVICE_ACCOUNTS_PREFIX)
+    accounts = attrs.deps.cache.for_prefix(SERVICE_ACCOUNTS_PREFIX)
     key = SERVICE_ACCOUNTS_PREFIX + f"{attrs.namespace}/{name}".encode()
     entry = accounts.entries.get(key)
     if entry is None:
         try:
             async with asyncio.timeout(ACCOUNT_WAIT_TIMEOUT_S):
-                entry = await accounts.appears(key)
+                entry = await accounts.wait_for_key(key)
         except TimeoutError:
             reason = f'error looking up service account {attrs.namespace}/{name}: serviceaccount "{name}" not found'
             raise attrs.forbidden(reason) from None

@@ -21,10 +21,10 @@ Object = dict[str, Any]
 
 def copy_topology_labels(attrs: AdmissionAttributes, obj: Object, node: str) -> None:
     """Copy the Node's topology labels to a Pod or a Binding."""
-    entry = attrs.entry(NODES_PREFIX, node) if node else None
+    entry = attrs.cached_entry(NODES_PREFIX, node) if node else None
     if entry is None:
         return
-    of_node, _ = entry.traits(attrs.deps.cache.at(NODES_PREFIX).fields)
+    of_node, _ = entry.labels_and_fields(attrs.deps.cache.for_prefix(NODES_PREFIX).fields)
     found = {name: of_node[name] for name in TOPOLOGY_LABELS if name in of_node}
     if found:
         metadata = obj["metadata"]

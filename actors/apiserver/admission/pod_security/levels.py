@@ -31,7 +31,7 @@ class Policy:
     warn: LevelVersion = LevelVersion()
 
     @property
-    def is_open(self) -> bool:
+    def is_fully_privileged(self) -> bool:
         """Return whether all modes are privileged, so that no check runs."""
         return self.enforce.level == self.audit.level == self.warn.level == PRIVILEGED
 

@@ -47,7 +47,7 @@ def check_pod(attrs: AdmissionAttributes, pod: Object, old: Object | None) -> No
         return
     policy, label_errors = _policy(attrs, attrs.namespace_labels())
     if (
-        policy.is_open
+        policy.is_fully_privileged
         or (old is not None and not _is_significant_update(pod, old))
         or _is_exempt_runtime_class(attrs, pod["spec"])
     ):
@@ -66,7 +66,7 @@ def check_workload(attrs: AdmissionAttributes, obj: Object) -> None:
     if attrs.subresource or _is_exempt(attrs):
         return
     policy, _ = _policy(attrs, attrs.namespace_labels())
-    if policy.is_open:
+    if policy.is_fully_privileged:
         return
     template: Any = obj
     for part in _POD_TEMPLATE_PATHS[attrs.resource.group_resource]:
@@ -91,8 +91,8 @@ async def check_namespace(attrs: AdmissionAttributes, obj: Object, old: Object |
         message = f'namespace "{name}" is exempt from Pod Security, and the policy ({policy}) will be ignored'
         attrs.warnings.append(message)
     else:
-        pods, prefix = attrs.deps.cache.at(PODS_PREFIX), PODS_PREFIX + name.encode() + b"/"
-        some, total = list(islice(pods.within(prefix), MAX_PODS_CHECKED)), pods.count(prefix, prefix)
+        pods, prefix = attrs.deps.cache.for_prefix(PODS_PREFIX), PODS_PREFIX + name.encode() + b"/"
+        some, total = list(islice(pods.entries_with_prefix(prefix), MAX_PODS_CHECKED)), pods.count(prefix, prefix)
         size = sum(len(entry.body) for entry in some)
         attrs.warnings += await offload_if_large(size, _existing_pod_warnings, attrs, some, total, name, policy.enforce)
 

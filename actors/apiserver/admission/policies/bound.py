@@ -26,7 +26,9 @@ class BoundPolicy:
     match: Match
     bindings: tuple[tuple[Binding, Match], ...]
 
-    def active(self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None) -> Iterator[Binding]:
+    def matching_bindings(
+        self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None
+    ) -> Iterator[Binding]:
         """Yield the bindings through which the policy applies to this request."""
         if not _matches(self.policy.constraints, self.match, attrs, obj, old):
             return
@@ -34,10 +36,10 @@ class BoundPolicy:
             if _matches(binding.constraints, match, attrs, obj, old):
                 yield binding
 
-    def view(self, attrs: AdmissionAttributes) -> ObjectView:
+    def object_view(self, attrs: AdmissionAttributes) -> ObjectView:
         return view_for_resource(attrs, self.match.resource)
 
-    async def request(
+    async def build_admission_request(
         self, attrs: AdmissionAttributes, view: ObjectView, obj: Object | None, old: Object | None
     ) -> Object:
         """Return the AdmissionRequest that the policy's expressions see."""
@@ -60,12 +62,12 @@ def match_policy_and_bindings(
     policy: Policy, resources: Iterable[Resource], resource: Resource, subresource: str, operation: str
 ) -> BoundPolicy | None:
     """Return the policy with its bindings that match a resource and operation, or None if there is no match."""
-    match = policy.constraints.find(resources, resource, subresource, operation)
+    match = policy.constraints.find_match(resources, resource, subresource, operation)
     if match is None:
         return None
     bindings = []
     for binding in policy.bindings:
-        found = binding.constraints.find(resources, resource, subresource, operation)
+        found = binding.constraints.find_match(resources, resource, subresource, operation)
         if found is not None:
             bindings.append((binding, found))
     return BoundPolicy(policy, match, tuple(bindings)) if bindings else None
@@ -84,5 +86,5 @@ def _matches(
 def _namespace_object(attrs: AdmissionAttributes) -> Object | None:
     if not attrs.namespace or not attrs.resource.namespaced:
         return None
-    entry = attrs.entry(NAMESPACES_PREFIX, attrs.namespace)
+    entry = attrs.cached_entry(NAMESPACES_PREFIX, attrs.namespace)
     return entry.decode() if entry is not None else None

@@ -29,7 +29,9 @@ class Constraints:
     match_policy: str
     selectors: Selectors
 
-    def find(self, resources: Iterable[Resource], resource: Resource, subresource: str, operation: str) -> Match | None:
+    def find_match(
+        self, resources: Iterable[Resource], resource: Resource, subresource: str, operation: str
+    ) -> Match | None:
         """Return the match for a resource and operation, or None if no rule matches or the resource is excluded."""
         candidates = equivalents(resources, resource, self.match_policy)
         excluded = find_match(self.excluded, candidates, subresource, operation)

@@ -52,9 +52,9 @@ class Evaluation:
         self._budget = Budget(RUNTIME_COST_BUDGET)
         self._seen = inputs | {"variables": _Variables(self._declared, inputs, self._budget)}
 
-    def value(self, expression: str) -> Any:
+    def evaluate(self, expression: str) -> Any:
         """Evaluate an expression. Raises CelError, or OutOfBudget, after which no other expression can be evaluated."""
-        with use_authorizer(self._decide):
+        with use_authorizer(self._check_authorization):
             return compile_expression(expression).evaluate(self._seen, self._budget)
 
     def with_new_budget(self) -> "Evaluation":
@@ -65,7 +65,7 @@ class Evaluation:
         """Return a copy of this evaluation with an updated `object` and a new cost budget."""
         return Evaluation(self._attrs, self._inputs | {"object": obj}, self._declared)
 
-    def _decide(self, question: Question) -> tuple[bool, str]:
+    def _check_authorization(self, question: Question) -> tuple[bool, str]:
         return check_authorization(self._attrs, question)
 
 

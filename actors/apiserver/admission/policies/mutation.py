@@ -42,10 +42,10 @@ class PolicyMutator:
 
     async def mutate(self, attrs: AdmissionAttributes, obj: Object | None, old: Object | None, at_round: int) -> bool:
         """Mutate the object and return whether it changed. Raises ApiError if the policy fails closed."""
-        if obj is None or not any(one is self.binding for one in self.bound.active(attrs, obj, old)):
+        if obj is None or not any(one is self.binding for one in self.bound.matching_bindings(attrs, obj, old)):
             return False
-        view = self.bound.view(attrs)
-        request = await self.bound.request(attrs, view, obj, old)
+        view = self.bound.object_view(attrs)
+        request = await self.bound.build_admission_request(attrs, view, obj, old)
         seen = before = request["object"]
         try:
             for evaluation in self.bound.evaluations(attrs, request, self.binding):
@@ -77,7 +77,7 @@ def mutators(bound: BoundPolicy) -> list[PolicyMutator]:
 def _apply_mutation(evaluation: Evaluation, mutation: Mutation, seen: Object) -> Object:
     """Return a copy of the object with one mutation applied. Raises MutationError."""
     try:
-        value = evaluation.value(mutation.expression)
+        value = evaluation.evaluate(mutation.expression)
     except CelError as error:
         raise MutationError(f"expression '{mutation.expression.strip()}' resulted in error: {error}") from error
     if mutation.kind == "JSONPatch":

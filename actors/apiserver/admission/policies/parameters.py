@@ -34,7 +34,7 @@ def find_params(attrs: AdmissionAttributes, policy: Policy, binding: Binding) ->
 
 
 def _find_param_objects(attrs: AdmissionAttributes, resource: Resource, reference: ParamRef) -> list[Object]:
-    cache = attrs.deps.cache.of(resource)
+    cache = attrs.deps.cache.for_resource(resource)
     namespace = _param_namespace(attrs, resource, reference)
     if reference.selector is None:
         entry = cache.entries.get(resource.key(namespace, reference.name))
@@ -43,8 +43,8 @@ def _find_param_objects(attrs: AdmissionAttributes, resource: Resource, referenc
     prefix = resource.key(namespace, "")
     return [
         _from_storage_version(resource, entry.decode())
-        for entry in cache.within(prefix)
-        if selector.matches(entry.traits(cache.fields)[0])
+        for entry in cache.entries_with_prefix(prefix)
+        if selector.matches(entry.labels_and_fields(cache.fields)[0])
     ]
 
 

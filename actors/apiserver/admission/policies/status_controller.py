@@ -34,7 +34,7 @@ def desired_status(policy: Object, resources: Iterable[Resource]) -> Object | No
 
 class PolicyStatusController:
     def __init__(self, cache: WatchCache, registry: Iterable[Resource], send: SendRequest) -> None:
-        self._policies = cache.at(POLICIES_PREFIX)
+        self._policies = cache.for_prefix(POLICIES_PREFIX)
         self._registry = registry
         self._send = send
 

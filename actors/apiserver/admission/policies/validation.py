@@ -45,8 +45,8 @@ async def validate(
     denied: list[Failure] = []
     for bound in policies:
         request: Object | None = None
-        for binding in bound.active(attrs, obj, old):
-            request = request or await bound.request(attrs, bound.view(attrs), obj, old)
+        for binding in bound.matching_bindings(attrs, obj, old):
+            request = request or await bound.build_admission_request(attrs, bound.object_view(attrs), obj, old)
             for failure in _iter_validation_failures(bound, binding, attrs, request):
                 _apply_actions(attrs, binding, failure, denied)
     if denied:
@@ -105,7 +105,7 @@ def _evaluate(
 ) -> Failure | None:
     expression = validation.expression.strip()
     try:
-        value = evaluation.value(validation.expression)
+        value = evaluation.evaluate(validation.expression)
     except OutOfBudget:
         raise
     except CelError as error:
@@ -123,7 +123,7 @@ def _failure_message(evaluation: Evaluation, validation: Validation) -> str:
     """Return the result of the messageExpression if it is valid, or else the static message."""
     if validation.message_expression:
         try:
-            text = evaluation.value(validation.message_expression)
+            text = evaluation.evaluate(validation.message_expression)
         except OutOfBudget:
             raise
         except CelError:
@@ -142,7 +142,7 @@ def _add_audit_annotations(
 ) -> Iterator[Failure]:
     for key, expression in policy.annotations:
         try:
-            value = evaluation.value(expression)
+            value = evaluation.evaluate(expression)
         except OutOfBudget:
             raise
         except CelError as error:

@@ -27,7 +27,9 @@ class NoEndpointError(Exception):
 
 def find_address(cache: WatchCache, reference: ServiceReference, choose: Random) -> tuple[str, int]:
     """Return the (host, port) of a random ready endpoint. Raises NoEndpointError if there is none."""
-    entry = cache.at(SERVICES_PREFIX).entries.get(SERVICES_PREFIX + f"{reference.namespace}/{reference.name}".encode())
+    entry = cache.for_prefix(SERVICES_PREFIX).entries.get(
+        SERVICES_PREFIX + f"{reference.namespace}/{reference.name}".encode()
+    )
     if entry is None:
         raise NoEndpointError(f'service "{reference.name}" not found')
     spec = entry.content().get("spec") or {}
@@ -43,9 +45,9 @@ def find_address(cache: WatchCache, reference: ServiceReference, choose: Random)
 
 
 def _ready_endpoints(cache: WatchCache, reference: ServiceReference, port_name: str) -> Iterable[tuple[str, int]]:
-    slices = cache.at(ENDPOINT_SLICES_PREFIX)
-    for entry in slices.within(ENDPOINT_SLICES_PREFIX + reference.namespace.encode() + b"/"):
-        if entry.traits(slices.fields)[0].get(SERVICE_NAME_LABEL) != reference.name:
+    slices = cache.for_prefix(ENDPOINT_SLICES_PREFIX)
+    for entry in slices.entries_with_prefix(ENDPOINT_SLICES_PREFIX + reference.namespace.encode() + b"/"):
+        if entry.labels_and_fields(slices.fields)[0].get(SERVICE_NAME_LABEL) != reference.name:
             continue
         found = entry.content()
         port = next((one.get("port") for one in found.get("ports") or () if (one.get("name") or "") == port_name), None)
@@ -60,6 +62,6 @@ def _ready_endpoints(cache: WatchCache, reference: ServiceReference, port_name: 
 
 
 def _is_on_real_node(cache: WatchCache, endpoint: Object) -> bool:
-    node = cache.at(NODES_PREFIX).entries.get(NODES_PREFIX + (endpoint.get("nodeName") or "").encode())
+    node = cache.for_prefix(NODES_PREFIX).entries.get(NODES_PREFIX + (endpoint.get("nodeName") or "").encode())
     info = {} if node is None else (node.content().get("status") or {}).get("nodeInfo") or {}
     return not info.get("containerRuntimeVersion", "").startswith(f"{SIMULATED_RUNTIME_NAME}:")

@@ -67,14 +67,14 @@ class WebhookClient:
         loop = asyncio.get_running_loop()
         until = loop.time() + timeout_s
         for _ in range(RETRIES):
-            reply = await self._client.ask(request, until - loop.time())
+            reply = await self._client.send(request, until - loop.time())
             pause = reply.header("retry-after")
             if (reply.status != 429 and reply.status < 500) or not pause.isdecimal():
                 return reply
             if loop.time() + int(pause) >= until:
                 return reply
             await asyncio.sleep(int(pause))
-        return await self._client.ask(request, until - loop.time())
+        return await self._client.send(request, until - loop.time())
 
     async def close(self) -> None:
         self._client.close()

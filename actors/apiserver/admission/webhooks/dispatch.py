@@ -111,7 +111,7 @@ class Dispatcher:
         except InvalidReviewError as error:
             raise NoValidResponseError(f"received invalid webhook response: {error}") from error
 
-    def ready(self, deps: Dependencies) -> None:
+    def ensure_client(self, deps: Dependencies) -> None:
         if self._client is None:
             from kubus.actors.apiserver.admission.webhooks.client import (
                 WebhookClient,  # imported lazily, because it loads the HTTP client
@@ -145,14 +145,14 @@ class BoundWebhook:
             return False
         changed = False
         try:
-            changed = bool(verdict.patch) and await self._patch(attrs, verdict, obj, old)
+            changed = bool(verdict.patch) and await self._apply_patch(attrs, verdict, obj, old)
         finally:
             notes.record_mutation(changed)
         if verdict.patch:
             notes.record_patch(verdict.patch)
         return changed
 
-    async def _patch(
+    async def _apply_patch(
         self, attrs: AdmissionAttributes, verdict: WebhookResponse, obj: Object | None, old: Object | None
     ) -> bool:
         """Apply a webhook's patch and return whether the object changed. Raises ApiError if the patch is invalid."""
@@ -196,7 +196,7 @@ class BoundWebhook:
             return None
         if attrs.dry_run and not hook.is_dry_runnable:
             raise errors.bad_request(f'admission webhook "{hook.name}" does not support dry run')
-        self._dispatcher.ready(attrs.deps)
+        self._dispatcher.ensure_client(attrs.deps)
         try:
             verdict = await self._dispatcher.call_webhook(hook, request, mutating=notes is not None)
         except NoValidResponseError as error:

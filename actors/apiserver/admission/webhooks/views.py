@@ -78,7 +78,7 @@ async def convert_version(obj: Object, source: Resource, target: Resource) -> Ob
         stored = obj if source.conversion is None else source.conversion.to_stored(obj)
         return stored if target.conversion is None else target.conversion.from_stored(stored)
     stored = await source.custom.to_stored(obj)
-    entry = await target.custom.view(Entry(b"", encode_stored(stored), 0))
+    entry = await target.custom.convert_entry(Entry(b"", encode_stored(stored), 0))
     seen = entry.decode()
     if "resourceVersion" in obj["metadata"]:
         seen["metadata"]["resourceVersion"] = obj["metadata"]["resourceVersion"]

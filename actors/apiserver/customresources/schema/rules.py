@@ -94,7 +94,7 @@ class RuleScope:
         below = [one for one in (*self.fields.values(), self.values, self.items) if one is not None]
         self._has_transitions = any(rule.uses_old for rule in rules) or any(one._has_transitions for one in below)
 
-    def causes(self, obj: Any, old: Any) -> list[Cause]:
+    def validate_object(self, obj: Any, old: Any) -> list[Cause]:
         """Evaluate all rules on an object and return the failures."""
         run = RuleEvaluation()
         self.run(obj, "", old, run)
@@ -115,9 +115,9 @@ class RuleScope:
             self._run_on_members(value, path, old, run, is_same)
         elif type(value) is list and self.items is not None:
             keyed = self.schema.list_type == "map" and type(old) is list
-            before = self.schema.by_keys(old) if keyed else {}
+            before = self.schema.index_by_list_map_key(old) if keyed else {}
             for i, part in enumerate(value):
-                past = before.get(self.schema.keys_of(part), UNSET) if before else UNSET
+                past = before.get(self.schema.list_map_key(part), UNSET) if before else UNSET
                 self.items.run(part, f"{path}[{i}]", past, run, is_same)
 
     def _run_on_members(self, value: dict[str, Any], path: str, old: Any, run: "RuleEvaluation", is_same: bool) -> None:
@@ -167,16 +167,16 @@ class RuleEvaluation:
 
     def check(self, rule: Rule, variables: dict[str, Any], subject: RuleTarget) -> None:
         if self._budget.left <= 0:
-            self._stop(subject.error(OUT_OF_BUDGET))
+            self._abort_with(subject.error(OUT_OF_BUDGET))
             return
         try:
             passed = rule.program.evaluate(variables, self._budget)
         except OutOfBudget:
-            self._stop(subject.error(OUT_OF_BUDGET))
+            self._abort_with(subject.error(OUT_OF_BUDGET))
             return
         except CostExceeded as error:
             detail = "no further validation rules will be run due to call cost exceeds limit for rule"
-            self._stop(subject.error(f"'{error}': {detail}: {rule.label}"))
+            self._abort_with(subject.error(f"'{error}': {detail}: {rule.label}"))
             return
         except CelError as error:
             self.causes.append(subject.error(_evaluation_error_message(error, rule)))
@@ -187,17 +187,17 @@ class RuleEvaluation:
     def _report_failure(self, rule: Rule, variables: dict[str, Any], subject: RuleTarget) -> None:
         where = _join_path(subject.path, rule.path)
         try:
-            message = self._message(rule, variables)
+            message = self._failure_message(rule, variables)
         except OutOfBudget:
-            self._stop(field.invalid(where, subject.kind, _OUT_OF_BUDGET_FOR_MESSAGE))
+            self._abort_with(field.invalid(where, subject.kind, _OUT_OF_BUDGET_FOR_MESSAGE))
             return
         except CostExceeded:
             detail = "no further validation rules will be run due to call cost exceeds limit for messageExpression"
-            self._stop(field.invalid(where, subject.kind, f"{detail}: {field.format_value(rule.message_source)}"))
+            self._abort_with(field.invalid(where, subject.kind, f"{detail}: {field.format_value(rule.message_source)}"))
             return
         self.causes.append(_failure_cause(rule, where, subject.value, message))
 
-    def _message(self, rule: Rule, variables: dict[str, Any]) -> str:
+    def _failure_message(self, rule: Rule, variables: dict[str, Any]) -> str:
         """Return the result of messageExpression, or the static message if that result is unusable.
 
         Raises OutOfBudget or CostExceeded.
@@ -214,7 +214,7 @@ class RuleEvaluation:
             return rule.message
         return text.strip()
 
-    def _stop(self, cause: Cause) -> None:
+    def _abort_with(self, cause: Cause) -> None:
         self.is_over = True
         self.causes.append(cause)
 

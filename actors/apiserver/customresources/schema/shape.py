@@ -54,11 +54,11 @@ class CustomShape:
 
         return compile_rule_scope(self.schema)
 
-    def is_ready(self, is_write: bool) -> bool:
+    def is_compiled(self, is_write: bool) -> bool:
         """Return whether everything that a read or write request needs is compiled."""
         return "schema" in self.__dict__ and (not is_write or "rules" in self.__dict__)
 
-    async def get_ready(self, is_write: bool) -> None:
+    async def compile_in_thread(self, is_write: bool) -> None:
         """Compile in a thread. A 1 MB schema, or loading CEL for the first rule, takes half a second."""
         await asyncio.to_thread(lambda: (self.schema, self.rules if is_write else None))
 

@@ -80,7 +80,7 @@ class StructuralSchema:
             _LogicalJunctors(source) if any(source.get(one) for one in (*structural.JUNCTORS, "not")) else None
         )
         self.defaulted = tuple(name for name, one in self.properties.items() if one.default_bytes)
-        self.fits: Callable[[Any], bool] = self._compile()
+        self.fits: Callable[[Any], bool] = self._compile_fast_check()
 
     def _has_child_schemas(self) -> bool:
         return bool(self.properties or self.required or self.additional or self.items)
@@ -134,15 +134,15 @@ class StructuralSchema:
             self._validate_unique(value, path, causes)
         if self.items is None:
             return
-        before = self.by_keys(old) if self.list_type == "map" and type(old) is list else {}
+        before = self.index_by_list_map_key(old) if self.list_type == "map" and type(old) is list else {}
         for i, part in enumerate(value):
-            past = before.get(self.keys_of(part), UNSET) if before else UNSET
+            past = before.get(self.list_map_key(part), UNSET) if before else UNSET
             self.items.validate(part, f"{path}[{i}]", causes, past)
 
     def _validate_unique(self, value: list[Any], path: str, causes: list[Cause]) -> None:
         seen: set[Any] = set()
         for i, part in enumerate(value):
-            identity = self.identity_of(part)
+            identity = self.unique_item_key(part)
             if identity in seen:
                 shown = part
                 if self.list_type == "map" and type(part) is dict:
@@ -150,21 +150,21 @@ class StructuralSchema:
                 causes.append(field.duplicate(f"{path}[{i}]", shown))
             seen.add(identity)
 
-    def identity_of(self, part: Any) -> Any:
+    def unique_item_key(self, part: Any) -> Any:
         """Return the key that must be unique among the items of a list of type set or map."""
         if self.list_type == "map":
-            return self.keys_of(part)
+            return self.list_map_key(part)
         return orjson.dumps(part, option=orjson.OPT_SORT_KEYS)
 
-    def keys_of(self, part: Any) -> bytes:
+    def list_map_key(self, part: Any) -> bytes:
         """Return the encoded key fields of an item in a list of type map."""
         if type(part) is not dict:
             return b""
         defaults = self.items.properties if self.items is not None else {}
         return orjson.dumps([part.get(key, _decode_default(defaults.get(key))) for key in self.list_keys])
 
-    def by_keys(self, items: list[Any]) -> dict[bytes, Any]:
-        return {self.keys_of(part): part for part in items}
+    def index_by_list_map_key(self, items: list[Any]) -> dict[bytes, Any]:
+        return {self.list_map_key(part): part for part in items}
 
     def prune(self, value: Any, path: str, unknown: list[str], keeps: bool = False) -> None:
         """Drop unknown fields in place and append their paths to `unknown`.
@@ -225,7 +225,7 @@ class StructuralSchema:
 
     # --- fast path
 
-    def _compile(self) -> Callable[[Any], bool]:
+    def _compile_fast_check(self) -> Callable[[Any], bool]:
         own = self._compile_non_null_check()
         if self.nullable:
             return lambda value: value is None or own(value)
@@ -297,7 +297,7 @@ class StructuralSchema:
             for check in checks:
                 if check(value, ""):
                     return False
-            if not is_atomic and len(value) > 1 and len({self.identity_of(part) for part in value}) != len(value):
+            if not is_atomic and len(value) > 1 and len({self.unique_item_key(part) for part in value}) != len(value):
                 return False
             return junctions is None or junctions.are_valid(value)
 

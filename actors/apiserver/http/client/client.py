@@ -70,7 +70,7 @@ class Client:
     def __init__(self) -> None:
         self._idle: dict[Peer, list[_Connection]] = {}
 
-    async def ask(self, request: Request, timeout_s: float) -> Reply:
+    async def send(self, request: Request, timeout_s: float) -> Reply:
         """Send a request and return the response.
 
         Raises RequestFailedError if the request fails, NoEndpointError from `locate`, and InvalidCaBundleError or
@@ -95,7 +95,7 @@ class Client:
 
     async def _send(self, peer: Peer, request: Request, head: bytes) -> Reply:
         while (kept := self._idle.get(peer)) is not None:
-            connection = kept[-1].taken()
+            connection = kept[-1].acquire()
             try:
                 return await self._send_on(connection, peer, request, head)
             except _StaleConnectionError:
@@ -106,9 +106,9 @@ class Client:
         exchange, is_kept = HttpExchange(connection, request.method), False
         try:
             try:
-                await exchange.begin(head, request.body)
+                await exchange.send_request(head, request.body)
             except PipeError as error:
-                if connection.was_idle and not exchange.has_begun:
+                if connection.was_idle and not exchange.has_response_started:
                     raise _StaleConnectionError from error
                 raise
             reply = Reply(exchange.status, exchange.headers, await _read_body(exchange, request.max_response_bytes))
@@ -131,7 +131,7 @@ class Client:
                 del self._idle[peer]
 
         kept.append(connection)
-        connection.rest(remove_from_pool)
+        connection.mark_idle(remove_from_pool)
 
 
 def _peer_and_head(request: Request) -> tuple[Peer, bytes]:
@@ -189,14 +189,14 @@ class _Connection:
             self._ahead.cancel()
         self._below.abort()
 
-    def rest(self, forget: Callable[[], None]) -> None:
+    def mark_idle(self, forget: Callable[[], None]) -> None:
         """Mark the connection as idle. `forget` is called when it is reused or closed."""
         self._forget = forget
         self._ahead = asyncio.ensure_future(self._pipe.read())
         self._ahead.add_done_callback(self._on_idle_read)
         self._timer = asyncio.get_running_loop().call_later(IDLE_TIMEOUT_S, self.close)
 
-    def taken(self) -> "_Connection":
+    def acquire(self) -> "_Connection":
         """Remove the connection from the pool and return it for another request."""
         self._leave_pool()
         self.was_idle = True

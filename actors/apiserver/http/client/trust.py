@@ -57,10 +57,10 @@ class TlsContext:
         if trust.certificate:
             _load_client_cert(self.context, trust)
 
-    def name_of(self, host: str) -> str:
+    def server_name_for(self, host: str) -> str:
         return self._trust.server_name or host
 
-    def check(self, connection: ssl.SSLObject, host: str) -> None:
+    def verify_server(self, connection: ssl.SSLObject, host: str) -> None:
         """Raise CertificateVerificationError unless the server's certificate is valid for `host`."""
         if not self._trust.is_insecure:
             verify_chain(_peer_cert_chain(connection), self._roots, host, datetime.datetime.now(datetime.UTC))

@@ -34,14 +34,14 @@ class AuditTrail:
         self._event = event.new_event(call.audit_id, rule, call, info, auditor.clock.wall())
         self._emit(RECEIVED)
 
-    def end(self, response: ApiResponse | StreamResponse, *, is_panic: bool = False) -> None:
+    def record_response(self, response: ApiResponse | StreamResponse, *, is_panic: bool = False) -> None:
         """Record the response. For a stream, record ResponseStarted now and ResponseComplete when it closes."""
         event.add_decision(self._event, *self._auditor.decide(self._call, self._info))
         event.add_annotations(self._event, self._rule, self._call.annotations)
         if isinstance(response, StreamResponse):
             event.add_status(self._event, response.status, b"")
             self._emit(STARTED)
-            response.when_closed(self._stream_ended)
+            response.add_close_callback(self._on_stream_closed)
             return
         body = response.body
         event.add_status(self._event, response.status, body)
@@ -52,14 +52,14 @@ class AuditTrail:
         event.add_objects(self._event, self._rule, self._call, body, response.content_type.startswith(JSON))
         self._emit(PANIC if is_panic else COMPLETE)
 
-    def _stream_ended(self) -> None:
+    def _on_stream_closed(self) -> None:
         self._emit(COMPLETE)
 
     def _emit(self, stage: str) -> None:
         if stage in self._rule.omitted:
             return
         self._event["stage"] = stage
-        self._auditor.tell(self._event)
+        self._auditor.write_event(self._event)
 
 
 class Auditor:
@@ -74,7 +74,7 @@ class Auditor:
         rule = self._policy.rule_for(call.impersonator or call.identity, info)
         return None if rule is None else AuditTrail(self, rule, call, info)
 
-    def tell(self, record: dict[str, Any]) -> None:
+    def write_event(self, record: dict[str, Any]) -> None:
         record["stageTimestamp"] = event.rfc3339_micro(self.clock.wall())
         self._writer.append(event.encode(record))
 

@@ -111,7 +111,7 @@ class EndpointReconciler:
         kind, metadata = template["kind"], template["metadata"]
         resource = self._registry.by_kind(template["apiVersion"], kind)
         assert resource is not None, f"{kind} is built in"
-        entry = self._cache.of(resource).entries.get(resource.key(metadata["namespace"], metadata["name"]))
+        entry = self._cache.for_resource(resource).entries.get(resource.key(metadata["namespace"], metadata["name"]))
         present = entry.decode() if entry is not None else {}
         hosts = desired_hosts(endpoint_addresses(present), self._alive, self._own.host, is_leaving=self._is_leaving)
         wanted = next(each for each in build_endpoint_objects(hosts, self._own.port) if each["kind"] == kind)

@@ -151,7 +151,7 @@ async def _add_ipv6_to_dns_service(server: Server, handler: Handler, made: dict[
     """Add an IPv6 cluster IP to the kube-dns Service in a dual-stack cluster, unless another Service has that IP."""
     if len(dns_addresses(server.config)) == 1:
         return
-    await server.barrier.fresh()
+    await server.barrier.wait_until_fresh()
     entry = _find_stored_entry(server, made)
     larger = with_ipv6_cluster_ip(entry.decode(), server.config) if entry is not None else None
     if larger is not None:
@@ -229,7 +229,7 @@ def _resource_of(server: Server, obj: dict[str, Any]) -> Resource:
 
 def _find_stored_entry(server: Server, obj: dict[str, Any]) -> Entry | None:
     resource, metadata = _resource_of(server, obj), obj["metadata"]
-    return server.cache.of(resource).entries.get(resource.key(metadata.get("namespace"), metadata["name"]))
+    return server.cache.for_resource(resource).entries.get(resource.key(metadata.get("namespace"), metadata["name"]))
 
 
 async def send_loopback_request(handler: Handler, method: str, path: str, obj: dict[str, Any]) -> tuple[int, str]:

@@ -61,7 +61,7 @@ class Document:
         if self._end:
             yield self._end
 
-    def read(self) -> bytes:
+    def decompress(self) -> bytes:
         """Return the whole uncompressed document."""
         return b"".join(self.chunks())
 

@@ -18,13 +18,13 @@ SERVICES = "services"
 class Allocator(Protocol):
     """The allocator for one write. It remembers the keys that turned out to be taken."""
 
-    async def fill_in(self, obj: dict[str, Any], old: dict[str, Any] | None) -> list[Allocation]:
+    async def allocate(self, obj: dict[str, Any], old: dict[str, Any] | None) -> list[Allocation]:
         """Assign addresses and ports to the object and return the new allocations. Raises ApiError (Invalid)."""
 
-    def released(self, obj: dict[str, Any], old: dict[str, Any]) -> list[bytes]:
+    def released_keys(self, obj: dict[str, Any], old: dict[str, Any]) -> list[bytes]:
         """Return the keys that the object no longer needs."""
 
-    def refuse(self, keys: list[bytes]) -> None:
+    def mark_taken(self, keys: list[bytes]) -> None:
         """Record that these keys are already allocated."""
 
 

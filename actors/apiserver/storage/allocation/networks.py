@@ -31,7 +31,7 @@ def is_usable(service_cidr: Object) -> bool:
 
 def service_cidrs(cache: WatchCache) -> list[Object]:
     """Return all ServiceCIDRs, the default one first."""
-    found = [entry.decode() for entry in cache.at(SERVICE_CIDRS_PREFIX).entries.values()]
+    found = [entry.decode() for entry in cache.for_prefix(SERVICE_CIDRS_PREFIX).entries.values()]
     return sorted(found, key=lambda obj: (obj["metadata"]["name"] != DEFAULT_SERVICE_CIDR, obj["metadata"]["name"]))
 
 

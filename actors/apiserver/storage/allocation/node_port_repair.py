@@ -62,7 +62,7 @@ def plan_repairs(
     for held in services:
         for port in held.ports:
             allocation, first = allocations.get(places.key(port)), owners.setdefault(port, held)
-            if not places.holds(port):
+            if not places.contains(port):
                 what = (
                     f"Port {port} is not within the port range {places.name(places.first)}-{places.name(places.last)}"
                 )
@@ -124,7 +124,7 @@ class NodePortRepair:
     ) -> None:
         self._log = log
         self._state = state
-        self._services = cache.at(SERVICES_PREFIX)
+        self._services = cache.for_prefix(SERVICES_PREFIX)
         self._places = places
         self._events = ServiceEventRecorder(clock, send, "portallocator-repair-controller")
         self._missing: dict[bytes, tuple[int, int]] = {}  # unused allocation key -> (revision, rounds seen)
@@ -154,8 +154,8 @@ class NodePortRepair:
             if isinstance(found, Txn):
                 await self._state.txn(found)
             else:
-                await self._events.tell(found)
-        await self._release(find_leaked_allocations(services, allocations, self._places))
+                await self._events.record_warning(found)
+        await self._release_leaked(find_leaked_allocations(services, allocations, self._places))
 
     async def _read_allocations(self) -> AsyncIterator[KeyValue]:
         key = NODE_PORTS_PREFIX
@@ -167,7 +167,7 @@ class NodePortRepair:
                 return
             key = reply.result.kvs[-1].key + b"\0"
 
-    async def _release(self, found: dict[bytes, KeyValue]) -> None:
+    async def _release_leaked(self, found: dict[bytes, KeyValue]) -> None:
         """Delete allocations that were unused for several rounds. A new one may belong to a write in progress."""
         missing: dict[bytes, tuple[int, int]] = {}
         for key, allocation in found.items():

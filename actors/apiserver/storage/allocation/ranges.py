@@ -46,10 +46,10 @@ class RangeAllocator:
     def key(self, place: int) -> bytes:
         return self.prefix + self._name(place).encode()
 
-    def holds(self, place: int) -> bool:
+    def contains(self, place: int) -> bool:
         return self.first <= place <= self.last
 
-    async def free(
+    async def find_free(
         self, state: StateClient, refused: set[bytes], choose: random.Random, own: Collection[int] = ()
     ) -> int | None:
         """Return a value that is probably free and is not in `own`, or None if the range is full."""
@@ -58,7 +58,7 @@ class RangeAllocator:
                 place = choose.randint(self.dynamic, self.last)
                 if place not in self.reserved and place not in own and self.key(place) not in refused:
                     return place
-        taken = await self._taken(state) | refused | {self.key(place) for place in own}
+        taken = await self._read_allocated_keys(state) | refused | {self.key(place) for place in own}
         return self._pick_unallocated(self.dynamic, self.last, taken, choose) or self._pick_unallocated(
             self.first, self.dynamic - 1, taken, choose
         )
@@ -72,7 +72,7 @@ class RangeAllocator:
                 return place
         return None
 
-    async def _taken(self, state: StateClient) -> set[bytes]:
+    async def _read_allocated_keys(self, state: StateClient) -> set[bytes]:
         taken: set[bytes] = set()
         key = self.prefix
         while True:

@@ -23,7 +23,7 @@ class ServiceEventRecorder:
         self._component = component
         self._emitted: dict[tuple[str, str, str], None] = {}
 
-    async def tell(self, trouble: ServiceWarning) -> None:
+    async def record_warning(self, trouble: ServiceWarning) -> None:
         """Create a Warning Event, unless the same one was already created."""
         service, reason, message = trouble
         metadata = service["metadata"]

@@ -153,9 +153,9 @@ def _service_cluster_ips(service: Object) -> list[str]:
 
 class ServiceIPRepair:
     def __init__(self, cache: WatchCache, clock: Clock, send: SendRequest) -> None:
-        self._cidrs = cache.at(networks.SERVICE_CIDRS_PREFIX)
-        self._addresses = cache.at(ip_addresses.IP_ADDRESSES_PREFIX)
-        self._services = cache.at(SERVICES_PREFIX)
+        self._cidrs = cache.for_prefix(networks.SERVICE_CIDRS_PREFIX)
+        self._addresses = cache.for_prefix(ip_addresses.IP_ADDRESSES_PREFIX)
+        self._services = cache.for_prefix(SERVICES_PREFIX)
         self._cache = cache
         self._clock = clock
         self._send = send
@@ -167,7 +167,7 @@ class ServiceIPRepair:
         due = 0.0
         while True:
             now, newest = self._clock.monotonic(), self._revisions()
-            changes = self._changes(seen) if newest != seen else []
+            changes = self._events_since(seen) if newest != seen else []
             seen = newest
             if changes is None or now >= due:
                 due = now + (FULL_CHECK_INTERVAL_S if await self.reconcile() else DELETION_GRACE_S)
@@ -178,12 +178,12 @@ class ServiceIPRepair:
     def _revisions(self) -> tuple[int, int, int]:
         return self._cidrs.changed_revision, self._addresses.changed_revision, self._services.changed_revision
 
-    def _changes(self, seen: tuple[int, int, int]) -> list[CacheEvent] | None:
+    def _events_since(self, seen: tuple[int, int, int]) -> list[CacheEvent] | None:
         """Return the events since `seen`, or None if a full check is needed."""
         cidrs, addresses, services = seen
         if cidrs != self._cidrs.changed_revision:
             return None
-        found = self._addresses.since(addresses), self._services.since(services)
+        found = self._addresses.events_since(addresses), self._services.events_since(services)
         return None if None in found else [event for events in found for event in events or ()]
 
     async def reconcile_changes(self, changes: list[CacheEvent]) -> float:
@@ -208,7 +208,7 @@ class ServiceIPRepair:
         for method, path, body in writes:
             await self._send(method, path, body)
         for trouble in troubles:
-            await self._events.tell(trouble)
+            await self._events.record_warning(trouble)
 
 
 def _plan_full_repair(

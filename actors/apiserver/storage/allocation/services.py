@@ -44,14 +44,14 @@ class ServiceAllocator:
         self._refused: set[bytes] = set()
         self._given: set[bytes] = set()  # dynamically chosen keys; a conflict on these is retried, not reported
 
-    def refuse(self, keys: list[bytes]) -> None:
+    def mark_taken(self, keys: list[bytes]) -> None:
         self._refused.update(keys)
 
-    def released(self, obj: dict[str, Any], old: dict[str, Any]) -> list[bytes]:
+    def released_keys(self, obj: dict[str, Any], old: dict[str, Any]) -> list[bytes]:
         kept = set(service_allocations(obj))
         return [key for key in service_allocations(old) if key not in kept]
 
-    async def fill_in(self, obj: dict[str, Any], old: dict[str, Any] | None) -> list[Allocation]:
+    async def allocate(self, obj: dict[str, Any], old: dict[str, Any] | None) -> list[Allocation]:
         """Assign cluster IPs and node ports, and return the new allocations. May be called again after a conflict."""
         spec = obj["spec"]
         self._clear_conflicts(spec)
@@ -99,7 +99,7 @@ class ServiceAllocator:
     async def _find_free_ip(self, obj: dict[str, Any], family: str) -> str:
         """Return a free address from the first range that has one. Raises ApiError if all are full."""
         for places in self._networks.get(family, ()):
-            place = await places.free(self._server.state, self._refused, self._server.random)
+            place = await places.find_free(self._server.state, self._refused, self._server.random)
             if place is not None:
                 self._given.add(places.key(place))
                 return places.name(place)
@@ -111,7 +111,7 @@ class ServiceAllocator:
         place, key = int(ipaddress.ip_address(wanted)), ip_address_key(wanted)
         if key in held:
             return
-        if not any(places.holds(place) for places in self._networks.get(ip_family(wanted), ())):
+        if not any(places.contains(place) for places in self._networks.get(ip_family(wanted), ())):
             reason = f"failed to allocate IP {wanted}: the provided network does not match the current range"
             raise _invalid_field_error(obj, "spec.clusterIPs", [wanted], reason)
         if key in self._refused:
@@ -127,7 +127,7 @@ class ServiceAllocator:
         own = {port["nodePort"] for port in spec.get("ports") or () if port.get("nodePort")}
         for number, port in enumerate(spec.get("ports") or ()):
             if not port.get("nodePort"):
-                port["nodePort"] = await self._free(obj, self._ports, f"spec.ports[{number}].nodePort", own)
+                port["nodePort"] = await self._find_free_port(obj, self._ports, f"spec.ports[{number}].nodePort", own)
                 own.add(port["nodePort"])
 
     async def _assign_health_check_port(self, obj: dict[str, Any], spec: dict[str, Any], held: set[bytes]) -> None:
@@ -136,21 +136,23 @@ class ServiceAllocator:
             self._check_port(obj, path, spec["healthCheckNodePort"], held)
         else:
             own = {port["nodePort"] for port in spec.get("ports") or () if port.get("nodePort")}
-            spec["healthCheckNodePort"] = await self._free(obj, self._ports, path, own)
+            spec["healthCheckNodePort"] = await self._find_free_port(obj, self._ports, path, own)
 
     def _check_port(self, obj: dict[str, Any], path: str, wanted: int, held: set[bytes]) -> None:
         key = self._ports.key(wanted)
         if key in held:
             return
-        if not self._ports.holds(wanted):
+        if not self._ports.contains(wanted):
             span = self._server.config.network.node_ports
             reason = f"provided port is not in the valid range. The range of valid ports is {span}"
             raise _invalid_field_error(obj, path, wanted, reason)
         if key in self._refused:
             raise _invalid_field_error(obj, path, wanted, "provided port is already allocated")
 
-    async def _free(self, obj: dict[str, Any], places: RangeAllocator, path: str, own: set[int] | None = None) -> int:
-        place = await places.free(self._server.state, self._refused, self._server.random, own or ())
+    async def _find_free_port(
+        self, obj: dict[str, Any], places: RangeAllocator, path: str, own: set[int] | None = None
+    ) -> int:
+        place = await places.find_free(self._server.state, self._refused, self._server.random, own or ())
         if place is None:
             raise errors.internal(f"failed to allocate for {obj['metadata']['name']} {path}: range is full")
         self._given.add(places.key(place))

@@ -52,26 +52,26 @@ class WatchChannel:
         self._due = 0.0  # event loop time of the earliest next delivery
         self._timer: asyncio.TimerHandle | None = None
 
-    def lines_of(self, events: Iterable[CacheEvent]) -> list[bytes]:
+    def encode_visible_events(self, events: Iterable[CacheEvent]) -> list[bytes]:
         """Return the encoded line of each event that is visible to this channel."""
         prefix, found = self.prefix, []
         for event in events:
             if not event.entry.key.startswith(prefix):
                 continue
-            kind = self._kind(event)
+            kind = self._visible_event_type(event)
             if kind is None:
                 continue
-            data = event.line_as(kind)
+            data = event.line_with_type(kind)
             found.append(data if self.represent is None else self._render_event(kind, data))
         return found
 
-    def line_of_existing(self, entry: Entry) -> bytes:
+    def encode_initial_event(self, entry: Entry) -> bytes:
         """Return the ADDED line for an object that existed before the watch started."""
         return encode_event(ADDED, entry.body if self.represent is None else self.represent(entry.body))
 
     def push(self, events: Iterable[CacheEvent], overflow_line: bytes) -> None:
         """Deliver events to the watchers, immediately or when the rate limit allows."""
-        lines = self.lines_of(events)
+        lines = self.encode_visible_events(events)
         if not lines:
             return
         self._held += lines
@@ -82,7 +82,7 @@ class WatchChannel:
         """Deliver all pending events now. Call this before adding a watcher or sending one any other data."""
         self._deliver(len(self._rest), overflow_line)
         if self._held:
-            self._begin()
+            self._begin_delivery()
             self._deliver(len(self._rest), overflow_line)
 
     def _deliver_when_due(self, overflow_line: bytes) -> None:
@@ -97,10 +97,10 @@ class WatchChannel:
 
     def _deliver_all(self, overflow_line: bytes) -> None:
         """Start delivering the pending events, to a few watchers per event loop iteration."""
-        self._begin()
+        self._begin_delivery()
         self._deliver_next_batch(overflow_line)
 
-    def _begin(self) -> None:
+    def _begin_delivery(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -138,7 +138,7 @@ class WatchChannel:
         count = len(self.watchers)
         return min(MAX_DELAY_S, count * DELAY_PER_WATCHER_S) if count >= RATE_LIMITED_WATCHERS else 0.0
 
-    def _kind(self, event: CacheEvent) -> str | None:
+    def _visible_event_type(self, event: CacheEvent) -> str | None:
         """Return the event type as this channel's watchers see it, or None if the change is not visible to them."""
         selection = self.selection
         if selection.is_everything:

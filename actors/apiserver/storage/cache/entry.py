@@ -47,7 +47,7 @@ def with_resource_version(body: bytes, revision: int) -> bytes:
 
 
 class Entry(msgspec.Struct, gc=False, eq=False):
-    """An immutable object at one revision. Only the result of `traits` is cached later.
+    """An immutable object at one revision. Only the result of `labels_and_fields` is cached later.
 
     The garbage collector does not track entries, because there are many and they are never part of a cycle.
     """
@@ -58,7 +58,7 @@ class Entry(msgspec.Struct, gc=False, eq=False):
     _traits: tuple[dict[str, str], dict[str, str]] | None = None
 
     @classmethod
-    def of_stored(cls, key: bytes, value: bytes, revision: int) -> "Entry":
+    def from_stored(cls, key: bytes, value: bytes, revision: int) -> "Entry":
         """Create an entry from a stored value. Raises ApiError if the value is unreadable."""
         try:
             return cls(key, with_resource_version(value, revision), revision)
@@ -86,13 +86,13 @@ class Entry(msgspec.Struct, gc=False, eq=False):
         metadata.pop("managedFields", None)
         return {**_decode_raw_fields(parts), "metadata": _decode_raw_fields(metadata)}
 
-    def at(self, revision: int) -> "Entry":
+    def at_revision(self, revision: int) -> "Entry":
         """Return the same object at a later revision, for its DELETED event."""
         later = Entry(self.key, with_resource_version(self.body, revision), revision)
         later._traits = self._traits
         return later
 
-    def traits(self, fields: Fields) -> tuple[dict[str, str], dict[str, str]]:
+    def labels_and_fields(self, fields: Fields) -> tuple[dict[str, str], dict[str, str]]:
         """Return (labels, selectable fields), computing them on first use."""
         if self._traits is None:
             obj = self.content()
@@ -144,7 +144,7 @@ class CacheEvent(msgspec.Struct, gc=False, eq=False):
             self._line = encode_event(self.kind, self.entry.body)
         return self._line
 
-    def line_as(self, kind: str) -> bytes:
+    def line_with_type(self, kind: str) -> bytes:
         """Return the event's line with another type, for an object that started or stopped matching a selector."""
         if kind == self.kind:
             return self.line()

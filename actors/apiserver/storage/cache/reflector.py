@@ -39,12 +39,12 @@ class Reflector:
         """Load the cache from a snapshot. Raises BusError if the datastore cannot be read."""
         while True:
             try:
-                entries, unreadable, revision = await self._snapshot()
+                entries, unreadable, revision = await self._read_snapshot()
             except RemoteError as error:
                 if error.kind != COMPACTED:
                     raise
                 continue  # compacted between two pages; retry with a newer snapshot
-            await self._cache.prepare(entries)
+            await self._cache.prepare_reload(entries)
             self._cache.replace(entries, revision, unreadable)
             self._log.info("watch cache loaded", objects=len(entries), revision=revision)
             for problem in list(unreadable.values())[:MAX_LOGGED_UNREADABLE]:
@@ -60,7 +60,7 @@ class Reflector:
             try:
                 if not self._cache.loaded:
                     await self.load()
-                await self._follow()
+                await self._watch_datastore()
                 delay_s = INITIAL_BACKOFF_S
             except BusError as error:
                 if isinstance(error, RemoteError) and error.kind in (COMPACTED, FUTURE_REVISION, RELOAD_REQUIRED):
@@ -74,7 +74,7 @@ class Reflector:
             await asyncio.sleep(delay_s)
             delay_s = min(2 * delay_s, MAX_BACKOFF_S)
 
-    async def _follow(self) -> None:
+    async def _watch_datastore(self) -> None:
         request = WatchRequest(
             key=ALL_KEYS,
             range_end=ALL_KEYS,
@@ -86,25 +86,25 @@ class Reflector:
                 self.connected = True
                 self._cache.apply(batch.events, batch.revision)
 
-    async def _start(self) -> int:
+    async def _snapshot_revision(self) -> int:
         """Return the snapshot revision: slightly old at startup, and current on reload so that reads never regress."""
         now = await self._state.revision()
         if self._cache.revision:
             return now.revision
         return max(now.revision - HISTORY_REVISIONS, now.compact_revision, 1)
 
-    async def _snapshot(self) -> tuple[list[Entry], dict[bytes, ApiError], int]:
+    async def _read_snapshot(self) -> tuple[list[Entry], dict[bytes, ApiError], int]:
         """Return all objects, the errors of unreadable objects, and the snapshot revision."""
         entries: list[Entry] = []
         unreadable: dict[bytes, ApiError] = {}
-        key, revision = REGISTRY_PREFIX, await self._start()
+        key, revision = REGISTRY_PREFIX, await self._snapshot_revision()
         while True:
             reply = await self._state.range(Range(key, ROOT_END, limit=SNAPSHOT_PAGE_SIZE, revision=revision))
             for kv in reply.result.kvs:
                 if kv.key.startswith(UNSTORED):
                     continue
                 try:
-                    entries.append(Entry.of_stored(kv.key, kv.value, kv.mod_revision))
+                    entries.append(Entry.from_stored(kv.key, kv.value, kv.mod_revision))
                 except ApiError as error:
                     unreadable[kv.key] = error
             if not reply.result.more:

@@ -66,7 +66,7 @@ class ResourceCache:
         previous = self.entries.get(entry.key)
         event = CacheEvent(ADDED if previous is None else MODIFIED, entry, previous)
         self.entries[entry.key] = entry
-        self._remember(event)
+        self._append_to_window(event)
         if self._expected:
             for waiter in self._expected.pop(entry.key, ()):
                 if not waiter.done():
@@ -78,18 +78,18 @@ class ResourceCache:
         previous = self.entries.pop(key, None)
         if previous is None:
             return None
-        event = CacheEvent(DELETED, previous.at(revision), previous)
-        self._remember(event)
+        event = CacheEvent(DELETED, previous.at_revision(revision), previous)
+        self._append_to_window(event)
         return event
 
-    def pending(self) -> list[CacheEvent]:
+    def take_pending_events(self) -> list[CacheEvent]:
         """Return and clear the events that have not been published yet."""
         events, self._pending = self._pending, []
         return events
 
     def publish(self, overflow_line: bytes) -> None:
         """Deliver the pending events to the watchers."""
-        events = self.pending()
+        events = self.take_pending_events()
         if not self._channels:
             return
         for channel in list(self._broad.values()):
@@ -97,7 +97,7 @@ class ResourceCache:
         if self._pinned:
             self._publish_to_indexed_channels(events, overflow_line)
 
-    def within(self, prefix: bytes, after: bytes = b"") -> Iterator[Entry]:
+    def entries_with_prefix(self, prefix: bytes, after: bytes = b"") -> Iterator[Entry]:
         """Iterate over the entries under a prefix, starting at the key `after`. Do not await while iterating."""
         if prefix == self.prefix and not after:
             return map(self.entries.__getitem__, self.entries)
@@ -107,7 +107,7 @@ class ResourceCache:
         """Return the number of keys under a prefix, starting at the key `after`."""
         return self.entries.bisect_left(prefix + b"\xff") - self.entries.bisect_left(after)
 
-    async def appears(self, key: bytes) -> Entry:
+    async def wait_for_key(self, key: bytes) -> Entry:
         """Wait until a key exists and return its entry. The caller must apply a timeout."""
         while (entry := self.entries.get(key)) is None:
             waiter = asyncio.get_running_loop().create_future()
@@ -122,7 +122,7 @@ class ResourceCache:
                     self._expected.pop(key, None)
         return entry
 
-    def since(self, revision: int) -> list[CacheEvent] | None:
+    def events_since(self, revision: int) -> list[CacheEvent] | None:
         """Return all events after a revision in order, or None if the window no longer covers it."""
         if revision < self.horizon:
             return None
@@ -134,17 +134,17 @@ class ResourceCache:
         found.reverse()
         return found
 
-    def changes(self, revision: int, known: Iterable[bytes]) -> Mapping[bytes, Entry | None]:
+    def changes_since(self, revision: int, known: Iterable[bytes]) -> Mapping[bytes, Entry | None]:
         """Return the entries that changed after a revision by key, with None for deleted ones.
 
         If the window no longer covers the revision, return all entries, plus None for each key in `known` that is gone.
         """
-        events = self.since(revision)
+        events = self.events_since(revision)
         if events is None:
             return {**dict.fromkeys(known), **self.entries}
         return {event.entry.key: None if event.kind == DELETED else event.entry for event in events}
 
-    def window(self) -> list[CacheEvent]:
+    def recent_events(self) -> list[CacheEvent]:
         """Return the events in the window, oldest first."""
         return list(self._window)
 
@@ -158,15 +158,15 @@ class ResourceCache:
             while self._window and self._window[0].revision <= revision:
                 self._drop_oldest_event()
 
-    def adopt(self, events: Iterable[CacheEvent]) -> None:
+    def restore_history(self, events: Iterable[CacheEvent]) -> None:
         """Add earlier events to the window of a rebuilt cache, so that watches can resume from before the rebuild."""
         self._window.extend(events)
         self._window_bytes = sum(len(event.entry.body) for event in self._window)
 
-    async def settled(self) -> None:
+    async def wait_until_synced(self) -> None:
         """Wait until this cache has everything that the watch cache has seen. Raises ApiError."""
 
-    async def shown(self, entry: Entry) -> Entry:
+    async def to_served_version(self, entry: Entry) -> Entry:
         """Convert an entry read from the datastore to this cache's API version. Raises ApiError."""
         return entry
 
@@ -184,7 +184,7 @@ class ResourceCache:
         found = self._channels.get(identity)
         return found or WatchChannel(identity, prefix, selection, represent, unhurried=unhurried)
 
-    def join(self, channel: WatchChannel, watcher: Watcher) -> None:
+    def subscribe(self, channel: WatchChannel, watcher: Watcher) -> None:
         """Subscribe a watcher to future events, first flushing those that are pending for the other watchers."""
         channel.flush(OVERFLOW_LINE)
         if channel.identity not in self._channels:
@@ -192,7 +192,7 @@ class ResourceCache:
             self._index_for(channel)[channel.identity] = channel
         channel.watchers.add(watcher)
 
-    def leave(self, channel: WatchChannel, watcher: Watcher) -> None:
+    def unsubscribe(self, channel: WatchChannel, watcher: Watcher) -> None:
         channel.watchers.discard(watcher)
         if channel.watchers or self._channels.get(channel.identity) is not channel:
             return
@@ -229,20 +229,20 @@ class ResourceCache:
         wanted: dict[tuple, tuple[WatchChannel, list[CacheEvent]]] = {}
         for field, of_value in self._pinned.items():
             for event in events:
-                for value in self._values(event, field):
+                for value in self._trigger_field_values(event, field):
                     for identity, channel in of_value.get(value, _NO_CHANNELS).items():
                         wanted.setdefault(identity, (channel, []))[1].append(event)
         for channel, its in wanted.values():
             channel.push(its, overflow_line)
 
-    def _values(self, event: CacheEvent, field: str) -> Iterable[str]:
+    def _trigger_field_values(self, event: CacheEvent, field: str) -> Iterable[str]:
         """Return the old and new values of a trigger field. The name is read from the key, without decoding."""
         if field == NAME_FIELD:
             return (event.entry.key.rpartition(b"/")[2].decode(),)
         entries = (event.entry, event.previous)
-        return {entry.traits(self.fields)[1].get(field, "") for entry in entries if entry is not None}
+        return {entry.labels_and_fields(self.fields)[1].get(field, "") for entry in entries if entry is not None}
 
-    def _remember(self, event: CacheEvent) -> None:
+    def _append_to_window(self, event: CacheEvent) -> None:
         self._window.append(event)
         self._window_bytes += len(event.entry.body)
         self.changed_revision = event.revision

@@ -33,7 +33,7 @@ class Selection:
     def matches(self, entry: Entry) -> bool:
         if self.is_everything:
             return True
-        labels, fields = entry.traits(self._source)
+        labels, fields = entry.labels_and_fields(self._source)
         for required in self._fields:
             if (fields[required.field] == required.value) is not required.equal:
                 return False

@@ -9,11 +9,11 @@ from kubus.actors.apiserver.storage.cache.resource_cache import ResourceCache
 class DerivedCache(ResourceCache):
     """A cache that is derived from a StoredCache."""
 
-    def follow(self, events: Iterable[CacheEvent]) -> None:
+    def apply_source_events(self, events: Iterable[CacheEvent]) -> None:
         """Apply events from the source cache."""
         raise NotImplementedError
 
-    def restart(self) -> None:
+    def rebuild(self) -> None:
         """Rebuild from the source cache."""
         raise NotImplementedError
 
@@ -24,11 +24,11 @@ class StoredCache(ResourceCache):
         self.followers: list[DerivedCache] = []
 
     def publish(self, overflow_line: bytes) -> None:
-        events = self.pending()
+        events = self.take_pending_events()
         for follower in list(self.followers):
-            follower.follow(events)
+            follower.apply_source_events(events)
 
     def replace(self, entries: Iterable[Entry], revision: int) -> None:
         super().replace(entries, revision)
         for follower in list(self.followers):
-            follower.restart()
+            follower.rebuild()

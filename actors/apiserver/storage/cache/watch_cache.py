@@ -92,17 +92,19 @@ class WatchCache:
         else:
             cache.fields = {**resource.selectable_fields, **cache.fields}
 
-    def of(self, resource: Resource) -> ResourceCache:
+    def for_resource(self, resource: Resource) -> ResourceCache:
         """Return the cache that serves requests for a resource."""
         custom = resource.custom
         return self._caches[resource.storage_prefix] if custom is None else custom.cache
 
-    def fields_of(self, resource: Resource) -> Fields:
-        """Return the selectable fields of a resource. Unlike `of`, this does not create a per-version cache."""
+    def selectable_fields(self, resource: Resource) -> Fields:
+        """Return the selectable fields of a resource. Unlike `for_resource`, this does not create a
+        per-version cache.
+        """
         custom = resource.custom
         return self._caches[resource.storage_prefix].fields if custom is None else custom.fields
 
-    def at(self, prefix: bytes) -> ResourceCache:
+    def for_prefix(self, prefix: bytes) -> ResourceCache:
         """Return the cache of the objects under a storage prefix, in their stored form."""
         return self._caches[prefix]
 
@@ -114,7 +116,7 @@ class WatchCache:
             else:
                 yield cache
 
-    def find(self, key: bytes) -> ResourceCache | None:
+    def for_key(self, key: bytes) -> ResourceCache | None:
         """Return the cache that a key belongs to, or None if its resource is not served."""
         end = key.find(b"/", len(REGISTRY_PREFIX)) + 1
         if not end or not key.startswith(REGISTRY_PREFIX):
@@ -125,7 +127,7 @@ class WatchCache:
             cache = self._caches.get(key[:end]) if end else None
         return cache
 
-    async def prepare(self, entries: Sequence[Entry]) -> None:
+    async def prepare_reload(self, entries: Sequence[Entry]) -> None:
         """Let observers preprocess the entries of the next `replace`, yielding to the event loop between steps."""
         for prefix, expect in self._expecting.items():
             await run_steps_async(expect([entry for entry in entries if entry.key.startswith(prefix)]))
@@ -147,7 +149,7 @@ class WatchCache:
             observer([entry for entry in entries if entry.key.startswith(prefix)])
         by_cache: dict[bytes, list[Entry]] = {prefix: [] for prefix in self._caches}
         for entry in entries:
-            cache = self.find(entry.key)
+            cache = self.for_key(entry.key)
             if cache is not None:
                 by_cache[cache.prefix].append(entry)
         for prefix, cache in self._caches.items():
@@ -157,7 +159,7 @@ class WatchCache:
         self.loaded = True
         self._first_load.set()
         self.revision = 0
-        self._advance(revision)
+        self._advance_revision(revision)
 
     def apply(self, events: Iterable[Event], revision: int) -> None:
         """Apply all events up to `revision`, and then notify watchers and waiting readers."""
@@ -165,7 +167,7 @@ class WatchCache:
         own = self._own
         for event in events:
             kv = event.kv
-            cache = self.find(kv.key)
+            cache = self.for_key(kv.key)
             if cache is None:
                 continue
             change: CacheEvent | None
@@ -177,7 +179,7 @@ class WatchCache:
                 entry = own.pop(kv.key, None)
                 if entry is None or entry.revision != kv.mod_revision:
                     try:
-                        entry = Entry.of_stored(kv.key, kv.value, kv.mod_revision)
+                        entry = Entry.from_stored(kv.key, kv.value, kv.mod_revision)
                     except errors.ApiError as error:
                         self._mark_unreadable(cache, kv, error)
                         continue
@@ -188,7 +190,7 @@ class WatchCache:
                 observer(change)
         for cache in touched.values():
             cache.publish(self._overflow_line)
-        self._advance(revision)
+        self._advance_revision(revision)
 
     def _mark_unreadable(self, cache: ResourceCache, kv: KeyValue, error: errors.ApiError) -> None:
         """Record an unreadable object, and close the resource's watches with its error."""
@@ -198,7 +200,7 @@ class WatchCache:
         for watcher in watchers:
             watcher.close(encode_event(ERROR, orjson.dumps(error.status())))
 
-    def expect(self, entry: Entry) -> None:
+    def remember_own_write(self, entry: Entry) -> None:
         """Remember an entry that this process wrote, so that it can be reused when its watch event arrives."""
         if entry.revision > self.revision:
             if len(self._own) >= MAX_PENDING_OWN_WRITES:
@@ -209,14 +211,14 @@ class WatchCache:
         """Wait until the cache has reached `revision`."""
         if self.revision < revision:
             waiter = asyncio.get_running_loop().create_future()
-            self.when(revision, waiter)
+            self.resolve_at_revision(revision, waiter)
             await waiter
 
     async def wait_loaded(self) -> None:
         """Wait until the first snapshot is loaded."""
         await self._first_load.wait()
 
-    def when(self, revision: int, waiter: "asyncio.Future[None]") -> None:
+    def resolve_at_revision(self, revision: int, waiter: "asyncio.Future[None]") -> None:
         """Resolve a future once the cache has reached `revision`."""
         if self.revision >= revision:
             if not waiter.done():
@@ -245,7 +247,7 @@ class WatchCache:
             for watcher in cache.watchers():
                 watcher.close()
 
-    def _advance(self, revision: int) -> None:
+    def _advance_revision(self, revision: int) -> None:
         self.revision = max(revision, self.revision)  # a progress batch may name a revision that was seen already
         waiting = self._waiting
         while waiting and waiting[0][0] <= revision:

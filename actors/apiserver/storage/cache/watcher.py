@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable
 
 MAX_BUFFER_BYTES = 8 << 20  # a watcher that lags more is closed; a new list is cheaper by then
-READ_CHUNK_BYTES = 256 << 10  # approximate limit per `take`, which copies data that watchers otherwise share
+READ_CHUNK_BYTES = 256 << 10  # approximate limit per `take_buffered`, which copies data that watchers otherwise share
 
 
 class Watcher:
@@ -39,7 +39,7 @@ class Watcher:
             self.close(overflow_line)
             return
         self._buffer.append(data)
-        self._wake()
+        self._wake_reader()
 
     def set_sink(self, sink: Callable[[bytes], bool]) -> None:
         self.sink = sink
@@ -51,9 +51,9 @@ class Watcher:
         self.closed = True
         self.final_line = final_line
         self.on_close(self)
-        self._wake()
+        self._wake_reader()
 
-    def take(self) -> bytes:
+    def take_buffered(self) -> bytes:
         """Remove and return about TAKEN_BYTES of buffered data at most, or b"" if there is none."""
         buffer = self._buffer
         if not buffer:
@@ -77,7 +77,7 @@ class Watcher:
         self._size -= size
         return data
 
-    async def ready(self) -> None:
+    async def wait_for_data(self) -> None:
         """Wait until data is buffered or the watch is closed."""
         if self._buffer or self.closed:
             return
@@ -87,7 +87,7 @@ class Watcher:
         finally:
             self._waiter = None
 
-    def _wake(self) -> None:
+    def _wake_reader(self) -> None:
         waiter = self._waiter
         if waiter is not None and not waiter.done():
             waiter.set_result(None)

@@ -63,7 +63,7 @@ class EncryptingStateClient:
         )  # so that `drain` covers the time before the first key
         for operation in txn.success:
             if operation.key.startswith(starts):  # type: ignore[union-attr]  # transactions are never nested
-                return self._txn(txn)
+                return self._encrypted_txn(txn)
         return self.beneath.txn(txn)
 
     async def drain(self) -> None:
@@ -80,24 +80,24 @@ class EncryptingStateClient:
     async def lease_grant(self, ttl_s: int) -> int:
         return await self.beneath.lease_grant(ttl_s)
 
-    async def answers(self) -> None:
-        await self.beneath.answers()
+    async def ping_leader(self) -> None:
+        await self.beneath.ping_leader()
 
     @asynccontextmanager
     async def watch(self, request: WatchRequest) -> AsyncIterator[AsyncIterator[WatchBatch]]:
         async with self.beneath.watch(request) as batches:
-            yield self._read(batches)
+            yield self._decrypt_batches(batches)
 
-    async def _read(self, batches: AsyncIterator[WatchBatch]) -> AsyncIterator[WatchBatch]:
+    async def _decrypt_batches(self, batches: AsyncIterator[WatchBatch]) -> AsyncIterator[WatchBatch]:
         async for batch in batches:
             if 0 <= self._failed_at < self._keyring.generation:
                 self._failed_at = -1
                 raise RemoteError("new keys may decrypt previously unreadable objects", kind=RELOAD_REQUIRED)
             if batch.events and self._may_be_encrypted([event.kv for event in batch.events]):
-                batch = WatchBatch(batch.revision, [await self._event(event) for event in batch.events])
+                batch = WatchBatch(batch.revision, [await self._decrypt_event(event) for event in batch.events])
             yield batch
 
-    async def _event(self, event: Event) -> Event:
+    async def _decrypt_event(self, event: Event) -> Event:
         return event if event.deleted else Event(await self._decrypt(event.kv), event.deleted, event.prev_kv)
 
     def _may_be_encrypted(self, kvs: Iterable[KeyValue]) -> bool:
@@ -105,7 +105,7 @@ class EncryptingStateClient:
         starts = self._keyring.selection.starts
         return any(kv.key.startswith(starts) or kv.value.startswith(ENCRYPTED_PREFIX) for kv in kvs)
 
-    async def _txn(self, txn: Txn) -> TxnReply:
+    async def _encrypted_txn(self, txn: Txn) -> TxnReply:
         """Run a transaction on encrypted resources. Nothing is written if encryption fails."""
         self._keyring.refresh()
         wanted = Txn(txn.compare, self._encrypt_puts(txn.success), self._encrypt_puts(txn.failure))
@@ -116,14 +116,14 @@ class EncryptingStateClient:
         finally:
             self._pending.discard(written)
             written.set()
-        responses = [await self._result(response) for response in reply.result.responses]
+        responses = [await self._decrypt_result(response) for response in reply.result.responses]
         return TxnReply(reply.revision, msgspec.structs.replace(reply.result, responses=responses))
 
     def _encrypt_puts(self, operations: Iterable[Operation]) -> list[Operation]:
         return [self._encrypt_put(each) if isinstance(each, Put) else each for each in operations]
 
     def _encrypt_put(self, put: Put) -> Put:
-        chain = self._keyring.selection.of(put.key)
+        chain = self._keyring.selection.for_key(put.key)
         if chain is None:
             return put
         try:
@@ -131,14 +131,14 @@ class EncryptingStateClient:
         except TransformError as error:
             raise unreadable_object_error(put.key, str(error)) from error
 
-    async def _result(self, result: Result) -> Result:
+    async def _decrypt_result(self, result: Result) -> Result:
         if not isinstance(result, RangeResult):
             return result
         return msgspec.structs.replace(result, kvs=[await self._decrypt(kv) for kv in result.kvs])
 
     async def _decrypt(self, kv: KeyValue) -> KeyValue:
         selection = self._keyring.selection
-        chain = selection.of(kv.key) or selection.plain
+        chain = selection.for_key(kv.key) or selection.plain
         if not kv.value:
             return kv
         try:

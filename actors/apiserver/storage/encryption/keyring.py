@@ -34,7 +34,7 @@ class Keyring:
         self._clock = clock
         self._log = log
         self._plugins: dict[Provider, Any] = {}
-        self._marks = self._tried = self._file_marks()
+        self._marks = self._tried = self._file_fingerprints()
         self.selection = self._load()
 
     async def run(self) -> None:
@@ -50,12 +50,12 @@ class Keyring:
 
     def refresh(self) -> None:
         """Reload before a write, so that a process that was paused does not encrypt with a key that was dropped."""
-        if self._file_marks() != self._tried:
+        if self._file_fingerprints() != self._tried:
             self.reload()
 
     def reload(self) -> str:
         """Reload the files if they changed, and return an error message or ""."""
-        marks = self._tried = self._file_marks()
+        marks = self._tried = self._file_fingerprints()
         if marks == self._marks:
             return ""
         try:
@@ -72,14 +72,14 @@ class Keyring:
         """Check the status of all KMS plugins."""
         plugins = list(self._plugins.values())
         before = [plugin.fault for plugin in plugins]
-        await asyncio.gather(*(plugin.look() for plugin in plugins))
+        await asyncio.gather(*(plugin.check_status() for plugin in plugins))
         for plugin, fault in zip(plugins, before, strict=True):
             if plugin.fault and plugin.fault != fault:
                 self._log.warning("KMS provider is unhealthy", provider=plugin.name, reason=plugin.fault)
             elif fault and not plugin.fault:
                 self.generation += 1
 
-    def faults(self) -> dict[str, str]:
+    def plugin_errors(self) -> dict[str, str]:
         """Return each KMS plugin's error message ("" if healthy) under its upstream health check name."""
         return {f"kms-provider-{i}": plugin.fault for i, plugin in enumerate(self._plugins.values())}
 
@@ -87,7 +87,7 @@ class Keyring:
         for plugin in self._plugins.values():
             await plugin.close()
 
-    def _file_marks(self) -> Sequence[Fingerprint]:
+    def _file_fingerprints(self) -> Sequence[Fingerprint]:
         return [file_fingerprint(path) for path in (self._own_file, self._named) if path is not None]
 
     def _load(self) -> CipherSelector:

@@ -67,14 +67,14 @@ class KmsCipher:
         self._key_id = ""
         self._seeds: dict[tuple[bytes, str], tuple[int, bytes]] = {}
 
-    async def look(self) -> None:
+    async def check_status(self) -> None:
         """Check the plugin's status, and generate a new seed if its key has changed."""
         try:
             status = await self._call("Status", pb.StatusRequest(), pb.StatusResponse)
             if fault := _status_error(status):
                 raise TransformError(fault)
             if self._own is None or status.key_id != self._key_id:
-                await self._renew()
+                await self._generate_seed()
             self._key_id = status.key_id
         except TransformError as error:
             self.fault = str(error)
@@ -132,7 +132,7 @@ class KmsCipher:
     async def close(self) -> None:
         await self._channel.close()
 
-    async def _renew(self) -> None:
+    async def _generate_seed(self) -> None:
         seed = os.urandom(SEED_BYTES)
         request = pb.EncryptRequest(plaintext=seed, uid=str(uuid.uuid4()))
         response = await self._call("Encrypt", request, pb.EncryptResponse)

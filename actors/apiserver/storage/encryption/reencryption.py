@@ -20,7 +20,7 @@ MAX_PREFIX_BYTES = 256  # a damaged value may lack the colons that end its prefi
 
 async def rewrite(state: StateClient, selection: CipherSelector, start: bytes) -> RewriteReply:
     """Re-encrypt one page, starting at the key `start`. `state` is the unencrypted client. Raises BusError."""
-    spans = selection.spans()
+    spans = selection.encrypted_key_ranges()
     for first, end in spans:
         if start >= end:
             continue
@@ -55,7 +55,7 @@ async def _read_page(state: StateClient, start: bytes, end: bytes) -> RangeReply
 
 async def _reencrypt_value(state: StateClient, selection: CipherSelector, kv: KeyValue) -> bool | None:
     """Re-encrypt one value and return whether it was rewritten, or None if it cannot be decrypted."""
-    chain = selection.of(kv.key)
+    chain = selection.for_key(kv.key)
     try:
         if chain is None or chain.is_current(kv.value):
             return False

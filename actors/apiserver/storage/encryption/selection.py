@@ -79,10 +79,10 @@ class CipherSelector:
         self._chains = {name: CipherChain([*its, *own]) for name, its in ciphers.items()}
         self.plain = CipherChain([IdentityCipher(), *own])  # for resources without a rule
         self._by_prefix: dict[bytes, CipherChain | None] = {UNSTORED: None}
-        # Prefixes of the keys that may be encrypted, for a check that is faster than `of`.
+        # Prefixes of the keys that may be encrypted, for a check that is faster than `for_key`.
         self.starts = tuple(sorted({_storage_prefix(name) for name in ciphers}))
 
-    def of(self, key: bytes) -> CipherChain | None:
+    def for_key(self, key: bytes) -> CipherChain | None:
         """Return the chain for a storage key, or None if its resource has no rule."""
         prefix = key[: key.find(b"/", len(REGISTRY_PREFIX)) + 1]
         if prefix not in self._core:  # /registry/GROUP/PLURAL/
@@ -90,23 +90,23 @@ class CipherSelector:
         try:
             return self._by_prefix[prefix]
         except KeyError:
-            found = self._by_prefix[prefix] = self._find(prefix)
+            found = self._by_prefix[prefix] = self._find_chain(prefix)
             return found
 
-    def named(self, resource: str) -> CipherChain | None:
+    def for_resource_name(self, resource: str) -> CipherChain | None:
         """Return the chain for a resource name such as `secrets` or `deployments.apps`."""
         group = resource.partition(".")[2]
         return self._chains.get(resource) or self._chains.get(f"*.{group}") or self._chains.get(ALL_RESOURCES)
 
-    def spans(self) -> list[tuple[bytes, bytes]]:
+    def encrypted_key_ranges(self) -> list[tuple[bytes, bytes]]:
         """Return the key ranges of all resources that have an encryption rule."""
         return [(start, start[:-1] + b"0") for start in self.starts]
 
-    def _find(self, prefix: bytes) -> CipherChain | None:
+    def _find_chain(self, prefix: bytes) -> CipherChain | None:
         if not prefix.startswith(REGISTRY_PREFIX):
             return None
         group, _, plural = prefix[len(REGISTRY_PREFIX) : -1].decode(errors="replace").rpartition("/")
-        return self.named(f"{plural}.{group}" if group else plural)
+        return self.for_resource_name(f"{plural}.{group}" if group else plural)
 
 
 def _storage_prefix(name: str) -> bytes:

@@ -56,7 +56,7 @@ class EtcdStateClient:
             response = await self._read("Range", translate.range_to_etcd(range_))
         except RemoteError as error:
             if error.kind == COMPACTED:
-                raise await self._compacted(range_.revision, error) from error
+                raise await self._compacted_error(range_.revision, error) from error
             raise
         return RangeReply(response.header.revision, translate.range_from_etcd(response))
 
@@ -78,13 +78,13 @@ class EtcdStateClient:
         """Grant a lease and return its ID. Retrying is safe, because a lease whose response was lost just expires."""
         return (await self._read("LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=ttl_s))).ID
 
-    async def answers(self) -> None:
+    async def ping_leader(self) -> None:
         """Check that the leader responds, using a linearizable read."""
         await self.revision()
 
     @asynccontextmanager
     async def watch(self, request: WatchRequest) -> AsyncIterator[AsyncIterator[WatchBatch]]:
-        peer = await self._peers.ready()
+        peer = await self._peers.get_connected_member()
         watch = EtcdWatch(peer, request, lambda: self._revision)
         try:
             await watch.open()
@@ -96,12 +96,12 @@ class EtcdStateClient:
         finally:
             watch.close()
             if watch.is_lost:
-                self._peers.failed(peer)
+                self._peers.mark_failed(peer)
 
     async def close(self) -> None:
         await self._peers.close()
 
-    async def _compacted(self, wanted: int, refusal: RemoteError) -> RemoteError:
+    async def _compacted_error(self, wanted: int, refusal: RemoteError) -> RemoteError:
         """Return a COMPACTED error that includes etcd's compact revision, which is found by opening a watch."""
         request = WatchRequest(REVISION_PROBE_KEY, start_revision=wanted)
         try:
@@ -138,7 +138,7 @@ class EtcdStateClient:
         pause_s = INITIAL_BACKOFF_S
         while True:
             try:
-                peer: MemberConnection = await self._peers.ready()
+                peer: MemberConnection = await self._peers.get_connected_member()
             except Unavailable:
                 if loop.time() + pause_s >= end_s:
                     raise
@@ -149,7 +149,7 @@ class EtcdStateClient:
                 except AioRpcError as error:
                     if (refusal := permanent_error(error)) is not None:
                         raise refusal from error
-                    self._peers.failed(peer)
+                    self._peers.mark_failed(peer)
                     if not may_repeat(error) or loop.time() + pause_s >= end_s:
                         raise to_error(error) from error
                 else:

@@ -26,14 +26,14 @@ class Compactor:
         while True:
             await asyncio.sleep(self._every_s)
             try:
-                compacted = await self.step()
+                compacted = await self.compact_once()
             except BusError as error:
                 self._log.warning("failed to compact etcd history", reason=str(error))
             else:
                 if compacted:
                     self._log.info("history compacted", revision=compacted)
 
-    async def step(self) -> int:
+    async def compact_once(self) -> int:
         """Compact if this API server is first in this period, and return the revision or 0. Raises BusError."""
         mine = Put(COMPACT_REVISION_KEY, b"%d" % self._revision)
         reply = await self._state.txn(

@@ -96,11 +96,11 @@ class MemberConnections:
     def __init__(self, endpoints: Sequence[str], tls: EtcdTlsConfig | None, directory: Path):
         """Relative paths of TLS files are resolved against `directory`. Raises InvalidEndpointError."""
         self._endpoints, self._tls, self._directory = list(endpoints), tls, directory
-        self._marks = self._file_marks()
+        self._marks = self._tls_file_fingerprints()
         self._peers = self._create_peers()
         self._preferred = 0
 
-    async def ready(self) -> MemberConnection:
+    async def get_connected_member(self) -> MemberConnection:
         """Return a connected member. Raises Unavailable if none is reachable."""
         first = self._preferred
         for step in range(len(self._peers)):
@@ -109,10 +109,10 @@ class MemberConnections:
                 self._preferred = place
                 return self._peers[place]
         if await self._reload_credentials():
-            return await self.ready()
+            return await self.get_connected_member()
         raise Unavailable(f"no member of etcd can be reached: {', '.join(self._endpoints)}")
 
-    def failed(self, peer: MemberConnection) -> None:
+    def mark_failed(self, peer: MemberConnection) -> None:
         """Switch to the next member, unless another request has already switched."""
         if self._peers[self._preferred] is peer:
             self._preferred = (self._preferred + 1) % len(self._peers)
@@ -123,7 +123,7 @@ class MemberConnections:
 
     async def _reload_credentials(self) -> bool:
         """Reconnect if the TLS files have changed, as after a certificate renewal, and return whether they had."""
-        marks = self._file_marks()
+        marks = self._tls_file_fingerprints()
         if marks == self._marks:
             return False
         try:
@@ -139,7 +139,7 @@ class MemberConnections:
         credentials = _load_credentials(self._tls, self._directory) if self._tls is not None else None
         return [MemberConnection(endpoint, credentials) for endpoint in self._endpoints]
 
-    def _file_marks(self) -> list[Fingerprint]:
+    def _tls_file_fingerprints(self) -> list[Fingerprint]:
         tls = self._tls
         return (
             []

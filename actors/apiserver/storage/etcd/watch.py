@@ -58,7 +58,7 @@ class EtcdWatch:
         except (AioRpcError, asyncio.InvalidStateError) as error:
             self.is_lost = True
             raise Unavailable(f"etcd: the watch cannot be opened: {error!r}") from error
-        response = await self._next(OPEN_TIMEOUT_S)
+        response = await self._next_response(OPEN_TIMEOUT_S)
         if response is None:
             self.is_lost = True
             raise Unavailable("etcd: no response to a watch request")
@@ -99,25 +99,25 @@ class EtcdWatch:
         end_s = stalled_s = loop.time()
         end_s += limit_s
         while (left_s := end_s - loop.time()) > 0:
-            if (response := await self._next(min(left_s, POLL_INTERVAL_S))) is not None:
+            if (response := await self._next_response(min(left_s, POLL_INTERVAL_S))) is not None:
                 return response
             if not self._is_of_everything or self._seen >= self._newest():
                 stalled_s = loop.time()
             elif loop.time() - stalled_s > STALL_TIMEOUT_S:
-                raise self._lost(f"stalled at revision {self._seen} of {self._newest()}")
+                raise self._stream_lost_error(f"stalled at revision {self._seen} of {self._newest()}")
         return None
 
     async def _request_progress(self) -> rpc_pb2.WatchResponse:
         try:
             await self._call.write(rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()))
         except (AioRpcError, asyncio.InvalidStateError) as error:
-            raise self._lost(repr(error)) from error
-        response = await self._next(PROGRESS_TIMEOUT_S)
+            raise self._stream_lost_error(repr(error)) from error
+        response = await self._next_response(PROGRESS_TIMEOUT_S)
         if response is None:
-            raise self._lost("progress request timed out")
+            raise self._stream_lost_error("progress request timed out")
         return response
 
-    async def _next(self, limit_s: float) -> rpc_pb2.WatchResponse | None:
+    async def _next_response(self, limit_s: float) -> rpc_pb2.WatchResponse | None:
         """Return the next response, or None after `limit_s`."""
         if self._reading is None:  # the read stays pending, because cancelling it would cancel the stream
             self._reading = asyncio.ensure_future(self._call.read())
@@ -130,17 +130,17 @@ class EtcdWatch:
         except AioRpcError as error:
             if (refusal := permanent_error(error)) is not None:
                 raise refusal from error
-            raise self._lost(error.details() or error.code().name) from error
+            raise self._stream_lost_error(error.details() or error.code().name) from error
         if response is aio.EOF:
-            raise self._lost("etcd ended it")
+            raise self._stream_lost_error("etcd ended it")
         return response
 
     def _cancel_error(self, response: rpc_pb2.WatchResponse) -> Exception:
         if response.compact_revision:
             detail = {"compact_revision": response.compact_revision}
             return RemoteError(response.cancel_reason or "compacted", detail, kind=COMPACTED)
-        return self._lost(response.cancel_reason or "etcd cancelled it")
+        return self._stream_lost_error(response.cancel_reason or "etcd cancelled it")
 
-    def _lost(self, reason: str) -> StreamLost:
+    def _stream_lost_error(self, reason: str) -> StreamLost:
         self.is_lost = True
         return StreamLost(f"the etcd watch failed: {reason}")

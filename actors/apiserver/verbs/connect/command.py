@@ -82,13 +82,13 @@ class CommandClient(Protocol):
     def inputs(self) -> AsyncGenerator[ProcessInput, None]:
         """Yield the client's input until it has disconnected and all input is consumed."""
 
-    async def output(self, data: bytes, is_stderr: bool) -> None:
+    async def send_output(self, data: bytes, is_stderr: bool) -> None:
         """Send output. Raises WireClosedError or SessionEnded if the client has disconnected."""
 
     async def finish(self, status: dict[str, Any]) -> None:
         """Send the command's exit Status and close the session."""
 
-    def hang_up(self) -> None:
+    def disconnect(self) -> None:
         """Close the connection after the client has ended the session."""
 
 
@@ -108,7 +108,7 @@ async def relay(client: CommandClient, kubelet: KubeletStream, node: str, pod: s
         await asyncio.wait([feeding, running], return_when=asyncio.FIRST_COMPLETED)
         if feeding.done() and not running.done():
             feeding.result()
-            client.hang_up()
+            client.disconnect()
             await running
             return
         status = await running
@@ -165,7 +165,7 @@ async def _forward_output(client: CommandClient, kubelet: KubeletStream, node: s
 async def _try_send_output(client: CommandClient, data: bytes, is_stderr: bool) -> bool:
     """Send output to the client, and return whether it is still connected."""
     try:
-        await client.output(data, is_stderr)
+        await client.send_output(data, is_stderr)
     except (ConnectionClosedError, SessionEnded):
         return False
     return True
@@ -178,7 +178,7 @@ class WebSocketCommandClient:
         self._socket = socket
         self._protocol = protocol
 
-    async def begin(self, first: Channel) -> None:
+    async def send_ready_message(self, first: Channel) -> None:
         """Send an empty message to signal that the connection is established."""
         await self._send(first, b"")
 
@@ -191,7 +191,7 @@ class WebSocketCommandClient:
         except (ChannelError, ConnectionClosedError):
             return
 
-    async def output(self, data: bytes, is_stderr: bool) -> None:
+    async def send_output(self, data: bytes, is_stderr: bool) -> None:
         await self._send(Channel.STDERR if is_stderr else Channel.STDOUT, data)
 
     async def finish(self, status: dict[str, Any]) -> None:
@@ -202,8 +202,8 @@ class WebSocketCommandClient:
             last = channels.encode(self._protocol, Channel.ERROR, status["message"].encode())
         await self._socket.close(last, text=self._protocol.is_base64)
 
-    def hang_up(self) -> None:
-        self._socket.hang_up()
+    def disconnect(self) -> None:
+        self._socket.disconnect()
 
     async def _send(self, channel: Channel, data: bytes) -> None:
         await self._socket.send(
@@ -253,7 +253,7 @@ class SpdyCommandClient:
             for size in sizes.feed(data):
                 await items.put(size)
 
-    async def output(self, data: bytes, is_stderr: bool) -> None:
+    async def send_output(self, data: bytes, is_stderr: bool) -> None:
         stream = self._streams.get("stderr" if is_stderr else "stdout")
         if stream is not None:
             await stream.write(data)
@@ -268,7 +268,7 @@ class SpdyCommandClient:
             await one.end()
         await self._session.go_away()
 
-    def hang_up(self) -> None:
+    def disconnect(self) -> None:
         """Do nothing, because an SPDY session ends together with its connection."""
 
 
@@ -292,11 +292,11 @@ class SpdyStreams:
         if self.found.keys() == self._wanted:
             self._complete.set()
 
-    def give_up(self) -> None:
+    def stop_waiting(self) -> None:
         """Stop waiting for further streams."""
         self._complete.set()
 
-    async def complete(self) -> dict[str, SpdyStream] | None:
+    async def wait_for_all_streams(self) -> dict[str, SpdyStream] | None:
         """Return the streams once all are open, or None if the client times out or disconnects."""
         try:
             async with asyncio.timeout(STREAM_CREATION_TIMEOUT_S):

@@ -70,7 +70,7 @@ class Stdio:
     tty: bool
 
     @property
-    def first_output(self) -> Channel:
+    def first_output_channel(self) -> Channel:
         return Channel.STDOUT if self.stdout else Channel.STDERR if self.stderr else Channel.ERROR
 
     @property
@@ -122,7 +122,7 @@ async def port_forward(
         if not 0 < port <= MAX_PORT:
             raise BusError(f"{port} is not a valid port")
         request = TunnelRequest(pod.namespace, pod.name, port, True, pod.uid)
-        return server.kubelets.duplex(pod.node, request)
+        return server.kubelets.open_duplex_stream(pod.node, request)
 
     target = f"{pod.name}, uid {pod.uid}"
     if kind == SPDY:
@@ -197,7 +197,7 @@ async def _authorize_and_admit(
     if not call.upgrade:
         raise errors.bad_request("Upgrade request required")
     await wait_for_version(server, "")
-    entry = server.cache.of(pods).entries.get(pods.key(info.namespace, info.name))
+    entry = server.cache.for_resource(pods).entries.get(pods.key(info.namespace, info.name))
     if entry is None:
         raise errors.not_found("pods", info.name)
     admission = AdmissionAttributes(
@@ -229,7 +229,7 @@ async def _start_command_session(
         serve = lambda kubelet: _websocket_relay(protocol, kubelet, pod, stdio)  # noqa: E731
     stack = AsyncExitStack()
     try:
-        kubelet = await stack.enter_async_context(server.kubelets.duplex(pod.node, request))
+        kubelet = await stack.enter_async_context(server.kubelets.open_duplex_stream(pod.node, request))
         await anext(aiter(kubelet))  # Accepted, or the kubelet's error
     except BusError as error:
         await stack.aclose()
@@ -243,7 +243,7 @@ async def _start_command_session(
 def _websocket_relay(protocol: channels.Protocol, kubelet: Any, pod: Pod, stdio: Stdio) -> ConnectionHandler:
     async def run(wire: UpgradedConnection) -> None:
         client = WebSocketCommandClient(WebSocket(wire), protocol)
-        await client.begin(stdio.first_output)
+        await client.send_ready_message(stdio.first_output_channel)
         await relay(client, kubelet, pod.node, pod.name)
 
     return run
@@ -255,12 +255,12 @@ def _spdy_relay(chosen: str, kubelet: Any, pod: Pod, stdio: Stdio) -> Connection
         session = Session(Role.SERVER, wire, streams.on_stream)
 
         async def serve() -> None:
-            found = await streams.complete()
+            found = await streams.wait_for_all_streams()
             if found is not None:
                 client = SpdyCommandClient(session, found, has_status=chosen.startswith("v4"))
                 await relay(client, kubelet, pod.node, pod.name)
 
-        await run_with_session(session, serve(), streams.give_up)
+        await run_with_session(session, serve(), streams.stop_waiting)
 
     return run
 

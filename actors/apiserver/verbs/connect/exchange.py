@@ -83,7 +83,7 @@ class HttpExchange:
         self.is_upgraded = False
         self.early = b""  # data of the upgraded protocol that arrived with the headers
 
-    async def begin(self, head: bytes, body: bytes) -> None:
+    async def send_request(self, head: bytes, body: bytes) -> None:
         """Send the request and read the response headers. Raises PipeError."""
         await self._pipe.write(head + body)
         while not self._has_head:
@@ -117,7 +117,7 @@ class HttpExchange:
         return next((value for key, value in self.headers if key == name), "")
 
     @property
-    def has_begun(self) -> bool:
+    def has_response_started(self) -> bool:
         """Whether any response data has arrived."""
         return self._head_bytes > 0
 

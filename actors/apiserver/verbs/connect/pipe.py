@@ -54,12 +54,12 @@ class TunnelPipe:
         self._tunnel = tunnel
         self._items = aiter(tunnel)
 
-    async def connected(self) -> None:
+    async def wait_until_connected(self) -> None:
         """Wait until the kubelet has connected to the Pod. Raises PipeError."""
-        await self._next()
+        await self._read_next_item()
 
     async def read(self) -> bytes:
-        return await self._next()
+        return await self._read_next_item()
 
     async def write(self, data: bytes) -> None:
         try:
@@ -70,7 +70,7 @@ class TunnelPipe:
     def close(self) -> None:
         return None
 
-    async def _next(self) -> bytes:
+    async def _read_next_item(self) -> bytes:
         try:
             item = await anext(self._items)
         except StopAsyncIteration:
@@ -146,7 +146,7 @@ class TlsPipe:
     def __init__(self, below: Pipe, host: str, tls: TlsContext | None = None) -> None:
         self._below = below
         self._settings = tls or tls_context(INSECURE_TLS_SETTINGS)
-        self._host = self._settings.name_of(host)
+        self._host = self._settings.server_name_for(host)
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = self._settings.context.wrap_bio(self._incoming, self._outgoing, server_hostname=self._host)
 
@@ -155,7 +155,7 @@ class TlsPipe:
         try:
             async with asyncio.timeout(TLS_HANDSHAKE_TIMEOUT_S):
                 await self._do_handshake()
-            self._settings.check(self._tls, self._host)
+            self._settings.verify_server(self._tls, self._host)
         except TimeoutError as error:
             raise PipeError("net/http: TLS handshake timeout") from error
         except ssl.SSLError as error:
@@ -169,7 +169,7 @@ class TlsPipe:
                 self._tls.do_handshake()
             except ssl.SSLWantReadError:
                 await self._flush()
-                if not await self._fill():
+                if not await self._read_ciphertext():
                     raise PipeError("EOF") from None
             else:
                 await self._flush()
@@ -180,7 +180,7 @@ class TlsPipe:
             try:
                 return self._tls.read(READ_BYTES)
             except ssl.SSLWantReadError:
-                if not await self._fill():
+                if not await self._read_ciphertext():
                     return b""
             except ssl.SSLZeroReturnError:
                 return b""
@@ -197,7 +197,7 @@ class TlsPipe:
     def close(self) -> None:
         self._below.close()
 
-    async def _fill(self) -> bool:
+    async def _read_ciphertext(self) -> bool:
         data = await self._below.read()
         if data:
             self._incoming.write(data)

@@ -39,14 +39,14 @@ class PortChannels:
                     await self._send(channel, struct.pack("<H", port))
         except ConnectionClosedError:
             return
-        reading = asyncio.ensure_future(self._read())
+        reading = asyncio.ensure_future(self._read_from_client())
         forwarding = asyncio.ensure_future(self._forward_all())
         try:
             await asyncio.wait([reading, forwarding], return_when=asyncio.FIRST_COMPLETED)
             if forwarding.done():
                 await self._socket.close()
             else:  # the client disconnected; let the Pod receive the remaining data
-                self._socket.hang_up()
+                self._socket.disconnect()
                 await asyncio.wait([forwarding], timeout=LINGER_TIMEOUT_S)
         finally:
             for task in (reading, forwarding):
@@ -56,28 +56,28 @@ class PortChannels:
     async def _forward_all(self) -> None:
         async with asyncio.TaskGroup() as group:
             for index in range(len(self._ports)):
-                group.create_task(self._forward(index))
+                group.create_task(self._forward_port(index))
 
-    async def _read(self) -> None:
+    async def _read_from_client(self) -> None:
         """Queue the client's data for each port, followed by b"" at EOF."""
         decoder = Decoder(self._protocol)
         with suppress(ChannelError, ConnectionClosedError):
             while (piece := await self._socket.receive()) is not None:
                 for channel, data in decoder.feed(piece):
                     if channel % 2 == 0 and channel // 2 < len(self._inputs) and data:
-                        await self._put(channel // 2, data)
+                        await self._enqueue_input(channel // 2, data)
         for index in range(len(self._inputs)):
-            await self._put(index, b"")
+            await self._enqueue_input(index, b"")
 
-    async def _put(self, index: int, data: bytes) -> None:
+    async def _enqueue_input(self, index: int, data: bytes) -> None:
         if index not in self._ended:
             await self._inputs[index].put(data)
 
-    async def _forward(self, index: int) -> None:
+    async def _forward_port(self, index: int) -> None:
         port = self._ports[index]
         try:
             async with self._open_tunnel(port) as tunnel:
-                feeding = asyncio.ensure_future(self._feed(index, tunnel))
+                feeding = asyncio.ensure_future(self._copy_to_pod(index, tunnel))
                 try:
                     await self._copy_to_client(index, tunnel)
                 finally:
@@ -109,11 +109,11 @@ class PortChannels:
             if discarded_bytes > MAX_DISCARDED_OUTPUT_BYTES:
                 return
 
-    async def _feed(self, index: int, tunnel: TunnelStream) -> None:
+    async def _copy_to_pod(self, index: int, tunnel: TunnelStream) -> None:
         with suppress(BusError):
             while data := await self._inputs[index].get():
                 await tunnel.send(TunnelData(data))
-            tunnel.end()
+            tunnel.stop_unattached()
 
     async def _send_error(self, index: int, message: str) -> None:
         try:

@@ -28,7 +28,7 @@ class TunnelStream(Protocol):
 
     async def send(self, record: Any) -> None: ...
 
-    def end(self) -> None: ...
+    def stop_unattached(self) -> None: ...
 
 
 OpenTunnel = Callable[[int], AbstractAsyncContextManager[TunnelStream]]
@@ -67,7 +67,7 @@ class PortForward:
             self._waiting[request_id] = stream
             self._spawn(self._reset_unpaired_stream(request_id), self._tasks)
         elif kind == "data" and request_id in self._waiting:
-            self._spawn(self._forward(stream, self._waiting.pop(request_id)), self._forwarding)
+            self._spawn(self._forward_connection(stream, self._waiting.pop(request_id)), self._forwarding)
         else:
             self._spawn(stream.reset(), self._tasks)
 
@@ -84,7 +84,7 @@ class PortForward:
             del self._waiting[request_id]
             await stream.reset()
 
-    async def _forward(self, data: SpdyStream, error: SpdyStream) -> None:
+    async def _forward_connection(self, data: SpdyStream, error: SpdyStream) -> None:
         port = data.headers.get("port", "")
         try:
             number = parse_port(port)
@@ -130,7 +130,7 @@ async def _copy_to_pod(data: SpdyStream, tunnel: TunnelStream) -> None:
     try:
         while piece := await data.read():
             await tunnel.send(TunnelData(piece))
-        tunnel.end()
+        tunnel.stop_unattached()
     except BusError:
         return  # the other direction reports the tunnel's failure
 

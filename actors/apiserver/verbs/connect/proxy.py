@@ -59,7 +59,7 @@ async def _forward_request(
         async with asyncio.timeout(RESPONSE_TIMEOUT_S):
             pipe = await _connect_to_target(server, target, stack)
             exchange = HttpExchange(pipe, call.method, may_upgrade=bool(call.upgrade))
-            await exchange.begin(_build_request_head(call, target, path), call.body)
+            await exchange.send_request(_build_request_head(call, target, path), call.body)
     except TimeoutError:
         await stack.aclose()
         raise errors.timeout("the proxied server did not respond in time") from None
@@ -77,8 +77,8 @@ async def _connect_to_target(server: Server, target: Target, stack: AsyncExitSta
     pipe: Pipe
     if target.pod:
         request = TunnelRequest(target.namespace, target.pod, target.port, False, target.uid)
-        tunnel = TunnelPipe(await stack.enter_async_context(server.kubelets.duplex(target.node, request)))
-        await tunnel.connected()
+        tunnel = TunnelPipe(await stack.enter_async_context(server.kubelets.open_duplex_stream(target.node, request)))
+        await tunnel.wait_until_connected()
         pipe = tunnel
     else:
         pipe = await TcpPipe.open(target.address, target.port)
@@ -97,7 +97,7 @@ async def _proxy_to_kubelet(server: Server, call: ApiCall, target: Target, path:
     if call.method not in ("GET", "HEAD") and not is_checkpoint:
         raise errors.method_not_allowed()
     try:
-        reply = await server.kubelets.ask(target.node, NodeRequest(target.node, path or "/", call.query))
+        reply = await server.kubelets.request(target.node, NodeRequest(target.node, path or "/", call.query))
     except BusError as error:
         raise command.kubelet_error(error, target.node, "") from error
     return ApiResponse(reply.status, reply.body, reply.content_type)

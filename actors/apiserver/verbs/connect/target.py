@@ -99,7 +99,7 @@ def _endpoint_pod(server: Server, namespace: str, endpoint: dict[str, Any]) -> d
         return None
     pods = server.registry.lookup("", "v1", "pods")
     assert pods is not None, "pods are built in"
-    entry = server.cache.of(pods).entries.get(pods.key(namespace, reference["name"]))
+    entry = server.cache.for_resource(pods).entries.get(pods.key(namespace, reference["name"]))
     return None if entry is None else entry.content()
 
 
@@ -124,9 +124,9 @@ def _ready_endpoints(
     """Yield each ready endpoint of a Service with the number of the named port."""
     slices = server.registry.lookup("discovery.k8s.io", "v1", "endpointslices")
     assert slices is not None, "endpoint slices are built in"
-    cache = server.cache.of(slices)
-    for entry in cache.within(slices.key(namespace, "")):
-        if entry.traits(cache.fields)[0].get(SERVICE_NAME_LABEL) != service:
+    cache = server.cache.for_resource(slices)
+    for entry in cache.entries_with_prefix(slices.key(namespace, "")):
+        if entry.labels_and_fields(cache.fields)[0].get(SERVICE_NAME_LABEL) != service:
             continue
         found = entry.content()
         numbers = [port["port"] for port in found.get("ports") or () if (port.get("name") or "") == port_name]
@@ -149,7 +149,7 @@ def node_target(server: Server, nodes: Resource, wanted: TargetName) -> Target:
 
 
 def _get_cached_object(server: Server, resource: Resource, namespace: str, name: str) -> dict[str, Any]:
-    entry = server.cache.of(resource).entries.get(resource.key(namespace, name))
+    entry = server.cache.for_resource(resource).entries.get(resource.key(namespace, name))
     if entry is None:
         raise errors.not_found(resource.group_resource, name)
     return entry.content()

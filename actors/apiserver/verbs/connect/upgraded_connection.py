@@ -72,7 +72,7 @@ class UpgradedConnection:
             self._transport.pause_reading()
         self._changed.set()
 
-    def end(self) -> None:
+    def feed_eof(self) -> None:
         """Signal EOF to the reader."""
         self._ended = True
         self._changed.set()

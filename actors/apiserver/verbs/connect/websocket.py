@@ -76,7 +76,7 @@ class WebSocket:
         """Send messages, waiting for buffer space. Raises WireClosedError."""
         try:
             for message in messages:
-                self._put(message, text=text)
+                self._queue_frame(message, text=text)
         except InvalidState as error:
             raise ConnectionClosedError("the WebSocket is closed") from error
         await self._flush()
@@ -91,17 +91,17 @@ class WebSocket:
         if self._protocol.state is not State.OPEN:
             return
         if last:
-            self._put(last, text=text)
+            self._queue_frame(last, text=text)
         self._protocol.send_close(CloseCode.NORMAL_CLOSURE)
         try:
             await self._flush()  # no timeout
         except ConnectionClosedError:
             return
 
-    def hang_up(self) -> None:
+    def disconnect(self) -> None:
         self._wire.close()
 
-    def _put(self, data: bytes, *, text: bool) -> None:
+    def _queue_frame(self, data: bytes, *, text: bool) -> None:
         """Queue a message frame. Raises InvalidState if the WebSocket is not open."""
         if text:
             self._protocol.send_text(data)

@@ -45,7 +45,7 @@ def upgrade_to_websocket(
 ) -> UpgradeResponse:
     """Wrap a watch or log response in a WebSocket upgrade."""
     if is_watch and call.encoding is not None:
-        response = call.encoding.of(response)
+        response = call.encoding.encode_response(response)
 
     async def run(wire: UpgradedConnection) -> None:
         socket = WebSocket(wire)
@@ -58,7 +58,7 @@ def upgrade_to_websocket(
                 task.cancel()
             await asyncio.wait([sending, listening])
         await socket.close()
-        socket.hang_up()
+        socket.disconnect()
 
     release = response.close if isinstance(response, StreamResponse) else None
     return UpgradeResponse(handshake_response_headers(call.header("sec-websocket-key"), protocol), run, release)

@@ -127,7 +127,9 @@ def _find_pdb(server: Server, namespace: str, pod: Object) -> Object | None:
     """Return the PDB that selects a Pod, or None. Raises ApiError if several do."""
     budgets = server.registry.lookup("policy", "v1", "poddisruptionbudgets")
     assert budgets is not None, "disruption budgets are built in"
-    found = [entry.content() for entry in server.cache.of(budgets).within(budgets.key(namespace, ""))]
+    found = [
+        entry.content() for entry in server.cache.for_resource(budgets).entries_with_prefix(budgets.key(namespace, ""))
+    ]
     covering = [budget for budget in found if _pdb_selects_labels(budget, pod["metadata"].get("labels") or {})]
     if len(covering) > 1:
         raise errors.ApiError(500, "", MULTIPLE_PDBS_MESSAGE)

@@ -22,7 +22,7 @@ async def serve_pod_log(
     server: Server, call: ApiCall, info: RequestInfo, pods: Resource
 ) -> ApiResponse | StreamResponse:
     await wait_for_version(server, "")
-    entry = server.cache.of(pods).entries.get(pods.key(info.namespace, info.name))
+    entry = server.cache.for_resource(pods).entries.get(pods.key(info.namespace, info.name))
     if entry is None:
         raise errors.not_found("pods", info.name)
     pod = entry.content()

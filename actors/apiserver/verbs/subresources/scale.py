@@ -41,7 +41,7 @@ SCALE_RESOURCE = Resource(  # used to render a Scale
 
 async def get_scale(server: Server, call: ApiCall, info: RequestInfo, resource: Resource) -> ApiResponse:
     await wait_for_version(server, info.query.get("resourceVersion", ""), resource)
-    entry = server.cache.of(resource).entries.get(resource.key(info.namespace, info.name))
+    entry = server.cache.for_resource(resource).entries.get(resource.key(info.namespace, info.name))
     if entry is None:
         raise errors.not_found(resource.group_resource, info.name)
     return _scale_response(server, call, info, resource, entry)
@@ -115,4 +115,4 @@ def _scale_response(
     """Return the object's Scale in the format that the client accepts."""
     representation = Representation(SCALE_RESOURCE, negotiate(call.accept), info.query, server.clock)
     scale = orjson.dumps(fill_zero_values(to_scale(resource, entry.decode())))
-    return ApiResponse(200, representation.one(scale), representation.content_type, warnings=warnings)
+    return ApiResponse(200, representation.render_object(scale), representation.content_type, warnings=warnings)

@@ -117,6 +117,6 @@ async def _resolve_bound_object(
 def _node_reference(server: Server, name: str) -> dict[str, str] | None:
     if not name:
         return None
-    nodes = server.cache.at(b"/registry/nodes/")
+    nodes = server.cache.for_prefix(b"/registry/nodes/")
     entry = nodes.entries.get(nodes.prefix + name.encode())
     return {"name": name, "uid": entry.content()["metadata"]["uid"]} if entry else {"name": name}

@@ -76,7 +76,7 @@ class Connection:
             call.cancel()
 
     @property
-    def connected(self) -> bool:
+    def is_connected(self) -> bool:
         return is_connected(self._channel)
 
     async def connect(self, timeout_s: float) -> None:

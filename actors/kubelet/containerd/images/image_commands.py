@@ -77,9 +77,9 @@ async def import_archive(data_dir: Path, archive: Path, sockets: Sequence[Path] 
                 raise ImageCommandError(
                     f"node {places.node}: cannot write the image to disk: {error.strerror}"
                 ) from error
-            PullRecords(kubelet_places.KubeletPaths(places.data_dir / "nodes" / places.node).image_manager).loaded(
-                names
-            )
+            PullRecords(
+                kubelet_places.KubeletPaths(places.data_dir / "nodes" / places.node).image_pull_records_dir
+            ).record_imported(names)
     return list(dict.fromkeys(names))
 
 

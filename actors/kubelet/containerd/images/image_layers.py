@@ -26,7 +26,7 @@ class ImageLayers:
         self._call = call
         self.snapshotter = SNAPSHOTTER
 
-    async def view(self, image_id: str, key: str) -> Sequence[str]:
+    async def create_view(self, image_id: str, key: str) -> Sequence[str]:
         """Create a view under `key` and return the image's layer directories, topmost first. Idempotent."""
         with contextlib.suppress(NotInRuntimeError):
             kept = snapshots.MountsRequest(snapshotter=self.snapshotter, key=key)

@@ -62,7 +62,7 @@ async def copy_imported_images_to_node(node: ContainerdPaths, coming: importer.I
     async with lock_imported_images(node.data_dir):
         for archive in sorted((node.data_dir / "nodes").glob(EXPORTED_ARCHIVE_GLOB)):
             try:
-                _pull_records_of_node(node).loaded(await importer.import_archive(node.socket, archive))
+                _pull_records_of_node(node).record_imported(await importer.import_archive(node.socket, archive))
             except RuntimeRejectedError as error:
                 LOG.warning("could not import the image of a removed node", error=str(error))
             else:
@@ -73,10 +73,10 @@ async def copy_imported_images_to_node(node: ContainerdPaths, coming: importer.I
 
 async def _copy_from_other_nodes(node: ContainerdPaths, coming: importer.ImageWriteGuard) -> None:
     """Copy imported images from the other nodes in the order in which they respond, because one of them may hang."""
-    siblings = [other for other in _other_running_nodes(node) if _pull_records_of_node(other).loaded_names()]
+    siblings = [other for other in _other_running_nodes(node) if _pull_records_of_node(other).imported_names()]
     missing = {
-        name for other in siblings for name in _pull_records_of_node(other).loaded_names()
-    } - _pull_records_of_node(node).loaded_names()
+        name for other in siblings for name in _pull_records_of_node(other).imported_names()
+    } - _pull_records_of_node(node).imported_names()
     listings = [asyncio.create_task(_imported_images_of_node(other)) for other in siblings]
     try:
         for listing in asyncio.as_completed(listings):
@@ -92,7 +92,7 @@ async def _copy_from_other_nodes(node: ContainerdPaths, coming: importer.ImageWr
 async def _copy_image(
     name: str, source: ContainerdPaths, node: ContainerdPaths, coming: importer.ImageWriteGuard
 ) -> bool:
-    archive = node.home / "inherited.tar"
+    archive = node.base_dir / "inherited.tar"
     try:
         await importer.export_archive(source.socket, name, archive)
         async with coming(name):
@@ -102,7 +102,7 @@ async def _copy_image(
         return False
     finally:
         archive.unlink(missing_ok=True)
-    _pull_records_of_node(node).loaded([name])
+    _pull_records_of_node(node).record_imported([name])
     return True
 
 
@@ -110,17 +110,17 @@ async def export_unique_images(node: ContainerdPaths) -> None:
     """Export the imported images that only this node has, before it is removed. Raises RuntimeRejectedError."""
     async with lock_imported_images(node.data_dir):
         records = _pull_records_of_node(node)
-        unique = records.loaded_names().difference(
-            *(_pull_records_of_node(other).loaded_names() for other in _other_running_nodes(node))
+        unique = records.imported_names().difference(
+            *(_pull_records_of_node(other).imported_names() for other in _other_running_nodes(node))
         )
         if unique:
             for name in sorted(unique & await _list_image_names(node)):
                 await _export_image(name, node)
-        records.forget_loaded()  # a node that is removed at the same time must not rely on this one
+        records.forget_imported()  # a node that is removed at the same time must not rely on this one
 
 
 async def _export_image(name: str, node: ContainerdPaths) -> None:
-    partial = node.home / "bequeathed.tar"
+    partial = node.base_dir / "bequeathed.tar"
     await importer.export_archive(node.socket, name, partial)
     with partial.open("rb") as file:
         os.fsync(file.fileno())
@@ -132,7 +132,7 @@ async def _export_image(name: str, node: ContainerdPaths) -> None:
 async def _imported_images_of_node(node: ContainerdPaths) -> tuple[ContainerdPaths, set[str]]:
     """Return a node and the imported images that it still has, or none if its containerd does not respond."""
     try:
-        return node, _pull_records_of_node(node).loaded_names() & await _list_image_names(node)
+        return node, _pull_records_of_node(node).imported_names() & await _list_image_names(node)
     except RuntimeRejectedError as error:
         LOG.warning("could not list the images of another node", node=node.node, error=str(error))
         return node, set()
@@ -153,4 +153,4 @@ def _other_running_nodes(node: ContainerdPaths) -> list[ContainerdPaths]:
 
 
 def _pull_records_of_node(node: ContainerdPaths) -> PullRecords:
-    return PullRecords(kubelet_places.KubeletPaths(node.data_dir / "nodes" / node.node).image_manager)
+    return PullRecords(kubelet_places.KubeletPaths(node.data_dir / "nodes" / node.node).image_pull_records_dir)

@@ -90,7 +90,7 @@ def check_archive(file: IO[bytes], label: str) -> None:
         images = contents.decode("manifest.json", list[_DockerImage])
         has_name = any(image.repo_tags for image in images)
         for image in images:
-            contents.require(image.config, *image.layers or ())
+            contents.require_files(image.config, *image.layers or ())
     else:
         advice = "create one with `docker save`, or ADD a file system archive in a Dockerfile"
         raise ArchiveError(f"{label} is not an OCI or Docker image archive; {advice}")
@@ -109,7 +109,7 @@ def _check_manifests(contents: "_ArchiveContents", entries: list[_Descriptor]) -
             if entry.path not in seen:
                 seen.add(entry.path)
                 manifest = contents.decode(entry.path, _Manifest)
-                contents.require(*(blob.path for blob in (manifest.config, *(manifest.layers or ())) if blob))
+                contents.require_files(*(blob.path for blob in (manifest.config, *(manifest.layers or ())) if blob))
                 pending.append(manifest.manifests or [])
 
 
@@ -129,13 +129,13 @@ class _ArchiveContents:
                 raise ArchiveError(f"{self._label} is truncated or corrupt: {name} does not match its digest")
             self.files[name] = document
 
-    def require(self, *names: str) -> None:
+    def require_files(self, *names: str) -> None:
         for name in names:
             if normalize_member_path(name) not in self.files:
                 raise ArchiveError(f"{self._label} is incomplete: {name} is missing; save the image again")
 
     def decode(self, name: str, schema: type[T]) -> T:
-        self.require(name)
+        self.require_files(name)
         try:
             return msgspec.json.decode(self.files[name], type=schema)
         except (ValueError, RecursionError) as error:

@@ -17,10 +17,10 @@ class NodeImages:
     def __init__(self, store: ImageStore, places: ContainerdPaths, socket: Path, is_foreign: bool):
         """Create the image manager. Set `is_foreign` for an external containerd, whose owner handles crash safety."""
         self._store, self._places, self._socket, self._is_foreign = store, places, socket, is_foreign
-        self._unsynced = UnsyncedImages(places.unsynced, places.root)
+        self._unsynced = UnsyncedImages(places.unsynced_markers_dir, places.root)
         self._importing = asyncio.Lock()
 
-    async def ensure(self) -> None:
+    async def ensure_initial_images(self) -> None:
         """Import the pause and toolbox images where they are missing. A new node also gets the imported images."""
 
         async def is_image_present(image: str) -> bool:
@@ -39,13 +39,13 @@ class NodeImages:
         async with self._guard_image_write(reference, image.id if image is not None else ""):
             return await self._store.pull(reference, auth)
 
-    async def drop_doubtful(self) -> None:
+    async def remove_possibly_corrupt_images(self) -> None:
         """Remove images that a power loss may have corrupted. No container has used them."""
-        for path, note in self._unsynced.doubtful().items():
+        for path, note in self._unsynced.markers_from_earlier_boots().items():
             image = await self._store.status(note.reference)
             if image is not None and image.id != note.before:
                 await self._store.remove(image.id)
             path.unlink()
 
     def _guard_image_write(self, reference: str, before: str = "") -> AbstractAsyncContextManager[None]:
-        return contextlib.nullcontext() if self._is_foreign else self._unsynced.coming(reference, before)
+        return contextlib.nullcontext() if self._is_foreign else self._unsynced.guard_image_write(reference, before)

@@ -41,7 +41,7 @@ def scratch_directory(data_dir: Path) -> Iterator[Path]:
     """
     top = Path(tempfile.gettempdir())
     if os.access(data_dir, os.W_OK):
-        top = containerd_paths(data_dir, "").builds
+        top = containerd_paths(data_dir, "").builds_dir
         top.mkdir(mode=0o700, parents=True, exist_ok=True)
         if top.stat().st_uid != os.geteuid():  # its content goes into images
             raise PermissionError(f"{top} belongs to another user")

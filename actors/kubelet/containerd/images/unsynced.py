@@ -39,13 +39,13 @@ class UnsyncedImages:
         self._folder, self._root = folder, root
 
     @asynccontextmanager
-    async def coming(self, reference: str, before: str = "") -> AsyncIterator[None]:
+    async def guard_image_write(self, reference: str, before: str = "") -> AsyncIterator[None]:
         """Guard a pull or import with a marker, and sync the new layers afterwards. Raises RuntimeRejectedError on disk
         errors.
         """
         note = self._folder / secrets.token_hex(8)  # one reference can be pulled concurrently
         await self._run_disk_operation(
-            reference, lambda: self._write(note, UnsyncedImageMarker(reference, before, boot_id()))
+            reference, lambda: self._write_marker(note, UnsyncedImageMarker(reference, before, boot_id()))
         )
         try:
             yield
@@ -62,7 +62,7 @@ class UnsyncedImages:
         except OSError as error:
             raise RuntimeRejectedError(f"cannot write image {reference} to disk: {error.strerror}") from error
 
-    def _write(self, path: Path, note: UnsyncedImageMarker) -> None:
+    def _write_marker(self, path: Path, note: UnsyncedImageMarker) -> None:
         make_directory(self._folder)
         atomic_write(path, msgspec.json.encode(note))
 
@@ -71,7 +71,7 @@ class UnsyncedImages:
         sync_layers(self._root, note.stat().st_mtime_ns)
         note.unlink()
 
-    def doubtful(self) -> dict[Path, UnsyncedImageMarker]:
+    def markers_from_earlier_boots(self) -> dict[Path, UnsyncedImageMarker]:
         """Return the marker files from earlier boots by path. Each identifies an image that may be corrupt."""
         paths = [path for path in self._folder.glob("*") if not path.suffix]
         notes = {path: msgspec.json.decode(path.read_bytes(), type=UnsyncedImageMarker) for path in paths}

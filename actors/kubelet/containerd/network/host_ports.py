@@ -29,19 +29,19 @@ class HostPorts:
         self._open: dict[str, Sequence[HostPort]] = {}  # by sandbox id
         self._lock = asyncio.Lock()
 
-    async def find(self, state: RuntimeState) -> list[HostPort]:
+    async def recover_open_ports(self, state: RuntimeState) -> list[HostPort]:
         """Recover and return the host ports of all ready sandboxes. Raises ContainerRuntimeError."""
         used: dict[str, Sequence[HostPort]] = {}
         for sandbox in state.sandboxes:
             mappings = requests.port_mappings(await self._config_of(sandbox.id)) if sandbox.ready else ()
             if mappings:
-                used[sandbox.id] = await self._of(sandbox.id, mappings)
+                used[sandbox.id] = await self._host_ports_of_sandbox(sandbox.id, mappings)
         self._open = used
         return [port for ports in used.values() for port in ports]
 
     async def open(self, sandbox_id: str, mappings: Sequence[PortMapping]) -> None:
         """Forward host ports to a new sandbox. Raises ContainerRuntimeError if another Pod uses one of them."""
-        ports = await self._of(sandbox_id, mappings)
+        ports = await self._host_ports_of_sandbox(sandbox_id, mappings)
         async with self._lock:
             await network.run_network_command("nft", "-f", "-", text=add_host_ports_commands(self._tables, ports))
             self._open[sandbox_id] = ports
@@ -56,10 +56,10 @@ class HostPorts:
                 )
 
     @contextlib.asynccontextmanager
-    async def held(self) -> AsyncIterator[list[HostPort]]:
+    async def lock_open_ports(self) -> AsyncIterator[list[HostPort]]:
         """Yield the open ports, and block changes to them until the context exits."""
         async with self._lock:
             yield [port for ports in self._open.values() for port in ports]
 
-    async def _of(self, sandbox_id: str, mappings: Sequence[PortMapping]) -> list[HostPort]:
+    async def _host_ports_of_sandbox(self, sandbox_id: str, mappings: Sequence[PortMapping]) -> list[HostPort]:
         return host_ports_of(mappings, (await self._status_of(sandbox_id)).ips)

@@ -62,17 +62,17 @@ class NetworkRepair:
         self._host_ports = host_ports
         self._is_dropped = False  # whether the FORWARD policy was DROP at the last check
 
-    async def make(self, wanted: PodNetwork, host_ports: Sequence[HostPort]) -> None:
+    async def configure(self, wanted: PodNetwork, host_ports: Sequence[HostPort]) -> None:
         """Configure the network unconditionally. Raises NetworkSetupError."""
         await network.ensure_pod_network(self._instance, wanted, host_ports, self._conf_dir, tables=self._tables)
         self._is_dropped = nftables.has_drop_policy(*network.IPTABLES_FORWARD_CHAIN)
 
-    async def mend(self, wanted: PodNetwork) -> bool:
+    async def repair_if_needed(self, wanted: PodNetwork) -> bool:
         """Reconfigure the network if part of it is missing, and return whether it was. Raises NetworkSetupError."""
         if self._is_intact(wanted):
             return False
-        async with self._host_ports.held() as open_ports:
-            await self.make(wanted, open_ports)
+        async with self._host_ports.lock_open_ports() as open_ports:
+            await self.configure(wanted, open_ports)
         return True
 
     def _is_intact(self, wanted: PodNetwork) -> bool:

@@ -139,7 +139,7 @@ class HostPort:
     pod_port: int
     host_ip: str = ""  # empty for all node addresses of the Pod's IP family
 
-    def map_in(self, instance: str) -> str:
+    def nft_map_name(self, instance: str) -> str:
         """Return the qualified name of the nftables map that holds this port."""
         family = "ip6" if ":" in self.pod_ip else "ip"
         return f"{family} {table_name(instance)} {'address_ports' if self.host_ip else 'ports'}"
@@ -173,12 +173,13 @@ def _host_ip(mapping: PortMapping, pod_ip: str) -> str | None:
 def add_host_ports_commands(instance: str, ports: Sequence[HostPort]) -> str:
     """Return nft commands that add host ports. The whole transaction fails if one port is in use."""
     return "".join(
-        f"create element {port.map_in(instance)} {{ {port.key} : {port.pod_ip} . {port.pod_port} }}\n" for port in ports
+        f"create element {port.nft_map_name(instance)} {{ {port.key} : {port.pod_ip} . {port.pod_port} }}\n"
+        for port in ports
     )
 
 
 def delete_host_ports_commands(instance: str, ports: Sequence[HostPort]) -> str:
-    return "".join(f"delete element {port.map_in(instance)} {{ {port.key} }}\n" for port in ports)
+    return "".join(f"delete element {port.nft_map_name(instance)} {{ {port.key} }}\n" for port in ports)
 
 
 def _filter_by_ip_version(cidrs: Sequence[str], version: int) -> list[str]:

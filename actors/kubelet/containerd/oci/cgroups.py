@@ -4,7 +4,7 @@ The layout under /kubus-INSTANCE/NODE matches the upstream kubelet's: `kubepods/
 `kubepods/burstable/podUID` and `kubepods/besteffort/podUID` for the others. Pods that an earlier release created next
 to `kubepods` stay there. The OCI runtime creates the container cgroups inside the Pod's.
 
-A cgroup that still has processes cannot be removed, so `end_pod` kills them and must be called again.
+A cgroup that still has processes cannot be removed, so `remove_or_kill_pod_cgroup` kills them and must be called again.
 """
 
 import contextlib
@@ -104,63 +104,65 @@ class Cgroups:
         self._levels: dict[str, tuple[str, ...]] = {}  # QoS cgroup path by Pod UID
         self._weighing = threading.Lock()
 
-    def pod(self, uid: str) -> str:
+    def pod_cgroup_path(self, uid: str) -> str:
         """Return a Pod's cgroup parent in the CRI's format."""
-        return self._named(*self._levels_of(uid), POD_PREFIX + uid)
+        return self._cgroup_path(*self._qos_path_of_pod(uid), POD_PREFIX + uid)
 
-    def _named(self, *levels: str) -> str:
+    def _cgroup_path(self, *levels: str) -> str:
         """Return the path of a cgroup under the node's parent cgroup."""
         return "/".join((self.parent, *levels))
 
-    def _levels_of(self, uid: str, qos_class: str = "") -> tuple[str, ...]:
+    def _qos_path_of_pod(self, uid: str, qos_class: str = "") -> tuple[str, ...]:
         """Return the QoS path of a Pod's existing cgroup, or the one for its class. A Pod's cgroup never moves."""
         if uid not in self._levels:
             there = ((), *CGROUP_PATH_BY_QOS_CLASS.values())
-            found = next((each for each in there if self._is_there(self._named(*each, POD_PREFIX + uid))), None)
+            found = next(
+                (each for each in there if self._cgroup_exists(self._cgroup_path(*each, POD_PREFIX + uid))), None
+            )
             if found is None and not qos_class:
                 return ()
             self._levels[uid] = CGROUP_PATH_BY_QOS_CLASS[qos_class] if found is None else found
         return self._levels[uid]
 
-    def _is_there(self, cgroup: str) -> bool:
+    def _cgroup_exists(self, cgroup: str) -> bool:
         return any((top / cgroup.lstrip("/")).is_dir() for top in self._hierarchies())
 
-    def container(self, pod_uid: str, container_id: str) -> str:
+    def container_cgroup_path(self, pod_uid: str, container_id: str) -> str:
         """Return the cgroup of a container."""
-        return f"{self.pod(pod_uid)}/{container_id}"
+        return f"{self.pod_cgroup_path(pod_uid)}/{container_id}"
 
     def _hierarchies(self) -> list[Path]:
         if self.unified:
             return [self._root]
         return [path for path in sorted(self._root.iterdir()) if path.is_dir() and not path.is_symlink()]
 
-    def _path(self, controller: str, cgroup: str) -> Path:
+    def _filesystem_path(self, controller: str, cgroup: str) -> Path:
         return (self._root if self.unified else self._root / controller) / cgroup.lstrip("/")
 
-    def make_pod(self, uid: str, resources: Resources, qos_class: str = "") -> str:
+    def ensure_pod_cgroup(self, uid: str, resources: Resources, qos_class: str = "") -> str:
         """Create or update a Pod's cgroup, and return its path."""
-        self._levels_of(uid, qos_class)
-        cgroup = self.pod(uid)
+        self._qos_path_of_pod(uid, qos_class)
+        cgroup = self.pod_cgroup_path(uid)
         with self.durations.timed("create"):
-            self._make(cgroup)
+            self._create_cgroup(cgroup)
         self.resize_pod(uid, resources)
         return cgroup
 
     def resize_pod(self, uid: str, resources: Resources) -> None:
         """Set the limits of a Pod's cgroup if it exists. Raises OSError if the kernel rejects them."""
         with self.durations.timed("update"):
-            self._check_room(self.pod(uid), resources.memory_limit_bytes)
-            for controller, name, value in pod_settings(self._of_pod(resources), self.unified):
-                path = self._path(controller, self.pod(uid)) / name
+            self._check_limit_above_usage(self.pod_cgroup_path(uid), resources.memory_limit_bytes)
+            for controller, name, value in pod_settings(self._with_pid_limit(resources), self.unified):
+                path = self._filesystem_path(controller, self.pod_cgroup_path(uid)) / name
                 if path.exists():  # a kernel may lack a controller, such as CFS bandwidth
                     path.write_text(value)
-            self._weigh(self._levels_of(uid))
+            self._update_qos_cpu_weights(self._qos_path_of_pod(uid))
 
-    def _of_pod(self, resources: Resources) -> Resources:
+    def _with_pid_limit(self, resources: Resources) -> Resources:
         """Return a Pod's resources with the node's PID limit added."""
         return replace(resources, pids_limit=self.pod_pids)
 
-    def _weigh(self, levels: tuple[str, ...]) -> None:
+    def _update_qos_cpu_weights(self, levels: tuple[str, ...]) -> None:
         """Update the CPU weights of the QoS cgroups.
 
         Burstable gets the sum of its Pods' shares, BestEffort gets the minimum, and `kubepods` gets all CPUs.
@@ -176,39 +178,39 @@ class Cgroups:
     def _total_cpu_shares(self, levels: tuple[str, ...]) -> int:
         """Return the sum of the CPU shares of all Pods in a QoS class."""
         name = "cpu.weight" if self.unified else "cpu.shares"
-        found = self._path("cpu", self._named(*levels)).glob(f"*{POD_PREFIX}*/{name}")
+        found = self._filesystem_path("cpu", self._cgroup_path(*levels)).glob(f"*{POD_PREFIX}*/{name}")
         amounts = [int(text) for path in found if (text := _read_cgroup_file(path))]
         return sum(map(cpu_weight_to_shares, amounts) if self.unified else amounts) or BEST_EFFORT_SHARES
 
     def _set_weight(self, levels: tuple[str, ...], shares: int) -> None:
         name = "cpu.weight" if self.unified else "cpu.shares"
-        path = self._path("cpu", self._named(*levels)) / name
+        path = self._filesystem_path("cpu", self._cgroup_path(*levels)) / name
         value = str(cpu_weight(shares) if self.unified else min(shares, MAX_SHARES))
         if path.exists() and path.read_text().strip() != value:
             path.write_text(value)
 
-    def held_memory(self, cgroup: str) -> int:
+    def working_set_bytes(self, cgroup: str) -> int:
         """Return a cgroup's working set in bytes, or 0 if the cgroup does not exist."""
         usage = CgroupReader(self._root).read(cgroup)
         return usage.working_set_bytes if usage is not None else 0
 
     def container_settings(self, pod_uid: str) -> dict[str, str]:
         """Return the additional cgroup v2 settings for a Pod's containers that this kernel supports."""
-        pod = self._root / self.pod(pod_uid).lstrip("/")
+        pod = self._root / self.pod_cgroup_path(pod_uid).lstrip("/")
         return {name: value for name, value in V2_SETTINGS.items() if self.unified and (pod / name).exists()}
 
-    def _check_room(self, cgroup: str, limit_bytes: int) -> None:
+    def _check_limit_above_usage(self, cgroup: str, limit_bytes: int) -> None:
         """Reject a memory limit below current usage, as cgroup v1 does. cgroup v2 would kill processes instead."""
-        if self.unified and limit_bytes and self.held_memory(cgroup) > limit_bytes:
+        if self.unified and limit_bytes and self.working_set_bytes(cgroup) > limit_bytes:
             raise OSError(errno.EBUSY, os.strerror(errno.EBUSY), cgroup)
 
-    def _make(self, cgroup: str) -> None:
+    def _create_cgroup(self, cgroup: str) -> None:
         if self.unified:
             self._create_cgroup_v2(cgroup)
             return
         for controller in V1_CONTROLLERS:
             if (self._root / controller).exists():
-                self._path(controller, cgroup).mkdir(parents=True, exist_ok=True)
+                self._filesystem_path(controller, cgroup).mkdir(parents=True, exist_ok=True)
         self._set_parent_cpu_weight("cpu.shares", str(SHARES_PER_CPU * (os.cpu_count() or 1)))
         self._set_parent_memory_limit("memory.limit_in_bytes", "-1")
 
@@ -228,17 +230,17 @@ class Cgroups:
 
     def _set_parent_cpu_weight(self, name: str, value: str) -> None:
         """Set the CPU weight of the top-level cgroup, which competes with the rest of the machine."""
-        path = self._path("cpu", "/" + self.parent.strip("/").split("/")[0]) / name
+        path = self._filesystem_path("cpu", "/" + self.parent.strip("/").split("/")[0]) / name
         if path.exists() and path.read_text().strip() != value:
             path.write_text(value)
 
     def _set_parent_memory_limit(self, name: str, unbound: str) -> None:
         """Set the memory limit for all Pods. If they already use more, retry when the next Pod is created."""
-        path = self._path("memory", self.parent) / name
+        path = self._filesystem_path("memory", self.parent) / name
         if self._is_bound or not path.exists():
             return
         try:
-            self._check_room(self.parent, self.memory_bytes)
+            self._check_limit_above_usage(self.parent, self.memory_bytes)
             path.write_text(str(self.memory_bytes or unbound))
             self._is_bound = True
         except OSError as error:
@@ -248,33 +250,34 @@ class Cgroups:
     def remove_pod(self, uid: str) -> bool:
         """Remove a Pod's cgroup and its empty children. Return False if it still has processes."""
         with self.durations.timed("destroy"):
-            gone = all([_remove_tree(top / self.pod(uid).lstrip("/")) for top in self._hierarchies()])
+            gone = all([_remove_tree(top / self.pod_cgroup_path(uid).lstrip("/")) for top in self._hierarchies()])
         if gone:
-            self._weigh(self._levels.pop(uid, ()))
+            self._update_qos_cpu_weights(self._levels.pop(uid, ()))
         return gone
 
-    def pods(self) -> set[str]:
+    def pod_uids(self) -> set[str]:
         """Return the UIDs of the Pods that have a cgroup."""
         uids: set[str] = set()
         for top in self._hierarchies():
             for levels in ((), *CGROUP_PATH_BY_QOS_CLASS.values()):
-                names = child_cgroup_names(top / self._named(*levels).lstrip("/"))
+                names = child_cgroup_names(top / self._cgroup_path(*levels).lstrip("/"))
                 uids |= {name.removeprefix(POD_PREFIX) for name in names if name.startswith(POD_PREFIX)}
         return uids
 
-    def end_pod(self, uid: str) -> bool:
+    def remove_or_kill_pod_cgroup(self, uid: str) -> bool:
         """Remove the cgroup of a Pod that has no sandbox. If processes remain, kill them and return False.
 
         Such a process is left when its shim was killed, because containerd then loses track of it.
         """
         if self.remove_pod(uid):
             return True
-        for pid in self._processes(self.pod(uid)) - {0}:  # 0 stands for processes in other PID namespaces
+        # 0 stands for processes in other PID namespaces
+        for pid in self._pids_in_cgroup(self.pod_cgroup_path(uid)) - {0}:
             with contextlib.suppress(ProcessLookupError):  # already exited
                 os.kill(pid, signal.SIGKILL)
         return False
 
-    def _processes(self, cgroup: str) -> set[int]:
+    def _pids_in_cgroup(self, cgroup: str) -> set[int]:
         """Return the PIDs in a cgroup and its descendants."""
         walks = (step for top in self._hierarchies() for step in os.walk(top / cgroup.lstrip("/")))
         return {int(line) for folder, _, _ in walks for line in _read_cgroup_file(Path(folder, "cgroup.procs")).split()}

@@ -70,7 +70,7 @@ class Workarounds:
 
 def render_wrapper_script(wants: Workarounds, program: str, busybox: str, places: ContainerdPaths) -> str:
     """Return the wrapper script for one node."""
-    tool, readonly = shlex.quote(busybox), shlex.quote(str(places.crun_readonly))
+    tool, readonly = shlex.quote(busybox), shlex.quote(str(places.crun_readonly_mount_point))
     create: list[str] = []
     if wants.hide_unified:
         private = f"mount --make-private {UNIFIED_CGROUP_MOUNT} && " if wants.is_shared else ""
@@ -84,7 +84,7 @@ def render_wrapper_script(wants: Workarounds, program: str, busybox: str, places
         create += _bundle_edit_lines(wants, places)
     arms = [_shell_case_branch("create run", create)]
     if wants.set_home:
-        homeless = f'[ -e {shlex.quote(str(places.bundles))}"/$last/{NO_HOME_MARKER_FILE}" ]'
+        homeless = f'[ -e {shlex.quote(str(places.bundles_dir))}"/$last/{NO_HOME_MARKER_FILE}" ]'
         arms.append(_shell_case_branch("exec", [f'if {homeless}; then edit "$process" "" "" "" || exit 1; fi']))
     arms.append(_shell_case_branch("kill", ['known "$before"']))  # the last argument is the signal
     arms.append(_shell_case_branch("delete", ['case " $* " in *" --force "*) ;; *) known "$last" ;; esac']))
@@ -110,7 +110,7 @@ def render_wrapper_script(wants: Workarounds, program: str, busybox: str, places
 
 def _bundle_edit_lines(wants: Workarounds, places: ContainerdPaths) -> list[str]:
     """Return the lines that edit a bundle. /etc/passwd is ignored if missing (crun then sets HOME) or a symlink."""
-    shown = shlex.quote(str(places.state) if wants.keep_flags else "")
+    shown = shlex.quote(str(places.state_dir) if wants.keep_flags else "")
     steps = ["passwd=-"]
     if wants.set_home:
         steps = [
@@ -118,7 +118,7 @@ def _bundle_edit_lines(wants: Workarounds, places: ContainerdPaths) -> list[str]
             '[ -f "$passwd" ] && [ ! -L "$passwd" ] && [ ! -L "$bundle/rootfs/etc" ] || passwd=-',
         ]
     steps.append(f'edit "$bundle/config.json" "$passwd" "$bundle/{NO_HOME_MARKER_FILE}" {shown} || exit 1')
-    sandbox = f'{shlex.quote(str(places.sandboxes))}"/$last"'
+    sandbox = f'{shlex.quote(str(places.sandboxes_dir))}"/$last"'
     return [f"if [ ! -d {sandbox} ]; then", *(f"  {step}" for step in steps), "fi"]
 
 
@@ -139,12 +139,12 @@ class ReadOnlyMount:
     def __init__(self, place: Path):
         self._place = place
 
-    def hold(self, program: str) -> None:
+    def mount(self, program: str) -> None:
         """Create the mount. Raises OSError on failure, in which case the script runs crun directly."""
-        self.let_go()
+        self.unmount()
         self._place.touch()
         mounting.bind_readonly(Path(program), self._place)
 
-    def let_go(self) -> None:
+    def unmount(self) -> None:
         """Remove the mount. Running crun processes are not affected."""
         mounting.unmount(self._place)

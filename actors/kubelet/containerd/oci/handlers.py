@@ -51,7 +51,7 @@ class Handlers:
         fitting = (handler.name for handler in self.all if handler.keeps_flags or not needs_flags)
         return wanted or next(fitting, "")
 
-    def keep_flags(self, name: str) -> bool:
+    def preserves_mount_flags(self, name: str) -> bool:
         """Return whether a handler preserves mount flags. An empty name means the default handler."""
         found = (handler.keeps_flags for handler in self.all if name in ("", handler.name))
         return next(found, True)
@@ -106,7 +106,7 @@ def delete_seccomp_cache(places: ContainerdPaths) -> None:
 
     crun does not sync these files. After a power loss they can be empty, and then no container starts.
     """
-    for kept in places.records_of(CRUN).glob("*/.cache/seccomp"):
+    for kept in places.runtime_state_dir(CRUN).glob("*/.cache/seccomp"):
         shutil.rmtree(kept)
 
 

@@ -23,19 +23,19 @@ class SandboxConfigs:
         self._sandboxes: dict[str, cri.PodSandboxConfig] = {}  # by sandbox id
         self._sandbox_of: dict[str, str] = {}  # by container id
 
-    def sandbox_made(self, sandbox_id: str, config: cri.PodSandboxConfig) -> None:
+    def add_sandbox(self, sandbox_id: str, config: cri.PodSandboxConfig) -> None:
         self._sandboxes[sandbox_id] = config
 
-    def sandbox_removed(self, sandbox_id: str) -> None:
+    def remove_sandbox(self, sandbox_id: str) -> None:
         self._sandboxes.pop(sandbox_id, None)
 
-    def container_made(self, container_id: str, sandbox_id: str) -> None:
+    def add_container(self, container_id: str, sandbox_id: str) -> None:
         self._sandbox_of[container_id] = sandbox_id
 
-    def container_removed(self, container_id: str) -> None:
+    def remove_container(self, container_id: str) -> None:
         self._sandbox_of.pop(container_id, None)
 
-    def containers_are(self, sandbox_of: Mapping[str, str]) -> None:
+    def replace_containers(self, sandbox_of: Mapping[str, str]) -> None:
         """Replace the mapping from container IDs to sandbox IDs."""
         self._sandbox_of = dict(sandbox_of)
 

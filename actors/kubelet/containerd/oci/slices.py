@@ -59,28 +59,29 @@ class SystemdCgroups(Cgroups):
         self._parts = parent.strip("/").split("/")
         self._parents = threading.Lock()
 
-    def _named(self, *levels: str) -> str:
+    def _cgroup_path(self, *levels: str) -> str:
         return slice_path([*self._parts, *levels])
 
-    def container(self, pod_uid: str, container_id: str) -> str:
-        return f"{self.pod(pod_uid)}/cri-containerd-{container_id}.scope"
+    def container_cgroup_path(self, pod_uid: str, container_id: str) -> str:
+        return f"{self.pod_cgroup_path(pod_uid)}/cri-containerd-{container_id}.scope"
 
-    def make_pod(self, uid: str, resources: Resources, qos_class: str = "") -> str:
+    def ensure_pod_cgroup(self, uid: str, resources: Resources, qos_class: str = "") -> str:
         with self.durations.timed("create"):
-            levels = self._levels_of(uid, qos_class)
+            levels = self._qos_path_of_pod(uid, qos_class)
             with self._parents:  # Pods start concurrently
                 if not self._is_bound:
                     self._create_parent_slices()
                 self._create_qos_slices(levels)
-            self._check_room(self.pod(uid), resources.memory_limit_bytes)
-            self._set(self.pod(uid), self._of_pod(resources))
-            self._weigh(levels)
-        return self.pod(uid)
+            self._check_limit_above_usage(self.pod_cgroup_path(uid), resources.memory_limit_bytes)
+            self._create_or_update_slice(self.pod_cgroup_path(uid), self._with_pid_limit(resources))
+            self._update_qos_cpu_weights(levels)
+        return self.pod_cgroup_path(uid)
 
     def _create_qos_slices(self, levels: tuple[str, ...]) -> None:
         for depth in range(len(levels)):
-            if not self._is_there(self._named(*levels[: depth + 1])):
-                self._set(self._named(*levels[: depth + 1]), Resources())  # its weight is set once it has a Pod
+            if not self._cgroup_exists(self._cgroup_path(*levels[: depth + 1])):
+                # its weight is set once it has a Pod
+                self._create_or_update_slice(self._cgroup_path(*levels[: depth + 1]), Resources())
 
     def _create_parent_slices(self) -> None:
         """Create the parent slices with their limits, which systemd would create without any.
@@ -88,50 +89,52 @@ class SystemdCgroups(Cgroups):
         The memory limit is postponed while the Pods use more than it.
         """
         own, every_cpu = slice_path(self._parts), SHARES_PER_CPU * (os.cpu_count() or 1)
-        fits = not self.memory_bytes or self.held_memory(own) <= self.memory_bytes
-        self._set(slice_path(self._parts[:1]), Resources(cpu_shares=every_cpu))
-        self._set(own, Resources(cpu_shares=every_cpu, memory_limit_bytes=self.memory_bytes if fits else 0))
+        fits = not self.memory_bytes or self.working_set_bytes(own) <= self.memory_bytes
+        self._create_or_update_slice(slice_path(self._parts[:1]), Resources(cpu_shares=every_cpu))
+        self._create_or_update_slice(
+            own, Resources(cpu_shares=every_cpu, memory_limit_bytes=self.memory_bytes if fits else 0)
+        )
         self._is_bound = fits
 
     def resize_pod(self, uid: str, resources: Resources) -> None:
         with self.durations.timed("update"):
-            self._check_room(self.pod(uid), resources.memory_limit_bytes)
-            if self._is_there(self.pod(uid)):
-                self._set(self.pod(uid), self._of_pod(resources))
-                self._weigh(self._levels_of(uid))
+            self._check_limit_above_usage(self.pod_cgroup_path(uid), resources.memory_limit_bytes)
+            if self._cgroup_exists(self.pod_cgroup_path(uid)):
+                self._create_or_update_slice(self.pod_cgroup_path(uid), self._with_pid_limit(resources))
+                self._update_qos_cpu_weights(self._qos_path_of_pod(uid))
 
     def _set_weight(self, levels: tuple[str, ...], shares: int) -> None:
-        if self._is_there(self._named(*levels)):
+        if self._cgroup_exists(self._cgroup_path(*levels)):
             name, kind, value = unit_properties(Resources(cpu_shares=shares), self.unified)[0]
             _call_systemd(
-                "SetUnitProperties", "sba(sv)", _unit_name(self._named(*levels)), "true", "1", name, kind, value
+                "SetUnitProperties", "sba(sv)", _unit_name(self._cgroup_path(*levels)), "true", "1", name, kind, value
             )
 
     def remove_pod(self, uid: str) -> bool:
         """Stop the Pod's slice. Return False instead if it still has processes, which stopping would kill."""
         with self.durations.timed("destroy"):
-            cgroup = self.pod(uid)
-            if self._is_there(cgroup):
-                if self._processes(cgroup):
+            cgroup = self.pod_cgroup_path(uid)
+            if self._cgroup_exists(cgroup):
+                if self._pids_in_cgroup(cgroup):
                     return False
                 _call_systemd("StopUnit", "ss", _unit_name(cgroup), "replace")
-            self._weigh(self._levels.pop(uid, ()))
+            self._update_qos_cpu_weights(self._levels.pop(uid, ()))
             return True
 
-    def pods(self) -> set[str]:
+    def pod_uids(self) -> set[str]:
         uids: set[str] = set()
         for levels in ((), *CGROUP_PATH_BY_QOS_CLASS.values()):
-            parent = self._named(*levels)
+            parent = self._cgroup_path(*levels)
             start = f"{_unit_name(parent).removesuffix(SLICE_SUFFIX)}-{POD_PREFIX}"
             names = {name for top in self._hierarchies() for name in child_cgroup_names(top / parent.lstrip("/"))}
             found = (name.removeprefix(start) for name in names if name.startswith(start))
             uids |= {name.removesuffix(SLICE_SUFFIX).replace("_", "-") for name in found}
         return uids
 
-    def _set(self, cgroup: str, resources: Resources) -> None:
+    def _create_or_update_slice(self, cgroup: str, resources: Resources) -> None:
         """Create a slice with its limits, or update an existing one. systemd may have the unit without a cgroup."""
         wanted = unit_properties(resources, self.unified)
-        if not self._is_there(cgroup):
+        if not self._cgroup_exists(cgroup):
             words = (_unit_name(cgroup), "replace", *_busctl_arguments(wanted + ACCOUNTING_PROPERTIES), "0")
             try:
                 _call_systemd("StartTransientUnit", "ssa(sv)a(sa(sv))", *words)

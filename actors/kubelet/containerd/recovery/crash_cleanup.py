@@ -69,29 +69,29 @@ class OrphanedShimCleaner:
 
     def __init__(self, call: Call, places: ContainerdPaths):
         self._call, self._places = call, places
-        self._bundles = places.state / TASK_BUNDLES_SUBDIR
-        self._records = {name: places.records_of(name) / "k8s.io" for name in handlers.HANDLER_NAMES}
+        self._bundles = places.state_dir / TASK_BUNDLES_SUBDIR
+        self._records = {name: places.runtime_state_dir(name) / "k8s.io" for name in handlers.HANDLER_NAMES}
 
-    async def clear(self, identity: str) -> None:
+    async def clean_up_container(self, identity: str) -> None:
         """Remove the leftovers of a removed container. Raises ContainerRuntimeError."""
         if self._predates_containerd(self._bundles / identity) and not await self._is_known_to_containerd(identity):
-            await self._end(identity)
+            await self._kill_shim_and_delete_state(identity)
         _remove_dead_socket(shim_socket(self._places.socket, identity))  # left by a killed shim
 
-    async def sweep(self, known: Collection[str]) -> list[str]:
+    async def clean_up_unknown_containers(self, known: Collection[str]) -> list[str]:
         """Remove the leftovers of all containers unknown to containerd, and return their IDs.
 
         Raises ContainerRuntimeError.
         """
         try:
-            found = await asyncio.to_thread(self._found)
+            found = await asyncio.to_thread(self._ids_predating_containerd)
         except OSError as error:
             raise RuntimeUnreachableError(
                 f"containerd is not listening at {self._places.socket}: {error.strerror}"
             ) from error
         left = [each for each in sorted(found.difference(known)) if not await self._is_known_to_containerd(each)]
         for identity in left:
-            await self._end(identity)
+            await self._kill_shim_and_delete_state(identity)
         return left
 
     async def _is_known_to_containerd(self, identity: str) -> bool:
@@ -101,7 +101,7 @@ class OrphanedShimCleaner:
             return False
         return True
 
-    async def _end(self, identity: str) -> None:
+    async def _kill_shim_and_delete_state(self, identity: str) -> None:
         for pid, _ in await asyncio.to_thread(self._find_shim_processes, identity):
             with contextlib.suppress(ProcessLookupError):  # already exited
                 os.kill(pid, signal.SIGKILL)
@@ -115,7 +115,7 @@ class OrphanedShimCleaner:
                 raise RuntimeRejectedError(f"cannot clean up container {identity}: {error}") from error
         await asyncio.to_thread(self._remove_files, identity)
 
-    def _found(self) -> set[str]:
+    def _ids_predating_containerd(self) -> set[str]:
         """Return the ids of all bundles and shims that are older than this containerd."""
         begun = _start_ticks(listener_pid(self._places.socket))
         found = {identity for pid, identity in self._find_shim_processes() if _start_ticks(pid) < begun}

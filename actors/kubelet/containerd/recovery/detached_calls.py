@@ -59,7 +59,7 @@ class DetachedCalls:
         if connection is None or not self._keeper_holds_current_socket():
             async with self._lock:
                 if self._connection is None or not self._keeper_holds_current_socket():
-                    await self._renew(timeout_s)
+                    await self._reconnect(timeout_s)
                 connection = self._connection
         assert connection is not None, "the connection to containerd must exist at this point"
         return await connection.call(method, request, timeout_s)
@@ -77,7 +77,7 @@ class DetachedCalls:
             return False
         return all(_inode(descriptor) == inode for descriptor, inode in self._sockets.items())
 
-    async def _renew(self, timeout_s: float) -> None:
+    async def _reconnect(self, timeout_s: float) -> None:
         await self._disconnect(self._limit_s)
         before = _sockets_connected_to(str(self._path))
         connection = self._connection_of(self._path)

@@ -52,7 +52,7 @@ class Socket:
         except OSError as error:
             raise SessionEnded(str(error)) from error
 
-    async def end(self) -> None:
+    async def shutdown_and_wait(self) -> None:
         """Send EOF and wait until the peer has closed the connection."""
         if not self._writer.is_closing():
             with contextlib.suppress(OSError):
@@ -134,7 +134,7 @@ class Attachment:
             with contextlib.suppress(SessionEnded):
                 await self._stdin.write(data)
 
-    async def end_stdin(self) -> None:
+    async def close_stdin(self) -> None:
         if self._stdin is not None:
             await self._stdin.end()
 
@@ -155,9 +155,9 @@ class Attachment:
             raise RuntimeRejectedError(failure)
         return 0
 
-    async def leave(self) -> None:
+    async def detach(self) -> None:
         self._is_detached = True
-        await self.end_stdin()
+        await self.close_stdin()
         if self._pieces.empty():
             self._pieces.put_nowait(None)  # wake a pending `read`
 
@@ -175,7 +175,7 @@ class Attachment:
         """Close the socket after containerd has read the remaining input, or after a timeout."""
         try:
             async with asyncio.timeout(GRACEFUL_CLOSE_TIMEOUT_S):
-                await self._socket.end()
+                await self._socket.shutdown_and_wait()
         except TimeoutError:
             return
         finally:

@@ -19,7 +19,7 @@ READ_BYTES = 128 * 1024  # per read
 
 
 class Fifos:
-    """The FIFOs of one exec process, in their own directory. Call `make`, create the process, then call
+    """The FIFOs of one exec process, in their own directory. Call `create`, create the process, then call
     `open_input`.
     """
 
@@ -37,11 +37,11 @@ class Fifos:
         self._is_detached = False
 
     @staticmethod
-    def of(folder: Path) -> "Fifos":
+    def from_existing_directory(folder: Path) -> "Fifos":
         """Return a handle for leftover FIFOs, which supports only `close`."""
         return Fifos(folder, Stdio(stdin=False, stdout=False, stderr=False, tty=False))
 
-    def make(self) -> None:
+    def create(self) -> None:
         self._folder.mkdir(parents=True, mode=0o700)
         for path in (self.stdin, self.stdout, self.stderr):
             if path:
@@ -58,29 +58,29 @@ class Fifos:
     async def read(self) -> OutputChunk | None:
         """Return the next output chunk, or None after both outputs close. The shim must have opened its ends."""
         while self._outputs and not self._is_detached:
-            piece = self._next()
+            piece = self._read_available_chunk()
             if piece is None:
                 if self._outputs:
-                    await self._readable()
+                    await self._wait_readable()
             elif self._is_wanted[piece.is_stderr]:
                 return piece
             else:
                 await asyncio.sleep(0)  # yield to other tasks while discarding
         return None
 
-    def leave(self) -> None:
+    def stop_reading(self) -> None:
         """Stop delivering output, so that pending and future `read` calls return None."""
         self._is_detached = True
         if self._woken is not None and not self._woken.done():
             self._woken.set_result(None)
 
-    async def drop(self, limit_bytes: int) -> bool:
+    async def discard_output(self, limit_bytes: int) -> bool:
         """Discard output until EOF. Return False if it exceeds `limit_bytes`."""
         while self._outputs:
-            piece = self._next()
+            piece = self._read_available_chunk()
             if piece is None:
                 if self._outputs:
-                    await self._readable()
+                    await self._wait_readable()
                 continue
             limit_bytes -= len(piece.data)
             if limit_bytes < 0:
@@ -88,7 +88,7 @@ class Fifos:
             await asyncio.sleep(0)
         return True
 
-    def _next(self) -> OutputChunk | None:
+    def _read_available_chunk(self) -> OutputChunk | None:
         """Return an available output chunk without waiting, and close outputs that are at EOF."""
         for descriptor, is_stderr in list(self._outputs.items()):
             try:
@@ -104,7 +104,7 @@ class Fifos:
             return OutputChunk(data, is_stderr)
         return None
 
-    async def _readable(self) -> None:
+    async def _wait_readable(self) -> None:
         woken = self._woken = self._loop.create_future()
 
         def wake() -> None:
@@ -135,11 +135,11 @@ class Fifos:
             try:
                 written = os.write(self._input, view)
             except BlockingIOError:
-                await self._writable()
+                await self._wait_writable()
             else:
                 view = view[written:]
 
-    async def end_input(self) -> None:
+    async def close_stdin(self) -> None:
         """Close stdin."""
         await self._wait_for_stdin_open()
         self._close_input()
@@ -154,7 +154,7 @@ class Fifos:
         if self._input < 0:
             raise BrokenPipeError("stdin is closed")
 
-    async def _writable(self) -> None:
+    async def _wait_writable(self) -> None:
         woken = self._loop.create_future()
         descriptor = self._input
 

@@ -4,9 +4,9 @@ Exec uses containerd's tasks service with FIFOs instead of the CRI's Exec, which
 kill the command and lets it outlive its caller. Attach uses the CRI, because containerd owns the container's FIFOs and
 writes the log from them.
 
-If the kubelet dies, the next one finds its exec processes by their FIFO directories and kills them in `sweep`. A
-cancelled start would leave a process that containerd does not know, so a start always runs to completion. If containerd
-dies, waiting raises RuntimeUnreachableError.
+If the kubelet dies, the next one finds its exec processes by their FIFO directories and kills them in
+`kill_orphaned_execs`. A cancelled start would leave a process that containerd does not know, so a start always runs to
+completion. If containerd dies, waiting raises RuntimeUnreachableError.
 """
 
 import asyncio
@@ -108,12 +108,12 @@ class ContainerdStreams:
 
     async def exec(self, container_id: str, command: Sequence[str], stdio: Stdio) -> Process:
         exec_id = f"kubus-{secrets.token_hex(8)}"
-        spec = await self._spec(container_id, command, stdio.tty)
+        spec = await self._build_process_spec(container_id, command, stdio.tty)
         fifos = Fifos(self._folder / f"{container_id}.{exec_id}", stdio)
         running = ExecProcess(self._call, self._outliving, container_id, exec_id, fifos, self._start_cleanup)
         self._running[running.name] = running
         try:
-            fifos.make()
+            fifos.create()
             await running.start(spec, stdio.tty)
         except BaseException:
             self._start_cleanup(running)
@@ -127,22 +127,27 @@ class ContainerdStreams:
         answer = await self._call("Attach", request, CALL_TIMEOUT_S)
         return await Attachment.open(answer.url, stdio)
 
-    async def namespace(self, sandbox_id: str) -> Path | None:
+    async def network_namespace_path(self, sandbox_id: str) -> Path | None:
         request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id, verbose=True)
         answer = await self._call("PodSandboxStatus", request, CALL_TIMEOUT_S)
         path = network_namespace(answer.info["info"])
         return Path(path) if path else None
 
-    async def sweep(self) -> None:
+    async def kill_orphaned_execs(self) -> None:
         """Kill the exec processes that a previous kubelet left behind."""
         for folder in list(self._folder.glob("*.kubus-*")):
             if folder.name not in self._running:
                 container_id, _, exec_id = folder.name.partition(".")
                 left = ExecProcess(
-                    self._call, self._outliving, container_id, exec_id, Fifos.of(folder), self._start_cleanup
+                    self._call,
+                    self._outliving,
+                    container_id,
+                    exec_id,
+                    Fifos.from_existing_directory(folder),
+                    self._start_cleanup,
                 )
                 self._running[left.name] = left
-                left.watch()
+                left.start_exit_watch()
                 self._start_cleanup(left)
 
     async def close(self) -> None:
@@ -157,17 +162,17 @@ class ContainerdStreams:
         if command.is_left:
             return
         command.is_left = True
-        task = spawn(self._clean(command), f"cleaning up after {command.name}")
+        task = spawn(self._remove_exec_process(command), f"cleaning up after {command.name}")
         self._cleaning.add(task)
         task.add_done_callback(self._cleaning.discard)
 
-    async def _clean(self, command: "ExecProcess") -> None:
+    async def _remove_exec_process(self, command: "ExecProcess") -> None:
         try:
             await command.remove()
         finally:
             self._running.pop(command.name, None)
 
-    async def _spec(self, container_id: str, command: Sequence[str], tty: bool) -> AnyMessage:
+    async def _build_process_spec(self, container_id: str, command: Sequence[str], tty: bool) -> AnyMessage:
         answer = await self._call("Get", containers_pb2.GetContainerRequest(id=container_id), CALL_TIMEOUT_S)
         try:
             document = process_spec(answer.container.spec.value, command, tty)
@@ -210,10 +215,10 @@ class ExecProcess:
 
     async def start(self, spec: AnyMessage, tty: bool) -> None:
         """Start the process. If the caller is cancelled, the start continues and `remove` cleans up."""
-        self._beginning = asyncio.ensure_future(self._begin(spec, tty))
+        self._beginning = asyncio.ensure_future(self._create_and_start(spec, tty))
         await asyncio.shield(self._beginning)
 
-    async def _begin(self, spec: AnyMessage, tty: bool) -> None:
+    async def _create_and_start(self, spec: AnyMessage, tty: bool) -> None:
         self._tty = tty
         fifos = self._fifos
         request = tasks_pb2.ExecProcessRequest(
@@ -222,11 +227,11 @@ class ExecProcess:
         await self._call("Exec", request, CALL_TIMEOUT_S)
         if self.is_left:
             return
-        self.watch()
+        self.start_exit_watch()
         fifos.open_input()
         await self._outliving("Start", tasks_pb2.StartRequest(**self._ids), EXEC_START_TIMEOUT_S)
 
-    def watch(self) -> None:
+    def start_exit_watch(self) -> None:
         """Start waiting for the process to exit."""
         self._exit = asyncio.ensure_future(self._call("Wait", tasks_pb2.WaitRequest(**self._ids), None))
 
@@ -237,10 +242,10 @@ class ExecProcess:
         with contextlib.suppress(BrokenPipeError):
             await self._fifos.write(data)
 
-    async def end_stdin(self) -> None:
+    async def close_stdin(self) -> None:
         """Close stdin, and have the shim close its own write end too."""
         try:
-            await self._fifos.end_input()
+            await self._fifos.close_stdin()
         except BrokenPipeError:
             return
         await self._call("CloseIO", tasks_pb2.CloseIORequest(**self._ids, stdin=True), CALL_TIMEOUT_S)
@@ -254,12 +259,12 @@ class ExecProcess:
         assert self._exit is not None, "the exec process must be started before it is waited for"
         return int((await asyncio.shield(self._exit)).exit_status)
 
-    async def leave(self) -> None:
+    async def detach(self) -> None:
         self._is_detached = True
         try:
-            await self.end_stdin()
+            await self.close_stdin()
         finally:
-            self._fifos.leave()
+            self._fifos.stop_reading()
 
     async def close(self) -> None:
         if self._is_detached and self._drain_task is None and not self.is_left:
@@ -270,7 +275,7 @@ class ExecProcess:
     async def _drain(self) -> None:
         """Discard output until the process exits. Kill it if it writes more than MAX_DISCARDED_OUTPUT_BYTES."""
         try:
-            if await self._fifos.drop(MAX_DISCARDED_OUTPUT_BYTES):
+            if await self._fifos.discard_output(MAX_DISCARDED_OUTPUT_BYTES):
                 await self.wait()
         except ContainerRuntimeError:
             return  # containerd or the container is gone

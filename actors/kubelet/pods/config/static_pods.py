@@ -85,7 +85,7 @@ class StaticPods:
             except TimeoutError:
                 continue
 
-    def mirror_changed(self, key: str, mirror: pods.Pod | None) -> None:
+    def on_mirror_pod_changed(self, key: str, mirror: pods.Pod | None) -> None:
         """Handle a watch event for a mirror Pod."""
         pod = self._pods.get(key)
         if pod is not None and mirror is not None and pods.annotations(mirror).get(CONFIG_MIRROR) == pods.uid(pod):
@@ -93,7 +93,7 @@ class StaticPods:
         self._wake.set()
 
     def _scan_directory(self) -> None:
-        found = self._read()
+        found = self._read_manifests()
         for key, old in list(self._pods.items()):
             if key not in found:
                 del self._pods[key]
@@ -106,7 +106,7 @@ class StaticPods:
                 self._log.info("loaded a static pod manifest", pod=key)
                 self._changed(key, before, with_mirror_identity(pod, self._find_mirror_pod(pod)))
 
-    def _read(self) -> dict[str, pods.Pod]:
+    def _read_manifests(self) -> dict[str, pods.Pod]:
         found: dict[str, pods.Pod] = {}
         files = sorted(self._directory.iterdir()) if self._directory.is_dir() else []
         for path in files:
@@ -144,12 +144,12 @@ class StaticPods:
             pod = self._pods.get(key)
             outdated = pod is None or pods.annotations(mirror)[CONFIG_MIRROR] != pods.uid(pod)
             if outdated or pods.is_deleting(mirror):
-                await self._remove(mirror)
+                await self._delete_mirror_pod(mirror)
         for key, pod in list(self._pods.items()):
             if key not in known:
-                await self._create(pod)
+                await self._create_mirror_pod(pod)
 
-    async def _create(self, pod: pods.Pod) -> None:
+    async def _create_mirror_pod(self, pod: pods.Pod) -> None:
         namespace, _ = split_key(key_of(pod))
         try:
             await self._api.create("pods", build_mirror_pod(pod, self._node_object()), namespace)
@@ -157,7 +157,7 @@ class StaticPods:
             if error.reason != "AlreadyExists":
                 raise
 
-    async def _remove(self, mirror: pods.Pod) -> None:
+    async def _delete_mirror_pod(self, mirror: pods.Pod) -> None:
         uid = mirror["metadata"]["uid"]
         try:
             await self._api.delete("pods", pods.name(mirror), pods.namespace(mirror), uid=uid, grace_period_s=0)

@@ -24,14 +24,14 @@ class _Entry:
 
 
 class Backoff:
-    """Backoff delays by key. The caller waits until `due_s` and calls `started` when it retries."""
+    """Backoff delays by key. The caller waits until `next_retry_time_s` and calls `record_retry` when it retries."""
 
     def __init__(self, initial_s: float = INITIAL_BACKOFF_S, maximum_s: float = MAX_BACKOFF_S):
         self._initial_s = initial_s
         self._maximum_s = maximum_s
         self._entries: dict[str, _Entry] = {}
 
-    def due_s(self, key: str, failed_s: float) -> float:
+    def next_retry_time_s(self, key: str, failed_s: float) -> float:
         """Return the earliest time for a retry after the failure at `failed_s`. It can be in the past."""
         entry = self._active_entry(key, failed_s)
         return failed_s if entry is None else failed_s + entry.delay_s
@@ -41,7 +41,7 @@ class Backoff:
         entry = self._active_entry(key, failed_s)
         return 0.0 if entry is None else entry.delay_s
 
-    def started(self, key: str, failed_s: float, now_s: float) -> None:
+    def record_retry(self, key: str, failed_s: float, now_s: float) -> None:
         """Record a retry after the failure at `failed_s`, which increases the next delay."""
         entry = self._active_entry(key, failed_s)
         delay_s = self._initial_s if entry is None else min(entry.delay_s * 2, self._maximum_s)
@@ -50,7 +50,7 @@ class Backoff:
     def forget(self, key: str) -> None:
         self._entries.pop(key, None)
 
-    def forget_all(self, prefix: str) -> None:
+    def forget_with_prefix(self, prefix: str) -> None:
         """Remove all entries whose key starts with `prefix`, such as those of a deleted Pod."""
         for key in [key for key in self._entries if key.startswith(prefix)]:
             del self._entries[key]

@@ -89,9 +89,9 @@ def compute_pod_actions(
     """Return the actions that move the Pod toward its spec. Does not modify `backoff`."""
     decision = _ActionPlanner(pod, runtime, healths)
     if decision.needs_new_sandbox():
-        actions = decision.with_new_sandbox()
+        actions = decision.plan_for_new_sandbox()
     else:
-        actions = decision.in_sandbox()
+        actions = decision.plan_for_existing_sandbox()
     return _apply_backoff(pod, _add_removals(pod, runtime, actions), backoff, now_s)
 
 
@@ -118,7 +118,7 @@ class _ActionPlanner:
             return True
         return not sandbox.ips and not sandbox.host_network
 
-    def with_new_sandbox(self) -> PodActions:
+    def plan_for_new_sandbox(self) -> PodActions:
         """Return the actions for a new sandbox. Init containers run again, but completed containers do not."""
         sandbox = self.runtime.sandbox
         attempt = 0 if sandbox is None else sandbox.sandbox.attempt + 1
@@ -129,25 +129,25 @@ class _ActionPlanner:
             return PodActions(finished=True)
         first = pods.init_containers(self.pod)[:1] or wanted
         return PodActions(
-            kill_pod=self.runtime.ready_sandbox is not None or bool(self.runtime.running()),
+            kill_pod=self.runtime.ready_sandbox is not None or bool(self.runtime.running_containers()),
             create_sandbox=True,
             sandbox_attempt=attempt,
-            start=tuple(self._start(item) for item in first),
+            start=tuple(self._build_start_action(item) for item in first),
         )
 
     def _is_done(self, container: pods.ContainerDict) -> bool:
         """Return whether a container has exited and will not be restarted."""
-        status = self.runtime.newest(container["name"])
+        status = self.runtime.newest_instance(container["name"])
         return has_exited(status) and not self._should_restart(container, status)
 
     # -- inside a sandbox
 
-    def in_sandbox(self) -> PodActions:
+    def plan_for_existing_sandbox(self) -> PodActions:
         self._kill_for_restart_all()
         if self.kill:
             return PodActions(kill=tuple(self.kill))
         for container in pods.ephemeral_containers(self.pod):
-            if self.runtime.newest(container["name"]) is None:
+            if self.runtime.newest_instance(container["name"]) is None:
                 self._schedule_start(container)
         verdict = self._plan_init_containers()
         if verdict == "failed":
@@ -163,20 +163,20 @@ class _ActionPlanner:
         """Schedule kills for the containers that predate a RestartAllContainers trigger."""
         if self.all_restart_ns:
             ephemeral = {item["name"] for item in pods.ephemeral_containers(self.pod)}
-            for status in self.runtime.running():
+            for status in self.runtime.running_containers():
                 name, running = status.container.name, status.container
                 if running.created_ns <= self.all_restart_ns and name not in ephemeral:
                     reason = f"Container {name} will be restarted by a RestartAllContainers rule"
                     self.kill.append(ContainerKill(running.id, name, reason))
 
-    def _newest(self, name: str) -> ContainerStatus | None:
+    def _newest_instance(self, name: str) -> ContainerStatus | None:
         """Return a container's newest instance, unless it predates a RestartAllContainers trigger."""
-        status = self.runtime.newest(name)
+        status = self.runtime.newest_instance(name)
         return status if status is not None and status.container.created_ns > self.all_restart_ns else None
 
     def _plan_regular_container(self, container: pods.ContainerDict) -> bool:
         """Compute the actions for a regular container. Return whether it is running or will run."""
-        status = self._newest(container["name"])
+        status = self._newest_instance(container["name"])
         if status is None or not is_alive(status):
             if status is not None and has_exited(status) and not self._should_restart(container, status):
                 return False
@@ -265,7 +265,7 @@ class _ActionPlanner:
         return health.started if health is not None else not container.get("startupProbe")
 
     def _instance_in_current_sandbox(self, container: pods.ContainerDict) -> ContainerStatus | None:
-        status, sandbox = self._newest(container["name"]), self.runtime.sandbox
+        status, sandbox = self._newest_instance(container["name"]), self.runtime.sandbox
         if status is None or sandbox is None or status.container.sandbox_id != sandbox.sandbox.id:
             return None
         return status
@@ -276,14 +276,14 @@ class _ActionPlanner:
         """Return whether a container should restart. A missing instance counts as failed."""
         return should_restart_after_exit(self.pod, container, 1 if status is None else status.exit_code)
 
-    def _start(self, container: pods.ContainerDict) -> ContainerStart:
+    def _build_start_action(self, container: pods.ContainerDict) -> ContainerStart:
         name = container["name"]
-        newest = self.runtime.newest(name)
+        newest = self.runtime.newest_instance(name)
         return ContainerStart(name, next_restart_count(newest, self.recorded.get(name)), newest)
 
     def _schedule_start(self, container: pods.ContainerDict) -> None:
         made = self._instance_in_current_sandbox(container)
-        start = self._start(container)
+        start = self._build_start_action(container)
         if made is not None and _is_created_but_not_started(container, made):
             start = replace(start, adopts=made.container.id)
         self.start.append(start)
@@ -345,7 +345,7 @@ def _apply_backoff(pod: pods.Pod, actions: PodActions, backoff: Backoff, now_s: 
     for item in actions.start:
         if item.replaces is None or item.replaces.container.state is ContainerState.CREATED:
             continue
-        due_s = backoff.due_s(_backoff_key(pod, named[item.name]), exit_time_s(item.replaces, now_s))
+        due_s = backoff.next_retry_time_s(_backoff_key(pod, named[item.name]), exit_time_s(item.replaces, now_s))
         if due_s > now_s:
             held[item.name] = due_s
     if not held:

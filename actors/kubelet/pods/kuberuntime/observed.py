@@ -17,7 +17,7 @@ class PodRuntime:
             self._by_name.setdefault(status.container.name, []).append(status)
 
     @staticmethod
-    def of(sandboxes: Iterable[SandboxStatus], containers: Iterable[ContainerStatus]) -> "PodRuntime":
+    def from_statuses(sandboxes: Iterable[SandboxStatus], containers: Iterable[ContainerStatus]) -> "PodRuntime":
         by_age = sorted(sandboxes, key=lambda item: (item.sandbox.attempt, item.sandbox.created_ns))
         instances = sorted(containers, key=lambda item: (item.container.attempt, item.container.created_ns))
         return PodRuntime(tuple(reversed(by_age)), tuple(reversed(instances)))
@@ -34,10 +34,10 @@ class PodRuntime:
     def instances(self, name: str) -> Sequence[ContainerStatus]:
         return self._by_name.get(name, ())
 
-    def newest(self, name: str) -> ContainerStatus | None:
+    def newest_instance(self, name: str) -> ContainerStatus | None:
         return next(iter(self.instances(name)), None)
 
-    def running(self) -> list[ContainerStatus]:
+    def running_containers(self) -> list[ContainerStatus]:
         """Return the containers that have, or may have, a process."""
         return [item for item in self.containers if is_alive(item)]
 

@@ -92,11 +92,11 @@ class Starter:
         try:
             await self._files.prepare_devices(pod)
             handler = await resolve_runtime_handler(pod, self._get_object)
-            flags = self._files.need_mount_flags(pod)
-            first_id = self._files.first_host_id(pod) if pod["spec"].get("hostUsers") is False else 0
+            flags = self._files.needs_mount_flags(pod)
+            first_id = self._files.first_host_uid(pod) if pod["spec"].get("hostUsers") is False else 0
             dns = self._files.dns(pod)
             spec = sandbox_spec(pod, attempt, dns, self._places.logs, self._node, handler, flags, first_id)
-            async with self._slots.of(CREATE_SANDBOX_PRIORITY):
+            async with self._slots.hold_slot(CREATE_SANDBOX_PRIORITY):
                 identity = await self._driver.run_sandbox(spec)
             passing("kubelet.sandbox-made")
             status = await self._pleg.refresh_sandbox(identity)
@@ -132,10 +132,10 @@ class Starter:
         container = pods.find_container(pod, start.name)
         assert container is not None, f"{start.name} is not in {pods.key(pod)}"
         ips = pods.pod_ips_or_host_ips(pod, sandbox.ips, self._node.host_ips)
-        identity = start.adopts or await self._create(pod, container, sandbox, start, ips)
+        identity = start.adopts or await self._create_container(pod, container, sandbox, start, ips)
         passing("kubelet.container-made")
         try:
-            async with self._slots.of(START_CONTAINER_PRIORITY):
+            async with self._slots.hold_slot(START_CONTAINER_PRIORITY):
                 await self._driver.start_container(identity)
         except RuntimeUnreachableError:
             raise
@@ -159,7 +159,7 @@ class Starter:
         again_s = 0.0 if has_exited(status) else RETRY_DELAY_S  # an exited instance is restarted with crash backoff
         raise StartError("RunContainerError", str(error), self._clock.wall() + again_s) from error
 
-    async def _create(
+    async def _create_container(
         self,
         pod: pods.Pod,
         container: pods.ContainerDict,
@@ -169,16 +169,18 @@ class Starter:
     ) -> str:
         try:
             self._warn_missing_pull_secrets(pod)
-            auths = self._files.auths(pod, with_default_tag(container.get("image", "")))
+            auths = self._files.image_pull_credentials(pod, with_default_tag(container.get("image", "")))
             image = await self._images.ensure(pod, container, auths)
             await self._mount_image_volumes(pod, container)
             env = await self._files.environment(pod, container, ips)
-            target = self._target(pod, container)
-            spec = await in_thread_if(is_large(pod), self._spec, pod, container, start, ips, image, env, target)
+            target = self._target_container_id(pod, container)
+            spec = await in_thread_if(
+                is_large(pod), self._build_container_spec, pod, container, start, ips, image, env, target
+            )
             given = await self._files.container_devices(pod, container)
-            async with self._slots.of(CREATE_CONTAINER_PRIORITY):
+            async with self._slots.hold_slot(CREATE_CONTAINER_PRIORITY):
                 identity = await self._driver.create_container(sandbox.sandbox.id, given.apply_to(spec))
-                self._pleg.expect(identity)
+                self._pleg.expect_events_for(identity)
         except ImageNotReadyError as error:
             self._record_event(pod, "Warning", "Failed", f"Error: {error.reason}", start.name)
             raise StartError(error.reason, error.message, error.retry_s) from error
@@ -197,7 +199,7 @@ class Starter:
                 "image may not succeed."  # fmt: skip
             self._record_event(pod, "Warning", "FailedToRetrieveImagePullSecret", message)
 
-    def _spec(
+    def _build_container_spec(
         self,
         pod: pods.Pod,
         container: pods.ContainerDict,
@@ -211,12 +213,12 @@ class Starter:
         devices = self._files.devices(pod, container)
         return container_spec(pod, container, start.restart_count, image, env, mounts, self._node, devices, target)
 
-    def _target(self, pod: pods.Pod, container: pods.ContainerDict) -> str:
+    def _target_container_id(self, pod: pods.Pod, container: pods.ContainerDict) -> str:
         """Return the ID of an ephemeral container's target. Raises `ConfigError` if the target is not running."""
         name = container.get("targetContainerName")
         if not name:
             return ""
-        status = self._pleg.pod(pods.uid(pod)).newest(name)
+        status = self._pleg.pod(pods.uid(pod)).newest_instance(name)
         if status is None or not is_running(status):
             raise ConfigError(f"unable to find target container {name}")
         return status.container.id
@@ -224,11 +226,13 @@ class Starter:
     async def _mount_image_volumes(self, pod: pods.Pod, container: pods.ContainerDict) -> None:
         """Mount a container's image volumes, each once per Pod."""
         for volume in image_volumes.image_volumes_of_container(pod, container):
-            if self._files.has_image(pod, volume["name"]):
+            if self._files.is_image_volume_mounted(pod, volume["name"]):
                 continue
             source = volume["image"]
             wanted = {"image": source.get("reference", ""), "imagePullPolicy": source.get("pullPolicy")}
-            image = await self._images.ensure(pod, wanted, self._files.auths(pod, with_default_tag(wanted["image"])))
+            image = await self._images.ensure(
+                pod, wanted, self._files.image_pull_credentials(pod, with_default_tag(wanted["image"]))
+            )
             await self._files.mount_image(pod, volume["name"], image.id)
 
     def _start_error(self, pod: pods.Pod, name: str, reason: str, error: Exception) -> StartError:

@@ -32,10 +32,10 @@ class GracePeriod:
         self._shrunk = asyncio.Event()
 
     @property
-    def left_s(self) -> float:
+    def remaining_s(self) -> float:
         return max(0.0, self._deadline - self._clock.monotonic())
 
-    def shrink(self, seconds: float) -> None:
+    def shorten(self, seconds: float) -> None:
         deadline = self._clock.monotonic() + seconds
         if deadline < self._deadline:
             self._deadline = deadline
@@ -63,7 +63,7 @@ class Terminator:
     async def stop_pod(self, pod: pods.Pod, runtime: PodRuntime, grace: GracePeriod) -> None:
         """Stop all containers and then all sandboxes of a Pod, without removing them or their files."""
         sidecars = dict.fromkeys(item["name"] for item in pods.init_containers(pod) if pods.is_sidecar(item))
-        ordinary = [item for item in runtime.running() if item.container.name not in sidecars]
+        ordinary = [item for item in runtime.running_containers() if item.container.name not in sidecars]
         before = [asyncio.ensure_future(self.stop_container(pod, item, grace, "")) for item in ordinary]
         ends = list(before)
         for name in reversed(sidecars):
@@ -92,17 +92,17 @@ class Terminator:
         container = pods.find_container(pod, name)
         lifecycle = (container or {}).get("lifecycle") or {}
         hook, signal = lifecycle.get("preStop"), lifecycle.get("stopSignal") or ""
-        if container is not None and hook and is_running(status) and grace.left_s > 0:
+        if container is not None and hook and is_running(status) and grace.remaining_s > 0:
             await self._run_pre_stop_hook(pod, status, container, hook, grace)
         await _wait_for_predecessors(before, grace)
         with self._pleg.suppress_events(identity):
-            await self._stop(identity, grace, signal)
+            await self._stop_within_grace_period(identity, grace, signal)
         await self._pleg.refresh_container(identity)
 
-    async def _stop(self, identity: str, grace: GracePeriod, signal: str) -> None:
+    async def _stop_within_grace_period(self, identity: str, grace: GracePeriod, signal: str) -> None:
         """Stop a container, and repeat the runtime call whenever the grace period is shortened."""
         while True:
-            left_s = max(grace.left_s, MIN_GRACE_S)
+            left_s = max(grace.remaining_s, MIN_GRACE_S)
             stopping = asyncio.ensure_future(self._driver.stop_container(identity, left_s, signal))
             shrinking = asyncio.ensure_future(grace.wait_shortened())
             try:
@@ -123,7 +123,7 @@ class Terminator:
         grace: GracePeriod,
     ) -> None:
         target = ProbeTarget(status.container.id, container, self._pod_ips(pod))
-        running = asyncio.ensure_future(run_hook(self._driver, target, hook, grace.left_s))
+        running = asyncio.ensure_future(run_hook(self._driver, target, hook, grace.remaining_s))
         shrinking = asyncio.ensure_future(grace.wait_shortened())
         try:
             await asyncio.wait((running, shrinking), return_when=asyncio.FIRST_COMPLETED)
@@ -144,10 +144,10 @@ class Terminator:
 async def _wait_for_predecessors(before: Collection["asyncio.Task[None]"], grace: GracePeriod) -> None:
     """Wait until the tasks in `before` finish or the grace period expires. Their exceptions propagate."""
     left = set(before)
-    while left and grace.left_s > 0:
+    while left and grace.remaining_s > 0:
         shrinking = asyncio.ensure_future(grace.wait_shortened())
         try:
-            await asyncio.wait({*left, shrinking}, timeout=grace.left_s, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait({*left, shrinking}, timeout=grace.remaining_s, return_when=asyncio.FIRST_COMPLETED)
         finally:
             shrinking.cancel()
         for end in [item for item in left if item.done()]:

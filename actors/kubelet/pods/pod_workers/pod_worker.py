@@ -64,7 +64,7 @@ class PodWorker:
             self._pod_sync.files_are_stale = True
             self._pod_sync.retry_s.clear()
         if pods.is_deleting(pod):
-            self._termination.shrink()
+            self._termination.shorten_grace_period()
         if before["spec"] != pod["spec"]:
             self._pod_sync.retry_s.clear()
         self.schedule_sync()
@@ -72,10 +72,10 @@ class PodWorker:
     def mark_deleted(self) -> None:
         """Handle the Pod's removal from the API."""
         self._state.is_gone = True
-        self._termination.shrink()
+        self._termination.shorten_grace_period()
         self.schedule_sync()
 
-    def objects_changed(self) -> None:
+    def on_referenced_objects_changed(self) -> None:
         """Resync after a change to an object that the Pod's volumes or environment reference."""
         self._pod_sync.files_are_stale = True
         self.retry_now()
@@ -88,12 +88,12 @@ class PodWorker:
     def schedule_sync(self) -> None:
         """Schedule a sync of the Pod."""
         if self._state.is_terminating:
-            self._deps.prober.end(self.uid, self._deps.pleg.pod(self.uid))
+            self._deps.prober.stop_liveness_and_startup(self.uid, self._deps.pleg.pod(self.uid))
         self._dirty = True
         if self._task is None and not self.is_removed:
             self._task = self._deps.spawn(self._run(), f"pod {pods.key(self.pod)}")
 
-    def health_changed(self) -> None:
+    def on_probe_result_changed(self) -> None:
         """Handle a changed probe result. Readiness is still reported while the Pod terminates."""
         if self.is_terminating and not self.is_terminated:
             self._report_status()
@@ -109,7 +109,7 @@ class PodWorker:
     async def wait_terminated(self) -> None:
         """Wait until the Pod has terminated and its final status is written."""
         await self._termination.ended.wait()
-        await self._deps.writer.flushed(self.pod["metadata"]["uid"])
+        await self._deps.writer.wait_until_written(self.pod["metadata"]["uid"])
 
     @property
     def pod(self) -> pods.Pod:
@@ -117,9 +117,9 @@ class PodWorker:
         return self._state.pod
 
     @property
-    def allocated(self) -> pods.Pod:
+    def pod_with_allocated_resources(self) -> pods.Pod:
         """The Pod with its allocated resources, which differ from the spec while a resize is pending."""
-        return self._resizing.view(self.pod)
+        return self._resizing.pod_with_allocated_resources(self.pod)
 
     @property
     def is_gone(self) -> bool:
@@ -158,7 +158,7 @@ class PodWorker:
         limiter, counts = self._deps.limiter, self._deps.counts
         try:
             while self._dirty and not self.is_removed:
-                await self._deps.turns.next()
+                await self._deps.turns.acquire()
                 self._dirty = False
                 try:
                     begun_s = self._deps.clock.monotonic()
@@ -207,10 +207,10 @@ class PodWorker:
             return
         if not self.is_admitted:
             return  # waiting for preempted Pods to terminate
-        self._deps.prober.follow(self.pod, runtime)
+        self._deps.prober.sync_pod_probes(self.pod, runtime)
         self._schedule_sync_at(await self._resizer.resize(runtime))
         runtime = self._deps.pleg.pod(self.uid)
-        healths = self._deps.prober.healths(self.uid)
+        healths = self._deps.prober.health_by_container(self.uid)
         actions = compute_pod_actions(self.pod, runtime, healths, self._deps.backoff, now_s)
         if actions.finished:
             self._state.terminate()
@@ -225,18 +225,18 @@ class PodWorker:
         """Admit or reject the Pod. A Pod that was admitted before a kubelet restart is not checked again."""
         if self.is_admitted or self._state.is_terminating:
             return
-        if not (runtime.sandboxes or runtime.containers or self._deps.writer.last(self.pod).get("startTime")):
+        if not (runtime.sandboxes or runtime.containers or self._deps.writer.last_status(self.pod).get("startTime")):
             refusal = self._deps.check_admission(self.pod)
             if refusal is not None:
                 if not self._deps.preempt_for(self.pod):
                     self.terminate(refusal)
                 return
         self.is_admitted = True
-        self._resizing.admit(self.pod, self._deps.writer.last(self.pod))
+        self._resizing.admit(self.pod, self._deps.writer.last_status(self.pod))
 
     def _check_deadline(self, now_s: float) -> None:
         limit_s = self.pod["spec"].get("activeDeadlineSeconds")
-        begun = self._deps.writer.last(self.pod).get("startTime") if limit_s else None
+        begun = self._deps.writer.last_status(self.pod).get("startTime") if limit_s else None
         if not limit_s or not begun or self._state.ending is not None or pods.is_terminal(self.pod):
             return
         if now_s >= parse_time(begun) + limit_s:
@@ -254,7 +254,7 @@ class PodWorker:
         if renew_at_s is not None:
             times.append(max(renew_at_s, now_s + RETRY_DELAY_S))
         limit_s = self.pod["spec"].get("activeDeadlineSeconds")
-        begun = self._deps.writer.last(self.pod).get("startTime")
+        begun = self._deps.writer.last_status(self.pod).get("startTime")
         if limit_s and begun:
             times.append(parse_time(begun) + limit_s)
         return min((item for item in times if item is not None and item > now_s), default=None)
@@ -285,10 +285,10 @@ class PodWorker:
             now_s=self._deps.clock.wall(),
             host_ips=self._deps.host_ips,
             runtime_name=self._deps.runtime_name(),
-            healths=self._deps.prober.healths(self.uid),
+            healths=self._deps.prober.health_by_container(self.uid),
             waiting=self._pod_sync.waiting,
             post_start_container=self._pod_sync.post_start_container,
-            resources=self._resizing.statuses(self._deps.pleg.pod(self.uid)),
+            resources=self._resizing.container_resource_statuses(self._deps.pleg.pod(self.uid)),
             pod_level_resources=pod_level_status(self._resizing),
             more_conditions=self._resizing.conditions,
             finished=self._state.is_terminated,
@@ -296,7 +296,7 @@ class PodWorker:
             recursive_readonly=mounting.supports_recursive_readonly(),
         )
         runtime = self._deps.pleg.pod(self.uid)
-        last = self._deps.writer.last(self.pod)
+        last = self._deps.writer.last_status(self.pod)
         status = generate_pod_status(self.pod, runtime, last, facts)
         self._deps.writer.submit(self.pod, status)
         self._record_start_latency(status["phase"])
@@ -310,7 +310,7 @@ class PodWorker:
         if self._seen_s is None or phase == "Pending":
             return
         if phase == "Running":
-            self._deps.counts.pod_started(self._deps.clock.monotonic() - self._seen_s)
+            self._deps.counts.observe_pod_start(self._deps.clock.monotonic() - self._seen_s)
         self._seen_s = None
 
     def _needs_sync(self, before: pods.Pod, after: pods.Pod) -> bool:

@@ -32,11 +32,11 @@ class Resizer:
         resizing, deps = self._resizing, self._deps
         resizing.track_containers(runtime)
         self._record_progress(resizing.allocate(self._state.pod, deps.check_resize))
-        changes = resizing.changes(self._state.pod, runtime)
+        changes = resizing.pending_container_resizes(self._state.pod, runtime)
         if changes or resizing.pod_level_pending:
             self._report()
             await self._apply(changes)
-            resizing.changes(self._state.pod, runtime)
+            resizing.pending_container_resizes(self._state.pod, runtime)
         self._record_completion()
         return deps.clock.wall() + RESIZE_RETRY_DELAY_S if resizing.needs_retry else None
 
@@ -53,12 +53,12 @@ class Resizer:
     def _record_completion(self) -> None:
         if self._is_begun and IN_PROGRESS not in self._resizing.conditions:
             self._is_begun = False
-            view = self._resizing.view(self._state.pod)
+            view = self._resizing.pod_with_allocated_resources(self._state.pod)
             self._deps.record_event(view, "Normal", "ResizeCompleted", resize_event_message(view, COMPLETED))
 
     async def _apply(self, changes: list[ContainerResize]) -> None:
         """Apply the changes. Pod limits are lifted first and set last, so they are never below container limits."""
-        deps, whole = self._deps, qos.pod_resources(self._resizing.view(self._state.pod))
+        deps, whole = self._deps, qos.pod_resources(self._resizing.pod_with_allocated_resources(self._state.pod))
         try:
             await deps.driver.resize_pod(self._state.uid, qos.without_limits(whole))
             for change in changes:

@@ -62,22 +62,24 @@ class PodSync:
             return
         early = asyncio.get_running_loop().call_later(INTERMEDIATE_STATUS_DELAY_S, self._report)
         try:
-            preparing = asyncio.ensure_future(self._prepare()) if self.files_are_stale or due else None
+            preparing = (
+                asyncio.ensure_future(self._prepare_files_and_volumes()) if self.files_are_stale or due else None
+            )
             try:
-                await self._kill(actions)
-                sandbox = await self._sandbox(actions)
+                await self._kill_containers(actions)
+                sandbox = await self._ensure_sandbox(actions)
                 ready = preparing is None or await self._state.run_unless_terminating(preparing)
             finally:
                 if preparing is not None:
                     preparing.cancel()
                     await asyncio.wait((preparing,))
-            if sandbox is not None and ready and await self._isolate(actions, sandbox):
-                await self._start(actions, sandbox)
+            if sandbox is not None and ready and await self._apply_network_policies(actions, sandbox):
+                await self._start_containers(actions, sandbox)
             self._report_crash_loop_back_off(actions)
         finally:
             early.cancel()
 
-    async def _prepare(self) -> bool:
+    async def _prepare_files_and_volumes(self) -> bool:
         """Create or refresh the Pod's files and volumes. Return whether containers can start."""
         if self.retry_s.get(FILES_RETRY_KEY, 0.0) > self._deps.clock.wall():
             return False
@@ -110,7 +112,7 @@ class PodSync:
             self.retry_s[FILES_RETRY_KEY] = self._deps.clock.wall() + pause_s
         return ready
 
-    async def _kill(self, actions: PodActions) -> None:
+    async def _kill_containers(self, actions: PodActions) -> None:
         deps, runtime = self._deps, self._deps.pleg.pod(self._state.uid)
         if actions.kill_pod:
             grace = GracePeriod(pods.grace_period_s(self._state.pod), deps.clock)
@@ -132,7 +134,7 @@ class PodSync:
             deps.files.remove_container(by_id[identity])
             deps.pleg.forget(identity)
 
-    async def _sandbox(self, actions: PodActions) -> SandboxStatus | None:
+    async def _ensure_sandbox(self, actions: PodActions) -> SandboxStatus | None:
         """Return the Pod's sandbox, creating it if required. Return None on failure or if the Pod is terminating."""
         if not actions.create_sandbox:
             return self._deps.pleg.pod(self._state.uid).ready_sandbox
@@ -150,26 +152,30 @@ class PodSync:
         self.retry_s = {name: due_s for name, due_s in self.retry_s.items() if name == FILES_RETRY_KEY}
         return sandbox
 
-    async def _isolate(self, actions: PodActions, sandbox: SandboxStatus) -> bool:
+    async def _apply_network_policies(self, actions: PodActions, sandbox: SandboxStatus) -> bool:
         """Apply NetworkPolicies before containers start. Return False if the Pod starts terminating meanwhile."""
         if self._deps.isolation is None or not actions.start or self._isolated == sandbox.sandbox.id:
             return True
-        if not await self._state.run_unless_terminating(self._deps.isolation.isolate(self._state.pod, sandbox)):
+        if not await self._state.run_unless_terminating(
+            self._deps.isolation.apply_network_policies(self._state.pod, sandbox)
+        ):
             return False
         self._isolated = sandbox.sandbox.id
         return True
 
-    async def _start(self, actions: PodActions, sandbox: SandboxStatus) -> None:
+    async def _start_containers(self, actions: PodActions, sandbox: SandboxStatus) -> None:
         for start in actions.start:
             now_s = self._deps.clock.wall()
             if self.retry_s.get(start.name, 0.0) > now_s:
                 continue
             if start.replaces is not None and (start.replaces.started_ns or has_exited(start.replaces)):
                 key = backoff_key(self._state.pod, start.name)
-                self._deps.backoff.started(key, exit_time_s(start.replaces, now_s), now_s)
+                self._deps.backoff.record_retry(key, exit_time_s(start.replaces, now_s), now_s)
             self.post_start_container = start.name if pods.post_start_hook(self._state.pod, start.name) else ""
             try:
-                starting = self._deps.starter.start_container(self._resizing.view(self._state.pod), sandbox, start)
+                starting = self._deps.starter.start_container(
+                    self._resizing.pod_with_allocated_resources(self._state.pod), sandbox, start
+                )
                 if not await self._state.run_unless_terminating(starting):
                     return
             except StartError as error:
@@ -187,7 +193,7 @@ class PodSync:
         """Mark containers as CrashLoopBackOff, and record one Event per backoff."""
         for name, due_s in actions.back_off.items():
             where = f"{pods.name(self._state.pod)}_{pods.namespace(self._state.pod)}({self._state.uid})"
-            status = self._deps.pleg.pod(self._state.uid).newest(name)
+            status = self._deps.pleg.pod(self._state.uid).newest_instance(name)
             ended = exit_time_s(status, due_s) if status is not None else due_s
             message = f"back-off {due_s - ended:.0f}s restarting failed container={name} pod={where}"
             waiting = Waiting("CrashLoopBackOff", message)

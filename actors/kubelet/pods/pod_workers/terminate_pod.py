@@ -33,10 +33,10 @@ class PodTermination:
         self._grace: GracePeriod | None = None
         self.volumes_removed = False  # no volume is left
 
-    def shrink(self) -> None:
+    def shorten_grace_period(self) -> None:
         """Apply a shortened grace period to a termination in progress."""
         if self._grace is not None:
-            self._grace.shrink(self._grace_period_s())
+            self._grace.shorten(self._grace_period_s())
 
     async def run(self) -> None:
         """Stop the Pod and write its final status. If the Pod is deleted, also remove it from the node."""
@@ -46,11 +46,11 @@ class PodTermination:
         if not self.volumes_removed:
             await self._remove_volumes()
         if self._state.is_gone or pods.is_deleting(self._state.pod):
-            await self._remove()
+            await self._remove_from_node()
 
     async def _stop_processes(self) -> None:
         deps = self._deps
-        deps.prober.end(self._state.uid, deps.pleg.pod(self._state.uid))
+        deps.prober.stop_liveness_and_startup(self._state.uid, deps.pleg.pod(self._state.uid))
         early = asyncio.get_running_loop().call_later(INTERMEDIATE_STATUS_DELAY_S, self._report)
         try:
             await self._stop_containers()
@@ -62,7 +62,7 @@ class PodTermination:
         deps.limiter.forget(self._state.uid)
         if not self._state.is_gone:
             self._report()
-            await deps.writer.flushed(self._state.pod["metadata"]["uid"])
+            await deps.writer.wait_until_written(self._state.pod["metadata"]["uid"])
         deps.prober.forget(self._state.uid)
         passing("kubelet.pod-ended")
 
@@ -85,12 +85,12 @@ class PodTermination:
         if self._state.was_interrupted:
             await deps.pleg.relist()  # finds anything that a cancelled start created
         pause_s = 0.0
-        while (runtime := deps.pleg.pod(self._state.uid)).running() or runtime.ready_sandbox is not None:
+        while (runtime := deps.pleg.pod(self._state.uid)).running_containers() or runtime.ready_sandbox is not None:
             await asyncio.sleep(pause_s)
             await deps.terminator.stop_pod(self._state.pod, runtime, self._grace)
             pause_s = min(max(pause_s * 2, STATUS_POLL_DELAY_RANGE_S[0]), STATUS_POLL_DELAY_RANGE_S[1])
 
-    async def _remove(self) -> None:
+    async def _remove_from_node(self) -> None:
         deps = self._deps
         runtime = deps.pleg.pod(self._state.uid)
         for sandbox in runtime.sandboxes:
@@ -106,12 +106,12 @@ class PodTermination:
             await self._delete_from_api()
         self.is_done = True
         deps.images.forget(self._state.uid)
-        deps.backoff.forget_all(backoff_prefix(self._state.uid))
+        deps.backoff.forget_with_prefix(backoff_prefix(self._state.uid))
         deps.writer.forget(self._state.pod["metadata"]["uid"])
 
     async def _delete_from_api(self) -> None:
         uid = self._state.pod["metadata"]["uid"]
-        await self._deps.writer.flushed(uid)
+        await self._deps.writer.wait_until_written(uid)
         try:
             await self._deps.api.delete(
                 "pods", pods.name(self._state.pod), pods.namespace(self._state.pod), uid=uid, grace_period_s=0

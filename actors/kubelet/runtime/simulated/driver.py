@@ -59,10 +59,10 @@ class SimulatedProber:
     def __init__(self) -> None:
         self._healths: dict[str, dict[str, Health]] = {}
 
-    def follow(self, pod: pods.Pod, runtime: PodRuntime) -> None:
+    def sync_pod_probes(self, pod: pods.Pod, runtime: PodRuntime) -> None:
         healths = {}
         for container in pods.all_containers(pod):
-            status = runtime.newest(container["name"])
+            status = runtime.newest_instance(container["name"])
             if status is not None and is_running(status) and ContainerProbes.has_probes(container):
                 fails = container.get("readinessProbe") and not is_ready(pods.annotations(pod))
                 healths[status.container.id] = UNREADY if fails else READY
@@ -71,10 +71,10 @@ class SimulatedProber:
         else:
             self._healths.pop(pods.uid(pod), None)
 
-    def healths(self, uid: str) -> dict[str, Health]:
+    def health_by_container(self, uid: str) -> dict[str, Health]:
         return self._healths.get(uid, {})
 
-    def end(self, uid: str, runtime: PodRuntime) -> None:
+    def stop_liveness_and_startup(self, uid: str, runtime: PodRuntime) -> None:
         """Do nothing, because no probes are running."""
 
     def forget(self, uid: str) -> None:
@@ -141,9 +141,9 @@ class SimulatedDriver:
     async def events(self) -> AsyncGenerator[RuntimeEvent, None]:
         queue: asyncio.Queue[RuntimeEvent] = asyncio.Queue()
         self._subscribers.append(queue)
-        return self._follow(queue)
+        return self._iter_events(queue)
 
-    async def _follow(self, queue: "asyncio.Queue[RuntimeEvent]") -> AsyncGenerator[RuntimeEvent, None]:
+    async def _iter_events(self, queue: "asyncio.Queue[RuntimeEvent]") -> AsyncGenerator[RuntimeEvent, None]:
         try:
             while True:
                 yield await queue.get()
@@ -171,7 +171,7 @@ class SimulatedDriver:
         if status is None or not status.sandbox.ready:
             return
         for identity in self._containers_in(sandbox_id):
-            self._exit(identity, SIGKILL_EXIT_CODE)
+            self._mark_exited(identity, SIGKILL_EXIT_CODE)
         for free, ip in zip(self._free, status.ips, strict=False):
             free.append(ip)
         self._used.difference_update(status.ips)
@@ -212,9 +212,9 @@ class SimulatedDriver:
             await asyncio.sleep(rule.start_latency_s)
         status = self._container(container_id)
         if rule.start_error:
-            self._exit(container_id, 128, "StartError", rule.start_error)
+            self._mark_exited(container_id, 128, "StartError", rule.start_error)
             raise RuntimeRejectedError(rule.start_error)
-        self._set(status, ContainerState.RUNNING, started_ns=self._now_ns())
+        self._set_container_state(status, ContainerState.RUNNING, started_ns=self._now_ns())
         self._emit_event(EventKind.STARTED, container_id)
         if rule.run_s is not None:
             self._exit_later(container_id, rule.run_s, rule.exit_code)
@@ -229,10 +229,10 @@ class SimulatedDriver:
         stop_s = self._behaviours[container_id].stop_s
         if stop_s > 0 and grace_s > 0:
             await asyncio.sleep(min(stop_s, grace_s))
-        self._exit(container_id, SIGTERM_EXIT_CODE if stop_s <= grace_s else SIGKILL_EXIT_CODE)
+        self._mark_exited(container_id, SIGTERM_EXIT_CODE if stop_s <= grace_s else SIGKILL_EXIT_CODE)
 
     async def remove_container(self, container_id: str) -> None:
-        self._exit(container_id, SIGKILL_EXIT_CODE)
+        self._mark_exited(container_id, SIGKILL_EXIT_CODE)
         if self._containers.pop(container_id, None) is not None:
             self._behaviours.pop(container_id, None)
             self._emit_event(EventKind.REMOVED, container_id)
@@ -344,9 +344,9 @@ class SimulatedDriver:
     # -- states -----------------------------------------------------------------------------------------------------
 
     def _exit_later(self, identity: str, delay_s: float, code: int) -> None:
-        self._timers[identity] = asyncio.get_running_loop().call_later(delay_s, self._exit, identity, code)
+        self._timers[identity] = asyncio.get_running_loop().call_later(delay_s, self._mark_exited, identity, code)
 
-    def _exit(self, identity: str, code: int, reason: str = "", message: str = "") -> None:
+    def _mark_exited(self, identity: str, code: int, reason: str = "", message: str = "") -> None:
         timer = self._timers.pop(identity, None)
         if timer is not None:
             timer.cancel()
@@ -354,11 +354,11 @@ class SimulatedDriver:
         if status is None or status.container.state is ContainerState.EXITED:
             return
         reason = reason or ("Completed" if code == 0 else "Error")
-        self._set(status, ContainerState.EXITED, exit_code=code, reason=reason, message=message,
+        self._set_container_state(status, ContainerState.EXITED, exit_code=code, reason=reason, message=message,
                   finished_ns=self._now_ns())  # fmt: skip
         self._emit_event(EventKind.EXITED, identity, code)
 
-    def _set(self, status: ContainerStatus, state: ContainerState, **fields: Any) -> None:
+    def _set_container_state(self, status: ContainerStatus, state: ContainerState, **fields: Any) -> None:
         container = dataclasses.replace(status.container, state=state)
         self._containers[container.id] = dataclasses.replace(status, container=container, **fields)
 

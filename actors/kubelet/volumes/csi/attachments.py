@@ -34,7 +34,7 @@ class Attachments:
         self._changed.set()
         self._changed.clear()
 
-    async def wait(self, volume: CsiVolume) -> dict[str, str]:
+    async def wait_until_attached(self, volume: CsiVolume) -> dict[str, str]:
         """Wait until a volume is attached, and return its publish context. Raises `NotAttachedError` on failure."""
         try:
             async with asyncio.timeout(ATTACH_TIMEOUT_S):

@@ -158,16 +158,16 @@ class _Mount:
         return pods.uid(self.pod), self.volume.name
 
     @property
-    def group(self) -> int | None:
+    def fs_group(self) -> int | None:
         group: int | None = (self.pod["spec"].get("securityContext") or {}).get("fsGroup")
         return group
 
-    def wants(self, what: str) -> bool:
+    def is_driver_option_set(self, what: str) -> bool:
         """Return a boolean field of the CSIDriver spec."""
         return bool(((self.csi_driver or {}).get("spec") or {}).get(what))
 
     def capability(self) -> csi.VolumeCapability:
-        return requests.build_volume_capability(self.volume, self.driver.capabilities, self.group)
+        return requests.build_volume_capability(self.volume, self.driver.capabilities, self.fs_group)
 
 
 class CsiVolumes:
@@ -192,7 +192,7 @@ class CsiVolumes:
         self._load_records()
 
     @property
-    def in_use(self) -> list[str]:
+    def volumes_in_use(self) -> list[str]:
         """The names for the Node's `volumesInUse`, which must not be detached."""
         return sorted(name for name, volume in self._volumes.items() if volume.is_attachable)
 
@@ -217,7 +217,7 @@ class CsiVolumes:
             known = self._add_user(pods.uid(pod), volume)
             mount = _Mount(pod, volume, driver, csi_driver, await self._wait_for_attach(known, volume, csi_driver))
             async with known.lock:
-                if driver.can(Capability.STAGE_UNSTAGE_VOLUME) and not volume.is_inline:
+                if driver.has_capability(Capability.STAGE_UNSTAGE_VOLUME) and not volume.is_inline:
                     step = "MountDevice"
                     await self._stage(known, mount)
                 step = "SetUp"
@@ -226,7 +226,9 @@ class CsiVolumes:
             raise VolumeError(volume.name, str(error), step, self._limiter.delay_s(key)) from error
         self._limiter.forget(key)
         self._published[key] = (
-            self._clock.wall() + REPUBLISH_INTERVAL_S if mount.wants("requiresRepublish") else NEVER_REPUBLISH
+            self._clock.wall() + REPUBLISH_INTERVAL_S
+            if mount.is_driver_option_set("requiresRepublish")
+            else NEVER_REPUBLISH
         )
 
     async def expand(self, uid: str, volume: CsiVolume, claim: Object) -> None:
@@ -237,9 +239,9 @@ class CsiVolumes:
             if size:
                 driver = self.drivers.find(volume.driver)
                 secrets = await self._inputs.secrets("NodeExpandSecretRef", volume.expand_secret)
-                path = driver.path(records.published_volume_record(self._places, uid, volume).path)
+                path = driver.to_driver_path(records.published_volume_record(self._places, uid, volume).path)
                 staged = self._volumes[volume.unique_name].staged
-                paths = (driver.path(staged.path) if staged is not None else "", path)
+                paths = (driver.to_driver_path(staged.path) if staged is not None else "", path)
                 use = requests.build_volume_capability(volume, driver.capabilities, None)
                 await driver.call(
                     "NodeExpandVolume", requests.build_expand_request(volume, use, paths, bytes_of(size), secrets)
@@ -302,7 +304,7 @@ class CsiVolumes:
         if not known.is_attachable:
             known.is_attachable = True
             self._report()
-        return await self._attachments.wait(volume)
+        return await self._attachments.wait_until_attached(volume)
 
     async def _stage(self, known: _Volume, mount: _Mount) -> None:
         if known.is_staged:
@@ -312,7 +314,7 @@ class CsiVolumes:
         was_there, known.staged = known.staged, records.staged_volume_record(self._places, volume, known.is_attachable)
         records.write(known.staged)
         known.staged.path.mkdir(exist_ok=True)
-        path = driver.path(known.staged.path)
+        path = driver.to_driver_path(known.staged.path)
         request = requests.build_stage_request(volume, mount.capability(), path, mount.context, secrets)
         try:
             await driver.call("NodeStageVolume", request)
@@ -328,12 +330,15 @@ class CsiVolumes:
         secrets = await self._inputs.secrets("NodePublishSecretRef", volume.publish_secret)
         about = csi_volume.pod_attributes(mount.pod, volume, mount.csi_driver)
         tokens = await self._inputs.tokens(mount.pod, mount.csi_driver)
-        (secrets if mount.wants("serviceAccountTokenInSecrets") else about).update(tokens)
+        (secrets if mount.is_driver_option_set("serviceAccountTokenInSecrets") else about).update(tokens)
         record = records.published_volume_record(self._places, pods.uid(mount.pod), volume, known.is_attachable)
         was_there = records.record_exists(record)
-        was_used = was_there and self._is_used(mount.pod, record)
+        was_used = was_there and self._is_mount_in_use(mount.pod, record)
         records.write(record)
-        paths = (driver.path(known.staged.path) if known.staged is not None else "", driver.path(record.path))
+        paths = (
+            driver.to_driver_path(known.staged.path) if known.staged is not None else "",
+            driver.to_driver_path(record.path),
+        )
         request = requests.build_publish_request(volume, mount.capability(), paths, mount.context, secrets, about)
         try:
             await driver.call("NodePublishVolume", request)
@@ -345,14 +350,14 @@ class CsiVolumes:
         if mount.key not in self._published and not was_used:
             await self._apply_fs_group(mount, record)
 
-    def _is_used(self, pod: pods.Pod, record: Record) -> bool:
+    def _is_mount_in_use(self, pod: pods.Pod, record: Record) -> bool:
         """Return whether the Pod's containers already use this mount: after a kubelet restart, but not a reboot."""
         return self._places.containers(pods.uid(pod)).exists() and record.path.is_dir() and any(record.path.iterdir())
 
     async def _apply_fs_group(self, mount: _Mount, record: Record) -> None:
         """Apply the Pod's fsGroup to the volume, unless the driver does that itself."""
-        group = mount.group
-        if group is None or mount.driver.can(Capability.VOLUME_MOUNT_GROUP):
+        group = mount.fs_group
+        if group is None or mount.driver.has_capability(Capability.VOLUME_MOUNT_GROUP):
             return
         if csi_volume.supports_fs_group(mount.volume, mount.csi_driver):
             policy = mount.pod["spec"]["securityContext"].get("fsGroupChangePolicy") or "Always"
@@ -360,7 +365,9 @@ class CsiVolumes:
 
     async def _unpublish(self, record: Record) -> None:
         driver = self.drivers.find(record.driver)
-        request = csi.NodeUnpublishVolumeRequest(volume_id=record.handle, target_path=driver.path(record.path))
+        request = csi.NodeUnpublishVolumeRequest(
+            volume_id=record.handle, target_path=driver.to_driver_path(record.path)
+        )
         await driver.call("NodeUnpublishVolume", request)
         records.remove(record)
         passing("kubelet.volume-unpublished")
@@ -369,8 +376,8 @@ class CsiVolumes:
         """Remove a Pod from a volume's users, and unstage the volume if no users remain."""
         if known.users <= {uid} and known.staged is not None:
             driver = self.drivers.find(known.staged.driver)
-            if driver.can(Capability.STAGE_UNSTAGE_VOLUME):
-                path = driver.path(known.staged.path)
+            if driver.has_capability(Capability.STAGE_UNSTAGE_VOLUME):
+                path = driver.to_driver_path(known.staged.path)
                 request = csi.NodeUnstageVolumeRequest(volume_id=known.staged.handle, staging_target_path=path)
                 await driver.call("NodeUnstageVolume", request)
             records.remove(known.staged)

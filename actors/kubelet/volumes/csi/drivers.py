@@ -27,12 +27,12 @@ class Driver:
     capabilities: frozenset[int]
     places: KubeletPaths
 
-    def can(self, what: int) -> bool:
+    def has_capability(self, what: int) -> bool:
         return what in self.capabilities
 
-    def path(self, path: Path) -> str:
+    def to_driver_path(self, path: Path) -> str:
         """Translate a path in the node's directory to the path that the driver sees."""
-        return str(self.places.in_containers(path) if self.plugin.is_in_container else path)
+        return str(self.places.to_container_path(path) if self.plugin.is_in_container else path)
 
     async def call(self, method: str, request: Message) -> Any:
         """Call a method of the CSI Node service. Raises `PluginCallError` on failure."""

@@ -1,4 +1,4 @@
-"""Builders for CSI Node service requests. Paths must already be translated with `Driver.path`."""
+"""Builders for CSI Node service requests. Paths must already be translated with `Driver.to_driver_path`."""
 
 from collections.abc import Collection, Mapping
 

@@ -39,7 +39,7 @@ async def grant(api, name: str, role_name: str, *subjects: dict, cluster: bool =
     where = "clusterrolebindings" if cluster else "namespaces/default/rolebindings"
     kind = "ClusterRoleBinding" if cluster else "RoleBinding"
     await api.must("POST", f"{RBAC}/{where}", binding(name, "ClusterRole", role_name, *subjects, kind=kind))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ async def test_requests_are_denied_by_default(api):
     assert (await api.get("/api/v1/namespaces/default/secrets", identity=JANE))[0] == 403
     assert (await api.post(CMS, config_map("a"), identity=JANE))[0] == 403
     await api.must("DELETE", f"{RBAC}/namespaces/default/rolebindings/jane")
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await api.get(CMS, identity=JANE))[0] == 403
 
 
@@ -128,7 +128,7 @@ async def test_aggregated_role_includes_selected_roles(api):
     more["kind"] = "ClusterRole"
     more["metadata"]["labels"] = {"rbac.authorization.k8s.io/aggregate-to-view": "true"}
     await api.must("POST", f"{RBAC}/clusterroles", more)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await api.get("/apis/coordination.k8s.io/v1/leases", identity=JANE))[0] == 200
     editor = Identity("ed", (AUTHENTICATED,))
     await grant(api, "ed", "edit", user("ed"), cluster=True)
@@ -186,14 +186,14 @@ async def test_components_have_their_required_permissions(api):
         "kubelet@sim": ("list", "", "secrets", ""),
     }
     for name, asked in allowed.items():
-        identity = identities.of(name, name.partition("@")[0])
+        identity = identities.for_sender(name, name.partition("@")[0])
         for verb, group, resource, subresource in asked:
             attributes = Attributes(verb, group, resource, subresource, "default")
             assert api.server.authorizer.allows(identity, attributes), (name, attributes)
     for name, asked in refused.items():
-        identity = identities.of(name, name.partition("@")[0])
+        identity = identities.for_sender(name, name.partition("@")[0])
         assert not api.server.authorizer.allows(identity, Attributes(*asked, "default")), name
-    assert identities.of("state@m1", "state") is None
+    assert identities.for_sender("state@m1", "state") is None
 
 
 @with_api()
@@ -205,13 +205,13 @@ async def test_kubelet_reads_only_objects_that_its_pods_reference(api):
     volume = [{"name": "v", "secret": {"secretName": "mine"}}]
     await api.must("POST", PODS, pod("a", "w1", volumes=volume))
     await api.must("POST", PODS, pod("b", "w2", volumes=[{"name": "v", "secret": {"secretName": "other"}}]))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await api.get(f"{secrets}/mine", identity=KUBELET))[0] == 200
     assert (await api.get(f"{secrets}/other", identity=KUBELET))[0] == 403
     assert (await api.get(secrets, identity=KUBELET))[0] == 403
     assert (await api.get(f"{secrets}?fieldSelector=metadata.name=mine", identity=KUBELET))[0] == 200
     await api.must("DELETE", f"{PODS}/a?gracePeriodSeconds=0")
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await api.get(f"{secrets}/mine", identity=KUBELET))[0] == 403
 
 
@@ -224,7 +224,7 @@ async def test_kubelet_writes_only_its_own_objects(api):
     assert (await api.post("/api/v1/nodes", node, identity=KUBELET))[0] == 403
     await api.must("POST", PODS, pod("a", "w1"))
     await api.must("POST", PODS, pod("b", "w2"))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     status = {"status": {"phase": "Running"}}
     assert (await api.patch(f"{PODS}/a/status", status, identity=KUBELET))[0] == 200
     assert (await api.patch(f"{PODS}/b/status", status, identity=KUBELET))[0] == 403
@@ -239,7 +239,7 @@ async def test_kubelet_lists_require_a_selector_for_its_node(api):
     for name in ("w1", "w2"):
         await api.must("POST", "/api/v1/nodes", {"kind": "Node", "apiVersion": "v1", "metadata": {"name": name}})
         await api.must("POST", PODS, pod(f"on-{name}", name))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     answers = {
         "/api/v1/pods": 403,
         "/api/v1/pods?fieldSelector=spec.nodeName=w2": 403,
@@ -272,10 +272,10 @@ async def test_kubelet_reads_the_volumes_of_its_claims(api):
     await api.must("POST", "/api/v1/persistentvolumes", volume)
     volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "mine"}}]
     await api.must("POST", PODS, pod("a", "w2", volumes=volumes))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await api.get("/api/v1/persistentvolumes/pv", identity=KUBELET))[0] == 403
     await api.must("POST", PODS, pod("b", "w1", volumes=volumes))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await api.get("/api/v1/persistentvolumes/pv", identity=KUBELET))[0] == 200
 
 
@@ -362,13 +362,13 @@ def test_objects_referenced_by_a_pod_are_found():
 
 def test_simulated_kubelet_acts_for_all_its_nodes():
     config = ClusterConfig(nodes={"sim": NodeConfig(roles=["kubelet"], count=2)})
-    assert BusIdentities(config).of("kubelet@sim", "kubelet").nodes == {"sim", "sim-0", "sim-1"}
+    assert BusIdentities(config).for_sender("kubelet@sim", "kubelet").nodes == {"sim", "sim-0", "sim-1"}
 
 
 def test_custom_actor_gets_its_configured_identity():
     identities = BusIdentities(ClusterConfig(nodes={"w1": NodeConfig(actors={"shop": "shop:Shop"})}))
-    assert identities.of("shop@w1", "shop") == Identity("kubus:shop", ("kubus:actors", AUTHENTICATED))
-    assert identities.of("other@w1", "other") is None
+    assert identities.for_sender("shop@w1", "shop") == Identity("kubus:shop", ("kubus:actors", AUTHENTICATED))
+    assert identities.for_sender("other@w1", "other") is None
 
 
 def test_a_client_certificate_names_user_and_groups():
@@ -403,13 +403,13 @@ async def test_token_lives_as_long_as_its_account(api):
     status, made = await token(api)
     assert status == 201 and made["spec"]["expirationSeconds"] == 3600
     text = made["status"]["token"]
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     identity = api.server.tokens.authenticate(text)
     assert identity.user == "system:serviceaccount:default:default"
     assert identity.groups == ("system:serviceaccounts", "system:serviceaccounts:default", AUTHENTICATED)
     await api.must("DELETE", "/api/v1/namespaces/default/serviceaccounts/default")
     await with_account(api)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert api.server.tokens.authenticate(text) is None
 
 
@@ -417,7 +417,7 @@ async def test_token_lives_as_long_as_its_account(api):
 async def test_expired_or_forged_token_is_rejected(api):
     await with_account(api)
     _, made = await token(api, expirationSeconds=600)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     text = made["status"]["token"]
     assert api.server.tokens.authenticate(text)
     head, claims, signature = text.split(".")
@@ -433,11 +433,11 @@ async def test_bound_token_is_invalid_after_its_pod_is_deleted(api):
     made = await api.must("POST", PODS, pod("a", "w1"))
     bound = {"kind": "Pod", "apiVersion": "v1", "name": "a", "uid": made["metadata"]["uid"]}
     _, issued = await token(api, boundObjectRef=bound)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     identity = api.server.tokens.authenticate(issued["status"]["token"])
     assert identity.extra["authentication.kubernetes.io/pod-name"] == ["a"]
     await api.must("DELETE", f"{PODS}/a?gracePeriodSeconds=0")
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert api.server.tokens.authenticate(issued["status"]["token"]) is None
     assert (await token(api, boundObjectRef=bound))[0] == 404
     assert (await token(api, expirationSeconds=5))[0] == 422
@@ -448,7 +448,7 @@ async def test_bound_token_is_invalid_after_its_pod_is_deleted(api):
 async def test_token_is_valid_only_for_its_audience(api):
     await with_account(api)
     _, made = await token(api, audiences=["vault"])
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     text = made["status"]["token"]
     assert api.server.tokens.authenticate(text) is None
     review = {"kind": "TokenReview", "apiVersion": "authentication.k8s.io/v1"}

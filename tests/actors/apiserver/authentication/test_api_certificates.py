@@ -105,7 +105,7 @@ async def test_approval_requires_permission_on_the_signer(api):
         "subjects": [{"kind": "User", "apiGroup": "rbac.authorization.k8s.io", "name": "jane"}],
     }
     await api.must("POST", f"{rbac}/clusterrolebindings", binding)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     wanted = {"status": {"conditions": [APPROVED]}}
     status, answer = await api.patch(f"{CSRS}/a/approval", wanted, identity=JANE)
     assert status == 403 and "not permitted to approve" in answer["message"]
@@ -118,7 +118,7 @@ async def test_approval_requires_permission_on_the_signer(api):
         }
     )
     await api.must("PUT", f"{rbac}/clusterroles/csr", role)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await api.patch(f"{CSRS}/a/approval", wanted, identity=JANE))[0] == 200
     failed = {"status": {"conditions": [{"type": "Failed", "status": "True"}]}}
     status, answer = await api.patch(f"{CSRS}/a/status", failed, identity=JANE)

@@ -34,7 +34,7 @@ class Master:
         secret["metadata"] = {"resourceVersion": "", **secret["metadata"]}
         key = f"/registry/secrets/kube-system/kubus-node-{node}".encode()
         self.cache.apply([Event(KeyValue(key, orjson.dumps(secret), 1, revision, 1), deleted)], revision)
-        asyncio.run(self.nodes.settle())
+        asyncio.run(self.nodes.sync_keys_to_disk())
 
     def believed(self) -> dict[str, str]:
         return {name: key.decode() for name, key in keys.trusted_keys(self.directory).items()}
@@ -48,9 +48,9 @@ def test_joined_node_is_trusted_until_it_is_removed(tmp_path: Path):
     master, key, later = Master(tmp_path), new_key(), new_key()
     master.told("w1", JoinedNode(WORKER, {"kubelet@w1": key}), 2)
     assert master.believed() == {"kubelet@w1": key}
-    assert master.nodes.kubelet_of("w1") == "tcp://10.0.0.4:7448/kubelet@w1"
+    assert master.nodes.kubelet_endpoint("w1") == "tcp://10.0.0.4:7448/kubelet@w1"
     master.told("w1", JoinedNode(void_keys=[key], void_before=1000.0), 3)
-    assert (master.believed(), master.nodes.kubelet_of("w1"), master.hung_up) == ({}, "", ["kubelet@w1"])
+    assert (master.believed(), master.nodes.kubelet_endpoint("w1"), master.hung_up) == ({}, "", ["kubelet@w1"])
     assert master.nodes.is_revoked("w1", 999.0) and not master.nodes.is_revoked("w1", 1001.0)
     assert not master.nodes.is_revoked("w2", 999.0)
     master.told("w1", JoinedNode(WORKER, {"kubelet@w1": later}, [key], 1000.0), 4)
@@ -70,7 +70,7 @@ def test_deleting_a_node_record_revokes_its_keys(tmp_path: Path):
     master, known = Master(tmp_path), JoinedNode(WORKER, {"kubelet@w1": new_key()})
     master.told("w1", known, 2)
     master.told("w1", known, 3, deleted=True)
-    assert (master.believed(), master.nodes.kubelet_of("w1")) == ({}, "")
+    assert (master.believed(), master.nodes.kubelet_endpoint("w1")) == ({}, "")
 
 
 def test_node_record_can_only_add_keys_of_that_node(tmp_path: Path):

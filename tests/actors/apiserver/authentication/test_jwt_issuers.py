@@ -47,7 +47,7 @@ def configuration(**more: Any) -> dict[str, Any]:
 
 def test_claims_are_mapped_to_user_and_groups():
     [issuer] = compile_authentication(configuration(), "x").issuers
-    found = issuer.identity_of(CLAIMS)
+    found = issuer.identity_from_claims(CLAIMS)
     assert (found.user, found.groups, found.uid) == ("jane:ext", ("dev", "ops", AUTHENTICATED), "u1")
     assert found.extra == {"example.com/tenant": ["t"]}
 
@@ -67,7 +67,7 @@ def test_claims_are_mapped_to_user_and_groups():
 def test_a_token_with_wrong_claims_is_refused(changed: dict, why: str):
     [issuer] = compile_authentication(configuration(), "x").issuers
     with pytest.raises(InvalidClaimsError) as refused:
-        issuer.identity_of(CLAIMS | changed)
+        issuer.identity_from_claims(CLAIMS | changed)
     assert why in str(refused.value)
 
 
@@ -75,7 +75,7 @@ def test_mapped_claims_get_their_prefixes():
     mappings = {"username": {"claim": "sub", "prefix": "oidc:"}, "groups": {"claim": "roles", "prefix": "g:"}}
     made = {"issuer": {"url": "https://a.example", "audiences": ["a"]}, "claimMappings": mappings}
     [issuer] = compile_authentication(configuration(jwt=[made]), "x").issuers
-    found = issuer.identity_of({"sub": "jane", "roles": ["dev"]})
+    found = issuer.identity_from_claims({"sub": "jane", "roles": ["dev"]})
     assert (found.user, found.groups) == ("oidc:jane", ("g:dev", AUTHENTICATED))
 
 

@@ -41,7 +41,7 @@ async def reviewed(api, token: str, *audiences: str) -> dict:
 @with_api()
 async def test_token_is_valid_only_for_its_audiences(api):
     await with_account(api)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     token = (await token_for(api, audiences=["vault"]))["status"]["token"]
     assert api.server.bearer.authenticate(token) is None
     assert (await reviewed(api, token))["authenticated"] is False
@@ -57,7 +57,7 @@ async def test_token_is_valid_only_for_its_audiences(api):
 async def test_default_pod_token_reports_an_hour_but_is_valid_for_a_year(api):
     await with_account(api)
     await api.must("POST", PODS, pod("a", "w1"))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     bound = {"apiVersion": "v1", "kind": "Pod", "name": "a"}
     answer = await token_for(api, expirationSeconds=3607, boundObjectRef=bound)
     assert answer["status"]["expirationTimestamp"] == rfc3339(int(api.clock.wall()) + 3607)
@@ -66,11 +66,11 @@ async def test_default_pod_token_reports_an_hour_but_is_valid_for_a_year(api):
     assert claims["exp"] == int(api.clock.wall()) + 365 * 86400
     assert claims["kubernetes.io"]["warnafter"] == int(api.clock.wall()) + 3607
     api.clock.advance(4000)
-    verified = api.server.tokens.verified(token)
+    verified = api.server.tokens.verify_token(token)
     assert verified is not None and verified.stale_after < api.clock.wall()
     plain = (await token_for(api, expirationSeconds=3607))["status"]["token"]
     api.clock.advance(3608)
-    assert api.server.tokens.verified(plain) is None
+    assert api.server.tokens.verify_token(plain) is None
 
 
 @with_api()
@@ -78,7 +78,7 @@ async def test_default_pod_token_lasts_an_hour_if_extension_is_disabled(api):
     api.server.tokens._extends = False
     await with_account(api)
     await api.must("POST", PODS, pod("a", "w1"))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     bound = {"apiVersion": "v1", "kind": "Pod", "name": "a"}
     token = (await token_for(api, expirationSeconds=3607, boundObjectRef=bound))["status"]["token"]
     claims = jwt.decode(token, options={"verify_signature": False})
@@ -91,11 +91,11 @@ async def test_node_bound_token_is_invalid_after_node_deletion(api):
     await api.must("POST", "/api/v1/nodes", {"kind": "Node", "apiVersion": "v1", "metadata": {"name": "w1"}})
     answer = await token_for(api, boundObjectRef={"apiVersion": "v1", "kind": "Node", "name": "w1"})
     token = answer["status"]["token"]
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     found = api.server.bearer.authenticate(token)
     assert found.extra["authentication.kubernetes.io/node-name"] == ["w1"]
     await api.must("DELETE", "/api/v1/nodes/w1")
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert api.server.bearer.authenticate(token) is None
 
 
@@ -103,10 +103,10 @@ async def test_node_bound_token_is_invalid_after_node_deletion(api):
 async def test_a_token_outlives_the_deletion_of_its_pod_by_a_minute(api):
     await with_account(api)
     await api.must("POST", PODS, pod("a", "w1"))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     token = (await token_for(api, boundObjectRef={"apiVersion": "v1", "kind": "Pod", "name": "a"}))["status"]["token"]
     await api.must("DELETE", f"{PODS}/a?gracePeriodSeconds=30")
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     api.clock.advance(45)
     assert api.server.bearer.authenticate(token) is not None
     api.clock.advance(120)
@@ -145,7 +145,7 @@ def test_bootstrap_token_validity_follows_its_secret(changed, good):
     async def check(api):
         api.clock.advance(1_700_000_000 - api.clock.wall())
         await api.must("POST", SECRETS, bootstrap_secret(**changed))
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         found = api.server.bearer.authenticate("abcdef.0123456789abcdef")
         assert (found is not None) is good
         if found is not None:
@@ -176,13 +176,13 @@ async def test_legacy_token_is_valid_while_its_secret_contains_it(api):
     }
     secrets = "/api/v1/namespaces/default/secrets"
     await api.must("POST", secrets, made)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     token = base64.b64decode(made["data"]["token"]).decode()
     assert api.server.bearer.authenticate(token).user == "system:serviceaccount:default:default"
     assert (await reviewed(api, token))["authenticated"]
     assert api.server.bearer.authenticate(token[:-2] + "xx") is None
     await api.must("DELETE", f"{secrets}/t")
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert api.server.bearer.authenticate(token) is None
 
 
@@ -284,15 +284,15 @@ def test_the_username_comes_from_the_configured_claim(config, claims, user):
     made = issuer_from_oidc(OidcConfig(issuer_url=ISSUER, client_id="kubus", **config))
     if user is None:
         with pytest.raises(InvalidClaimsError):
-            made.identity_of(claims)
+            made.identity_from_claims(claims)
     else:
-        assert made.identity_of(claims).user == user
+        assert made.identity_from_claims(claims).user == user
 
 
 @with_api()
 async def test_tokens_stay_valid_after_signing_key_rotation(api):
     await with_account(api)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     tokens, keys = api.server.tokens, [ec.generate_private_key(ec.SECP256R1()) for _ in range(2)]
     public = b"".join(map(public_key_pem, keys))
     private = [key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()) for key in keys]

@@ -80,7 +80,7 @@ def test_access_apis_support_every_operation(group, plural, made, parts):
         await api.must("DELETE", f"{path}/a")
         assert (await api.get(f"{path}/a"))[0] == 404
         await api.must("DELETE", f"{path}?labelSelector=special=yes")
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         assert (await api.must("GET", f"{path}?labelSelector=special=yes"))["items"] == []
         await watch.close()
 

@@ -36,7 +36,7 @@ REFERENCES = {
 
 async def registered(api, name: str = "w1") -> dict:
     _, node = await api.post(NODES, {"kind": "Node", "apiVersion": "v1", "metadata": {"name": name}})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     return node
 
 
@@ -59,7 +59,7 @@ async def test_mirror_pod_cannot_reference_objects_or_grant_access(api):
     assert (await api.post(PODS, mirror("m", node), identity=KUBELET))[0] == 201
     # One that somebody else made, or that an earlier version let through, grants nothing either.
     await api.must("POST", PODS, mirror("n", node, imagePullSecrets=[{"name": "s"}]))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await api.get(f"{SECRETS}/s", identity=KUBELET))[0] == 403
 
 
@@ -108,7 +108,7 @@ async def test_kubelet_writes_only_its_own_csinode_and_resource_slices(api):
     csi_nodes, slices = "/apis/storage.k8s.io/v1/csinodes", "/apis/resource.k8s.io/v1/resourceslices"
     for name in ("w1", "w2"):
         await api.must("POST", slices, devices(f"of-{name}", name))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     asked = [
         (await api.post(csi_nodes, csi_node("w1"), identity=KUBELET))[0],
         (await api.post(csi_nodes, csi_node("w2"), identity=KUBELET))[0],
@@ -132,7 +132,7 @@ async def test_kubelet_gets_tokens_only_for_its_pods_audiences(api):
     await api.must("POST", "/apis/storage.k8s.io/v1/csidrivers", driver)
     volumes = [{"name": "v", "projected": {"sources": sources}}, inline]
     made = await api.must("POST", PODS, pod("a", "w1", volumes=volumes))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
     async def asked(*audiences: str) -> tuple[int, str]:
         bound = {"apiVersion": "v1", "kind": "Pod", "name": "a", "uid": made["metadata"]["uid"]}
@@ -155,7 +155,7 @@ async def test_kubelet_gets_tokens_only_for_its_pods_audiences(api):
                "metadata": {"name": "audience"}, "roleRef": reference, "subjects": [group]}  # fmt: skip
     await api.must("POST", "/apis/rbac.authorization.k8s.io/v1/clusterroles", role)
     await api.must("POST", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await asked("bank"))[0] == 201
 
 
@@ -202,6 +202,6 @@ async def test_kubelet_can_read_csi_secrets_of_its_pods_volumes(api):
         await api.must("POST", "/api/v1/persistentvolumes", volume(claim, claim, **references))
     volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "mine"}}]
     await api.must("POST", PODS, pod("a", "w1", volumes=volumes))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     asked = [(await api.get(f"{SECRETS}/{name}", identity=KUBELET))[0] for name in ("stage", "publish", "attach")]
     assert asked == [200, 403, 403]

@@ -22,7 +22,7 @@ def pod(name: str, node: str, *secrets: str) -> dict:
 
 def entry(obj: dict, revision: int) -> Entry:
     key = PREFIX + f"ns/{obj['metadata']['name']}".encode()
-    return Entry.of_stored(key, orjson.dumps(obj), revision)
+    return Entry.from_stored(key, orjson.dumps(obj), revision)
 
 
 def answers(graph: PodGraph) -> list:

@@ -26,14 +26,14 @@ class World:
         self.revision += 1
         metadata = {"resourceVersion": "", "name": name, **({"namespace": namespace} if namespace else {})}
         value = orjson.dumps({"kind": "", "metadata": metadata, **fields})
-        self._of(plural).put(Entry.of_stored(self._key(plural, namespace, name), value, self.revision))
+        self._of(plural).put(Entry.from_stored(self._key(plural, namespace, name), value, self.revision))
 
     def delete(self, plural: str, name: str, namespace: str = "") -> None:
         self.revision += 1
         self._of(plural).delete(self._key(plural, namespace, name), self.revision)
 
     def _of(self, plural: str):
-        return self.cache.at(f"{PREFIX}{plural}/".encode())
+        return self.cache.for_prefix(f"{PREFIX}{plural}/".encode())
 
     def _key(self, plural: str, namespace: str, name: str) -> bytes:
         return f"{PREFIX}{plural}/{namespace}{'/' if namespace else ''}{name}".encode()
@@ -53,7 +53,7 @@ def asking(namespace: str, resource: str) -> Attributes:
 
 def answers(rbac: Rbac) -> list[bool]:
     asked = [asking(namespace, resource) for namespace in NAMESPACES for resource in ("pods", "secrets")]
-    return [rbac.why_allowed(who, what) is not None for who in PEOPLE for what in asked]
+    return [rbac.allow_reason(who, what) is not None for who in PEOPLE for what in asked]
 
 
 def change(world: World, choose: random.Random) -> None:

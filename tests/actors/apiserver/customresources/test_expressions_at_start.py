@@ -20,7 +20,7 @@ def test_cel_self_check_runs_only_if_expressions_are_stored(monkeypatch, spec, i
         async with serving() as api:
             await established(api, definition(versions=[version(spec=spec)]))
             monkeypatch.setattr(self_check, "run_self_check", lambda: loop.call_soon_threadsafe(tried.set) and "")
-            await api.extensions.try_expressions()
+            await api.extensions.run_cel_self_check()
             await asyncio.sleep(0)
             return tried.is_set()
 

@@ -69,7 +69,7 @@ async def discovery(api: Api) -> None:
 
 
 async def api_services(api: Api) -> None:
-    await asyncio.ensure_future(api.extensions.availability.round())
+    await asyncio.ensure_future(api.extensions.availability.reconcile_once())
     await api.must("GET", "/apis/apiregistration.k8s.io/v1/apiservices/v1.group199.example.com")
 
 

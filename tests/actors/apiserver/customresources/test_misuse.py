@@ -47,7 +47,7 @@ async def behind(api: Api, name: str, port: int) -> None:
         "metadata": {"name": f"v1.{spec['group']}"},
     }
     await api.must("POST", API_SERVICES, made | {"spec": spec})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
 
 async def condition(api: Api, name: str) -> tuple[str, str]:
@@ -76,8 +76,8 @@ def test_invalid_discovery_response_marks_the_group_stale(said):
     async def check(port: int) -> None:
         async with asyncio.timeout(30), serving() as api:
             await behind(api, "odd", port)
-            await api.extensions.availability.round()
-            await api.server.barrier.fresh()
+            await api.extensions.availability.reconcile_once()
+            await api.server.barrier.wait_until_fresh()
             assert await condition(api, "odd") == ("True", "Passed")
             assert await freshness(api) == {"odd": "Stale"}
             found = await discover(Caller(api))
@@ -117,9 +117,9 @@ def test_hanging_extension_servers_do_not_affect_others(monkeypatch):
             for name, port in ports.items():
                 await behind(api, name, port)
             began = time.monotonic()
-            await api.extensions.availability.round()
+            await api.extensions.availability.reconcile_once()
             assert time.monotonic() - began < 6 * 0.5, "all at once"
-            await api.server.barrier.fresh()
+            await api.server.barrier.wait_until_fresh()
             assert await freshness(api) == {name: "Current" if name == "good" else "Stale" for name in ports}
             refused = ("False", "FailedDiscoveryCheck")
             assert {name: await condition(api, name) for name in ("never", "hangs", "drips", "reset", "headers")} == {
@@ -189,8 +189,8 @@ def with_bad(behave, check) -> None:
     async def main(port: int) -> None:
         async with asyncio.timeout(30), serving() as api:
             await behind(api, "bad", port)
-            await api.extensions.availability.round()
-            await api.server.barrier.fresh()
+            await api.extensions.availability.reconcile_once()
+            await api.server.barrier.wait_until_fresh()
             await check(api)
 
     with m.serving(CONTEXT, says(LIST, then=behave)) as server:

@@ -39,7 +39,7 @@ async def test_crds_and_extension_servers_are_ordered_by_priority(api: Api):
         api_service("stable.example.com", "v0", 1_000, 900),
     ):
         await api.must("POST", API_SERVICES, one)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     found = await told(api)
     assert list(found)[:3] == ["apiregistration.k8s.io", "early.example.com", "apps"]
     assert list(found)[-3:] == ["stable.example.com", "metrics.k8s.io", "late.example.com"]
@@ -56,13 +56,13 @@ async def test_outdated_local_api_services_are_updated(api: Api):
     old["metadata"]["labels"] = {"kube-aggregator.kubernetes.io/automanaged": "onstart"}
     await api.must("POST", API_SERVICES, old)
     await api.must("POST", API_SERVICES, api_service("policy", "v1", 5, 5))
-    await api.server.barrier.fresh()
-    await api.extensions.availability.round()
+    await api.server.barrier.wait_until_fresh()
+    await api.extensions.availability.reconcile_once()
     made = await api.must("GET", f"{API_SERVICES}/v1.apps")
     assert made["spec"]["groupPriorityMinimum"] == 17_800
     assert (await api.must("GET", f"{API_SERVICES}/v1.policy"))["spec"]["groupPriorityMinimum"] == 5
     await api.patch(f"{API_SERVICES}/v1.apps", {"spec": {"groupPriorityMinimum": 3}})
-    await api.server.barrier.fresh()
-    await api.extensions.availability.round()
+    await api.server.barrier.wait_until_fresh()
+    await api.extensions.availability.reconcile_once()
     assert (await api.must("GET", f"{API_SERVICES}/v1.apps"))["spec"]["groupPriorityMinimum"] == 3
     assert (await api.get(f"{API_SERVICES}/v1.apiregistration.k8s.io"))[0] == 404

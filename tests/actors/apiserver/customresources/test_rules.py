@@ -17,7 +17,7 @@ def spec(properties: dict[str, Any], *rules: dict[str, Any], **more: Any) -> dic
 def causes(schema: dict[str, Any], value: Any, old: Any = UNSET) -> dict[str, str]:
     scope = compile_rule_scope(StructuralSchema(schema))
     assert scope is not None
-    return {cause.field: cause.message for cause in scope.causes(value, old)}
+    return {cause.field: cause.message for cause in scope.validate_object(value, old)}
 
 
 NUMBERS = {"type": "array", "items": {"type": "integer"}}

@@ -25,7 +25,7 @@ async def upkept(api) -> None:
         return status
 
     await ConfigEnsurer(api.cache, api.clock, send).reconcile()
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
 
 @pytest.mark.parametrize(
@@ -58,7 +58,7 @@ async def test_default_objects_are_created_with_a_dangling_condition(api):
     assert len(schemas) == 13 and len((await api.must("GET", f"{GROUP}/prioritylevelconfigurations"))["items"]) == 8
     assert all(one["status"]["conditions"][0]["status"] == "False" for one in schemas)
     await api.must("POST", f"{GROUP}/flowschemas", flow_schema(schema("lost", "nowhere", ["ann"])))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     await upkept(api)
     lost = await api.must("GET", f"{GROUP}/flowschemas/lost")
     assert [(c["type"], c["status"], c["reason"]) for c in lost["status"]["conditions"]] == [
@@ -76,11 +76,11 @@ async def test_deleted_mandatory_objects_are_recreated_but_suggested_ones_are_no
     path = f"{GROUP}/prioritylevelconfigurations/system"
     changed = {"spec": {"limited": {"nominalConcurrencyShares": 77}}}
     assert (await api.patch(path, changed))[0] == 200
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     await upkept(api)
     assert (await api.must("GET", path))["spec"]["limited"]["nominalConcurrencyShares"] == 30
     await api.patch(path, {**changed, "metadata": {"annotations": {defaults.AUTOUPDATE_ANNOTATION: "false"}}})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     await upkept(api)
     assert (await api.must("GET", path))["spec"]["limited"]["nominalConcurrencyShares"] == 77
     assert (await api.get(f"{GROUP}/flowschemas/catch-all"))[0] == 200
@@ -113,7 +113,7 @@ async def full_level(api) -> None:
     }
     await api.must("POST", rbac, binding)
     await api.must("POST", CMS, config_map("a"))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
 
 @with_api()
@@ -134,7 +134,7 @@ async def test_queued_requests_run_in_order_and_cancelled_ones_are_removed(api):
         f"{GROUP}/prioritylevelconfigurations/narrow",
         {"spec": {"limited": level("narrow", 1, borrowing=0, queues=4)["spec"]["limited"]}},
     )
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     calls = [asyncio.ensure_future(api.raw("GET", f"{CMS}/a", identity=ANN)) for _ in range(5)]
     await asyncio.sleep(0)
     calls.pop().cancel()

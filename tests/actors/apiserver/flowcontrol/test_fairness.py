@@ -61,7 +61,7 @@ def started(seats: int = 600) -> FairnessDispatcher:
     ],
 )
 def test_requests_are_classified_as_in_kubernetes(identity, info, wanted):
-    assert started().classifier.schema_of(identity, info).name == wanted
+    assert started().classifier.classify(identity, info).name == wanted
 
 
 def test_nominal_seats_follow_the_shares():
@@ -75,10 +75,10 @@ def test_nominal_seats_follow_the_shares():
 
 def test_system_masters_requests_are_never_queued():
     fairness = started(8)
-    turns = [fairness.enter(ADMIN, PODS, 10, 0.0) for _ in range(1000)]
+    turns = [fairness.seat_or_enqueue(ADMIN, PODS, 10, 0.0) for _ in range(1000)]
     assert all(turn.seated for turn in turns)
     for turn in turns:
-        assert not fairness.leave(turn, 1.0)
+        assert not fairness.finish_request(turn, 1.0)
     assert fairness.seats.levels["exempt"].in_use == 0
 
 
@@ -96,13 +96,13 @@ def test_a_level_borrows_what_others_lend_and_no_more():
     turns = []
     with pytest.raises(RequestRejectedError, match="concurrency-limit"):
         for _ in range(100):
-            turns.append(fairness.enter(user("ann"), PODS, 1, 0.0))
+            turns.append(fairness.seat_or_enqueue(user("ann"), PODS, 1, 0.0))
     assert len(turns) == 15  # its own ten, and half of the other's
-    high = [fairness.enter(user("zoe"), PODS, 1, 0.0) for _ in range(8)]
+    high = [fairness.seat_or_enqueue(user("zoe"), PODS, 1, 0.0) for _ in range(8)]
     assert [turn.seated for turn in high] == [True] * 5 + [False] * 3
     # What the borrower frees goes to the lender, until it has its own ten.
-    assert fairness.leave(turns[0], 1.0) == [high[5]]
-    assert fairness.leave(turns[1], 1.0) == [high[6]]
+    assert fairness.finish_request(turns[0], 1.0) == [high[5]]
+    assert fairness.finish_request(turns[1], 1.0) == [high[6]]
 
 
 def test_borrowing_limit_is_enforced():
@@ -110,7 +110,7 @@ def test_borrowing_limit_is_enforced():
     seated = 0
     with pytest.raises(RequestRejectedError):
         for _ in range(100):
-            fairness.enter(user("ann"), PODS, 1, 0.0)
+            fairness.seat_or_enqueue(user("ann"), PODS, 1, 0.0)
             seated += 1
     assert seated == 12
 
@@ -131,22 +131,22 @@ def test_seat_count_is_conserved():
             )
         if choose.random() < 0.55:
             try:
-                inside.append(fairness.enter(choose.choice(who), PODS, choose.choice((1, 1, 1, 7)), now))
+                inside.append(fairness.seat_or_enqueue(choose.choice(who), PODS, choose.choice((1, 1, 1, 7)), now))
             except RequestRejectedError:
                 pass
         elif waiting and choose.random() < 0.1:
             turn = choose.choice(waiting)
-            fairness.abandon(turn)
+            fairness.cancel_waiting(turn)
             inside.remove(turn)
         elif seated:
             turn = choose.choice(seated)
             inside.remove(turn)
-            fairness.leave(turn, now)
+            fairness.finish_request(turn, now)
         assert fairness.waiting == sum(not turn.seated for turn in inside)
     while inside:
         turn = next(turn for turn in inside if turn.seated)
         inside.remove(turn)
-        fairness.leave(turn, now)
+        fairness.finish_request(turn, now)
     assert fairness.waiting == 0
     assert all((one.in_use, one.executing, one.waiting) == (0, 0, 0) for one in fairness.seats.levels.values())
     assert fairness.seats._pool_used == 0
@@ -165,7 +165,7 @@ def test_a_greedy_client_does_not_starve_others():
         for name in names:
             while open_[name] < wants[name]:
                 try:
-                    turn = fairness.enter(user(name), PODS, 1, now)
+                    turn = fairness.seat_or_enqueue(user(name), PODS, 1, now)
                 except RequestRejectedError:
                     break
                 open_[name] += 1
@@ -177,7 +177,7 @@ def test_a_greedy_client_does_not_starve_others():
             running.remove(done)
             open_[done[1]] -= 1
             served[done[1]] += 1
-            for turn in fairness.leave(done[2], now):
+            for turn in fairness.finish_request(done[2], now):
                 running.append((now + 0.01, turn.flow[1], turn))
     shares = {name: served[name] / sum(served.values()) for name in names}
     assert all(0.15 < share < 0.25 for share in shares.values()), shares
@@ -190,13 +190,13 @@ def test_a_wide_request_gets_its_seats_while_others_borrow():
         [schema("a", "low", ["ann"]), schema("z", "high", ["zoe"])],
         [level("catch-all", 0), level("low", 10, lendable=90, queues=8), level("high", 10, lendable=90, queues=8)],
     )
-    running = [fairness.enter(user("zoe"), PODS, 1, 0.0) for _ in range(19)]
+    running = [fairness.seat_or_enqueue(user("zoe"), PODS, 1, 0.0) for _ in range(19)]
     assert all(turn.seated for turn in running)
-    wide = fairness.enter(user("ann"), PODS, 10, 0.0)
+    wide = fairness.seat_or_enqueue(user("ann"), PODS, 10, 0.0)
     assert wide.width == 10 and not wide.seated
     for now in range(1, 12):
-        fairness.leave(running.pop(), float(now))
-        again = fairness.enter(user("zoe"), PODS, 1, float(now))
+        fairness.finish_request(running.pop(), float(now))
+        again = fairness.seat_or_enqueue(user("zoe"), PODS, 1, float(now))
         if again.seated:
             running.append(again)
         if wide.seated:
@@ -215,20 +215,20 @@ def test_request_that_cannot_get_seats_does_not_block_other_levels():
             level("lender", 5, lendable=100),
         ],
     )
-    assert not fairness.enter(user("ann"), PODS, 1, 0.0).seated
-    assert [fairness.enter(user("zoe"), PODS, 1, 0.0).seated for _ in range(10)] == [True] * 10
+    assert not fairness.seat_or_enqueue(user("ann"), PODS, 1, 0.0).seated
+    assert [fairness.seat_or_enqueue(user("zoe"), PODS, 1, 0.0).seated for _ in range(10)] == [True] * 10
 
 
 def test_full_queue_rejects_and_abandoned_request_is_never_seated():
     fairness = FairnessDispatcher(1)
     fairness.configure([schema("a", "level", ["ann"])], [level("catch-all", 0), level("level", 1, queues=1)])
-    first = fairness.enter(user("ann"), PODS, 1, 0.0)
-    waiting = [fairness.enter(user("ann"), PODS, 1, 0.0) for _ in range(20)]
+    first = fairness.seat_or_enqueue(user("ann"), PODS, 1, 0.0)
+    waiting = [fairness.seat_or_enqueue(user("ann"), PODS, 1, 0.0) for _ in range(20)]
     with pytest.raises(RequestRejectedError, match="queue-full"):
-        fairness.enter(user("ann"), PODS, 1, 0.0)
-    fairness.abandon(waiting[0])
-    assert fairness.leave(first, 1.0) == [waiting[1]]
-    counted = fairness.classifier.schema_of(user("ann"), PODS)
+        fairness.seat_or_enqueue(user("ann"), PODS, 1, 0.0)
+    fairness.cancel_waiting(waiting[0])
+    assert fairness.finish_request(first, 1.0) == [waiting[1]]
+    counted = fairness.classifier.classify(user("ann"), PODS)
     assert (counted.dispatched, counted.rejected) == (2, {"queue-full": 1, "time-out": 1})
 
 
@@ -242,11 +242,11 @@ def test_hands_have_distinct_queues_and_are_deterministic():
 
 def test_reconfiguration_keeps_waiting_requests():
     fairness = two_levels(queues=1)
-    running = [fairness.enter(user("ann"), PODS, 1, 0.0) for _ in range(15)]
-    waiting = [fairness.enter(user("bob"), PODS, 1, 0.0) for _ in range(3)]
+    running = [fairness.seat_or_enqueue(user("ann"), PODS, 1, 0.0) for _ in range(15)]
+    waiting = [fairness.seat_or_enqueue(user("bob"), PODS, 1, 0.0) for _ in range(3)]
     assert not any(turn.seated for turn in waiting)
     # The level is gone: whoever waited in it is let through.
     assert fairness.configure([], []) == waiting
     for turn in [*running, *waiting]:
-        fairness.leave(turn, 1.0)
+        fairness.finish_request(turn, 1.0)
     assert all(one.in_use == 0 for one in fairness.seats.levels.values())

@@ -45,7 +45,7 @@ def test_users_take_turns_and_one_user_cannot_take_the_whole_budget():
         assert "".join(order) == "aababa" and not blocked.done()
         first()
         (await blocked)()
-        assert (budget.reserved_bytes, budget.waiting) == (0, 0)
+        assert (budget.reserved_bytes, budget.waiting_count) == (0, 0)
 
     asyncio.run(main())
 
@@ -56,11 +56,11 @@ def test_a_cancelled_reservation_holds_nothing(is_granted_first):
         budget = MemoryBudget(100)
         release = await budget.reserve("a", 50)
         waiting = asyncio.create_task(budget.reserve("a", 50))
-        await until(lambda: budget.waiting)
+        await until(lambda: budget.waiting_count)
         for step in (release, waiting.cancel) if is_granted_first else (waiting.cancel, release):
             step()
         await asyncio.wait([waiting])
-        assert waiting.cancelled() and (budget.reserved_bytes, budget.waiting) == (0, 0)
+        assert waiting.cancelled() and (budget.reserved_bytes, budget.waiting_count) == (0, 0)
 
     asyncio.run(main())
 
@@ -83,7 +83,7 @@ def test_estimates_follow_the_number_of_values():
 async def test_every_write_of_a_large_object_waits_and_small_requests_do_not(api: Api):
     await with_account(api)
     stored = await api.must("POST", PODS, large_pod())
-    await api.server.barrier.fresh()  # the size of the stored object is taken from the watch cache
+    await api.server.barrier.wait_until_fresh()  # the size of the stored object is taken from the watch cache
     budgets = api.server.memory.medium_writes, api.server.memory.large_writes
     releases = [await budget.reserve(ADMIN.user, 1 << 40) for budget in budgets]
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "large"}}
@@ -99,7 +99,7 @@ async def test_every_write_of_a_large_object_waits_and_small_requests_do_not(api
         api.delete(f"{PODS}/large?dryRun=All"),
         api.delete(f"{PODS}?dryRun=All"),
     )
-    await until(lambda: sum(budget.waiting for budget in budgets) == 7)
+    await until(lambda: sum(budget.waiting_count for budget in budgets) == 7)
     await api.must("POST", CONFIG_MAPS, config_map("small"))
     await api.must("GET", f"{PODS}/large")
     for release in releases:

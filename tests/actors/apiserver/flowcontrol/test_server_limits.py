@@ -49,14 +49,14 @@ def test_only_overdue_requests_are_cancelled():
         never = asyncio.Event()
 
         async def work(query: str) -> str:
-            task = deadlines.begin(parse("GET", CMS, query))
+            task = deadlines.track(parse("GET", CMS, query))
             try:
                 await never.wait()
                 return "done"
             except asyncio.CancelledError as cancelled:
-                raise deadlines.outcome(task, cancelled) from None
+                raise deadlines.exception_for_cancellation(task, cancelled) from None
             finally:
-                deadlines.end(task)
+                deadlines.untrack(task)
 
         short, long_, cancelled = (asyncio.ensure_future(work(query)) for query in ("timeout=5s", "", ""))
         await asyncio.sleep(0)

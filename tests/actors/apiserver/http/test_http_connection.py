@@ -182,7 +182,7 @@ async def test_invalid_token_is_rejected_despite_a_valid_certificate(api, peer):
 @over_http
 async def test_each_request_on_a_connection_is_authenticated_separately(api, peer):
     account = await api.must("POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "some"}})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     token, _ = api.server.tokens.issue(account, (), 3600)
     who = "GET /apis/authentication.k8s.io/v1 HTTP/1.1\nHost: x\n"
     statuses = []
@@ -193,7 +193,7 @@ async def test_each_request_on_a_connection_is_authenticated_separately(api, pee
             statuses.append(int((await peer.receive())[9:12]))
     assert statuses == [200, 200, 401, 401, 200, 200, 200, 200]
     await api.must("DELETE", "/api/v1/namespaces/default/serviceaccounts/some")
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     peer.send(who + f"Authorization: Bearer {token}\n\n")
     assert (await peer.receive()).startswith(b"HTTP/1.1 401")
 
@@ -226,7 +226,7 @@ async def test_stalled_reader_blocks_only_its_own_watch(api, peer):
     await peer.receive(b"\r\n\r\n")
     peer.connection.pause_writing()
     await api.must("POST", CMS, config_map("a"))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert peer.transport.written == b""
     peer.connection.resume_writing()
     assert b'"ADDED"' in await peer.receive(b"}\n\r\n")
@@ -319,14 +319,14 @@ async def test_a_long_body_is_read_only_when_memory_is_available(api, peer):
     rest = start_long_request(peer, "first")
     start_long_request(second, "second")
     start_long_request(third, "third")
-    await until(lambda: budget.waiting == 2)
+    await until(lambda: budget.waiting_count == 2)
     assert peer.transport.reading and not second.transport.reading
     peer.send("", rest)
     assert (await peer.receive(b"\r\n\r\n")).startswith(b"HTTP/1.1 201")
     await until(lambda: second.transport.reading)
     for disconnected in (third, second):
         disconnected.connection.connection_lost(None)
-    await until(lambda: (budget.reserved_bytes, budget.waiting) == (0, 0))
+    await until(lambda: (budget.reserved_bytes, budget.waiting_count) == (0, 0))
 
 
 @over_http

@@ -133,7 +133,7 @@ def test_shutdown_closes_idle_connections(pki, monkeypatch):
         writer.write(b"GET /livez HTTP/1.1\r\n\r\n")
         await reader.readuntil(b"\r\n\r\n")
         assert server.connections == 1
-        server._pause()
+        server._pause_accepting()
         await server.stop()
         assert (await reader.read()).startswith(b"ok")  # the rest of the answer, and then the end
         await asyncio.sleep(0.02)  # the pause is over, and the door stays shut

@@ -178,7 +178,7 @@ async def test_admission_annotations_are_logged(api):
     await api.must("POST", f"{REGISTRATION}/validatingadmissionpolicies", policy)
     binding = {"metadata": {"name": "b"}, "spec": {"policyName": "p", "validationActions": ["Audit"]}}
     await api.must("POST", f"{REGISTRATION}/validatingadmissionpolicybindings", binding)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     await api.must("POST", CMS, config_map("a"))
     told = lines[-1]["annotations"]
     assert told["p/size"] == "1"
@@ -238,7 +238,7 @@ async def test_enforced_pod_security_level_is_logged(api):
     lines = audited(api, everything("Metadata", omitStages=["RequestReceived"]))
     labels = {"pod-security.kubernetes.io/enforce": "privileged", "pod-security.kubernetes.io/audit": "baseline"}
     await api.must("PATCH", "/api/v1/namespaces/default", {"metadata": {"labels": labels}}, content_type=MERGE)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     await with_account(api)
     await api.must("POST", "/api/v1/namespaces/default/pods", pod("p", hostNetwork=True))
     told = lines[-1]["annotations"]

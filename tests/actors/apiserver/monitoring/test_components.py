@@ -41,7 +41,7 @@ def asked(api, tmp_path, actors=ACTORS, **answers) -> BusComponentHealthChecker:
 async def hold_lease(api, name: str, age_s: float, holder: str = "scheduler@m2") -> None:
     spec = {"holderIdentity": holder, "leaseDurationSeconds": 15, "renewTime": rfc3339_micro(api.clock.wall() - age_s)}
     await api.must("POST", LEASES, {"metadata": {"name": name}, "spec": spec})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
 
 def test_all_healthy_components_are_reported_so(tmp_path):

@@ -41,7 +41,7 @@ def schemas() -> dict[str, Any]:
     for name in run_steps(documents.v3_index()):
         document = run_steps(documents.v3_document(name))
         assert document is not None
-        found |= orjson.loads(document.read())["components"]["schemas"]
+        found |= orjson.loads(document.decompress())["components"]["schemas"]
     return found
 
 

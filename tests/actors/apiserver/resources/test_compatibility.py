@@ -87,7 +87,7 @@ async def test_role_binding_service_accounts_default_to_its_namespace(api):
     binding = {"kind": "RoleBinding", "apiVersion": "rbac.authorization.k8s.io/v1", "metadata": {"name": "viewers"}}
     binding |= {"roleRef": role, "subjects": [{"kind": "ServiceAccount", "name": "someone"}]}
     await api.must("POST", BINDINGS, binding)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     for namespace, may in (("default", True), ("kube-system", False)):
         someone = Identity(f"system:serviceaccount:{namespace}:someone", (AUTHENTICATED,))
         assert api.server.authorizer.allows(someone, Attributes("list", "", "pods", "", "default", "")) == may
@@ -152,7 +152,7 @@ async def test_system_objects_are_recreated_or_cannot_be_deleted(api):
 def test_api_service_takes_over_the_metrics_api():
     async def main() -> None:
         async with serving() as api:
-            await api.extensions.availability.round()
+            await api.extensions.availability.reconcile_once()
             assert (await api.get(f"{API_SERVICES}/v1beta1.metrics.k8s.io"))[0] == 404
             service = {"name": "metrics-server", "namespace": "kube-system"}
             await api.must("POST", API_SERVICES, metrics_server(service=service, insecureSkipTLSVerify=True))
@@ -177,8 +177,8 @@ def test_metrics_api_service_of_earlier_release_is_removed():
             old = metrics_server()
             old["metadata"]["labels"] = {AUTOMANAGED_LABEL: "onstart"}
             await api.must("POST", API_SERVICES, old)
-            await api.extensions.availability.round()
-            await api.server.barrier.fresh()
+            await api.extensions.availability.reconcile_once()
+            await api.server.barrier.wait_until_fresh()
             assert (await api.get(f"{API_SERVICES}/v1beta1.metrics.k8s.io"))[0] == 404
             assert (await api.get(f"{API_SERVICES}/v1.apps"))[0] == 200
 

@@ -23,7 +23,7 @@ NEWER = {"shardSelector"}  # parameters that the client's release knows, and our
 def version_three(name: str) -> Object:
     document = run_steps(DOCUMENTS.v3_document(name))
     assert document is not None, name
-    return orjson.loads(document.read())
+    return orjson.loads(document.decompress())
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +33,7 @@ def documents() -> dict[str, Object]:
 
 @pytest.fixture(scope="module")
 def old() -> Object:
-    return orjson.loads(run_steps(DOCUMENTS.v2_document(DocumentFormat.V2)).read())
+    return orjson.loads(run_steps(DOCUMENTS.v2_document(DocumentFormat.V2)).decompress())
 
 
 def strings(value: Any, key: str) -> Iterator[str]:

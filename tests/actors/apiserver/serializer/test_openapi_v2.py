@@ -55,8 +55,8 @@ def test_protobuf_document_survives_a_round_trip():
 
 def test_json_and_protobuf_documents_have_the_same_content():
     documents = OpenApiDocuments(REGISTRY)
-    written = orjson.loads(run_steps(documents.v2_document(DocumentFormat.V2)).read())
-    made = read(run_steps(documents.v2_document(DocumentFormat.V2_PROTOBUF)).read())
+    written = orjson.loads(run_steps(documents.v2_document(DocumentFormat.V2)).decompress())
+    made = read(run_steps(documents.v2_document(DocumentFormat.V2_PROTOBUF)).decompress())
     assert {one["name"] for one in made["definitions"]["additional_properties"]} == set(written["definitions"])
     of_pod = definition(made, "io.k8s.api.core.v1.Pod")
     kinds = next(one for one in of_pod["vendor_extension"] if one["name"] == "x-kubernetes-group-version-kind")
@@ -68,7 +68,7 @@ def test_json_and_protobuf_documents_have_the_same_content():
 
 def test_patch_operation_lists_field_validation_and_dry_run():
     """Whether the server validates fields, and tries without doing: told in the operation, for that kind."""
-    made = read(run_steps(OpenApiDocuments(REGISTRY).v2_document(DocumentFormat.V2_PROTOBUF)).read())
+    made = read(run_steps(OpenApiDocuments(REGISTRY).v2_document(DocumentFormat.V2_PROTOBUF)).decompress())
     path = "/apis/apps/v1/namespaces/{namespace}/deployments/{name}"
     patch = next(one["value"] for one in made["paths"]["path"] if one["name"] == path)["patch"]
     own = [one["parameter"]["non_body_parameter"] for one in patch["parameters"] if "parameter" in one]

@@ -41,10 +41,10 @@ def service(name: str, **spec) -> dict:
 async def looked_after(api) -> ServiceIPRepair:
     async def send(method: str, path: str, body: dict) -> int:
         status, _ = await send_loopback_request(api.handler, method, path, body)
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         return status
 
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     upkeep = ServiceIPRepair(api.cache, api.clock, send)
     await upkeep.reconcile()
     await upkeep.reconcile()  # a finalizer first, and then the condition
@@ -53,7 +53,7 @@ async def looked_after(api) -> ServiceIPRepair:
 
 async def named(api) -> dict[str, str]:
     """The Services of all IPAddresses."""
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     items = (await api.must("GET", ADDRESSES))["items"]
     return {item["metadata"]["name"]: item["spec"]["parentRef"]["name"] for item in items}
 
@@ -107,20 +107,20 @@ async def test_second_service_cidr_provides_addresses(api):
     await asyncio.gather(*(api.must("POST", SERVICES, service(f"s{n}")) for n in range(5)))
     assert (await api.post(SERVICES, service("more")))[0] == 500
     await api.must("POST", CIDRS, {"metadata": {"name": "more"}, "spec": {"cidrs": ["10.100.0.0/29"]}})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await api.post(SERVICES, service("more")))[0] == 500, "it is not ready"
     upkeep = await looked_after(api)
     made = await api.must("POST", SERVICES, service("more"))
     assert made["spec"]["clusterIP"].startswith("10.100.0.")
 
     await api.must("DELETE", f"{CIDRS}/more")
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     await upkeep.reconcile()
     [ready] = (await api.must("GET", f"{CIDRS}/more"))["status"]["conditions"]
     assert (ready["status"], ready["reason"], ready["message"]) == ("False", "Terminating", BLOCKED_MESSAGE)
     assert (await api.post(SERVICES, service("another")))[0] == 500, "it is going"
     await api.must("DELETE", f"{SERVICES}/more")
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     api.clock.advance(DELETION_GRACE_S + 1)
     await upkeep.reconcile()
     assert (await api.get(f"{CIDRS}/more"))[0] == 404
@@ -302,7 +302,7 @@ async def test_allocations_of_an_earlier_version_are_repaired(api):
         b"/registry/ranges/clusterips/10.96.0.9",
     )
     await api.server.state.txn(Txn([], [DeleteRange(lost), Put(leaking, b"gone"), Put(old, b"a")]))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
     async def send(method: str, path: str, body: dict) -> int:
         return (await send_loopback_request(api.handler, method, path, body))[0]
@@ -360,12 +360,12 @@ async def test_new_service_does_not_trigger_a_check_of_others(api):
     costs = []
     for count in (10, 100):
         await asyncio.gather(*(api.must("POST", SERVICES, service(f"s{count}-{n}")) for n in range(count)))
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         seen = upkeep._revisions()
         await api.must("POST", SERVICES, service(f"new-{count}"))
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         with counted(Entry, "decode") as decoded:
-            changes = upkeep._changes(seen)
+            changes = upkeep._events_since(seen)
             assert changes is not None and await upkeep.reconcile_changes(changes) == FULL_CHECK_INTERVAL_S
         costs.append(len(decoded))
     assert costs[0] == costs[1] < 10

@@ -24,13 +24,13 @@ def event(number: int) -> CacheEvent:
 
 def seen(watcher: Watcher) -> list[int]:
     """The revisions that a watcher was told of since the last look."""
-    return [int(line.split(b'"resourceVersion":"')[1].split(b'"')[0]) for line in watcher.take().splitlines()]
+    return [int(line.split(b'"resourceVersion":"')[1].split(b'"')[0]) for line in watcher.take_buffered().splitlines()]
 
 
 def joined(cache: ResourceCache, channel: WatchChannel, count: int) -> list[Watcher]:
     watchers = [Watcher(lambda closed: None) for _ in range(count)]
     for watcher in watchers:
-        cache.join(channel, watcher)
+        cache.subscribe(channel, watcher)
     return watchers
 
 
@@ -150,7 +150,7 @@ def test_watcher_leaving_during_a_delivery_does_not_block_others():
         watchers = joined(cache, channel, MANY)
         channel.push([event(1)], OVERFLOW_LINE)
         for watcher in watchers[:-2]:
-            watcher.on_close = lambda closed: cache.leave(channel, closed)
+            watcher.on_close = lambda closed: cache.unsubscribe(channel, closed)
             watcher.close()
         channel.push([event(2)], OVERFLOW_LINE)
         await asyncio.sleep(2 * MAX_DELAY_S)
@@ -183,7 +183,7 @@ def test_lagging_reader_receives_its_buffer_in_parts():
     pushed = [b"%d" % number * 10_000 for number in range(100)]
     for data in pushed:
         watcher.push(data)
-    parts = list(iter(watcher.take, b""))
+    parts = list(iter(watcher.take_buffered, b""))
     assert b"".join(parts) == b"".join(pushed) and max(map(len, parts)) < READ_CHUNK_BYTES + 20_000
 
 
@@ -194,9 +194,9 @@ def test_events_stay_in_the_window_for_some_minutes():
     cache.drop_expired_events(0.0)
     cache.put(event(4).entry)
     cache.drop_expired_events(WINDOW_S - 1)
-    assert [one.revision for one in cache.since(0) or ()] == [1, 2, 3, 4]
+    assert [one.revision for one in cache.events_since(0) or ()] == [1, 2, 3, 4]
     cache.drop_expired_events(WINDOW_S)
-    assert cache.since(2) is None
-    assert [one.revision for one in cache.since(3) or ()] == [4]
+    assert cache.events_since(2) is None
+    assert [one.revision for one in cache.events_since(3) or ()] == [4]
     cache.drop_expired_events(2 * WINDOW_S)
-    assert cache.window() == [] and cache.since(4) == []
+    assert cache.recent_events() == [] and cache.events_since(4) == []

@@ -81,7 +81,7 @@ async def test_second_address_follows_the_ip_family_policy(api):
 
     one = (await api.patch(f"{SERVICES}/a", {"spec": SINGLE}))[1]["spec"]
     assert families_of(one) == ["IPv4"] and one["clusterIP"] == made["clusterIP"]
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await api.get(f"{ADDRESSES}/{both['clusterIPs'][1]}"))[0] == 404
 
 

@@ -115,8 +115,8 @@ async def test_unreadable_external_write_ends_watches_with_an_error(tmp_path):
         assert (kind, status["code"]) == ("ERROR", 500)
         assert 'with the key "theirs"' in status["message"]
         assert 'with the key "theirs"' in await message_of(api.get(f"{SECRETS}/one"))
-        await beneath.txn(Txn([], [Put(KEY, keys.selection.of(KEY).seal(KEY, encode_stored(SECRET)))]))
-        await api.server.barrier.fresh()
+        await beneath.txn(Txn([], [Put(KEY, keys.selection.for_key(KEY).seal(KEY, encode_stored(SECRET)))]))
+        await api.server.barrier.wait_until_fresh()
         assert (await api.must("GET", f"{SECRETS}/one"))["data"] == SECRET["data"]
 
 
@@ -125,7 +125,7 @@ async def test_value_moved_to_another_storage_key_is_detected(tmp_path):
     async with states.opened() as beneath, serving(EncryptingStateClient(beneath, keyring(tmp_path, AESGCM))) as api:
         await api.must("POST", SECRETS, SECRET)
         await beneath.txn(Txn([], [Put(KEY + b"-copy", await stored(beneath))]))
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         assert "message authentication failed" in await message_of(api.get(f"{SECRETS}/one-copy"))
 
 
@@ -170,7 +170,7 @@ async def test_objects_that_kubernetes_stored_are_read(tmp_path):
 
 def test_wildcards_select_as_in_kubernetes(tmp_path):
     def prefix(resources: tuple[str, ...], at: bytes) -> bytes:
-        chain = keyring(tmp_path, AESGCM, resources=resources).selection.of(at)
+        chain = keyring(tmp_path, AESGCM, resources=resources).selection.for_key(at)
         return chain.prefixes[0] if chain else b""
 
     pod, deployment, cart = b"/registry/pods/a/b", b"/registry/apps/deployments/a/b", b"/registry/x.io/carts/a/b"
@@ -231,9 +231,9 @@ def test_invalid_file_change_keeps_the_previous_keys(tmp_path):
 
 
 def test_cluster_keys_still_decrypt_when_another_file_is_configured(tmp_path):
-    value = keyring(tmp_path, AESGCM).selection.of(KEY).seal(KEY, b"{}")
+    value = keyring(tmp_path, AESGCM).selection.for_key(KEY).seal(KEY, b"{}")
     named = tmp_path / "named.yaml"
     named.write_text(yaml.safe_dump(configuration(AESCBC)))
-    chain = Keyring(tmp_path, named, REGISTRY, ManualClock(), structlog.get_logger()).selection.of(KEY)
+    chain = Keyring(tmp_path, named, REGISTRY, ManualClock(), structlog.get_logger()).selection.for_key(KEY)
     assert chain.seal(KEY, b"{}").startswith(b"k8s:enc:aescbc:")
     assert chain.open(KEY, value) == b"{}"

@@ -8,7 +8,7 @@ def stored(fields: int) -> Entry:
     managed = {f"f:k{i}": {} for i in range(fields)}
     metadata = {"name": "a", "labels": {"managedFields": "é"}, "managedFields": [{"fieldsV1": managed}], "uid": "u"}
     obj = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata, "data": {"a": "\n", "b": ""}}
-    return Entry.of_stored(b"/registry/configmaps/default/a", encode_stored(obj), 7)
+    return Entry.from_stored(b"/registry/configmaps/default/a", encode_stored(obj), 7)
 
 
 def test_the_content_of_a_large_object_is_all_but_its_managed_fields():

@@ -114,7 +114,7 @@ async def test_unavailable_plugin_fails_writes_and_reports_read_errors(tmp_path)
                 await api.must("POST", SECRETS, SECRET)
                 plugin.healthz = "no money"
                 await keys.check_plugins()
-                assert keys.faults() == {"kms-provider-0": "got unexpected healthz status: no money"}
+                assert keys.plugin_errors() == {"kms-provider-0": "got unexpected healthz status: no money"}
                 await api.must("POST", SECRETS, SECRET | {"metadata": {"name": "two"}})
                 clock.advance(HEALTHY_STATUS_TTL_S + 1)
                 status, answer = await api.post(SECRETS, SECRET | {"metadata": {"name": "three"}})
@@ -128,7 +128,7 @@ async def test_unavailable_plugin_fails_writes_and_reports_read_errors(tmp_path)
             plugin.healthz = "ok"
             async with listening(plugin, tmp_path / "kms.sock"):
                 async with asyncio.timeout(10):
-                    while any(keys.faults().values()):
+                    while any(keys.plugin_errors().values()):
                         await keys.check_plugins()
                 await api.must("POST", "/api/v1/namespaces/default/configmaps", {"metadata": {"name": "any"}})
                 async with asyncio.timeout(10):

@@ -124,7 +124,7 @@ def test_a_leader_that_serves_its_peers_and_not_its_clients_is_noticed(play):
 
         async def until(wanted):
             async with asyncio.timeout(10):
-                while reach.wrong() != wanted:
+                while reach.last_error() != wanted:
                     await asyncio.sleep(0.01)
 
         await state.answers()

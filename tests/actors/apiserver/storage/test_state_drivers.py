@@ -251,14 +251,14 @@ async def _compact(state, driver, revision):
 def test_api_servers_share_the_compaction_of_an_etcd(etcd):
     async def test(state):
         mine, others = Compactor(state, 1, None), Compactor(state, 1, None)
-        assert await mine.step() == 0  # the first look
-        assert await others.step() == 0
+        assert await mine.compact_once() == 0  # the first look
+        assert await others.compact_once() == 0
         looked = (await state.revision()).revision
         await put(state, b"/compaction")
-        assert await mine.step() in (0, looked)
-        assert await others.step() in (0, looked)
+        assert await mine.compact_once() in (0, looked)
+        assert await others.compact_once() in (0, looked)
         await put(state, b"/compaction")
-        done = [await each.step() for each in (mine, others, mine, others)]
+        done = [await each.compact_once() for each in (mine, others, mine, others)]
         assert sum(1 for revision in done if revision) >= 1
         last = max(done)
         assert (await refused(state.range(Range(COMPACT_REVISION_KEY, revision=last - 1)))).kind == COMPACTED

@@ -16,7 +16,7 @@ class State:
         self.error = None
         self.asked = 0
 
-    async def answers(self):
+    async def ping_leader(self):
         self.asked += 1
         await self.may_answer.wait()
         if self.error is not None:
@@ -35,14 +35,14 @@ def test_unresponsive_datastore_and_its_recovery_are_detected(monkeypatch):
     async def main():
         state = State()
         found, begin = DatastoreHealthCheck(state), asyncio.get_running_loop().time()
-        assert found.wrong() == ""
+        assert found.last_error() == ""
         state.may_answer.clear()  # before the first question has come to it
         await until(found, UNRESPONSIVE_MESSAGE)
         assert asyncio.get_running_loop().time() - begin >= UNRESPONSIVE_AFTER_S
         asked = state.asked
         async with asyncio.timeout(LIMIT_S):
             while state.asked == asked:  # a question that was lost is asked anew
-                assert found.wrong() == UNRESPONSIVE_MESSAGE
+                assert found.last_error() == UNRESPONSIVE_MESSAGE
                 await asyncio.sleep(0.005)
         state.may_answer.set()
         await until(found, "")
@@ -59,7 +59,7 @@ def test_no_probe_is_sent_without_readiness_checks(monkeypatch):
         state = State()
         found = DatastoreHealthCheck(state)
         for _ in range(50):
-            found.wrong()
+            found.last_error()
             await asyncio.sleep(0)
         assert state.asked == 1, "one question serves all who ask at a time"
 

@@ -82,7 +82,7 @@ async def test_apply_to_a_missing_object_requires_create_permission(api):
     await api.must(
         "POST", f"{group}/rolebindings", {"kind": "RoleBinding", **head, "subjects": [subject], "roleRef": role}
     )
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     jane = Identity("jane", (AUTHENTICATED,))
     status, answer = await apply(api, f"{CMS}/a", config_map("a"), identity=jane)
     assert status == 403 and 'User "jane" cannot create resource "configmaps"' in answer["message"]

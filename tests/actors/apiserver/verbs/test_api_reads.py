@@ -25,7 +25,7 @@ async def make(api, *names: str, **options) -> None:
     for name in names:
         await api.must("POST", CMS, config_map(name, **options))
     if api.state.hold is None:
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
 
 
 def names(answer: dict) -> list[str]:
@@ -364,7 +364,7 @@ async def test_only_the_slow_watcher_loses_its_watch(api):
     try:
         slow = await api.watch(f"{CMS}?watch=1&resourceVersion={api.cache.revision}")
         await make(api, *"abcdefgh", data={"k": "v" * 200})
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         kind, status = await slow.next()
         assert (kind, status["code"]) == ("ERROR", 410)
         assert await slow.ended()
@@ -445,9 +445,9 @@ async def test_events_are_the_same_bytes_for_all_watchers(api):
 async def test_barrier_passes_errors_on_and_recovers(api):
     api.state.down = True
     try:
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         raise AssertionError("the state is down")
     except Unavailable:
         pass
     api.state.down = False
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()

@@ -328,7 +328,7 @@ async def test_concurrent_patches_all_happen(api):
 @with_api()
 async def test_update_of_a_stale_object_is_retried(api):
     made = await api.must("POST", CMS, config_map("a"))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     api.state.hold = asyncio.Event()
     newer = await api.must("PUT", f"{CMS}/a", {**made, "data": {"k": "2"}})
     assert (await api.put(f"{CMS}/a", {**newer, "data": {"k": "3"}}))[0] == 200

@@ -74,6 +74,6 @@ async def test_create_by_put_requires_create_permission(api):
     binding = {"roleRef": {"apiGroup": GROUP, "kind": "ClusterRole", "name": "u"}, "metadata": {"name": "u"}}
     subjects = [{"kind": "User", "apiGroup": GROUP, "name": "jane"}]
     await api.must("POST", f"{RBAC}/clusterrolebindings", {**binding, "subjects": subjects})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     lease = {"metadata": {"name": "l"}, "spec": {}}
     assert (await api.put(f"{LEASES}/l", lease, identity=Identity("jane", ("system:authenticated",))))[0] == 403

@@ -87,7 +87,7 @@ async def test_labels_that_admission_adds_count(api):
     }
     await api.must("POST", MUTATING, policy)
     await api.must("POST", MUTATING.replace("policies", "policybindings"), bound)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     wanted = placed([], term(matchLabelKeys=["hash"]))
     del wanted["metadata"]["labels"]["hash"]
     made = await api.must("POST", PODS, wanted)

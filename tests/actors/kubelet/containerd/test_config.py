@@ -87,7 +87,12 @@ def test_sockets_move_to_run_when_their_path_would_be_too_long(tmp_path):
 def test_two_data_dirs_share_nothing(tmp_path):
     one, other = containerd_paths(tmp_path / "a", "m1"), containerd_paths(tmp_path / "b", "m1")
     assert one.cgroup != other.cgroup
-    assert not {one.root, one.state, one.cni_conf, one.socket} & {other.root, other.state, other.cni_conf, other.socket}
+    assert not {one.root, one.state_dir, one.cni_conf, one.socket} & {
+        other.root,
+        other.state_dir,
+        other.cni_conf,
+        other.socket,
+    }
 
 
 def test_system_directories_are_in_containerd_path(monkeypatch):

@@ -335,7 +335,7 @@ def test_corrupt_cni_cache_file_does_not_block_sandbox_removal(node, torn):
             await driver.stop_sandbox(sandbox_id)
             assert not record.exists()
             await gone(driver, sandbox_id)
-            assert list(driver.places.cni_addresses.rglob("10.77.0.*")) == []
+            assert list(driver.places.ipam_data_dir.rglob("10.77.0.*")) == []
 
     asyncio.run(scenario())
 
@@ -452,10 +452,10 @@ def test_container_can_be_stopped_after_an_interrupted_deletion(node):
             container_id = await driver.create_container(sandbox_id, container("halfway", "c", *FOREVER))
             await driver.start_container(container_id)
             (handler,) = (
-                each for each in HANDLER_NAMES if (places.records_of(each) / "k8s.io" / container_id).exists()
+                each for each in HANDLER_NAMES if (places.runtime_state_dir(each) / "k8s.io" / container_id).exists()
             )
             node.kill()
-            words = (handler, "--root", places.records_of(handler) / "k8s.io", "delete", "--force", container_id)
+            words = (handler, "--root", places.runtime_state_dir(handler) / "k8s.io", "delete", "--force", container_id)
             await asyncio.to_thread(subprocess.run, words, check=True)
             node.start()
             await until_up(driver)
@@ -476,13 +476,13 @@ def test_image_interrupted_by_power_loss_is_fetched_again(node):
             for program in places.root.glob("io.containerd.snapshotter.v1.overlayfs/snapshots/*/fs/bin/busybox"):
                 program.write_bytes(b"")
             note = UnsyncedImageMarker(TOOLBOX, before="", boot="an earlier one")
-            places.unsynced.mkdir(exist_ok=True)
-            (places.unsynced / "note").write_bytes(msgspec.json.encode(note))
-            lease = places.cni_addresses / "some-network" / "10.244.0.77"
+            places.unsynced_markers_dir.mkdir(exist_ok=True)
+            (places.unsynced_markers_dir / "note").write_bytes(msgspec.json.encode(note))
+            lease = places.ipam_data_dir / "some-network" / "10.244.0.77"
             lease.parent.mkdir(parents=True)
             lease.touch()
             await driver.ensure_network([POD_CIDR])
-            assert (list(places.unsynced.iterdir()), lease.exists()) == ([], False)
+            assert (list(places.unsynced_markers_dir.iterdir()), lease.exists()) == ([], False)
             assert await driver.image_status(TOOLBOX) == image
             sandbox_id = await driver.run_sandbox(sandbox(node, "works"))
             container_id = await driver.create_container(sandbox_id, container("works", "c", *FOREVER))
@@ -495,7 +495,7 @@ def test_image_interrupted_by_power_loss_is_fetched_again(node):
 def test_orphaned_shim_is_killed(node):
     """As it is when containerd is killed as it makes a sandbox: it finds neither task nor container when it is back."""
     places = containerd_paths(node.data_dir, "m1")
-    bundle = places.state / "io.containerd.runtime.v2.task/k8s.io/left"
+    bundle = places.state_dir / "io.containerd.runtime.v2.task/k8s.io/left"
 
     def shim(identity: str) -> subprocess.Popen:
         """Begin a process that waits, and looks like one."""
@@ -556,7 +556,7 @@ def test_pod_runs_with_each_runtime_handler(node, handler):
             container_id = await driver.create_container(sandbox_id, spec)
             await driver.start_container(container_id)
             for identity in (sandbox_id, container_id):
-                assert (driver.places.records_of(handler) / "k8s.io" / identity).is_dir(), "made by this one"
+                assert (driver.places.runtime_state_dir(handler) / "k8s.io" / identity).is_dir(), "made by this one"
             look = (
                 "echo $HOME; tr '\\0' '\\n' < /proc/1/environ | grep HOME; grep -E ' /(dev/shm|readonly) ' /proc/mounts"
             )
@@ -568,7 +568,7 @@ def test_pod_runs_with_each_runtime_handler(node, handler):
             await driver.stop_container(container_id, 5)
             assert (await driver.container_status(container_id)).exit_code == 0
             await gone(driver, sandbox_id)
-            assert not (driver.places.records_of(handler) / "k8s.io" / sandbox_id).exists()
+            assert not (driver.places.runtime_state_dir(handler) / "k8s.io" / sandbox_id).exists()
 
     folder = node.data_dir / f"readonly-{handler}"
     folder.mkdir()
@@ -631,10 +631,10 @@ def test_leftovers_of_a_killed_containerd_are_removed_for_each_handler(node):
 
     async def scenario():
         async with node.driver() as driver:
-            left = {name: places.records_of(name) / "k8s.io" / f"left-by-{name}" for name in HANDLER_NAMES}
+            left = {name: places.runtime_state_dir(name) / "k8s.io" / f"left-by-{name}" for name in HANDLER_NAMES}
             for record in left.values():
-                (places.state / TASK_BUNDLES_SUBDIR / record.name).mkdir()
-                os.utime(places.state / TASK_BUNDLES_SUBDIR / record.name, (1.0, 1.0))
+                (places.state_dir / TASK_BUNDLES_SUBDIR / record.name).mkdir()
+                os.utime(places.state_dir / TASK_BUNDLES_SUBDIR / record.name, (1.0, 1.0))
                 record.mkdir(parents=True)
             await driver.ensure_network([POD_CIDR])
             assert [record for record in left.values() if record.exists()] == []

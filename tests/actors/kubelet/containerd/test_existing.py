@@ -128,18 +128,18 @@ esac
 
 def test_a_pods_slice_lives_as_long_as_the_pod(systemd, tmp_path):
     slices = SystemdCgroups("/kubus-x/w1", systemd)
-    parent = slices.make_pod("a-b", Resources())
+    parent = slices.ensure_pod_cgroup("a-b", Resources())
     assert parent == "/kubus_x.slice/kubus_x-w1.slice/kubus_x-w1-poda_b.slice"
-    assert slices.container("a-b", "c1") == f"{parent}/cri-containerd-c1.scope"
-    assert slices.pods() == {"a-b"}
+    assert slices.container_cgroup_path("a-b", "c1") == f"{parent}/cri-containerd-c1.scope"
+    assert slices.pod_uids() == {"a-b"}
     slices.resize_pod("a-b", Resources(memory_limit_bytes=4096))
     slices.resize_pod("gone", Resources(memory_limit_bytes=4096))
     busy = systemd / parent.lstrip("/") / "cgroup.procs"
     busy.write_text("17\n")
     assert not slices.remove_pod("a-b")
     busy.write_text("")
-    assert slices.end_pod("a-b")
-    assert slices.pods() == set()
+    assert slices.remove_or_kill_pod_cgroup("a-b")
+    assert slices.pod_uids() == set()
     assert (tmp_path / "asked").read_text().splitlines() == [
         "StartTransientUnit kubus_x.slice",
         "StartTransientUnit kubus_x-w1.slice",
@@ -151,20 +151,20 @@ def test_a_pods_slice_lives_as_long_as_the_pod(systemd, tmp_path):
 
 def test_slices_are_named_as_kubernetes_names_them(systemd, tmp_path):
     slices = SystemdCgroups("/kubus-x/w1", systemd)
-    parent = slices.make_pod("a-b", Resources(), "Burstable")
+    parent = slices.ensure_pod_cgroup("a-b", Resources(), "Burstable")
     assert parent.endswith("/kubus_x-w1-kubepods-burstable.slice/kubus_x-w1-kubepods-burstable-poda_b.slice")
-    assert SystemdCgroups("/kubus-x/w1", systemd).pods() == {"a-b"}
-    assert SystemdCgroups("/kubus-x/w1", systemd).pod("a-b") == parent
+    assert SystemdCgroups("/kubus-x/w1", systemd).pod_uids() == {"a-b"}
+    assert SystemdCgroups("/kubus-x/w1", systemd).pod_cgroup_path("a-b") == parent
     assert slices.remove_pod("a-b")
-    assert slices.pods() == set()
+    assert slices.pod_uids() == set()
 
 
 def test_concurrent_pods_create_shared_slices_once(systemd, tmp_path):
     slices = SystemdCgroups("/kubus-x/w1", systemd)
     uids = [f"u{number}" for number in range(6)]
     with ThreadPoolExecutor(len(uids)) as threads:
-        list(threads.map(lambda uid: slices.make_pod(uid, Resources()), uids))
-    assert slices.pods() == set(uids)
+        list(threads.map(lambda uid: slices.ensure_pod_cgroup(uid, Resources()), uids))
+    assert slices.pod_uids() == set(uids)
     asked = (tmp_path / "asked").read_text().splitlines()
     assert [line for line in asked if "pod" not in line] == [
         "StartTransientUnit kubus_x.slice",
@@ -176,7 +176,7 @@ def test_systemd_error_is_reported(systemd):
     slices = SystemdCgroups("/kubus-x/w1", systemd)
     (systemd / "kubus_x.slice").write_text("in the way")
     with pytest.raises(OSError, match="systemd rejected SetUnitProperties of kubus_x.slice"):
-        slices.make_pod("a", Resources())
+        slices.ensure_pod_cgroup("a", Resources())
 
 
 @pytest.mark.real

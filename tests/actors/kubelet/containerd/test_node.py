@@ -70,10 +70,10 @@ def v1(tmp_path):
 
 def test_cgroup_v1_gets_a_pods_limits(v1, tmp_path):
     pod = tmp_path / "memory/kubus-x/m1/podu1"
-    assert v1.make_pod("u1", Resources()) == "/kubus-x/m1/podu1"
+    assert v1.ensure_pod_cgroup("u1", Resources()) == "/kubus-x/m1/podu1"
     assert (tmp_path / "cpu/kubus-x/m1/podu1").is_dir()
     (pod / "memory.limit_in_bytes").write_text("")
-    v1.make_pod("u1", Resources(memory_limit_bytes=4096))
+    v1.ensure_pod_cgroup("u1", Resources(memory_limit_bytes=4096))
     assert (pod / "memory.limit_in_bytes").read_text() == "4096"
     (pod / "memory.limit_in_bytes").unlink()  # in a real cgroup the files go with the folder
     assert v1.pods() == {"u1"}
@@ -90,7 +90,7 @@ def test_pod_pid_limit_is_set(tmp_path, limit, written):
     pod = tmp_path / "pids/kubus-x/m1/podu1"
     pod.mkdir(parents=True)
     (pod / "pids.max").write_text("17")
-    Cgroups("/kubus-x/m1", tmp_path, pod_pids=limit).make_pod("u1", Resources())
+    Cgroups("/kubus-x/m1", tmp_path, pod_pids=limit).ensure_pod_cgroup("u1", Resources())
     assert (pod / "pids.max").read_text() == written
     assert ("pids", "pids.max", written) in pod_settings(Resources(pids_limit=limit), unified=True)
     assert ("TasksMax", "t", str(limit or SYSTEMD_INFINITY)) in unit_properties(
@@ -107,7 +107,7 @@ def test_pod_cgroups_use_the_upstream_layout(v1, tmp_path):
         for path in (weights, folder, folder / f"pod{uid}"):
             path.mkdir(parents=True, exist_ok=True)
             (path / "cpu.shares").touch()  # as the kernel does
-        return v1.make_pod(uid, Resources(cpu_shares=shares), qos_class)
+        return v1.ensure_pod_cgroup(uid, Resources(cpu_shares=shares), qos_class)
 
     assert made("g", "Guaranteed", 1024) == "/kubus-x/m1/kubepods/podg"
     assert made("b1", "Burstable", 100) == "/kubus-x/m1/kubepods/burstable/podb1"
@@ -116,9 +116,11 @@ def test_pod_cgroups_use_the_upstream_layout(v1, tmp_path):
     assert [(weights / name / "cpu.shares").read_text() for name in ("burstable", "besteffort")] == ["300", "2"]
     (tmp_path / "memory/kubus-x/m1/podold").mkdir()
     later = Cgroups("/kubus-x/m1", tmp_path)
-    assert later.pods() == {"g", "b1", "b2", "e", "old"}
-    assert later.make_pod("old", Resources(), "Burstable") == later.pod("old") == "/kubus-x/m1/podold"
-    assert later.container("b1", "c1") == "/kubus-x/m1/kubepods/burstable/podb1/c1"
+    assert later.pod_uids() == {"g", "b1", "b2", "e", "old"}
+    assert (
+        later.ensure_pod_cgroup("old", Resources(), "Burstable") == later.pod_cgroup_path("old") == "/kubus-x/m1/podold"
+    )
+    assert later.container_cgroup_path("b1", "c1") == "/kubus-x/m1/kubepods/burstable/podb1/c1"
     (weights / "burstable/podb2/cpu.shares").unlink()
     assert later.remove_pod("b2")
     assert (weights / "burstable/cpu.shares").read_text() == "100"
@@ -139,7 +141,7 @@ def test_cgroup_v2_enables_controllers_for_children(tmp_path):
         level(path)
     cgroups = Cgroups("/kubus-x/m1", tmp_path)
     assert cgroups.unified
-    cgroups.make_pod("u1", Resources())
+    cgroups.ensure_pod_cgroup("u1", Resources())
     assert (tmp_path / "kubus-x/m1/podu1").is_dir()
     assert (tmp_path / "kubus-x/m1/cgroup.subtree_control").read_text() == "+memory"  # the last that was written
 
@@ -166,11 +168,11 @@ def test_cgroup_v2_rejects_a_memory_limit_below_usage(v2, tmp_path):
     with pytest.raises(OSError, match="busy"):
         v2.resize_pod("u1", Resources(memory_limit_bytes=999))
     assert limit.read_text() == "1000"
-    v2.make_pod("u1", Resources())
+    v2.ensure_pod_cgroup("u1", Resources())
     assert limit.read_text() == "max"
     assert (tmp_path / "kubus-x/m1/memory.max").read_text() == "max"
     (tmp_path / "kubus-x/m1/memory.current").write_text("1300\n")
-    v2.make_pod("u1", Resources())
+    v2.ensure_pod_cgroup("u1", Resources())
     assert (tmp_path / "kubus-x/m1/memory.max").read_text() == "900"
 
 
@@ -186,11 +188,11 @@ def test_oom_group_and_swap_settings_apply_if_supported(v1, tmp_path):
 
 @pytest.mark.parametrize(("bound", "written"), [(4096, "4096"), (0, "-1")])
 def test_memory_of_all_pods_together_is_limited(v1, tmp_path, bound, written):
-    v1.make_pod("u1", Resources())
+    v1.ensure_pod_cgroup("u1", Resources())
     limit = tmp_path / "memory/kubus-x/m1/memory.limit_in_bytes"
     limit.write_text("77")  # as an earlier kubelet left it
     cgroups = Cgroups("/kubus-x/m1", tmp_path, memory_bytes=bound)
-    cgroups.make_pod("u2", Resources())
+    cgroups.ensure_pod_cgroup("u2", Resources())
     assert limit.read_text() == written
 
 
@@ -201,8 +203,8 @@ def test_system_reserved_memory_is_subtracted():
 
 
 def test_leftover_processes_in_a_pod_cgroup_are_killed(v1, tmp_path):
-    v1.make_pod("a", Resources())
-    v1.make_pod("b", Resources())
+    v1.ensure_pod_cgroup("a", Resources())
+    v1.ensure_pod_cgroup("b", Resources())
     with subprocess.Popen(["sleep", "1000"]) as left:
         processes = tmp_path / "pids/kubus-x/m1/poda/c1/cgroup.procs"
         processes.parent.mkdir()

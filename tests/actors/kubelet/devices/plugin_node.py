@@ -20,7 +20,7 @@ class Node:
         self._changed = asyncio.Event()
         self._tasks: list[asyncio.Task[Any]] = []
         self.plugins = DevicePlugins(self.places, self._changed.set, self._spawn, structlog.get_logger())
-        self.devices = PluginDevices(self.places.device_shares, self.plugins)
+        self.devices = PluginDevices(self.places.device_plugin_checkpoint_dir, self.plugins)
         self._spawn(self.plugins.run(), "plugins")
 
     def _spawn(self, work: Any, name: str) -> "asyncio.Task[Any]":
@@ -29,7 +29,7 @@ class Node:
 
     async def has(self, capacity: int, allocatable: int) -> None:
         async with asyncio.timeout(20):
-            while self.plugins.amounts().get(RESOURCE) != (str(capacity), str(allocatable)):
+            while self.plugins.capacity_and_allocatable().get(RESOURCE) != (str(capacity), str(allocatable)):
                 await self._changed.wait()
                 self._changed.clear()
 

@@ -41,15 +41,16 @@ def test_containers_hold_exclusive_devices_until_the_pod_terminates(tmp_path: Pa
             assert plugin.started == ["a", "b", "a", "a", "b"]
             with pytest.raises(DevicePreparationError, match=f"unavailable for {RESOURCE}. Requested: 2, Available: 1"):
                 await node.devices.prepare(second)
-            node.devices = PluginDevices(node.places.device_shares, node.plugins)  # simulates a kubelet restart
-            assert set(node.devices.users()) == {"uid-first"} and await dongles(node, first) == "a"
+            # simulates a kubelet restart
+            node.devices = PluginDevices(node.places.device_plugin_checkpoint_dir, node.plugins)
+            assert set(node.devices.pod_uids_with_devices()) == {"uid-first"} and await dongles(node, first) == "a"
             node.devices.release("uid-first")
             plugin.is_now(a=False)
             await node.has(3, 2)
             await asyncio.gather(node.devices.prepare(second), node.devices.prepare(second))
             assert await dongles(node, second) == "b,c"
         await node.has(3, 0)  # devices of a disconnected plugin are not allocatable
-        assert DevicePlugins(node.places, str, node._spawn, None).amounts() == {RESOURCE: ("0", "0")}  # type: ignore[arg-type]
+        assert DevicePlugins(node.places, str, node._spawn, None).capacity_and_allocatable() == {RESOURCE: ("0", "0")}  # type: ignore[arg-type]
 
     run(tmp_path, scenario)
 

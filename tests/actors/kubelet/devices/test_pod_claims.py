@@ -34,13 +34,13 @@ def test_shared_claim_is_prepared_once_and_unprepared_after_the_last_pod(tmp_pat
     async def scenario(node: Node) -> None:
         with pytest.raises(DevicePreparationError, match=f"DRA driver {NAME} is not registered"):
             await node.claims.prepare(pod("a"))
-        assert not set(node.claims.users())  # so the Pod can terminate without the driver
+        assert not set(node.claims.pod_uids_with_devices())  # so the Pod can terminate without the driver
         await node.drivers.register(node.plugin)
         await asyncio.gather(node.claims.prepare(pod("a")), node.claims.prepare(pod("b")))
         assert node.prepared == ["gpu"]
 
         node.restart()
-        assert set(node.claims.users()) == {"uid-a", "uid-b"}
+        assert set(node.claims.pod_uids_with_devices()) == {"uid-a", "uid-b"}
         for requests, ids in {("",): 2, ("gpu",): 2, ("other",): 2, (): 0}.items():
             asked = pod("a", *requests)
             assert len(node.claims.cdi_ids(asked, asked["spec"]["containers"][0])) == ids
@@ -51,7 +51,7 @@ def test_shared_claim_is_prepared_once_and_unprepared_after_the_last_pod(tmp_pat
         await node.drivers.register(node.plugin)
         await node.claims.release("uid-b")
         await node.claims.release("uid-b")
-        assert node.prepared == [] and not set(node.claims.users())
+        assert node.prepared == [] and not set(node.claims.pod_uids_with_devices())
 
     run(tmp_path, scenario)
 
@@ -97,10 +97,10 @@ def test_driver_with_unsupported_version_is_rejected(tmp_path: Path) -> None:
         await node.drivers.register(node.plugin)
         await node.drivers.register(newer)
         await node.drivers.deregister(node.plugin)
-        node.drivers.check(NAME)
+        node.drivers.check_registered(NAME)
         await node.drivers.deregister(newer)
         with pytest.raises(PluginCallError):
-            node.drivers.check(NAME)
+            node.drivers.check_registered(NAME)
 
     run(tmp_path, scenario)
 

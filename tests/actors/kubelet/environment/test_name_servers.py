@@ -29,11 +29,11 @@ def cluster(*roles: str, **kubelet) -> ClusterConfig:
 def test_dns_service_is_used_only_if_a_server_backs_it(service, with_dns, without):
     for roles, expected in ((["proxy", "dns"], with_dns), (["proxy"], without)):
         config = cluster(*roles)
-        assert name_servers(config, "w1", config.nodes["w1"]).of_cluster(service) == expected
+        assert name_servers(config, "w1", config.nodes["w1"]).cluster_dns_addresses(service) == expected
 
 
 def test_node_config_overrides_cluster_dns():
     config = cluster("dns", cluster_dns=["10.0.0.53"], cluster_domain="c.example")
-    assert name_servers(config, "w1", config.nodes["w1"]).of_cluster(OWN) == ("10.0.0.53",)
+    assert name_servers(config, "w1", config.nodes["w1"]).cluster_dns_addresses(OWN) == ("10.0.0.53",)
     assert cluster_domain_of(config, config.nodes["w1"]) == "c.example"
     assert cluster_domain_of(cluster(), cluster().nodes["w1"]) == "cluster.local"

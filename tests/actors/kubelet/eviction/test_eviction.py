@@ -175,7 +175,7 @@ def test_imagefs_thresholds_apply_on_a_shared_file_system(
         KubeletConfig(), list, sampler, SimpleNamespace(images_dir=tmp_path), unused,  # type: ignore[arg-type]
         lambda *_: None, lambda: None, ManualClock(), structlog.get_logger(),
     )  # fmt: skip
-    eviction._observe()
+    eviction._evaluate_thresholds()
     assert eviction.conditions == ({"DiskPressure"} if pressed else set())
 
 

@@ -146,7 +146,7 @@ def test_a_followed_log_loses_nothing_at_rotation(tmp_path: Path) -> None:
     write(path, line(3, "c"))
     assert reader.was_rotated()
     assert b"".join(reader.read()) == b"b\n"
-    reader.begin_next()
+    reader.switch_to_new_file()
     assert b"".join(reader.read()) == b"c\n"
     reader.close()
 

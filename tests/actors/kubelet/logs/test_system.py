@@ -11,7 +11,7 @@ POD, LOG, LINK = "ns_web_u1", "c/0.log", link_name("web", "ns", "c", "abc")
 
 
 def written(logs: SystemLogs, own: Path) -> Path:
-    logs.make(POD, ["c", "d"])
+    logs.create_pod_log_directory(POD, ["c", "d"])
     (own / POD / LOG).write_text("hello")  # by the runtime, which knows the data directory's path
     logs.add_link(POD, LOG, LINK)
     return own / POD / LOG

@@ -45,7 +45,7 @@ class Life:
         """Trigger a status update and wait until it is written."""
         self.faults += 1
         before = self.writes("patch", "nodes")
-        self.registration.changed()
+        self.registration.schedule_status_update()
         await self.until(lambda: self.writes("patch", "nodes") > before)
 
     async def until(self, condition) -> None:

@@ -152,4 +152,4 @@ def test_files_that_are_not_sockets_are_ignored(tmp_path):
     ],
 )
 def test_var_lib_kubelet_maps_to_a_directory_per_node(told, found):
-    assert str(KubeletPaths(Path("/data/nodes/w1")).on_node(told)) == found
+    assert str(KubeletPaths(Path("/data/nodes/w1")).to_node_path(told)) == found

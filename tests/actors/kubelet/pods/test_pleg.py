@@ -49,11 +49,11 @@ async def ended_meanwhile(expected: bool) -> ContainerState:
     runtime = SlowRuntime()
     pleg = observer_of(runtime)
     if expected:
-        pleg.expect("c1")
+        pleg.expect_events_for("c1")
     asking = asyncio.ensure_future(pleg.refresh_container("c1"))
     await runtime.asked.wait()
     runtime.now = EXITED
-    await pleg._settle(RuntimeEvent(EventKind.EXITED, "c1"))
+    await pleg._poll_until_status_matches(RuntimeEvent(EventKind.EXITED, "c1"))
     runtime.first_may_arrive.set()
     await asking
     return pleg.pod("pod1").containers[0].container.state
@@ -78,7 +78,7 @@ def test_status_is_polled_until_it_reflects_an_exit(before: ContainerStatus):
         await pleg.refresh_container("c1")
         loop = asyncio.get_running_loop()
         loop.call_later(15, setattr, runtime, "now", EXITED)
-        await pleg._settle(RuntimeEvent(EventKind.EXITED, "c1"))
+        await pleg._poll_until_status_matches(RuntimeEvent(EventKind.EXITED, "c1"))
         return pleg.pod("pod1").containers[0].container.state, loop.time()
 
     state, took_s = run(scenario())
@@ -99,9 +99,9 @@ class LateRuntime:
 def test_status_is_polled_until_it_reflects_an_oom_kill():
     async def scenario() -> str:
         pleg = observer_of(LateRuntime())  # type: ignore[arg-type]
-        pleg.expect("c1")
+        pleg.expect_events_for("c1")
         for kind in (EventKind.EXITED, EventKind.OOM):
-            await pleg._settle(RuntimeEvent(kind, "c1"))
+            await pleg._poll_until_status_matches(RuntimeEvent(kind, "c1"))
         return pleg.pod("pod1").containers[0].reason
 
     assert asyncio.run(scenario()) == OOM_KILLED
@@ -111,7 +111,7 @@ def test_stale_response_does_not_restore_a_removed_container():
     async def scenario() -> tuple[int, int]:
         runtime = SlowRuntime()
         pleg = observer_of(runtime)
-        pleg.expect("c1")
+        pleg.expect_events_for("c1")
         runtime.first_may_arrive.set()
         await pleg.refresh_container("c1")
         runtime.asked.clear()

@@ -37,7 +37,7 @@ def resizing(status: dict[str, Any] | None = None) -> ResizeState:
 def test_unchanged_resources_need_no_resize() -> None:
     state = resizing()
     state.allocate(asking("100m"), lambda pod: NO_ROOM)
-    assert state.changes(asking("100m"), RUNNING) == []
+    assert state.pending_container_resizes(asking("100m"), RUNNING) == []
     assert state.conditions == {}
     assert not state.needs_retry
 
@@ -45,16 +45,16 @@ def test_unchanged_resources_need_no_resize() -> None:
 def test_resize_is_allocated_applied_and_reported() -> None:
     state, wanted = resizing(), asking("200m")
     state.allocate(wanted, lambda pod: None)
-    (change,) = state.changes(wanted, RUNNING)
+    (change,) = state.pending_container_resizes(wanted, RUNNING)
     assert (change.resources.cpu_quota_us, change.restarts) == (20_000, False)
     assert list(state.conditions) == ["PodResizeInProgress"]
-    fields = state.statuses(RUNNING)["web"]
+    fields = state.container_resource_statuses(RUNNING)["web"]
     assert fields["allocatedResources"]["cpu"] == "200m"
     assert fields["resources"]["requests"]["cpu"] == "100m", "what it has, not what it will have"
     state.mark_applied(change)
-    assert state.changes(wanted, RUNNING) == []
+    assert state.pending_container_resizes(wanted, RUNNING) == []
     assert state.conditions == {}
-    assert state.statuses(RUNNING)["web"]["resources"]["requests"]["cpu"] == "200m"
+    assert state.container_resource_statuses(RUNNING)["web"]["resources"]["requests"]["cpu"] == "200m"
 
 
 def test_resize_that_does_not_fit_is_deferred() -> None:
@@ -62,15 +62,17 @@ def test_resize_that_does_not_fit_is_deferred() -> None:
     state.allocate(wanted, lambda pod: NO_ROOM)
     assert state.conditions == {"PodResizePending": ("Deferred", NO_ROOM.message)}
     assert state.needs_retry
-    assert desired_resources(state.view(wanted)) == desired_resources(asking("100m")), "it goes on with what it has"
+    assert desired_resources(state.pod_with_allocated_resources(wanted)) == desired_resources(asking("100m")), (
+        "it goes on with what it has"
+    )
     state.allocate(wanted, lambda pod: None)
-    assert len(state.changes(wanted, RUNNING)) == 1
+    assert len(state.pending_container_resizes(wanted, RUNNING)) == 1
 
 
 def test_failed_resize_is_reported_and_retried() -> None:
     state, wanted = resizing(), asking("100m", "32Mi")
     state.allocate(wanted, lambda pod: None)
-    state.changes(wanted, RUNNING)
+    state.pending_container_resizes(wanted, RUNNING)
     state.mark_failed("device or resource busy")
     assert state.conditions["PodResizeInProgress"] == ("Error", "device or resource busy")
     assert state.needs_retry
@@ -88,7 +90,7 @@ def test_allocation_is_recovered_from_the_status_after_a_restart() -> None:
     assert recover_allocation(asking("100m"), status)["web"]["requests"]["cpu"] == "300m"
     state = resizing(status)
     state.allocate(asking("100m"), lambda pod: None)
-    assert len(state.changes(asking("100m"), RUNNING)) == 1
+    assert len(state.pending_container_resizes(asking("100m"), RUNNING)) == 1
 
 
 def test_resource_claims_are_preserved_after_a_restart() -> None:
@@ -98,7 +100,7 @@ def test_resource_claims_are_preserved_after_a_restart() -> None:
     state.admit(made, {"containerStatuses": [{"name": "web", "resources": of(asking("100m"))["resources"]}]})
     state.allocate(made, lambda pod: NO_ROOM)
     assert state.conditions == {}  # nothing of it has changed
-    assert of(state.view(made))["resources"]["claims"] == [{"name": "gpu"}]
+    assert of(state.pod_with_allocated_resources(made))["resources"]["claims"] == [{"name": "gpu"}]
 
 
 def test_sidecars_are_resized_but_init_containers_are_not() -> None:

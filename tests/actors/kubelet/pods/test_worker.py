@@ -144,7 +144,7 @@ def test_huge_grace_period_is_capped_for_the_runtime() -> None:
     longest = 2**63 - 1
     asked = pods.grace_period_s(pod(terminationGracePeriodSeconds=longest))
     for seconds in (asked, float(longest), 1e18):
-        left_s = GracePeriod(seconds, ManualClock()).left_s
+        left_s = GracePeriod(seconds, ManualClock()).remaining_s
         request = cri_pb2.StopContainerRequest(container_id="c", timeout=round_up_to_seconds(left_s))
         assert 10**8 < request.timeout < 2**63 / 10**9
     assert pods.grace_period_s(pod(terminationGracePeriodSeconds=longest)) == asked <= pods.MAX_GRACE_PERIOD_S

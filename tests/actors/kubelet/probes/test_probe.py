@@ -22,53 +22,53 @@ def test_readiness_follows_its_thresholds() -> None:
     assert machine.next_due() == (105.0, READINESS)
     assert not machine.health.ready
     assert machine.health.started
-    changes = [machine.observe(READINESS, passed) for passed in (True, True, False, True, False, False, False)]
+    changes = [machine.record_result(READINESS, passed) for passed in (True, True, False, True, False, False, False)]
     assert changes == [False, True, False, False, False, True, False]
 
 
 def test_probe_period_is_independent_of_probe_duration() -> None:
     machine = probes(readinessProbe={**TCP, "periodSeconds": 3})
-    machine.begin(READINESS, 100.2)
+    machine.mark_probe_started(READINESS, 100.2)
     assert machine.next_due() == (103.0, READINESS)
-    machine.begin(READINESS, 250.0)  # after a long stall it does not catch up
+    machine.mark_probe_started(READINESS, 250.0)  # after a long stall it does not catch up
     assert machine.next_due() == (250.0, READINESS)
 
 
 def test_liveness_fails_after_three_failures() -> None:
     machine = probes(livenessProbe={**TCP, "terminationGracePeriodSeconds": 4})
     assert machine.health.ready
-    assert [machine.observe(LIVENESS, passed) for passed in (False, False, True, False, False)] == [False] * 5
-    assert machine.observe(LIVENESS, False)
+    assert [machine.record_result(LIVENESS, passed) for passed in (False, False, True, False, False)] == [False] * 5
+    assert machine.record_result(LIVENESS, False)
     assert machine.health == Health(started=True, ready=False, failed="Liveness", grace_s=4.0)
     assert machine.next_due() is None
-    assert not machine.observe(LIVENESS, True)
+    assert not machine.record_result(LIVENESS, True)
 
 
 def test_other_probes_start_immediately_after_startup_succeeds() -> None:
     machine = probes(startupProbe={**TCP, "periodSeconds": 1}, readinessProbe=TCP, livenessProbe=TCP)
     assert machine.next_due() == (100.0, STARTUP)
-    machine.begin(STARTUP, 100.0)
-    assert not machine.observe(READINESS, True)
+    machine.mark_probe_started(STARTUP, 100.0)
+    assert not machine.record_result(READINESS, True)
     assert machine.health == Health(started=False, ready=False)
-    assert machine.observe(STARTUP, True)
+    assert machine.record_result(STARTUP, True)
     assert machine.health == Health(started=True, ready=False)
     due = machine.next_due()
     assert due is not None
     assert due[0] == 100.0
     assert due[1] is not STARTUP
-    assert machine.observe(READINESS, True)
+    assert machine.record_result(READINESS, True)
 
 
 def test_startup_fails_after_its_threshold() -> None:
     machine = probes(startupProbe={**TCP, "failureThreshold": 2})
-    assert not machine.observe(STARTUP, False)
-    assert machine.observe(STARTUP, False)
+    assert not machine.record_result(STARTUP, False)
+    assert machine.record_result(STARTUP, False)
     assert machine.health.failed == "Startup"
 
 
 def test_adopted_container_keeps_its_probe_state() -> None:
     machine = probes(startupProbe=TCP, readinessProbe=TCP)
-    machine.adopt(started=True, ready=True)
+    machine.restore_state(started=True, ready=True)
     assert machine.health == Health(started=True, ready=True)
     due = machine.next_due()
     assert due is not None

@@ -60,9 +60,9 @@ def probed(outcomes: Sequence[ProbeResult], **probes: Any) -> tuple[Health, list
         prober = Prober(ask, lambda uid: None, lambda pod, name, reason, text: told.append(f"{name}: {text}"), clock)
         web = container("web", **probes)
         made = pod(web)
-        prober.follow(made, runtime(instance(web)))
+        prober.sync_pod_probes(made, runtime(instance(web)))
         await asked.wait()
-        health = prober.healths(made["metadata"]["uid"])["web-0"]
+        health = prober.health_by_container(made["metadata"]["uid"])["web-0"]
         prober.forget(made["metadata"]["uid"])
         return health
 
@@ -86,7 +86,7 @@ def test_results_are_counted_while_the_pod_exists() -> None:
         made = pod(web)
         uid, name = made["metadata"]["uid"], made["metadata"]["name"]
         assert "{" not in shown(prober)
-        prober.follow(made, runtime(instance(web)))
+        prober.sync_pod_probes(made, runtime(instance(web)))
         await done.wait()
         where = f'container="web",namespace="default",pod="{name}",pod_uid="{uid}",probe_type="Readiness"'
         lines = [line for line in shown(prober).splitlines() if line.startswith("prober_probe_total")]
@@ -174,7 +174,7 @@ def test_slow_probe_does_not_overlap_with_its_next_run() -> None:
         asked = Asked(hangs=None)
         web = container("web", livenessProbe=exec_probe("hangs", timeoutSeconds=3600))
         prober = asked.prober()
-        prober.follow(pod(web), runtime(instance(web)))
+        prober.sync_pod_probes(pod(web), runtime(instance(web)))
         await asyncio.sleep(60)
         assert len(asked.targets) == 1
         prober.forget("u1")
@@ -189,19 +189,19 @@ def test_terminating_pod_runs_readiness_but_not_liveness_probes() -> None:
             "web", livenessProbe=exec_probe("lives"), readinessProbe=exec_probe("ready", failureThreshold=1)
         )
         prober = asked.prober()
-        prober.follow(pod(web), runtime(instance(web)))
+        prober.sync_pod_probes(pod(web), runtime(instance(web)))
         await asyncio.sleep(3)
-        assert prober.healths("u1")["web-0"].ready
-        prober.end("u1", runtime(instance(web)))
+        assert prober.health_by_container("u1")["web-0"].ready
+        prober.stop_liveness_and_startup("u1", runtime(instance(web)))
         asked.answers.update(lives=FAILED, ready=FAILED)
         await asyncio.sleep(60)
-        health = prober.healths("u1")["web-0"]
+        health = prober.health_by_container("u1")["web-0"]
         assert (health.ready, health.failed) == (False, "")
-        prober.end("u1", runtime(instance(web, "exited")))
+        prober.stop_liveness_and_startup("u1", runtime(instance(web, "exited")))
         asked.targets.clear()
         await asyncio.sleep(60)
         assert asked.targets == []
-        assert not prober.healths("u1")["web-0"].ready
+        assert not prober.health_by_container("u1")["web-0"].ready
         prober.forget("u1")
 
     run(main())
@@ -212,7 +212,7 @@ def test_host_network_pod_is_probed_at_the_node_address() -> None:
         asked = Asked(ready=PASSED)
         web = container("web", readinessProbe=exec_probe("ready"))
         prober = asked.prober(host_ips=("192.0.2.1",))
-        prober.follow(pod(web, hostNetwork=True), runtime(instance(web), sandboxes=(sandbox(ips=()),)))
+        prober.sync_pod_probes(pod(web, hostNetwork=True), runtime(instance(web), sandboxes=(sandbox(ips=()),)))
         await asyncio.sleep(2)
         assert {tuple(target.ips) for target in asked.targets} == {("192.0.2.1",)}
         prober.forget("u1")

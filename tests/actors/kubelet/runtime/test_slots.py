@@ -9,12 +9,12 @@ def test_waiters_are_served_by_rank_and_then_by_age():
     done: list[str] = []
 
     async def one(slots: StartSlots, rank: int, name: str) -> None:
-        async with slots.of(rank):
+        async with slots.hold_slot(rank):
             done.append(name)
 
     async def scenario() -> None:
         slots = StartSlots(1)
-        async with slots.of(0):
+        async with slots.hold_slot(0):
             waiting = [
                 asyncio.ensure_future(one(slots, rank, name))
                 for rank, name in ((2, "sandbox 1"), (2, "sandbox 2"), (0, "start"), (1, "create"))
@@ -32,7 +32,7 @@ def test_cancelled_waiter_does_not_leak_a_slot():
         slots = StartSlots(1)
 
         async def hold() -> None:
-            async with slots.of(0):
+            async with slots.hold_slot(0):
                 await asyncio.sleep(3600)
 
         first, early, late, last = (asyncio.ensure_future(hold()) for _ in range(4))
@@ -45,7 +45,7 @@ def test_cancelled_waiter_does_not_leak_a_slot():
         assert not last.done()
         last.cancel()
         await asyncio.wait([last])
-        async with asyncio.timeout(20), slots.of(0):
+        async with asyncio.timeout(20), slots.hold_slot(0):
             pass
 
     asyncio.run(scenario())
@@ -55,10 +55,10 @@ def test_calm_event_is_set_when_no_slot_is_held():
     async def scenario() -> None:
         slots = StartSlots(2)
         assert slots.calm.is_set()
-        async with slots.of(0):
-            async with slots.of(0):
+        async with slots.hold_slot(0):
+            async with slots.hold_slot(0):
                 assert not slots.calm.is_set()
-                waiting = asyncio.ensure_future(slots.of(0).__aenter__())
+                waiting = asyncio.ensure_future(slots.hold_slot(0).__aenter__())
                 await asyncio.sleep(0)
                 waiting.cancel()
                 await asyncio.wait([waiting])

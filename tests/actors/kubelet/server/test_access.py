@@ -62,15 +62,15 @@ def test_token_reviews_are_cached() -> None:
     async def play() -> None:
         judge = access(api, clock)
         for _ in range(3):
-            user = await judge.user(None, "Bearer t1")
+            user = await judge.authenticate(None, "Bearer t1")
             assert user is not None
             assert user.name == SCRAPER["username"]
-            assert await judge.user(None, "Bearer x") is None
-        assert await judge.user(None, "Basic t1") is None
-        assert await judge.user(User("admin"), "Bearer x") == User("admin")
+            assert await judge.authenticate(None, "Bearer x") is None
+        assert await judge.authenticate(None, "Basic t1") is None
+        assert await judge.authenticate(User("admin"), "Bearer x") == User("admin")
         assert api.asked == ["t1", "x"]
         clock.advance(121)
-        await judge.user(None, "Bearer t1")
+        await judge.authenticate(None, "Bearer t1")
         assert api.asked == ["t1", "x", "t1"]
 
     asyncio.run(play())
@@ -80,7 +80,7 @@ def test_fine_grained_subresource_is_checked_before_proxy() -> None:
     async def play(*allowed: str) -> tuple[bool, list[str]]:
         api = Api(*allowed)
         judge = access(api)
-        answers = {await judge.allows(User("u"), "GET", "/pods") for _ in range(2)}
+        answers = {await judge.is_authorized(User("u"), "GET", "/pods") for _ in range(2)}
         return answers.pop(), api.asked
 
     assert asyncio.run(play("pods")) == (True, ["get pods"])
@@ -92,14 +92,14 @@ def test_only_cached_results_apply_during_an_api_outage() -> None:
     async def play() -> None:
         api = Api("metrics")
         judge = access(api)
-        user = await judge.user(None, "Bearer t1")
+        user = await judge.authenticate(None, "Bearer t1")
         assert user is not None
-        assert await judge.allows(user, "GET", "/metrics")
+        assert await judge.is_authorized(user, "GET", "/metrics")
         api.is_away = True
-        assert await judge.allows(user, "GET", "/metrics")
+        assert await judge.is_authorized(user, "GET", "/metrics")
         with pytest.raises(ReviewFailedError):
-            await judge.allows(user, "GET", "/pods")
+            await judge.is_authorized(user, "GET", "/pods")
         with pytest.raises(ReviewFailedError):
-            await judge.user(None, "Bearer t2")
+            await judge.authenticate(None, "Bearer t2")
 
     asyncio.run(play())

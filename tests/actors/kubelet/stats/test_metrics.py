@@ -14,7 +14,7 @@ from tests.actors.kubelet.sample_pods import container, pod
 def scraped(world: World, path: str = "/metrics") -> dict[tuple[str, ...], float]:
     """Return the samples by name and the values of their labels."""
     assert world.node is not None
-    reply = MetricsHandlers((CollectorRegistry(),), {"w1": world.node.metrics}).paths()[path]("w1", "")
+    reply = MetricsHandlers((CollectorRegistry(),), {"w1": world.node.metrics}).handlers_by_path()[path]("w1", "")
     assert (reply.status, reply.content_type.split(";")[0]) == (200, "text/plain")
     families = text_string_to_metric_families(reply.body.decode())
     return {(sample.name, *sample.labels.values()): sample.value for family in families for sample in family.samples}
@@ -78,6 +78,6 @@ def test_container_type_label_matches_the_pod_spec() -> None:
 def test_a_start_of_an_hour_and_more_is_counted() -> None:
     counts = NodeCounters()
     for seconds in (0.5, 0.6, 4000):
-        counts.pod_started(seconds)
+        counts.observe_pod_start(seconds)
     assert (counts.pod_start_buckets[:2], counts.pod_start_buckets[-1]) == ([1, 1], 1)
     assert counts.pod_start_seconds == 4001.1

@@ -45,7 +45,7 @@ def test_unexpected_write_error_reaches_the_exception_handler() -> None:
         api = Broken({})
         writer = StatusWriter(api, asyncio.Semaphore(1), structlog.get_logger())  # type: ignore[arg-type]
         writer.submit(api.pod, READY)
-        await writer.flushed(api.pod["metadata"]["uid"])
+        await writer.wait_until_written(api.pod["metadata"]["uid"])
         await asyncio.sleep(0)
 
     asyncio.run(scenario())
@@ -61,10 +61,10 @@ def test_overwritten_status_is_restored_after_a_kubelet_restart() -> None:
         writer.submit(api.pod, READY)
         assert api.patches == []
         writer.observe(api.change({"conditions": [{"type": "Ready", "status": "False"}]}))
-        await writer.flushed(api.pod["metadata"]["uid"])
+        await writer.wait_until_written(api.pod["metadata"]["uid"])
         assert api.pod["status"] == READY
         writer.observe(api.pod)
-        await writer.flushed(api.pod["metadata"]["uid"])
+        await writer.wait_until_written(api.pod["metadata"]["uid"])
         assert len(api.patches) == 1
 
     asyncio.run(scenario())
@@ -94,7 +94,7 @@ def test_status_overwritten_during_a_write_is_restored() -> None:
         writer = StatusWriter(api, asyncio.Semaphore(1), structlog.get_logger())  # type: ignore[arg-type]
         api.watched = writer.observe
         writer.submit(api.pod, READY | {"containerStatuses": [{"name": "c", "restartCount": 1}]})
-        await writer.flushed(api.pod["metadata"]["uid"])
+        await writer.wait_until_written(api.pod["metadata"]["uid"])
         assert api.pod["status"]["conditions"] == READY["conditions"]
         assert len(api.patches) == 2
 

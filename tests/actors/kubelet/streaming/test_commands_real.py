@@ -165,7 +165,7 @@ def test_stdin_is_delivered_completely_with_eof(node):
         async def feed():
             for at in range(0, len(data), 40_000):
                 await process.write(data[at : at + 40_000])
-            await process.end_stdin()
+            await process.close_stdin()
 
         feeder = asyncio.ensure_future(feed())
         out, _ = await said(process)
@@ -182,7 +182,7 @@ def test_stdin_eof_right_after_start_is_delivered(node):
         for _ in range(10):
             process = await driver.streams.exec(container_id, ["/bin/cat"], ALL)
             await process.write(b"x")
-            await process.end_stdin()
+            await process.close_stdin()
             assert await said(process) == (b"x", b"")
             assert await process.wait() == 0
             await process.close()
@@ -327,7 +327,7 @@ def test_attach_forwards_stdin_to_the_container(node):
         while not echoed.endswith(b"got one\n"):  # a stream keeps no boundaries: a line may come in pieces
             echoed += (await process.read()).data
         await process.write(b"two\n")
-        await process.end_stdin()
+        await process.close_stdin()
         out, err = await said(process)
         assert (out, err) == (b"got two\nend\n", b"")
         assert await process.wait() == 0
@@ -353,7 +353,7 @@ def test_connection_reaches_a_port_inside_the_pod(node):
         namespace = await driver.streams.namespace(sandbox_id)
         connection = await connected(namespace, 8099)
         assert await connection.read() == b"hello from inside\n"
-        connection.end()
+        connection.close_write()
         connection.close()
         with pytest.raises(UnreachableError, match="refused"):
             await connect(namespace, ["127.0.0.1"], 8098)

@@ -79,7 +79,7 @@ class FakeProcess:
                 await self.lets_go.wait()
         self._tell("write", data)
 
-    async def end_stdin(self):
+    async def close_stdin(self):
         self._tell("end")
 
     async def resize(self, width, height):
@@ -88,7 +88,7 @@ class FakeProcess:
     async def wait(self):
         return self.exit_code
 
-    async def leave(self):
+    async def detach(self):
         self._tell("leave")
         self.says.put_nowait(None)
 
@@ -118,7 +118,7 @@ class Streams:
         self.asked.append((container_id, stdio))
         return self.process
 
-    async def namespace(self, sandbox_id):
+    async def network_namespace_path(self, sandbox_id):
         return None
 
 

@@ -199,14 +199,14 @@ def test_env_file_is_read_from_an_empty_dir(tmp_path: Path) -> None:
     made = pod(volumes=[{"name": "v", "emptyDir": {}}, {"name": "h", "hostPath": {"path": "/etc"}}])
     place = volumes.path(made, made["spec"]["volumes"][0])
     place.mkdir(parents=True)
-    assert volumes.env_file(made, "v", "a.env") is None
+    assert volumes.read_env_file(made, "v", "a.env") is None
     (place / "a.env").write_text("A='1'")
-    assert volumes.env_file(made, "v", "a.env") == b"A='1'"
+    assert volumes.read_env_file(made, "v", "a.env") == b"A='1'"
     (place / "a.env").write_bytes(b"#" * (64 * 1024 + 1))
     with pytest.raises(ConfigError, match='can\'t read env file "a.env" of volume "v": .* is larger than 65536 bytes'):
-        volumes.env_file(made, "v", "a.env")
+        volumes.read_env_file(made, "v", "a.env")
     with pytest.raises(ConfigError, match='volume "h" of env file "passwd" is not an emptyDir of the pod'):
-        volumes.env_file(made, "h", "passwd")
+        volumes.read_env_file(made, "h", "passwd")
 
 
 def test_memory_volume_size_is_bounded() -> None:
@@ -291,7 +291,7 @@ def test_volume_keeps_its_content_after_its_source_is_deleted(
 
     with pytest.raises(VolumeError, match="not found"):
         volumes().prepare(having, gone, lambda _: "token")
-    assert not volumes().have_content(having)
+    assert not volumes().are_all_populated(having)
     first = volumes()
     assert first.prepare(having, AROUND, lambda _: "token") == []
     before = {path.name: path.read_bytes() for path in first.path(having, volume).iterdir() if path.is_file()}
@@ -299,7 +299,7 @@ def test_volume_keeps_its_content_after_its_source_is_deleted(
     for later in (first, volumes()):
         (outdated,) = later.prepare(having, gone, lambda _: "token")
         assert "not found" in str(outdated)
-        assert later.have_content(having)
+        assert later.are_all_populated(having)
         assert {name: (later.path(having, volume) / name).read_bytes() for name in before} == before
 
 

@@ -65,9 +65,9 @@ def test_an_api_server_takes_up_new_keys_for_its_etcd(tmp_path):
         tls = EtcdTlsConfig(ca="pki/etcd/ca.crt", cert="own.crt", key="pki/etcd/client.key")
         peers = MemberConnections([f"https://127.0.0.1:{port}"], tls, tmp_path)
         with pytest.raises(Unavailable):
-            await peers.ready()
+            await peers.get_connected_member()
         own.write_bytes((keys / "client.crt").read_bytes())
-        assert (await peers.ready()).endpoint.endswith(str(port))
+        assert (await peers.get_connected_member()).endpoint.endswith(str(port))
         await peers.close()
         await front.stop()
 

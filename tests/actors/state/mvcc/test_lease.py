@@ -56,25 +56,25 @@ def test_leases_expire_in_time_and_once():
     lessor = Lessor()
     lessor.renew(1, 10, now_s=100.0)
     lessor.renew(2, 5, now_s=100.0)
-    assert lessor.expired(104.9) == []
-    assert lessor.expired(105.0) == [2]
-    assert lessor.expired(200.0) == [1]
-    assert lessor.expired(300.0) == []
+    assert lessor.pop_expired(104.9) == []
+    assert lessor.pop_expired(105.0) == [2]
+    assert lessor.pop_expired(200.0) == [1]
+    assert lessor.pop_expired(300.0) == []
 
 
 def test_a_renewed_lease_lives_on():
     lessor = Lessor()
     lessor.renew(1, 10, now_s=0.0)
     lessor.renew(1, 10, now_s=9.0)
-    assert lessor.expired(18.9) == []
+    assert lessor.pop_expired(18.9) == []
     assert lessor.remaining_s(1, 18.0) == 1.0
-    assert lessor.expired(19.0) == [1]
+    assert lessor.pop_expired(19.0) == [1]
 
 
 def test_an_expired_lease_cannot_be_renewed_once_its_revocation_is_proposed():
     lessor = Lessor()
     lessor.renew(1, 10, now_s=0.0)
-    lessor.expired(10.0)
+    lessor.pop_expired(10.0)
     with pytest.raises(RemoteError) as refused:
         lessor.renew(1, 10, now_s=10.0)
     assert refused.value.kind == "lease_not_found"
@@ -86,9 +86,9 @@ def test_an_expired_lease_cannot_be_renewed_once_its_revocation_is_proposed():
 def test_a_revocation_that_could_not_be_written_comes_again():
     lessor = Lessor()
     lessor.renew(1, 10, now_s=0.0)
-    assert lessor.expired(10.0) == [1]
-    lessor.retry(1, now_s=11.0)
-    assert lessor.expired(11.0) == [1]
+    assert lessor.pop_expired(10.0) == [1]
+    lessor.retry_revocation(1, now_s=11.0)
+    assert lessor.pop_expired(11.0) == [1]
 
 
 def test_after_a_restart_every_lease_has_its_full_time():
@@ -96,7 +96,7 @@ def test_after_a_restart_every_lease_has_its_full_time():
     lessor.renew(1, 10, now_s=0.0)
     lessor.renew_all([(1, 10), (2, 20)], now_s=1000.0)
     assert lessor.remaining_s(1, 1000.0) == 10.0
-    assert lessor.expired(1019.0) == [1]
+    assert lessor.pop_expired(1019.0) == [1]
 
 
 def test_many_renewals_do_not_pile_up():

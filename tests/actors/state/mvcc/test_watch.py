@@ -175,8 +175,8 @@ def test_a_watcher_is_woken_once_for_what_it_has_not_taken():
     put(world, b"k")
     put(world, b"k")
     assert woken == [3]
-    assert [event.kv.mod_revision for event in watcher.take().events] == [3, 4]
-    assert watcher.take() is None
+    assert [event.kv.mod_revision for event in watcher.next_batch().events] == [3, 4]
+    assert watcher.next_batch() is None
     put(world, b"k")
     assert woken == [3, 5]
 
@@ -188,7 +188,7 @@ def test_a_slow_watcher_holds_on_to_little_and_reads_the_rest_from_history():
         put(world, b"k%d" % (number % 7), b"%d" % number)
     assert watcher._queued_events == 0 and not watcher._queue
     values = []
-    while (batch := watcher.take()) is not None:
+    while (batch := watcher.next_batch()) is not None:
         assert len(batch.events) <= watch.MAX_BATCH_EVENTS
         values += [int(event.kv.value) for event in batch.events]
     assert values == list(range(10 * watch.MAX_QUEUED_EVENTS))
@@ -201,7 +201,7 @@ def test_a_slow_watcher_of_large_values_is_bounded_by_bytes():
         put(world, b"k", bytes(watch.MAX_QUEUED_BYTES // 2))
         assert watcher._queued_bytes <= watch.MAX_QUEUED_BYTES
     sizes = []
-    while (batch := watcher.take()) is not None:
+    while (batch := watcher.next_batch()) is not None:
         sizes.append(len(batch.events))
     assert sum(sizes) == 5 and max(sizes) <= 2
 
@@ -215,7 +215,7 @@ def test_a_watch_of_what_is_gone_says_so():
         world.hub.watch(b"k", start_revision=3)
     assert (refused.value.kind, refused.value.detail) == ("compacted", {"compact_revision": 4})
     watcher = world.hub.watch(b"k", start_revision=4)
-    assert [event.kv.mod_revision for event in watcher.take().events] == [4, 5, 6]
+    assert [event.kv.mod_revision for event in watcher.next_batch().events] == [4, 5, 6]
 
 
 @pytest.mark.parametrize("range_end", [b"", b"l"])
@@ -231,7 +231,7 @@ def test_a_deletion_at_the_compaction_revision_can_still_be_watched(range_end, i
         machine = image.restore(list(image.capture(StateMachine(world.store), 1).chunks())).machine
         world.hub = WatchHub(machine.store)
     watcher = world.hub.watch(b"k", range_end, start_revision=3)
-    assert [(event.kv.mod_revision, event.deleted) for event in watcher.take().events] == [(3, True)]
+    assert [(event.kv.mod_revision, event.deleted) for event in watcher.next_batch().events] == [(3, True)]
     world.store.compact(4)
     world.store.history.prune(100)
     assert world.store.history._past == {}
@@ -242,7 +242,7 @@ def test_a_watch_may_begin_in_the_future():
     watcher = world.hub.watch(b"k", start_revision=4)
     for _ in range(4):
         put(world, b"k")
-    assert [event.kv.mod_revision for event in watcher.take().events] == [4, 5]
+    assert [event.kv.mod_revision for event in watcher.next_batch().events] == [4, 5]
 
 
 @pytest.mark.parametrize(
@@ -272,7 +272,7 @@ def test_the_index_finds_what_a_scan_finds(added, looked_up, data):
             for member, (start, end) in members.items()
             if (is_within_bounds(key, key_bounds(start, end)) if end else key == start)
         ]
-        assert sorted(index.matching(key)) == expected
+        assert sorted(index.watchers_of_key(key)) == expected
 
 
 def test_a_put_among_many_watches_looks_at_few(monkeypatch):
@@ -295,7 +295,7 @@ def test_a_put_among_many_watches_looks_at_few(monkeypatch):
             return list.__getitem__(self, position)
 
     index._tree._intervals = Counting(original)
-    assert len(list(index.matching(b"/range/00500"))) == 2
+    assert len(list(index.watchers_of_key(b"/range/00500"))) == 2
     assert len(visited) < 40
 
 

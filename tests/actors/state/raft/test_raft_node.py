@@ -33,7 +33,7 @@ def work(node):
     while (ready := node.ready()) is not None:
         sent += ready.messages
         if ready.must_persist:
-            sent += node.persisted(ready)
+            sent += node.mark_persisted(ready)
     return [(each.to, each.message) for each in sent]
 
 
@@ -44,7 +44,7 @@ def test_a_beat_is_answered_while_the_disk_is_busy_and_promises_no_more_than_is_
     assert ready.must_persist and ready.messages == []
     node.step("a", AppendEntries(1, 1, 1, [], 0, round=7))
     assert [each.message for each in node.ready().messages] == [AppendEntriesResponse(1, 0, round=7)]
-    assert [each.message for each in node.persisted(ready)] == [AppendEntriesResponse(1, 1)]
+    assert [each.message for each in node.mark_persisted(ready)] == [AppendEntriesResponse(1, 1)]
     node.step("a", AppendEntries(1, 1, 1, [], 1, round=8))
     assert work(node) == [("a", AppendEntriesResponse(1, 1, round=8))]
 
@@ -54,7 +54,7 @@ def test_the_first_beat_of_a_new_term_is_answered_once_the_term_is_on_disk():
     node.step("c", AppendEntries(2, 0, 0, [], 0))
     ready = node.ready()
     assert ready.must_persist and ready.messages == []
-    assert [each.message for each in node.persisted(ready)] == [AppendEntriesResponse(2, 0)]
+    assert [each.message for each in node.mark_persisted(ready)] == [AppendEntriesResponse(2, 0)]
 
 
 def test_who_asks_for_a_vote_too_early_is_answered_when_this_member_misses_the_leader_too():
@@ -62,7 +62,7 @@ def test_who_asks_for_a_vote_too_early_is_answered_when_this_member_misses_the_l
     node = follower()
     node.step("c", request)
     assert work(node) == [], "it hears its leader"
-    node.leader_is_gone()
+    node.on_leader_disconnected()
     assert work(node) == [("c", RequestVoteResponse(2, True, pre=True))]
     node = follower()
     node.step("c", request)
@@ -79,7 +79,7 @@ def test_who_asks_for_a_vote_too_early_is_answered_when_this_member_misses_the_l
 
 def test_a_campaign_that_nobody_won_is_tried_again_soon_then_less_often():
     node = follower()
-    node.leader_is_gone()
+    node.on_leader_disconnected()
     waits, since = [], 0
     for _ in range(400):
         node.tick()
@@ -126,7 +126,7 @@ def leader():
 
 
 def test_who_voted_for_a_leader_is_its_heir_at_once():
-    assert leader().successors() == ["b"]
+    assert leader().leadership_candidates() == ["b"]
 
 
 def test_a_member_is_active_until_it_was_silent_from_one_look_to_the_next():
@@ -136,7 +136,7 @@ def test_a_member_is_active_until_it_was_silent_from_one_look_to_the_next():
     for _ in range(2 * TIMING.election):  # two looks
         node.step("c", AppendEntriesResponse(node.term, 0))
         node.tick()
-        successors.append(node.successors())
+        successors.append(node.leadership_candidates())
     first_look, last = TIMING.election - 1, 2 * TIMING.election - 1
     assert all("b" in each for each in successors[:last]) and successors[last] == ["c"]
     assert successors[first_look] == successors[first_look - 1] and node.role is Role.LEADER

@@ -52,7 +52,7 @@ def test_what_is_saved_is_read_back(tmp_path):
     assert (tmp_path / "s").stat().st_size % archive.BLOCK_BYTES == archive.DIGEST_BYTES
     assert (found.manifest.revision, found.manifest.cluster_id) == (core.machine.store.revision, "0123456789abcdef")
     assert found.files == [file]
-    assert shown(found.restored.machine.store) == shown(core.machine.store)
+    assert shown(found.restored_state.machine.store) == shown(core.machine.store)
 
 
 @pytest.mark.parametrize("names", [["state@m1"], ["state@m1", "state@m2", "state@m3"]])

@@ -26,10 +26,12 @@ def follower(tmp_path):
 def test_entries_beyond_the_recorded_commit_index_are_included(follower):
     member = read_stopped_member(follower)
     restored = image.restore(member.chunks())
-    assert [kv.key for kv in restored.machine.store.live()] == [b"key-%d" % index for index in range(1, 6)]
+    assert [kv.key for kv in restored.machine.store.current_key_values()] == [
+        b"key-%d" % index for index in range(1, 6)
+    ]
     assert member.unconfirmed_entries == 2
     assert (restored.machine.applied, restored.term, list(restored.members)) == (5, 1, NAMES)
-    assert restored.cluster_id == Group.founded("test", NAMES).cluster_id
+    assert restored.cluster_id == Group.with_initial_members("test", NAMES).cluster_id
 
 
 def test_no_file_changes_even_after_an_interrupted_write(follower):

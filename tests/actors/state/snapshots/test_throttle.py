@@ -46,7 +46,7 @@ def test_a_rest_is_some_times_as_long_as_the_work_before_it(took_s, rests_s, mon
     paced = Throttle(clock)
     for _ in range(2):
         clock.advance(took_s)
-        paced.rest()
+        paced.sleep_after_step()
     assert waited == pytest.approx([rests_s, rests_s])
 
 
@@ -55,14 +55,14 @@ def test_hurry_ends_a_rest_that_has_begun_and_all_after_it(monkeypatch):
     clock = ManualClock()
     paced = Throttle(clock)
     clock.advance(100)
-    resting = threading.Thread(target=paced.rest)
+    resting = threading.Thread(target=paced.sleep_after_step)
     resting.start()
-    paced.hurry()
+    paced.stop_throttling()
     resting.join(30)
     assert not resting.is_alive()
     begin = time.monotonic()
     clock.advance(100)
-    paced.rest()
+    paced.sleep_after_step()
     assert time.monotonic() - begin < 30
 
 
@@ -73,7 +73,7 @@ def test_work_on_an_image_rests_after_each_short_piece():
     assert len(rests) >= len(chunks) + 20_000 // image.VERSIONS_PER_FILTER_STEP
     assert max(map(len, chunks)) < 2 * image.CHUNK_BYTES, "remembered answers are cut into chunks, too"
     restored = image.restore(chunks).machine
-    assert (restored.answers.all(), len(restored.store)) == (machine.answers.all(), 20_000)
+    assert (restored.answers.all_responses(), len(restored.store)) == (machine.answers.all(), 20_000)
 
 
 def test_files_that_a_snapshot_covers_are_removed_beside_the_log_and_a_snapshot_from_the_leader():

@@ -70,7 +70,7 @@ class Member:
             ready = core.ready()
             self.under_way = ready.entries
             storage.append(ready.entries, ready.hard_state)
-            core.persisted(ready)
+            core.mark_persisted(ready)
             self.history += self.under_way
             self.under_way = []
             list(core.apply(core.ready().committed))
@@ -259,7 +259,7 @@ def test_a_snapshot_replaces_the_log_before_it():
     machine = storage.recover().machine
     before, segments = state_of(machine), storage.log.segment_count
     taken = image.capture(machine, 1)
-    storage.remove(storage.release(taken, storage.save(taken)))
+    storage.remove(storage.activate_snapshot(taken, storage.save_snapshot(taken)))
     assert segments > 3 and storage.log.segment_count == 1
     storage = Storage(disk, SEGMENT_BYTES)
     recovered = storage.recover()
@@ -275,7 +275,7 @@ def test_a_damaged_snapshot_is_refused(offset):
     disk = filled(100)
     storage = Storage(disk, SEGMENT_BYTES)
     taken = image.capture(storage.recover().machine, 1)
-    storage.save(taken)
+    storage.save_snapshot(taken)
     name = snapshot.file_name_for_index(101)
     disk.corrupt(name, offset % disk.size_bytes(name), b"\xff\xff\xff"[: 3 if offset >= 0 else 1])
     if offset == -3:  # the padding of the last frame, which nobody reads
@@ -298,14 +298,14 @@ def test_a_full_disk_refuses_writes_and_takes_them_again_when_there_is_room():
             core.abandon(ready)
             refusals += 1
         else:
-            core.persisted(ready)
+            core.mark_persisted(ready)
             work(core, storage)
             acknowledged += 1
     with pytest.raises(NoSpaceError):
-        storage.log.make_room()
+        storage.log.reserve_space()
     assert Storage(disk, SEGMENT_BYTES).recover().machine.applied == acknowledged
     disk.capacity_bytes = 1 << 30
-    storage.log.make_room()
+    storage.log.reserve_space()
     core.propose(put(b"after", b""))
     work(core, storage)
     machine = Storage(disk, SEGMENT_BYTES).recover().machine
@@ -319,7 +319,7 @@ def test_a_snapshot_on_a_full_disk_leaves_all_as_it_was():
     machine = storage.recover().machine
     disk.capacity_bytes = sum(disk.size_bytes(name) for name in disk.names()) + 1000
     with pytest.raises(NoSpaceError):
-        storage.save(image.capture(machine, 1))
+        storage.save_snapshot(image.capture(machine, 1))
     assert snapshot.TEMP_FILE_NAME not in disk.names()
     assert state_of(Storage(disk, SEGMENT_BYTES).recover().machine) == state_of(machine)
 
@@ -409,7 +409,7 @@ def entries(term, *indexes):
 
 def test_a_later_batch_replaces_what_it_begins_before():
     disk = SimulatedDisk(0)
-    storage = Storage(disk, SEGMENT_BYTES, "a", Group.founded("c", ["a", "b", "c"]))
+    storage = Storage(disk, SEGMENT_BYTES, "a", Group.with_initial_members("c", ["a", "b", "c"]))
     storage.recover()
     storage.append(entries(1, *range(1, 200)), HardState(1, "a", 0))
     storage.append(entries(2, 150, 151), HardState(2, "b", 149))
@@ -425,13 +425,13 @@ def test_a_later_batch_replaces_what_it_begins_before():
 
 def test_the_hard_state_outlives_the_segments_it_was_written_to():
     disk = SimulatedDisk(0)
-    storage = Storage(disk, SEGMENT_BYTES, "a", Group.founded("c", ["a", "b", "c"]))
+    storage = Storage(disk, SEGMENT_BYTES, "a", Group.with_initial_members("c", ["a", "b", "c"]))
     storage.recover()
     storage.append([], HardState(7, "b", 0))
     for first in range(1, 2000, 100):
         storage.append(entries(7, *range(first, first + 100)))
     assert storage.log.segment_count > 2
-    storage.remove(storage.log.release(2000))
+    storage.remove(storage.log.release_segments(2000))
     assert storage.log.segment_count == 1
     found = [batch.hard for batch in Log.open(disk, SEGMENT_BYTES).batches() if batch.hard]
     assert found[-1] == HardState(7, "b", 0)
@@ -452,7 +452,9 @@ def write_format_1(disk):
 def test_a_directory_of_format_1_is_taken_on():
     disk = SimulatedDisk(0)
     write_format_1(disk)
-    storage = Storage(disk, SEGMENT_BYTES, "state@m1", Group.founded("c", ["state@m1", "state@m2", "state@m3"]))
+    storage = Storage(
+        disk, SEGMENT_BYTES, "state@m1", Group.with_initial_members("c", ["state@m1", "state@m2", "state@m3"])
+    )
     recovered = storage.recover()
     assert recovered.machine.store.keys_in(b"\0", b"\0") == [b"a", b"b"]
     assert (recovered.members, recovered.hard) == ({"state@m1": True}, HardState(1, "", 2))
@@ -479,13 +481,13 @@ def received(disk, index, term):
 @pytest.mark.parametrize("last", [5, 40])
 def test_a_snapshot_of_the_leader_takes_the_place_of_everything(last, crash_after):
     disk = SimulatedDisk(3)
-    storage = Storage(disk, SEGMENT_BYTES, "a", Group.founded("c", ["a", "b", "c"]))
+    storage = Storage(disk, SEGMENT_BYTES, "a", Group.with_initial_members("c", ["a", "b", "c"]))
     storage.recover()
     storage.append(entries(1, *range(1, last + 1)), HardState(1, "a", 3))
     size_bytes = received(disk, 20, 4)
     disk.crash_after = crash_after
     with contextlib.suppress(SimulatedCrash):
-        storage.adopt(20, size_bytes)
+        storage.install_received_snapshot(20, size_bytes)
         storage.append([], HardState(4, "", 20))
         assert crash_after is None or disk.crash_after >= 0
     disk.restart()

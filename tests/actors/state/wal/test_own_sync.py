@@ -27,7 +27,7 @@ def put(key):
 def after(*took_s):
     own = InlineSyncPolicy()
     for each in took_s:
-        own.took(each)
+        own.record_sync_duration(each)
     return own
 
 
@@ -49,14 +49,14 @@ QUICK = (FAST_SYNC_LIMIT_S / 2,) * REQUIRED_FAST_SYNCS
     ],
 )
 def test_a_small_write_that_is_alone_is_synced_here_while_the_disk_is_quick(took_s, sizes_bytes, waiting, is_worth):
-    assert after(*took_s).is_worth(sizes_bytes, waiting) is is_worth
+    assert after(*took_s).should_sync_inline(sizes_bytes, waiting) is is_worth
 
 
 def told_syncs(path):
     """Have a member tell in which threads it syncs, and find its disk slow while a file says so, whatever it is."""
 
     def tell():
-        sync, took = DirectoryFile.sync, InlineSyncPolicy.took
+        sync, took = DirectoryFile.sync, InlineSyncPolicy.record_sync_duration
 
         def told(file):
             sync(file)
@@ -64,7 +64,9 @@ def told_syncs(path):
                 out.write(threading.current_thread().name + "\n")
 
         DirectoryFile.sync = told
-        InlineSyncPolicy.took = lambda own, seconds: took(own, FAST_SYNC_LIMIT_S if (path / "slow").exists() else 0.0)
+        InlineSyncPolicy.record_sync_duration = lambda own, seconds: took(
+            own, FAST_SYNC_LIMIT_S if (path / "slow").exists() else 0.0
+        )
 
     return tell
 

@@ -75,7 +75,7 @@ async def configure(api: Api, kind: str, name: str, *hooks: dict[str, Any]) -> N
         "webhooks": list(hooks),
     }
     await api.must("POST", f"{REGISTRATION}/{full.lower()}s", body)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
 
 def allow(request: dict[str, Any]) -> dict[str, Any]:

@@ -36,4 +36,4 @@ async def install(api, *objects: dict) -> None:
         plural = obj["kind"].lower()
         plural = plural[:-1] + "ies" if plural.endswith("policy") else plural + "s"
         await api.must("POST", f"{REGISTRATION}/{plural}", obj)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()

@@ -40,7 +40,7 @@ async def test_ingress_gets_the_default_class(api):
         metadata = {"name": name, "annotations": annotations}
         await api.must("POST", f"{NETWORKING}/ingressclasses", {"metadata": metadata, "spec": {"controller": "a.b/c"}})
         api.clock.advance(5)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await api.must("POST", INGRESSES, ingress("a")))["spec"]["ingressClassName"] == "later"
     assert (await api.must("POST", INGRESSES, ingress("b", ingressClassName="x")))["spec"]["ingressClassName"] == "x"
     old = ingress("c")
@@ -64,7 +64,7 @@ async def test_bound_claim_can_expand_if_its_class_allows_it(api):
         await api.must("POST", CLAIMS, claim(name, name))
         bound = {"status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}}
         await api.must("PATCH", f"{CLAIMS}/{name}/status", bound, content_type="application/merge-patch+json")
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         status, answer = await api.patch(f"{CLAIMS}/{name}", larger)
         said[name] = status, answer.get("message", "")
     assert said["growing"][0] == 200
@@ -77,10 +77,10 @@ async def test_bound_pod_gets_its_nodes_zone_label(api):
     await with_account(api)
     labels = {ZONE: "z1", REGION: "r1", "other": "x"}
     await api.must("POST", "/api/v1/nodes", {"metadata": {"name": "w1", "labels": labels}})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     await api.must("POST", PODS, pod("bound"))
     await api.must("POST", PODS, pod("placed", node="w1"))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     binding = {"kind": "Binding", "apiVersion": "v1", "metadata": {"name": "bound"}, "target": {"name": "w1"}}
     await api.must("POST", f"{PODS}/bound/binding", binding)
     for name in ("bound", "placed"):

@@ -134,7 +134,7 @@ async def test_limit_range_applies_to_its_namespace(api):
     """LimitRange: defaults are applied to Pods, and a Pod beyond the bounds is refused."""
     await with_account(api)
     await api.must("POST", f"{NAMESPACE}/limitranges", of_container(max={"cpu": "1"}, default={"cpu": "500m"}))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     made = await api.must("POST", f"{NAMESPACE}/pods", pod("one"))
     assert made["spec"]["containers"][0]["resources"] == {"requests": {"cpu": "500m"}, "limits": {"cpu": "500m"}}
     status, answer = await api.post(f"{NAMESPACE}/pods", with_resources({"cpu": "2"}, {"cpu": "2"}))
@@ -146,7 +146,7 @@ async def test_limit_range_applies_to_its_namespace(api):
 async def test_a_pod_is_not_resized_beyond_the_bounds(api):
     await with_account(api)
     await api.must("POST", f"{NAMESPACE}/limitranges", of_container(max={"cpu": "1"}))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     await api.must("POST", f"{NAMESPACE}/pods", with_resources({"cpu": "500m"}, {"cpu": "800m"}))
     for cpu, expected in (("1", 200), ("2", 403)):
         wanted = {"spec": {"containers": [{"name": "main", "resources": {"limits": {"cpu": cpu}}}]}}
@@ -165,7 +165,7 @@ async def test_a_later_limit_range_does_not_keep_a_deleted_claim(api):
     )
     bounds = limit_range({"type": "PersistentVolumeClaim", "max": {"storage": "1Gi"}})
     await api.must("POST", f"{NAMESPACE}/limitranges", bounds)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     release = {"metadata": {"finalizers": None}}
     assert (await api.patch(f"{path}/data", release))[0] == 403
     await api.must("DELETE", f"{path}/data")

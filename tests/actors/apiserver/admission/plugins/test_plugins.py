@@ -20,7 +20,7 @@ async def create(api, path: str, kind: str, version: str, name: str, **more) -> 
 async def priority_class(api, name: str, value: int, **more) -> None:
     path = f"{SCHEDULING}/priorityclasses"
     await create(api, path, "PriorityClass", "scheduling.k8s.io/v1", name, value=value, **more)
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
 
 @with_api()
@@ -109,7 +109,7 @@ async def test_claim_gets_the_default_storage_class(api):
         await api.must(
             "POST", f"{STORAGE}/storageclasses", body | {"metadata": {"name": name, "annotations": annotations}}
         )
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert (await api.must("POST", claims, claim))["spec"]["storageClassName"] == "marked"
     claim["metadata"]["name"], claim["spec"]["storageClassName"] = "none", ""
     assert (await api.must("POST", claims, claim))["spec"]["storageClassName"] == ""
@@ -124,7 +124,7 @@ async def test_a_pod_gets_overhead_and_scheduling_of_its_runtime_class(api):
         api, f"{NODE}/runtimeclasses", "RuntimeClass", "node.k8s.io/v1", "sandbox", handler="sandbox",
         overhead={"podFixed": {"memory": "64Mi"}}, scheduling=scheduling,
     )  # fmt: skip
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     made = await api.must("POST", PODS, pod("p", runtimeClassName="sandbox", nodeSelector={"disk": "fast"}))
     assert made["spec"]["overhead"] == {"memory": "64Mi"}
     assert made["spec"]["nodeSelector"] == {"disk": "fast", "sandboxed": "yes"}
@@ -165,7 +165,7 @@ async def test_kubelet_may_request_tokens_only_for_its_own_pods(api):
     await with_account(api)
     mine = await api.must("POST", PODS, pod("mine", node="w1"))
     other = await api.must("POST", PODS, pod("other", node="w2"))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
     async def ask(bound: dict | None) -> tuple[int, dict]:
         body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"audiences": []}}

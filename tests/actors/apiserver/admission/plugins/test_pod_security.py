@@ -152,7 +152,7 @@ async def label(api, **modes: str) -> dict:
         {"metadata": {"labels": labels}},
         content_type="application/merge-patch+json",
     )
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     return answer
 
 
@@ -187,7 +187,7 @@ async def test_namespace_label_change_is_validated_and_checks_existing_pods(api)
     await with_account(api)
     for name in ("b", "a", "c"):
         await api.must("POST", "/api/v1/namespaces/default/pods", pod(name, hostIPC=name != "c"))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     answer = await label(api, enforce="baseline")
     assert answer.warnings == [
         'existing pods in namespace "default" violate the new PodSecurity enforce level "baseline:latest"',

@@ -168,7 +168,7 @@ async def test_parameters_are_found_by_name_and_by_selector(api):
     }
     conditions = [{"name": "no-params", "expression": "!has(object.metadata.labels)"}]
     await api.must("POST", CMS, config_map("allowed", labels={"param": "yes"}, data={"v": "", "w": ""}))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     by_name = {"name": "allowed", "namespace": "default", "parameterNotFoundAction": "Deny"}
     await install(
         api,
@@ -182,15 +182,15 @@ async def test_parameters_are_found_by_name_and_by_selector(api):
     selected = {"name": None, "selector": {"matchLabels": {"param": "yes"}}}
     await api.patch(path, {"spec": {"paramRef": selected}})
     await api.must("POST", CMS, config_map("narrow", labels={"param": "yes"}, data={"w": ""}))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     _, answer = await api.post(CMS, config_map("three"))
     assert answer["message"].endswith("not allowed by narrow")
     await api.patch(path, {"spec": {"paramRef": {"selector": {"matchLabels": {"param": "no"}}}}})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     _, answer = await api.post(CMS, config_map("four"))
     assert "no params found for policy binding with `Deny` parameterNotFoundAction" in answer["message"]
     await api.patch(path, {"spec": {"paramRef": {"parameterNotFoundAction": "Allow"}}})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     await api.must("POST", CMS, config_map("five"))
 
 
@@ -217,7 +217,7 @@ async def test_policy_applies_to_deletes(api):
     rule = CONFIG_MAPS | {"operations": ["DELETE"]}
     await install(api, policy(rule=rule, validations=[{"expression": "oldObject.data.k != 'v'"}]), binding())
     await api.must("POST", CMS, config_map("one"))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     status, answer = await api.delete(f"{CMS}/one")
     assert status == 422, answer
 
@@ -294,7 +294,7 @@ def test_invalid_mutation_results_are_rejected(mutation, said):
         await api.patch(
             f"{REGISTRATION}/mutatingadmissionpolicies/p.example.com", {"spec": {"failurePolicy": "Ignore"}}
         )
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         await api.must("POST", DEPLOYMENTS, deployment("one", 1))
 
     check()
@@ -305,7 +305,7 @@ async def test_policies_are_exempt_from_policies(api):
     rule = {"apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*"], "operations": ["*"]}
     await install(api, policy(rule=rule, validations=[{"expression": "false"}]), binding())
     await api.must("DELETE", f"{REGISTRATION}/validatingadmissionpolicybindings/b")
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     await api.must("POST", CMS, config_map("one"))
 
 

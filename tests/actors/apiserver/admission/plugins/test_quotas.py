@@ -32,11 +32,11 @@ def with_cpu(name: str, cpu: str) -> dict:
 async def limit(api, hard: dict, name: str = "q", **spec) -> None:
     await with_account(api)
     await api.must("POST", QUOTAS, quota(hard, name, **spec))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
 
 async def used(api, name: str = "q") -> dict:
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     return (await api.must("GET", f"{QUOTAS}/{name}"))["status"]["used"]
 
 
@@ -110,7 +110,7 @@ async def test_existing_objects_count_toward_a_new_quota(api):
     await with_account(api)
     await api.must("POST", PODS, with_cpu("before", "1"))
     await api.must("POST", QUOTAS, quota({"requests.cpu": "2", "configmaps": "5"}))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     await api.must("POST", PODS, with_cpu("one", "1"))
     assert await used(api) == {"requests.cpu": "2", "configmaps": "0"}
     assert (await api.post(PODS, with_cpu("two", "1m")))[0] == 403
@@ -150,7 +150,7 @@ async def test_concurrent_creates_never_exceed_the_quota(api):
 
 async def limit_again(api) -> None:
     await api.must("POST", QUOTAS, quota({"configmaps": "100"}, "second"))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
 
 @with_api()

@@ -62,7 +62,7 @@ async def test_cluster_wide_pod_security_defaults_apply(api):
         await with_account(api, namespace)
     runtime_class = {"kind": "RuntimeClass", "apiVersion": "node.k8s.io/v1", "metadata": {"name": "sandboxed"}}
     await api.must("POST", "/apis/node.k8s.io/v1/runtimeclasses", runtime_class | {"handler": "x"})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     wanted = pod("p", containers=PRIVILEGED)
     status, answer = await api.post(PODS.format("held"), wanted)
     assert status == 403 and 'violates PodSecurity "baseline:latest": privileged' in answer["message"]

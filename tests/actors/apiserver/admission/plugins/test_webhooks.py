@@ -268,7 +268,7 @@ async def test_a_webhook_sees_old_and_new_object(api):
     hooks.answers["a.b.c"] = lambda request: {"allowed": request["operation"] != "DELETE"}
     await configure(api, "Validating", "v", webhook("a.b.c", ALL))
     await api.patch(f"{CMS}/one", {"data": {"k": "w"}})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     status, answer = await api.delete(f"{CMS}/one")
     assert (status, answer["message"]) == (400, 'admission webhook "a.b.c" denied the request without explanation')
     (_, updated), (_, deleted) = hooks.asked
@@ -400,10 +400,10 @@ async def test_configuration_change_applies_to_the_next_request(api):
     await configure(api, "Mutating", "m", webhook("a.b.c"))
     path = f"{REGISTRATION}/mutatingwebhookconfigurations/m"
     await api.patch(path, [{"op": "replace", "path": "/webhooks/0/rules/0/operations", "value": ["UPDATE"]}], "json")
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert "seen" not in (await api.must("POST", CMS, config_map("one")))["data"]
     await api.patch(path, [{"op": "replace", "path": "/webhooks/0/rules/0/operations", "value": ["CREATE"]}], "json")
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
     assert "seen" in (await api.must("POST", CMS, config_map("two")))["data"]
 
 

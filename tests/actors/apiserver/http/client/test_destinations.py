@@ -50,7 +50,7 @@ async def with_stored(api, endpoints: dict) -> None:
     metadata = endpoints["metadata"] | {"uid": "u", "resourceVersion": "", "creationTimestamp": "2026-01-01T00:00:00Z"}
     slices = api.server.registry.by_kind("discovery.k8s.io/v1", "EndpointSlice")
     await api.server.store.create(slices, "default", "web", endpoints | {"metadata": metadata})
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
 
 def proxied(api, name: str = "web:80") -> Target:
@@ -96,7 +96,7 @@ def test_simulated_pod_endpoints_are_skipped(runtime, is_reached):
             "spec": {"ports": [{"port": 80}]},
         }
         await api.must("POST", "/api/v1/namespaces/default/services", other)
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         if is_reached:
             assert find_address(api.server.cache, ServiceReference("default", "web", 80), Random(1)) == (
                 "10.1.2.3",
@@ -145,7 +145,7 @@ def test_node_proxy_rejects_local_addresses():
         for address in ("::ffff:127.0.0.1", "w1.example"):
             node["status"] = {"addresses": [{"type": "InternalIP", "address": address}]}
             node = await api.must("PUT", "/api/v1/nodes/w1/status", node)
-            await api.server.barrier.fresh()
+            await api.server.barrier.wait_until_fresh()
             with pytest.raises(ApiError, match="address not allowed"):
                 target.node_target(api.server, api.server.registry.by_kind("v1", "Node"), parse_name("w1:8080"))
 

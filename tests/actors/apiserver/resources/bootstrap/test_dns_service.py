@@ -18,7 +18,7 @@ async def started(api: Api, config: ClusterConfig) -> None:
     """Do what each start of an API server does."""
     api.server.config = config
     await ensure_system_objects(api.server, api.handler, ("127.0.0.1", 6443))
-    await api.server.barrier.fresh()
+    await api.server.barrier.wait_until_fresh()
 
 
 @with_api()

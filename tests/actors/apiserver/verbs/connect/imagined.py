@@ -200,7 +200,7 @@ class KubeletStream:
         self.heard.append(record)
         self.hears.set()
 
-    def end(self) -> None:
+    def stop_unattached(self) -> None:
         self.ended = True
         self.hears.set()
 
@@ -220,7 +220,7 @@ class Kubelets:
         self.answer: object = None
 
     @asynccontextmanager
-    async def duplex(self, node: str, request):
+    async def open_duplex_stream(self, node: str, request):
         stream = KubeletStream()
         self.opened.append((node, request, stream))
         self.prepare(request, stream)
@@ -229,6 +229,6 @@ class Kubelets:
         finally:
             stream.closed.set()
 
-    async def ask(self, node: str, request):
+    async def request(self, node: str, request):
         self.opened.append((node, request, None))
         return self.answer

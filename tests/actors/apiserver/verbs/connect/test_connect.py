@@ -46,7 +46,7 @@ def with_pod(scenario, **spec):
             await with_account(api)
             made = await api.must("POST", "/api/v1/namespaces/default/pods", pod("web", "sim-0", **spec))
             kubelets.uid = made["metadata"]["uid"]
-            await api.server.barrier.fresh()
+            await api.server.barrier.wait_until_fresh()
             await scenario(api, kubelets)
 
     asyncio.run(main())
@@ -237,7 +237,7 @@ def test_a_websocket_needs_get_and_create(verbs, code):
         subject = {"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "jane"}
         binding = {"kind": "RoleBinding", **kind, "roleRef": reference, "subjects": [subject]}
         await api.must("POST", f"{roles}/rolebindings", binding)
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         client = Client(api, Identity("jane", (AUTHENTICATED,)))
         client.ask("GET", EXEC, WEBSOCKET)
         assert (await client.head())[0] == code

@@ -53,7 +53,7 @@ def with_server(answer: bytes | list[bytes] | Exception, scenario):
             made = await api.must("POST", "/api/v1/namespaces/default/pods", pod("web", "sim-0", containers=containers))
             made["status"] = {"podIP": "10.1.2.3", "podIPs": [{"ip": "10.1.2.3"}], "phase": "Running"}
             await api.must("PUT", "/api/v1/namespaces/default/pods/web/status", made)
-            await api.server.barrier.fresh()
+            await api.server.barrier.wait_until_fresh()
             await scenario(api, kubelets)
 
     asyncio.run(main())
@@ -265,7 +265,7 @@ def test_services_lead_to_a_ready_endpoint(name, ready, code):
         service, slices = with_service(api, ready)
         await api.must("POST", "/api/v1/namespaces/default/services", service)
         await api.must("POST", "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", slices)
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         client = Client(api)
         client.ask("GET", f"/api/v1/namespaces/default/services/{name}/proxy/x", {})
         assert (await client.head())[0] == code
@@ -278,7 +278,7 @@ def test_node_proxy_reaches_the_kubelet_over_the_bus():
     async def scenario(api, kubelets):
         kubelets.answer = NodeReply(200, "text/plain", b"ok")
         await api.must("POST", "/api/v1/nodes", {"kind": "Node", "apiVersion": "v1", "metadata": {"name": "sim-0"}})
-        await api.server.barrier.fresh()
+        await api.server.barrier.wait_until_fresh()
         client = Client(api)
         client.ask("GET", "/api/v1/nodes/sim-0/proxy/healthz?verbose=1", {})
         status, _, body = await client.head()

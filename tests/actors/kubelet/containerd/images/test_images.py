@@ -42,11 +42,11 @@ def test_error_without_nodes_suggests_a_remedy(tmp_path):
 
 def test_only_nodes_with_a_containerd_socket_are_found(tmp_path):
     for node in ("b", "a", "simulated"):
-        containerd_paths(tmp_path, node).home.mkdir(parents=True)
+        containerd_paths(tmp_path, node).base_dir.mkdir(parents=True)
     listening = []
     for node in ("b", "a"):
         places = containerd_paths(tmp_path, node)
-        places.run.mkdir(parents=True, exist_ok=True)
+        places.socket_dir.mkdir(parents=True, exist_ok=True)
         listening.append(socket.socket(socket.AF_UNIX))
         listening[-1].bind(str(places.socket))
     try:

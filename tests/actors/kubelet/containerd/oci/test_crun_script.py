@@ -20,7 +20,7 @@ class World:
 
     def __init__(self, folder: Path, wants: Workarounds):
         self.places = containerd_paths(folder / "the data", "w1")
-        self.bundle = self.places.bundles / "c1"
+        self.bundle = self.places.bundles_dir / "c1"
         (self.bundle / "rootfs" / "etc").mkdir(parents=True)
         shown = folder / "a crun"
         shown.write_text('#!/bin/sh\nfor word; do echo "$word"; done\n')
@@ -43,7 +43,7 @@ class World:
         return json.loads(path.read_text())
 
     def exec(self, process: dict) -> dict:
-        path = self.places.home / "process.json"
+        path = self.places.base_dir / "process.json"
         path.write_text(json.dumps(process, separators=(",", ":")))
         words = ["--root", "/r", "exec", "--process", str(path), "--detach", "c1"]
         assert self.run(*words) == words
@@ -124,7 +124,7 @@ def test_mount_flags_are_added_only_to_containerd_shm(world):
 def test_only_requested_workarounds_are_applied(tmp_path):
     world = World(tmp_path, Workarounds(keep_flags=True))
     (world.bundle / "rootfs" / "etc" / "passwd").write_text(PASSWD)
-    given = specification(1000, "A=1", shm=f"{world.places.state}/s")
+    given = specification(1000, "A=1", shm=f"{world.places.state_dir}/s")
     assert world.create(given)["process"] == given["process"]
     assert world.exec(process(1000, "A=1")) == process(1000, "A=1")
 
@@ -136,10 +136,10 @@ def test_nothing_is_edited_for_a_sandbox(world):
 
 
 def test_read_only_crun_mount_is_used_if_present(world):
-    world.places.crun_readonly.touch()
+    world.places.crun_readonly_mount_point.touch()
     assert world.run("start", "c1") == ["start", "c1"]
-    world.places.crun_readonly.write_text("#!/bin/sh\necho read-only\n")
-    world.places.crun_readonly.chmod(0o755)
+    world.places.crun_readonly_mount_point.write_text("#!/bin/sh\necho read-only\n")
+    world.places.crun_readonly_mount_point.chmod(0o755)
     assert world.run("start", "c1") == ["read-only"]
 
 

@@ -180,7 +180,7 @@ def test_crun_that_drops_mount_flags_requires_runc():
 
 def test_cached_seccomp_filters_are_deleted(tmp_path):
     places = containerd_paths(tmp_path, "w1")
-    records = places.records_of("crun") / "k8s.io"
+    records = places.runtime_state_dir("crun") / "k8s.io"
     (records / "a-container").mkdir(parents=True)
     (records / ".cache" / "seccomp").mkdir(parents=True)
     (records / ".cache" / "seccomp" / "7f905db9").touch()

@@ -139,7 +139,9 @@ def test_static_pod_starts_without_the_api_server(tmp_path: Path) -> None:
     async def play(world: World) -> None:
         world.api.away(True)
         write(world)
-        await world.until(lambda: any(item.running() for _, item in world.node.pods.watched()))  # type: ignore[union-attr]
+        await world.until(
+            lambda: any(item.running_containers() for _, item in world.node.pods.pods_with_runtime_state())
+        )  # type: ignore[union-attr]
         world.api.away(False)
         await world.until(lambda: ready(world))
 

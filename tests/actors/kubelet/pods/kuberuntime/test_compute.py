@@ -220,25 +220,25 @@ def test_a_crashing_container_waits_longer_each_time() -> None:
     key = backoff_key(spec, "web")
     crash = runtime(exited(WEB, 1, ago_s=1))
     assert summary(decide(spec, crash, backoff=backoff)) == "start:web/1"
-    backoff.started(key, NOW_S - 1, NOW_S)
+    backoff.record_retry(key, NOW_S - 1, NOW_S)
     assert summary(decide(spec, crash, backoff=backoff)) == "hold:web@+9"
-    backoff.started(key, NOW_S - 1, NOW_S)
+    backoff.record_retry(key, NOW_S - 1, NOW_S)
     assert summary(decide(spec, crash, backoff=backoff)) == "hold:web@+19"
     for _ in range(10):
-        backoff.started(key, NOW_S - 1, NOW_S)
+        backoff.record_retry(key, NOW_S - 1, NOW_S)
     assert summary(decide(spec, crash, backoff=backoff)) == "hold:web@+299"
 
 
 def test_backoff_resets_after_ten_minutes_without_failure() -> None:
     spec, backoff = pod(WEB), Backoff()
     for _ in range(4):
-        backoff.started(backoff_key(spec, "web"), NOW_S - 700, NOW_S - 700)
+        backoff.record_retry(backoff_key(spec, "web"), NOW_S - 700, NOW_S - 700)
     assert summary(decide(spec, runtime(exited(WEB, 1, ago_s=1)), backoff=backoff)) == "start:web/1"
 
 
 def test_image_change_skips_the_backoff() -> None:
     spec, backoff = pod(WEB), Backoff()
-    backoff.started(backoff_key(spec, "web"), NOW_S - 1, NOW_S)
+    backoff.record_retry(backoff_key(spec, "web"), NOW_S - 1, NOW_S)
     renewed = pod(container("web", image="web:2"))
     assert summary(decide(renewed, runtime(exited(WEB, 1)), backoff=backoff)) == "start:web/1"
 

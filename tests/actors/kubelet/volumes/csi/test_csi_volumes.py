@@ -70,7 +70,7 @@ class World:
     def report(self) -> None:
         """Write the volumes in use to the Node's status."""
         found = self.node()
-        self.api.put("nodes", found | {"status": found["status"] | {"volumesInUse": self.volumes.in_use}})
+        self.api.put("nodes", found | {"status": found["status"] | {"volumesInUse": self.volumes.volumes_in_use}})
         self.attachments.node_changed()
 
 
@@ -232,7 +232,7 @@ def test_a_volume_is_mounted_once_it_is_attached(tmp_path: Path) -> None:
             await asyncio.wait_for(mounting, 20)
             assert dict(world.driver.last("NodePublishVolume").publish_context) == {"device": "/dev/sdx"}
             world.restart()
-            assert world.volumes.in_use == [VOLUME.unique_name], "before it is asked for anything"
+            assert world.volumes.volumes_in_use == [VOLUME.unique_name], "before it is asked for anything"
             await world.drivers.register(world.plugin)
             await world.volumes.unmount("uid-a")
             assert world.node()["status"]["volumesInUse"] == []
