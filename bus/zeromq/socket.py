@@ -51,7 +51,7 @@ def destroy_context() -> None:
 def open_socket(kind: int) -> zmq.Socket:
     """Create a socket with the bus's queue and message size limits."""
     socket = context().socket(kind)
-    socket.start_linger_timer = LINGER_MS
+    socket.linger = LINGER_MS
     socket.set_hwm(MAX_QUEUED_MESSAGES)
     socket.setsockopt(zmq.MAXMSGSIZE, MAX_BODY_BYTES)
     return socket

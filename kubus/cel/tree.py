@@ -91,7 +91,7 @@ class Tree:
     def __init__(self, serialized: bytes) -> None:
         checked = _CheckedExpr.FromString(any_pb2.Any.FromString(serialized).value)
         self.root = checked.expr
-        self.overloads = {entry.key: tuple(entry.value.overload_id) for entry in checked.referenced_pvcs}
+        self.overloads = {entry.key: tuple(entry.value.overload_id) for entry in checked.references}
         self.types = {entry.key: entry.value for entry in checked.types}
 
 

@@ -34,7 +34,9 @@ def test_members_with_a_truncated_log_recover_safely(first):
 
 def trust_old_acknowledgements(monkeypatch):
     refused = Progress.record_rejection
-    monkeypatch.setattr(Progress, "record_rejection", lambda self, at, hint: at > self.match and refused(self, at, hint))
+    monkeypatch.setattr(
+        Progress, "record_rejection", lambda self, at, hint: at > self.match and refused(self, at, hint)
+    )
 
 
 def skip_recovery(monkeypatch):

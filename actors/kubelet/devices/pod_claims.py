@@ -136,7 +136,7 @@ class DevicePreparationError(Exception):
 
 class PodClaims:
     def __init__(self, folder: Path, drivers: DraDrivers, get: GetObject):
-        self._to_prepared_device = PreparedClaims(folder)
+        self._prepared = PreparedClaims(folder)
         self._drivers = drivers
         self._get = get
         self._locks: dict[str, asyncio.Lock] = {}  # by claim UID
@@ -158,19 +158,19 @@ class PodClaims:
 
     async def release(self, uid: str) -> None:
         """Unprepare the Pod's claims that no other Pod uses. A `PluginCallError` blocks the Pod's termination."""
-        for found in list(self._to_prepared_device.claims_of_pod(uid)):
+        for found in list(self._prepared.claims_of_pod(uid)):
             async with self._claim_lock(found.uid):
-                claim = self._to_prepared_device.get(found.uid)
+                claim = self._prepared.get(found.uid)
                 if claim is None:
                     continue
                 left = [one for one in claim.pods if one != uid]
                 if left:
-                    self._to_prepared_device.put(msgspec.structs.replace(claim, pods=left))
+                    self._prepared.put(msgspec.structs.replace(claim, pods=left))
                     continue
                 for driver in claim.drivers:
                     await self._call_driver(driver, "NodeUnprepareResources", claim)
                 passing("kubelet.devices-released")
-                self._to_prepared_device.remove(claim)
+                self._prepared.remove(claim)
 
     def cdi_ids(self, pod: pods.Pod, container: pods.ContainerDict) -> Sequence[str]:
         """Return the CDI names of the devices that a container requests."""
@@ -188,13 +188,13 @@ class PodClaims:
             if given["containerName"] == container["name"]:
                 requests.setdefault(names[EXTENDED_RESOURCES_CLAIM_KEY] or "", []).append(given["requestName"])
         for name, asked in requests.items():
-            claim = self._to_prepared_device.find_by_name(pods.namespace(pod), name)
+            claim = self._prepared.find_by_name(pods.namespace(pod), name)
             if claim is not None:
                 yield claim, [device for device in claim.devices if any(_matches_request(device, one) for one in asked)]
 
     def pod_uids_with_devices(self) -> Iterable[str]:
         """Return the UIDs of Pods that use prepared claims."""
-        return self._to_prepared_device.pod_uids()
+        return self._prepared.pod_uids()
 
     async def _fetch_pod_claims(self, pod: pods.Pod) -> AsyncIterator[Object]:
         made = {one["name"] for one in pod["spec"].get("resourceClaims") or () if one.get("resourceClaimTemplateName")}
@@ -213,13 +213,13 @@ class PodClaims:
             yield claim
 
     async def _prepare_claim(self, claim: PreparedClaim, pod: str) -> None:
-        other = self._to_prepared_device.find_by_name(claim.namespace, claim.name)
+        other = self._prepared.find_by_name(claim.namespace, claim.name)
         if other is not None and other.uid != claim.uid:
             why = f"old ResourceClaim with same name {other.name} and different UID {other.uid} still exists"
             raise DevicePreparationError(why)
         known = other or claim
         known = msgspec.structs.replace(known, pods=sorted({*known.pods, pod}))
-        self._to_prepared_device.put(known)
+        self._prepared.put(known)
         if known.is_ready:
             return
         passing("kubelet.devices-wanted")
@@ -227,7 +227,7 @@ class PodClaims:
         for driver in known.drivers:
             answer = await self._call_driver(driver, "NodePrepareResources", known)
             devices += [_to_prepared_device(driver, one) for one in answer.devices]
-        self._to_prepared_device.put(msgspec.structs.replace(known, is_ready=True, devices=devices))
+        self._prepared.put(msgspec.structs.replace(known, is_ready=True, devices=devices))
 
     async def _call_driver(self, driver: str, method: str, claim: PreparedClaim) -> Any:
         """Call a driver and return its result for a claim. Raises `PluginCallError` if the result is an error or
@@ -250,7 +250,7 @@ class PodClaims:
         lock = self._locks.setdefault(uid, asyncio.Lock())
         async with lock:
             yield
-        if not lock.locked() and self._to_prepared_device.get(uid) is None:
+        if not lock.locked() and self._prepared.get(uid) is None:
             self._locks.pop(uid, None)
 
 

@@ -150,8 +150,8 @@ class NodeKubelet:
         taints = initial_taints(shared.cluster, shared.config)
         self.registration = NodeRegistration(
             name, machine, shared.config.kubelet, dict(shared.config.labels), taints,
-            self._observe_node_state, shared.nodes, shared.api, shared.heartbeats, record_event, shared.clock, shared.log,
-            self._volume_store_labels,
+            self._observe_node_state, shared.nodes, shared.api, shared.heartbeats, record_event, shared.clock,
+            shared.log, self._volume_store_labels,
         )  # fmt: skip
 
     async def start(self) -> None:
@@ -296,7 +296,8 @@ class NodeKubelet:
         shared = self._shared
         return EvictionManager(
             shared.config.kubelet, self.pods.workers, self.sampler, self.driver, self.pleg,
-            self._record_node_event, lambda: self.registration.schedule_status_update(), shared.clock, shared.log, self._pull_records,
+            self._record_node_event, lambda: self.registration.schedule_status_update(), shared.clock, shared.log,
+            self._pull_records,
         )  # fmt: skip
 
     def _create_plugin_watcher(self) -> PluginWatcher:

@@ -45,7 +45,9 @@ class Answers:
 
 
 def peers_with(client, received=(), cluster_id=OURS):
-    receiver = SimpleNamespace(receive=lambda sender, messages: received.extend(messages), on_data_loss_reported=lambda *_: None)
+    receiver = SimpleNamespace(
+        receive=lambda sender, messages: received.extend(messages), on_data_loss_reported=lambda *_: None
+    )
     incarnations = Incarnations(SimulatedDisk(0))
     made = PeerTransport("state@m1", cluster_id, client=client, endpoint_of=str, birth="b", incarnations=incarnations,
                  spawn=None, join=None, log=structlog.get_logger())  # fmt: skip

@@ -66,8 +66,8 @@ def validate_volumes_of_pod(pod_name: str, volumes: list[dict]) -> list[Cause]:
         if "image" in volume and not volume["image"].get("reference"):
             causes.append(field.required(f"{at}.image.reference"))
         if "ephemeral" in volume:
-            claim = f"{pod_name}-{name}"
-            details = (f'PVC name "{claim}": {detail}' for detail in names.dns_subdomain(claim))
+            generated_name = f"{pod_name}-{name}"
+            details = (f'PVC name "{generated_name}": {detail}' for detail in names.dns_subdomain(generated_name))
             causes += field.to_causes(f"{at}.name", name, details)
         if (claim := (volume.get("persistentVolumeClaim") or {}).get("claimName")) in generated:
             detail = "must not reference a PVC that gets created for an ephemeral volume"
