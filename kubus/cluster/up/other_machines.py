@@ -69,6 +69,8 @@ async def _is_voting_member(client: Client, endpoints: dict[str, str], name: str
             raise NotReadyError(lost[0].removeprefix(LOST_DATA))
         if status.leader:
             return not status.is_learner
+        if status.term == 0 and name in status.members:
+            return False  # an initial member cannot be added; its bootstrap reports a group that exists without it
         group = await members.call_leader(client, endpoints, MemberListRequest(), within_s=REPLY_TIMEOUT_S)
     except (BusError, members.NoLeaderError):
         return False

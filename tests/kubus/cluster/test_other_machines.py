@@ -4,6 +4,7 @@ import asyncio
 import time
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from kubus.actors.state.messages import Member, MemberListRequest, MembersReply, StatusReply
@@ -50,6 +51,13 @@ def test_member_reinstalled_under_its_old_name_is_not_ready():
 def test_state_actor_that_is_not_a_member_is_not_ready():
     with pytest.raises(NotReadyError, match="add it with `kubus member add state@m2`"):
         until_votes(Client(members=[WHOLE[0], WHOLE[2]]))
+
+
+def test_initial_member_is_not_advised_to_be_added_during_its_bootstrap():
+    client = Client(members=[WHOLE[0], WHOLE[2]])
+    client.status = msgspec.structs.replace(client.status, members=[member.name for member in WHOLE])
+    with pytest.raises(NotReadyError, match="state@m2 is not a voting member"):
+        until_votes(client, within_s=0.0)
 
 
 def test_member_that_never_catches_up_is_not_ready():
