@@ -3,12 +3,20 @@
 from typing import Any
 
 import kubus
-from kubus.cli.lifecycle.status import as_document
+from kubus.cli.lifecycle.status import build_status_document
 from kubus.testing import network
-from kubus.testing.launched import UP_LIMIT_S, CommandFailed, LaunchedCluster, eventually
+from kubus.testing.launched import STARTUP_TIMEOUT_S, CommandFailed, LaunchedCluster, eventually
 from tests import getting, installed
 
-__all__ = ["NODE_ADDRESS", "REAL_CONFIG", "SIMULATED_CONFIG", "UP_LIMIT_S", "Cluster", "CommandFailed", "eventually"]
+__all__ = [
+    "NODE_ADDRESS",
+    "REAL_CONFIG",
+    "SIMULATED_CONFIG",
+    "STARTUP_TIMEOUT_S",
+    "Cluster",
+    "CommandFailed",
+    "eventually",
+]
 
 NODE_ADDRESS = network.LOOPBACK_ADDRESS
 # kubectl spends a quarter of its short life collecting garbage. Only kubectl gets this setting, never containerd.
@@ -50,7 +58,7 @@ class Cluster(LaunchedCluster):
     def status(self) -> dict[str, Any]:
         """Return the output of `kubus status -o json`, computed in this process. Fail unless all actors are serving."""
         with kubus.connect(self.data_dir) as running:
-            found = as_document(running.full_status())
+            found = build_status_document(running.full_status())
         resting = [actor["name"] for actor in found["actors"] if actor["health"] != "serving"]
         assert resting == [], f"not serving: {', '.join(resting)}"
         return found

@@ -18,22 +18,22 @@ FOLLOWED = {
     f"{ONE_MACHINE}::test_a_stray_file_is_moved_away": ["state/snapshots/snapshot.py:indexes"],
     f"{ONE_MACHINE}::test_a_damaged_data_directory_is_restored_from_a_copy": [
         "state/wal/damage.py:RESTORE_ADVICE",
-        "cli/shared_options.py:running",
+        "cli/shared_options.py:require_running_cluster",
     ],
     f"{ONE_MACHINE}::test_a_second_start_points_to_the_running_cluster": ["cluster/up/bringup.py:_lock_data_dir"],
-    f"{ONE_MACHINE}::test_encryption_is_enabled_before_a_rotation": ["cli/keys/encryption.py:turn"],
+    f"{ONE_MACHINE}::test_encryption_is_enabled_before_a_rotation": ["cli/keys/encryption.py:rotate_key"],
     f"{ONE_MACHINE}::test_the_nodes_are_listed_after_a_wrong_name": ["cli/nodes/node.py:remove"],
     f"{ONE_MACHINE}::test_a_cluster_is_purged_before_a_restore": [
         "cluster/backup/restoring.py:_check_no_cluster",
-        "cli/lifecycle/snapshot.py:_print_restored",
+        "cli/lifecycle/snapshot.py:_print_restore_summary",
         "cli/keys/certs.py:_read_expiries",
         "cli/keys/kubeconfig.py:command",
     ],
     f"{ONE_MACHINE}::test_an_old_token_key_is_rotated": [
-        "cli/lifecycle/status.py:_warn",
+        "cli/lifecycle/status.py:_print_warnings",
         "cluster/keys/key_checks.py:_check_token_key",
     ],
-    f"{ONE_MACHINE}::test_the_merged_context_is_selected": ["cli/keys/kubeconfig.py:_merge"],
+    f"{ONE_MACHINE}::test_the_merged_context_is_selected": ["cli/keys/kubeconfig.py:_merge_into_kubeconfig"],
     f"{ONE_MACHINE}::test_a_copy_starts_once_the_original_is_moved_away": [
         "cluster/machine/moving.py:_reject_copied_data_dir"
     ],
@@ -68,7 +68,7 @@ FOLLOWED = {
     ],
     f"{MACHINES}::test_node_commands_refer_to_the_commands_for_control_plane_nodes": [
         "cluster/nodes/machines.py:with_remote_worker",
-        "cli/nodes/node.py:_is_here",
+        "cli/nodes/node.py:_is_local_node",
     ],
     f"{MACHINES}::test_a_late_initial_member_joins_instead": ["state/group/bootstrap.py:_cluster_id_mismatch_message"],
     "e2e/test_disaster_recovery.py::test_the_cluster_is_reset_to_the_survivor_and_grows_again": [
@@ -92,7 +92,7 @@ FOLLOWED = {
     ],
     "e2e/test_backup_page.py::test_backup_and_restore_on_one_machine": [
         "cli/lifecycle/snapshot.py:_print_contents",
-        "cli/volume_deletion.py:confirm_volume_deletion",
+        "cli/lifecycle/down.py:confirm_volume_deletion",
     ],
     "actors/state/snapshots/test_archive.py::test_a_restoration_that_is_killed_starts_nothing_and_begins_anew": [
         "cluster/up/bringup.py:_prepare_startup"
@@ -104,13 +104,13 @@ NO_REMEDY = [
     "api/shared_keys.py:FILE_HEADER",
     "cluster/backup/schedule.py:next_snapshot_path",
     "chaos/run.py:_exclusive_run",
-    "cli/admin_lock.py:_take_lease",
+    "cli/admin_lock.py:_acquire_lease",
     "cli/keys/certs.py:_renew_kubelet_certificate",
-    "cli/keys/encryption.py:_rewrite",
-    "cli/lifecycle/snapshot.py:_save",
+    "cli/keys/encryption.py:_reencrypt_objects",
+    "cli/lifecycle/snapshot.py:_save_snapshot",
     "cli/lifecycle/snapshot.py:trigger",
-    "cli/nodes/member.py:_run",
-    "cli/nodes/node.py:_warn_of_volumes",
+    "cli/nodes/member.py:_run_with_bus_client",
+    "cli/nodes/node.py:_warn_about_local_volumes",
     "cluster/exits.py:EXIT_STATUS_HELP",
     "cluster/keys/key_checks.py:_check_certificates",
     "cluster/machine/service.py:UNIT_TEMPLATE",
@@ -135,17 +135,17 @@ NOT_FOLLOWED = [
     # They need an external etcd, or a key file that the user wrote.
     "api/shared_keys.py:_parse_encryption_file",
     "cluster/backup/saving.py:write_state",
-    "cli/keys/encryption.py:_change",
-    "cli/keys/encryption.py:_defragment",
+    "cli/keys/encryption.py:_run_with_admin_lock",
+    "cli/keys/encryption.py:_defragment_members",
     "cluster/keys/encryption.py:_next_key_time",
     # They follow an interruption or a timeout.
     "chaos/steady_state.py:remove",
-    "cli/keys/encryption.py:turn_on",
-    "cli/nodes/node.py:_create",
+    "cli/keys/encryption.py:enable_encryption",
+    "cli/nodes/node.py:_create_local_node",
     "cluster/up/detach.py:run_detached",
     "cluster/up/supervise.py:_join_datastore",
     # They need real nodes or further workers.
-    "chaos/plan.py:NO_NODES",
+    "chaos/plan.py:NO_ELIGIBLE_NODES_MESSAGE",
     "cluster/node_network/addressing.py:_keep_existing_placement",
     "cluster/nodes/machines.py:register_worker",
     "cluster/nodes/running.py:_check",
@@ -153,11 +153,11 @@ NOT_FOLLOWED = [
     "cluster/up/bringup.py:_without_keyless_dns_roles",
     "controller_manager/volumes/persistent_volume/controller.py:_remove_host_path",
     "kubelet/containerd/cri/errors.py:pull_fault_of",
-    "images/bases.py:_pull",
+    "images/bases.py:_pull_image",
     "kubelet/containerd/images/image_commands.py:find_containerd_nodes",
     # Tests run the same command after a similar message.
     "cluster/client/connection.py:__init__",
-    "cli/keys/kubeconfig.py:_without_additions",
+    "cli/keys/kubeconfig.py:_only_kubus_entries",
     "cli/nodes/bundle.py:introduce",
     "cluster/purge/purge.py:_check_can_purge",
     "cluster/up/supervise.py:_on_readiness_done",

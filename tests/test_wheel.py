@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from kubus.dashboard.server import TYPES
+from kubus.dashboard.server import CONTENT_TYPES
 from tests import command_coverage, installed
 from tests.cluster import Cluster
 from tests.kubus.dashboard.browser import served
@@ -94,7 +94,7 @@ def test_actors_import_the_installed_package(cluster: Cluster, package: Path):
 def test_the_installed_ui_serves_every_file_of_its_page(cluster: Cluster):
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with served(cluster) as (address, _):
-        for name in TYPES:
+        for name in CONTENT_TYPES:
             with direct.open(address if name == "index.html" else address.replace("/?", f"/{name}?")) as response:
                 assert response.read() == (ROOT / "kubus/dashboard/page" / name).read_bytes()
 

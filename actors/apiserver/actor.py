@@ -102,6 +102,7 @@ class ApiServerActor(Actor):
         self._state_health = DatastoreHealthCheck(state)
         lifetimes = ObjectLeases(state, self.clock, {EVENTS: config.apiserver.event_ttl_s})
         access = load_authentication(config.apiserver, Path(self.setup.data_dir))
+        directory = self.setup.directory
         self._server = Server(
             config=config,
             registry=ServedResources(build_registry(config.network), self.cache),
@@ -123,12 +124,8 @@ class ApiServerActor(Actor):
             issuers=tuple(map(self._oidc_authenticator, access.issuers)),
             anonymous_paths=access.anonymous_paths,
             admission=load_settings(config.apiserver, Path(self.setup.data_dir)),
-            kubelets=BusKubeletClient(
-                self.client, self.setup.directory, config, AddedNodes(self.setup.data_dir), nodes
-            ),
-            components=BusComponentHealthChecker(
-                self.client, self.setup.directory, self.name, state, self.cache, self.clock
-            ),
+            kubelets=BusKubeletClient(self.client, directory, config, AddedNodes(self.setup.data_dir), nodes),
+            components=BusComponentHealthChecker(self.client, directory, self.name, state, self.cache, self.clock),
             log=self.log,
             metrics=self.metrics,
         )

@@ -26,7 +26,7 @@ class Stop(msgspec.Struct, frozen=True, tag_field="fault", tag="stop"):
     for_s: float
 
     def __str__(self) -> str:
-        return f"stop {self.actor} for {self.for_s:g} s"
+        return f"pause {self.actor} for {self.for_s:g} s"
 
 
 class Failpoint(msgspec.Struct, frozen=True, tag_field="fault", tag="failpoint"):
@@ -39,7 +39,7 @@ class Failpoint(msgspec.Struct, frozen=True, tag_field="fault", tag="failpoint")
     for_s = 0.0
 
     def __str__(self) -> str:
-        return f"{self.role} dies at {self.name} (pass {self.skip + 1})"
+        return f"crash {self.role} at failpoint {self.name} (hit {self.skip + 1})"
 
 
 class WrongClock(msgspec.Struct, frozen=True, tag_field="fault", tag="clock"):
@@ -72,8 +72,8 @@ class Cut(msgspec.Struct, frozen=True, tag_field="fault", tag="cut"):
     for_s: float
 
     def __str__(self) -> str:
-        ways = {"to": f"what is sent to {self.node}", "from": f"what {self.node} sends", "both": f"{self.node}"}
-        return f"cut off {ways[self.way]} for {self.for_s:g} s"
+        ways = {"to": "to", "from": "from", "both": "to and from"}
+        return f"drop packets {ways[self.way]} {self.node} for {self.for_s:g} s"
 
 
 class Slow(msgspec.Struct, frozen=True, tag_field="fault", tag="slow"):
@@ -84,7 +84,7 @@ class Slow(msgspec.Struct, frozen=True, tag_field="fault", tag="slow"):
     for_s: float
 
     def __str__(self) -> str:
-        return f"slow {self.node} down to {self.kbit_s} kbit/s for {self.for_s:g} s"
+        return f"throttle the link of {self.node} to {self.kbit_s} kbit/s for {self.for_s:g} s"
 
 
 class ContainerdDown(msgspec.Struct, frozen=True, tag_field="fault", tag="containerd-down"):
@@ -110,7 +110,7 @@ class NodeDown(msgspec.Struct, frozen=True, tag_field="fault", tag="node-down"):
 Fault = Kill | Stop | Failpoint | WrongClock | DiskFull | Cut | Slow | ContainerdDown | NodeDown
 
 
-def targets_of(fault: Fault, actors: Sequence[str]) -> list[str]:
+def fault_targets(fault: Fault, actors: Sequence[str]) -> list[str]:
     """Return the targets of a fault. No target is subject to two faults at a time."""
     match fault:
         case Kill(actor) | Stop(actor) | WrongClock(actor) | DiskFull(actor):
@@ -120,6 +120,6 @@ def targets_of(fault: Fault, actors: Sequence[str]) -> list[str]:
         case ContainerdDown(node):
             return [f"containerd@{node}"]
         case Cut(node) | Slow(node):
-            return [f"cable of {node}"]
+            return [f"link of {node}"]
         case NodeDown(node):
-            return [f"cable of {node}", *(actor for actor in actors if node_of(actor) == node)]
+            return [f"link of {node}", *(actor for actor in actors if node_of(actor) == node)]

@@ -7,9 +7,9 @@ import msgspec
 from kubus.chaos.plan import Step
 
 STRUCK, PROVED, UNPROVED, UNDONE = "struck", "proved", "unproved", "undone"  # the event types in a fault's lifecycle
-TRYING = "trying"  # a smaller set of faults is tried while shrinking
-LEFT = "left"  # cleanup failed
-ACTOR = "actor"  # a lifecycle event from the supervisor
+SHRINK_ATTEMPT_EVENT = "trying"  # a smaller set of faults is tried while shrinking
+CLEANUP_FAILED_EVENT = "left"  # cleanup failed
+ACTOR_EVENT = "actor"  # a lifecycle event from the supervisor
 
 
 class Event(msgspec.Struct, frozen=True, omit_defaults=True):

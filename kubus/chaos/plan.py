@@ -1,7 +1,10 @@
-"""Generates the fault schedule of a run. The same seed gives the same schedule for the same cluster."""
+"""Generates the fault schedule of a chaos run, and minimizes a schedule that fails.
+
+The same seed gives the same schedule for the same cluster.
+"""
 
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
 
 import msgspec
 
@@ -17,27 +20,27 @@ from kubus.chaos.faults import (
     Slow,
     Stop,
     WrongClock,
-    targets_of,
+    fault_targets,
 )
 
-FIRST_S = (0.2, 1.0)  # delay before the first fault
-PAUSE_S = (0.5, 3.0)  # time between the starts of two faults, so long faults can overlap
-STOP_S = (0.5, 5.0)  # how long a process is paused; the supervisor would kill it after 20 s
-AWAY_S = (1.0, 8.0)  # duration of node, link, containerd, clock and disk faults
-CLOCK_S = (-300.0, 300.0)  # the drift of an unsynchronized clock
+FIRST_FAULT_DELAY_RANGE_S = (0.2, 1.0)  # delay before the first fault
+FAULT_INTERVAL_RANGE_S = (0.5, 3.0)  # time between the starts of two faults, so long faults can overlap
+PAUSE_DURATION_RANGE_S = (0.5, 5.0)  # how long a process is paused; the supervisor would kill it after 20 s
+OUTAGE_DURATION_RANGE_S = (1.0, 8.0)  # duration of node, link, containerd, clock and disk faults
+CLOCK_SKEW_RANGE_S = (-300.0, 300.0)  # the drift of an unsynchronized clock
 SLOW_KBIT_S = (64, 256, 1024)
-REST_S = 1.0  # recovery time before the same target gets another fault
-AFTER_CRASH_S = 6.0  # recovery time after a crash; the supervisor backs off after ten crashes a minute
+RECOVERY_TIME_S = 1.0  # recovery time before the same target gets another fault
+CRASH_RECOVERY_TIME_S = 6.0  # recovery time after a crash; the supervisor backs off after ten crashes a minute
 MAX_SKIP = 2  # maximum number of hits that a failpoint skips before it fires
 
 FAILPOINTS = "failpoints"
-NO_NODES = (
-    "no node of this machine has a network of its own; simulated nodes never have, nor have those of an ordinary user, "
-    "and `kubus up --nodes 2` as root makes some"
+NO_ELIGIBLE_NODES_MESSAGE = (
+    "no node on this machine has a separate network namespace (simulated and rootless nodes never do); "
+    "run `kubus up --nodes 2` as root to create such nodes"
 )
 
 # Failpoints that the run's own workload reaches. Users can name others that their workload reaches.
-PASSED = (
+ROLLOUT_FAILPOINTS = (
     "controller-manager.write", "state.before_persist", "state.persisted",
     "kubelet.container-made", "kubelet.files-made", "kubelet.pod-ended", "kubelet.pod-removed", "kubelet.sandbox-made",
     "kubelet.status-written", "kubelet.volumes-removed",
@@ -71,84 +74,118 @@ class InvalidFaultsError(ValueError):
 
 
 Rng = random.Random
-Draw = Callable[[Rng], Fault]
+FaultGenerator = Callable[[Rng], Fault]
 
 
-def draw(seed: int, duration_s: float, wanted: Sequence[str], targets: Targets) -> list[Step]:
+def generate_steps(seed: int, duration_s: float, wanted: Sequence[str], targets: Targets) -> list[Step]:
     """Generate the steps of a run in order. There is at least one. Raises InvalidFaultsError."""
-    kinds = [_kind(word, targets) for word in wanted]
+    kinds = [_generator_for_kind(word, targets) for word in wanted]
     dice = Rng(seed)
     steps: list[Step] = []
     rests_until: dict[str, float] = {}
-    at_s = _between(dice, FIRST_S)
+    at_s = _random_in_range(dice, FIRST_FAULT_DELAY_RANGE_S)
     while at_s < duration_s or not steps:
         fault = dice.choice(kinds)(dice)
-        concerned = targets_of(fault, targets.actors)
+        concerned = fault_targets(fault, targets.actors)
         if at_s >= max(rests_until.get(name, 0.0) for name in concerned):
             steps.append(Step(at_s, fault))
-            rest_s = AFTER_CRASH_S if isinstance(fault, Failpoint) else REST_S
+            rest_s = CRASH_RECOVERY_TIME_S if isinstance(fault, Failpoint) else RECOVERY_TIME_S
             rests_until |= dict.fromkeys(concerned, at_s + fault.for_s + rest_s)
-        at_s = round(at_s + _between(dice, PAUSE_S), 1)
+        at_s = round(at_s + _random_in_range(dice, FAULT_INTERVAL_RANGE_S), 1)
     return steps
 
 
-def check(steps: Sequence[Step], targets: Targets) -> None:
+def validate_steps(steps: Sequence[Step], targets: Targets) -> None:
     """Raise InvalidFaultsError if replayed steps refer to targets that this cluster lacks."""
-    known = {*targets.actors, *targets.failpoints, *(f"cable of {node}" for node in targets.nodes)}
+    known = {*targets.actors, *targets.failpoints, *(f"link of {node}" for node in targets.nodes)}
     known |= {name for names in targets.failpoints.values() for name in names}
     for step in steps:
-        concerned = targets_of(step.fault, targets.actors)
+        concerned = fault_targets(step.fault, targets.actors)
         if isinstance(step.fault, Failpoint):
             concerned.append(step.fault.name)
         if missing := [name for name in concerned if name not in known]:
-            raise InvalidFaultsError(f"{step.fault}: there is no {missing[0]} here")
+            raise InvalidFaultsError(f"{step.fault}: {missing[0]} does not exist on this machine")
 
 
-def _kind(word: str, targets: Targets) -> Draw:
+def _generator_for_kind(word: str, targets: Targets) -> FaultGenerator:
     """Return a function that generates a random fault of the named kind."""
     roles = {name: role for role, names in targets.failpoints.items() for name in names}
     if word in roles:
-        return lambda dice: _failpoint(dice, word, roles)
+        return lambda dice: _random_failpoint(dice, word, roles)
     if word == FAILPOINTS:
-        passed = [name for name in PASSED if name in roles]
+        passed = [name for name in ROLLOUT_FAILPOINTS if name in roles]
         if not passed:
             raise InvalidFaultsError(
                 "failpoints: no actor on this machine has a failpoint that the test rollout reaches"
             )
-        return lambda dice: _failpoint(dice, dice.choice(passed), roles)
-    if word not in KINDS:
-        known = f"{', '.join([*KINDS, FAILPOINTS])}, and the failpoints {', '.join(roles)}"
-        raise InvalidFaultsError(f"there is no fault {word!r}; there are {known}")
-    made, among = KINDS[word], _candidates(word, targets)
+        return lambda dice: _random_failpoint(dice, dice.choice(passed), roles)
+    if word not in FAULT_GENERATORS:
+        known = f"{', '.join([*FAULT_GENERATORS, FAILPOINTS])}, and the failpoints {', '.join(roles)}"
+        raise InvalidFaultsError(f"unknown fault {word!r}; valid faults are {known}")
+    made, among = FAULT_GENERATORS[word], _candidate_targets(word, targets)
     return lambda dice: made(dice, dice.choice(among))
 
 
-def _candidates(word: str, targets: Targets) -> Sequence[str]:
+def _candidate_targets(word: str, targets: Targets) -> Sequence[str]:
     """Return the possible targets for a kind of fault. Raises InvalidFaultsError if there are none."""
-    if word in ON_NODES and not targets.nodes:
-        raise InvalidFaultsError(f"{word}: {NO_NODES}")
+    if word in NODE_FAULT_KINDS and not targets.nodes:
+        raise InvalidFaultsError(f"{word}: {NO_ELIGIBLE_NODES_MESSAGE}")
     if word == "disk-full" and not targets.storing:
         raise InvalidFaultsError(f"{word}: no state actor runs on this machine")
-    among = {"clock": targets.speaking, "disk-full": targets.storing} | dict.fromkeys(ON_NODES, targets.nodes)
+    among = {"clock": targets.speaking, "disk-full": targets.storing} | dict.fromkeys(NODE_FAULT_KINDS, targets.nodes)
     return among.get(word, targets.actors)
 
 
-KINDS: dict[str, Callable[[Rng, str], Fault]] = {
+FAULT_GENERATORS: dict[str, Callable[[Rng, str], Fault]] = {
     "kill": lambda dice, actor: Kill(actor),
-    "stop": lambda dice, actor: Stop(actor, _between(dice, STOP_S)),
-    "clock": lambda dice, actor: WrongClock(actor, _between(dice, CLOCK_S), _between(dice, AWAY_S)),
-    "disk-full": lambda dice, actor: DiskFull(actor, _between(dice, AWAY_S)),
-    "cut": lambda dice, node: Cut(node, dice.choice(("to", "from", "both")), _between(dice, AWAY_S)),
-    "slow": lambda dice, node: Slow(node, dice.choice(SLOW_KBIT_S), _between(dice, AWAY_S)),
-    "containerd-down": lambda dice, node: ContainerdDown(node, _between(dice, AWAY_S)),
-    "node-down": lambda dice, node: NodeDown(node, _between(dice, AWAY_S)),
+    "stop": lambda dice, actor: Stop(actor, _random_in_range(dice, PAUSE_DURATION_RANGE_S)),
+    "clock": lambda dice, actor: WrongClock(
+        actor, _random_in_range(dice, CLOCK_SKEW_RANGE_S), _random_in_range(dice, OUTAGE_DURATION_RANGE_S)
+    ),
+    "disk-full": lambda dice, actor: DiskFull(actor, _random_in_range(dice, OUTAGE_DURATION_RANGE_S)),
+    "cut": lambda dice, node: Cut(
+        node, dice.choice(("to", "from", "both")), _random_in_range(dice, OUTAGE_DURATION_RANGE_S)
+    ),
+    "slow": lambda dice, node: Slow(node, dice.choice(SLOW_KBIT_S), _random_in_range(dice, OUTAGE_DURATION_RANGE_S)),
+    "containerd-down": lambda dice, node: ContainerdDown(node, _random_in_range(dice, OUTAGE_DURATION_RANGE_S)),
+    "node-down": lambda dice, node: NodeDown(node, _random_in_range(dice, OUTAGE_DURATION_RANGE_S)),
 }
-ON_NODES = ("cut", "slow", "containerd-down", "node-down")
+NODE_FAULT_KINDS = ("cut", "slow", "containerd-down", "node-down")
 
 
-def _failpoint(dice: Rng, name: str, roles: dict[str, str]) -> Failpoint:
+def _random_failpoint(dice: Rng, name: str, roles: dict[str, str]) -> Failpoint:
     return Failpoint(roles[name], name, dice.randint(0, MAX_SKIP))
 
 
-def _between(dice: random.Random, limits: tuple[float, float]) -> float:
+def _random_in_range(dice: random.Random, limits: tuple[float, float]) -> float:
     return round(dice.uniform(*limits), 1)
+
+
+def minimize_failing_steps(steps: Sequence[Step]) -> Generator[list[Step], bool, list[Step]]:
+    """Yield subsets of the steps to try, receive whether each one failed, and return the smallest failing subset.
+
+    This is delta debugging. Faults are omitted by halves, then by quarters, and so on, until no single fault can be
+    omitted (Zeller and Hildebrandt: Simplifying and Isolating Failure-Inducing Input, 2002). If the failure is
+    intermittent, the result may contain more faults than necessary.
+    """
+    if (yield []):
+        return []
+    kept, parts = list(steps), 2
+    while len(kept) > 1:
+        size = -(-len(kept) // parts)
+        for start in range(0, len(kept), size):
+            rest = kept[:start] + kept[start + size :]
+            if (yield rest):
+                kept, parts = rest, max(2, parts - 1)
+                break
+        else:
+            if size == 1:
+                break
+            parts = min(len(kept), 2 * parts)
+    return kept
+
+
+def shift_steps_earlier(steps: Sequence[Step], first_s: float) -> list[Step]:
+    """Shift the steps earlier so that the first starts by `first_s`, keeping the intervals between them."""
+    earlier_s = max(0.0, steps[0].at_s - first_s) if steps else 0.0
+    return [Step(round(step.at_s - earlier_s, 3), step.fault) for step in steps]

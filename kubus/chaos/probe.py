@@ -14,8 +14,8 @@ from urllib.parse import urlsplit
 
 from kubus.actors.kubelet.probes.http_get import HttpProbeError, http_get
 
-PACE_S = 0.1  # pause between attempts
-LIMIT_S = 2.0  # timeout for one attempt
+PROBE_INTERVAL_S = 0.1  # pause between attempts
+PROBE_TIMEOUT_S = 2.0  # timeout for one attempt
 SUCCESS_STATUSES = range(200, 400)  # successful HTTP statuses, as for kubelet probes
 
 Probe = Callable[[], Awaitable[bool]]
@@ -31,34 +31,34 @@ def create_probe(probe: str, networks: Collection[str], environment: Mapping[str
     A command runs in this process's environment, extended by `environment`.
     """
     if not probe.startswith(("http://", "https://")):
-        return lambda: _run(probe, environment)
+        return lambda: _probe_command(probe, environment)
     parts = urlsplit(probe)
     host = "127.0.0.1" if parts.hostname == "localhost" else parts.hostname or ""
     try:
         address, port = ipaddress.ip_address(host), parts.port or {"http": 80, "https": 443}[parts.scheme]
     except ValueError:
         raise InvalidProbeError(
-            f"{probe}: its host must be an address, or localhost; use a command to probe a host name"
+            f"{probe}: the probe host must be an IP address or localhost; use a command to probe a host name"
         ) from None
     if not (address.is_loopback or any(address in ipaddress.ip_network(network) for network in networks)):
         raise InvalidProbeError(
             f"{probe} is neither on this machine nor in the cluster; use a command to probe other hosts"
         )
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    return lambda: _get(parts.scheme, host, port, path)
+    return lambda: _probe_url(parts.scheme, host, port, path)
 
 
-async def watch(ask: Probe, answered: Callable[[], None]) -> None:
+async def run_probe_loop(ask: Probe, answered: Callable[[], None]) -> None:
     """Run the probe until canceled, and call `answered` after each success."""
     while True:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LIMIT_S):
+            async with asyncio.timeout(PROBE_TIMEOUT_S):
                 if await ask():
                     answered()
-        await asyncio.sleep(PACE_S)
+        await asyncio.sleep(PROBE_INTERVAL_S)
 
 
-async def _get(scheme: str, host: str, port: int, path: str) -> bool:
+async def _probe_url(scheme: str, host: str, port: int, path: str) -> bool:
     try:
         status, _ = await http_get(scheme, host, port, path)
     except HttpProbeError:
@@ -66,7 +66,7 @@ async def _get(scheme: str, host: str, port: int, path: str) -> bool:
     return status in SUCCESS_STATUSES
 
 
-async def _run(command: str, environment: Mapping[str, str]) -> bool:
+async def _probe_command(command: str, environment: Mapping[str, str]) -> bool:
     """Run a shell command and return whether it succeeded. On cancellation, its process group is killed."""
     silent = asyncio.subprocess.DEVNULL
     process = await asyncio.create_subprocess_shell(

@@ -18,15 +18,15 @@ from kubus.cluster.control_plane.rolling import DEADLINE_S, SERVING, actors_in_r
 from kubus.runtime.supervisor import messages, process
 from kubus.runtime.supervisor.messages import NOT_RUNNING, ChildStatus, KillRequest, RestartRequest, StatusRequest
 
-POLL_S = 0.02
-PROOF_S = 10.0  # time allowed for a signal to take effect, or for an actor to have a process
+POLL_INTERVAL_S = 0.02
+SIGNAL_EFFECT_TIMEOUT_S = 10.0  # time allowed for a signal to take effect, or for an actor to have a process
 
 
 class NoEffectError(Exception):
     """The fault did not take effect. The message gives the reason."""
 
 
-class System(Protocol):
+class ProcessOperations(Protocol):
     """The process operations that `kubus.runtime.supervisor.process` implements."""
 
     def start_time(self, pid: int) -> int: ...
@@ -34,8 +34,8 @@ class System(Protocol):
     def kill(self, pid: int, started: int, number: int) -> bool: ...
 
 
-class Processes:
-    def __init__(self, client: Client, run_dir: Path, system: System = process) -> None:
+class ActorProcesses:
+    def __init__(self, client: Client, run_dir: Path, system: ProcessOperations = process) -> None:
         self._client = client
         self._run_dir = run_dir
         self._system = system
@@ -51,14 +51,16 @@ class Processes:
         rows = await self._rows()
         for name in actors_in_restart_order(rows, list(dict.fromkeys(row.node for row in rows))):
             before, deadline = (await self.pids())[name], _now() + DEADLINE_S
-            await self.ask(messages.SUPERVISOR_NAME, RestartRequest(name), PROOF_S)
-            while not any(row.name == name and _is_back(row, before) for row in await self._rows()):
+            await self.ask(messages.SUPERVISOR_NAME, RestartRequest(name), SIGNAL_EFFECT_TIMEOUT_S)
+            while not any(row.name == name and _has_restarted(row, before) for row in await self._rows()):
                 if _now() > deadline:
-                    raise NoEffectError(f"{name} does not come back")
-                await asyncio.sleep(POLL_S)
+                    raise NoEffectError(f"{name} did not become ready after a restart")
+                await asyncio.sleep(POLL_INTERVAL_S)
 
     async def _rows(self) -> list[ChildStatus]:
-        status: messages.Status = await self.ask(messages.SUPERVISOR_NAME, StatusRequest(memory=False), PROOF_S)
+        status: messages.Status = await self.ask(
+            messages.SUPERVISOR_NAME, StatusRequest(memory=False), SIGNAL_EFFECT_TIMEOUT_S
+        )
         return status.actors
 
     async def ask(self, name: str, request: Request, timeout_s: float, socket: str = "control") -> Any:
@@ -83,24 +85,24 @@ class Processes:
             self._killed.add(pid)
         finally:
             self._targets.discard(actor)
-        started, deadline = self._system.start_time(pid), _now() + PROOF_S
+        started, deadline = self._system.start_time(pid), _now() + SIGNAL_EFFECT_TIMEOUT_S
         while started and self._system.start_time(pid) == started:
             if _now() > deadline:
-                raise NoEffectError(f"{actor} does not end")
-            await asyncio.sleep(POLL_S)
+                raise NoEffectError(f"{actor} did not exit after SIGKILL")
+            await asyncio.sleep(POLL_INTERVAL_S)
         return pid
 
     @asynccontextmanager
     async def paused(self, actor: str) -> AsyncIterator[int]:
         """Pause an actor's process, and resume it on exit. Raises NoEffectError or BusError."""
         pid = await self._signal(actor, signal.SIGCONT)  # a harmless signal, to get the PID
-        started, deadline = self._system.start_time(pid), _now() + PROOF_S
+        started, deadline = self._system.start_time(pid), _now() + SIGNAL_EFFECT_TIMEOUT_S
         try:
             self._system.kill(pid, started, signal.SIGSTOP)
             while not self._system.is_stopped(pid):
                 if _now() > deadline or self.has_ended(pid, started):
-                    raise NoEffectError(f"{actor} does not stand still")
-                await asyncio.sleep(POLL_S)
+                    raise NoEffectError(f"{actor} did not pause after SIGSTOP")
+                await asyncio.sleep(POLL_INTERVAL_S)
             yield pid
         finally:
             self._system.kill(pid, started, signal.SIGCONT)
@@ -116,17 +118,19 @@ class Processes:
 
     async def _signal(self, actor: str, number: int) -> int:
         """Send a signal to an actor as soon as it has a process; return its pid."""
-        deadline = _now() + PROOF_S
+        deadline = _now() + SIGNAL_EFFECT_TIMEOUT_S
         while True:
             try:
-                return int((await self.ask(messages.SUPERVISOR_NAME, KillRequest(actor, number), PROOF_S)).pid)
+                return int(
+                    (await self.ask(messages.SUPERVISOR_NAME, KillRequest(actor, number), SIGNAL_EFFECT_TIMEOUT_S)).pid
+                )
             except BusError as error:
                 if getattr(error, "kind", "") != NOT_RUNNING or _now() > deadline:
                     raise
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
 
-def _is_back(row: ChildStatus, before: int) -> bool:
+def _has_restarted(row: ChildStatus, before: int) -> bool:
     return row.health == SERVING and row.pid not in (0, before)
 
 

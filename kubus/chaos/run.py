@@ -20,17 +20,34 @@ from kubus.api.client import ApiClient
 from kubus.api.meta import rfc3339
 from kubus.bus import BusError, Client, Subscriber, ipc_endpoint
 from kubus.bus.address import role_of
-from kubus.chaos.faults import targets_of
-from kubus.chaos.injector import UNDO_S, FaultInjector
-from kubus.chaos.observations import ACTOR, LEFT, PROVED, STRUCK, TRYING, UNDONE, UNPROVED, Event, Outcome
-from kubus.chaos.plan import FIRST_S, Step, Targets, check, draw
-from kubus.chaos.probe import Probe, create_probe, watch
-from kubus.chaos.processes import NoEffectError, Processes
-from kubus.chaos.shrink import fewest, shifted_earlier
-from kubus.chaos.site import Site, site_of
-from kubus.chaos.steady_state import NotSteady, SteadyState
-from kubus.chaos.timeline import Recorder, Timeline
-from kubus.chaos.verdict import judge
+from kubus.chaos.faults import fault_targets
+from kubus.chaos.injector import REVERT_TIMEOUT_S, FaultInjector
+from kubus.chaos.observations import (
+    ACTOR_EVENT,
+    CLEANUP_FAILED_EVENT,
+    PROVED,
+    SHRINK_ATTEMPT_EVENT,
+    STRUCK,
+    UNDONE,
+    UNPROVED,
+    Event,
+    Outcome,
+)
+from kubus.chaos.plan import (
+    FIRST_FAULT_DELAY_RANGE_S,
+    Step,
+    Targets,
+    generate_steps,
+    minimize_failing_steps,
+    shift_steps_earlier,
+    validate_steps,
+)
+from kubus.chaos.probe import Probe, create_probe, run_probe_loop
+from kubus.chaos.processes import ActorProcesses, NoEffectError
+from kubus.chaos.site import LocalClusterLayout, read_cluster_layout
+from kubus.chaos.steady_state import BackgroundWorkload, NotSteady
+from kubus.chaos.timeline import Timeline, TimelineRecorder
+from kubus.chaos.verdict import evaluate_timeline
 from kubus.cluster.client.calling import NON_ACTOR_ROLE, NotRunning
 from kubus.runtime.clock import Clock, SystemClock
 from kubus.runtime.messages import FailpointsRequest
@@ -38,12 +55,12 @@ from kubus.runtime.supervisor import messages
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 from kubus.runtime.system.command import CommandError
 
-ANSWER_S = 5.0
-FIRST_ANSWER_S = 30.0  # time allowed for the probe's first success, before any fault
-POLL_S = 0.05
+REQUEST_TIMEOUT_S = 5.0
+FIRST_PROBE_TIMEOUT_S = 30.0  # time allowed for the probe's first success, before any fault
+POLL_INTERVAL_S = 0.05
 SUPERVISOR_POLL_S = 1.0  # interval for checking that the cluster is still running
 
-Listen = Callable[[Site, Recorder], Coroutine[Any, Any, None]]
+EventListener = Callable[[LocalClusterLayout, TimelineRecorder], Coroutine[Any, Any, None]]
 
 
 class ChaosOptions(msgspec.Struct, frozen=True):
@@ -58,7 +75,7 @@ class ChaosOptions(msgspec.Struct, frozen=True):
     shrink: bool = False  # reduce a failed run to the fewest faults that reproduce the failure
 
 
-async def follow_actors(site: Site, recorder: Recorder) -> None:
+async def record_lifecycle_events(site: LocalClusterLayout, recorder: TimelineRecorder) -> None:
     """Record the supervisor's lifecycle events until canceled."""
     subscriber = Subscriber(
         [ipc_endpoint(site.run_dir, messages.SUPERVISOR_NAME, "events")], [messages.LIFECYCLE_TOPIC]
@@ -67,7 +84,7 @@ async def follow_actors(site: Site, recorder: Recorder) -> None:
         async for hint in subscriber:
             if hint.body is not None:
                 words = hint.body["name"], hint.body["what"], hint.body["detail"]
-                recorder.note(ACTOR, " ".join(filter(None, words)))
+                recorder.note(ACTOR_EVENT, " ".join(filter(None, words)))
     finally:
         subscriber.close()
 
@@ -79,16 +96,22 @@ async def run_chaos(
 
     Raises InvalidFaultsError, InvalidProbeError, NotSteady or BusError, and NotRunning if the cluster is stopped.
     """
-    chaos = Chaos(client, site_of(data_dir, run_dir), SystemClock(), Processes(client, run_dir), follow_actors)
+    chaos = ChaosRunner(
+        client,
+        read_cluster_layout(data_dir, run_dir),
+        SystemClock(),
+        ActorProcesses(client, run_dir),
+        record_lifecycle_events,
+    )
     work = asyncio.ensure_future(chaos.do(wanted, say))
     end = asyncio.ensure_future(_wait_until_stopped(data_dir))
     try:
         await asyncio.wait((work, end), return_when=asyncio.FIRST_COMPLETED)
         if not work.done():
-            raise NotRunning("the cluster was stopped meanwhile")
+            raise NotRunning("the cluster was stopped during the chaos run")
         return await work
     finally:
-        patience_s = UNDO_S if end.done() else None  # do not wait long to revert faults in a stopped cluster
+        patience_s = REVERT_TIMEOUT_S if end.done() else None  # do not wait long to revert faults in a stopped cluster
         end.cancel()
         while not work.done():
             work.cancel()
@@ -103,8 +126,10 @@ async def _wait_until_stopped(data_dir: Path) -> None:
         await asyncio.sleep(SUPERVISOR_POLL_S)
 
 
-class Chaos:
-    def __init__(self, client: Client, site: Site, clock: Clock, processes: Processes, listen: Listen) -> None:
+class ChaosRunner:
+    def __init__(
+        self, client: Client, site: LocalClusterLayout, clock: Clock, processes: ActorProcesses, listen: EventListener
+    ) -> None:
         self._client = client
         self._site = site
         self._clock = clock
@@ -121,9 +146,9 @@ class Chaos:
         """Return the steps generated from the seed, or the given steps. Raises InvalidFaultsError or BusError."""
         targets = await self._targets()
         if wanted.steps:
-            check(wanted.steps, targets)
+            validate_steps(wanted.steps, targets)
             return list(wanted.steps)
-        return draw(wanted.seed, wanted.duration_s, wanted.faults, targets)
+        return generate_steps(wanted.seed, wanted.duration_s, wanted.faults, targets)
 
     async def run(self, wanted: ChaosOptions, steps: Sequence[Step], say: Callable[[Event], None]) -> Timeline:
         """Run the steps and return the timeline with its verdict. Raises InvalidProbeError, NotSteady or BusError."""
@@ -132,20 +157,20 @@ class Chaos:
         ask = create_probe(wanted.probe, self._site.addresses, self._site.environment) if wanted.probe else None
         began = rfc3339(self._clock.wall())
         timeline = Timeline(wanted.seed, wanted.duration_s, list(steps), wanted.probe, wanted.gap_s, began)
-        recorder = Recorder(timeline, self._clock.monotonic, say)
-        state = SteadyState(ApiClient(self._client, self._site.apiservers), recorder)
+        recorder = TimelineRecorder(timeline, self._clock.monotonic, say)
+        state = BackgroundWorkload(ApiClient(self._client, self._site.apiservers), recorder)
         with _exclusive_run(self._site.run_dir):
             await state.clear()
             try:
                 await state.begin()
-                await _first_answer(ask)
+                await _wait_for_first_probe_success(ask)
                 recorder.restart()
-                await self._disturb(recorder, state, ask)
+                await self._run_workload_and_faults(recorder, state, ask)
             finally:
                 if left := await state.remove():
                     timeline.left = left
-                    recorder.note(LEFT, left)
-        timeline.verdict = judge(timeline)
+                    recorder.note(CLEANUP_FAILED_EVENT, left)
+        timeline.verdict = evaluate_timeline(timeline)
         return timeline
 
     async def shrink(self, wanted: ChaosOptions, found: Timeline, say: Callable[[Event], None]) -> Timeline:
@@ -153,29 +178,31 @@ class Chaos:
 
         The search stops early if restarting all actors does not repair the cluster. Raises BusError.
         """
-        if not _is_broken(found):
+        if not _has_failed(found):
             return found
-        search = fewest(found.steps)
+        search = minimize_failing_steps(found.steps)
         try:
             steps = next(search)
             while True:
-                say(Event(0.0, TRYING, ", ".join(str(step.fault) for step in steps) or "no fault at all"))
-                tried = await self._try_again(wanted, steps, say)
-                found = tried if _is_broken(tried) else found
-                steps = search.send(_is_broken(tried))
+                say(Event(0.0, SHRINK_ATTEMPT_EVENT, ", ".join(str(step.fault) for step in steps) or "no faults"))
+                tried = await self._rerun_with_steps(wanted, steps, say)
+                found = tried if _has_failed(tried) else found
+                steps = search.send(_has_failed(tried))
         except StopIteration:
             return found
         except NotSteady as error:
-            say(Event(0.0, TRYING, f"stopped, because the cluster now fails without faults: {error}"))
+            say(Event(0.0, SHRINK_ATTEMPT_EVENT, f"stopped, because the cluster now fails without faults: {error}"))
             return found
 
-    async def _try_again(self, wanted: ChaosOptions, steps: Sequence[Step], say: Callable[[Event], None]) -> Timeline:
+    async def _rerun_with_steps(
+        self, wanted: ChaosOptions, steps: Sequence[Step], say: Callable[[Event], None]
+    ) -> Timeline:
         """Restart all actors, so that earlier runs have no effect, and run a subset of the steps."""
         try:
             await self._processes.renew()
         except NoEffectError as error:
             raise NotSteady(str(error)) from error
-        early = shifted_earlier(steps, FIRST_S[0])
+        early = shift_steps_earlier(steps, FIRST_FAULT_DELAY_RANGE_S[0])
         duration_s = early[-1].at_s if early else wanted.duration_s
         return await self.run(msgspec.structs.replace(wanted, duration_s=duration_s), early, say)
 
@@ -185,35 +212,41 @@ class Chaos:
         for actor in actors:
             role = role_of(actor)
             if role != NON_ACTOR_ROLE and role not in failpoints:
-                failpoints[role] = tuple((await self._processes.ask(actor, FailpointsRequest(), ANSWER_S)).names)
+                failpoints[role] = tuple(
+                    (await self._processes.ask(actor, FailpointsRequest(), REQUEST_TIMEOUT_S)).names
+                )
         networks = self._site.networks
         return Targets(actors, failpoints, tuple(node.node for node in networks.nodes) if networks else ())
 
-    async def _disturb(self, recorder: Recorder, state: SteadyState, ask: Probe | None) -> None:
+    async def _run_workload_and_faults(
+        self, recorder: TimelineRecorder, state: BackgroundWorkload, ask: Probe | None
+    ) -> None:
         """Run the workload, the observers and the faults concurrently."""
         timeline, actors = recorder.timeline, list(await self._processes.pids())
         async with asyncio.TaskGroup() as tasks:
             watching = [tasks.create_task(self._listen(self._site, recorder))]
             if ask is not None:
-                watching.append(tasks.create_task(watch(ask, lambda: timeline.answers.append(recorder.at_s()))))
+                watching.append(
+                    tasks.create_task(run_probe_loop(ask, lambda: timeline.answers.append(recorder.at_s())))
+                )
             load = [tasks.create_task(state.write()), tasks.create_task(state.roll_out())]
             await self._inject_all(recorder, actors)
             for task in load:
                 task.cancel()
             await state.settle()
-            timeline.watched_s = await _last_answer(recorder)
+            timeline.watched_s = await _wait_for_final_probe_success(recorder)
             for task in watching:
                 task.cancel()
 
-    async def _inject_all(self, recorder: Recorder, actors: Sequence[str]) -> None:
+    async def _inject_all(self, recorder: TimelineRecorder, actors: Sequence[str]) -> None:
         turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         async with asyncio.TaskGroup() as tasks:
             for number, step in enumerate(recorder.timeline.steps):
-                concerned = [turns[name] for name in sorted(targets_of(step.fault, actors))]
+                concerned = [turns[name] for name in sorted(fault_targets(step.fault, actors))]
                 tasks.create_task(self._inject(number, step, recorder, concerned))
             await asyncio.sleep(recorder.timeline.duration_s)
 
-    async def _inject(self, number: int, step: Step, recorder: Recorder, turns: Sequence[asyncio.Lock]) -> None:
+    async def _inject(self, number: int, step: Step, recorder: TimelineRecorder, turns: Sequence[asyncio.Lock]) -> None:
         """Inject a step's fault when it is due and its targets are free, so that each exit has only one cause."""
         await asyncio.sleep(step.at_s - recorder.at_s())
         async with AsyncExitStack() as taken:
@@ -228,24 +261,24 @@ class Chaos:
                 recorder.note(UNDONE, str(step.fault), number)
 
 
-def _is_broken(timeline: Timeline) -> bool:
+def _has_failed(timeline: Timeline) -> bool:
     return timeline.verdict is not None and timeline.verdict.outcome == Outcome.BROKEN
 
 
-async def _first_answer(ask: Probe | None) -> None:
+async def _wait_for_first_probe_success(ask: Probe | None) -> None:
     if ask is None:
         return
     try:
-        async with asyncio.timeout(FIRST_ANSWER_S):
+        async with asyncio.timeout(FIRST_PROBE_TIMEOUT_S):
             while True:
                 if await ask():
                     return
-                await asyncio.sleep(POLL_S)
+                await asyncio.sleep(POLL_INTERVAL_S)
     except TimeoutError:
-        raise NotSteady("the probe has no answer") from None
+        raise NotSteady("the probe never succeeded; check the --probe command or URL") from None
 
 
-async def _last_answer(recorder: Recorder) -> float:
+async def _wait_for_final_probe_success(recorder: TimelineRecorder) -> float:
     """Wait until the probe succeeds once more or exceeds its allowed gap, and return the time."""
     timeline, rest_s = recorder.timeline, recorder.at_s()
     while True:
@@ -253,7 +286,7 @@ async def _last_answer(recorder: Recorder) -> float:
         last_s = timeline.answers[-1] if timeline.answers else 0.0
         if not timeline.probe or last_s >= rest_s or now_s - last_s > timeline.gap_s:
             return now_s
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(POLL_INTERVAL_S)
 
 
 @contextmanager
@@ -264,7 +297,7 @@ def _exclusive_run(run_dir: Path) -> Iterator[None]:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise NotSteady("another `kubus chaos` is at work on this cluster") from None
+            raise NotSteady("another `kubus chaos` is already running on this cluster") from None
         yield
     finally:
         os.close(descriptor)

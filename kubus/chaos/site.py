@@ -13,7 +13,7 @@ from kubus.runtime.supervisor.datadir import lock_holder_pid
 
 
 @dataclass(frozen=True, slots=True)
-class Site:
+class LocalClusterLayout:
     run_dir: Path
     apiservers: Sequence[str]  # endpoints of the local API servers
     addresses: Sequence[str] = ()  # the Pod, Service and node CIDRs
@@ -24,11 +24,11 @@ class Site:
     environment: Mapping[str, str] = field(default_factory=dict)
 
 
-def site_of(data_dir: Path, run_dir: Path) -> Site:
+def read_cluster_layout(data_dir: Path, run_dir: Path) -> LocalClusterLayout:
     config, here = recorded_config(data_dir), recorded_local_nodes(data_dir)
-    assert config is not None, "a running cluster has a recorded config"
+    assert config is not None, "a running cluster must have a saved config"
     network = config.network
-    return Site(
+    return LocalClusterLayout(
         run_dir,
         Directory(run_dir, actor_names(config, here)).work_of_role("apiserver"),
         [cidr for cidr in (*network.pod_cidrs, *network.service_cidrs, network.node_cidr) if cidr],

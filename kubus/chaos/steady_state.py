@@ -12,16 +12,16 @@ from kubus.api.client import ApiClient, path_of
 from kubus.api.errors import ApiError
 from kubus.api.objects.rollout import is_rolled_out
 from kubus.bus import BusError
-from kubus.chaos.timeline import Recorder
+from kubus.chaos.timeline import TimelineRecorder
 
 NAMESPACE = "kubus-chaos"
-OWNED = {"app.kubernetes.io/managed-by": "kubus-chaos"}
-WRITE_EVERY_S = 0.2
-ROLL_OUT_EVERY_S = 3.0
-ANSWER_S = 2.0  # timeout for one request, in case the API server is paused
-BEGIN_S = 60.0  # for the first rollout, before any fault
-SETTLE_S = 90.0  # for the last rollout, after all faults; a Node may first become NotReady and recover
-POLL_S = 0.2
+MANAGED_BY_LABELS = {"app.kubernetes.io/managed-by": "kubus-chaos"}
+WRITE_INTERVAL_S = 0.2
+ROLLOUT_INTERVAL_S = 3.0
+REQUEST_TIMEOUT_S = 2.0  # timeout for one request, in case the API server is paused
+FIRST_ROLLOUT_TIMEOUT_S = 60.0  # for the first rollout, before any fault
+FINAL_ROLLOUT_TIMEOUT_S = 90.0  # for the last rollout, after all faults; a Node may first become NotReady and recover
+POLL_INTERVAL_S = 0.2
 
 Object = dict[str, Any]
 
@@ -30,8 +30,8 @@ class NotSteady(Exception):
     """The cluster was not healthy before any fault was injected. The message gives the reason."""
 
 
-class SteadyState:
-    def __init__(self, api: ApiClient, recorder: Recorder) -> None:
+class BackgroundWorkload:
+    def __init__(self, api: ApiClient, recorder: TimelineRecorder) -> None:
         self._api = api
         self._recorder = recorder
         self._timeline = recorder.timeline
@@ -46,22 +46,22 @@ class SteadyState:
                 return
             raise NotSteady(error.message) from error
         except BusError as error:
-            raise NotSteady(f"the API server does not answer: {error.message}") from error
-        if not OWNED.items() <= (found["metadata"].get("labels") or {}).items():
-            raise NotSteady(f"there is a namespace {NAMESPACE} that this command did not create")
+            raise NotSteady(f"the API server is not responding: {error.message}") from error
+        if not MANAGED_BY_LABELS.items() <= (found["metadata"].get("labels") or {}).items():
+            raise NotSteady(f"namespace {NAMESPACE} exists, but this command did not create it")
         if left := await self.remove():
             raise NotSteady(left)
 
     async def begin(self) -> None:
         """Create the namespace and wait for the first rollout to converge. Raises NotSteady."""
         try:
-            async with asyncio.timeout(BEGIN_S):
+            async with asyncio.timeout(FIRST_ROLLOUT_TIMEOUT_S):
                 await self._retry("POST", path_of("namespaces"), namespace())
                 await self._retry("POST", path_of("deployments.apps", NAMESPACE), deployment())
         except TimeoutError:
             raise NotSteady("the API server does not accept writes") from None
-        if behind := await self._converged(BEGIN_S):
-            raise NotSteady(f"a Deployment is not rolled out within {BEGIN_S:g} s: {behind}")
+        if behind := await self._wait_for_rollout(FIRST_ROLLOUT_TIMEOUT_S):
+            raise NotSteady(f"the test Deployment did not roll out within {FIRST_ROLLOUT_TIMEOUT_S:g} s: {behind}")
 
     async def write(self) -> None:
         """Create ConfigMaps until canceled."""
@@ -71,23 +71,23 @@ class SteadyState:
             if await self._result_or_none(self._call("POST", path_of("configmaps", NAMESPACE), config_map(name))):
                 self._timeline.acknowledged.append(name)
             number += 1
-            await asyncio.sleep(WRITE_EVERY_S)
+            await asyncio.sleep(WRITE_INTERVAL_S)
 
     async def roll_out(self) -> None:
         """Begin a rollout every few seconds, until cancelled."""
         while True:
             await self._begin_rollout()
-            await asyncio.sleep(ROLL_OUT_EVERY_S)
+            await asyncio.sleep(ROLLOUT_INTERVAL_S)
 
     async def settle(self) -> None:
         """After all faults, run a final rollout and record which ConfigMaps exist."""
         try:
-            async with asyncio.timeout(SETTLE_S):
+            async with asyncio.timeout(FINAL_ROLLOUT_TIMEOUT_S):
                 await self._begin_rollout()
         except TimeoutError:
-            self._timeline.behind = "the API server does not take it"
+            self._timeline.behind = "the API server did not accept the Deployment update"
             return
-        self._timeline.behind = await self._converged(SETTLE_S)
+        self._timeline.behind = await self._wait_for_rollout(FINAL_ROLLOUT_TIMEOUT_S)
         if objects := await self._result_or_none(self._api.list("configmaps", NAMESPACE)):
             self._timeline.found = [found["metadata"]["name"] for found in objects["items"]]
 
@@ -95,13 +95,13 @@ class SteadyState:
         """Delete the namespace and wait until it is gone. Return a message on timeout, or else an empty string."""
         path = path_of("namespaces", name=NAMESPACE)
         try:
-            async with asyncio.timeout(SETTLE_S):
+            async with asyncio.timeout(FINAL_ROLLOUT_TIMEOUT_S):
                 while True:
                     if await self._is_gone(path):
                         return ""
-                    await asyncio.sleep(POLL_S)
+                    await asyncio.sleep(POLL_INTERVAL_S)
         except TimeoutError:
-            return f"the namespace {NAMESPACE} is still there: `kubectl delete namespace {NAMESPACE}`"
+            return f"namespace {NAMESPACE} was not deleted in time; run `kubectl delete namespace {NAMESPACE}`"
 
     async def _is_gone(self, path: str) -> bool:
         try:
@@ -118,11 +118,11 @@ class SteadyState:
         path = path_of("deployments.apps", NAMESPACE, "rollout")
         await self._retry("PATCH", path, {"spec": {"template": template}}, "application/merge-patch+json")
         self._timeline.rollouts = number
-        self._recorder.note("rollout", f"rollout {number} begins")
+        self._recorder.note("rollout", f"rollout {number} started")
 
-    async def _converged(self, limit_s: float) -> str:
+    async def _wait_for_rollout(self, limit_s: float) -> str:
         """Wait for the Deployment's rollout. Return the reason on timeout, or else an empty string."""
-        behind = "the API server does not answer"
+        behind = "the API server is not responding"
         try:
             async with asyncio.timeout(limit_s):
                 while True:
@@ -133,8 +133,8 @@ class SteadyState:
                         return ""
                     if found:
                         ready, wanted = found.get("status", {}).get("readyReplicas", 0), found["spec"]["replicas"]
-                        behind = f"{ready} of {wanted} Pods are ready, or old ones are left"
-                    await asyncio.sleep(POLL_S)
+                        behind = f"{ready} of {wanted} Pods are ready, and old Pods may remain"
+                    await asyncio.sleep(POLL_INTERVAL_S)
         except TimeoutError:
             return behind
 
@@ -149,7 +149,7 @@ class SteadyState:
                     return
             except BusError:
                 pass
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     async def _result_or_none(self, asking: Awaitable[Any]) -> Any:
         """Return a request's result, or None if it failed."""
@@ -159,11 +159,11 @@ class SteadyState:
             return None
 
     async def _call(self, verb: str, path: str, body: Object | None = None, kind: str = "application/json") -> Any:
-        return await self._api.call(verb, path, body=body, content_type=kind, timeout_s=ANSWER_S)
+        return await self._api.call(verb, path, body=body, content_type=kind, timeout_s=REQUEST_TIMEOUT_S)
 
 
 def namespace() -> Object:
-    return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE, "labels": OWNED}}
+    return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE, "labels": MANAGED_BY_LABELS}}
 
 
 def config_map(name: str) -> Object:

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import msgspec
 
 from kubus.chaos.observations import Event, Observations
-from kubus.chaos.page import page
+from kubus.chaos.report import render_html_report
 
 
 class Timeline(Observations):
@@ -17,10 +17,10 @@ class Timeline(Observations):
 
     def html(self) -> str:
         """Return the timeline as an HTML report."""
-        return page(self)
+        return render_html_report(self)
 
 
-class Recorder:
+class TimelineRecorder:
     """Appends events to a timeline and passes each one to a callback."""
 
     def __init__(self, timeline: Timeline, now: Callable[[], float], say: Callable[[Event], None]) -> None:

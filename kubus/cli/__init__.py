@@ -9,5 +9,4 @@ program/          examples, version and shell completion
 shared_options    shared options and error exits
 admin_lock        the lock that administrative commands take
 running_cluster   connections to the running cluster
-volume_deletion   the confirmation before volume data is deleted
 """

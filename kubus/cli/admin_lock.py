@@ -1,6 +1,7 @@
-"""How a command takes the administrative lock: `with admin_lock(data_dir): ...` around all that it reads and changes.
+"""The administrative lock, which keeps commands that change the cluster from running concurrently.
 
-A command that holds the lock must be safe to kill at any point and to run again.
+A command wraps all its reads and changes in `with admin_lock(data_dir):`. A command that holds the lock must be safe to
+kill at any point and to run again.
 """
 
 import enum
@@ -22,8 +23,10 @@ if TYPE_CHECKING:
     from kubus.api.client import ApiClient
     from kubus.bus import Client
 
-UNAVAILABLE_S = 15.0  # of failed requests before a command gives up; covers an election or a restart of API servers
-REPAIR_UNAVAILABLE_S = 3.0  # the same for a command that then continues without the Lease
+LOCK_UNAVAILABLE_TIMEOUT_S = (
+    15.0  # of failed requests before a command gives up; covers an election or a restart of API servers
+)
+REPAIR_LOCK_UNAVAILABLE_TIMEOUT_S = 3.0  # the same for a command that then continues without the Lease
 
 _identities: dict[Path, str] = {}  # under which this process holds the Lease, by data directory
 
@@ -42,9 +45,9 @@ def admin_lock(data_dir: Path, scope: Scope = Scope.CLUSTER) -> Iterator[None]:
     data_dir = data_dir.absolute()
     with ExitStack() as stack:
         try:
-            stack.enter_context(machine_lock(data_dir, _report))
+            stack.enter_context(machine_lock(data_dir, _print_to_stderr))
             if scope is not Scope.MACHINE and data_dir not in _identities and _needs_lease(data_dir):
-                _take_lease(stack, data_dir, scope)
+                _acquire_lease(stack, data_dir, scope)
         except LockError as error:
             fail(str(error))
         yield
@@ -69,16 +72,16 @@ def _needs_lease(data_dir: Path) -> bool:
     return keyring is not None and keyring.name.startswith("cli@")
 
 
-def _take_lease(stack: ExitStack, data_dir: Path, scope: Scope) -> None:
+def _acquire_lease(stack: ExitStack, data_dir: Path, scope: Scope) -> None:
     from kubus.cluster.locking.cluster_lock import LockUnavailableError, cluster_lock
 
     context = click.get_current_context(silent=True)
     lock = cluster_lock(
         partial(_connect, data_dir),
         context.command_path if context is not None else "kubus",
-        unavailable_s=UNAVAILABLE_S if scope is Scope.CLUSTER else REPAIR_UNAVAILABLE_S,
-        report=_report,
-        on_lost=_exit_on_loss,
+        unavailable_s=LOCK_UNAVAILABLE_TIMEOUT_S if scope is Scope.CLUSTER else REPAIR_LOCK_UNAVAILABLE_TIMEOUT_S,
+        report=_print_to_stderr,
+        on_lost=_exit_on_lock_lost,
     )
     try:
         _identities[data_dir] = stack.enter_context(lock)
@@ -88,7 +91,9 @@ def _take_lease(stack: ExitStack, data_dir: Path, scope: Scope) -> None:
                 f"cannot take the administrative lock: {error}. This command needs quorum and an API server; "
                 "check `kubus status`"
             ) from error
-        _report(f"The cluster-wide lock is not available ({error}). Continuing with the lock of this machine only.")
+        _print_to_stderr(
+            f"The cluster-wide lock is not available ({error}). Continuing with the lock of this machine only."
+        )
     else:
         stack.callback(_identities.pop, data_dir)
 
@@ -101,18 +106,20 @@ def _connect(data_dir: Path) -> "tuple[Client, ApiClient]":
     from kubus.runtime.supervisor.rundir import find
 
     config = recorded_config(data_dir)
-    assert config is not None, "a running cluster has a recorded config"
+    assert config is not None, "a running cluster must have a saved config"
     client = create_bus_client(data_dir, config, recorded_local_nodes(data_dir), default_sender_name())
     return client, ApiClient.of_node(
         client, load_actor_directory(data_dir, find(data_dir)), client.sender.partition("@")[2]
     )
 
 
-def _report(message: str) -> None:
+def _print_to_stderr(message: str) -> None:
     click.echo(message, err=True)
 
 
-def _exit_on_loss() -> NoReturn:
-    """End the process from the renewing thread. Every command that holds the lock is safe to kill."""
-    _report("kubus: this command was stalled and lost the administrative lock to another command; run it again")
+def _exit_on_lock_lost() -> NoReturn:
+    """Exit the process from the thread that renews the Lease. Every command that holds the lock is safe to kill."""
+    _print_to_stderr(
+        "kubus: this command was stalled and lost the administrative lock to another command; run it again"
+    )
     os._exit(exits.FAILURE)

@@ -11,17 +11,17 @@ import click
 
 from kubus.cluster import exits
 
-GROUPS = {  # subpackage -> its heading in `kubus --help`, and its commands
+COMMAND_GROUPS = {  # subpackage -> its heading in `kubus --help`, and its commands
     "lifecycle": ("Cluster Commands", ("up", "down", "status", "restart", "snapshot", "service", "doctor")),
     "debugging": ("Debugging Commands", ("logs", "call", "tap", "ui", "kill", "chaos")),
     "nodes": ("Node Commands", ("node", "member", "bundle", "image")),
     "keys": ("Key Commands", ("kubeconfig", "certs", "encryption")),
     "program": ("Other Commands", ("examples", "version", "completion")),
 }
-COMMANDS = {name: folder for folder, (_, names) in GROUPS.items() for name in names}
+COMMANDS = {name: folder for folder, (_, names) in COMMAND_GROUPS.items() for name in names}
 
 
-class Commands(click.Group):
+class LazyCommandGroup(click.Group):
     """A group whose commands are imported on demand."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -37,7 +37,7 @@ class Commands(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write each group below its heading."""
         room = formatter.width - 6 - max(map(len, COMMANDS))  # the same formula that click uses
-        for heading, names in GROUPS.values():
+        for heading, names in COMMAND_GROUPS.values():
             found = [(name, self.get_command(ctx, name)) for name in names]
             rows = [(name, command.get_short_help_str(room)) for name, command in found if command is not None]
             with formatter.section(heading):
@@ -57,7 +57,9 @@ class Commands(click.Group):
             raise
 
 
-@click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]}, epilog=exits.EXIT_STATUS_HELP)
+@click.group(
+    cls=LazyCommandGroup, context_settings={"help_option_names": ["-h", "--help"]}, epilog=exits.EXIT_STATUS_HELP
+)
 def kubus() -> None:
     """Run and manage a Kubus cluster: Kubernetes as a multiprocess actor system."""
     if os.environ.get("NO_COLOR"):  # https://no-color.org

@@ -9,7 +9,7 @@ from kubus.bus.address import ipc_endpoint
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.errors import BusError, RemoteError
 from kubus.cli.admin_lock import lease_identity
-from kubus.cli.shared_options import fail, running
+from kubus.cli.shared_options import fail, require_running_cluster
 from kubus.cluster import exits
 from kubus.cluster.client import calling
 from kubus.cluster.client.calling import InvalidCallError, UnknownActorError
@@ -22,20 +22,20 @@ TIMEOUT_S = 5.0
 @contextmanager
 def client() -> Iterator[BlockingClient]:
     """Provide a bus client whose errors exit the command with a message instead of a traceback."""
-    with BlockingClient(default_sender_name()) as blocking, explained_errors():
+    with BlockingClient(default_sender_name()) as blocking, exit_on_bus_error():
         yield blocking
 
 
 @contextmanager
-def cluster_of(data_dir: Path) -> Iterator[Cluster]:
+def connect_to_cluster(data_dir: Path) -> Iterator[Cluster]:
     """Connect to the cluster that runs on `data_dir`. Exit if none is running."""
-    running(data_dir)
-    with Cluster(data_dir) as cluster, explained_errors():
+    require_running_cluster(data_dir)
+    with Cluster(data_dir) as cluster, exit_on_bus_error():
         yield cluster
 
 
 @contextmanager
-def explained_errors() -> Iterator[None]:
+def exit_on_bus_error() -> Iterator[None]:
     """Exit with an error message if a bus request fails or is rejected."""
     try:
         yield
@@ -70,9 +70,9 @@ def find_actor(names: list[str], wanted: str) -> str:
         return fail(error.message)
 
 
-def with_api(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -> None:
+def run_with_api_client(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -> None:
     """Run `work` with an administrator's API client for the cluster on `data_dir`."""
-    run_dir, _ = running(data_dir)
+    run_dir, _ = require_running_cluster(data_dir)
     import asyncio
 
     from kubus.api.client import ApiClient
@@ -82,7 +82,7 @@ def with_api(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -> None:
 
     data_dir = data_dir.absolute()
     config = recorded_config(data_dir)
-    assert config is not None, "a running cluster has a recorded config"
+    assert config is not None, "a running cluster must have a saved config"
 
     async def run() -> None:
         client = create_bus_client(data_dir, config, recorded_local_nodes(data_dir), default_sender_name())
@@ -97,9 +97,9 @@ def with_api(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -> None:
         fail(error.message)
 
 
-def with_masters(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -> None:
+def run_with_key_client(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -> None:
     """Run `work` with a client that manages the keys of all API servers."""
-    run_dir, _ = running(data_dir)
+    run_dir, _ = require_running_cluster(data_dir)
     import asyncio
 
     from kubus.cluster.client.identity import create_bus_client
@@ -108,7 +108,7 @@ def with_masters(data_dir: Path, work: Callable[[Any], Awaitable[Any]]) -> None:
 
     data_dir = data_dir.absolute()
     config, here = recorded_config(data_dir), recorded_local_nodes(data_dir)
-    assert config is not None, "a running cluster has a recorded config"
+    assert config is not None, "a running cluster must have a saved config"
 
     async def run() -> None:
         client = create_bus_client(data_dir, config, here, default_sender_name())

@@ -23,12 +23,12 @@ def data_dir_option(function: Function) -> Function:
         default=default_data_dir,
         envvar="KUBUS_DATA_DIR",
         show_envvar=True,
-        callback=_check_release,
+        callback=_check_data_dir_version,
         help="Directory for the cluster's data. Default: /var/lib/kubus for root, else ~/.local/share/kubus.",
     )(function)
 
 
-def _check_release(context: click.Context, _: click.Parameter, data_dir: Path) -> Path:
+def _check_data_dir_version(context: click.Context, _: click.Parameter, data_dir: Path) -> Path:
     """Exit before a command touches a data directory that only a newer release can open."""
     if not context.resilient_parsing:
         try:
@@ -76,12 +76,12 @@ def fail(message: str, status: int = exits.FAILURE) -> NoReturn:
     raise SystemExit(status)
 
 
-def running(data_dir: Path) -> tuple[Path, int]:
+def require_running_cluster(data_dir: Path) -> tuple[Path, int]:
     """Return the run directory and the supervisor's PID. Exit if the cluster is not running."""
     from kubus.runtime.supervisor.rundir import find
 
     data_dir = Path(os.path.abspath(data_dir))
     pid = lock_holder_pid(data_dir)
     if not pid:
-        fail(f"no Kubus runs on {data_dir}; `kubus up` starts one", exits.NOT_RUNNING)
+        fail(f"no Kubus cluster is running in {data_dir}; run `kubus up` to start one", exits.NOT_RUNNING)
     return find(data_dir), pid

@@ -1,4 +1,4 @@
-"""Updates the board with the supervisor's status, the traffic between actors, and Nodes and Pods.
+"""Updates the dashboard with the supervisor's status, the traffic between actors, and Nodes and Pods.
 
 If a source does not respond, its rows keep their last values. A supervisor failure is shown in the cluster's row.
 """
@@ -13,30 +13,37 @@ from kubus.api.client import ApiClient
 from kubus.bus import BusError, Client, Subscriber, ipc_endpoint
 from kubus.cluster.client.calling import NON_ACTOR_ROLE
 from kubus.dashboard import pod_steps, rows
-from kubus.dashboard.board import Board
-from kubus.dashboard.cuts import Cuts
-from kubus.dashboard.events import Events
-from kubus.dashboard.seen_pod import SeenPod
-from kubus.dashboard.source import place_of
+from kubus.dashboard.partitions import NetworkPartitions
+from kubus.dashboard.pod_steps import locate_function
+from kubus.dashboard.rows import PodSummary
+from kubus.dashboard.state import DashboardState, EventLog
 from kubus.runtime.informer import Informer
 from kubus.runtime.messages import Traffic, TrafficRequest
 from kubus.runtime.supervisor import messages
 
-STATUS_EVERY_S = 1.0
-MEMORY_EVERY = 5  # measure memory on every fifth poll, because it takes milliseconds per process
+STATUS_POLL_INTERVAL_S = 1.0
+POLLS_PER_MEMORY_SAMPLE = 5  # measure memory on every fifth poll, because it takes milliseconds per process
 TIMEOUT_S = 2.0
-WAYS = 500  # number of Pods whose lifecycle is retained
-STEPS = 100  # steps retained per Pod, which bounds a crash-looping Pod's history
+MAX_TRACKED_PODS = 500  # number of Pods whose lifecycle is retained
+MAX_STEPS_PER_POD = 100  # steps retained per Pod, which bounds a crash-looping Pod's history
 
 
 class Collector:
-    def __init__(self, board: Board, events: Events, cuts: Cuts, client: Client, api: ApiClient, run_dir: Path) -> None:
+    def __init__(
+        self,
+        board: DashboardState,
+        events: EventLog,
+        cuts: NetworkPartitions,
+        client: Client,
+        api: ApiClient,
+        run_dir: Path,
+    ) -> None:
         self._board = board
         self._events = events
         self._cuts = cuts
         self._client = client
         self._nodes = Informer(api.source("nodes"), name="nodes")
-        self._pods = Informer(api.source("pods", shape=SeenPod), name="pods")
+        self._pods = Informer(api.source("pods", shape=PodSummary), name="pods")
         self._run_dir = run_dir
         self._actors: set[str] = set()
         self._memory_mb: dict[str, float] = {}
@@ -51,22 +58,22 @@ class Collector:
         async with asyncio.TaskGroup() as tasks:
             for informer in (self._nodes, self._pods):
                 tasks.create_task(informer.run())
-            tasks.create_task(self._follow_lifecycle())
-            tasks.create_task(self._follow_status())
+            tasks.create_task(self._watch_actor_lifecycle())
+            tasks.create_task(self._poll_status_loop())
 
     def way_of(self, pod: str) -> list[dict[str, Any]]:
         """Return the lifecycle steps of a Pod that were observed since the dashboard started."""
         return self._lifecycles.get(pod, [])
 
-    async def _follow_status(self) -> None:
+    async def _poll_status_loop(self) -> None:
         looks = 0
         while True:
             try:
-                await self._poll_status(memory=looks % MEMORY_EVERY == 0)
+                await self._poll_status(memory=looks % POLLS_PER_MEMORY_SAMPLE == 0)
                 looks += 1
             except BusError as error:
-                self._board.put("cluster", "", {"fault": f"the supervisor does not answer: {error.message}"})
-            await asyncio.sleep(STATUS_EVERY_S)
+                self._board.put("cluster", "", {"fault": f"the supervisor is not responding: {error.message}"})
+            await asyncio.sleep(STATUS_POLL_INTERVAL_S)
 
     async def _poll_status(self, *, memory: bool) -> None:
         answer: messages.Status = await self._client.request(
@@ -75,7 +82,7 @@ class Collector:
         for actor in answer.actors:
             if memory:
                 self._memory_mb[actor.name] = actor.pss_mb
-            self._board.put("actor", actor.name, rows.of_actor(actor, self._memory_mb.get(actor.name, 0)))
+            self._board.put("actor", actor.name, rows.actor_row(actor, self._memory_mb.get(actor.name, 0)))
         names = {actor.name for actor in answer.actors}
         for gone in self._actors - names:
             self._board.put("actor", gone, None)
@@ -96,10 +103,10 @@ class Collector:
         now = time.monotonic()
         then, before = self._traffic.get(name, (now, answer.peers))
         self._traffic[name] = now, answer.peers
-        found = rows.of_traffic(before, answer.peers, now - then or 1.0)
+        found = rows.traffic_rows(before, answer.peers, now - then or 1.0)
         self._board.put("traffic", name, found or None)
 
-    async def _follow_lifecycle(self) -> None:
+    async def _watch_actor_lifecycle(self) -> None:
         subscriber = Subscriber([self._endpoint(messages.SUPERVISOR_NAME, "events")], [messages.LIFECYCLE_TOPIC])
         try:
             async for hint in subscriber:
@@ -109,20 +116,20 @@ class Collector:
             subscriber.close()
 
     def _on_node(self, key: str, old: rows.Object | None, new: rows.Object | None) -> None:
-        row = new and rows.of_node(new)
+        row = new and rows.node_row(new)
         self._board.put("node", key, row)
-        if old is None or not row or rows.of_node(old)["ready"] == row["ready"]:
+        if old is None or not row or rows.node_row(old)["ready"] == row["ready"]:
             return
         if row["ready"]:
             self._events.tell(f"node {key}", "ready")
         else:
-            self._events.tell(f"node {key}", "not ready", f"it has {len(self._pods.by_index('node', key))} pods")
+            self._events.tell(f"node {key}", "not ready", f"{len(self._pods.by_index('node', key))} Pods affected")
 
     def _on_pod(self, key: str, old: rows.Object | None, new: rows.Object | None) -> None:
         if self._pods.has_synced:  # skip the Pods of the initial list
             self._record_steps(key, old, new)
         way = self._lifecycles.get(key)
-        self._board.put("pod", key, new and rows.of_pod(new, way[-1]["at"] if way else 0))
+        self._board.put("pod", key, new and rows.pod_row(new, way[-1]["at"] if way else 0))
 
     def _record_steps(self, key: str, old: rows.Object | None, new: rows.Object | None) -> None:
         if not (steps := pod_steps.steps(old, new)):
@@ -130,10 +137,10 @@ class Collector:
         way = self._lifecycles.setdefault(key, [])
         self._lifecycles.move_to_end(key)
         for step in steps:
-            row = {"at": time.time(), "what": step.what, "role": step.role, "place": place_of(step.function)}
+            row = {"at": time.time(), "what": step.what, "role": step.role, "place": locate_function(step.function)}
             way.append(row)
-        del way[:-STEPS]
-        while len(self._lifecycles) > WAYS:
+        del way[:-MAX_STEPS_PER_POD]
+        while len(self._lifecycles) > MAX_TRACKED_PODS:
             self._lifecycles.popitem(last=False)
 
     def _endpoint(self, name: str, socket: str) -> str:

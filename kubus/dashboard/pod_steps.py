@@ -3,30 +3,74 @@
 docs/internals/walkthrough.md describes the full lifecycle.
 """
 
+import ast
+import functools
+import importlib.util
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from kubus.api.meta import controller_of, get_condition
 
+
+class FunctionNotFoundError(LookupError):
+    """The module or function does not exist."""
+
+
+@functools.cache
+def locate_function(function: str) -> str:
+    """Return the "file:line" of `module:qualified.name`. Raises FunctionNotFoundError."""
+    module, _, name = function.partition(":")
+    try:
+        spec = importlib.util.find_spec(module)
+    except ModuleNotFoundError:
+        spec = None
+    if spec is None or spec.origin is None:
+        raise FunctionNotFoundError(module)
+    line = _find_definition_line(ast.parse(Path(spec.origin).read_bytes()), name.split("."))
+    if not line:
+        raise FunctionNotFoundError(function)
+    is_linked = module.startswith(("kubus.actors.", "kubus.bus.", "kubus.runtime."))  # top-level directories of a clone
+    return f"{(module.removeprefix('kubus.') if is_linked else module).replace('.', '/')}.py:{line}"
+
+
+def _find_definition_line(tree: ast.AST, names: list[str]) -> int:
+    for node in ast.iter_child_nodes(tree):
+        if isinstance(node, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef) and node.name == names[0]:
+            return _find_definition_line(node, names[1:]) if names[1:] else node.lineno
+    return 0
+
+
 Object = dict[str, Any]
 
-CLIENT = "client"
-CREATE = "kubus.actors.apiserver.verbs.create:create"
-BIND = "kubus.actors.scheduler.binding:bind"
-SANDBOX = "kubus.actors.kubelet.pods.kuberuntime.starter:Starter.start_sandbox"
-START = "kubus.actors.kubelet.pods.pod_workers.sync_pod:PodSync.sync_pod"
-STATUS = "kubus.actors.kubelet.status.writer:StatusWriter._write"
-DELETE = "kubus.actors.apiserver.verbs.delete:delete"
-TERMINATE = "kubus.actors.kubelet.pods.kuberuntime.terminator:Terminator.stop_pod"
-MAKERS = {
+CLIENT_ACTOR = "client"
+CREATE_FUNCTION = "kubus.actors.apiserver.verbs.create:create"
+BIND_FUNCTION = "kubus.actors.scheduler.binding:bind"
+SANDBOX_FUNCTION = "kubus.actors.kubelet.pods.kuberuntime.starter:Starter.start_sandbox"
+START_FUNCTION = "kubus.actors.kubelet.pods.pod_workers.sync_pod:PodSync.sync_pod"
+STATUS_FUNCTION = "kubus.actors.kubelet.status.writer:StatusWriter._write"
+DELETE_FUNCTION = "kubus.actors.apiserver.verbs.delete:delete"
+TERMINATE_FUNCTION = "kubus.actors.kubelet.pods.kuberuntime.terminator:Terminator.stop_pod"
+CONTROLLER_FUNCTION_BY_KIND = {
     "ReplicaSet": "kubus.actors.controller_manager.workloads.replicaset.reconcile:reconcile",
     "StatefulSet": "kubus.actors.controller_manager.workloads.statefulset.reconcile:reconcile",
     "DaemonSet": "kubus.actors.controller_manager.workloads.daemonset.reconcile:reconcile",
     "Job": "kubus.actors.controller_manager.workloads.job.reconcile:reconcile",
 }
-FUNCTIONS = frozenset({CREATE, BIND, SANDBOX, START, STATUS, DELETE, TERMINATE, *MAKERS.values()})
+FUNCTIONS = frozenset(
+    {
+        CREATE_FUNCTION,
+        BIND_FUNCTION,
+        SANDBOX_FUNCTION,
+        START_FUNCTION,
+        STATUS_FUNCTION,
+        DELETE_FUNCTION,
+        TERMINATE_FUNCTION,
+        *CONTROLLER_FUNCTION_BY_KIND.values(),
+    }
+)
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -37,43 +81,47 @@ class Step(msgspec.Struct, frozen=True):
 
 def steps(old: Object | None, new: Object | None) -> list[Step]:
     """Return the steps between two versions of a Pod. None means that the Pod does not exist."""
-    return list(_steps(old, new))
+    return list(_iter_steps(old, new))
 
 
-def _steps(old: Object | None, new: Object | None) -> Iterator[Step]:
+def _iter_steps(old: Object | None, new: Object | None) -> Iterator[Step]:
     if new is None:
-        yield Step("it is gone", "apiserver", DELETE)
+        yield Step("Pod deleted", "apiserver", DELETE_FUNCTION)
         return
     if old is None:
         yield from _creation_steps(new)
     was = old or {"metadata": {}, "spec": {}}
     if new["spec"].get("nodeName") and not was["spec"].get("nodeName"):
-        yield Step(f"it gets the node {new['spec']['nodeName']}", "scheduler", BIND)
+        yield Step(f"Pod bound to node {new['spec']['nodeName']}", "scheduler", BIND_FUNCTION)
     if _has_condition(new, "PodReadyToStartContainers") and not _has_condition(was, "PodReadyToStartContainers"):
         address = (new.get("status") or {}).get("podIP", "")
-        yield Step(f"its sandbox is there, with the address {address}", "kubelet", SANDBOX)
-    yield from _containers(_states(was), _states(new))
+        yield Step(f"sandbox created with IP {address}", "kubelet", SANDBOX_FUNCTION)
+    yield from _container_steps(_container_states(was), _container_states(new))
     if _has_condition(new, "Ready") != _has_condition(was, "Ready"):
-        yield Step("it is ready" if _has_condition(new, "Ready") else "it is not ready", "kubelet", STATUS)
+        yield Step("Pod is ready" if _has_condition(new, "Ready") else "Pod is not ready", "kubelet", STATUS_FUNCTION)
     if "deletionTimestamp" in new["metadata"] and "deletionTimestamp" not in was["metadata"]:
-        yield Step("it is being deleted; its containers are stopping", "kubelet", TERMINATE)
+        yield Step("Pod is terminating; its containers are stopping", "kubelet", TERMINATE_FUNCTION)
 
 
 def _creation_steps(pod: Object) -> Iterator[Step]:
     owner = controller_of(pod)
-    if owner is not None and owner["kind"] in MAKERS:
-        yield Step(f"{owner['kind']} {owner['name']} lacks a Pod", "controller-manager", MAKERS[owner["kind"]])
-    yield Step("it is stored", "apiserver", CREATE)
+    if owner is not None and owner["kind"] in CONTROLLER_FUNCTION_BY_KIND:
+        yield Step(
+            f"{owner['kind']} {owner['name']} needs another Pod",
+            "controller-manager",
+            CONTROLLER_FUNCTION_BY_KIND[owner["kind"]],
+        )
+    yield Step("Pod created", "apiserver", CREATE_FUNCTION)
 
 
-def _containers(was: dict[str, tuple[str, int]], now: dict[str, tuple[str, int]]) -> Iterator[Step]:
+def _container_steps(was: dict[str, tuple[str, int]], now: dict[str, tuple[str, int]]) -> Iterator[Step]:
     for name, (state, restarts) in now.items():
         if was.get(name, ("waiting", 0)) != (state, restarts) and state != "waiting":
-            again = f", start {restarts + 1}" if restarts and state == "running" else ""
-            yield Step(f"container {name} is {state}{again}", "kubelet", START)
+            again = f", attempt {restarts + 1}" if restarts and state == "running" else ""
+            yield Step(f"container {name} is {state}{again}", "kubelet", START_FUNCTION)
 
 
-def _states(pod: Object) -> dict[str, tuple[str, int]]:
+def _container_states(pod: Object) -> dict[str, tuple[str, int]]:
     """Return each container's state and restarts."""
     status = pod.get("status") or {}
     every = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))

@@ -1,16 +1,71 @@
 """Converts actor statuses, traffic counters and API objects to dashboard rows."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypedDict
 
 from kubus.api.meta import get_condition, parse_time
 from kubus.runtime.supervisor.messages import ChildStatus
+
+
+class Owner(TypedDict, total=False):
+    kind: str
+    name: str
+    controller: bool
+
+
+class Metadata(TypedDict, total=False):
+    name: str
+    namespace: str
+    uid: str
+    resourceVersion: str
+    creationTimestamp: str
+    deletionTimestamp: str
+    ownerReferences: list[Owner]
+
+
+class Container(TypedDict, total=False):
+    name: str
+
+
+class Spec(TypedDict, total=False):
+    nodeName: str
+    containers: list[Container]
+
+
+class Condition(TypedDict, total=False):
+    type: str
+    status: str
+
+
+class ContainerStatus(TypedDict, total=False):
+    name: str
+    ready: bool
+    restartCount: int
+    state: dict[str, dict[str, Any]]
+
+
+class Status(TypedDict, total=False):
+    phase: str
+    reason: str
+    podIP: str
+    conditions: list[Condition]
+    initContainerStatuses: list[ContainerStatus]
+    containerStatuses: list[ContainerStatus]
+
+
+class PodSummary(TypedDict, total=False):
+    """The Pod fields that the dashboard uses. Decoding only these keeps large lists cheap. Null fields are absent."""
+
+    metadata: Metadata
+    spec: Spec
+    status: Status
+
 
 Object = dict[str, Any]
 Counts = Mapping[str, Mapping[str, int]]  # message counts by caller and method
 Row = dict[str, Any]
 
-TOP_METHODS = 3  # methods listed for each pair of actors
+MAX_LISTED_METHODS = 3  # methods listed for each pair of actors
 
 
 class PodRow(NamedTuple):
@@ -25,7 +80,7 @@ class PodRow(NamedTuple):
     stepped: float  # time of the last observed lifecycle step, or 0
 
 
-def of_actor(status: ChildStatus, memory_mb: float) -> Row:
+def actor_row(status: ChildStatus, memory_mb: float) -> Row:
     return {
         "node": status.node,
         "role": status.role,
@@ -38,7 +93,7 @@ def of_actor(status: ChildStatus, memory_mb: float) -> Row:
     }
 
 
-def of_node(node: Object) -> Row:
+def node_row(node: Object) -> Row:
     status = node.get("status") or {}
     ready = get_condition(status.get("conditions"), "Ready") or {}
     return {
@@ -51,11 +106,11 @@ def of_node(node: Object) -> Row:
     }
 
 
-def of_pod(pod: Object, stepped: float = 0) -> PodRow:
+def pod_row(pod: Object, stepped: float = 0) -> PodRow:
     containers = (pod.get("status") or {}).get("containerStatuses") or ()
     return PodRow(
         node=pod["spec"].get("nodeName", ""),
-        status=status_of(pod),
+        status=pod_display_status(pod),
         ready=sum(bool(each.get("ready")) for each in containers),
         containers=len(pod["spec"]["containers"]),
         restarts=sum(each.get("restartCount", 0) for each in containers),
@@ -64,7 +119,7 @@ def of_pod(pod: Object, stepped: float = 0) -> PodRow:
     )
 
 
-def status_of(pod: Object) -> str:
+def pod_display_status(pod: Object) -> str:
     """Return a Pod's display status: Terminating, a container's waiting reason, or the Pod's reason or phase."""
     status = pod.get("status") or {}
     if "deletionTimestamp" in pod["metadata"]:
@@ -76,21 +131,21 @@ def status_of(pod: Object) -> str:
     return str(status.get("reason") or status.get("phase") or "Unknown")
 
 
-def of_traffic(before: Counts, now: Counts, seconds: float) -> dict[str, Row]:
+def traffic_rows(before: Counts, now: Counts, seconds: float) -> dict[str, Row]:
     """Return each caller's request rate between two samples. Counters of a restarted actor count from 0."""
     return {
         peer: row
         for peer, methods in now.items()
-        if (row := _rate(_increase(before.get(peer, {}), methods), seconds)) is not None
+        if (row := _request_rate(_counter_increase(before.get(peer, {}), methods), seconds)) is not None
     }
 
 
-def _increase(before: Mapping[str, int], now: Mapping[str, int]) -> dict[str, int]:
+def _counter_increase(before: Mapping[str, int], now: Mapping[str, int]) -> dict[str, int]:
     was_restarted = any(now.get(method, 0) < count for method, count in before.items())
     return {method: count if was_restarted else count - before.get(method, 0) for method, count in now.items()}
 
 
-def _rate(more: Mapping[str, int], seconds: float) -> Row | None:
+def _request_rate(more: Mapping[str, int], seconds: float) -> Row | None:
     total = sum(more.values())
     if not total:
         return None
@@ -99,4 +154,4 @@ def _rate(more: Mapping[str, int], seconds: float) -> Row | None:
 
 def _top_methods(counts: Iterable[tuple[str, int]]) -> list[str]:
     by_count = sorted(((count, method) for method, count in counts if count), reverse=True)
-    return [method for _, method in by_count[:TOP_METHODS]]
+    return [method for _, method in by_count[:MAX_LISTED_METHODS]]

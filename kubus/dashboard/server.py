@@ -22,27 +22,27 @@ from websockets.datastructures import Headers
 from websockets.exceptions import ConnectionClosed
 from websockets.http11 import Request, Response
 
-from kubus.dashboard.board import Board
+from kubus.dashboard.state import DashboardState
 from kubus.runtime.fair_share import FairShare, peer_ip
 
 HOST = "127.0.0.1"
-TYPES = {
+CONTENT_TYPES = {
     "index.html": "text/html",
     "page.css": "text/css",
     "page.js": "text/javascript",
     "long_table.js": "text/javascript",
     "elements.js": "text/javascript",
 }
-LIVE = "/live"
-PACE_S = 0.1  # minimum interval between updates to a browser; faster changes are coalesced
-MESSAGE_BYTES = 64 * 1024  # maximum size of a message from a browser
+WEBSOCKET_PATH = "/live"
+MIN_UPDATE_INTERVAL_S = 0.1  # minimum interval between updates to a browser; faster changes are coalesced
+MAX_MESSAGE_BYTES = 64 * 1024  # maximum size of a message from a browser
 MAX_UNAUTHENTICATED = 64  # connections that have not opened the WebSocket; then the oldest is closed
-POLICY = (
+CONTENT_SECURITY_POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; "
     "base-uri 'none'; form-action 'none'"
 )
 
-Act = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
+ActionCallback = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
 
 
 class _LimitedConnection(ServerConnection):
@@ -66,7 +66,7 @@ class _LimitedConnection(ServerConnection):
 class DashboardServer:
     """The dashboard server. `act` performs a user's action and returns the response."""
 
-    def __init__(self, board: Board, act: Act, port: int = 0) -> None:
+    def __init__(self, board: DashboardState, act: ActionCallback, port: int = 0) -> None:
         self._board = board
         self._act = act
         self._secret = secrets.token_urlsafe(24)
@@ -87,7 +87,7 @@ class DashboardServer:
             sock=self._socket,
             process_request=self._handle_request,
             origins=origins,
-            max_size=MESSAGE_BYTES,
+            max_size=MAX_MESSAGE_BYTES,
             create_connection=limited,
         ) as server:
             await server.serve_forever()
@@ -101,18 +101,18 @@ class DashboardServer:
             return _response(HTTPStatus.FORBIDDEN, b"The Host header does not match the dashboard's address.\n")
         url = urlsplit(request.path)
         name = url.path.removeprefix("/") or "index.html"
-        is_asked_for = name == "index.html" or url.path == LIVE
-        if is_asked_for and not self._knows_secret(url.query):
+        is_asked_for = name == "index.html" or url.path == WEBSOCKET_PATH
+        if is_asked_for and not self._has_valid_token(url.query):
             return _response(
-                HTTPStatus.FORBIDDEN, b"The address that `kubus ui` prints has a token, which is missing here.\n"
+                HTTPStatus.FORBIDDEN, b"The token is missing or wrong. Open the URL that `kubus ui` printed.\n"
             )
-        if url.path == LIVE:
+        if url.path == WEBSOCKET_PATH:
             return None
-        if name not in TYPES:
-            return _response(HTTPStatus.NOT_FOUND, b"There is no such page.\n")
-        return _response(HTTPStatus.OK, files(__package__).joinpath("page", name).read_bytes(), TYPES[name])
+        if name not in CONTENT_TYPES:
+            return _response(HTTPStatus.NOT_FOUND, b"Page not found.\n")
+        return _response(HTTPStatus.OK, files(__package__).joinpath("page", name).read_bytes(), CONTENT_TYPES[name])
 
-    def _knows_secret(self, query: str) -> bool:
+    def _has_valid_token(self, query: str) -> bool:
         given = parse_qs(query).get("token", [""])[0]
         return hmac.compare_digest(given.encode(), self._secret.encode())
 
@@ -132,8 +132,8 @@ class DashboardServer:
         try:
             asked = json.loads(message)
         except ValueError:
-            return {"fault": "that is not JSON"}
-        return await self._act(asked) if isinstance(asked, dict) else {"fault": "that is not an object"}
+            return {"fault": "the message is not valid JSON"}
+        return await self._act(asked) if isinstance(asked, dict) else {"fault": "the message is not a JSON object"}
 
     async def _send_updates(self, viewer: ServerConnection) -> None:
         seen = 0
@@ -142,14 +142,14 @@ class DashboardServer:
             news = self._board.since(seen)
             seen = news["number"]
             await viewer.send(msgspec.json.encode(news).decode())
-            await asyncio.sleep(PACE_S)
+            await asyncio.sleep(MIN_UPDATE_INTERVAL_S)
 
 
 def _response(status: HTTPStatus, body: bytes, kind: str = "text/plain") -> Response:
     headers = Headers()
     headers["Content-Type"] = f"{kind}; charset=utf-8"
     headers["Content-Length"] = str(len(body))
-    headers["Content-Security-Policy"] = POLICY
+    headers["Content-Security-Policy"] = CONTENT_SECURITY_POLICY
     headers["Referrer-Policy"] = "no-referrer"
     headers["X-Content-Type-Options"] = "nosniff"
     headers["Cache-Control"] = "no-store"

@@ -16,14 +16,14 @@ from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.images.image_names import full_name_of
 from kubus.actors.kubelet.images.pull_secrets import credentials_for_image
 from kubus.actors.kubelet.runtime.runtime import Image, ImageAuth, ImagePullError
-from kubus.images.cache import bring, keep
-from kubus.images.faults import BuildError
+from kubus.images.cache import add_to_cache, link_from_cache
+from kubus.images.errors import BuildError
 from kubus.runtime.supervisor.process import boot_id
 
 DOCKER_CONFIG = "DOCKER_CONFIG"  # environment variable for Docker's config directory
 
 
-async def archive_of(reference: str, data_dir: Path, place: Path, say: Callable[[bytes], None]) -> Path:
+async def export_base_image(reference: str, data_dir: Path, place: Path, say: Callable[[bytes], None]) -> Path:
     """Export an image into the directory `place` and return the archive's path. Raises BuildError or ImagesError."""
     if full_name_of(reference) == TOOLBOX_IMAGE and (toolbox := importer.build_toolbox_archive(place)):
         return toolbox
@@ -32,12 +32,12 @@ async def archive_of(reference: str, data_dir: Path, place: Path, say: Callable[
         async with connect_to_containerd(node) as call:
             image = await ImageStore(call).status(reference)
         if image is not None:
-            return await _export(image, node, place)
+            return await _export_image(image, node, place)
     say(f"pulling {full_name_of(reference)}\n".encode())
-    return await _export(await _pull(reference, nodes[0]), nodes[0], place)
+    return await _export_image(await _pull_image(reference, nodes[0]), nodes[0], place)
 
 
-async def _pull(reference: str, node: ContainerdPaths) -> Image:
+async def _pull_image(reference: str, node: ContainerdPaths) -> Image:
     async with connect_to_containerd(node) as call:
         store = ImageStore(call)
         auths: list[ImageAuth | None] = [*credentials(reference), None]
@@ -47,7 +47,7 @@ async def _pull(reference: str, node: ContainerdPaths) -> Image:
                 break
             except ImagePullError as error:
                 if auth is None:
-                    other = "`kubus image import` brings what another builder saved"
+                    other = "use `kubus image import` to load it from an archive"
                     raise BuildError(f"no node has {reference}, and it can't be pulled: {error}; {other}") from error
         image = await store.status(reference)
     assert image is not None, reference
@@ -64,10 +64,10 @@ def credentials(reference: str) -> list[ImageAuth]:
     )
 
 
-async def _export(image: Image, node: ContainerdPaths, place: Path) -> Path:
+async def _export_image(image: Image, node: ContainerdPaths, place: Path) -> Path:
     name = f"{image.id.replace(':', '-')}.{boot_id()}"  # archives from an earlier boot may not have been synced
     archive, kept = place / name, node.builds_dir / "bases" / name
-    if not bring(kept, archive):
+    if not link_from_cache(kept, archive):
         await importer.export_archive(node.socket, (image.tags or image.digests)[0], archive)
-        keep(archive, kept)
+        add_to_cache(archive, kept)
     return archive

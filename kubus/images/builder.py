@@ -1,8 +1,10 @@
 """Build the stages of a Dockerfile in order, and connect them to other stages, base images and RUN containers."""
 
 import os
+import posixpath
 import secrets
-from collections.abc import Sequence
+import tarfile
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol
@@ -12,26 +14,104 @@ from e2b_dockerfile_utils import DockerfileInstruction
 from kubus.actors.kubelet.containerd.images.tar_reader import normalize_member_path
 from kubus.actors.kubelet.images.image_names import is_valid_reference
 from kubus.images import image as images
-from kubus.images.cache import Cache, key_of
-from kubus.images.changes import missing, normalized
+from kubus.images.archive_writer import commit_pending_layer, copy_member, layer_from_tar, open_tar_for_writing
+from kubus.images.cache import Cache, command_cache_key
 from kubus.images.container import Command
-from kubus.images.context import Context
-from kubus.images.copying import Copy, Copying
-from kubus.images.dockerfile import SCRATCH, Dockerfile
-from kubus.images.faults import BuildError
+from kubus.images.context import BuildContext
+from kubus.images.copying import CopyExecutor, CopyInstruction
+from kubus.images.dockerfile import SCRATCH, Dockerfile, Stage, resolve_from_stage
+from kubus.images.errors import BuildError
+from kubus.images.files import SUPPORTED_TAR_TYPES, Entry, FileTree
 from kubus.images.image import Image
-from kubus.images.instructions import check
+from kubus.images.instructions import validate_instruction
 from kubus.images.layers import Layer
-from kubus.images.mounted import BOUND
 from kubus.images.mounts import BIND, Mount
-from kubus.images.other_image import OtherImage
-from kubus.images.saving import layer_of, settle
-from kubus.images.stages import Stage, source
-from kubus.images.steps import Steps
-from kubus.images.triggers import KEPT, trigger_of
+from kubus.images.runtime_mounts import BIND_SOURCE_NAME
+from kubus.images.sources import expand_wildcards, has_wildcards
+from kubus.images.steps import StageExecutor
+from kubus.images.triggers import ONBUILD_CONFIG_KEY, parse_trigger
 
 
-class Machine(Protocol):
+class ImageSource:
+    """Another stage or image as a source for `COPY --from`, with the same interface as the build context."""
+
+    def __init__(self, files: FileTree, name: str) -> None:
+        self._files, self._name = files, name
+
+    def find(self, source: str) -> list[tuple[str, str]]:
+        """Return each path that a source matches, with the path that it resolves to. Raises BuildError if it is
+        missing.
+        """
+        wanted = normalize_member_path(source)
+        found = expand_wildcards(wanted, self)
+        if not found and not has_wildcards(wanted):
+            raise BuildError(f'"/{wanted}": not found in {self._name}')
+        return [(path, self.follow(path)) for path in found]
+
+    def has(self, path: str) -> bool:
+        """Return whether a path exists. A broken symbolic link counts as missing."""
+        return self._files.has(path)
+
+    def names(self, folder: str) -> list[str]:
+        return [name for name in self._files.names(folder) if self.has(f"{folder}/{name}")]
+
+    def is_link(self, path: str) -> bool:
+        folder, _, name = path.rpartition("/")
+        return self._files.entry(f"{self.follow(folder)}/{name}").kind == tarfile.SYMTYPE
+
+    def follow(self, path: str) -> str:
+        return self._files.resolve(path)
+
+    def is_folder(self, path: str) -> bool:
+        return self._files.entry(path).kind == tarfile.DIRTYPE
+
+    def entry(self, path: str) -> Entry:
+        """Return a file's entry, preserving its owner. Raises BuildError for an unsupported file type."""
+        entry = self._files.entry(path)
+        if entry.kind not in SUPPORTED_TAR_TYPES:
+            raise BuildError(f"/{path} of {self._name} has the unsupported type {entry.kind!r}")
+        return entry
+
+    def below(self, top: str) -> Iterator[str]:
+        """Yield the paths below a directory, sorted by name, each directory before its content."""
+        for name in self._files.names(top):
+            path = f"{top}/{name}".lstrip("/")
+            yield path
+            if self.is_folder(path):
+                yield from self.below(path)
+
+
+def missing_mount_points(files: FileTree, places: Iterable[str]) -> set[str]:
+    """Return the mount points in `places`, and their parent directories, that do not exist in the image."""
+    found = set[str]()
+    for place in places:
+        path = files.resolve(place)
+        while path and not files.has(path):
+            found.add(path)
+            path = posixpath.dirname(path)
+    return found
+
+
+def write_diff_without_mount_points(changes: Path, output: Path, made: Collection[str]) -> None:
+    """Copy containerd's diff, without the mount points in `made` that are still empty."""
+    with tarfile.open(changes, encoding="utf-8") as diff, open_tar_for_writing(output) as layer:
+        for member in _without_mount_points(diff.getmembers(), made):
+            copy_member(diff, member, layer, member.mtime)
+
+
+def _without_mount_points(members: list[tarfile.TarInfo], made: Collection[str]) -> list[tarfile.TarInfo]:
+    """Drop the empty mount points from `members`, which must list each directory before its contents."""
+    found, needed = list[tarfile.TarInfo](), set[str]()
+    for member in reversed(members):
+        path = normalize_member_path(member.name)
+        if path in made and path not in needed and not member.size and (member.isreg() or member.isdir()):
+            continue
+        needed.add(posixpath.dirname(path))
+        found.append(member)
+    return found[::-1]
+
+
+class BuildHost(Protocol):
     """The host operations that a build needs: fetching images, downloading files, running commands and printing
     output.
     """
@@ -52,9 +132,9 @@ class Machine(Protocol):
 class Builder:
     """A builder for one Dockerfile. `place` is a scratch directory that must exist until the image is saved."""
 
-    def __init__(self, folder: Path, plan: Dockerfile, place: Path, machine: Machine, cache: Cache) -> None:
+    def __init__(self, folder: Path, plan: Dockerfile, place: Path, machine: BuildHost, cache: Cache) -> None:
         self.plan, self.place, self.machine, self.cache = plan, place, machine, cache
-        self.context = Context(folder, plan.path)
+        self.context = BuildContext(folder, plan.path)
         self._stages: dict[int, Image] = {}
         self._images: dict[str, Image] = {}
         self._all_triggers: list[DockerfileInstruction] = []
@@ -83,34 +163,38 @@ class Builder:
         with self.plan.at(stage.base):
             image = (self._stage(base) if isinstance(base, Stage) else self._image(base)).copy()
         before = len(image.layers)
-        steps = Steps(self.plan, image, self.context, self.place, _StageServices(self, stage, image))
-        steps.do([*self._triggers(stage, steps.settings), *stage.steps])
+        steps = StageExecutor(self.plan, image, self.context, self.place, _StageServices(self, stage, image))
+        steps.do([*self._pop_onbuild_triggers(stage, steps.settings), *stage.steps])
         image.config["config"] = steps.settings
         if image.files.is_changed() or len(image.layers) == before:
             with self.plan.at(stage.base):
-                settle(image, self.place)
+                commit_pending_layer(image, self.place)
         return image
 
-    def _triggers(self, stage: Stage, settings: dict[str, Any]) -> list[DockerfileInstruction]:
+    def _pop_onbuild_triggers(self, stage: Stage, settings: dict[str, Any]) -> list[DockerfileInstruction]:
         """Remove and return the base image's ONBUILD triggers, so that later images do not inherit them."""
         with self.plan.at(stage.base):
-            found = [trigger_of(text, stage.base.start_line) for text in settings.pop(KEPT, None) or ()]
+            found = [
+                parse_trigger(text, stage.base.start_line) for text in settings.pop(ONBUILD_CONFIG_KEY, None) or ()
+            ]
             for step in found:
-                check(step)
+                validate_instruction(step)
         self._all_triggers += found
         return found
 
-    def files_of(self, name: str, user: Stage) -> OtherImage:
+    def files_of(self, name: str, user: Stage) -> ImageSource:
         """Return the files of a `--from` source, which is an image or a stage before the stage `user`."""
-        stage = source(self.plan.stages, name, user)
-        return OtherImage((self._stage(stage) if stage else self._image(name)).files, name)
+        stage = resolve_from_stage(self.plan.stages, name, user)
+        return ImageSource((self._stage(stage) if stage else self._image(name)).files, name)
 
     def _image(self, reference: str) -> Image:
         if reference not in self._images:
             if not is_valid_reference(reference):
                 raise BuildError(f"{reference}: invalid reference format")
             is_empty = reference == SCRATCH
-            self._images[reference] = images.empty() if is_empty else images.read(self.machine.fetch(reference))
+            self._images[reference] = (
+                images.scratch_image() if is_empty else images.read_image_archive(self.machine.fetch(reference))
+            )
         return self._images[reference]
 
 
@@ -120,7 +204,7 @@ class _StageServices:
     def __init__(self, builder: Builder, stage: Stage, image: Image) -> None:
         self._builder, self._stage, self._image = builder, stage, image
 
-    def origin(self, name: str) -> OtherImage:
+    def origin(self, name: str) -> ImageSource:
         return self._builder.files_of(name, self._stage)
 
     def download(self, address: str, digest: str) -> Path:
@@ -132,17 +216,17 @@ class _StageServices:
         """Commit pending copied files as a layer, then add a layer with the changes of the command."""
         image, place = self._image, self._builder.place
         if image.files.is_changed():
-            settle(image, place)
+            commit_pending_layer(image, place)
         if not image.layers:
-            raise BuildError(f"there is no {command.words[0]} in an empty image")
+            raise BuildError(f"cannot run {command.words[0]}: the image is empty")
         command = replace(command, mounts=tuple(map(self._with_bind_content, command.mounts)))
-        key = key_of(command, image.layers)
+        key = command_cache_key(command, image.layers)
         layer = self._builder.cache.get(key, place)
         if layer is None:
             layer = self._run_to_layer(command)
             self._builder.cache.put(key, layer)
         else:
-            self._builder.machine.say(f"{command.line}\nnot run again: nothing has changed\n".encode())
+            self._builder.machine.say(f"{command.line}\nusing the cached layer\n".encode())
         image.add(layer, f"RUN {' '.join(command.words)}")
         image.files.read(layer)
 
@@ -152,23 +236,23 @@ class _StageServices:
     def _run_to_layer(self, command: Command) -> Layer:
         changes, mounted_on = self._builder.machine.run(command, self._image.layers)
         path = self._builder.place / f"{secrets.token_hex(8)}.layer"
-        normalized(changes, path, missing(self._image.files, mounted_on))
+        write_diff_without_mount_points(changes, path, missing_mount_points(self._image.files, mounted_on))
         changes.unlink()
-        return layer_of(path)
+        return layer_from_tar(path)
 
     def _with_bind_content(self, mount: Mount) -> Mount:
         """Attach the source files to a bind mount. Other mounts are returned unchanged."""
         if mount.kind != BIND:
             return mount
-        builder, image = self._builder, images.empty()
+        builder, image = self._builder, images.scratch_image()
         origin = self.origin(mount.says["from"]) if mount.says.get("from") else builder.context
         source = mount.says.get("source") or "/"
         matches = origin.find(source)
         if [name for name, _ in matches] not in ([normalize_member_path(source)], ["."]):
             raise BuildError(f'--mount: the source "{source}" was not found; wildcards are not supported')
-        copying = Copying(image.files, builder.context, builder.place, builder.plan.mtime, builder.warn)
-        copying.do(Copy([source], f"/{BOUND}", into=False, origin=origin))
+        copying = CopyExecutor(image.files, builder.context, builder.place, builder.plan.mtime, builder.warn)
+        copying.do(CopyInstruction([source], f"/{BIND_SOURCE_NAME}", into=False, origin=origin))
         if normalize_member_path(source):  # unlike COPY, a mount shows the source directory's own mode and owner
-            image.files.add(BOUND, origin.entry(matches[0][1]))
-        settle(image, builder.place)
+            image.files.add(BIND_SOURCE_NAME, origin.entry(matches[0][1]))
+        commit_pending_layer(image, builder.place)
         return replace(mount, content=image.layers[0])

@@ -11,32 +11,34 @@ from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES
 from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.kubelet.images.image_names import full_name_of, is_valid_reference
 from kubus.actors.kubelet.runtime.runtime import ContainerRuntimeError
-from kubus.images.bases import archive_of
-from kubus.images.builder import Builder, Machine
+from kubus.images.archive_writer import is_saved_image, save
+from kubus.images.bases import export_base_image
+from kubus.images.build_secrets import read_secrets
+from kubus.images.builder import Builder, BuildHost
 from kubus.images.cache import Cache
 from kubus.images.container import Command
-from kubus.images.dockerfile import Dockerfile, planned
+from kubus.images.dockerfile import Dockerfile, load_dockerfile
 from kubus.images.downloads import download
-from kubus.images.faults import BuildError
-from kubus.images.handed_secrets import secrets_of
+from kubus.images.errors import BuildError
 from kubus.images.layers import Layer
-from kubus.images.running import Running
-from kubus.images.saving import is_saved_image, save
+from kubus.images.runner import CommandRunner
 from kubus.runtime.system.output_files import check_output, output_file
 
-OUTPUT_MODE = 0o666  # before the umask
-Say = Callable[[bytes], None]
+OUTPUT_FILE_MODE = 0o666  # before the umask
+OutputCallback = Callable[[bytes], None]
 
 
-class Nodes:
-    """The `Machine` implementation that uses the local nodes to fetch images and run commands."""
+class LocalBuildHost:
+    """The `BuildHost` implementation that uses the local nodes to fetch images and run commands."""
 
-    def __init__(self, data_dir: Path, place: Path, runner: asyncio.Runner, running: Running, say: Say) -> None:
+    def __init__(
+        self, data_dir: Path, place: Path, runner: asyncio.Runner, running: CommandRunner, say: OutputCallback
+    ) -> None:
         self._data_dir, self._place, self._runner, self._running = data_dir, place, runner, running
         self.say = say
 
     def fetch(self, reference: str) -> Path:
-        return self._runner.run(archive_of(reference, self._data_dir, self._place, self.say))
+        return self._runner.run(export_base_image(reference, self._data_dir, self._place, self.say))
 
     def download(self, address: str, path: Path, digest: str) -> None:
         """Download a URL from within the node's network namespace, which RUN also uses."""
@@ -48,7 +50,7 @@ class Nodes:
         return self._running.run(command, layers)
 
 
-def build(folder: Path, name: str, plan: Dockerfile, place: Path, machine: Machine, cache: Cache) -> tuple[Path, str]:
+def build(folder: Path, name: str, plan: Dockerfile, place: Path, machine: BuildHost, cache: Cache) -> tuple[Path, str]:
     """Build an image archive in the empty directory `place`. Return its path and the image digest. Raises
     BuildError.
     """
@@ -69,7 +71,7 @@ def build_image(
     output: Path | None = None,
     use_cache: bool = True,
     secrets: Sequence[str] = (),
-    say: Say = lambda said: None,
+    say: OutputCallback = lambda said: None,
 ) -> str:
     """Build an image and load it onto every node, or write it to `output`. Return its digest. Raises ImagesError.
 
@@ -78,22 +80,22 @@ def build_image(
     so the process should do nothing else.
     """
     try:
-        plan = planned(folder, dockerfile, arguments, target)
-        known = secrets_of(secrets)
+        plan = load_dockerfile(folder, dockerfile, arguments, target)
+        known = read_secrets(secrets)
         if output is not None:
             check_output(output, is_saved_image)
         with (
             scratch_directory(data_dir) as place,
             asyncio.Runner() as runner,
-            Running(data_dir, place, runner, say, known) as running,
+            CommandRunner(data_dir, place, runner, say, known) as running,
         ):
-            nodes = Nodes(data_dir, place, runner, running, say)
+            nodes = LocalBuildHost(data_dir, place, runner, running, say)
             cache = Cache(containerd_paths(data_dir, "").builds_dir / "layers", used=use_cache)
             archive, digest = build(folder, name, plan, place, nodes, cache)
             if output is None:
                 runner.run(import_archive(data_dir, archive))
             else:
-                with archive.open("rb") as source, output_file(output, is_saved_image, OUTPUT_MODE) as file:
+                with archive.open("rb") as source, output_file(output, is_saved_image, OUTPUT_FILE_MODE) as file:
                     shutil.copyfileobj(source, file, CHUNK_BYTES)
     except (BuildError, ContainerRuntimeError) as error:
         raise ImageCommandError(str(error)) from error

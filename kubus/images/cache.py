@@ -13,13 +13,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from kubus.actors.kubelet.containerd.images.archive import as_json
+from kubus.images.archive_writer import layer_from_tar
 from kubus.images.container import Command
 from kubus.images.layers import Layer
 from kubus.images.mounts import SECRET
-from kubus.images.saving import layer_of
 
-FORM = 2  # cache format version; increment it when the same command produces a different layer
-PART_OF_DISK = 10  # layers and base images may each use a tenth of the disk
+CACHE_FORMAT_VERSION = 2  # cache format version; increment it when the same command produces a different layer
+DISK_SHARE_DIVISOR = 10  # layers and base images may each use a tenth of the disk
 
 
 class Cache:
@@ -35,8 +35,8 @@ class Cache:
         """Hard-link a cached layer into `place`, where it survives cache eviction. Return None on a cache miss."""
         for kept in self._folder.glob(f"{key}.*") if self._is_used else ():
             path = place / f"{secrets.token_hex(8)}.layer"
-            if bring(kept, path):
-                layer = layer_of(path)
+            if link_from_cache(kept, path):
+                layer = layer_from_tar(path)
                 if layer.diff_id.endswith(kept.suffix.removeprefix(".")):
                     return layer
                 kept.unlink(missing_ok=True)
@@ -45,10 +45,10 @@ class Cache:
     def put(self, key: str, layer: Layer) -> None:
         for before in self._folder.glob(f"{key}.*"):
             before.unlink(missing_ok=True)
-        keep(layer.path, self._folder / f"{key}.{layer.diff_id.partition(':')[2]}")
+        add_to_cache(layer.path, self._folder / f"{key}.{layer.diff_id.partition(':')[2]}")
 
 
-def bring(kept: Path, path: Path) -> bool:
+def link_from_cache(kept: Path, path: Path) -> bool:
     """Hard-link the cached file `kept` to `path`. Return False if it is not in the cache."""
     try:
         os.link(kept, path)
@@ -58,7 +58,7 @@ def bring(kept: Path, path: Path) -> bool:
     return True
 
 
-def keep(path: Path, kept: Path) -> None:
+def add_to_cache(path: Path, kept: Path) -> None:
     """Add a file to the cache, and evict the least recently used files if the directory exceeds its size limit."""
     kept.parent.mkdir(parents=True, exist_ok=True)
     with contextlib.suppress(FileExistsError):  # a concurrent build already stored it
@@ -67,18 +67,18 @@ def keep(path: Path, kept: Path) -> None:
     for each in kept.parent.iterdir():
         with contextlib.suppress(FileNotFoundError):
             found.append((each.stat(), each))
-    left_bytes = shutil.disk_usage(kept.parent).total // PART_OF_DISK
+    left_bytes = shutil.disk_usage(kept.parent).total // DISK_SHARE_DIVISOR
     for status, each in sorted(found, key=lambda pair: pair[0].st_mtime, reverse=True):
         left_bytes -= status.st_size
         if left_bytes < 0:
             each.unlink(missing_ok=True)
 
 
-def key_of(command: Command, layers: Sequence[Layer]) -> str:
+def command_cache_key(command: Command, layers: Sequence[Layer]) -> str:
     """Return a command's cache key, a digest of its inputs. The contents of cache mounts and secrets are excluded."""
     user = [command.user.uid, command.user.gid, *command.user.groups]
     how = [dict(command.environment), command.folder, user, command.has_network, command.script]
     how += [[m.kind, m.target, m.is_readonly, m.content.cache_key if m.content else ""] for m in command.mounts]
     how += [sorted(mount.says.items()) for mount in command.mounts if mount.kind == SECRET]
-    made_of = [FORM, [layer.cache_key for layer in layers], command.words, *how]
+    made_of = [CACHE_FORMAT_VERSION, [layer.cache_key for layer in layers], command.words, *how]
     return hashlib.sha256(as_json(made_of)).hexdigest()

@@ -8,14 +8,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from kubus.images.accounts import User
 from kubus.images.mounts import Mount
+from kubus.images.permissions import User
 
 HOSTNAME = "kubus-build"
-HOSTS = f"127.0.0.1\tlocalhost {HOSTNAME}\n::1\tlocalhost ip6-localhost ip6-loopback\n"
+HOSTS_FILE_CONTENT = f"127.0.0.1\tlocalhost {HOSTNAME}\n::1\tlocalhost ip6-localhost ip6-loopback\n"
 HOSTS_FILE = "/etc/hosts"
-SCRIPT = "/dev/pipes/script"
-IN_MEMORY = "/run"  # a tmpfs in containerd's spec; omitted so that writes end up in the image
+SCRIPT_PATH = "/dev/pipes/script"
+OMITTED_TMPFS_PATH = "/run"  # a tmpfs in containerd's spec; omitted so that writes end up in the image
 
 
 @dataclass(frozen=True)
@@ -36,12 +36,12 @@ class Command:
     mounts: tuple[Mount, ...] = ()
 
 
-def file_at(place: str, source: str) -> dict[str, Any]:
+def read_only_file_mount(place: str, source: str) -> dict[str, Any]:
     """Return a read-only bind mount of the host file `source` at `place` in the container."""
     return {"destination": place, "type": "bind", "source": source, "options": ["rbind", "rprivate", "ro"]}
 
 
-def specification(
+def build_runtime_spec(
     template: Mapping[str, Any], command: Command, cgroup: str, mounts: Sequence[Mapping[str, Any]]
 ) -> dict[str, Any]:
     """Return the OCI runtime spec for a command, based on containerd's `template` and with the additional `mounts`."""
@@ -55,7 +55,7 @@ def specification(
         "noNewPrivileges": False,  # as in Docker, so that an image can use sudo
     }
     process.pop("rlimits", None)
-    usual = [each for each in template["mounts"] if each["destination"] != IN_MEMORY]
+    usual = [each for each in template["mounts"] if each["destination"] != OMITTED_TMPFS_PATH]
     own = [each for each in template["linux"]["namespaces"] if each["type"] != "network" or not command.has_network]
     return {
         **template,

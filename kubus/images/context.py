@@ -14,18 +14,18 @@ from pathlib import Path
 from e2b_dockerfile_utils import PatternMatcher
 
 from kubus.actors.kubelet.containerd.images.tar_reader import normalize_member_path
-from kubus.images.faults import BuildError
+from kubus.images.errors import BuildError
 from kubus.images.files import MAX_DEPTH, Entry
-from kubus.images.layers import ATTRIBUTE
-from kubus.images.wildcards import fitting, has_wildcards
+from kubus.images.layers import XATTR_HEADER_PREFIX
+from kubus.images.sources import expand_wildcards, has_wildcards
 
 IGNORE_FILE = ".dockerignore"
 PODMAN_IGNORE_FILE = ".containerignore"
-KINDS = {stat.S_IFREG: tarfile.REGTYPE, stat.S_IFDIR: tarfile.DIRTYPE, stat.S_IFLNK: tarfile.SYMTYPE}
-CAPABILITIES = "security.capability"  # the only extended attribute that containerd writes to layers
+TAR_TYPE_BY_FILE_TYPE = {stat.S_IFREG: tarfile.REGTYPE, stat.S_IFDIR: tarfile.DIRTYPE, stat.S_IFLNK: tarfile.SYMTYPE}
+CAPABILITY_XATTR = "security.capability"  # the only extended attribute that containerd writes to layers
 
 
-class Context:
+class BuildContext:
     def __init__(self, folder: Path, dockerfile: Path | None) -> None:
         """Load the ignore file. Without a Dockerfile, it also excludes itself. Raises BuildError if it is invalid."""
         self.folder = folder.resolve()
@@ -46,7 +46,7 @@ class Context:
         if has_wildcards(wanted):
             return [
                 (path, self._follow_unless_excluded(path))
-                for path in fitting(wanted, self)
+                for path in expand_wildcards(wanted, self)
                 if not self._is_excluded(path)
             ]
         if not self.has(wanted):
@@ -74,14 +74,14 @@ class Context:
         """Return a file as the image gets it, owned by root. Hard links share their `content`. Raises BuildError."""
         file = self.folder / path
         status = file.lstat()
-        kind = KINDS.get(stat.S_IFMT(status.st_mode))
+        kind = TAR_TYPE_BY_FILE_TYPE.get(stat.S_IFMT(status.st_mode))
         if kind is None:
             raise BuildError(f"{file} is not a regular file, a directory or a link; exclude it in {IGNORE_FILE}")
         mode, mtime = stat.S_IMODE(status.st_mode), status.st_mtime
         if kind != tarfile.REGTYPE:
             return Entry(kind, mode, target=os.readlink(file) if kind == tarfile.SYMTYPE else "", mtime=mtime)
         content = self._inodes.setdefault((status.st_dev, status.st_ino), file) if status.st_nlink > 1 else file
-        return Entry(kind, mode, content=content, attributes=_attributes(file), mtime=mtime)
+        return Entry(kind, mode, content=content, attributes=_read_xattrs(file), mtime=mtime)
 
     def below(self, top: str) -> Iterator[str]:
         """Yield the paths below a directory, sorted by name, each directory before its content."""
@@ -89,7 +89,7 @@ class Context:
             path = name if top == "." else f"{top}/{name}"
             if not self._is_excluded(path):
                 yield path
-                if self._has_content(path):
+                if self._is_real_directory(path):
                     yield from self.below(path)
 
     def follow(self, path: str) -> str:
@@ -108,14 +108,14 @@ class Context:
             raise BuildError(f'"/{path}" leads to "/{target}", which {self._ignore_file} excludes')
         return target
 
-    def _has_content(self, path: str) -> bool:
+    def _is_real_directory(self, path: str) -> bool:
         return self.is_folder(path) and not self.is_link(path)
 
     def _is_excluded(self, path: str) -> bool:
         """Return whether a path is ignored. A directory is kept if a `!` pattern includes something in it."""
         if path == "." or not self._ignored.matches(path):
             return False
-        may_have = self._has_content(path) and self._ignored.may_match_under(path)
+        may_have = self._is_real_directory(path) and self._ignored.may_match_under(path)
         return not may_have or next(self.below(path), None) is None
 
 
@@ -146,11 +146,11 @@ def _find_ignore_file(folder: Path, dockerfile: Path | None) -> Path | None:
     return path
 
 
-def _attributes(file: Path) -> tuple[tuple[str, str], ...]:
+def _read_xattrs(file: Path) -> tuple[tuple[str, str], ...]:
     try:
-        value = os.getxattr(file, CAPABILITIES)
+        value = os.getxattr(file, CAPABILITY_XATTR)
     except OSError as error:
         if error.errno not in (errno.ENODATA, errno.ENOTSUP):
             raise
         return ()
-    return ((ATTRIBUTE + CAPABILITIES, value.decode(errors="surrogateescape")),)
+    return ((XATTR_HEADER_PREFIX + CAPABILITY_XATTR, value.decode(errors="surrogateescape")),)

@@ -15,16 +15,16 @@ from pathlib import Path
 from e2b_dockerfile_utils import PatternMatcher
 
 from kubus.actors.kubelet.containerd.images.tar_reader import TarReader, is_archive, normalize_member_path
-from kubus.images.context import Context
-from kubus.images.faults import BuildError
-from kubus.images.files import KINDS, Entry, Files, entry_of
+from kubus.images.context import BuildContext
+from kubus.images.errors import BuildError
+from kubus.images.files import SUPPORTED_TAR_TYPES, Entry, FileTree, entry_from_tar_member
 from kubus.images.layers import extract
-from kubus.images.modes import Mode
-from kubus.images.sources import Found, Source, found
+from kubus.images.permissions import Mode
+from kubus.images.sources import MatchedSource, Source, match_sources
 
 
 @dataclass(frozen=True)
-class GivenFile:
+class InlineSourceFile:
     """A source that is not in the build context: a here-document or a download."""
 
     name: str
@@ -33,10 +33,10 @@ class GivenFile:
 
 
 @dataclass(frozen=True)
-class Copy:
+class CopyInstruction:
     """A COPY or ADD instruction. `origin` overrides the build context; `excluded` is relative to the destination."""
 
-    sources: Sequence[str | GivenFile]
+    sources: Sequence[str | InlineSourceFile]
     place: str
     into: bool  # the destination is a directory, whether or not it exists
     owner: tuple[int, int] | None = None
@@ -47,32 +47,32 @@ class Copy:
     origin: Source | None = None
 
 
-class Copying:
+class CopyExecutor:
     """An executor of COPY and ADD instructions for one image.
 
     `scratch` holds extracted files until the image is saved. Directories without a source get the time `mtime`.
     """
 
     def __init__(
-        self, files: Files, context: Context, scratch: Path, mtime: float, warn: Callable[[str], None]
+        self, files: FileTree, context: BuildContext, scratch: Path, mtime: float, warn: Callable[[str], None]
     ) -> None:
         self._files, self._context, self._scratch, self._mtime, self._warn = files, context, scratch, mtime, warn
         self._instruction = 0
         self._times_copied = Counter[str]()
 
-    def do(self, copy: Copy) -> None:
+    def do(self, copy: CopyInstruction) -> None:
         """Execute one COPY or ADD. Raises BuildError, ArchiveError or OSError on failure."""
         self._instruction += 1
         self._times_copied.clear()
         origin = copy.origin or self._context
-        wanted: list[Found | GivenFile] = []
+        wanted: list[MatchedSource | InlineSourceFile] = []
         for source in copy.sources:
-            wanted += found(source, origin, copy.keeps_parents) if isinstance(source, str) else [source]
+            wanted += match_sources(source, origin, copy.keeps_parents) if isinstance(source, str) else [source]
         copy = replace(copy, into=copy.into or copy.keeps_parents or self._files.is_folder(copy.place))
         if len(wanted) > 1 and not copy.into:
             raise BuildError("with more than one source file, the destination must be a directory and end with a /")
         for each in wanted:
-            if isinstance(each, GivenFile):
+            if isinstance(each, InlineSourceFile):
                 self._copy_file(copy, each.name, each.entry, each.unpacks)
             elif not (each.below and copy.excluded.matches(each.below)):
                 self._copy_parents(copy, origin, each.folders)
@@ -89,7 +89,7 @@ class Copying:
         self._times_copied[path] += 1
         return replace(origin.entry(path), link_group=(self._instruction, self._times_copied[path]))
 
-    def _create_directories(self, copy: Copy, path: str) -> bool:
+    def _create_directories(self, copy: CopyInstruction, path: str) -> bool:
         """Create missing directories and return whether any was missing. As in BuildKit, only an octal mode applies."""
         mode = Entry().mode if copy.mode.octal is None else copy.mode.octal
         created = self._files.make_folders(path, Entry(tarfile.DIRTYPE, mode, *copy.owner or (0, 0), mtime=self._mtime))
@@ -98,7 +98,7 @@ class Copying:
             self._warn(f"--chmod={mode:o} also applies to the new directory {path}, which blocks access; {advice}")
         return created
 
-    def _copy_parents(self, copy: Copy, origin: Source, folders: Mapping[str, str]) -> None:
+    def _copy_parents(self, copy: CopyInstruction, origin: Source, folders: Mapping[str, str]) -> None:
         """Copy the parent directories of a source, for `--parents`. Existing directories are not changed."""
         for below, folder in folders.items():
             path = f"{copy.place}/{below}"
@@ -106,7 +106,7 @@ class Copying:
                 self._create_directories(copy, posixpath.dirname(path))
                 self._files.add(path, _with_owner_and_mode(origin.entry(origin.follow(folder)), copy))
 
-    def _copy_file(self, copy: Copy, name: str, entry: Entry, unpacks: bool) -> None:
+    def _copy_file(self, copy: CopyInstruction, name: str, entry: Entry, unpacks: bool) -> None:
         if unpacks and isinstance(entry.content, Path):
             with entry.content.open("rb") as file:
                 if is_archive(file, name):
@@ -118,7 +118,7 @@ class Copying:
         self._create_directories(copy, posixpath.dirname(path))
         self._files.add(path, _with_owner_and_mode(entry, copy))
 
-    def _copy_directory(self, copy: Copy, origin: Source, source: Found) -> None:
+    def _copy_directory(self, copy: CopyInstruction, origin: Source, source: MatchedSource) -> None:
         """Copy a directory's contents.
 
         An existing destination keeps its owner and mode, but its mtime advances to reflect added or removed files.
@@ -131,25 +131,27 @@ class Copying:
             self._files.add(place, after if created else replace(before, mtime=max(before.mtime, mtime)))
         top = 0 if source.path in ("", ".") else len(source.path) + 1
         paths = {posixpath.join(source.below, path[top:]): path for path in origin.below(source.path)}
-        for below in _included(paths, copy.excluded):
+        for below in _filter_excluded(paths, copy.excluded):
             self._add(copy, below, _with_owner_and_mode(self._source_entry(origin, paths[below]), copy))
 
-    def _extract(self, copy: Copy, archive: TarReader) -> None:
+    def _extract(self, copy: CopyInstruction, archive: TarReader) -> None:
         self._create_directories(copy, copy.place)
         entries: dict[str, Entry] = {}
         for member in archive:
             name = normalize_member_path(member.name)
             if not member.islnk():
-                entry = entry_of(member, extract(archive, member, self._scratch) if member.isreg() else None)
+                entry = entry_from_tar_member(
+                    member, extract(archive, member, self._scratch) if member.isreg() else None
+                )
             elif (entry := entries.get(normalize_member_path(member.linkname), Entry())).is_directory:
                 raise BuildError(f"{archive.label}: the target of the hard link {member.name} is not an earlier file")
-            if entry.kind not in KINDS:
+            if entry.kind not in SUPPORTED_TAR_TYPES:
                 raise BuildError(f"{archive.label}: {member.name} has the unsupported type {member.type!r}")
             entries[name] = entry
             if name and not copy.excluded.matches(name):
                 self._add(copy, name, _with_owner_and_mode(entry, copy))
 
-    def _add(self, copy: Copy, below: str, entry: Entry) -> None:
+    def _add(self, copy: CopyInstruction, below: str, entry: Entry) -> None:
         """Add an entry. A directory is merged into an existing one, even through a symbolic link."""
         path = f"{copy.place}/{below}"
         self._create_directories(copy, posixpath.dirname(path))
@@ -157,7 +159,7 @@ class Copying:
         self._files.add(self._files.resolve(path) if is_merged else path, entry)
 
 
-def _included(paths: Iterable[str], excluded: PatternMatcher) -> list[str]:
+def _filter_excluded(paths: Iterable[str], excluded: PatternMatcher) -> list[str]:
     """Return the paths that are not excluded, and their parent directories."""
     if not excluded.patterns:
         return list(paths)
@@ -170,7 +172,7 @@ def _included(paths: Iterable[str], excluded: PatternMatcher) -> list[str]:
     return [path for path in paths if path in needed]
 
 
-def excluding(patterns: Iterable[str]) -> PatternMatcher:
+def compile_exclude_patterns(patterns: Iterable[str]) -> PatternMatcher:
     """Return a matcher for `--exclude`, whose patterns are those of `.dockerignore`. Raises BuildError."""
     try:
         return PatternMatcher(list(patterns))
@@ -178,7 +180,7 @@ def excluding(patterns: Iterable[str]) -> PatternMatcher:
         raise BuildError(f"--exclude: {error}") from error
 
 
-def _with_owner_and_mode(entry: Entry, copy: Copy) -> Entry:
+def _with_owner_and_mode(entry: Entry, copy: CopyInstruction) -> Entry:
     """Apply `--chown` and `--chmod`. Symbolic links have no mode."""
     uid, gid = copy.owner or (entry.uid, entry.gid)
     is_link = entry.kind == tarfile.SYMTYPE

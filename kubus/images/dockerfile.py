@@ -7,7 +7,7 @@ immediately, even on clusters that run no containers.
 import os
 import platform
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -15,21 +15,120 @@ from pathlib import Path
 from e2b_dockerfile_utils import DockerfileInstruction, DockerfileSyntaxError, ShellLex, parse_dockerfile_ast
 
 from kubus.actors.kubelet.containerd.images.archive import ArchiveError, go_architecture
-from kubus.actors.kubelet.images.image_names import is_valid_reference
-from kubus.images import stages
+from kubus.actors.kubelet.images.image_names import full_repository_of, is_valid_reference
 from kubus.images.context import read_text
-from kubus.images.directives import OVERRIDES, check_directives
-from kubus.images.faults import BuildError
-from kubus.images.instructions import check, flags_of
-from kubus.images.stages import Stage
+from kubus.images.errors import BuildError
+from kubus.images.instructions import flag_values, parse_flags, validate_instruction
+from kubus.images.mounts import parse_mount_options
 
-NAMES = ("Dockerfile", "dockerfile")  # Docker looks for these, in this order
+
+@dataclass(frozen=True)
+class Stage:
+    """A build stage, which starts with FROM and can copy files from earlier stages."""
+
+    number: int
+    name: str  # lowercase; empty without AS
+    base: DockerfileInstruction
+    steps: tuple[DockerfileInstruction, ...]
+
+
+def split_into_stages(steps: Sequence[DockerfileInstruction]) -> Iterator[Stage]:
+    """Split instructions into stages at each FROM."""
+    starts = [number for number, step in enumerate(steps) if step.name == "FROM"]
+    for number, (start, end) in enumerate(zip(starts, [*starts[1:], len(steps)], strict=True)):
+        base = steps[start]
+        yield Stage(number, base.args[2].lower() if len(base.args) == 3 else "", base, tuple(steps[start + 1 : end]))
+
+
+def is_index(name: str) -> bool:
+    return re.fullmatch("[0-9]{1,9}", name) is not None
+
+
+def find_stage_by_name(stages: Sequence[Stage], name: str) -> Stage | None:
+    """Return the last stage with this name, or None."""
+    return next((stage for stage in reversed(stages) if stage.name == name.lower() != ""), None)
+
+
+def resolve_from_stage(stages: Sequence[Stage], name: str, user: Stage) -> Stage | None:
+    """Return the stage that a `--from` name or index refers to, or None if it refers to an image. Raises BuildError."""
+    if "$" in name:
+        way = "define a new stage with FROM using ARG from global scope as a workaround"
+        raise BuildError(f"variable expansion is not supported for --from, {way}")
+    if is_index(name):
+        if int(name) >= user.number:
+            raise BuildError(f"invalid stage index {name}")
+        return stages[int(name)]
+    found = find_stage_by_name(stages[: user.number], name)
+    if found is None and find_stage_by_name(stages, name):
+        raise BuildError(f'cannot copy from stage "{name}", it needs to be defined before current stage "{user.name}"')
+    return found
+
+
+def from_references(step: DockerfileInstruction) -> list[str]:
+    """Return the stages and images that an instruction reads through `--from` or `--mount=from=`."""
+    if step.name == "RUN":
+        return [fields["from"] for fields in map(parse_mount_options, flag_values(step, "mount")) if "from" in fields]
+    return [parse_flags(step)["from"]] if step.name == "COPY" and "from" in parse_flags(step) else []
+
+
+DIRECTIVE_PATTERN = re.compile(r"\s*#\s*(syntax|escape|check)\s*=(.+)", re.I)
+STANDARD_FRONTENDS = ("docker/dockerfile", "docker/dockerfile-upstream")
+OVERRIDE_ARGUMENTS = {"syntax": "BUILDKIT_SYNTAX", "check": "BUILDKIT_DOCKERFILE_CHECK"}
+UNSUPPORTED_ARGUMENTS = ("BUILDKIT_CACHE_MOUNT_NS", "BUILDKIT_SANDBOX_HOSTNAME", "BUILDKIT_MULTI_PLATFORM")
+FALSE_VALUES = ("false", "f", "0")
+
+
+def check_directives(text: str, name: str, arguments: Mapping[str, str]) -> None:
+    """Raise BuildError if a parser directive or build argument needs a BuildKit feature that Kubus does not have.
+
+    The Dockerfile parser itself handles the `escape` directive.
+    """
+    for argument in UNSUPPORTED_ARGUMENTS:
+        if arguments.get(argument):
+            raise BuildError(f"the build argument {argument} is not supported")
+    settings = {}
+    lines = text.split("\n")
+    first = int(text.startswith("#!"))
+    for number, line in enumerate(lines[first:], first + 1):
+        if (match := DIRECTIVE_PATTERN.fullmatch(line)) is None:
+            break
+        settings[match[1].lower()] = (f"{name}:{number}", match[2].strip())
+    settings |= {
+        key: (argument, arguments[argument]) for key, argument in OVERRIDE_ARGUMENTS.items() if arguments.get(argument)
+    }
+    for key, (location, value) in settings.items():
+        if problem := {"syntax": _syntax_directive_error, "check": _check_directive_error}.get(key, lambda value: "")(
+            value
+        ):
+            raise BuildError(f"{location}: {problem}")
+
+
+def _syntax_directive_error(value: str) -> str:
+    """Return an error for a non-standard frontend, or "". Any registry is accepted, because mirrors are common."""
+    repository = full_repository_of(value.partition(" ")[0])
+    if repository.endswith(tuple(f"/{frontend}" for frontend in STANDARD_FRONTENDS)):
+        return ""
+    return f"the frontend {value} is not supported; only {STANDARD_FRONTENDS[0]} is"
+
+
+def _check_directive_error(value: str) -> str:
+    for option in value.split(";"):
+        key, _, setting = (part.strip() for part in option.partition("="))
+        if key not in ("skip", "experimental", "error"):
+            return f"invalid check option {option.strip()!r}"
+        if key == "error" and setting.lower() not in FALSE_VALUES:
+            override = f"--build-arg {OVERRIDE_ARGUMENTS['check']}=skip=all"
+            return f"error={setting} is not supported, because Kubus runs no build checks; override it with {override}"
+    return ""
+
+
+DEFAULT_FILE_NAMES = ("Dockerfile", "dockerfile")  # Docker looks for these, in this order
 SIMILAR_NAME = re.compile(r"(.*\.)?(docker|container)file([._-].*)?", re.I)
 SCRATCH = "scratch"  # the empty base image
-PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "NO_PROXY", "ALL_PROXY")
+PROXY_ARGUMENTS = ("HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "NO_PROXY", "ALL_PROXY")
 SOURCE_DATE_EPOCH = "SOURCE_DATE_EPOCH"
 BASELINE_VARIANTS = {"amd64": "v1", "arm64": "v8", "arm": "v7"}
-ALL_FILES = f"FROM {SCRATCH}\nCOPY . /\n"
+IMPLICIT_DOCKERFILE = f"FROM {SCRATCH}\nCOPY . /\n"
 
 
 @dataclass(frozen=True)
@@ -79,7 +178,7 @@ class Dockerfile:
 
     def proxies(self) -> dict[str, str]:
         """Return the proxy arguments, which every RUN gets without an ARG, in upper and in lower case."""
-        given = sorted((name, value) for name, value in self.given.items() if name.upper() in PROXIES)
+        given = sorted((name, value) for name, value in self.given.items() if name.upper() in PROXY_ARGUMENTS)
         return {spelling: value for name, value in given for spelling in (name.upper(), name.lower())}
 
     def known(self) -> dict[str, str]:
@@ -109,7 +208,7 @@ class Dockerfile:
         """Return the build arguments that have no effect, because no ARG declares them."""
         steps = (*self.arguments, *(step for stage in self.stages for step in stage.steps), *triggers)
         declared = {word.partition("=")[0] for step in steps if step.name == "ARG" for word in step.args}
-        predefined = {*self.known(), *OVERRIDES.values(), SOURCE_DATE_EPOCH}
+        predefined = {*self.known(), *OVERRIDE_ARGUMENTS.values(), SOURCE_DATE_EPOCH}
         return sorted(self.given.keys() - declared - predefined - self.proxies().keys())
 
     def needed(self) -> list[Stage]:
@@ -122,8 +221,8 @@ class Dockerfile:
         return [found[number] for number in sorted(found)]
 
     def _target_stage(self) -> Stage:
-        found = stages.named(self.stages, self.target) if self.target else self.stages[-1]
-        if found is None and stages.is_index(self.target) and int(self.target) < len(self.stages):
+        found = find_stage_by_name(self.stages, self.target) if self.target else self.stages[-1]
+        if found is None and is_index(self.target) and int(self.target) < len(self.stages):
             found = self.stages[int(self.target)]
         if found is None:
             raise BuildError(f'{self.name}: target stage "{self.target}" could not be found')
@@ -134,7 +233,7 @@ class Dockerfile:
             yield base
         for step in stage.steps:
             with self.at(step):
-                found = [stages.source(self.stages, name, stage) for name in stages.sources_of(step)]
+                found = [resolve_from_stage(self.stages, name, stage) for name in from_references(step)]
             yield from filter(None, found)
 
     def base_of(self, stage: Stage) -> Stage | str:
@@ -143,10 +242,10 @@ class Dockerfile:
         """
         known = self.known()
         with self.at(stage.base):
-            if (wanted := flags_of(stage.base).get("platform")) is not None:
+            if (wanted := parse_flags(stage.base).get("platform")) is not None:
                 _check_platform(self.expanded(wanted, known))
             reference = self.expanded(stage.base.args[0], known)
-            before = stages.named(self.stages[: stage.number], reference)
+            before = find_stage_by_name(self.stages[: stage.number], reference)
             if before is None and not is_valid_reference(reference):
                 raise BuildError(f"FROM {reference}: invalid reference format")
         return before or reference
@@ -160,33 +259,35 @@ def _check_platform(text: str) -> None:
         raise BuildError(f"FROM --platform={text} is not supported; this machine builds only for linux/{native}")
 
 
-def planned(
+def load_dockerfile(
     folder: Path, dockerfile: Path | None = None, arguments: Mapping[str, str] | None = None, target: str = ""
 ) -> Dockerfile:
     """Return the validated Dockerfile for a build context. Raises BuildError."""
     if not folder.is_dir():
         raise BuildError(f"{folder} is not a directory")
-    path = dockerfile or _find(folder)
-    plan = _parse(read_text(path) if path else ALL_FILES, path, arguments or {}, target)
+    path = dockerfile or _find_default_dockerfile(folder)
+    plan = _parse_dockerfile(read_text(path) if path else IMPLICIT_DOCKERFILE, path, arguments or {}, target)
     plan.needed()
     plan.epoch()
     return replace(plan, mtime=(path or folder).stat().st_mtime)
 
 
-def _find(folder: Path) -> Path | None:
+def _find_default_dockerfile(folder: Path) -> Path | None:
     """Return the default Dockerfile, or None.
 
     Raises BuildError if only a similarly named file exists, because the build would silently just copy the directory.
     """
-    for name in NAMES:
+    for name in DEFAULT_FILE_NAMES:
         if os.path.lexists(folder / name):
             return folder / name
     if similar := sorted(path for path in folder.iterdir() if SIMILAR_NAME.fullmatch(path.name) and path.is_file()):
-        raise BuildError(f"{folder} has no {NAMES[0]}; to build from {similar[0].name}, pass --file {similar[0]}")
+        raise BuildError(
+            f"{folder} has no {DEFAULT_FILE_NAMES[0]}; to build from {similar[0].name}, pass --file {similar[0]}"
+        )
     return None
 
 
-def _parse(text: str, path: Path | None, given: Mapping[str, str], target: str) -> Dockerfile:
+def _parse_dockerfile(text: str, path: Path | None, given: Mapping[str, str], target: str) -> Dockerfile:
     name = path.name if path else ""
     check_directives(text, name, given)
     try:
@@ -198,9 +299,11 @@ def _parse(text: str, path: Path | None, given: Mapping[str, str], target: str) 
     steps = ast.instructions
     first = next((number for number, step in enumerate(steps) if step.name != "ARG"), len(steps))
     if first == len(steps) or steps[first].name != "FROM":
-        raise BuildError(f"{name}: it has to begin with FROM")
-    plan = Dockerfile(path, tuple(steps[:first]), tuple(stages.split(steps[first:])), ast.escape_token, given, target)
+        raise BuildError(f"{name}: the first instruction must be FROM")
+    plan = Dockerfile(
+        path, tuple(steps[:first]), tuple(split_into_stages(steps[first:])), ast.escape_token, given, target
+    )
     for step in steps:
         with plan.at(step):
-            check(step)
+            validate_instruction(step)
     return plan

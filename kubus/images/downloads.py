@@ -12,35 +12,35 @@ from email.utils import mktime_tz, parsedate_tz
 from http.client import HTTPException
 from pathlib import Path
 
-from kubus.images.faults import BuildError
+from kubus.images.errors import BuildError
 
 SCHEMES = ("http://", "https://")
-REPOSITORY = re.compile(r"(git@|git://|ssh://).*|https?://[^?#]*\.git([?#].*)?")
-DIGEST = re.compile(r"sha256:[0-9a-f]{64}", re.A)
-SILENCE_S = 60.0  # timeout for an unresponsive server
+GIT_URL_PATTERN = re.compile(r"(git@|git://|ssh://).*|https?://[^?#]*\.git([?#].*)?")
+DIGEST_PATTERN = re.compile(r"sha256:[0-9a-f]{64}", re.A)
+READ_TIMEOUT_S = 60.0  # timeout for an unresponsive server
 
 
-def is_address(source: str) -> bool:
+def is_url(source: str) -> bool:
     """Return whether a source is an HTTP or HTTPS URL. Raises BuildError for a Git repository, which is unsupported."""
-    if REPOSITORY.fullmatch(source):
+    if GIT_URL_PATTERN.fullmatch(source):
         raise BuildError(f"ADD {source}: Git repositories are not supported; clone it into the build context")
     return source.startswith(SCHEMES)
 
 
-def addresses_of(sources: Sequence[str], digest: str = "") -> list[str]:
+def url_sources(sources: Sequence[str], digest: str = "") -> list[str]:
     """Return the URLs among the sources of an ADD.
 
     Raises BuildError if `digest` (the `--checksum`) is malformed, or is set and the sources are not exactly one URL.
     """
-    found = [source for source in sources if is_address(source)]
-    if digest and not DIGEST.fullmatch(digest):
-        raise BuildError(f"--checksum={digest}: only sha256: and 64 hexadecimal digits are known")
+    found = [source for source in sources if is_url(source)]
+    if digest and not DIGEST_PATTERN.fullmatch(digest):
+        raise BuildError(f"--checksum={digest}: expected sha256: followed by 64 hexadecimal digits")
     if digest and (len(sources), len(found)) != (1, 1):
-        raise BuildError("--checksum is for a single source with an http or https address")
+        raise BuildError("--checksum requires a single source that is an HTTP or HTTPS URL")
     return found
 
 
-def name_of(address: str) -> str:
+def file_name_from_url(address: str) -> str:
     """Return the file name in a URL, or an empty string if it has no usable one. Raises BuildError."""
     try:
         name = posixpath.basename(urllib.parse.unquote(urllib.parse.urlsplit(address).path))
@@ -52,7 +52,7 @@ def name_of(address: str) -> str:
 def download(address: str, path: Path, digest: str = "") -> None:
     """Download a URL. The file's modification time is Last-Modified, or else the current time. Raises BuildError."""
     try:
-        with urllib.request.urlopen(address, timeout=SILENCE_S) as answer, path.open("wb") as file:
+        with urllib.request.urlopen(address, timeout=READ_TIMEOUT_S) as answer, path.open("wb") as file:
             shutil.copyfileobj(answer, file)
         if getattr(answer, "length", 0):  # http.client does not report this to callers that read in chunks
             raise HTTPException(f"the connection closed {answer.length} bytes before the end of the file")

@@ -11,15 +11,22 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES, TarReader, normalize_member_path
-from kubus.images.faults import BuildError
-from kubus.images.layers import Layer, Stored, attributes_of
+from kubus.images.errors import BuildError
+from kubus.images.layers import Layer, LayerFileRef, xattrs_of_member
 
 WHITEOUT, OPAQUE = ".wh.", ".wh..wh..opq"  # in a layer: a deleted file; a directory that hides the layers below
 MAX_LINKS = 255  # followed for one path, as in containerd; more are treated as a loop
 MAX_DEPTH = 256  # of directories: far more than real images have, and safe for recursive functions
 MAX_NAME_BYTES, MAX_PATH_BYTES = 255, 4095  # Linux cannot create longer ones
 ACCOUNT_FILES = ("etc/passwd", "etc/group")  # kept in memory, because every RUN and --chown reads them
-KINDS = (tarfile.REGTYPE, tarfile.DIRTYPE, tarfile.SYMTYPE, tarfile.FIFOTYPE, tarfile.CHRTYPE, tarfile.BLKTYPE)
+SUPPORTED_TAR_TYPES = (
+    tarfile.REGTYPE,
+    tarfile.DIRTYPE,
+    tarfile.SYMTYPE,
+    tarfile.FIFOTYPE,
+    tarfile.CHRTYPE,
+    tarfile.BLKTYPE,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +42,7 @@ class Entry:
     uid: int = 0
     gid: int = 0
     target: str = ""  # of a symbolic link
-    content: Path | bytes | Stored | None = None
+    content: Path | bytes | LayerFileRef | None = None
     attributes: tuple[tuple[str, str], ...] = ()
     mtime: float = 0
     device: tuple[int, int] = (0, 0)
@@ -53,19 +60,22 @@ class Node:
     is_in_layer: bool = False  # this node or a descendant belongs to the next layer
 
 
-class Files:
+class FileTree:
     def __init__(self) -> None:
         self._root = Node()
 
-    def copy(self) -> "Files":
-        found = Files()
-        found._root = _copied(self._root)
+    def copy(self) -> "FileTree":
+        found = FileTree()
+        found._root = _copy_tree(self._root)
         return found
 
     def read(self, layer: Layer) -> None:
         """Apply a layer. Its whiteouts affect only the layers below, wherever they are in the archive."""
         with layer.listed() as reader:
-            members = [(member, _content(reader, member, Stored(layer, index))) for index, member in enumerate(reader)]
+            members = [
+                (member, _member_content(reader, member, LayerFileRef(layer, index)))
+                for index, member in enumerate(reader)
+            ]
         for member, _ in members:
             directory, _, name = normalize_member_path(member.name).rpartition("/")
             if name.startswith(WHITEOUT) and (parent := self._at(directory.split("/"))) is not None:
@@ -76,12 +86,12 @@ class Files:
         for member, content in members:
             directory, _, name = normalize_member_path(member.name).rpartition("/")
             is_whiteout = name.startswith(WHITEOUT)
-            names = _checked(f"{self.resolve(directory)}/{'' if is_whiteout else name}")
+            names = _split_valid_path(f"{self.resolve(directory)}/{'' if is_whiteout else name}")
             if is_whiteout or not name:
                 self._layer_directory(names)
             else:
-                entry = self._link_target(member) if member.islnk() else entry_of(member, content)
-                _put(self._layer_directory(names[:-1]), name, entry)
+                entry = self._link_target(member) if member.islnk() else entry_from_tar_member(member, content)
+                _set_child(self._layer_directory(names[:-1]), name, entry)
 
     def resolve(self, path: str) -> str:
         """Return a path with all symbolic links followed. Components that do not exist are kept."""
@@ -126,13 +136,13 @@ class Files:
         """Return the content of a small file, or an empty string if it does not exist."""
         node = self._at(self.resolve(path).split("/"))
         content = node.entry.content if node is not None else None
-        if isinstance(content, Stored):
+        if isinstance(content, LayerFileRef):
             content = content.read()
         return (content.read_bytes() if isinstance(content, Path) else content or b"").decode(errors="replace")
 
     def make_folders(self, path: str, template: Entry) -> bool:
         """Create the missing directories of a path with the metadata of `template`. Return whether any was missing."""
-        names = _checked(self.resolve(path))
+        names = _split_valid_path(self.resolve(path))
         node, created = self._root, False
         for depth, name in enumerate(names, 1):
             if name not in node.children:
@@ -148,7 +158,7 @@ class Files:
         """Add or replace an entry. Its parent directory must exist. A replaced directory keeps its content."""
         directory, _, name = path.rstrip("/").rpartition("/")
         _check_whiteout(name, path)
-        names = _checked(f"{self.resolve(directory)}/{name}")
+        names = _split_valid_path(f"{self.resolve(directory)}/{name}")
         if len(os.fsencode(entry.target)) > MAX_PATH_BYTES:
             raise BuildError(f"{path}: the target of the symbolic link is longer than {MAX_PATH_BYTES} bytes")
         before = self._at(names)
@@ -160,11 +170,11 @@ class Files:
             for parent in names[:-1]:
                 node = node.children[parent]
                 node.is_in_layer = True
-            _put(node, name, entry).is_in_layer = True
+            _set_child(node, name, entry).is_in_layer = True
 
     def added(self) -> Iterator[tuple[str, Entry]]:
         """Yield the entries of the next layer, sorted by name, each directory before its content."""
-        yield from ((path, node.entry) for path, node in _in_layer("", self._root))
+        yield from ((path, node.entry) for path, node in _iter_pending_nodes("", self._root))
 
     def is_changed(self) -> bool:
         """Return whether the next layer has any entry."""
@@ -172,10 +182,10 @@ class Files:
 
     def settle(self, layer: Layer, indexes: Mapping[str, int]) -> None:
         """Record that the added entries are now in a layer. `indexes` locates the content of each path in it."""
-        for path, node in _in_layer("", self._root):
+        for path, node in _iter_pending_nodes("", self._root):
             node.is_in_layer = False
             if node.entry.kind == tarfile.REGTYPE and path not in ACCOUNT_FILES:
-                node.entry = replace(node.entry, content=Stored(layer, indexes[path]))
+                node.entry = replace(node.entry, content=LayerFileRef(layer, indexes[path]))
 
     def _at(self, names: Sequence[str]) -> Node | None:
         node: Node | None = self._root
@@ -195,11 +205,11 @@ class Files:
         node = self._root
         for name in names:
             child = node.children.get(name)
-            node = child if child is not None and child.entry.is_directory else _put(node, name, Entry())
+            node = child if child is not None and child.entry.is_directory else _set_child(node, name, Entry())
         return node
 
 
-def _checked(path: str) -> list[str]:
+def _split_valid_path(path: str) -> list[str]:
     """Return the components of a path. Raises BuildError if an image cannot contain it."""
     names, encoded = [name for name in path.split("/") if name], os.fsencode(path)
     if len(names) > MAX_DEPTH:
@@ -216,7 +226,7 @@ def _check_whiteout(name: str, path: str) -> None:
         raise BuildError(f"{path}: names that begin with {WHITEOUT} are reserved for deleted files in image layers")
 
 
-def _put(parent: Node, name: str, entry: Entry) -> Node:
+def _set_child(parent: Node, name: str, entry: Entry) -> Node:
     before = parent.children.get(name)
     if before is not None and before.entry.is_directory and entry.is_directory:
         before.entry = entry
@@ -225,25 +235,25 @@ def _put(parent: Node, name: str, entry: Entry) -> Node:
     return parent.children[name]
 
 
-def _copied(node: Node) -> Node:
-    return Node(node.entry, {name: _copied(child) for name, child in node.children.items()}, node.is_in_layer)
+def _copy_tree(node: Node) -> Node:
+    return Node(node.entry, {name: _copy_tree(child) for name, child in node.children.items()}, node.is_in_layer)
 
 
-def _in_layer(path: str, node: Node) -> Iterator[tuple[str, Node]]:
+def _iter_pending_nodes(path: str, node: Node) -> Iterator[tuple[str, Node]]:
     for name, child in sorted(node.children.items()):
         if child.is_in_layer:
             yield f"{path}{name}", child
-            yield from _in_layer(f"{path}{name}/", child)
+            yield from _iter_pending_nodes(f"{path}{name}/", child)
 
 
-def _content(reader: TarReader, member: tarfile.TarInfo, stored: Stored) -> bytes | Stored | None:
+def _member_content(reader: TarReader, member: tarfile.TarInfo, stored: LayerFileRef) -> bytes | LayerFileRef | None:
     if not member.isreg():
         return None
     is_kept = member.size <= CHUNK_BYTES and normalize_member_path(member.name) in ACCOUNT_FILES
     return b"".join(reader.chunks(member)) if is_kept else stored
 
 
-def entry_of(member: tarfile.TarInfo, content: Path | bytes | Stored | None) -> Entry:
+def entry_from_tar_member(member: tarfile.TarInfo, content: Path | bytes | LayerFileRef | None) -> Entry:
     """Return the entry for a tar header that is not a hard link."""
     return Entry(
         tarfile.REGTYPE if member.isreg() else member.type,
@@ -252,7 +262,7 @@ def entry_of(member: tarfile.TarInfo, content: Path | bytes | Stored | None) -> 
         member.gid,
         member.linkname if member.issym() else "",
         content,
-        attributes_of(member),
+        xattrs_of_member(member),
         member.mtime,
         (member.devmajor, member.devminor) if member.ischr() or member.isblk() else (0, 0),
     )

@@ -14,8 +14,8 @@ import msgspec
 
 from kubus.actors.kubelet.containerd.images.archive import FIXED_TIMESTAMP, LAYER_MEDIA_TYPE, Blob, go_architecture
 from kubus.actors.kubelet.containerd.images.tar_reader import compression_of
-from kubus.images.faults import BuildError
-from kubus.images.files import Files
+from kubus.images.errors import BuildError
+from kubus.images.files import FileTree
 from kubus.images.layers import Layer
 
 MEDIA_TYPES = {"": LAYER_MEDIA_TYPE, "gzip": f"{LAYER_MEDIA_TYPE}+gzip", "zstd": f"{LAYER_MEDIA_TYPE}+zstd"}
@@ -52,7 +52,7 @@ class Image:
 
     config: dict[str, Any]
     layers: list[Layer] = field(default_factory=list)
-    files: Files = field(default_factory=Files)
+    files: FileTree = field(default_factory=FileTree)
     variables: dict[str, str] = field(default_factory=dict)
 
     def copy(self) -> "Image":
@@ -68,19 +68,19 @@ class Image:
         ]
 
 
-def empty() -> Image:
+def scratch_image() -> Image:
     return Image({"architecture": go_architecture(platform.machine()), "os": "linux"})
 
 
-def read(path: Path) -> Image:
+def read_image_archive(path: Path) -> Image:
     """Return the image in an archive that containerd exported. Raises BuildError, ArchiveError."""
     try:
         with tarfile.open(path) as archive:
-            saved = json.loads(_file(archive, "manifest.json").read())[0]
-            image = Image(json.loads(_file(archive, saved["Config"]).read()))
+            saved = json.loads(_open_archive_member(archive, "manifest.json").read())[0]
+            image = Image(json.loads(_open_archive_member(archive, saved["Config"]).read()))
             config = msgspec.convert(image.config, _Config)
             for name, diff_id in zip(saved["Layers"] or (), config.rootfs.diff_ids or (), strict=True):
-                image.layers.append(Layer(_blob(archive, name), diff_id, path, name))
+                image.layers.append(Layer(_describe_layer_blob(archive, name), diff_id, path, name))
     except (tarfile.TarError, KeyError, ValueError) as error:
         raise BuildError(f"the base image is invalid: {error}") from error
     for layer in image.layers:
@@ -88,15 +88,15 @@ def read(path: Path) -> Image:
     return image
 
 
-def _blob(archive: tarfile.TarFile, name: str) -> Blob:
-    with _file(archive, name) as file:
+def _describe_layer_blob(archive: tarfile.TarFile, name: str) -> Blob:
+    with _open_archive_member(archive, name) as file:
         compression = compression_of(file)
     if compression not in MEDIA_TYPES:
         raise BuildError(f"the base image has a layer that is compressed with {compression}; use gzip or zstd")
     return Blob(MEDIA_TYPES[compression], f"sha256:{name.rpartition('/')[2]}", archive.getmember(name).size)
 
 
-def _file(archive: tarfile.TarFile, name: str) -> IO[bytes]:
+def _open_archive_member(archive: tarfile.TarFile, name: str) -> IO[bytes]:
     file = archive.extractfile(name)
     assert file is not None, name
     return file

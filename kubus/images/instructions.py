@@ -7,11 +7,11 @@ from typing import Any
 
 from e2b_dockerfile_utils import DockerfileInstruction, parse_heredoc
 
-from kubus.images.downloads import addresses_of
-from kubus.images.faults import BuildError
-from kubus.images.modes import parse_mode
-from kubus.images.mounts import Mount, fields_of, mount_of
-from kubus.images.triggers import ONBUILD, text_of, trigger_of
+from kubus.images.downloads import url_sources
+from kubus.images.errors import BuildError
+from kubus.images.mounts import Mount, parse_mount, parse_mount_options
+from kubus.images.permissions import parse_mode
+from kubus.images.triggers import ONBUILD, parse_trigger, trigger_text
 
 DURATION_FLAGS = {
     "interval": "Interval",
@@ -29,17 +29,19 @@ FLAGS = {
 BOOLEAN_FLAGS = ("link", "parents", "unpack")
 REPEATABLE_FLAGS = ("mount", "exclude")
 NETWORKS = ("default", "none", "host")
-STAGE = re.compile(r"[a-z][a-z0-9_.-]*", re.I | re.A)  # a name after AS
+STAGE_NAME_PATTERN = re.compile(r"[a-z][a-z0-9_.-]*", re.I | re.A)  # a name after AS
 MAY_BE_EMPTY = ("CMD", "ENTRYPOINT")
-NANOSECONDS = {"ns": 1, "us": 10**3, "µs": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
-DURATION_PART = re.compile(rf"([0-9]{{1,12}}(?:\.[0-9]*)?|\.[0-9]+)({'|'.join(NANOSECONDS)})")
-SIGNAL = re.compile(r"(?:SIG)?([A-Z][A-Z0-9]*)|(?:SIG)?RT(?:MIN\+|MAX-)(?:[1-9]|1[0-5])|[1-9]|[1-5][0-9]|6[0-4]")
+NANOSECONDS_PER_UNIT = {"ns": 1, "us": 10**3, "µs": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
+DURATION_PART = re.compile(rf"([0-9]{{1,12}}(?:\.[0-9]*)?|\.[0-9]+)({'|'.join(NANOSECONDS_PER_UNIT)})")
+SIGNAL_PATTERN = re.compile(
+    r"(?:SIG)?([A-Z][A-Z0-9]*)|(?:SIG)?RT(?:MIN\+|MAX-)(?:[1-9]|1[0-5])|[1-9]|[1-5][0-9]|6[0-4]"
+)
 
 
-def check(step: DockerfileInstruction) -> None:
+def validate_instruction(step: DockerfileInstruction) -> None:
     """Validate one instruction. Raises BuildError if it is invalid or unsupported."""
     if step.name == ONBUILD:
-        check(trigger_of(text_of(step), step.start_line))
+        validate_instruction(parse_trigger(trigger_text(step), step.start_line))
         return
     _check_flags(step)
     if not step.args and step.name not in MAY_BE_EMPTY:
@@ -47,13 +49,13 @@ def check(step: DockerfileInstruction) -> None:
     if any("\0" in word or re.search("[\ud800-\udfff]", word) for word in step.args):
         raise BuildError(f"{step.name} has a JSON escape sequence that is not a valid character")
     if step.name == "FROM":
-        _check_base(step.args)
+        _check_from(step.args)
     elif step.name in ("ADD", "COPY"):
         _check_copy(step)
     elif step.name == "RUN":
         _check_run(step)
     elif step.name == "HEALTHCHECK":
-        healthcheck_of(step)
+        parse_healthcheck(step)
     elif step.name == "SHELL" and not step.json:
         raise BuildError("SHELL requires the arguments to be in JSON form")
     elif step.name == "ARG" and any(word.startswith("=") for word in step.args):
@@ -75,10 +77,10 @@ def _check_flags(step: DockerfileInstruction) -> None:
         seen.add(name)
 
 
-def _check_base(words: list[str]) -> None:
+def _check_from(words: list[str]) -> None:
     if len(words) not in (1, 3) or (len(words) == 3 and words[1].upper() != "AS"):
         raise BuildError("FROM requires either one or three arguments")
-    if len(words) == 3 and not STAGE.fullmatch(words[2]):
+    if len(words) == 3 and not STAGE_NAME_PATTERN.fullmatch(words[2]):
         reason = "name can't start with a number or contain symbols"
         raise BuildError(f'invalid name for build stage: "{words[2]}", {reason}')
 
@@ -89,16 +91,16 @@ def _check_copy(step: DockerfileInstruction) -> None:
         raise BuildError(f"{step.name} {reason}. Destination could not be determined")
     if step.heredocs and is_heredoc(step.args[-1]):
         raise BuildError(f"{step.name} cannot accept a heredoc as a destination")
-    if "$" not in (mode := flags_of(step).get("chmod", "")):
+    if "$" not in (mode := parse_flags(step).get("chmod", "")):
         parse_mode(mode)
     if step.name == "ADD" and "$" not in step.original:
-        addresses_of(step.args[:-1], flags_of(step).get("checksum", ""))
+        url_sources(step.args[:-1], parse_flags(step).get("checksum", ""))
 
 
 def _check_run(step: DockerfileInstruction) -> None:
-    for text in values_of(step, "mount"):
-        (fields_of if "$" in text else mount_of)(text)
-    flags = flags_of(step)
+    for text in flag_values(step, "mount"):
+        (parse_mount_options if "$" in text else parse_mount)(text)
+    flags = parse_flags(step)
     if flags.get("network", "default") not in NETWORKS:
         raise BuildError(f"invalid network mode {flags['network']!r}")
     if flags.get("security", "sandbox") != "sandbox":
@@ -112,9 +114,9 @@ def is_heredoc(word: str) -> bool:
         return False
 
 
-def healthcheck_of(step: DockerfileInstruction) -> dict[str, Any]:
+def parse_healthcheck(step: DockerfileInstruction) -> dict[str, Any]:
     """Return a HEALTHCHECK as the image config stores it. Raises BuildError."""
-    kind, command, flags = step.args[0].upper(), step.args[1:], flags_of(step)
+    kind, command, flags = step.args[0].upper(), step.args[1:], parse_flags(step)
     if kind == "NONE":
         if command or flags:
             raise BuildError("HEALTHCHECK NONE takes no arguments")
@@ -126,44 +128,46 @@ def healthcheck_of(step: DockerfileInstruction) -> dict[str, Any]:
     retries = flags.get("retries") or "0"
     if not re.fullmatch("[0-9]{1,9}", retries):
         raise BuildError(f"--retries={retries} is not a non-negative integer")
-    numbers = {key: _nanoseconds(name, flags.get(name) or "0") for name, key in DURATION_FLAGS.items()}
+    numbers = {key: _parse_duration_ns(name, flags.get(name) or "0") for name, key in DURATION_FLAGS.items()}
     numbers["Retries"] = int(retries)
     return {"Test": ["CMD" if step.json else "CMD-SHELL", *command]} | {key: n for key, n in numbers.items() if n}
 
 
-def _nanoseconds(flag: str, text: str) -> int:
+def _parse_duration_ns(flag: str, text: str) -> int:
     parts = DURATION_PART.findall(text)
-    total = round(sum(float(number) * NANOSECONDS[unit] for number, unit in parts))
-    if text != "0" and ("".join(map("".join, parts)) != text or 0 < total < NANOSECONDS["ms"] or total >= 2**63):
+    total = round(sum(float(number) * NANOSECONDS_PER_UNIT[unit] for number, unit in parts))
+    if text != "0" and (
+        "".join(map("".join, parts)) != text or 0 < total < NANOSECONDS_PER_UNIT["ms"] or total >= 2**63
+    ):
         raise BuildError(f"--{flag}={text} is not a duration of at least 1ms, such as 30s or 1m30s")
     return total
 
 
 def check_signal(text: str) -> None:
     """Raise BuildError for an invalid STOPSIGNAL, with which the runtime could not stop a container."""
-    match = SIGNAL.fullmatch(text.upper())
+    match = SIGNAL_PATTERN.fullmatch(text.upper())
     if match is None or (match[1] and f"SIG{match[1]}" not in signal.Signals.__members__):
         raise BuildError(f"invalid signal: {text}")
 
 
-def flags_of(step: DockerfileInstruction) -> dict[str, str]:
+def parse_flags(step: DockerfileInstruction) -> dict[str, str]:
     """Return `--chown=1:2` as {"chown": "1:2"}."""
     pairs = (flag.removeprefix("--").partition("=") for flag in step.flags)
     return {name: value for name, _, value in pairs}
 
 
-def is_enabled(step: DockerfileInstruction, name: str, *, default: bool = False) -> bool:
+def is_flag_enabled(step: DockerfileInstruction, name: str, *, default: bool = False) -> bool:
     """Return the value of a boolean flag."""
-    value = flags_of(step).get(name)
+    value = parse_flags(step).get(name)
     return default if value is None else value.lower() != "false"
 
 
-def values_of(step: DockerfileInstruction, name: str) -> list[str]:
+def flag_values(step: DockerfileInstruction, name: str) -> list[str]:
     """Return all values of a repeatable flag."""
     prefix = f"--{name}="
     return [flag.removeprefix(prefix) for flag in step.flags if flag.startswith(prefix)]
 
 
-def mounts_of(step: DockerfileInstruction, expanded: Callable[[str], str]) -> list[Mount]:
+def parse_mounts(step: DockerfileInstruction, expanded: Callable[[str], str]) -> list[Mount]:
     """Return the mounts of a RUN. Raises BuildError."""
-    return [mount_of(text, expanded) for text in values_of(step, "mount")]
+    return [parse_mount(text, expanded) for text in flag_values(step, "mount")]

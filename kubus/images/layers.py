@@ -17,9 +17,9 @@ from typing import IO
 
 from kubus.actors.kubelet.containerd.images.archive import Blob, as_json
 from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES, TarReader
-from kubus.images.faults import BuildError
+from kubus.images.errors import BuildError
 
-ATTRIBUTE = "SCHILY.xattr."  # the prefix of an extended attribute in a tar header
+XATTR_HEADER_PREFIX = "SCHILY.xattr."  # the prefix of an extended attribute in a tar header
 
 
 @dataclass(frozen=True, eq=False)
@@ -57,14 +57,16 @@ class Layer:
         with self.listed() as members:
             for member in members:
                 numbers = (member.mode, member.uid, member.gid, member.size, member.devmajor, member.devminor)
-                digest.update(as_json([member.name, member.type[0], member.linkname, numbers, attributes_of(member)]))
+                digest.update(
+                    as_json([member.name, member.type[0], member.linkname, numbers, xattrs_of_member(member)])
+                )
                 for chunk in members.chunks(member) if member.isreg() else ():
                     digest.update(chunk)
         return digest.hexdigest()
 
 
 @dataclass(frozen=True, slots=True)
-class Stored:
+class LayerFileRef:
     """The content of a file in a layer. `index` counts entries, because a name can occur more than once."""
 
     layer: Layer
@@ -77,21 +79,21 @@ class Stored:
             return b"".join(members.chunks(member))
 
 
-def attributes_of(member: tarfile.TarInfo) -> tuple[tuple[str, str], ...]:
-    return tuple((name, value) for name, value in member.pax_headers.items() if name.startswith(ATTRIBUTE))
+def xattrs_of_member(member: tarfile.TarInfo) -> tuple[tuple[str, str], ...]:
+    return tuple((name, value) for name, value in member.pax_headers.items() if name.startswith(XATTR_HEADER_PREFIX))
 
 
-def unpack(files: Iterable[Stored], directory: Path) -> dict[Stored, Path]:
+def unpack(files: Iterable[LayerFileRef], directory: Path) -> dict[LayerFileRef, Path]:
     """Extract files from their layers into a directory, and return their paths."""
     wanted: dict[Layer, set[int]] = {}
     for file in files:
         wanted.setdefault(file.layer, set()).add(file.index)
-    paths: dict[Stored, Path] = {}
+    paths: dict[LayerFileRef, Path] = {}
     for layer, indexes in wanted.items():
         with layer.listed() as members:
             for index, member in zip(range(max(indexes) + 1), members, strict=False):
                 if index in indexes:
-                    paths[Stored(layer, index)] = extract(members, member, directory)
+                    paths[LayerFileRef(layer, index)] = extract(members, member, directory)
     return paths
 
 

@@ -6,27 +6,32 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from kubus.images.faults import BuildError
+from kubus.images.errors import BuildError
 from kubus.images.layers import Layer
-from kubus.images.modes import OCTAL
+from kubus.images.permissions import OCTAL_MODE_PATTERN
 
 BIND, CACHE, TMPFS, SECRET = "bind", "cache", "tmpfs", "secret"
-SECRETS = "/run/secrets"  # default directory for secrets without a target
-OTHER_NAMES = {"src": "source", "dst": "target", "destination": "target", "ro": "readonly", "rw": "readwrite"}
-KNOWN = {
+SECRETS_DIR = "/run/secrets"  # default directory for secrets without a target
+OPTION_ALIASES = {"src": "source", "dst": "target", "destination": "target", "ro": "readonly", "rw": "readwrite"}
+OPTIONS_BY_TYPE = {
     BIND: {"from", "source"},
     CACHE: {"id", "sharing", "mode", "uid", "gid"},
     TMPFS: {"size"},
     SECRET: {"id", "source", "env", "required", "mode", "uid", "gid"},
 }
-OF_ALL = {"type", "target", "readonly", "readwrite"}
+COMMON_OPTIONS = {"type", "target", "readonly", "readwrite"}
 SHARED, PRIVATE, LOCKED = "shared", "private", "locked"
-SIZE = re.compile(r"(\d{1,15}(?:\.\d+)?) ?([kmgt]?)(?:i?b)?", re.I | re.A)
-UNITS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
-BOOLEANS = ("readonly", "readwrite", "required")
-ID = re.compile("[0-9]{1,9}|[0-3][0-9]{9}")
-BOOLEAN = re.compile("true|false|[tf10]", re.I)
-FORMATS = {"size": SIZE, "mode": OCTAL, "uid": ID, "gid": ID} | dict.fromkeys(BOOLEANS, BOOLEAN)
+SIZE_PATTERN = re.compile(r"(\d{1,15}(?:\.\d+)?) ?([kmgt]?)(?:i?b)?", re.I | re.A)
+SHIFT_BY_UNIT = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
+BOOLEAN_OPTIONS = ("readonly", "readwrite", "required")
+ID_PATTERN = re.compile("[0-9]{1,9}|[0-3][0-9]{9}")
+BOOLEAN_PATTERN = re.compile("true|false|[tf10]", re.I)
+PATTERN_BY_OPTION = {
+    "size": SIZE_PATTERN,
+    "mode": OCTAL_MODE_PATTERN,
+    "uid": ID_PATTERN,
+    "gid": ID_PATTERN,
+} | dict.fromkeys(BOOLEAN_OPTIONS, BOOLEAN_PATTERN)
 
 
 @dataclass(frozen=True)
@@ -43,7 +48,7 @@ class Mount:
     content: Layer | None = None
 
 
-def fields_of(text: str) -> dict[str, str]:
+def parse_mount_options(text: str) -> dict[str, str]:
     """Return the options of `--mount`, which are a CSV record, by their canonical names. Raises BuildError."""
     try:
         record = next(csv.reader([text], strict=True), [])
@@ -52,30 +57,30 @@ def fields_of(text: str) -> dict[str, str]:
     fields = {}
     for each in record:
         name, has_value, value = each.partition("=")
-        name = OTHER_NAMES.get(name.lower(), name.lower())
-        if not has_value and name not in BOOLEANS:
+        name = OPTION_ALIASES.get(name.lower(), name.lower())
+        if not has_value and name not in BOOLEAN_OPTIONS:
             raise BuildError(f"--mount: invalid field '{each}' must be a key=value pair")
         fields[name] = value if has_value else "true"
     return fields
 
 
-def mount_of(text: str, expanded: Callable[[str], str] = str) -> Mount:
+def parse_mount(text: str, expanded: Callable[[str], str] = str) -> Mount:
     """Parse and validate a `--mount`. All values except `from` may contain variables. Raises BuildError."""
-    says = {name: value if name == "from" else expanded(value) for name, value in fields_of(text).items()}
+    says = {name: value if name == "from" else expanded(value) for name, value in parse_mount_options(text).items()}
     says |= {name: says[name].lower() for name in ("type", "sharing") if name in says}
     kind = says.get("type", BIND)
-    if kind not in KNOWN:
-        raise BuildError(f"--mount: type={kind} is not supported; use one of {', '.join(KNOWN)}")
-    if unknown := says.keys() - KNOWN[kind] - OF_ALL:
+    if kind not in OPTIONS_BY_TYPE:
+        raise BuildError(f"--mount: type={kind} is not supported; use one of {', '.join(OPTIONS_BY_TYPE)}")
+    if unknown := says.keys() - OPTIONS_BY_TYPE[kind] - COMMON_OPTIONS:
         raise BuildError(f"--mount: {min(unknown)} is not supported for type={kind}")
     if kind == SECRET:
-        says = _secret(says)
+        says = _with_secret_defaults(says)
     elif not says.get("target"):
         raise BuildError("--mount: a target is required")
     if says.get("sharing", SHARED) not in (SHARED, PRIVATE, LOCKED):
         raise BuildError(f"--mount: unsupported sharing value {says['sharing']!r}")
     for name, value in says.items():
-        if name in FORMATS and not FORMATS[name].fullmatch(value):
+        if name in PATTERN_BY_OPTION and not PATTERN_BY_OPTION[name].fullmatch(value):
             raise BuildError(f"--mount: invalid value for {name}: {value}")
     is_readonly = kind in (BIND, SECRET)
     for name in says:  # the last one wins
@@ -86,7 +91,7 @@ def mount_of(text: str, expanded: Callable[[str], str] = str) -> Mount:
     return Mount(kind, says["target"], is_readonly, says)
 
 
-def _secret(says: Mapping[str, str]) -> dict[str, str]:
+def _with_secret_defaults(says: Mapping[str, str]) -> dict[str, str]:
     """Return a secret mount's options with defaults for a missing `id` or `target`."""
     if says.get("source") and says.get("id"):
         raise BuildError("--mount: both source and id can't be set")
@@ -95,7 +100,7 @@ def _secret(says: Mapping[str, str]) -> dict[str, str]:
     if not name:
         raise BuildError("--mount: a secret requires an id or a target")
     if not target and not says.get("env"):
-        target = f"{SECRETS}/{posixpath.basename(name)}"
+        target = f"{SECRETS_DIR}/{posixpath.basename(name)}"
     return {**says, "id": name, "target": target}
 
 
@@ -103,12 +108,12 @@ def is_true(says: Mapping[str, str], name: str) -> bool:
     return says.get(name, "").lower() in ("true", "t", "1")
 
 
-def number(mount: Mount, name: str, default: int, base: int = 10) -> int:
+def int_option(mount: Mount, name: str, default: int, base: int = 10) -> int:
     return int(mount.says[name], base) if name in mount.says else default
 
 
 def size_bytes(mount: Mount) -> int:
     """Return the size limit of a tmpfs, or 0 for the kernel's default."""
-    found = SIZE.fullmatch(mount.says.get("size", "0"))
+    found = SIZE_PATTERN.fullmatch(mount.says.get("size", "0"))
     assert found is not None, "mount_of validated it"
-    return int(float(found[1]) * 2 ** UNITS[found[2].lower()])
+    return int(float(found[1]) * 2 ** SHIFT_BY_UNIT[found[2].lower()])

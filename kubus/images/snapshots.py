@@ -24,11 +24,11 @@ from kubus.actors.kubelet.containerd.proto import snapshots_pb2 as snapshots
 from kubus.actors.kubelet.runtime.runtime import NotInRuntimeError, RuntimeRejectedError
 from kubus.images.layers import Layer
 
-CALL_S = 60.0  # timeout for metadata calls, allowing for a slow disk
-WORK_S = 3600.0  # timeout for calls that process a layer of many GiB
-PIECE_BYTES = 1024 * 1024  # chunk size; containerd accepts at most 16 MiB
+METADATA_TIMEOUT_S = 60.0  # timeout for metadata calls, allowing for a slow disk
+LAYER_TIMEOUT_S = 3600.0  # timeout for calls that process a layer of many GiB
+UPLOAD_CHUNK_BYTES = 1024 * 1024  # chunk size; containerd accepts at most 16 MiB
 SERVICES = ((content_pb2, "Content"), (diff_pb2, "Diff"))
-EXPIRES = "containerd.io/gc.expire"
+GC_EXPIRE_LABEL = "containerd.io/gc.expire"
 
 Mounts = Sequence[snapshots.Mount]
 
@@ -42,23 +42,25 @@ class Snapshot:
     mounts: Mounts
 
 
-class Snapshots:
+class SnapshotClient:
     def __init__(self, socket: Path, lease: str) -> None:
         self._connection, self._lease = Connection(socket, lease, SERVICES), lease
 
     async def open(self, expires: datetime) -> None:
         """Delete the leases of killed builds, and create this build's lease with an expiry time."""
-        found = await self._connection.call("List", leases_pb2.ListRequest(), CALL_S)
+        found = await self._connection.call("List", leases_pb2.ListRequest(), METADATA_TIMEOUT_S)
         for name in stale_builds.stale_build_names(lease.id for lease in found.leases):
             with contextlib.suppress(NotInRuntimeError):  # it expired, or another build deleted it
-                await self._connection.call("Delete", leases_pb2.DeleteRequest(id=name), CALL_S)
-        labels = {EXPIRES: expires.strftime("%Y-%m-%dT%H:%M:%SZ")}
-        await self._connection.call("Create", leases_pb2.CreateRequest(id=self._lease, labels=labels), CALL_S)
+                await self._connection.call("Delete", leases_pb2.DeleteRequest(id=name), METADATA_TIMEOUT_S)
+        labels = {GC_EXPIRE_LABEL: expires.strftime("%Y-%m-%dT%H:%M:%SZ")}
+        await self._connection.call(
+            "Create", leases_pb2.CreateRequest(id=self._lease, labels=labels), METADATA_TIMEOUT_S
+        )
 
     async def close(self) -> None:
         """Delete the lease and close the connection."""
         try:
-            await self._connection.call("Delete", leases_pb2.DeleteRequest(id=self._lease, sync=True), WORK_S)
+            await self._connection.call("Delete", leases_pb2.DeleteRequest(id=self._lease, sync=True), LAYER_TIMEOUT_S)
         finally:
             await self._connection.close()
 
@@ -79,7 +81,7 @@ class Snapshots:
         before = (await self._call("View", view)).mounts
         try:
             request = diff_pb2.DiffRequest(left=before, right=snapshot.mounts, media_type=LAYER_MEDIA_TYPE, ref=key)
-            found = (await self._call("Diff", request, WORK_S)).diff
+            found = (await self._call("Diff", request, LAYER_TIMEOUT_S)).diff
         finally:
             await self._remove(key)
         with output.open("wb") as file:
@@ -91,7 +93,7 @@ class Snapshots:
         parent = ""
         for layer in layers:
             name = chain_id(parent, layer.diff_id)
-            if not await self._has(name):
+            if not await self._snapshot_exists(name):
                 await self._unpack(layer, parent, name)
             parent = name
         return parent
@@ -102,15 +104,15 @@ class Snapshots:
         mounts = await self._prepare(key, parent)
         blob = diff_pb2.Descriptor(media_type=layer.blob.media_type, digest=layer.blob.digest, size=layer.blob.size)
         try:
-            await self._call("Apply", diff_pb2.ApplyRequest(diff=blob, mounts=mounts), WORK_S)
+            await self._call("Apply", diff_pb2.ApplyRequest(diff=blob, mounts=mounts), LAYER_TIMEOUT_S)
             await self._call("Commit", snapshots.CommitSnapshotRequest(snapshotter=SNAPSHOTTER, name=name, key=key))
         except RuntimeRejectedError:
             await self._remove(key)
-            if not await self._has(name):  # if it exists, another client committed it concurrently
+            if not await self._snapshot_exists(name):  # if it exists, another client committed it concurrently
                 raise
 
     async def _store(self, layer: Layer) -> None:
-        async def pieces() -> AsyncIterator[Any]:
+        async def write_requests() -> AsyncIterator[Any]:
             offset, blob = 0, layer.blob
             asked = partial(
                 content_pb2.WriteContentRequest,
@@ -119,13 +121,13 @@ class Snapshots:
                 expected=blob.digest,
             )
             with layer.opened() as file:
-                while data := file.read(PIECE_BYTES):
+                while data := file.read(UPLOAD_CHUNK_BYTES):
                     yield asked(action=content_pb2.WRITE, offset=offset, data=data)
                     offset += len(data)
             yield asked(action=content_pb2.COMMIT, offset=offset)
 
         try:
-            async for _ in self._connection.stream("Write", pieces()):
+            async for _ in self._connection.stream("Write", write_requests()):
                 pass
         except RuntimeRejectedError as fault:
             if "already exists" not in str(fault):
@@ -136,7 +138,7 @@ class Snapshots:
         mounts: Mounts = (await self._call("Prepare", request)).mounts
         return mounts
 
-    async def _has(self, name: str) -> bool:
+    async def _snapshot_exists(self, name: str) -> bool:
         try:
             await self._call("Stat", snapshots.StatSnapshotRequest(snapshotter=SNAPSHOTTER, key=name))
         except NotInRuntimeError:
@@ -146,7 +148,7 @@ class Snapshots:
     async def _remove(self, key: str) -> None:
         await self._call("Remove", snapshots.RemoveSnapshotRequest(snapshotter=SNAPSHOTTER, key=key))
 
-    async def _call(self, method: str, request: Any, limit_s: float = CALL_S) -> Any:
+    async def _call(self, method: str, request: Any, limit_s: float = METADATA_TIMEOUT_S) -> Any:
         return await self._connection.call(method, request, limit_s)
 
 

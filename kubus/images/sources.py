@@ -10,15 +10,82 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from kubus.actors.kubelet.containerd.images.tar_reader import normalize_member_path
+from kubus.images.errors import BuildError
 from kubus.images.files import Entry
-from kubus.images.wildcards import ANY_DEPTH
 
-STARS = re.compile(r"\*+")
-PIVOT = "/./"
+WILDCARDS = frozenset("*?[")
+ANY_DEPTH = "**"
+CLASS_CHARACTER_PATTERN = r"(?:\\.|[^\\\]-])"  # in a class
+RANGE_PATTERN = re.compile(rf"({CLASS_CHARACTER_PATTERN})(?:-({CLASS_CHARACTER_PATTERN}))?", re.S)
+TOKEN_PATTERN = re.compile(rf"\[\^?+(?:{CLASS_CHARACTER_PATTERN}(?:-{CLASS_CHARACTER_PATTERN})?)++\]|\\.|[^\[\\]", re.S)
+
+
+class Tree(Protocol):
+    def has(self, path: str) -> bool: ...
+
+    def names(self, folder: str) -> list[str]:
+        """Return the sorted names in a directory, or an empty list if it is not one. The root is the empty string."""
+
+    def is_link(self, path: str) -> bool: ...
+
+
+def has_wildcards(path: str) -> bool:
+    return not WILDCARDS.isdisjoint(path)
+
+
+def expand_wildcards(pattern: str, tree: Tree) -> list[str]:
+    """Return the paths that match a pattern without `.` and `..`. Raises BuildError.
+
+    Each component follows the rules of Go's filepath.Match, which differ from fnmatch: `[^a]` negates a class, `[!a]`
+    does not, and a backslash escapes a character. With `--parents`, `**` matches any number of directories.
+    """
+    found = [""]
+    for part in filter(None, pattern.split("/")):
+        found = list(dict.fromkeys(path for folder in found for path in _expand_component(folder, part, tree)))
+    return found
+
+
+def _expand_component(folder: str, part: str, tree: Tree) -> Iterator[str]:
+    prefix = f"{folder}/" if folder else ""
+    if part == ANY_DEPTH:
+        yield folder
+        for name in tree.names(folder):
+            if not tree.is_link(prefix + name):
+                yield from _expand_component(prefix + name, part, tree)
+    elif not has_wildcards(part) or ("[" in part and tree.has(prefix + part)):  # such as Next.js' [id].js
+        yield from [prefix + part] if tree.has(prefix + part) else []
+    else:
+        tokens = TOKEN_PATTERN.findall(part)
+        if "".join(tokens) != part:
+            raise BuildError(f"{part}: syntax error in pattern")
+        yield from (prefix + name for name in tree.names(folder) if _matches(tokens, name))
+
+
+def _matches(tokens: list[str], name: str) -> bool:
+    reached = {0}  # the lengths of the prefixes of `name` that the tokens so far can match
+    for token in tokens:
+        if token == "*":
+            reached = set(range(min(reached), len(name) + 1))
+        else:
+            reached = {end + 1 for end in reached if end < len(name) and _matches_character(token, name[end])}
+        if not reached:
+            return False
+    return len(name) in reached
+
+
+def _matches_character(token: str, character: str) -> bool:
+    if not token.startswith("["):
+        return token == "?" or token[-1] == character
+    ranges = RANGE_PATTERN.findall(token[1:-1].removeprefix("^"))
+    return any(low[-1] <= character <= (high or low)[-1] for low, high in ranges) != token.startswith("[^")
+
+
+STARS_PATTERN = re.compile(r"\*+")
+PARENTS_PIVOT = "/./"
 
 
 class Source(Protocol):
-    """A file tree that COPY reads from. `Context` documents the methods."""
+    """A file tree that COPY reads from. `BuildContext` documents the methods."""
 
     def find(self, source: str) -> list[tuple[str, str]]: ...
 
@@ -32,7 +99,7 @@ class Source(Protocol):
 
 
 @dataclass(frozen=True)
-class Found:
+class MatchedSource:
     """A matched source path.
 
     `below` is its path relative to the destination. It is empty for a directory whose contents are copied directly into
@@ -44,18 +111,18 @@ class Found:
     folders: Mapping[str, str] = field(default_factory=dict)
 
 
-def found(source: str, origin: Source, keeps_parents: bool) -> Iterator[Found]:
+def match_sources(source: str, origin: Source, keeps_parents: bool) -> Iterator[MatchedSource]:
     """Yield the paths that a source matches. Raises BuildError if a source without wildcards is missing."""
     if not keeps_parents:
-        for found_by, path in origin.find(STARS.sub("*", source)):
-            yield Found(path, "" if origin.is_folder(path) else posixpath.basename(found_by))
+        for found_by, path in origin.find(STARS_PATTERN.sub("*", source)):
+            yield MatchedSource(path, "" if origin.is_folder(path) else posixpath.basename(found_by))
         return
     pattern, depth = _split_at_pivot(source)
     for found_by, path in origin.find(pattern):
         names = [name for name in found_by.split("/") if name not in ("", ".")]
         ends = range(depth + 1, len(names) + origin.is_folder(path))
         folders = {"/".join(names[depth:end]): "/".join(names[:end]) for end in ends}
-        yield Found(path, "/".join(names[depth:]), folders)
+        yield MatchedSource(path, "/".join(names[depth:]), folders)
 
 
 def _split_at_pivot(source: str) -> tuple[str, int]:
@@ -63,10 +130,10 @@ def _split_at_pivot(source: str) -> tuple[str, int]:
 
     A trailing `**` is dropped, because it selects the whole directory.
     """
-    before, pivot, after = source.partition(PIVOT)
+    before, pivot, after = source.partition(PARENTS_PIVOT)
     if not pivot:
         before, after = "", source
-    before, after = normalize_member_path(STARS.sub("*", before)), normalize_member_path(after)
+    before, after = normalize_member_path(STARS_PATTERN.sub("*", before)), normalize_member_path(after)
     while after.split("/")[-1] == ANY_DEPTH:
         after = after.removesuffix(ANY_DEPTH).rstrip("/")
     return f"{before}/{after}", len(before.split("/")) if before else 0

@@ -11,40 +11,42 @@ from typing import Any, Protocol
 
 from e2b_dockerfile_utils import DockerfileHeredoc, DockerfileInstruction, chomp_heredoc_content
 
-from kubus.images.accounts import owner_of, user_of
-from kubus.images.container import SCRIPT, Command
-from kubus.images.context import Context
-from kubus.images.copying import Copy, Copying, GivenFile, excluding
+from kubus.images.container import SCRIPT_PATH, Command
+from kubus.images.context import BuildContext
+from kubus.images.copying import CopyExecutor, CopyInstruction, InlineSourceFile, compile_exclude_patterns
 from kubus.images.dockerfile import Dockerfile
-from kubus.images.downloads import addresses_of, name_of
-from kubus.images.faults import BuildError
+from kubus.images.downloads import file_name_from_url, url_sources
+from kubus.images.errors import BuildError
 from kubus.images.files import Entry
 from kubus.images.image import Image
 from kubus.images.instructions import (
     check_signal,
-    flags_of,
-    healthcheck_of,
-    is_enabled,
+    flag_values,
+    is_flag_enabled,
     is_heredoc,
-    mounts_of,
-    values_of,
+    parse_flags,
+    parse_healthcheck,
+    parse_mounts,
 )
-from kubus.images.modes import parse_mode
 from kubus.images.mounts import Mount
+from kubus.images.permissions import parse_mode, resolve_owner, resolve_user
 from kubus.images.sources import Source
-from kubus.images.triggers import KEPT, text_of
+from kubus.images.triggers import ONBUILD_CONFIG_KEY, trigger_text
 
-SHELL = ["/bin/sh", "-c"]
-PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-OF_NOTHING = {"Env": [f"PATH={PATH}"], "WorkingDir": "/"}  # the settings of an image that has no base
+DEFAULT_SHELL = ["/bin/sh", "-c"]
+DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+SCRATCH_IMAGE_SETTINGS = {
+    "Env": [f"PATH={DEFAULT_PATH}"],
+    "WorkingDir": "/",
+}  # the settings of an image that has no base
 # SOURCE_DATE_EPOCH makes Python validate compiled files by hash, so they stay valid when a cached RUN is applied over
 # sources with other times. The value is 1980, the first year that a zip file can store.
 RUN_ENVIRONMENT = {"SOURCE_DATE_EPOCH": "315532800"}
-PORT = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?(?:/(tcp|udp|sctp))?", re.I | re.A)
-LAST_PORT = 65535
+PORT_PATTERN = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?(?:/(tcp|udp|sctp))?", re.I | re.A)
+MAX_PORT = 65535
 
 
-class Others(Protocol):
+class BuilderServices(Protocol):
     """The builder operations that instructions need."""
 
     def origin(self, name: str) -> Source:
@@ -60,30 +62,45 @@ class Others(Protocol):
         """Print a warning."""
 
 
-class Steps:
+class StageExecutor:
     """An executor for the instructions of one stage. `settings` is the image's `config` object, copied from the
     base.
     """
 
-    def __init__(self, dockerfile: Dockerfile, image: Image, context: Context, scratch: Path, others: Others) -> None:
-        self.settings: dict[str, Any] = dict(image.config.get("config") or OF_NOTHING)
+    def __init__(
+        self, dockerfile: Dockerfile, image: Image, context: BuildContext, scratch: Path, others: BuilderServices
+    ) -> None:
+        self.settings: dict[str, Any] = dict(image.config.get("config") or SCRATCH_IMAGE_SETTINGS)
         self._dockerfile, self._image, self._files, self._others = dockerfile, image, image.files, others
-        self._copying = Copying(image.files, context, scratch, dockerfile.mtime, self._warn)
+        self._copying = CopyExecutor(image.files, context, scratch, dockerfile.mtime, self._warn)
         self._known = dockerfile.known()
         # ARG and ENV share one namespace, in which the later instruction wins. Only ENV is stored in the image.
         self._variables = image.variables
         inherited = self._environment()
-        self._set_environment(inherited | {"PATH": inherited.get("PATH", PATH)})
+        self._set_environment(inherited | {"PATH": inherited.get("PATH", DEFAULT_PATH)})
         self._has_command = False
         self._line = 0
 
     def do(self, steps: Iterable[DockerfileInstruction]) -> None:
         """Execute instructions in order. Raises BuildError with the line number of the failing one."""
         does: dict[str, Callable[[DockerfileInstruction], None]] = {
-            "ADD": self._copy, "ARG": self._arg, "CMD": self._cmd, "COPY": self._copy, "ENTRYPOINT": self._entrypoint,
-            "ENV": self._env, "EXPOSE": self._expose, "HEALTHCHECK": self._healthcheck, "LABEL": self._label,
-            "MAINTAINER": self._maintainer, "ONBUILD": self._on_build, "RUN": self._run, "SHELL": self._shell,
-            "STOPSIGNAL": self._stop_signal, "USER": self._user, "VOLUME": self._volume, "WORKDIR": self._workdir,
+            "ADD": self._execute_copy,
+            "ARG": self._execute_arg,
+            "CMD": self._execute_cmd,
+            "COPY": self._execute_copy,
+            "ENTRYPOINT": self._execute_entrypoint,
+            "ENV": self._execute_env,
+            "EXPOSE": self._execute_expose,
+            "HEALTHCHECK": self._execute_healthcheck,
+            "LABEL": self._execute_label,
+            "MAINTAINER": self._execute_maintainer,
+            "ONBUILD": self._execute_onbuild,
+            "RUN": self._execute_run,
+            "SHELL": self._execute_shell,
+            "STOPSIGNAL": self._execute_stopsignal,
+            "USER": self._execute_user,
+            "VOLUME": self._execute_volume,
+            "WORKDIR": self._execute_workdir,
         }  # fmt: skip
         for step in steps:
             self._line = step.start_line
@@ -100,147 +117,151 @@ class Steps:
         self.settings["Env"] = [f"{name}={value}" for name, value in (self._environment() | values).items()]
         self._variables |= values
 
-    def _expanded(self, text: str) -> str:
+    def _expand_variables(self, text: str) -> str:
         return self._dockerfile.expanded(text, self._variables)
 
-    def _words(self, step: DockerfileInstruction) -> list[str]:
-        return [self._expanded(word) for word in step.args]
+    def _expanded_args(self, step: DockerfileInstruction) -> list[str]:
+        return [self._expand_variables(word) for word in step.args]
 
     def _key_value_pairs(self, step: DockerfileInstruction) -> dict[str, str]:
         """Return the pairs of ENV or LABEL. The parser returns a name, a value and a separator for each."""
-        words = self._words(step)
+        words = self._expanded_args(step)
         if "" in words[::3]:
             raise BuildError(f"{step.name} names can not be blank")
         return dict(zip(words[::3], words[1::3], strict=True))
 
-    def _arg(self, step: DockerfileInstruction) -> None:
+    def _execute_arg(self, step: DockerfileInstruction) -> None:
         for word in step.args:
             name, value = self._dockerfile.argument(word, self._variables)
             value = self._known.get(name) if value is None else value
             if value is not None:
                 self._variables[name] = value
 
-    def _env(self, step: DockerfileInstruction) -> None:
+    def _execute_env(self, step: DockerfileInstruction) -> None:
         self._set_environment(self._key_value_pairs(step))
 
-    def _healthcheck(self, step: DockerfileInstruction) -> None:
-        self.settings["Healthcheck"] = healthcheck_of(step)
+    def _execute_healthcheck(self, step: DockerfileInstruction) -> None:
+        self.settings["Healthcheck"] = parse_healthcheck(step)
 
-    def _maintainer(self, step: DockerfileInstruction) -> None:
+    def _execute_maintainer(self, step: DockerfileInstruction) -> None:
         self._image.config["author"] = step.args[0]
 
-    def _label(self, step: DockerfileInstruction) -> None:
+    def _execute_label(self, step: DockerfileInstruction) -> None:
         self.settings["Labels"] = (self.settings.get("Labels") or {}) | self._key_value_pairs(step)
 
-    def _cmd(self, step: DockerfileInstruction) -> None:
-        self.settings["Cmd"], self._has_command = self._command(step), True
+    def _execute_cmd(self, step: DockerfileInstruction) -> None:
+        self.settings["Cmd"], self._has_command = self._command_argv(step), True
 
-    def _entrypoint(self, step: DockerfileInstruction) -> None:
+    def _execute_entrypoint(self, step: DockerfileInstruction) -> None:
         """Set the entrypoint and clear any inherited CMD, which was meant for the base image's entrypoint."""
-        self.settings["Entrypoint"] = self._command(step)
+        self.settings["Entrypoint"] = self._command_argv(step)
         if not self._has_command:
             self.settings.pop("Cmd", None)
 
-    def _command(self, step: DockerfileInstruction) -> list[str]:
-        return list(step.args) if step.json or not step.args else [*(self.settings.get("Shell") or SHELL), *step.args]
+    def _command_argv(self, step: DockerfileInstruction) -> list[str]:
+        return (
+            list(step.args)
+            if step.json or not step.args
+            else [*(self.settings.get("Shell") or DEFAULT_SHELL), *step.args]
+        )
 
-    def _shell(self, step: DockerfileInstruction) -> None:
+    def _execute_shell(self, step: DockerfileInstruction) -> None:
         self.settings["Shell"] = list(step.args)
 
-    def _run(self, step: DockerfileInstruction) -> None:
-        text, script = script_of(step)
-        words = step.args if step.json else [*(self.settings.get("Shell") or SHELL), text]
+    def _execute_run(self, step: DockerfileInstruction) -> None:
+        text, script = run_command_and_script(step)
+        words = step.args if step.json else [*(self.settings.get("Shell") or DEFAULT_SHELL), text]
         self._others.run(
             Command(
                 f"{self._dockerfile.name}:{step.start_line}: {step.original}",
                 tuple(words),
                 RUN_ENVIRONMENT | self._variables,
                 self._absolute_path("."),
-                user_of(self.settings.get("User") or "", self._files),
-                has_network=flags_of(step).get("network") != "none",
+                resolve_user(self.settings.get("User") or "", self._files),
+                has_network=parse_flags(step).get("network") != "none",
                 script=script,
                 proxies=self._dockerfile.proxies(),
-                mounts=self._mounts(step),
+                mounts=self._resolve_mounts(step),
             )
         )
 
-    def _mounts(self, step: DockerfileInstruction) -> tuple[Mount, ...]:
-        found = mounts_of(step, self._expanded)
+    def _resolve_mounts(self, step: DockerfileInstruction) -> tuple[Mount, ...]:
+        found = parse_mounts(step, self._expand_variables)
         placed = tuple(replace(mount, target=mount.target and self._absolute_path(mount.target)) for mount in found)
         if any(mount.target == "/" for mount in placed):
             raise BuildError('invalid mount target "/"')
         return placed
 
-    def _expose(self, step: DockerfileInstruction) -> None:
+    def _execute_expose(self, step: DockerfileInstruction) -> None:
         ports = dict(self.settings.get("ExposedPorts") or {})
-        for word in " ".join(self._words(step)).split():
-            found = PORT.fullmatch(word)
+        for word in " ".join(self._expanded_args(step)).split():
+            found = PORT_PATTERN.fullmatch(word)
             first, last = (int(found[1]), int(found[2] or found[1])) if found else (0, 0)
-            if found is None or not 0 < first <= last <= LAST_PORT:
+            if found is None or not 0 < first <= last <= MAX_PORT:
                 raise BuildError(f"EXPOSE: invalid containerPort: {word}")
             ports |= {f"{port}/{(found[3] or 'tcp').lower()}": {} for port in range(first, last + 1)}
         self.settings["ExposedPorts"] = ports
 
-    def _on_build(self, step: DockerfileInstruction) -> None:
-        self.settings[KEPT] = [*self.settings.get(KEPT, ()), text_of(step)]
+    def _execute_onbuild(self, step: DockerfileInstruction) -> None:
+        self.settings[ONBUILD_CONFIG_KEY] = [*self.settings.get(ONBUILD_CONFIG_KEY, ()), trigger_text(step)]
 
-    def _stop_signal(self, step: DockerfileInstruction) -> None:
-        self.settings["StopSignal"] = self._words(step)[0]
+    def _execute_stopsignal(self, step: DockerfileInstruction) -> None:
+        self.settings["StopSignal"] = self._expanded_args(step)[0]
         check_signal(self.settings["StopSignal"])
 
-    def _user(self, step: DockerfileInstruction) -> None:
-        self.settings["User"] = self._words(step)[0]
+    def _execute_user(self, step: DockerfileInstruction) -> None:
+        self.settings["User"] = self._expanded_args(step)[0]
 
-    def _volume(self, step: DockerfileInstruction) -> None:
-        paths = self._words(step)
+    def _execute_volume(self, step: DockerfileInstruction) -> None:
+        paths = self._expanded_args(step)
         if "" in paths:
             raise BuildError("VOLUME specified can not be an empty string")
         self.settings["Volumes"] = (self.settings.get("Volumes") or {}) | {path: {} for path in paths}
 
-    def _workdir(self, step: DockerfileInstruction) -> None:
+    def _execute_workdir(self, step: DockerfileInstruction) -> None:
         """Set the working directory. If it is missing, create it with the current USER as its owner."""
-        folder = self.settings["WorkingDir"] = self._absolute_path(self._words(step)[0])
+        folder = self.settings["WorkingDir"] = self._absolute_path(self._expanded_args(step)[0])
         if not self._files.is_folder(folder):
-            uid, gid = owner_of(self.settings.get("User") or "", self._files) or (0, 0)
+            uid, gid = resolve_owner(self.settings.get("User") or "", self._files) or (0, 0)
             self._files.make_folders(folder, Entry(uid=uid, gid=gid, mtime=self._dockerfile.mtime))
 
     def _absolute_path(self, path: str) -> str:
         """Resolve a path against the working directory, without a trailing slash."""
         return posixpath.normpath(posixpath.join("/", self.settings.get("WorkingDir") or "", path)).replace("//", "/")
 
-    def _copy(self, step: DockerfileInstruction) -> None:
-        flags = {name: self._expanded(value) for name, value in flags_of(step).items()}
-        target = self._expanded(step.args[-1])
+    def _execute_copy(self, step: DockerfileInstruction) -> None:
+        flags = {name: self._expand_variables(value) for name, value in parse_flags(step).items()}
+        target = self._expand_variables(step.args[-1])
         place = self._absolute_path(target)
-        if is_enabled(step, "link") and self._files.resolve(place) != place.lstrip("/"):
+        if is_flag_enabled(step, "link") and self._files.resolve(place) != place.lstrip("/"):
             self._warn(f"--link follows the symbolic link in {place}; BuildKit would replace it with a directory")
         self._copying.do(
-            Copy(
+            CopyInstruction(
                 self._sources(step, flags.get("checksum", "")),
                 place,
                 into=target.endswith("/") or posixpath.basename(target) in (".", ".."),
-                owner=owner_of(flags.get("chown", ""), self._files),
+                owner=resolve_owner(flags.get("chown", ""), self._files),
                 mode=parse_mode(flags.get("chmod", "")),
-                unpacks=step.name == "ADD" and is_enabled(step, "unpack", default=True),
-                excluded=excluding(map(self._expanded, values_of(step, "exclude"))),
-                keeps_parents=is_enabled(step, "parents"),
+                unpacks=step.name == "ADD" and is_flag_enabled(step, "unpack", default=True),
+                excluded=compile_exclude_patterns(map(self._expand_variables, flag_values(step, "exclude"))),
+                keeps_parents=is_flag_enabled(step, "parents"),
                 origin=self._others.origin(flags["from"]) if flags.get("from") else None,
             )
         )
 
-    def _sources(self, step: DockerfileInstruction, checksum: str) -> list[str | GivenFile]:
+    def _sources(self, step: DockerfileInstruction, checksum: str) -> list[str | InlineSourceFile]:
         """Return the sources in the order in which they are copied: paths and URLs, then here-documents."""
-        paths = [self._expanded(word) for word in step.args[:-1] if not (step.heredocs and is_heredoc(word))]
-        urls = addresses_of(paths, checksum) if step.name == "ADD" else []
-        sources = [self._downloaded(step, path, checksum) if path in urls else path for path in paths]
+        paths = [self._expand_variables(word) for word in step.args[:-1] if not (step.heredocs and is_heredoc(word))]
+        urls = url_sources(paths, checksum) if step.name == "ADD" else []
+        sources = [self._download_source(step, path, checksum) if path in urls else path for path in paths]
         return [*sources, *(self._inline_file(step, heredoc) for heredoc in step.heredocs)]
 
-    def _downloaded(self, step: DockerfileInstruction, url: str, checksum: str) -> GivenFile:
+    def _download_source(self, step: DockerfileInstruction, url: str, checksum: str) -> InlineSourceFile:
         path = self._others.download(url, checksum)
         entry = Entry(tarfile.REGTYPE, 0o600, content=path, mtime=path.stat().st_mtime)
-        return GivenFile(name_of(url), entry, is_enabled(step, "unpack"))
+        return InlineSourceFile(file_name_from_url(url), entry, is_flag_enabled(step, "unpack"))
 
-    def _inline_file(self, step: DockerfileInstruction, heredoc: DockerfileHeredoc) -> GivenFile:
+    def _inline_file(self, step: DockerfileInstruction, heredoc: DockerfileHeredoc) -> InlineSourceFile:
         """Return the file for a here-document. It gets the Dockerfile's mtime, unless its content can vary
         independently.
         """
@@ -249,10 +270,10 @@ class Steps:
         is_constant = not (heredoc.expand and "$" in literal) and any(step in s.steps for s in self._dockerfile.stages)
         mtime = self._dockerfile.mtime if is_constant else time.time()
         content = text.encode(errors="surrogateescape")
-        return GivenFile(heredoc.name, Entry(tarfile.REGTYPE, 0o644, content=content, mtime=mtime))
+        return InlineSourceFile(heredoc.name, Entry(tarfile.REGTYPE, 0o644, content=content, mtime=mtime))
 
 
-def script_of(step: DockerfileInstruction) -> tuple[str, str]:
+def run_command_and_script(step: DockerfileInstruction) -> tuple[str, str]:
     """Return the shell command of a RUN, and the script that it executes ("" if there is none).
 
     For `RUN <<END`, the here-document is the command, or a script if it starts with `#!`. Here-documents in any other
@@ -262,4 +283,4 @@ def script_of(step: DockerfileInstruction) -> tuple[str, str]:
     if not step.heredocs or not is_heredoc(line):
         return "\n".join([line, *(f"{each.content}{each.name}" for each in step.heredocs)]), ""
     text = chomp_heredoc_content(step.heredocs[0].content) if step.heredocs[0].chomp else step.heredocs[0].content
-    return (SCRIPT, text) if text.startswith("#!") else (text, "")
+    return (SCRIPT_PATH, text) if text.startswith("#!") else (text, "")

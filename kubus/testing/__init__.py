@@ -1,11 +1,9 @@
 """The pytest plugin, which provides a cluster for tests.
 
-plugin       the `kubus_cluster` fixture and its options
-cluster      the object that the fixture returns
-applying     applies manifests without kubectl
-clean_state  resets the running cluster between tests
-launched     starts and purges a cluster through the command line
-network      a network namespace for a cluster that runs containers
-processes    kills the processes of deleted Pods
-configs      adapts a cluster config for tests
+plugin        the `kubus_cluster` fixture and its options
+cluster       the object that the fixture returns
+applying      applies manifests without kubectl
+clean_state   resets the running cluster between tests
+launched      starts and purges a cluster through the command line
+network       a network namespace for a cluster that runs containers
 """

@@ -12,15 +12,15 @@ import yaml
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
 
-KIND_LIMIT_S = 10.0  # time allowed for a newly defined kind to appear in discovery
-POLL_S = 0.02
-MANAGER = "kubus-test"
+DISCOVERY_TIMEOUT_S = 10.0  # time allowed for a newly defined kind to appear in discovery
+POLL_INTERVAL_S = 0.02
+FIELD_MANAGER = "kubus-test"
 
 Object = dict[str, Any]
 Manifest = str | os.PathLike[str] | Mapping[str, Any] | Iterable[Mapping[str, Any]]
 
 
-def objects_of(manifest: Manifest) -> list[Object]:
+def parse_manifest(manifest: Manifest) -> list[Object]:
     """Return the objects from a file path, a multi-line YAML string or mappings. Raises ValueError for an invalid
     one.
     """
@@ -35,10 +35,10 @@ def objects_of(manifest: Manifest) -> list[Object]:
     for each in given:
         if each:
             found += each["items"] if isinstance(each, Mapping) and each.get("kind") == "List" else [each]
-    return [_checked(each) for each in found]
+    return [_validate_object(each) for each in found]
 
 
-def _checked(found: Any) -> Object:
+def _validate_object(found: Any) -> Object:
     """Return an object that has a kind, apiVersion and name. Otherwise raise ValueError with kubectl's message."""
     fields = found if isinstance(found, Mapping) else {}
     for field, name in (("kind", "Kind"), ("apiVersion", "apiVersion")):
@@ -51,18 +51,18 @@ def _checked(found: Any) -> Object:
 
 async def apply(api: ApiClient, obj: Object) -> Object:
     """Apply an object. A namespaced object without a namespace goes to `default`. Raises ApiError."""
-    resource, is_namespaced = await _resource_of(api, obj)
+    resource, is_namespaced = await _discover_resource(api, obj)
     if is_namespaced and not obj["metadata"].get("namespace"):
         obj = obj | {"metadata": obj["metadata"] | {"namespace": "default"}}
-    return await api.apply(resource, obj, field_manager=MANAGER)
+    return await api.apply(resource, obj, field_manager=FIELD_MANAGER)
 
 
-async def _resource_of(api: ApiClient, obj: Object) -> tuple[str, bool]:
+async def _discover_resource(api: ApiClient, obj: Object) -> tuple[str, bool]:
     """Return the resource of an object's kind and whether it is namespaced. Waits for a new kind to be served."""
     version, kind = obj["apiVersion"], obj["kind"]
     group, _, number = version.rpartition("/")
     loop = asyncio.get_running_loop()
-    deadline = loop.time() + KIND_LIMIT_S
+    deadline = loop.time() + DISCOVERY_TIMEOUT_S
     while True:
         try:
             resources = (await api.call("GET", f"/apis/{version}" if group else f"/api/{version}"))["resources"]
@@ -76,4 +76,4 @@ async def _resource_of(api: ApiClient, obj: Object) -> tuple[str, bool]:
                 return f"{plural}/{number}", each["namespaced"]
         if loop.time() > deadline:
             raise LookupError(f'no matches for kind "{kind}" in version "{version}"')
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(POLL_INTERVAL_S)

@@ -11,9 +11,11 @@ until the controllers and kubelets are idle.
 import asyncio
 import functools
 import json
+import os
+import signal
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -22,28 +24,65 @@ import msgspec
 
 from kubus.actors.apiserver.storage.client import BusStateClient
 from kubus.actors.apiserver.storage.stored import encode_stored
+from kubus.actors.kubelet.containerd.paths import containerd_paths
 from kubus.actors.state.messages import DeleteRange, KeyValue, Operation, Put, Range, Txn
 from kubus.bus.address import Directory
 from kubus.bus.client import Client
 from kubus.bus.errors import BusError
 from kubus.cluster.client.calling import MethodCaller
-from kubus.testing.processes import end_pods
 
-OBJECTS = (b"/registry/", b"/registry0")
-LEASES = b"/registry/coordination.k8s.io/leases/"
-LEASES_OF_NODES_AND_LEADERS = LEASES + b"kube-"  # in kube-system and kube-node-lease
+CGROUP_ROOT = Path("/sys/fs/cgroup")
+
+
+def kill_pod_processes(data_dir: Path, uids: Collection[str]) -> None:
+    """Kill all processes in the cgroups of these Pods, so that a reset does not wait for their grace periods."""
+    if not uids:
+        return
+    wanted = {f"pod{uid}" for uid in uids}
+    for node in (data_dir / "nodes").glob("*/containerd"):
+        cgroup = containerd_paths(data_dir, node.parent.name).cgroup.lstrip("/")
+        for folder, names, _ in os.walk(_cgroup_directory(cgroup)):
+            for name in wanted.intersection(names):
+                _kill_cgroup(Path(folder) / name)
+
+
+def _cgroup_directory(cgroup: str) -> Path:
+    """Return a cgroup's directory. With cgroup v1, any hierarchy will do, because all list the same processes."""
+    places = (CGROUP_ROOT / cgroup, *(hierarchy / cgroup for hierarchy in sorted(CGROUP_ROOT.glob("*"))))
+    return next((place for place in places if place.is_dir()), CGROUP_ROOT / cgroup)
+
+
+def _kill_cgroup(group: Path) -> None:
+    for folder, _, _ in os.walk(group):
+        try:
+            pids = (Path(folder) / "cgroup.procs").read_text().split()
+        except OSError:
+            continue  # the cgroup has been removed
+        for pid in pids:
+            try:
+                os.kill(int(pid), signal.SIGKILL)
+            except ProcessLookupError:
+                continue
+
+
+OBJECT_KEY_RANGE = (b"/registry/", b"/registry0")
+LEASES_PREFIX = b"/registry/coordination.k8s.io/leases/"
+SYSTEM_LEASES_PREFIX = LEASES_PREFIX + b"kube-"  # in kube-system and kube-node-lease
 # objects that are never restored to their baseline value
-ALIVE = (LEASES, b"/registry/events/", b"/registry/events.k8s.io/events/")
-PODS = b"/registry/pods/"
+FREQUENTLY_CHANGING_PREFIXES = (LEASES_PREFIX, b"/registry/events/", b"/registry/events.k8s.io/events/")
+PODS_PREFIX = b"/registry/pods/"
 WORKLOADS = (  # the resources that lead to dependent objects, named as in the controller manager's caches
     "pods", "replicationcontrollers", "replicasets.apps", "deployments.apps", "statefulsets.apps", "daemonsets.apps",
     "jobs.batch", "cronjobs.batch",
 )  # fmt: skip
-WRITES = 100  # per transaction; the limit is 128
-LIMIT_S = 30.0  # time allowed for a reset; after that the cluster must be recreated
-POLL_S = (0.005, 0.04)  # initial and maximum polling interval; backing off leaves CPU time for the cleanup
-INSPECT_S = 2.0  # timeout for inspecting an actor
-SETTLED_S = 0.1  # time without changes after which a new cluster counts as initialized
+MAX_WRITES_PER_TXN = 100  # per transaction; the limit is 128
+RESET_TIMEOUT_S = 30.0  # time allowed for a reset; after that the cluster must be recreated
+POLL_INTERVAL_RANGE_S = (
+    0.005,
+    0.04,
+)  # initial and maximum polling interval; backing off leaves CPU time for the cleanup
+INSPECT_TIMEOUT_S = 2.0  # timeout for inspecting an actor
+QUIET_PERIOD_S = 0.1  # time without changes after which a new cluster counts as initialized
 
 Objects = dict[bytes, KeyValue]
 
@@ -66,8 +105,8 @@ class Difference:
     def txns(self) -> Iterator[Txn]:
         writes: list[Operation] = [DeleteRange(key) for key in self.gone]
         writes += [Put(key, value) for key, value in self.written.items()]
-        for first in range(0, len(writes), WRITES):
-            yield Txn([], writes[first : first + WRITES])
+        for first in range(0, len(writes), MAX_WRITES_PER_TXN):
+            yield Txn([], writes[first : first + MAX_WRITES_PER_TXN])
 
 
 def difference(clean: Objects, now: Objects) -> Difference:
@@ -75,35 +114,37 @@ def difference(clean: Objects, now: Objects) -> Difference:
     first.
     """
     found = Difference()
-    staying = {uid for key in clean if key in now and (uid := _uid_in(now[key].value))}
+    staying = {uid for key in clean if key in now and (uid := _uid_of_stored_value(now[key].value))}
     for key, kv in sorted(now.items(), key=lambda item: item[1].create_revision):
-        if key in clean or key.startswith(LEASES_OF_NODES_AND_LEADERS):
+        if key in clean or key.startswith(SYSTEM_LEASES_PREFIX):
             continue
-        content = _content(kv.value)
-        if _owners(content) & staying:
+        content = _decode_object(kv.value)
+        if _owner_uids(content) & staying:
             staying.add(_uid(content))
             continue
         found.gone.append(key)
-        if key.startswith(PODS):
+        if key.startswith(PODS_PREFIX):
             found.pods.add(_uid(content))
     for key, kv in clean.items():
-        if not key.startswith(ALIVE) and (key not in now or now[key].mod_revision != kv.mod_revision):
-            value = _restored(kv.value, now[key].value if key in now else None)
+        if not key.startswith(FREQUENTLY_CHANGING_PREFIXES) and (
+            key not in now or now[key].mod_revision != kv.mod_revision
+        ):
+            value = _restored_value(kv.value, now[key].value if key in now else None)
             if value is not None:
                 found.written[key] = value
     return found
 
 
-def _restored(clean: bytes, now: bytes | None) -> bytes | None:
+def _restored_value(clean: bytes, now: bytes | None) -> bytes | None:
     """Return the value that restores an object, or None if it is unchanged or its owner will recreate it."""
-    before = _content(clean)
+    before = _decode_object(clean)
     if not before:  # an encrypted value is restored byte for byte
         return clean if clean != now else None
     if now is None:
-        if _owners(before):
+        if _owner_uids(before):
             return None
         return encode_stored(before | {"metadata": before["metadata"] | {"uid": str(uuid.uuid4())}})
-    after = _content(now)
+    after = _decode_object(now)
     if _desired_state(before) == _desired_state(after):
         return None
     metadata = dict(before["metadata"])
@@ -119,7 +160,7 @@ def _desired_state(content: dict[str, Any]) -> dict[str, Any]:
     return {**{key: value for key, value in content.items() if key != "status"}, "metadata": metadata}
 
 
-def _content(value: bytes) -> dict[str, Any]:
+def _decode_object(value: bytes) -> dict[str, Any]:
     try:
         found = json.loads(value)
     except ValueError:
@@ -132,11 +173,11 @@ def _uid(content: dict[str, Any]) -> str:
 
 
 @functools.lru_cache(maxsize=10_000)  # baseline objects are parsed repeatedly
-def _uid_in(value: bytes) -> str:
-    return _uid(_content(value))
+def _uid_of_stored_value(value: bytes) -> str:
+    return _uid(_decode_object(value))
 
 
-def _owners(content: dict[str, Any]) -> set[str]:
+def _owner_uids(content: dict[str, Any]) -> set[str]:
     return {owner["uid"] for owner in content.get("metadata", {}).get("ownerReferences") or ()}
 
 
@@ -153,23 +194,23 @@ class CleanState:
 
     async def keep(self) -> None:
         """Save the current objects as the baseline, once the cluster has stopped creating objects."""
-        deadline = time.monotonic() + LIMIT_S
+        deadline = time.monotonic() + RESET_TIMEOUT_S
         seen = await self._read_objects()
         while True:
-            await asyncio.sleep(SETTLED_S)
+            await asyncio.sleep(QUIET_PERIOD_S)
             now = await self._read_objects()
-            if not difference(seen, now) and _has_accounts(now) and await self._is_settled(now):
+            if not difference(seen, now) and _has_namespace_defaults(now) and await self._is_settled(now):
                 self._clean = now
                 return
             if time.monotonic() > deadline:
-                raise ResetTimeoutError(f"the cluster is still at work after {LIMIT_S:.0f} s")
+                raise ResetTimeoutError(f"the cluster did not become idle within {RESET_TIMEOUT_S:.0f} s")
             seen = now
 
     async def restore(self) -> None:
         """Restore the baseline and wait until the cluster is idle. Raises ResetTimeoutError or BusError."""
-        deadline = time.monotonic() + LIMIT_S
+        deadline = time.monotonic() + RESET_TIMEOUT_S
         was_settled, pods = False, set[str]()
-        revision, now, wrong, pause_s = 0, self._clean, Difference(), POLL_S[0]
+        revision, now, wrong, pause_s = 0, self._clean, Difference(), POLL_INTERVAL_RANGE_S[0]
         while True:
             if (latest := (await self._state.revision()).revision) != revision:
                 revision, now = latest, await self._read_objects()
@@ -182,17 +223,19 @@ class CleanState:
                 key: msgspec.structs.replace(self._clean[key], value=value) for key, value in wrong.written.items()
             }
             pods |= wrong.pods
-            end_pods(self._data_dir, pods)
+            kill_pod_processes(self._data_dir, pods)
             was_settled = not wrong and await self._is_settled(now)
             if time.monotonic() > deadline:
                 left = ", ".join(key.decode() for key in [*wrong.gone, *wrong.written][:5])
-                raise ResetTimeoutError(f"not as before the test after {LIMIT_S:.0f} s: {left or 'pods still end'}")
+                raise ResetTimeoutError(
+                    f"cluster reset timed out after {RESET_TIMEOUT_S:.0f} s: {left or 'Pods are still terminating'}"
+                )
             if not was_settled:
                 await asyncio.sleep(pause_s)
-                pause_s = min(2 * pause_s, POLL_S[1])
+                pause_s = min(2 * pause_s, POLL_INTERVAL_RANGE_S[1])
 
     async def _read_objects(self) -> Objects:
-        reply = await self._state.range(Range(*OBJECTS))
+        reply = await self._state.range(Range(*OBJECT_KEY_RANGE))
         return {kv.key: kv for kv in reply.result.kvs}
 
     async def _is_settled(self, now: Objects) -> bool:
@@ -207,18 +250,22 @@ class CleanState:
 
     async def _is_idle(self, now: Objects) -> bool:
         managers = [await self._inspect(name) for name in self._directory.of_role("controller-manager")]
-        if managers and not any(manager.get("leader") and _has_no_work(manager, now) for manager in managers):
+        if managers and not any(
+            manager.get("leader") and _is_controller_manager_idle(manager, now) for manager in managers
+        ):
             return False
-        bound = sum(1 for key, kv in now.items() if key.startswith(PODS) and b'"nodeName":"' in kv.value)
+        bound = sum(1 for key, kv in now.items() if key.startswith(PODS_PREFIX) and b'"nodeName":"' in kv.value)
         kubelets = [await self._inspect(name) for name in self._directory.of_role("kubelet")]
         return sum(kubelet.get("pods", 0) - kubelet.get("ended", 0) for kubelet in kubelets) == bound
 
     async def _inspect(self, name: str) -> dict[str, Any]:
-        state: dict[str, Any] = (await self._caller.call(name, "control.inspect", {}, timeout_s=INSPECT_S))["state"]
+        state: dict[str, Any] = (await self._caller.call(name, "control.inspect", {}, timeout_s=INSPECT_TIMEOUT_S))[
+            "state"
+        ]
         return state
 
 
-def _has_no_work(manager: dict[str, Any], now: Objects) -> bool:
+def _is_controller_manager_idle(manager: dict[str, Any], now: Objects) -> bool:
     caches, controllers = manager.get("caches", {}), manager.get("controllers", {})
     for resource in WORKLOADS:
         plural, _, group = resource.partition(".")
@@ -228,7 +275,7 @@ def _has_no_work(manager: dict[str, Any], now: Objects) -> bool:
     return not any(each.get("waiting") or each.get("working") for each in controllers.values())
 
 
-def _has_accounts(now: Objects) -> bool:
+def _has_namespace_defaults(now: Objects) -> bool:
     """Return whether each namespace has its default ServiceAccount and root CA ConfigMap."""
     names = [key.rpartition(b"/")[2] for key in now if key.startswith(b"/registry/namespaces/")]
     needed = (b"/registry/serviceaccounts/%s/default", b"/registry/configmaps/%s/kube-root-ca.crt")

@@ -6,21 +6,52 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
+import msgspec
+
 from kubus.api.client import ApiClient
+from kubus.api.config import ClusterConfig
 from kubus.api.objects.rollout import is_rolled_out
 from kubus.bus.blocking import BlockingClient
 from kubus.bus.client import Client
 from kubus.cluster.client import connection
-from kubus.cluster.machine.simulate import has_real_nodes
+from kubus.cluster.machine.simulate import has_real_nodes, with_simulated_nodes
+from kubus.cluster.up.plan import load_cluster, with_absolute_paths, with_overrides
 from kubus.testing import network
-from kubus.testing.applying import Manifest, apply, objects_of
+from kubus.testing.applying import Manifest, apply, parse_manifest
 from kubus.testing.clean_state import CleanState
-from kubus.testing.configs import for_tests, load
 from kubus.testing.launched import LaunchedCluster, eventually
 
-WAIT_S = 60.0
-IMAGE_LIMIT_S = 600.0  # allows for an image of several GiB on a slow disk
-WRITER = "apiserver@clean-state"  # a bus identity with an API server's write access to the datastore
+
+def load_cluster_config(path: Path | None, root: Path) -> ClusterConfig:
+    """Load the user's config, or the built-in default. Raises ConfigError.
+
+    `python_path` is resolved against both the working directory and the project's `root`.
+    """
+    config = load_cluster(path).value
+    folders = dict.fromkeys(
+        str((place / folder).absolute()) for folder in config.python_path for place in (Path(), root)
+    )
+    return with_absolute_paths(msgspec.structs.replace(config, python_path=list(folders)))
+
+
+def adapt_config_for_tests(config: ClusterConfig, address: str, *, real: bool) -> str:
+    """Return the cluster config as text, adapted so that several test clusters can run on one machine.
+
+    The API server is bound to `address`. A simulated cluster also uses free ports.
+    """
+    if not real:
+        config = with_overrides(with_simulated_nodes(config), port=0)
+    doors = {
+        "apiserver": msgspec.structs.replace(config.apiserver, bind=address),
+        "balancer": msgspec.structs.replace(config.balancer, bind=address),
+    }
+    made: ClusterConfig = msgspec.structs.replace(config, **doors)
+    return msgspec.json.format(msgspec.json.encode(made), indent=2).decode()
+
+
+DEFAULT_WAIT_TIMEOUT_S = 60.0
+IMAGE_TIMEOUT_S = 600.0  # allows for an image of several GiB on a slow disk
+DATASTORE_WRITER_IDENTITY = "apiserver@clean-state"  # a bus identity with an API server's write access to the datastore
 
 Object = dict[str, Any]
 Result = TypeVar("Result")
@@ -35,17 +66,18 @@ class Cluster(connection.Cluster):
 
     def __init__(self, *, real: bool, config: Path | None = None, root: Path = Path()) -> None:
         """Start a cluster. `root` is the root directory of the user's project."""
-        wanted = load(config, root)
+        wanted = load_cluster_config(config, root)
         self.real = real and has_real_nodes(wanted)
         self._launched = LaunchedCluster(
-            lambda address: for_tests(wanted, address, real=self.real), network.cabled if self.real else None
+            lambda address: adapt_config_for_tests(wanted, address, real=self.real),
+            network.cabled if self.real else None,
         )
         self.kubeconfig = self._launched.data_dir / "kubeconfig"
         try:
             self._launched.up()
             super().__init__(self._launched.data_dir)
             self._names = connection.load_actor_directory(self.data_dir, self._run_dir)
-            self._writer = BlockingClient(WRITER)
+            self._writer = BlockingClient(DATASTORE_WRITER_IDENTITY)
             self._clean: CleanState | None = None
             self._api: ApiClient | None = None
             self.keep()
@@ -58,7 +90,7 @@ class Cluster(connection.Cluster):
 
         Conflicting fields are taken over, as with `kubectl apply --server-side --force-conflicts`.
         """
-        return [self._with_api(partial(apply, obj=obj)) for obj in objects_of(manifest)]
+        return [self._with_api(partial(apply, obj=obj)) for obj in parse_manifest(manifest)]
 
     def get(self, resource: str, name: str, namespace: str | None = "default") -> Object:
         """Return an object of a resource such as "pods" or "deployments.apps". Raises ApiError.
@@ -76,24 +108,24 @@ class Cluster(connection.Cluster):
         """Delete an object. Raises ApiError."""
         self._with_api(lambda api: api.delete(resource, name, namespace))
 
-    def wait(self, limit_s: float = WAIT_S) -> None:
+    def wait(self, limit_s: float = DEFAULT_WAIT_TIMEOUT_S) -> None:
         """Wait until all Deployments, StatefulSets and DaemonSets are rolled out and all Pods are ready or
         succeeded.
         """
 
-        def all_run() -> bool:
-            behind = self._not_ready()
+        def assert_all_ready() -> bool:
+            behind = self._unready_workloads()
             assert behind == [], ", ".join(behind[:5])
             return True
 
-        eventually(all_run, "all workloads are ready", limit_s)
+        eventually(assert_all_ready, "all workloads are ready", limit_s)
 
     def load(self, archive: str | os.PathLike[str]) -> None:
         """Import an image archive, such as the output of `docker save`, into all nodes. Simulated nodes skip this."""
         if not Path(archive).is_file():
             raise FileNotFoundError(archive)
         if self.real:
-            self._launched.kubus("image", "import", os.fspath(archive), limit_s=IMAGE_LIMIT_S)
+            self._launched.kubus("image", "import", os.fspath(archive), limit_s=IMAGE_TIMEOUT_S)
 
     def build(
         self,
@@ -111,10 +143,10 @@ class Cluster(connection.Cluster):
         With simulated nodes, the Dockerfile is only validated. Raises BuildError, a ValueError, if it is invalid or
         unsupported.
         """
-        from kubus.images.dockerfile import planned  # few tests build images
+        from kubus.images.dockerfile import load_dockerfile  # few tests build images
 
         named = Path(dockerfile) if dockerfile is not None else None
-        planned(Path(folder), named, arguments, target)
+        load_dockerfile(Path(folder), named, arguments, target)
         if self.real:
             words = ["--file", os.fspath(named)] if named is not None else []
             words += ["--target", target] if target else []
@@ -122,7 +154,7 @@ class Cluster(connection.Cluster):
             words += [word for pair in (arguments or {}).items() for word in ("--build-arg", "=".join(pair))]
             handed = (f'id={key},"src={os.fspath(file)}"' for key, file in (secrets or {}).items())
             words += [word for secret in handed for word in ("--secret", secret)]
-            self._launched.kubus("image", "build", os.fspath(folder), name, *words, limit_s=IMAGE_LIMIT_S)
+            self._launched.kubus("image", "build", os.fspath(folder), name, *words, limit_s=IMAGE_TIMEOUT_S)
 
     def run(self, *command: str, stdin: str = "") -> str:
         """Run a command in a network namespace that reaches the cluster's Services and Pods, and return its output."""
@@ -161,31 +193,33 @@ class Cluster(connection.Cluster):
             self._launched.forget()
 
     def _with_api(self, work: Callable[[ApiClient], Coroutine[Any, Any, Result]]) -> Result:
-        async def asked(client: Client) -> Result:
+        async def run_with_client(client: Client) -> Result:
             if self._api is None:
                 self._api = ApiClient(client, self._names.work_of_role("apiserver"))
             return await work(self._api)
 
-        return self._actor_client.run(asked)
+        return self._actor_client.run(run_with_client)
 
     def _state(self, client: Client) -> CleanState:
         if self._clean is None:
             self._clean = CleanState(client, self._names, self.data_dir)
         return self._clean
 
-    def _not_ready(self) -> list[str]:
+    def _unready_workloads(self) -> list[str]:
         """Return the Pods and workloads that are not ready yet."""
-        names = [f"pod {_name(pod)}" for pod in self.objects("pods") if not _runs(pod)]
+        names = [f"pod {_namespaced_name(pod)}" for pod in self.objects("pods") if not _is_ready_or_succeeded(pod)]
         for resource in ("deployments.apps", "statefulsets.apps", "daemonsets.apps"):
-            names += [f"{resource} {_name(found)}" for found in self.objects(resource) if not is_rolled_out(found)]
+            names += [
+                f"{resource} {_namespaced_name(found)}" for found in self.objects(resource) if not is_rolled_out(found)
+            ]
         return names
 
 
-def _name(found: Object) -> str:
+def _namespaced_name(found: Object) -> str:
     return f"{found['metadata']['namespace']}/{found['metadata']['name']}"
 
 
-def _runs(pod: Object) -> bool:
+def _is_ready_or_succeeded(pod: Object) -> bool:
     status = pod.get("status", {})
     ready = any(each["type"] == "Ready" and each["status"] == "True" for each in status.get("conditions", ()))
     return ready or status.get("phase") == "Succeeded"

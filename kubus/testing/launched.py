@@ -19,9 +19,9 @@ from typing import Any
 from kubus.bus.errors import BusError
 from kubus.testing.network import Namespace
 
-UP_LIMIT_S = 180.0  # includes a possible installation with apt
-PURGE_LIMIT_S = 90.0
-COMMAND_LIMIT_S = 60.0
+STARTUP_TIMEOUT_S = 180.0  # includes a possible installation with apt
+PURGE_TIMEOUT_S = 90.0
+COMMAND_TIMEOUT_S = 60.0
 POLL_S = 0.1
 COMMAND_LINE = (sys.executable, "-m", "kubus.cli.main")
 
@@ -58,11 +58,11 @@ class LaunchedCluster:
 
     def up(self, *more: str) -> str:
         """Start the cluster, wait until it is ready, and return the command's output."""
-        return self.kubus("up", "--config", str(self.config), "--detach", *more, limit_s=UP_LIMIT_S).stdout
+        return self.kubus("up", "--config", str(self.config), "--detach", *more, limit_s=STARTUP_TIMEOUT_S).stdout
 
     def purge(self) -> None:
         """Stop the cluster and remove everything that it created, whatever its state."""
-        self.kubus("down", "--purge", limit_s=PURGE_LIMIT_S)
+        self.kubus("down", "--purge", limit_s=PURGE_TIMEOUT_S)
 
     def forget(self) -> None:
         """Remove the data directory, the config file and the network namespace."""
@@ -76,7 +76,7 @@ class LaunchedCluster:
         return command if self.network is None else self.network.inside(command)
 
     def run(
-        self, *command: str, stdin: str = "", status: int | None = 0, limit_s: float = COMMAND_LIMIT_S
+        self, *command: str, stdin: str = "", status: int | None = 0, limit_s: float = COMMAND_TIMEOUT_S
     ) -> subprocess.CompletedProcess[str]:
         """Run a command in the cluster's namespace. Raises CommandFailed unless it exits with `status` (None: any)."""
         done = subprocess.run(
@@ -145,7 +145,15 @@ class LaunchedCluster:
 
 
 # Exceptions that `eventually` treats as "not yet", because the component may still be starting.
-NOT_YET = (AssertionError, BusError, HTTPException, LookupError, OSError, subprocess.SubprocessError, ValueError)
+RETRYABLE_ERRORS = (
+    AssertionError,
+    BusError,
+    HTTPException,
+    LookupError,
+    OSError,
+    subprocess.SubprocessError,
+    ValueError,
+)
 
 
 def eventually(condition: Callable[[], Any], what: str, limit_s: float = 30.0) -> Any:
@@ -157,8 +165,8 @@ def eventually(condition: Callable[[], Any], what: str, limit_s: float = 30.0) -
             answer = condition()
             if answer:
                 return answer
-        except NOT_YET as error:
+        except RETRYABLE_ERRORS as error:
             answer = error
         if time.monotonic() > deadline:
-            raise AssertionError(f"not within {limit_s:.0f} s: {what}; last: {answer!r}")
+            raise AssertionError(f"timed out after {limit_s:.0f} s waiting for: {what}; last result: {answer!r}")
         time.sleep(POLL_S)

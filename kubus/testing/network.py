@@ -1,7 +1,7 @@
 """Network namespaces that isolate the bridge, rules, addresses and ports of a test cluster.
 
-A plain namespace has only loopback. A cabled one is connected to the host by a veth pair. Its address is unique,
-because it is derived from the name of the host-side link.
+`plain` creates a namespace with only loopback. `cabled` also connects it to the host by a veth pair. The address of
+such a namespace is unique, because it is derived from the name of the host-side link.
 """
 
 import ipaddress
@@ -9,8 +9,8 @@ import subprocess
 from dataclasses import dataclass
 
 LOOPBACK_ADDRESS = "192.0.2.1"  # the machine's address in a plain namespace, at which Pods reach the API server
-CABLES = ipaddress.IPv4Network("198.18.0.0/15")  # reserved for network benchmarks (RFC 2544)
-MAX_CABLES = 4096  # maximum number of concurrent test clusters with containers on one machine
+VETH_NETWORK = ipaddress.IPv4Network("198.18.0.0/15")  # reserved for network benchmarks (RFC 2544)
+MAX_VETH_PAIRS = 4096  # maximum number of concurrent test clusters with containers on one machine
 
 
 class NamespaceError(Exception):
@@ -30,44 +30,46 @@ class Namespace:
 
     def remove(self) -> None:
         """Delete the namespace, which also deletes its veth pair."""
-        _ip("netns", "del", self.name)
+        _run_ip("netns", "del", self.name)
 
 
 def plain(name: str) -> Namespace:
     """Create a namespace without any external link."""
-    _add(name)
-    _ip("-n", name, "address", "add", f"{LOOPBACK_ADDRESS}/32", "dev", "lo")
+    _create_namespace(name)
+    _run_ip("-n", name, "address", "add", f"{LOOPBACK_ADDRESS}/32", "dev", "lo")
     return Namespace(name)
 
 
 def cabled(name: str) -> Namespace:
     """Create a namespace that is connected to the host only."""
-    _add(name)
-    for number in range(MAX_CABLES):
-        here, there = CABLES[2 * number], CABLES[2 * number + 1]
+    _create_namespace(name)
+    for number in range(MAX_VETH_PAIRS):
+        here, there = VETH_NETWORK[2 * number], VETH_NETWORK[2 * number + 1]
         cable = f"kubus-test{number}"
-        if _try("link", "add", cable, "type", "veth", "peer", "name", "cable", "netns", name):
-            _ip("address", "add", f"{here}/31", "dev", cable)
-            _ip("link", "set", cable, "up")
-            _ip("-n", name, "address", "add", f"{there}/31", "dev", "cable")
-            _ip("-n", name, "link", "set", "cable", "up")
+        if _run_ip_unless_exists("link", "add", cable, "type", "veth", "peer", "name", "cable", "netns", name):
+            _run_ip("address", "add", f"{here}/31", "dev", cable)
+            _run_ip("link", "set", cable, "up")
+            _run_ip("-n", name, "address", "add", f"{there}/31", "dev", "cable")
+            _run_ip("-n", name, "link", "set", "cable", "up")
             return Namespace(name, str(there))
-    _ip("netns", "del", name)
-    raise NamespaceError(f"there are {MAX_CABLES} clusters with containers on this machine, or no cable can be made")
+    _run_ip("netns", "del", name)
+    raise NamespaceError(
+        f"cannot create a veth pair for the test cluster; at most {MAX_VETH_PAIRS} can exist on this machine"
+    )
 
 
-def _add(name: str) -> None:
-    _ip("netns", "add", name)
-    _ip("-n", name, "link", "set", "lo", "up")
+def _create_namespace(name: str) -> None:
+    _run_ip("netns", "add", name)
+    _run_ip("-n", name, "link", "set", "lo", "up")
 
 
-def _try(*words: str) -> bool:
+def _run_ip_unless_exists(*words: str) -> bool:
     done = subprocess.run(["ip", *words], capture_output=True, text=True, timeout=20, check=False)
     if done.returncode and "File exists" not in done.stderr:
         raise NamespaceError(f"ip {' '.join(words)}: {done.stderr.strip()}")
     return done.returncode == 0
 
 
-def _ip(*words: str) -> None:
-    if not _try(*words):
-        raise NamespaceError(f"ip {' '.join(words)}: it is there already")
+def _run_ip(*words: str) -> None:
+    if not _run_ip_unless_exists(*words):
+        raise NamespaceError(f"ip {' '.join(words)}: the resource already exists")

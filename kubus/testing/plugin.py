@@ -16,15 +16,15 @@ import pytest
 if TYPE_CHECKING:
     from kubus.testing.cluster import Cluster
 
-FIXTURE = "kubus_cluster"
-NODES = ("auto", "real", "simulated")
+FIXTURE_NAME = "kubus_cluster"
+NODE_TYPES = ("auto", "real", "simulated")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("kubus", "Kubernetes clusters by Kubus")
     group.addoption(
         "--kubus-nodes",
-        choices=NODES,
+        choices=NODE_TYPES,
         help="Node type: real runs containers, simulated does not, auto selects real if possible.",
     )
     group.addoption(
@@ -34,7 +34,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("kubus_config", "Default for --kubus-config.", type="string", default="")
 
 
-class _Clusters:
+class _ClusterManager:
     """Holds the session's cluster, and replaces it if a reset fails."""
 
     def __init__(self, config: pytest.Config) -> None:
@@ -73,17 +73,17 @@ class _Clusters:
         base = Path.cwd() if wanted else self._config.rootpath
         try:
             config = base / named if named else None
-            return Cluster(real=_is_real(self._config), config=config, root=self._config.rootpath)
+            return Cluster(real=_should_use_real_nodes(self._config), config=config, root=self._config.rootpath)
         except (pytest.UsageError, ConfigError, CommandFailed) as error:
             fault = str(error)
         pytest.fail(fault, pytrace=False)
 
 
-def _is_real(config: pytest.Config) -> bool:
+def _should_use_real_nodes(config: pytest.Config) -> bool:
     """Return whether to run containers. Raises UsageError if real nodes are required but cannot run."""
     nodes = config.getoption("--kubus-nodes") or config.getini("kubus_nodes")
-    if nodes not in NODES:
-        raise pytest.UsageError(f"kubus_nodes: expected one of {', '.join(NODES)}, got {nodes!r}")
+    if nodes not in NODE_TYPES:
+        raise pytest.UsageError(f"kubus_nodes: expected one of {', '.join(NODE_TYPES)}, got {nodes!r}")
     if nodes == "simulated":
         return False
     if sys.platform != "linux":
@@ -98,14 +98,14 @@ def _is_real(config: pytest.Config) -> bool:
 
 
 @pytest.fixture(scope="session")
-def _kubus_clusters(request: pytest.FixtureRequest) -> Iterator[_Clusters]:
-    clusters = _Clusters(request.config)
+def _kubus_clusters(request: pytest.FixtureRequest) -> Iterator[_ClusterManager]:
+    clusters = _ClusterManager(request.config)
     yield clusters
     clusters.end()
 
 
 @pytest.fixture
-def kubus_cluster(_kubus_clusters: _Clusters) -> "Cluster":
+def kubus_cluster(_kubus_clusters: _ClusterManager) -> "Cluster":
     """Provide a Kubernetes cluster without any objects from other tests."""
     return _kubus_clusters.clean()
 
@@ -116,7 +116,7 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Add the cluster's diagnostics to the report of a failed test."""
     report = yield
-    cluster = getattr(item, "funcargs", {}).get(FIXTURE)
+    cluster = getattr(item, "funcargs", {}).get(FIXTURE_NAME)
     if report.failed and cluster is not None:
         report.sections.append(("the cluster", cluster.picture()))
     return report

@@ -112,7 +112,7 @@ async def usable_s(page: Page, address: str, pods: int) -> float:
 
 async def lateness_s(page: Page, target: Target, changes: int, for_s: float) -> list[float]:
     """Return the sorted latencies until each marked change was displayed."""
-    await page.get_by_label("Show those with").fill(MARKED)
+    await page.get_by_label("Filter Pods").fill(MARKED)
     await page.locator("#pods-count", has_text="1 of").wait_for()
     await page.evaluate(WATCH)
     asked: dict[str, float] = {}

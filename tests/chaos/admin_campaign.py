@@ -91,7 +91,7 @@ ALL = (
     Command("node remove spare --force", "no node spare"),
     Command("restart apiserver@HOST", disrupts=True),
     Command("kill state@HOST --signal KILL", disrupts=True),
-    Command("down", "no Kubus runs", disrupts=True),
+    Command("down", "no Kubus cluster is running", disrupts=True),
 )
 ON_ONE_MACHINE = (
     *(each for each in ALL if not re.match("member|bundle|node", each.line)),
@@ -260,7 +260,7 @@ class Campaign:
     def _restore_service(self) -> None:
         def start(host: Host) -> None:
             def is_serving() -> bool:
-                if "no Kubus runs" in host.run("kubus status", status=None):
+                if "no Kubus cluster is running" in host.run("kubus status", status=None):
                     host.run("kubus up --detach")
                 return bool(host.run("kubus status"))
 

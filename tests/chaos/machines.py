@@ -109,7 +109,7 @@ class Machine:
             try:
                 self.kubus("down")
             except CommandFailed as error:
-                assert "no Kubus runs" in str(error), error
+                assert "no Kubus cluster is running" in str(error), error
 
     def log_of(self, name: str) -> str:
         return (self.data_dir / "logs" / f"{name}.log").read_text(errors="replace")

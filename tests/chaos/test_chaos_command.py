@@ -66,7 +66,7 @@ def test_paused_actors_resume_when_the_run_is_interrupted(shared_cluster: Cluste
     command = shared_cluster.command("chaos", "--seed", "1", "--faults", "stop")
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=shared_cluster.environment()) as run:
         assert run.stdout is not None
-        proof = next(line for line in run.stdout if "stands still" in line)
+        proof = next(line for line in run.stdout if "is paused" in line)
         run.send_signal(signal.SIGTERM)
         run.stdout.read()
     assert run.returncode == exits.INTERRUPTED
@@ -76,7 +76,9 @@ def test_paused_actors_resume_when_the_run_is_interrupted(shared_cluster: Cluste
 
 def test_invalid_options_are_rejected_before_any_fault(shared_cluster: Cluster):
     with kubus.connect(shared_cluster.data_dir) as cluster:
-        with pytest.raises(ValueError, match="no fault 'nonsense'; there are kill, stop, .* state.persisted"):
+        with pytest.raises(
+            ValueError, match="unknown fault 'nonsense'; valid faults are kill, stop, .* state.persisted"
+        ):
             cluster.chaos(seed=1, faults=["kill", "nonsense"])
         with pytest.raises(ValueError, match="neither on this machine nor in the cluster"):
             cluster.chaos(seed=1, probe="http://192.0.2.1/", gap_s=1)

@@ -174,15 +174,15 @@ def test_policies_hold_under_random_network_faults(seed: int, torn: Cluster, mar
 def test_dashboard_button_partitions_and_reconnects_a_node(torn: Cluster, marks: Path):
     with served(torn) as (address, server), opened(address) as page:
         page.get_by_role("row", name="w1 ready").wait_for()
-        page.get_by_role("button", name="Cut off w1").press("Enter")
-        page.get_by_role("status").get_by_text("w1 is cut off").wait_for()
-        page.get_by_text("node w1 not ready: it has 2 pods").wait_for()
-        page.get_by_role("button", name="Join again w1").press("Enter")
-        page.get_by_text("cable of w1 whole again, after").wait_for()
+        page.get_by_role("button", name="Disconnect w1").press("Enter")
+        page.get_by_role("status").get_by_text("w1 is disconnected").wait_for()
+        page.get_by_text("node w1 not ready: 2 Pods affected").wait_for()
+        page.get_by_role("button", name="Reconnect w1").press("Enter")
+        page.get_by_text("link of w1 connected again, after").wait_for()
         page.get_by_text("node w1 ready again, after").wait_for()
         flows_again(marks, "the button")
-        page.get_by_role("button", name="Cut off w2").press("Enter")
-        page.get_by_role("status").get_by_text("w2 is cut off").wait_for()
+        page.get_by_role("button", name="Disconnect w2").press("Enter")
+        page.get_by_role("status").get_by_text("w2 is disconnected").wait_for()
         assert "chaos" in torn.run("nft", "list", "tables").stdout
         page.close()
         server.kill()

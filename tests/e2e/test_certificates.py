@@ -48,7 +48,7 @@ def test_renewed_certificates_are_served_without_dropping_connections(cluster: C
     status, serial = served(old)
     pid = cluster.actor("apiserver@m1")["pid"]
     year = str((datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=365)).year)
-    assert "apiserver: good until " + year in cluster.kubus("certs", "renew", "all").stdout
+    assert "apiserver: valid until " + year in cluster.kubus("certs", "renew", "all").stdout
     eventually(lambda: served(connect(cluster))[1] != serial, "new connections see the new certificate")
     assert served(old) == (200, serial)
     assert cluster.actor("apiserver@m1")["pid"] == pid

@@ -74,7 +74,7 @@ def test_all_objects_are_readable_and_can_be_encrypted(cluster: Cluster):
     assert "system:serviceaccount:shop:default" in who
 
     assert "written as plain text" in cluster.kubus("encryption", "status").stdout
-    assert "2 objects stored anew" in cluster.kubus("encryption", "enable").stdout
+    assert "2 objects rewritten" in cluster.kubus("encryption", "enable").stdout
     assert "written as k8s:enc:aesgcm:v1:" in cluster.kubus("encryption", "status").stdout
     cluster.kubus("kill", "apiserver@m1", "--signal", "KILL")
     eventually(lambda: values(cluster, "password")["password"] == "correct horse", "it can be read by the next one")

@@ -97,7 +97,7 @@ def test_keys_are_rotated_concurrently_while_clients_write(cluster: Cluster):
     assert len(encryption_keys((cluster.data_dir / "pki" / "encryption.yaml").read_text())) == 2
     said = cluster.kubus("encryption", "status").stdout
     assert said.count("written as k8s:enc:aesgcm:v1:") == 3
-    assert "can't be read" not in said
+    assert "cannot be decrypted" not in said
     cluster.kubus("kill", "apiserver@m2", "--signal", "KILL")
     cluster.kubus("encryption", "disable", status=None)  # all have to take part, so it may be refused now
     cluster.kubus("encryption", "enable", status=None)

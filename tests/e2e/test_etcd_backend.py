@@ -57,7 +57,7 @@ def test_kubectl_creates_gets_and_watches(cluster: Cluster, etcd):
 
 
 def test_state_actor_commands_report_that_there_is_none(cluster: Cluster, tmp_path):
-    assert "state is in etcd" in cluster.kubus("member", "list", status=1).stderr
+    assert "uses an external etcd" in cluster.kubus("member", "list", status=1).stderr
     assert "an external etcd" in cluster.kubus("snapshot", "save", str(tmp_path / "s"), status=1).stderr
 
 

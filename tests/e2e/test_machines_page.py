@@ -47,7 +47,7 @@ def test_control_plane_signs_certificates_for_a_worker(manual: Manual):
     before = file.read_bytes()
     assert manual.type("w1", "kubus certs renew --due") == "", "a third of its time is left"
     assert file.read_bytes() == before
-    assert "kubelet: good until" in manual.type("w1", "kubus certs renew all")
+    assert "kubelet: valid until" in manual.type("w1", "kubus certs renew all")
     assert file.read_bytes() != before
     assert "Approved,Issued" in manual.type("m1", "kubectl --kubeconfig admin.conf get csr")
 

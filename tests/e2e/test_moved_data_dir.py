@@ -60,4 +60,4 @@ def test_leftovers_of_a_deleted_data_directory_are_purged(cluster: Cluster):
     cluster.kubus("down", "--purge")
     assert sleepers(cluster.data_dir) == []
     assert traces.of_cluster(cluster.data_dir, cluster.namespace) == []
-    assert "Nothing is left" in cluster.kubus("down", "--purge").stdout
+    assert "Nothing to purge" in cluster.kubus("down", "--purge").stdout

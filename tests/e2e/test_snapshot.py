@@ -60,7 +60,7 @@ def test_a_snapshot_by_etcdctl_holds_the_objects_and_no_keys(saved, tmp_path):
     data_dir = tmp_path / "data"
     words = ("snapshot", "restore", str(file.with_name("of-etcdctl")), "--data-dir", str(data_dir))
     assert "specify one with --config" in cluster.kubus(*words, status=1).stderr
-    assert "without keys" in cluster.kubus(*words, "--config", str(cluster.config)).stdout
+    assert "contain no keys" in cluster.kubus(*words, "--config", str(cluster.config)).stdout
     assert not (data_dir / "pki").exists()
     storage = Storage(DirectoryDisk(data_dir / "actors" / "state@m1"), 1 << 20, "state@m1")
     keys = {kv.key for kv in storage.recover().machine.store.current_key_values()}
@@ -109,7 +109,7 @@ def test_snapshot_of_one_member_restores_several(saved):
     cluster, file, seen, *_ = saved
     cluster.config.write_text(THREE)
     said = cluster.kubus("snapshot", "restore", str(file), "--config", str(cluster.config)).stdout
-    assert "state@m1, state@m2, state@m3, of 3 in all" in said
+    assert "state@m1, state@m2, state@m3 (of 3 in total)" in said
     cluster.up()
     assert objects(cluster) == seen
     members = json.loads(cluster.kubus("member", "list", "-o", "json").stdout)
@@ -141,4 +141,4 @@ def test_invalid_snapshot_files_are_rejected(saved, tmp_path):
         assert words in cluster.kubus("snapshot", "restore", str(bad), status=1).stderr
         assert not (cluster.data_dir / "pki").exists()
     stopped = cluster.kubus("snapshot", "save", str(tmp_path / "none"), status=3).stderr
-    assert "no Kubus runs" in stopped
+    assert "no Kubus cluster is running" in stopped

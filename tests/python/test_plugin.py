@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kubus.testing.applying import objects_of
+from kubus.testing.applying import parse_manifest
 
 pytest_plugins = ["pytester"]
 CONFIG = "nodes: {m1: {roles: [state]}, w1: {roles: [kubelt]}}"
@@ -40,5 +40,5 @@ def test_invalid_config_is_reported_in_one_line(
 )
 def test_apply_rejects_a_document_that_is_not_an_object(manifest: Any, said: str) -> None:
     with pytest.raises(ValueError) as refused:
-        objects_of(manifest)
+        parse_manifest(manifest)
     assert str(refused.value) == said

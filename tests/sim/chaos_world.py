@@ -18,11 +18,11 @@ from kubus.actors.state.messages import DiskFullRequest
 from kubus.bus import Client, Empty, RemoteError, Server, ipc_endpoint
 from kubus.bus.address import node_of, role_of
 from kubus.bus.simulated import SimulatedNetwork
-from kubus.chaos.observations import ACTOR
-from kubus.chaos.processes import Processes
-from kubus.chaos.run import Chaos, ChaosOptions
-from kubus.chaos.site import Site
-from kubus.chaos.timeline import Recorder, Timeline
+from kubus.chaos.observations import ACTOR_EVENT
+from kubus.chaos.processes import ActorProcesses
+from kubus.chaos.run import ChaosOptions, ChaosRunner
+from kubus.chaos.site import LocalClusterLayout
+from kubus.chaos.timeline import Timeline, TimelineRecorder
 from kubus.runtime import virtual_time
 from kubus.runtime.messages import (
     ClockRequest,
@@ -75,7 +75,7 @@ class World:
         self._numbers = itertools.count(100)
         self._armed: dict[tuple[str, str], int] = {}
         self._servers: dict[str, list[Server]] = {}
-        self._heard: list[Recorder] = []
+        self._heard: list[TimelineRecorder] = []
         self._serve(
             SUPERVISOR_NAME,
             "control",
@@ -252,7 +252,7 @@ class World:
 
     # Who listens
 
-    async def listen(self, site: Site, recorder: Recorder) -> None:
+    async def listen(self, site: LocalClusterLayout, recorder: TimelineRecorder) -> None:
         self._heard.append(recorder)
         try:
             await asyncio.Event().wait()
@@ -261,7 +261,7 @@ class World:
 
     def _publish(self, text: str) -> None:
         for recorder in self._heard:
-            recorder.note(ACTOR, text)
+            recorder.note(ACTOR_EVENT, text)
 
     def close(self) -> None:
         for servers in self._servers.values():
@@ -280,9 +280,9 @@ def disturb(seed: int, run_dir: Path, wanted: ChaosOptions, bug: Bug | None = No
     async def scenario() -> Timeline:
         world = World(seed, run_dir, *([bug] if bug else []))
         client = Client("cli@sim", world.network.transport("user"))
-        site = Site(run_dir, [ipc_endpoint(run_dir, API, "work")])
+        site = LocalClusterLayout(run_dir, [ipc_endpoint(run_dir, API, "work")])
         clock = virtual_time.VirtualClock(asyncio.get_running_loop())
-        chaos = Chaos(client, site, clock, Processes(client, run_dir, world), world.listen)
+        chaos = ChaosRunner(client, site, clock, ActorProcesses(client, run_dir, world), world.listen)
         working = asyncio.create_task(world.roll_out())
         try:
             return await chaos.do(wanted, lambda event: None)

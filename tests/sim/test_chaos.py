@@ -9,12 +9,12 @@ import os
 import pytest
 
 from kubus.chaos.observations import Outcome
-from kubus.chaos.plan import KINDS, ON_NODES
+from kubus.chaos.plan import FAULT_GENERATORS, NODE_FAULT_KINDS
 from kubus.chaos.run import ChaosOptions
 from tests.sim.chaos_world import API, CONTROLLERS, KUBELET, SCHEDULER, STATE, disturb
 from tests.sim.seeded_runs import seeds
 
-FAULTS = tuple(kind for kind in KINDS if kind not in ON_NODES)
+FAULTS = tuple(kind for kind in FAULT_GENERATORS if kind not in NODE_FAULT_KINDS)
 ALL = (*FAULTS, "failpoints")
 TELLING = tuple(kind for kind in ALL if kind != "disk-full")  # no planted bug knows of a full disk
 ENOUGH = 30  # seeds, for a bug to be found

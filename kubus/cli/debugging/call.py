@@ -34,12 +34,12 @@ def command(actor: str, method: str, argument: str, data_dir: Path, timeout: flo
     try:
         arguments = json.loads(argument)
     except json.JSONDecodeError as error:
-        fail(f"{method}: its argument is not JSON: {error}", exits.USAGE)
+        fail(f"{method}: the argument is not JSON: {error}", exits.USAGE)
     if not isinstance(arguments, dict):
-        fail(f"{method}: its argument is not a JSON object", exits.USAGE)
-    from kubus.cli.running_cluster import cluster_of
+        fail(f"{method}: the argument is not a JSON object", exits.USAGE)
+    from kubus.cli.running_cluster import connect_to_cluster
 
-    with cluster_of(data_dir) as cluster:
+    with connect_to_cluster(data_dir) as cluster:
         indent = None if cluster.is_stream(actor, method) else 2
         try:
             for item in cluster.stream(actor, method, arguments, timeout_s=timeout):

@@ -13,8 +13,8 @@ from kubus.runtime.system.output_files import content_recognizer
 
 MAX_SEED = 2**32 - 1
 MAX_DURATION_S = 3600.0
-REPORT_MODE = 0o666  # reports hold no secrets, so the umask decides
-STATUS = {"held": exits.OK, "broken": exits.FAILURE, "unproved": exits.FAULT_NOT_EFFECTIVE}
+REPORT_FILE_MODE = 0o666  # reports hold no secrets, so the umask decides
+EXIT_STATUS_BY_OUTCOME = {"held": exits.OK, "broken": exits.FAILURE, "unproved": exits.FAULT_NOT_EFFECTIVE}
 
 
 @click.command("chaos")
@@ -87,45 +87,45 @@ def command(
         raise click.UsageError("--probe and --gap must be used together")
     for path in filter(None, (timeline, page)):
         if not path.absolute().parent.is_dir():  # fail now rather than after the run
-            raise click.UsageError(f"there is no folder {path.parent}")
+            raise click.UsageError(f"directory {path.parent} does not exist")
     check_output_path(timeline, content_recognizer(_is_timeline))
-    check_output_path(page, content_recognizer(_is_page))
+    check_output_path(page, content_recognizer(_is_html_report))
     from kubus.chaos.plan import InvalidFaultsError
     from kubus.chaos.probe import InvalidProbeError
     from kubus.chaos.steady_state import NotSteady
-    from kubus.cli.running_cluster import cluster_of
+    from kubus.cli.running_cluster import connect_to_cluster
 
     asked: dict[str, Any] = {"probe": probe, "gap_s": gap or 0.0, "shrink": shrink, "on_event": _print_event}
     if replay is not None:
-        asked |= _plan_of(replay)
+        asked |= _read_fault_plan(replay)
     else:
         chosen = random.randrange(MAX_SEED) if seed is None else seed
         asked |= {"seed": chosen, "duration_s": duration, "faults": [word.strip() for word in faults.split(",")]}
     _install_signal_handlers()
     click.echo(f"seed {asked['seed']}")
     try:
-        with cluster_of(data_dir) as cluster:
+        with connect_to_cluster(data_dir) as cluster:
             found = cluster.chaos(**asked)
     except (InvalidFaultsError, InvalidProbeError) as error:
         fail(str(error), exits.USAGE)
     except NotSteady as error:
-        fail(f"before any fault: {error}", exits.NOT_READY)
+        fail(f"no faults were injected: {error}", exits.NOT_READY)
     except KeyboardInterrupt:
         fail("interrupted", exits.INTERRUPTED)
     if timeline is not None:
-        print_or_write(found.json(), timeline, content_recognizer(_is_timeline), REPORT_MODE)
+        print_or_write(found.json(), timeline, content_recognizer(_is_timeline), REPORT_FILE_MODE)
     if page is not None:
-        print_or_write(found.html(), page, content_recognizer(_is_page), REPORT_MODE)
-    assert found.verdict is not None, "a run that ends has one"
+        print_or_write(found.html(), page, content_recognizer(_is_html_report), REPORT_FILE_MODE)
+    assert found.verdict is not None, "a finished run must have a verdict"
     if shrink and not found.held:
         click.echo(
             "fewest faults: " + (", ".join(str(step.fault) for step in found.steps) or "none, it breaks without")
         )
     click.echo(str(found.verdict))
-    raise SystemExit(STATUS[found.verdict.outcome.value])
+    raise SystemExit(EXIT_STATUS_BY_OUTCOME[found.verdict.outcome.value])
 
 
-def _plan_of(path: Path) -> dict[str, Any]:
+def _read_fault_plan(path: Path) -> dict[str, Any]:
     """Return the fault plan of a timeline file. Its probe is ignored, because it could be an untrusted command."""
     import msgspec
 
@@ -154,7 +154,7 @@ def _is_timeline(content: bytes) -> bool:
     return True
 
 
-def _is_page(content: bytes) -> bool:
+def _is_html_report(content: bytes) -> bool:
     return content.startswith(b"<!doctype html>") and b"\n<title>kubus chaos, seed " in content
 
 

@@ -19,13 +19,13 @@ def command(actor: str, data_dir: Path, number: str) -> None:
 
     If the process exits, the supervisor restarts it.
     """
-    from kubus.cli.running_cluster import cluster_of
+    from kubus.cli.running_cluster import connect_to_cluster
     from kubus.cluster.client.connection import signal_number
 
     try:
         wanted = signal_number(number)
     except ValueError as error:
         raise click.BadParameter(str(error)) from None
-    with cluster_of(data_dir) as cluster:
+    with connect_to_cluster(data_dir) as cluster:
         pid = cluster.kill(actor, wanted)
-    click.echo(f"{actor} (pid {pid}) got {signal.Signals(wanted).name}")
+    click.echo(f"Sent {signal.Signals(wanted).name} to {actor} (pid {pid})")

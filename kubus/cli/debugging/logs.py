@@ -11,7 +11,7 @@ import click
 
 from kubus.cli.shared_options import data_dir_option, fail
 
-POLL_S = 0.1  # interval for polling a followed file
+POLL_INTERVAL_S = 0.1  # interval for polling a followed file
 
 
 @click.command("logs")
@@ -32,17 +32,17 @@ def command(actor: str, data_dir: Path, follow: bool, tail: int | None) -> None:
         fail(f"no logs in {folder}")
     path = folder / f"{find_actor(names, actor)}.log"
     with open(path, "rb") as file:
-        _print(deque(file, tail) if tail is not None else file)
+        _print_lines(deque(file, tail) if tail is not None else file)
         try:
             while follow:
-                _print(file)
+                _print_lines(file)
                 _rewind_if_truncated(file.fileno())
-                time.sleep(POLL_S)
+                time.sleep(POLL_INTERVAL_S)
         except KeyboardInterrupt:
             return
 
 
-def _print(lines: Iterable[bytes]) -> None:
+def _print_lines(lines: Iterable[bytes]) -> None:
     out = sys.stdout.buffer
     for line in lines:
         out.write(line)

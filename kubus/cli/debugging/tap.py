@@ -18,9 +18,12 @@ def command(topic: str, data_dir: Path) -> None:
     Prints each event whose topic starts with TOPIC as a line of JSON, until you press Ctrl-C. Without TOPIC, it prints
     all events.
     """
-    from kubus.cli.running_cluster import cluster_of
+    from kubus.cli.running_cluster import connect_to_cluster
 
-    with contextlib.suppress(KeyboardInterrupt), cluster_of(data_dir) as cluster:  # Ctrl-C is the normal way to exit
+    with (
+        contextlib.suppress(KeyboardInterrupt),
+        connect_to_cluster(data_dir) as cluster,
+    ):  # Ctrl-C is the normal way to exit
         for hint in cluster.tap(topic):
             line = {"topic": hint.topic, "sender": hint.sender, "sequence": hint.sequence, "gap": hint.gap}
             click.echo(json.dumps({**line, "body": hint.body}, default=repr))

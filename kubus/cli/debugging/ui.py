@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, fail, running
+from kubus.cli.shared_options import data_dir_option, fail, require_running_cluster
 
 
 @click.command("ui")
@@ -26,38 +26,39 @@ def command(data_dir: Path, port: int, opens: bool) -> None:
     """
     from kubus.runtime.system.command import CommandError
 
-    run_dir, _ = running(data_dir)
+    run_dir, _ = require_running_cluster(data_dir)
     with contextlib.suppress(KeyboardInterrupt):  # Ctrl-C is the normal way to exit
         try:
-            asyncio.run(_serve(data_dir.absolute(), run_dir, port, opens))
+            asyncio.run(_serve_dashboard(data_dir.absolute(), run_dir, port, opens))
         except OSError as error:
             fail(f"cannot open the dashboard's port: {error.strerror}")
         except CommandError as error:
             fail(str(error))
 
 
-async def _serve(data_dir: Path, run_dir: Path, port: int, opens: bool) -> None:
+async def _serve_dashboard(data_dir: Path, run_dir: Path, port: int, opens: bool) -> None:
     from kubus.api.client import ApiClient
-    from kubus.chaos.site import site_of
+    from kubus.chaos.site import read_cluster_layout
     from kubus.cli.running_cluster import default_sender_name, load_actor_directory
     from kubus.cluster.client.identity import create_bus_client
     from kubus.cluster.up.records import recorded_config, recorded_local_nodes
-    from kubus.dashboard.board import Board
-    from kubus.dashboard.buttons import Buttons
+    from kubus.dashboard.actions import ActionHandler
     from kubus.dashboard.collect import Collector
-    from kubus.dashboard.cuts import Cuts
-    from kubus.dashboard.events import Events
+    from kubus.dashboard.partitions import NetworkPartitions
     from kubus.dashboard.server import DashboardServer
+    from kubus.dashboard.state import DashboardState, EventLog
 
     config = recorded_config(data_dir)
-    assert config is not None, "a running cluster has a recorded config"
+    assert config is not None, "a running cluster must have a saved config"
     client = create_bus_client(data_dir, config, recorded_local_nodes(data_dir), default_sender_name())
     api = ApiClient(client, load_actor_directory(data_dir, run_dir).work_of_role("apiserver"))
-    board = Board()
-    events = Events(board)
-    cuts = Cuts(board, events, lambda: site_of(data_dir, run_dir) if recorded_config(data_dir) else None)
+    board = DashboardState()
+    events = EventLog(board)
+    cuts = NetworkPartitions(
+        board, events, lambda: read_cluster_layout(data_dir, run_dir) if recorded_config(data_dir) else None
+    )
     collector = Collector(board, events, cuts, client, api, run_dir)
-    page = DashboardServer(board, Buttons(client, run_dir, collector, cuts).do, port)
+    page = DashboardServer(board, ActionHandler(client, run_dir, collector, cuts).do, port)
     click.echo(page.address)
     if opens:
         webbrowser.open(page.address)

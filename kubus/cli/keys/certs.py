@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from kubus.cli.admin_lock import Scope, admin_lock
-from kubus.cli.shared_options import data_dir_option, fail, running
+from kubus.cli.shared_options import data_dir_option, fail, require_running_cluster
 
 if TYPE_CHECKING:
     from kubus.cluster.keys.expiry import CertificateExpiry
@@ -50,12 +50,12 @@ def renew(names: tuple[str, ...], due: bool, data_dir: Path) -> None:
     if bool(names) == due:
         fail("specify the certificates to renew: all, their names, or --due")
     with admin_lock(data_dir, Scope.MACHINE):  # each machine has its own certificates
-        _renew(names, due, data_dir)
+        _renew_certificates(names, due, data_dir)
     if due:
         _renew_token_key(data_dir.absolute())
 
 
-def _renew(names: tuple[str, ...], due: bool, data_dir: Path) -> None:
+def _renew_certificates(names: tuple[str, ...], due: bool, data_dir: Path) -> None:
     from kubus.cluster.keys.expiry import KUBECONFIG
     from kubus.cluster.keys.pki import PkiError
     from kubus.cluster.keys.renewing import RenewalError
@@ -65,7 +65,7 @@ def _renew(names: tuple[str, ...], due: bool, data_dir: Path) -> None:
     own = [each.name for each in before if not each.is_ca and each.name != KUBECONFIG]
     wanted = own if "all" in names else ["admin" if name == KUBECONFIG else name for name in names]
     if strange := sorted(set(wanted) - set(own)):
-        fail(f"no certificate {strange[0]} to renew; there are {', '.join(own)}")
+        fail(f"no certificate {strange[0]} to renew; valid names are {', '.join(own)}")
     try:
         if (data_dir / "pki" / "ca.key").exists():
             renewed(data_dir.absolute(), wanted)
@@ -76,7 +76,7 @@ def _renew(names: tuple[str, ...], due: bool, data_dir: Path) -> None:
     after = {each.name: each.end for each in _read_expiries(data_dir)}
     for each in before:
         if after[each.name] != each.end:
-            click.echo(f"{each.name}: good until {after[each.name]:%Y-%m-%d}")
+            click.echo(f"{each.name}: valid until {after[each.name]:%Y-%m-%d}")
 
 
 def _renew_token_key(data_dir: Path) -> None:
@@ -97,15 +97,15 @@ def _renew_token_key(data_dir: Path) -> None:
     if is_due():
         with admin_lock(data_dir):
             if is_due():  # the previous holder of the lock may have rotated the key
-                _rotate(data_dir)
+                _rotate_token_signing_key(data_dir)
 
 
-def _rotate(data_dir: Path) -> None:
-    from kubus.cli.running_cluster import with_masters
+def _rotate_token_signing_key(data_dir: Path) -> None:
+    from kubus.cli.running_cluster import run_with_key_client
     from kubus.cluster.keys import token_keys
 
-    with_masters(data_dir, token_keys.rotate)
-    click.echo("Tokens are signed with a new key.")
+    run_with_key_client(data_dir, token_keys.rotate)
+    click.echo("ServiceAccount tokens are now signed with a new key.")
 
 
 def _renew_kubelet_certificate(data_dir: Path, due: bool) -> None:
@@ -123,7 +123,7 @@ def _renew_kubelet_certificate(data_dir: Path, due: bool) -> None:
         return
     if due and not kubelet_certificate.needs_renewal(pki, datetime.datetime.now(datetime.UTC)):
         return
-    run_dir, _ = running(data_dir)
+    run_dir, _ = require_running_cluster(data_dir)
     asking = kubelet_certificate.renew(
         data_dir, config, recorded_local_nodes(data_dir), load_actor_directory(data_dir, run_dir)
     )
@@ -144,14 +144,14 @@ def rotate_token_key(data_dir: Path) -> None:
     rotates the key automatically every year.
     """
     with admin_lock(data_dir):
-        _rotate(data_dir)
+        _rotate_token_signing_key(data_dir)
 
 
 def _read_expiries(data_dir: Path) -> "list[CertificateExpiry]":
     from kubus.cluster.keys.expiry import read_expiries
 
     if not (data_dir / "pki").is_dir():
-        fail(f"there are no certificates in {data_dir}; `kubus up` makes them")
+        fail(f"there are no certificates in {data_dir}; run `kubus up` to create them")
     try:
         return read_expiries(data_dir)
     except (OSError, ValueError) as error:

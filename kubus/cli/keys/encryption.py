@@ -28,17 +28,17 @@ def command() -> None:
 @data_dir_option
 def status(data_dir: Path) -> None:
     """Show which keys each API server writes with and can read."""
-    from kubus.cli.running_cluster import with_masters
+    from kubus.cli.running_cluster import run_with_key_client
 
-    async def show(masters: "KeyChangeClient") -> None:
+    async def print_key_status(masters: "KeyChangeClient") -> None:
         for name, reply in (await masters.status()).items():
             others = ", ".join(one or "plain text" for one in reply.reads[1:])
-            click.echo(f"{name}, by {reply.file}:")
-            click.echo(f"  Secrets are written as {reply.writes or 'plain text'}; read too: {others or 'nothing else'}")
+            click.echo(f"{name} (configured by {reply.file}):")
+            click.echo(f"  Secrets are written as {reply.writes or 'plain text'}; also readable: {others or 'none'}")
             if reply.unreadable:
-                click.echo(f"  {reply.unreadable} stored objects can't be read: its log names them and their keys")
+                click.echo(f"  {reply.unreadable} stored objects cannot be decrypted; see this API server's log")
 
-    with_masters(data_dir, show)
+    run_with_key_client(data_dir, print_key_status)
 
 
 @command.command("enable")
@@ -47,17 +47,17 @@ def enable(data_dir: Path) -> None:
     """Encrypt all Secrets, and erase their plaintext from disk."""
     from kubus.api.shared_keys import is_encryption_enabled
 
-    async def turn_on(masters: "KeyChangeClient") -> None:
+    async def enable_encryption(masters: "KeyChangeClient") -> None:
         if is_encryption_enabled(await masters.read_encryption()):
             # an interrupted run may not have reached every API server
             await masters.update_encryption_config(lambda text: text)
         else:
-            await _next_key(masters)
-        await _rewrite(masters)
-        if not (await _compact(masters) and await _defragment(masters)):
+            await _switch_to_new_key(masters)
+        await _reencrypt_objects(masters)
+        if not (await _compact_history(masters) and await _defragment_members(masters)):
             fail("Secrets are encrypted, but their plaintext may still be on disk; run `kubus encryption enable` again")
 
-    _change(data_dir, turn_on)
+    _run_with_admin_lock(data_dir, enable_encryption)
 
 
 @command.command("rotate")
@@ -67,18 +67,18 @@ def rotate(data_dir: Path) -> None:
     from kubus.api.shared_keys import is_encryption_enabled
     from kubus.cluster.keys import encryption
 
-    async def turn(masters: "KeyChangeClient") -> None:
+    async def rotate_key(masters: "KeyChangeClient") -> None:
         if not is_encryption_enabled(await masters.read_encryption()):
             fail("Secrets are not encrypted in this cluster; run `kubus encryption enable` first")
-        await _next_key(masters)
-        await _rewrite(masters)
+        await _switch_to_new_key(masters)
+        await _reencrypt_objects(masters)
         # In this order: a key that no current object uses can then only be needed by history, which is compacted.
         in_use = await masters.keys_in_use() if await masters.wait_for_pending_writes() else None
-        if await _compact(masters) and in_use is not None:
+        if await _compact_history(masters) and in_use is not None:
             await masters.update_encryption_config(partial(encryption.without_old_keys, in_use=in_use))
-            await _defragment(masters)
+            await _defragment_members(masters)
 
-    _change(data_dir, turn)
+    _run_with_admin_lock(data_dir, rotate_key)
 
 
 @command.command("disable")
@@ -87,11 +87,11 @@ def disable(data_dir: Path) -> None:
     """Store Secrets as plaintext again."""
     from kubus.cluster.keys import encryption
 
-    async def turn_off(masters: "KeyChangeClient") -> None:
+    async def disable_encryption(masters: "KeyChangeClient") -> None:
         await masters.update_encryption_config(encryption.with_encryption_disabled)
-        await _rewrite(masters)
+        await _reencrypt_objects(masters)
 
-    _change(data_dir, turn_off)
+    _run_with_admin_lock(data_dir, disable_encryption)
 
 
 @command.command("rewrite")
@@ -103,14 +103,14 @@ def rewrite(data_dir: Path) -> None:
     """
 
     async def rewrite_all(masters: "KeyChangeClient") -> None:
-        await _rewrite(masters)
-        if await _compact(masters):
-            await _defragment(masters)
+        await _reencrypt_objects(masters)
+        if await _compact_history(masters):
+            await _defragment_members(masters)
 
-    _change(data_dir, rewrite_all, changes_keys=False)
+    _run_with_admin_lock(data_dir, rewrite_all, changes_keys=False)
 
 
-async def _next_key(masters: "KeyChangeClient") -> None:
+async def _switch_to_new_key(masters: "KeyChangeClient") -> None:
     """Distribute a new key, and then encrypt with it."""
     from kubus.cluster.keys import encryption
 
@@ -118,15 +118,17 @@ async def _next_key(masters: "KeyChangeClient") -> None:
     await masters.update_encryption_config(encryption.with_newest_first)
 
 
-async def _rewrite(masters: "KeyChangeClient") -> None:
+async def _reencrypt_objects(masters: "KeyChangeClient") -> None:
     await masters.wait_for_pending_writes()
-    done, unreadable = await masters.rewrite_objects(lambda so_far: click.echo(f"{so_far} stored anew ...", err=True))
-    click.echo(f"{done} objects stored anew.")
+    done, unreadable = await masters.rewrite_objects(lambda so_far: click.echo(f"{so_far} rewritten ...", err=True))
+    click.echo(f"{done} objects rewritten.")
     if unreadable:
-        click.echo(f"{unreadable} can't be read, and were left as they are: `kubus encryption status`", err=True)
+        click.echo(
+            f"{unreadable} objects cannot be decrypted and were not rewritten; see `kubus encryption status`", err=True
+        )
 
 
-async def _compact(masters: "KeyChangeClient") -> bool:
+async def _compact_history(masters: "KeyChangeClient") -> bool:
     """Discard the history of all objects. Return False, with a warning, if an API server is too old for that."""
     if await masters.compact():
         return True
@@ -136,7 +138,7 @@ async def _compact(masters: "KeyChangeClient") -> bool:
     return False
 
 
-async def _defragment(masters: "KeyChangeClient") -> bool:
+async def _defragment_members(masters: "KeyChangeClient") -> bool:
     """Erase compacted history from the members' disks. Return False, with a warning, if a member has not done so."""
     if not masters.uses_state_actors:
         click.echo("Earlier versions stay in etcd's files until etcd replaces them; see `etcdctl defrag`.", err=True)
@@ -146,17 +148,22 @@ async def _defragment(masters: "KeyChangeClient") -> bool:
     return not failures
 
 
-def _change(data_dir: Path, work: Callable[["KeyChangeClient"], Awaitable[None]], *, changes_keys: bool = True) -> None:
+def _run_with_admin_lock(
+    data_dir: Path, work: Callable[["KeyChangeClient"], Awaitable[None]], *, changes_keys: bool = True
+) -> None:
     """Run `work` under the administrative lock."""
     from kubus.api.shared_keys import KeyFileError
-    from kubus.cli.running_cluster import with_masters
+    from kubus.cli.running_cluster import run_with_key_client
     from kubus.cluster.up.records import recorded_config
 
     with admin_lock(data_dir):
         config = recorded_config(data_dir.absolute())
         if changes_keys and config is not None and (named := config.apiserver.encryption_provider_config):
-            fail(f"the config names {named}: edit that, on all masters, and then `kubus encryption rewrite`")
+            fail(
+                f"the cluster config selects {named}; edit that file on all control-plane nodes, then run "
+                "`kubus encryption rewrite`"
+            )
         try:
-            with_masters(data_dir, work)
+            run_with_key_client(data_dir, work)
         except KeyFileError as error:
             fail(str(error))

@@ -33,22 +33,22 @@ def command(
         fail("--group and --days require --user", exits.USAGE)
     path = data_dir.absolute() / "kubeconfig"
     try:
-        text = _without_additions(path.read_text(errors="replace"), data_dir.absolute())
+        text = _only_kubus_entries(path.read_text(errors="replace"), data_dir.absolute())
     except FileNotFoundError:
-        fail(f"there is no {path} yet; `kubus up` makes it", exits.NOT_RUNNING)
+        fail(f"{path} does not exist yet; run `kubus up` to create it", exits.NOT_RUNNING)
     except OSError as error:
         fail(f"{path}: {error.strerror}")
     if user:
         text = _user_kubeconfig(text, data_dir.absolute(), user, groups, days)
     if merge:
-        _merge(text, output or _default_kubeconfig(), user)
+        _merge_into_kubeconfig(text, output or _default_kubeconfig(), user)
     elif output is None:
         click.echo(text, nl=False)
     else:
-        _write(text, output)
+        _write_kubeconfig(text, output)
 
 
-def _without_additions(text: str, data_dir: Path) -> str:
+def _only_kubus_entries(text: str, data_dir: Path) -> str:
     """Return only Kubus' entries of DATA/kubeconfig. The user may have added credentials for other clusters to it."""
     from kubus.cluster.keys import kubeconfig, kubeconfig_merge
 
@@ -64,7 +64,7 @@ def _without_additions(text: str, data_dir: Path) -> str:
         fail(f"{error}; run `kubus up` first", exits.NOT_RUNNING)
 
 
-def _write(text: str, output: Path) -> None:
+def _write_kubeconfig(text: str, output: Path) -> None:
     from kubus.cluster.keys.kubeconfig_merge import is_generated_by_kubus
 
     try:
@@ -83,7 +83,7 @@ def _default_kubeconfig() -> Path:
     return next((path for path in listed if path.exists()), listed[-1]) if listed else Path.home() / ".kube" / "config"
 
 
-def _merge(text: str, output: Path, user: str | None) -> None:
+def _merge_into_kubeconfig(text: str, output: Path, user: str | None) -> None:
     from kubus.cluster.keys import kubeconfig_merge as merging
     from kubus.cluster.locking.machine_lock import LockError, machine_lock
 
@@ -114,8 +114,8 @@ def _user_kubeconfig(administrators: str, data_dir: Path, user: str, groups: tup
 
     pki = PkiPaths(data_dir / "pki")
     if not pki.ca_key.exists():
-        fail(f"{pki.ca_key} is not here: create user certificates on a control-plane machine")
+        fail(f"the CA key {pki.ca_key} is not on this machine; create user certificates on a control-plane machine")
     try:
         return with_user_credentials(administrators, user, *issue_client(pki, user, groups, days or LEAF_LIFETIME_DAYS))
     except (PkiError, OSError, ValueError, OverflowError) as error:
-        fail(f"no certificate for {user}: {error}")
+        fail(f"cannot issue a certificate for {user}: {error}")

@@ -9,7 +9,7 @@ import click
 from kubus.cli.shared_options import data_dir_option, fail
 from kubus.cluster import exits
 
-COLOURS = {"ok": "green", "degraded": "yellow", "missing": "red"}
+COLOR_BY_VERDICT = {"ok": "green", "degraded": "yellow", "missing": "red"}
 
 
 @click.command("doctor")
@@ -48,13 +48,13 @@ def command(config: Path | None, data_dir: Path, output: str) -> None:
     if output == "json":
         click.echo(json.dumps([check.to_json() for check in checks], indent=2))
     else:
-        _print(doctor.table_rows(checks))
+        _print_check_results(doctor.table_rows(checks))
     if not doctor.can_run_containers(checks):
         raise SystemExit(exits.FAILURE)
 
 
-def _print(rows: list[tuple[str, str, str, str]]) -> None:
+def _print_check_results(rows: list[tuple[str, str, str, str]]) -> None:
     width = max(len(name) for name, *_ in rows)
     for name, verdict, why, cure in rows:
-        shown = click.style(verdict.ljust(8), fg=COLOURS.get(verdict))
+        shown = click.style(verdict.ljust(8), fg=COLOR_BY_VERDICT.get(verdict))
         click.echo(f"{name.ljust(width)}  {shown}  {why}" + (f": {cure}" if cure else ""))

@@ -3,18 +3,59 @@
 import contextlib
 import os
 import signal
+import sys
 import time
+from collections.abc import Collection
 from pathlib import Path
 
 import click
 
 from kubus.cli.admin_lock import Scope, admin_lock
-from kubus.cli.shared_options import data_dir_option, fail
-from kubus.cli.volume_deletion import confirm_volume_deletion, yes_option
+from kubus.cli.shared_options import Function, data_dir_option, fail
 from kubus.cluster import exits
-from kubus.runtime.supervisor.datadir import lock_holder_pid
+from kubus.runtime.supervisor.datadir import LOCK_FILE, lock_holder_pid
 
-POLL_S = 0.02
+
+def yes_option(function: Function) -> Function:
+    """Add --yes."""
+    return click.option("--yes", "-y", is_flag=True, help="Do not ask before deleting volume data.")(function)
+
+
+def confirm_volume_deletion(data_dir: Path, *, yes: bool, only: Collection[str] | None = None) -> None:
+    """Print the volumes of this machine that are about to be deleted. On a terminal, exit unless the user agrees.
+
+    Args:
+        data_dir: The data directory that holds the volumes.
+        yes: Whether to skip the question.
+        only: The names of the PersistentVolumes that will be deleted. None means all.
+    """
+    from kubus.api.machine.volume_store import VOLUMES
+    from kubus.cluster.backup import inventory
+
+    directory = data_dir / VOLUMES
+    try:
+        if not (data_dir / LOCK_FILE).exists():
+            return
+        sizes = {name: size for name, size in inventory.volume_sizes(data_dir).items() if only is None or name in only}
+        claims = inventory.recorded_claims(data_dir)
+    except OSError as error:
+        fail(f"cannot list the volumes in {directory}: {error.strerror}")
+    for name in [name for name in sizes if (directory / name).resolve().parent != data_dir.resolve() / VOLUMES]:
+        click.echo(f"The data of volume {name} stays in {(directory / name).resolve()}.", err=True)
+        del sizes[name]
+    if not sizes:
+        return
+    count = f"{len(sizes)} volume{'' if len(sizes) == 1 else 's'}"
+    click.echo(f"This deletes the data of {count} in {directory}:", err=True)
+    click.echo("\n".join(inventory.format_size_lines(sizes, claims)), err=True)
+    if yes or not (sys.stdin and sys.stdin.isatty() and sys.stderr.isatty()):
+        return
+    click.echo("`kubus snapshot save FILE --volumes` saves this data.", err=True)
+    if not click.confirm("Delete it?", err=True):
+        fail("canceled; nothing was stopped or deleted")
+
+
+POLL_INTERVAL_S = 0.02
 
 
 @click.command("down")
@@ -45,18 +86,18 @@ def command(data_dir: Path, purge: bool, only: str | None, timeout: float, yes: 
         _remove_service(data_dir)
     pid = lock_holder_pid(data_dir)
     if pid:
-        _stop(data_dir, pid, timeout)
+        _stop_supervisor(data_dir, pid, timeout)
     elif not purge:
-        fail(f"no Kubus runs on {data_dir}", exits.NOT_RUNNING)
+        fail(f"no Kubus cluster is running in {data_dir}", exits.NOT_RUNNING)
     if purge:
         with admin_lock(data_dir, Scope.MACHINE):
-            kept = _kept_snapshots(data_dir)
-            _purge(data_dir)
+            kept = _retained_snapshots_notice(data_dir)
+            _purge_data_dir(data_dir)
         if kept:
             click.echo(kept)
 
 
-def _kept_snapshots(data_dir: Path) -> str:
+def _retained_snapshots_notice(data_dir: Path) -> str:
     """Return a notice about the scheduled snapshots, which a purge does not delete."""
     from kubus.cluster.backup import schedule
     from kubus.cluster.up.records import recorded_config_if_readable
@@ -81,16 +122,16 @@ def _purge_node(data_dir: Path, node: str, purge_too: bool) -> None:
     from kubus.cluster.purge import purge
 
     if not purge_too:
-        fail("--only goes with --purge; `kubus up --only` runs a part of the nodes", exits.USAGE)
+        fail("--only requires --purge; to run only some nodes, use `kubus up --only`", exits.USAGE)
     if not (data_dir / "nodes" / node).is_dir():
-        fail(f"{data_dir} has nothing of a node {node}")
+        fail(f"{data_dir} has no data for node {node}")
     try:
         failures = purge.purge_node(data_dir, node)
     except purge.PurgeError as error:
         fail(str(error))
     if failures:
         fail("could not remove everything:\n  " + "\n  ".join(failures))
-    click.echo(f"Removed what {node} had here. If the cluster still has it: `kubectl delete node {node}`.")
+    click.echo(f"Removed the local data of {node}. If its Node object remains, run `kubectl delete node {node}`.")
     if volume_names(data_dir):
         click.echo(f"The volumes in {data_dir / 'volumes'} were kept: they belong to the machine, not to one node.")
 
@@ -110,7 +151,7 @@ def _remove_service(data_dir: Path) -> None:
         click.echo(f"Removed {path}.")
 
 
-def _stop(data_dir: Path, pid: int, timeout_s: float) -> None:
+def _stop_supervisor(data_dir: Path, pid: int, timeout_s: float) -> None:
     from kubus.bus.errors import Unavailable
     from kubus.cli.running_cluster import client, supervisor_endpoint
     from kubus.runtime.supervisor.messages import StopRequest
@@ -126,16 +167,16 @@ def _stop(data_dir: Path, pid: int, timeout_s: float) -> None:
     while lock_holder_pid(data_dir) == pid:
         if time.monotonic() - begun > timeout_s:
             fail(f"the supervisor (pid {pid}) is still stopping after {timeout_s:g} s")
-        time.sleep(POLL_S)  # another process's lock can only be polled
+        time.sleep(POLL_INTERVAL_S)  # another process's lock can only be polled
     click.echo(f"Stopped in {time.monotonic() - begun:.2f} s.")
 
 
-def _purge(data_dir: Path) -> None:
+def _purge_data_dir(data_dir: Path) -> None:
     from kubus.cluster.machine.disks import mount_points, user_disk_mounts
     from kubus.cluster.purge import purge
 
     if not os.path.lexists(data_dir) and purge.is_clean(data_dir):
-        click.echo(f"Nothing is left: {data_dir} does not exist.")
+        click.echo(f"Nothing to purge: {data_dir} does not exist.")
         return
     try:
         failures = purge.purge_data_dir(data_dir)
@@ -143,6 +184,6 @@ def _purge(data_dir: Path) -> None:
         fail(str(error))
     if failures:
         fail("could not remove everything:\n  " + "\n  ".join(failures))
-    click.echo(f"Removed {data_dir} and all that the cluster made.")
+    click.echo(f"Removed {data_dir} and all resources that the cluster created.")
     for disk in sorted(user_disk_mounts(os.path.realpath(data_dir), mount_points())):
         click.echo(f"The disk at {disk} is empty, and still mounted.")

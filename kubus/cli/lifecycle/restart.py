@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, fail, running
+from kubus.cli.shared_options import data_dir_option, fail, require_running_cluster
 
 
 @click.command("restart")
@@ -19,18 +19,18 @@ def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
     again before the next one is stopped, so `kubus restart m1 m2 m3` restarts three control-plane nodes without a
     failed request.
     """
-    run_dir, _ = running(data_dir)
-    from kubus.cli.nodes.member import members_of
+    run_dir, _ = require_running_cluster(data_dir)
+    from kubus.cli.nodes.member import create_member_lister
     from kubus.cli.running_cluster import client, find_actor, status, supervisor_endpoint
     from kubus.cluster.control_plane.rolling import RestartTimeoutError, RollingRestart, actors_in_restart_order
     from kubus.runtime.supervisor.messages import RestartRequest
 
     with client() as blocking:
 
-        def look() -> Any:
+        def fetch_actor_statuses() -> Any:
             return status(blocking, run_dir, memory=False).actors
 
-        rows = look()
+        rows = fetch_actor_statuses()
         wanted = list(names)
         if masters:
             wanted += list(dict.fromkeys(row.node for row in rows if row.role in ("state", "apiserver")))
@@ -38,9 +38,12 @@ def command(names: tuple[str, ...], masters: bool, data_dir: Path) -> None:
             raise click.UsageError("specify an actor, a node, or --masters")
         nodes = {row.node for row in rows}
         wanted = [each if each in nodes else find_actor([row.name for row in rows], each) for each in wanted]
-        group = members_of(data_dir)
+        group = create_member_lister(data_dir)
         rolling = RollingRestart(
-            lambda name: blocking.request(supervisor_endpoint(run_dir), RestartRequest(name)), look, group, click.echo
+            lambda name: blocking.request(supervisor_endpoint(run_dir), RestartRequest(name)),
+            fetch_actor_statuses,
+            group,
+            click.echo,
         )
         try:
             rolling.restart(actors_in_restart_order(rows, wanted))

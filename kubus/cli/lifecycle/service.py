@@ -50,14 +50,14 @@ def install(config: Path | None, data_dir: Path, only: tuple[str, ...], start: b
         path = service.install(data_dir, text, start=start)
     except service.ServiceError as error:
         fail(str(error))
-    click.echo(f"Installed {path}: the cluster comes up with the machine.")
+    click.echo(f"Installed {path}. The cluster will start at boot.")
     if cluster.takes_snapshots(is_service=True):
         click.echo(
-            f"It saves scheduled snapshots in "
+            f"The service saves scheduled snapshots in "
             f"{schedule.snapshot_directory(data_dir, schedule.snapshot_settings(cluster))}."
         )
     if not start:
-        click.echo(f"Now: systemctl start {path.stem}")
+        click.echo(f"To start it now, run: systemctl start {path.stem}")
 
 
 @command.command("uninstall")
@@ -74,5 +74,5 @@ def uninstall(data_dir: Path) -> None:
     except service.ServiceError as error:
         fail(str(error))
     if path is None:
-        fail(f"there is no service for {data_dir.absolute()}")
+        fail(f"no systemd service is installed for {data_dir.absolute()}")
     click.echo(f"Removed {path}.")

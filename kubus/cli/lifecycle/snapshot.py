@@ -44,7 +44,7 @@ def save(file: Path, data_dir: Path, volumes: bool, images: bool) -> None:
     from kubus.cluster.backup.saving import SaveError
 
     try:
-        _save(file, data_dir.absolute(), volumes=volumes, images=images)
+        _save_snapshot(file, data_dir.absolute(), volumes=volumes, images=images)
     except SaveError as error:
         fail(str(error))
 
@@ -63,12 +63,12 @@ def trigger(data_dir: Path) -> None:
     from kubus.runtime.config import ConfigError
 
     data_dir = data_dir.absolute()
-    config = _config_of(data_dir)
+    config = _load_recorded_config(data_dir)
     settings = schedule.snapshot_settings(config)
     try:
         with admin_lock(data_dir, Scope.MACHINE):
             file = schedule.next_snapshot_path(data_dir, config, recorded_local_nodes(data_dir), time.time())
-            _save(file, data_dir, volumes=settings.volumes, images=settings.images)
+            _save_snapshot(file, data_dir, volumes=settings.volumes, images=settings.images)
         schedule.update_record(data_dir, saved_at=time.time())
         for expired in schedule.prune(file, settings.retention):
             click.echo(f"Removed {expired}.")
@@ -108,7 +108,7 @@ def list_snapshots(data_dir: Path) -> None:
         fail(warning)
 
 
-def _config_of(data_dir: Path) -> "ClusterConfig":
+def _load_recorded_config(data_dir: Path) -> "ClusterConfig":
     import msgspec
 
     from kubus.cluster.up.records import CONFIG_RECORD, recorded_config
@@ -118,11 +118,13 @@ def _config_of(data_dir: Path) -> "ClusterConfig":
     except (msgspec.MsgspecError, OSError) as error:
         fail(f"cannot read {data_dir / CONFIG_RECORD}: {error}")
     if config is None:
-        fail(f"no Kubus runs on {data_dir}, and it holds no stopped cluster", exits.NOT_RUNNING)
+        fail(
+            f"no Kubus cluster is running in {data_dir}, and the directory holds no stopped cluster", exits.NOT_RUNNING
+        )
     return config
 
 
-def _save(file: Path, data_dir: Path, *, volumes: bool, images: bool) -> None:
+def _save_snapshot(file: Path, data_dir: Path, *, volumes: bool, images: bool) -> None:
     """Save a snapshot and print what it contains. Raises SaveError."""
     from kubus.cluster.backup import saving
     from kubus.cluster.backup.freezer import FreezeError
@@ -135,7 +137,7 @@ def _save(file: Path, data_dir: Path, *, volumes: bool, images: bool) -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that temporary files are removed
     try:
         with admin_lock(data_dir, Scope.MACHINE), explain_full_disk(file.absolute()):
-            config, cluster_lock = _config_of(data_dir), admin_lock(data_dir, Scope.REPAIR)
+            config, cluster_lock = _load_recorded_config(data_dir), admin_lock(data_dir, Scope.REPAIR)
             saved = saving.save(file, data_dir, config, volumes=volumes, images=images, cluster_lock=cluster_lock)
     except ForeignFileError as error:
         message = f"{file} exists and is not a Kubus snapshot; choose another path, or remove the file first"
@@ -199,10 +201,10 @@ def restore(
         fail(str(error), exits.BAD_CONFIG)
     except (restoring.RestoreError, ImageStoreError, DataDirError, OSError) as error:
         fail(str(error))
-    _print_restored(plan)
+    _print_restore_summary(plan)
 
 
-def _print_restored(plan: "RestorePlan") -> None:
+def _print_restore_summary(plan: "RestorePlan") -> None:
     from msgspec.structs import replace
 
     from kubus.api.objects.local_volumes import ACCEPT_DATA_LOSS
@@ -213,11 +215,11 @@ def _print_restored(plan: "RestorePlan") -> None:
     revision = f", revision {manifest.revision}" if plan.here else ""
     click.echo(f"Restored {manifest.cluster} as of {manifest.saved_at}{revision}, to {data_dir}:")
     if plan.here:
-        click.echo(f"  state actors: {', '.join(plan.here)}, of {len(plan.members)} in all")
+        click.echo(f"  state actors: {', '.join(plan.here)} (of {len(plan.members)} in total)")
     if plan.here and plan.here != plan.members:
         click.echo(f"  the other state actors must be restored from the same objects: --state-from {plan.state.path}")
     if not plan.has_keys:
-        click.echo("  without keys, which an etcd client does not save: old kubeconfigs and tokens are invalid,")
+        click.echo("  etcd snapshots contain no keys, so old kubeconfigs and tokens are invalid,")
         click.echo(f"  and Secrets can't be read unless the old pki/encryption.yaml is put into {data_dir / 'pki'} now")
     held, known = plan.archive.manifest.inventory, plan.persistent_volumes()
     kept = {} if held.has_volumes else inventory.volume_sizes(data_dir)

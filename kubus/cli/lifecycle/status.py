@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from kubus.cli.shared_options import data_dir_option, fail, running
+from kubus.cli.shared_options import data_dir_option, fail, require_running_cluster
 from kubus.cluster import exits
 from kubus.runtime.supervisor.datadir import lock_holder_pid
 
@@ -17,8 +17,14 @@ NO_QUORUM_ADVICE = (
     "The cluster accepts no writes. Start the missing members; if they are lost for good, run `kubus down`, then "
     "`kubus member reset`."
 )
-COLOURS = {"serving": "green", "failed": "red", "unhealthy": "red", "backoff": "yellow", "starting": "yellow"}
-COLOURS |= {"no-quorum": "red", "alarm": "red", "behind": "yellow", "no-leader": "yellow", "unreachable": "yellow"}
+COLOR_BY_HEALTH = {"serving": "green", "failed": "red", "unhealthy": "red", "backoff": "yellow", "starting": "yellow"}
+COLOR_BY_HEALTH |= {
+    "no-quorum": "red",
+    "alarm": "red",
+    "behind": "yellow",
+    "no-leader": "yellow",
+    "unreachable": "yellow",
+}
 
 
 @click.command("status")
@@ -37,24 +43,24 @@ def command(data_dir: Path, output: str) -> None:
     """
     data_dir = data_dir.absolute()
     if not lock_holder_pid(data_dir):
-        _explain_superseded(data_dir)
-    run_dir, _ = running(data_dir)
+        _exit_if_superseded_by_reset(data_dir)
+    run_dir, _ = require_running_cluster(data_dir)
     from kubus.cli.running_cluster import client, status
 
     with client() as blocking:
         answer = status(blocking, run_dir, memory=True)
-    document = as_document(answer)
-    document["datastore"] = datastore = _datastore(data_dir, run_dir, document["actors"])
-    click.echo(json.dumps(document, indent=2) if output == "json" else _table(document))
+    document = build_status_document(answer)
+    document["datastore"] = datastore = _fetch_datastore_health(data_dir, run_dir, document["actors"])
+    click.echo(json.dumps(document, indent=2) if output == "json" else _format_table(document))
     if output == "table":
-        _warn(data_dir)
+        _print_warnings(data_dir)
     if any(row["health"] != "serving" for row in document["actors"]):
         raise SystemExit(exits.FAILURE)
     if datastore is not None and datastore["health"] != "ok":
         raise SystemExit(exits.FAILURE)
 
 
-def _explain_superseded(data_dir: Path) -> None:
+def _exit_if_superseded_by_reset(data_dir: Path) -> None:
     """Exit with the reason if the supervisor has stopped because of a reset on another machine."""
     from kubus.cluster.control_plane.founders import members_with_data
     from kubus.cluster.up.after_reset import superseded_message
@@ -63,7 +69,7 @@ def _explain_superseded(data_dir: Path) -> None:
         fail(message, exits.NOT_RUNNING)
 
 
-def _datastore(data_dir: Path, run_dir: Path, actors: list[dict[str, Any]]) -> dict[str, Any] | None:
+def _fetch_datastore_health(data_dir: Path, run_dir: Path, actors: list[dict[str, Any]]) -> dict[str, Any] | None:
     """Return the health of the datastore, or None on a machine without a state actor."""
     local = [actor["name"] for actor in actors if actor["role"] == "state"]
     if not local:
@@ -78,7 +84,7 @@ def _datastore(data_dir: Path, run_dir: Path, actors: list[dict[str, Any]]) -> d
     from kubus.cluster.up.records import recorded_config, recorded_local_nodes
 
     config, directory = recorded_config(data_dir), load_actor_directory(data_dir, run_dir)
-    assert config is not None, "a running cluster has a recorded config"
+    assert config is not None, "a running cluster must have a saved config"
     endpoints = {name: directory.work(name) for name in directory.of_role("state")}
 
     async def check() -> datastore_health.DatastoreHealth:
@@ -91,7 +97,7 @@ def _datastore(data_dir: Path, run_dir: Path, actors: list[dict[str, Any]]) -> d
     return document
 
 
-def _warn(data_dir: Path) -> None:
+def _print_warnings(data_dir: Path) -> None:
     """Warn about expiring certificates, an old token key and failed snapshots.
 
     This runs after the table is printed, because its imports are slow.
@@ -103,14 +109,14 @@ def _warn(data_dir: Path) -> None:
 
     now = datetime.datetime.now(datetime.UTC)
     for warning in expiry.warnings(data_dir.absolute(), now):
-        click.secho(f"{warning}: `kubus certs check-expiration`", fg="yellow", err=True)
+        click.secho(f"{warning}; see `kubus certs check-expiration`", fg="yellow", err=True)
     if warning := token_keys.overdue_rotation_warning(data_dir / "pki", now):
-        click.secho(f"{warning}: `kubus certs rotate-token-key`", fg="yellow", err=True)
+        click.secho(f"{warning}; run `kubus certs rotate-token-key`", fg="yellow", err=True)
     if warning := schedule.schedule_warning(schedule.read_record(data_dir), lock_holder_pid(data_dir), now.timestamp()):
-        click.secho(f"{warning}. `kubus snapshot trigger` tries again.", fg="yellow", err=True)
+        click.secho(f"{warning}. Run `kubus snapshot trigger` to retry.", fg="yellow", err=True)
 
 
-def as_document(answer: Any) -> dict[str, Any]:
+def build_status_document(answer: Any) -> dict[str, Any]:
     """Return the status document that `-o json` prints."""
     import msgspec
 
@@ -118,20 +124,22 @@ def as_document(answer: Any) -> dict[str, Any]:
     return {"supervisor": msgspec.structs.asdict(answer.supervisor), "actors": rows}
 
 
-def _table(document: dict[str, Any]) -> str:
+def _format_table(document: dict[str, Any]) -> str:
     actors = [_with_datastore_health(actor, document["datastore"]) for actor in document["actors"]]
-    rows = [COLUMNS, *map(_row, actors)]
+    rows = [COLUMNS, *map(_format_actor_row, actors)]
     widths = [max(len(row[index]) for row in rows) for index in range(len(COLUMNS))]
     lines = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
     for index, actor in enumerate(actors, start=1):
         health = actor["health"]
-        lines[index] = lines[index].replace(health, click.style(health, fg=COLOURS.get(health)), 1)
+        lines[index] = lines[index].replace(health, click.style(health, fg=COLOR_BY_HEALTH.get(health)), 1)
         if actor["reason"] and health != "serving":
             lines[index] += f"  {actor['reason']}"
     supervisor = document["supervisor"]
     total_mb = sum(actor["pss_mb"] for actor in document["actors"])
     total_mb += supervisor["pss_mb"] + supervisor["warm_parent_pss_mb"]
-    lines.append(f"supervisor {supervisor['pid']}, up {_duration(supervisor['uptime_s'])}, {total_mb:.0f} MB in all")
+    lines.append(
+        f"supervisor {supervisor['pid']}, up {_format_duration(supervisor['uptime_s'])}, {total_mb:.0f} MB in all"
+    )
     return "\n".join([*lines, *_datastore_lines(document["datastore"])])
 
 
@@ -159,7 +167,7 @@ def _datastore_lines(datastore: dict[str, Any] | None) -> list[str]:
     return [click.style(f"datastore: {summary}", fg="yellow" if unhealthy else None), *details]
 
 
-def _row(actor: dict[str, Any]) -> tuple[str, ...]:
+def _format_actor_row(actor: dict[str, Any]) -> tuple[str, ...]:
     leader = {True: "yes", False: "no", None: "-"}[actor["leader"]]
     running = actor["pid"] != 0
     return (
@@ -167,7 +175,7 @@ def _row(actor: dict[str, Any]) -> tuple[str, ...]:
         str(actor["pid"]) if running else "-",
         actor["health"],
         leader,
-        _duration(actor["uptime_s"]) if running else "-",
+        _format_duration(actor["uptime_s"]) if running else "-",
         str(actor["restarts"]),
         f"{actor['pss_mb']:.1f} MB" if running else "-",
         _user_name(actor["user"]),
@@ -181,7 +189,7 @@ def _user_name(user: int | None) -> str:
         return str(user)
 
 
-def _duration(seconds: float) -> str:
+def _format_duration(seconds: float) -> str:
     whole = int(seconds)
     if whole < 120:
         return f"{whole}s"

@@ -92,7 +92,7 @@ def command(
     elif bundle is None and kubectl.find() is None:
         report.note(f"kubectl is not installed: {kubectl.INSTALL_ADVICE}")
     if again:
-        report.note(f"Without --config: as it last ran here, by {again}.")
+        report.note(f"No --config given; using the config of the last start, {again}.")
     bundle = bundle.absolute() if bundle is not None else None  # a detached process has a different working directory
     up_options = UpOptions(wanted, data_dir, begun, detached=detach, here=here, join=join, bundle=bundle, asked=lacking)
     if detach:

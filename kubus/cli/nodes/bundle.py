@@ -53,14 +53,14 @@ def create(nodes: tuple[str, ...], data_dir: Path, config: Path | None, replace:
             cluster = load_cluster(config).value if config is not None else recorded_config(data_dir)
             if cluster is None:
                 fail(f"no cluster has run on {data_dir}", exits.NOT_RUNNING)
-            _create(data_dir, cluster, nodes, output, replace=replace)
+            _create_bundle(data_dir, cluster, nodes, output, replace=replace)
         except ConfigError as error:
             fail(str(error), exits.BAD_CONFIG)
         except (BundleError, BadKeys, OSError) as error:
             fail(str(error))
 
 
-def _create(data_dir: Path, config: Any, nodes: Sequence[str], output: Path | None, *, replace: bool) -> None:
+def _create_bundle(data_dir: Path, config: Any, nodes: Sequence[str], output: Path | None, *, replace: bool) -> None:
     """Write the bundle, and announce its keys if they are new. Raises BundleError, BadKeys, OSError."""
     from kubus.bus import keys
     from kubus.cluster.keys import bus_keys, machine_bundle
@@ -97,10 +97,10 @@ def revoke(nodes: tuple[str, ...], data_dir: Path) -> None:
     revokes the keys.
     """
     with admin_lock(data_dir, Scope.REPAIR):
-        _revoke(data_dir.absolute(), nodes)
+        _revoke_keys(data_dir.absolute(), nodes)
 
 
-def _revoke(data_dir: Path, nodes: Sequence[str]) -> None:
+def _revoke_keys(data_dir: Path, nodes: Sequence[str]) -> None:
     from kubus.bus import keys
     from kubus.cluster.compose import local_nodes
     from kubus.cluster.keys import bus_keys
@@ -111,11 +111,11 @@ def _revoke(data_dir: Path, nodes: Sequence[str]) -> None:
     if config is None:
         fail(f"no cluster has run on {data_dir}", exits.NOT_RUNNING)
     if own := [node for node in nodes if node in local_nodes(config, recorded_local_nodes(data_dir))]:
-        fail(f"{', '.join(own)} run on this machine")
+        fail(f"cannot revoke the keys of nodes that run on this machine: {', '.join(own)}")
     directory = bus_keys.key_directory(data_dir)
     void = [name for node in nodes for name in keys.node_public_keys(directory, node)]
     if not void:
-        fail(f"there are no keys of {', '.join(nodes)}")
+        fail(f"no keys found for {', '.join(nodes)}")
     _announce_keys(
         data_dir, config, nodes, TrustKeysRequest(void=void)
     )  # first, so that an interrupted run can be repeated
@@ -140,7 +140,7 @@ def introduce(nodes: tuple[str, ...], data_dir: Path) -> None:
     try:
         names = [name for name in keys.trusted_keys(directory) if node_of(name) in nodes]
         if unknown := sorted(set(nodes) - {node_of(name) for name in names}):
-            fail(f"there are no keys of {', '.join(unknown)}; `kubus bundle create` makes them")
+            fail(f"no keys found for {', '.join(unknown)}; run `kubus bundle create` to generate them")
         text = bus_keys.export_public_keys(directory, names)
     except (BadKeys, OSError) as error:
         fail(str(error))
@@ -168,7 +168,7 @@ def accept(file: IO[bytes], data_dir: Path) -> None:
     click.echo(f"{', '.join(names)} are now trusted")
 
 
-def put_bundle(make: Callable[[], bytes], output: Path | None) -> None:
+def print_or_write_bundle(make: Callable[[], bytes], output: Path | None) -> None:
     """Print or write the bundle that `make` returns. An unusable `output` is refused before `make` changes keys."""
     from kubus.cluster.keys.machine_bundle import is_bundle
 

@@ -9,10 +9,10 @@ import click
 
 from kubus.cli.admin_lock import Scope, admin_lock
 from kubus.cli.nodes import member_reset
-from kubus.cli.shared_options import data_dir_option, fail, running
+from kubus.cli.shared_options import data_dir_option, fail, require_running_cluster
 from kubus.cluster import exits
 
-WITHIN_S = 10.0  # time allowed to find the leader and commit a change
+LEADER_TIMEOUT_S = 10.0  # time allowed to find the leader and commit a change
 
 
 @click.group("member", short_help="Manage the members of the datastore.")
@@ -56,15 +56,15 @@ def add(name: str, data_dir: Path, timeout: float) -> None:
     """
     from kubus.cluster.control_plane import members
 
-    name = _full_name(name)
+    name = _state_actor_name(name)
 
-    def add_known(client: Any, endpoints: Mapping[str, str]) -> Any:
+    def add_configured_member(client: Any, endpoints: Mapping[str, str]) -> Any:
         if name not in endpoints:
-            fail(f"no state actor {name} in this cluster's config; there are {', '.join(endpoints)}")
+            fail(f"no state actor {name} in this cluster's config; valid names are {', '.join(endpoints)}")
         return members.add(client, endpoints, name, within_s=timeout)
 
     with admin_lock(data_dir, Scope.REPAIR):
-        _print_members(_run(data_dir, add_known), "table")
+        _print_members(_run_with_bus_client(data_dir, add_configured_member), "table")
 
 
 @command.command("remove")
@@ -78,12 +78,12 @@ def remove(name: str, data_dir: Path) -> None:
     """
     from kubus.actors.state.messages import MemberRemoveRequest
 
-    name = _full_name(name)
+    name = _state_actor_name(name)
     with admin_lock(data_dir, Scope.REPAIR):
-        _print_members(_call_leader(data_dir, MemberRemoveRequest(name), answer_s=WITHIN_S), "table")
+        _print_members(_call_leader(data_dir, MemberRemoveRequest(name), answer_s=LEADER_TIMEOUT_S), "table")
 
 
-def members_of(data_dir: Path) -> Callable[[], Any] | None:
+def create_member_lister(data_dir: Path) -> Callable[[], Any] | None:
     """Return a function that lists the members, or None if the datastore has at most one member."""
     from kubus.actors.state.messages import MemberListRequest
     from kubus.api.addresses import nodes_of_role
@@ -95,22 +95,22 @@ def members_of(data_dir: Path) -> Callable[[], Any] | None:
     return lambda: _call_leader(data_dir, MemberListRequest())
 
 
-def _full_name(name: str) -> str:
+def _state_actor_name(name: str) -> str:
     return name if "@" in name else f"state@{name}"
 
 
 def _call_leader(data_dir: Path, request: Any, **options: float) -> Any:
     from kubus.cluster.control_plane import members
 
-    def ask(client: Any, endpoints: Mapping[str, str]) -> Any:
-        return members.call_leader(client, endpoints, request, within_s=WITHIN_S, **options)
+    def send_to_leader(client: Any, endpoints: Mapping[str, str]) -> Any:
+        return members.call_leader(client, endpoints, request, within_s=LEADER_TIMEOUT_S, **options)
 
-    return _run(data_dir, ask)
+    return _run_with_bus_client(data_dir, send_to_leader)
 
 
-def _run(data_dir: Path, ask: Any) -> Any:
+def _run_with_bus_client(data_dir: Path, ask: Any) -> Any:
     """Call `ask` with a bus client and the endpoints of the state actors, and return its result."""
-    run_dir, _ = running(data_dir)
+    run_dir, _ = require_running_cluster(data_dir)
     from kubus.bus.errors import BusError
     from kubus.cli.running_cluster import default_sender_name, load_actor_directory
     from kubus.cluster.client.identity import create_bus_client
@@ -119,12 +119,12 @@ def _run(data_dir: Path, ask: Any) -> Any:
 
     data_dir = data_dir.absolute()
     config = recorded_config(data_dir)
-    assert config is not None, "a running cluster has a recorded config"
+    assert config is not None, "a running cluster must have a saved config"
 
     directory = load_actor_directory(data_dir, run_dir)
     endpoints = {name: directory.work(name) for name in directory.of_role("state")}
     if not endpoints:
-        fail("this cluster's state is in etcd, whose members `etcdctl member list` shows")
+        fail("this cluster uses an external etcd; run `etcdctl member list` to list its members")
 
     async def run() -> Any:
         client = create_bus_client(data_dir, config, recorded_local_nodes(data_dir), default_sender_name())

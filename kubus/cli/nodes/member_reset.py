@@ -38,7 +38,7 @@ def command(data_dir: Path, yes: bool) -> None:
             fail(f"no cluster has run on {data_dir}", exits.NOT_RUNNING)
         try:
             with contextlib.closing(DataDir(data_dir)):
-                _reset(data_dir, config, recorded_local_nodes(data_dir), yes=yes)
+                _reset_to_single_member(data_dir, config, recorded_local_nodes(data_dir), yes=yes)
         except DataDirInUseError as error:
             fail(f"{error}. Stop it with `kubus down` first; containers keep running", exits.IN_USE)
         except (reset.ResetError, DataDirError) as error:
@@ -47,7 +47,7 @@ def command(data_dir: Path, yes: bool) -> None:
             fail(f"the reset did not finish: {error}. Fix the cause and run `kubus member reset` again")
 
 
-def _reset(data_dir: Path, config: "ClusterConfig", here: tuple[str, ...], *, yes: bool) -> None:
+def _reset_to_single_member(data_dir: Path, config: "ClusterConfig", here: tuple[str, ...], *, yes: bool) -> None:
     from kubus.cluster.control_plane import reset, reset_record
 
     record = reset_record.read(data_dir)

@@ -11,14 +11,14 @@ import click
 
 from kubus.api.objects.node_pools import POOL_LABEL
 from kubus.cli.admin_lock import admin_lock
-from kubus.cli.nodes.bundle import put_bundle
-from kubus.cli.shared_options import data_dir_option, fail, output_option, running
+from kubus.cli.nodes.bundle import print_or_write_bundle
+from kubus.cli.shared_options import data_dir_option, fail, output_option, require_running_cluster
 from kubus.cluster import exits
 
 if TYPE_CHECKING:
     from kubus.cluster.nodes.removal import NodeToRemove
 
-READY_S = 60.0  # time allowed for a new node to become Ready
+NODE_READY_TIMEOUT_S = 60.0  # time allowed for a new node to become Ready
 
 Result = TypeVar("Result")
 
@@ -49,11 +49,11 @@ def list_(data_dir: Path, output: str) -> None:
     """List the nodes and the number of Pods on each."""
     rows: list[dict[str, Any]] = []
 
-    async def look(api: Any) -> None:
+    async def collect_rows(api: Any) -> None:
         nodes, pods = (await api.list("nodes"))["items"], (await api.list("pods"))["items"]
-        rows.extend(_row(node, pods) for node in nodes)
+        rows.extend(_build_node_row(node, pods) for node in nodes)
 
-    _with_api(data_dir, look)
+    _run_with_api_client(data_dir, collect_rows)
     if output == "json":
         click.echo(json.dumps(rows, indent=2))
         return
@@ -81,21 +81,21 @@ def add(name: str, data_dir: Path, like: str | None, address: str, output: Path 
 
     data_dir = data_dir.absolute()
     with admin_lock(data_dir):
-        running(data_dir)
-        if address or _is_elsewhere(data_dir, name):
-            put_bundle(lambda: _admit(data_dir, name, address, like), output)
+        require_running_cluster(data_dir)
+        if address or _is_remote_node(data_dir, name):
+            print_or_write_bundle(lambda: _register_remote_node(data_dir, name, address, like), output)
             return
         if output is not None:
             fail("--output is for the bundle of another machine; specify its --address too", exits.USAGE)
-        _create(data_dir, name, like)
+        _create_local_node(data_dir, name, like)
 
-    async def ready(api: Any) -> None:
+    async def wait_until_ready(api: Any) -> None:
         from kubus.cluster.nodes.waiting import wait_until_node_ready
 
-        await wait_until_node_ready(api, name, READY_S)
+        await wait_until_node_ready(api, name, NODE_READY_TIMEOUT_S)
 
     try:
-        _with_api(data_dir, ready)
+        _run_with_api_client(data_dir, wait_until_ready)
     except NotReadyError as error:
         fail(str(error))
     click.echo(f"{name} is Ready")
@@ -120,20 +120,20 @@ def remove(name: str, data_dir: Path, timeout: float, force: bool, yes: bool) ->
     from kubus.cluster.nodes import removal
 
     data_dir = data_dir.absolute()
-    running(data_dir)
-    is_here = _is_here(data_dir, name)
-    target = _with_api(data_dir, lambda api: removal.inspect_node(api, name))
-    if target.node is None and not is_here and not _keys_of(data_dir, name):
+    require_running_cluster(data_dir)
+    is_here = _is_local_node(data_dir, name)
+    target = _run_with_api_client(data_dir, lambda api: removal.inspect_node(api, name))
+    if target.node is None and not is_here and not _node_public_keys(data_dir, name):
         fail(f"no node {name}; `kubus node list` lists the nodes")
-    is_local = is_here or (target.is_marked and name not in _recorded(data_dir).nodes)
-    _warn_of_volumes(data_dir, target, is_local=is_local, yes=yes)
+    is_local = is_here or (target.is_marked and name not in _load_recorded_config(data_dir).nodes)
+    _warn_about_local_volumes(data_dir, target, is_local=is_local, yes=yes)
     # A hook calls this command too, for a Node that is already being deleted. The pool then waits for the command.
     is_for_pool = bool(target.pool) and not (
         target.is_managed_by_hook and target.is_terminating and not target.is_blocked_by_volumes
     )
     if is_here or not is_local:
         is_fenced = is_local or is_for_pool
-        _with_api(
+        _run_with_api_client(
             data_dir,
             lambda api: removal.drain_for_removal(
                 api, name, is_fenced=is_fenced, force=force, within_s=timeout, say=click.echo
@@ -141,13 +141,13 @@ def remove(name: str, data_dir: Path, timeout: float, force: bool, yes: bool) ->
         )
     with admin_lock(data_dir):
         if is_for_pool:
-            _with_api(data_dir, lambda api: removal.delete_pool_node(api, target))
+            _run_with_api_client(data_dir, lambda api: removal.delete_pool_node(api, target))
         elif is_local:
-            _remove_here(data_dir, target)
+            _remove_local_node(data_dir, target)
         else:
-            _remove_remote(data_dir, name)
+            _remove_remote_node(data_dir, name)
     if is_for_pool:
-        _with_api(data_dir, lambda api: removal.wait_until_removed(api, name, timeout))
+        _run_with_api_client(data_dir, lambda api: removal.wait_until_removed(api, name, timeout))
     click.echo(f"{name} is removed")
 
 
@@ -162,7 +162,7 @@ def drain(name: str, data_dir: Path, timeout: float, force: bool) -> None:
     The node stays unschedulable until `kubus node uncordon`. Evictions respect PodDisruptionBudgets. DaemonSet Pods are
     not evicted.
     """
-    _drain(data_dir, name, timeout, force)
+    _drain_node(data_dir, name, timeout, force)
     click.echo(f"{name} is drained")
 
 
@@ -171,7 +171,7 @@ def drain(name: str, data_dir: Path, timeout: float, force: bool) -> None:
 @data_dir_option
 def cordon(name: str, data_dir: Path) -> None:
     """Mark the node NAME as unschedulable."""
-    _cordon(data_dir, name, unschedulable=True)
+    _set_unschedulable(data_dir, name, unschedulable=True)
     click.echo(f"{name} is cordoned")
 
 
@@ -180,52 +180,56 @@ def cordon(name: str, data_dir: Path) -> None:
 @data_dir_option
 def uncordon(name: str, data_dir: Path) -> None:
     """Mark the node NAME as schedulable."""
-    _cordon(data_dir, name, unschedulable=False)
+    _set_unschedulable(data_dir, name, unschedulable=False)
     click.echo(f"{name} is uncordoned")
 
 
-def _cordon(data_dir: Path, name: str, *, unschedulable: bool) -> None:
+def _set_unschedulable(data_dir: Path, name: str, *, unschedulable: bool) -> None:
     from kubus.cluster.nodes import draining
 
-    _with_api(data_dir, lambda api: draining.cordon(api, name, unschedulable))
+    _run_with_api_client(data_dir, lambda api: draining.cordon(api, name, unschedulable))
 
 
-def _drain(data_dir: Path, name: str, timeout_s: float, force: bool) -> None:
+def _drain_node(data_dir: Path, name: str, timeout_s: float, force: bool) -> None:
     from kubus.cluster.nodes import draining
 
-    _with_api(data_dir, lambda api: draining.drain(api, name, force=force, within_s=timeout_s, say=click.echo))
+    _run_with_api_client(
+        data_dir, lambda api: draining.drain(api, name, force=force, within_s=timeout_s, say=click.echo)
+    )
 
 
-def _create(data_dir: Path, name: str, like: str | None) -> None:
+def _create_local_node(data_dir: Path, name: str, like: str | None) -> None:
     """Have the supervisor create a node on this machine."""
     import msgspec
 
     from kubus.api.supervisor_messages import ADD_TIMEOUT_S, AddNodeRequest
     from kubus.cluster.nodes import machines, removal
 
-    if removal.is_marked(_with_api(data_dir, lambda api: machines.find_node(api, name))):
+    if removal.is_marked(_run_with_api_client(data_dir, lambda api: machines.find_node(api, name))):
         fail(f"the removal of {name} was interrupted; complete it with `kubus node remove {name}` first")
-    _request(data_dir, AddNodeRequest(name, msgspec.to_builtins(_local_node_config(data_dir, like))), ADD_TIMEOUT_S)
+    _call_supervisor(
+        data_dir, AddNodeRequest(name, msgspec.to_builtins(_local_node_config(data_dir, like))), ADD_TIMEOUT_S
+    )
 
 
-def _remove_here(data_dir: Path, target: "NodeToRemove") -> None:
+def _remove_local_node(data_dir: Path, target: "NodeToRemove") -> None:
     from kubus.api.supervisor_messages import REMOVE_TIMEOUT_S, RemoveNodeRequest
     from kubus.cluster.nodes import machines, removal
 
-    _with_api(data_dir, lambda api: removal.mark_for_removal(api, target))
-    _request(data_dir, RemoveNodeRequest(target.name), REMOVE_TIMEOUT_S)
-    _with_api(data_dir, lambda api: machines.delete_node(api, target.name))
+    _run_with_api_client(data_dir, lambda api: removal.mark_for_removal(api, target))
+    _call_supervisor(data_dir, RemoveNodeRequest(target.name), REMOVE_TIMEOUT_S)
+    _run_with_api_client(data_dir, lambda api: machines.delete_node(api, target.name))
 
 
-def _request(data_dir: Path, request: Any, timeout_s: float) -> None:
+def _call_supervisor(data_dir: Path, request: Any, timeout_s: float) -> None:
     from kubus.cli.running_cluster import client, supervisor_endpoint
 
-    run_dir, _ = running(data_dir)
+    run_dir, _ = require_running_cluster(data_dir)
     with client() as blocking:
         blocking.request(supervisor_endpoint(run_dir), request, timeout_s=timeout_s)
 
 
-def _warn_of_volumes(data_dir: Path, target: "NodeToRemove", *, is_local: bool, yes: bool) -> None:
+def _warn_about_local_volumes(data_dir: Path, target: "NodeToRemove", *, is_local: bool, yes: bool) -> None:
     """Print what becomes of the volumes that only this node can use. On a terminal, ask before they are deleted."""
     from kubus.api.objects.node_volumes import describe
 
@@ -245,7 +249,7 @@ def _warn_of_volumes(data_dir: Path, target: "NodeToRemove", *, is_local: bool, 
         fail("canceled; nothing was stopped or deleted")
 
 
-def _is_here(data_dir: Path, name: str) -> bool:
+def _is_local_node(data_dir: Path, name: str) -> bool:
     """Return whether a node runs on this machine. Exit for a control-plane node or one of a group of simulated
     nodes.
     """
@@ -254,7 +258,7 @@ def _is_here(data_dir: Path, name: str) -> bool:
     from kubus.cluster.up.pool_nodes import node_names
     from kubus.cluster.up.records import recorded_local_nodes
 
-    config = _recorded(data_dir)
+    config = _load_recorded_config(data_dir)
     if name in config.nodes and not MASTER_ROLES.isdisjoint(config.nodes[name].roles):
         fail(f"{name} is a control-plane node; remove it with `kubus member remove`")
     if name in node_names(config) and name not in config.nodes:
@@ -262,36 +266,36 @@ def _is_here(data_dir: Path, name: str) -> bool:
     return name in local_nodes(config, recorded_local_nodes(data_dir))
 
 
-def _is_elsewhere(data_dir: Path, name: str) -> bool:
-    return name in _recorded(data_dir).nodes and not _is_here(data_dir, name)
+def _is_remote_node(data_dir: Path, name: str) -> bool:
+    return name in _load_recorded_config(data_dir).nodes and not _is_local_node(data_dir, name)
 
 
-def _recorded(data_dir: Path) -> Any:
+def _load_recorded_config(data_dir: Path) -> Any:
     from kubus.cluster.up.records import recorded_config
 
     config = recorded_config(data_dir)
-    assert config is not None, "a running cluster has a recorded config"
+    assert config is not None, "a running cluster must have a saved config"
     return config
 
 
-def _admit(data_dir: Path, name: str, address: str, like: str | None) -> bytes:
-    """Let a machine join as a node, and return its bundle."""
+def _register_remote_node(data_dir: Path, name: str, address: str, like: str | None) -> bytes:
+    """Register a node that another machine will run, and return the bundle that the machine joins with."""
     from kubus.bus import BadKeys
     from kubus.cluster.keys.machine_bundle import BundleError, create_for_new_worker
     from kubus.cluster.nodes import machines
 
-    config = _recorded(data_dir)
+    config = _load_recorded_config(data_dir)
     try:
         model = (None if like else _pool_template(data_dir, config, name)) or _worker_template(config, like)
         config = machines.with_remote_worker(config, name, address, model)
         text, keys = create_for_new_worker(data_dir, config, name)
-        _with_api(data_dir, lambda api: machines.register_worker(api, name, config.nodes[name], keys))
+        _run_with_api_client(data_dir, lambda api: machines.register_worker(api, name, config.nodes[name], keys))
     except (machines.JoinError, BundleError, BadKeys, OSError) as error:
         fail(str(error))
     return text
 
 
-def _keys_of(data_dir: Path, name: str) -> list[str]:
+def _node_public_keys(data_dir: Path, name: str) -> list[str]:
     """Return the public keys that this machine knows of a node."""
     from kubus.bus import keys
     from kubus.cluster.keys import bus_keys
@@ -299,11 +303,13 @@ def _keys_of(data_dir: Path, name: str) -> list[str]:
     return [key.decode() for key in keys.node_public_keys(bus_keys.key_directory(data_dir), name).values()]
 
 
-def _remove_remote(data_dir: Path, name: str) -> None:
-    """Take another machine out of the cluster, and revoke its keys."""
+def _remove_remote_node(data_dir: Path, name: str) -> None:
+    """Remove a node on another machine from the cluster, and revoke its keys."""
     from kubus.cluster.nodes import machines
 
-    _with_api(data_dir, lambda api: machines.unregister_worker(api, name, _keys_of(data_dir, name), time.time()))
+    _run_with_api_client(
+        data_dir, lambda api: machines.unregister_worker(api, name, _node_public_keys(data_dir, name), time.time())
+    )
 
 
 def _pool_template(data_dir: Path, config: Any, name: str) -> Any:
@@ -311,7 +317,7 @@ def _pool_template(data_dir: Path, config: Any, name: str) -> Any:
     from kubus.api.objects.node_pools import pool_of
     from kubus.cluster.nodes import machines
 
-    node = _with_api(data_dir, lambda api: machines.find_node(api, name))
+    node = _run_with_api_client(data_dir, lambda api: machines.find_node(api, name))
     pool = config.pools.get(pool_of(node)) if node is not None else None
     return pool.node if pool is not None else None
 
@@ -320,7 +326,7 @@ def _local_node_config(data_dir: Path, name: str | None) -> Any:
     """Return the config for a new local node, copied from the worker `name` or else the first worker."""
     import msgspec
 
-    found = _worker_template(_recorded(data_dir), name)
+    found = _worker_template(_load_recorded_config(data_dir), name)
     if found is None:
         fail("the cluster has no worker whose config the new node could copy")
     # The proxy and the DNS server run once per machine, and are already running.
@@ -339,7 +345,7 @@ def _worker_template(config: Any, name: str | None) -> Any:
         if "kubelet" in node.roles and MASTER_ROLES.isdisjoint(node.roles)
     }
     if name is not None and name not in workers:
-        fail(f"no worker {name}; there are {', '.join(workers) or 'none'}")
+        fail(f"no worker {name}; available workers: {', '.join(workers) or 'none'}")
     if not workers:
         return None
     found = workers[name or next(iter(workers))]
@@ -347,7 +353,7 @@ def _worker_template(config: Any, name: str | None) -> Any:
     return msgspec.structs.replace(found, count=1, labels=labels)
 
 
-def _row(node: dict[str, Any], pods: list[dict[str, Any]]) -> dict[str, Any]:
+def _build_node_row(node: dict[str, Any], pods: list[dict[str, Any]]) -> dict[str, Any]:
     from kubus.api.meta import get_condition
 
     metadata = node["metadata"]
@@ -360,19 +366,19 @@ def _row(node: dict[str, Any], pods: list[dict[str, Any]]) -> dict[str, Any]:
     return {"name": metadata["name"], "status": status, "pool": pool, "pods": count}
 
 
-def _with_api(data_dir: Path, work: Callable[[Any], Awaitable[Result]]) -> Result:
-    """Return the result of some work with the Kubernetes API, or exit with its error."""
-    from kubus.cli.running_cluster import with_api
+def _run_with_api_client(data_dir: Path, work: Callable[[Any], Awaitable[Result]]) -> Result:
+    """Call `work` with a Kubernetes API client and return its result, or exit with its error."""
+    from kubus.cli.running_cluster import run_with_api_client
     from kubus.cluster.nodes.draining import DrainError
     from kubus.cluster.nodes.removal import RemovalError
 
     results: list[Result] = []
 
-    async def collect(api: Any) -> None:
+    async def run_and_store_result(api: Any) -> None:
         results.append(await work(api))
 
     try:
-        with_api(data_dir, collect)
+        run_with_api_client(data_dir, run_and_store_result)
     except (DrainError, RemovalError) as error:
         fail(str(error))
     return results[0]

@@ -15,5 +15,5 @@ def command(shell: str) -> None:
     from kubus.cli.main import kubus
 
     kind = get_completion_class(shell)
-    assert kind is not None, "click knows the three shells"
+    assert kind is not None, "click supports completion for bash, zsh and fish"
     click.echo(kind(kubus, {}, "kubus", "_KUBUS_COMPLETE").source())

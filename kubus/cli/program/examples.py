@@ -7,7 +7,7 @@ import click
 import kubus
 from kubus.cli.shared_options import fail
 
-INSTALLED = Path(kubus.__file__).parent / "examples"
+INSTALLED_EXAMPLES_DIR = Path(kubus.__file__).parent / "examples"
 
 
 @click.command("examples")
@@ -17,17 +17,19 @@ def command(directory: Path) -> None:
 
     Prints the path of each example. Never overwrites a file: if one exists with other content, nothing is copied.
     """
-    sources = [path for path in sorted(INSTALLED.rglob("*")) if path.is_file() and "__pycache__" not in path.parts]
-    copies = {directory / source.relative_to(INSTALLED): source for source in sources}
+    sources = [
+        path for path in sorted(INSTALLED_EXAMPLES_DIR.rglob("*")) if path.is_file() and "__pycache__" not in path.parts
+    ]
+    copies = {directory / source.relative_to(INSTALLED_EXAMPLES_DIR): source for source in sources}
     try:
-        if changed := [str(target) for target, source in copies.items() if _differs(target, source)]:
+        if changed := [str(target) for target, source in copies.items() if _has_different_content(target, source)]:
             fail(
                 f"nothing was copied, because these files differ from the examples: {', '.join(changed)}; "
                 "remove them, or name another directory"
             )
         for target, source in copies.items():
             if not target.exists():
-                _copy(source, target)
+                _copy_new_file(source, target)
             click.echo(target)
     except BrokenPipeError:
         raise
@@ -35,13 +37,13 @@ def command(directory: Path) -> None:
         fail(f"cannot copy the examples to {directory}: {error.strerror}; name another directory")
 
 
-def _differs(target: Path, source: Path) -> bool:
+def _has_different_content(target: Path, source: Path) -> bool:
     if not target.exists():
         return target.is_symlink()
     return not target.is_file() or target.read_bytes() != source.read_bytes()
 
 
-def _copy(source: Path, target: Path) -> None:
+def _copy_new_file(source: Path, target: Path) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     with target.open("xb") as file:
         file.write(source.read_bytes())

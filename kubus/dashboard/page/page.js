@@ -5,8 +5,8 @@ import { find, make, setAttribute, setText } from "./elements.js";
 import { LongTable } from "./long_table.js";
 
 const EVENTS_SHOWN = 50;
-const AGAIN_MS = 1000;
-const AGES_EVERY_MS = 10_000;
+const RECONNECT_DELAY_MS = 1000;
+const AGE_REFRESH_INTERVAL_MS = 10_000;
 const GOOD_PODS = ["Running", "Succeeded"];
 const BUSY_PODS = ["Pending", "Terminating"];
 
@@ -56,26 +56,26 @@ function wrapped(element) {
 
 function connect() {
   socket = new WebSocket(`ws://${location.host}/live${location.search}`);
-  socket.onmessage = (message) => hear(JSON.parse(message.data));
+  socket.onmessage = (message) => handleMessage(JSON.parse(message.data));
   socket.onclose = () => {
-    find("summary").textContent = "The command `kubus ui` does not answer; trying again.";
-    setTimeout(connect, AGAIN_MS);
+    find("summary").textContent = "Lost the connection to `kubus ui`; reconnecting.";
+    setTimeout(connect, RECONNECT_DELAY_MS);
   };
 }
 
-function ask(what, name) {
+function sendAction(what, name) {
   socket.send(JSON.stringify({ do: what, of: name }));
 }
 
-function hear(message) {
-  if (message.answer) return answered(message.answer);
+function handleMessage(message) {
+  if (message.answer) return handleActionResult(message.answer);
   if (message.whole) podsOf.clear();
   for (const [kind, known] of Object.entries(rows)) {
     if (message.whole) known.clear();
     for (const [key, row] of Object.entries(message.rows[kind] ?? {})) put(kind, key, row);
     if (message.whole || message.rows[kind]) markStale(kind);
   }
-  if (shown.pod && message.rows.pod && shown.pod in message.rows.pod) ask("way", shown.pod);
+  if (shown.pod && message.rows.pod && shown.pod in message.rows.pod) sendAction("way", shown.pod);
 }
 
 function put(kind, key, row) {
@@ -93,7 +93,7 @@ function count(pod, more) {
   podsOf.set(pod.node, counts);
 }
 
-function answered(answer) {
+function handleActionResult(answer) {
   if (answer.way && answer.of === shown.pod) {
     shown.way = answer.way;
     markStale("way");
@@ -113,13 +113,13 @@ function draw() {
   stale.clear();
   const any = (...kinds) => kinds.some((kind) => changed.has(kind));
   if (any("actor")) drawActors();
-  if (any("actor", "cable")) drawCables();
+  if (any("actor", "cable")) drawPartitionButtons();
   if (any("actor", "traffic")) drawTraffic();
   if (any("event")) drawEvents();
-  if (any("cable")) nodes.reconsider(); // the filter may match "cut off"
+  if (any("cable")) nodes.reconsider(); // the filter may match "disconnected"
   if (any("cable", "node", "pod")) drawNodes();
   if (any("node", "pod")) drawPods();
-  if (any("way")) drawWay();
+  if (any("way")) drawPodLifecycle();
   if (any("cluster", "actor", "node", "pod")) drawSummary();
 }
 
@@ -128,8 +128,8 @@ function draw() {
 function drawSummary() {
   const fault = rows.cluster.get("")?.fault;
   const away = [...rows.actor.values()].filter((actor) => actor.health !== "serving").length;
-  const state = away ? `${away} of ${rows.actor.size} actors away` : `all ${rows.actor.size} actors serve`;
-  find("summary").textContent = fault || `${state}, ${several(nodes.size, "node")}, ${several(pods.size, "pod")}`;
+  const state = away ? `${away} of ${rows.actor.size} actors not serving` : `all ${rows.actor.size} actors serving`;
+  find("summary").textContent = fault || `${state}, ${pluralize(nodes.size, "node")}, ${pluralize(pods.size, "pod")}`;
 }
 
 const tone = (health) => (health === "serving" ? "good" : ["failed", "unhealthy", "backoff"].includes(health) ? "bad" : "busy");
@@ -168,8 +168,8 @@ function drop(name, card) {
 function drawActor(place, name, actor) {
   const card = cards.get(name) ?? addActor(place, name);
   card.box.className = `actor ${tone(actor.health)}`;
-  card.health.textContent = actor.health + (actor.leader ? ", leads" : "");
-  const restarts = actor.restarts ? `${several(actor.restarts, "restart")}, ` : "";
+  card.health.textContent = actor.health + (actor.leader ? ", leader" : "");
+  const restarts = actor.restarts ? `${pluralize(actor.restarts, "restart")}, ` : "";
   card.facts.textContent = card.facts.title = actor.reason || `${actor.memory_mb} MB, ${restarts}pid ${actor.pid}`;
 }
 
@@ -178,9 +178,9 @@ function addActor(place, name) {
   const health = make("span", "", { class: "health" });
   const facts = make("div", "", { class: "facts" });
   box.append(make("strong", name), health, facts);
-  for (const [label, what] of [["Kill", "kill"], ["Hang", "hang"], ["Restart", "restart"]]) {
+  for (const [label, what] of [["Kill", "kill"], ["Pause", "hang"], ["Restart", "restart"]]) {
     const button = make("button", label, { type: "button", "aria-label": `${label} ${name}` });
-    button.addEventListener("click", () => ask(what, name));
+    button.addEventListener("click", () => sendAction(what, name));
     box.append(button);
   }
   place.append(box);
@@ -189,20 +189,20 @@ function addActor(place, name) {
   return card;
 }
 
-function drawCables() {
+function drawPartitionButtons() {
   for (const [node, cable] of rows.cable) {
     const head = find(`head-${node}`);
-    const button = head && (head.querySelector("button") ?? addPlug(head, node));
+    const button = head && (head.querySelector("button") ?? addPartitionButton(head, node));
     if (!button) continue; // its actors have not been reported yet
-    button.textContent = cable.cut ? "Join again" : "Cut off";
+    button.textContent = cable.cut ? "Reconnect" : "Disconnect";
     button.setAttribute("aria-label", `${button.textContent} ${node}`);
     head.parentElement.classList.toggle("cut", cable.cut);
   }
 }
 
-function addPlug(head, node) {
+function addPartitionButton(head, node) {
   const button = make("button", "", { type: "button" });
-  button.addEventListener("click", () => ask(rows.cable.get(node)?.cut ? "join" : "cut", node));
+  button.addEventListener("click", () => sendAction(rows.cable.get(node)?.cut ? "join" : "cut", node));
   head.append(button);
   return button;
 }
@@ -233,10 +233,10 @@ function drawWires(pairs) {
 
 function drawEvents() {
   const latest = [...rows.event.values()].sort((one, other) => other.at - one.at).slice(0, EVENTS_SHOWN);
-  find("events").replaceChildren(...latest.map((event) => make("li", told(event))));
+  find("events").replaceChildren(...latest.map((event) => make("li", formatEvent(event))));
 }
 
-function told(event) {
+function formatEvent(event) {
   const more = event.away_s !== null ? ` again, after ${event.away_s.toFixed(2)} s` : event.detail && `: ${event.detail}`;
   return `${clock(event.at)} ${event.name} ${event.what}${more}`;
 }
@@ -254,8 +254,8 @@ function drawNodes() {
 
 function stateOf(name, node) {
   const state = [node.ready ? "ready" : "not ready"];
-  if (rows.cable.get(name)?.cut) state.push("cut off");
-  if (!node.schedulable) state.push("takes no new pods");
+  if (rows.cable.get(name)?.cut) state.push("disconnected");
+  if (!node.schedulable) state.push("unschedulable");
   return state.join(", ");
 }
 
@@ -265,12 +265,12 @@ function drawPods() {
   drawCount("pod", pods, shown.node && ` on ${shown.node}`);
 }
 
-const several = (number, what) => `${number} ${what}${number === 1 ? "" : "s"}`;
+const pluralize = (number, what) => `${number} ${what}${number === 1 ? "" : "s"}`;
 
 function drawCount(kind, table, more = "") {
   const count = find(`${kind}s-count`);
   setAttribute(count, "aria-live", shown[`${kind}s`] ? "polite" : "off"); // else each new Pod would be read out
-  setText(count, (table.length === table.size ? "" : `${table.length} of `) + several(table.size, kind) + more);
+  setText(count, (table.length === table.size ? "" : `${table.length} of `) + pluralize(table.size, kind) + more);
 }
 
 // Formats an age like kubectl, in a single unit.
@@ -288,18 +288,18 @@ function chooseNode(name) {
 
 function choosePod(name) {
   shown.pod = name;
-  ask("way", name);
+  sendAction("way", name);
   markStale("pod");
 }
 
-const lasting = (seconds) => (seconds < 1 ? `${Math.round(seconds * 1000)} ms` : `${seconds.toFixed(1)} s`);
+const formatDuration = (seconds) => (seconds < 1 ? `${Math.round(seconds * 1000)} ms` : `${seconds.toFixed(1)} s`);
 
-function drawWay() {
+function drawPodLifecycle() {
   const first = shown.way[0]?.at;
-  const hint = first === undefined ? `${shown.pod} has not changed since this command was started.` : shown.pod;
+  const hint = first === undefined ? `${shown.pod} has not changed since the dashboard started.` : shown.pod;
   find("way-hint").textContent = hint;
   find("way").replaceChildren(
-    ...shown.way.map((step) => line(lasting(step.at - first), step.what, step.role, make("code", step.place))),
+    ...shown.way.map((step) => line(formatDuration(step.at - first), step.what, step.role, make("code", step.place))),
   );
 }
 
@@ -321,7 +321,7 @@ window.addEventListener("keydown", (event) => {
   field.select();
 });
 
-setInterval(() => markStale("pod"), AGES_EVERY_MS);
+setInterval(() => markStale("pod"), AGE_REFRESH_INTERVAL_MS);
 window.addEventListener("resize", () => markStale("traffic"));
 for (const kind of ["pointerdown", "pointermove", "pointerup", "pointercancel"]) {
   window.addEventListener(kind, (event) => (isPressed = event.buttons !== 0));

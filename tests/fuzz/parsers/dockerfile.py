@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from kubus.images.container import Command
-from kubus.images.faults import BuildError
+from kubus.images.errors import BuildError
 from kubus.images.layers import Layer
 from tests.actors.kubelet.containerd.built import DEBIAN, Built, changed, folder_of, tar_with
 

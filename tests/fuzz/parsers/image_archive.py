@@ -9,7 +9,7 @@ from pathlib import Path
 from kubus.actors.kubelet.containerd.images.archive import ArchiveError, File, ImageDescription, build_image_archive
 from kubus.actors.kubelet.containerd.images.import_check import check_archive
 from kubus.actors.kubelet.containerd.images.tar_reader import TarReader, zstd
-from kubus.images.faults import BuildError
+from kubus.images.errors import BuildError
 from tests.actors.kubelet.containerd.built import Built, folder_of, image_with_layer, tar_with
 
 BLOCK = tarfile.BLOCKSIZE

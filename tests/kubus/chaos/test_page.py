@@ -3,7 +3,7 @@
 from html.parser import HTMLParser
 
 from kubus.chaos.observations import PROVED, STRUCK, UNDONE, Event
-from kubus.chaos.verdict import judge
+from kubus.chaos.verdict import evaluate_timeline
 from tests.kubus.chaos.timelines import timeline
 
 ODD = """true; : "</p><script src='http://app.example/x.js'></script><img src=x onerror=alert(1)> &amp;" """
@@ -27,7 +27,7 @@ class Reader(HTMLParser):
 
 def test_user_input_is_escaped_and_nothing_is_loaded():
     shown = timeline(probe=ODD, answers=[0.5], events=[Event(1, PROVED, ODD, 0)], left=ODD)
-    shown.verdict = judge(shown)
+    shown.verdict = evaluate_timeline(shown)
     read = Reader(shown.html())
     assert read.words.count(ODD) == 4  # the probe, a proof as such and as an event, a reason
     assert not read.tags & {"script", "img", "link", "iframe", "a", "form"}
@@ -38,4 +38,4 @@ def test_report_shows_each_fault_and_the_probe_gaps():
     about = [(1.0, STRUCK, ""), (1.1, PROVED, "a proof"), (2.0, UNDONE, "")]
     shown = timeline(answers=[0.5, 5.5], events=[Event(at_s, what, text, 0) for at_s, what, text in about])
     words = Reader(shown.html()).words
-    assert {"kill state@m1", "a proof", "stop kubelet@w1 for 1.5 s", "no answer from 0.5 s to 5.5 s"} <= set(words)
+    assert {"kill state@m1", "a proof", "pause kubelet@w1 for 1.5 s", "failed from 0.5 s to 5.5 s"} <= set(words)

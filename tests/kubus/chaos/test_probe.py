@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from kubus.chaos.probe import InvalidProbeError, create_probe, watch
+from kubus.chaos.probe import InvalidProbeError, create_probe, run_probe_loop
 from kubus.runtime.supervisor.process import start_time
 from tests.cluster import eventually
 
@@ -16,9 +16,9 @@ CLUSTER = ["10.96.0.0/16"]
 @pytest.mark.parametrize(
     ("probe", "said"),
     [
-        ("http://app.example/", "must be an address, or localhost"),
-        ("http://:80/", "must be an address, or localhost"),
-        ("http://127.0.0.1:port/", "must be an address, or localhost"),
+        ("http://app.example/", "must be an IP address or localhost"),
+        ("http://:80/", "must be an IP address or localhost"),
+        ("http://127.0.0.1:port/", "must be an IP address or localhost"),
         ("https://192.0.2.7/", "neither on this machine nor in the cluster"),
         ("http://10.97.0.1/", "neither on this machine nor in the cluster"),
     ],
@@ -79,7 +79,7 @@ def test_each_success_is_reported():
                 watching.cancel()
             return True
 
-        watching = asyncio.create_task(watch(ask, lambda: answers.append(1)))
+        watching = asyncio.create_task(run_probe_loop(ask, lambda: answers.append(1)))
         await asyncio.wait((watching,))
         return len(answers)
 

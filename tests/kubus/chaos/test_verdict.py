@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from kubus.chaos.timeline import Timeline
-from kubus.chaos.verdict import judge, longest_gap
+from kubus.chaos.verdict import evaluate_timeline, longest_probe_gap
 from tests.kubus.chaos.timelines import timeline
 
 
@@ -13,31 +13,32 @@ from tests.kubus.chaos.timelines import timeline
     [
         (
             {},
-            "held: faults that took place: 3; acknowledged objects, all there: 2; rollouts, the last one converged: 3",
+            "held: faults that took effect: 3; acknowledged objects (none lost): 2; rollouts (the last one "
+            "converged): 3",
         ),
-        ({"found": ["a"]}, "broken: 1 of 2 acknowledged objects are gone: b"),
-        ({"found": None}, "broken: the objects can't be read"),
-        ({"behind": "1 of 2 Pods are ready"}, "broken: the last rollout does not converge: 1 of 2 Pods are ready"),
-        ({"behind": None}, "broken: the last rollout does not converge: nothing is known of it"),
-        ({"answers": [0.5, 5.5]}, "broken: the probe had no answer for 5.00 s from 0.5 s on; 2 s may be"),
+        ({"found": ["a"]}, "broken: 1 of 2 acknowledged objects were lost: b"),
+        ({"found": None}, "broken: the test objects could not be read"),
+        ({"behind": "1 of 2 Pods are ready"}, "broken: the last rollout did not converge: 1 of 2 Pods are ready"),
+        ({"behind": None}, "broken: the last rollout did not converge: its status is unknown"),
+        ({"answers": [0.5, 5.5]}, "broken: the probe failed for 5.00 s from 0.5 s; the limit is 2 s"),
         ({"left": "a namespace is still there"}, "broken: a namespace is still there"),
         ({"answers": [], "probe": ""}, "held: "),
-        ({"events": []}, "unproved: kill state@m1 did not take place; stop kubelet@w1 for 1.5 s did not take place; "),
-        ({"events": [], "found": []}, "broken: 2 of 2 acknowledged objects are gone: a, b"),
+        ({"events": []}, "unproved: kill state@m1: the fault did not take effect; pause kubelet@w1 for 1.5 s: "),
+        ({"events": [], "found": []}, "broken: 2 of 2 acknowledged objects were lost: a, b"),
     ],
 )
 def test_verdict_lists_passed_and_failed_checks(changes, said):
-    assert str(judge(timeline(**changes))).startswith(said)
+    assert str(evaluate_timeline(timeline(**changes))).startswith(said)
 
 
 def test_probe_gaps_include_the_start_and_end_of_the_run():
-    assert longest_gap(timeline(answers=[3.0, 4.0])) == (0.0, 3.0)
-    assert longest_gap(timeline(answers=[1.0, 2.0])) == (2.0, 4.0)
-    assert longest_gap(timeline(answers=[])) == (0.0, 6.0)
+    assert longest_probe_gap(timeline(answers=[3.0, 4.0])) == (0.0, 3.0)
+    assert longest_probe_gap(timeline(answers=[1.0, 2.0])) == (2.0, 4.0)
+    assert longest_probe_gap(timeline(answers=[])) == (0.0, 6.0)
 
 
 def test_a_timeline_is_read_as_it_was_written():
     written = timeline()
-    written.verdict = judge(written)
+    written.verdict = evaluate_timeline(written)
     assert written.held
     assert msgspec.json.decode(written.json(), type=Timeline) == written

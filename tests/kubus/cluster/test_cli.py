@@ -87,7 +87,7 @@ def test_up_detached_status_kill_and_down(kubus):
     assert Path(f"/proc/{status['supervisor']['pid']}/cmdline").read_bytes().startswith(b"kubus: supervisor")
     assert "kubus: warm-parent" in Path(f"/proc/{status['supervisor']['warm_parent_pid']}/cmdline").read_text()
 
-    assert "got SIGKILL" in kubus.run("kill", "scheduler").stdout
+    assert "Sent SIGKILL" in kubus.run("kill", "scheduler").stdout
     until(lambda: [row["restarts"] for row in kubus.status()["actors"]].count(1) == 1)
     until(lambda: all(row["health"] == "serving" for row in kubus.status()["actors"]))
     assert "SIGTERM" in kubus.run("kill", "kubelet@w1", "--signal", "term").stdout
@@ -95,7 +95,7 @@ def test_up_detached_status_kill_and_down(kubus):
     pids = kubus.pids()
     assert "Stopped in" in kubus.run("down").stdout
     assert not [pid for pid in pids if pid and is_alive(pid)]
-    assert kubus.run("status", check=3).stderr.count("no Kubus runs")
+    assert kubus.run("status", check=3).stderr.count("no Kubus cluster is running")
 
 
 def test_foreground_stops_in_order_at_ctrl_c(kubus):
@@ -189,7 +189,7 @@ def test_user_kubeconfig_identifies_the_user_and_is_not_an_admin(kubus):
     assert certificate.subject.rfc4514_string() == "O=ops,O=dev,CN=jane"
     assert (certificate.not_valid_after_utc - certificate.not_valid_before_utc).days == 30
     assert "--user" in kubus.run("kubeconfig", "--group", "dev", check=exits.USAGE).stderr
-    assert "no certificate for" in kubus.run("kubeconfig", "--user", "j" * 65, check=1).stderr
+    assert "cannot issue a certificate for" in kubus.run("kubeconfig", "--user", "j" * 65, check=1).stderr
 
 
 def test_two_clusters_coexist_but_cannot_share_a_data_dir(kubus, tmp_path):
@@ -261,7 +261,7 @@ def test_without_a_config_the_cluster_comes_up_as_it_last_did(kubus):
     before = (kubus.data_dir / "cluster.json").read_text()
     kubus.run("down")
     up = kubus.run("up", "--detach")
-    assert f"as it last ran here, by {kubus.data_dir}/cluster.json" in up.stdout + up.stderr
+    assert f"using the config of the last start, {kubus.data_dir}/cluster.json" in up.stdout + up.stderr
     assert (kubus.data_dir / "cluster.json").read_text() == before
     kubus.run("down")
     (kubus.data_dir / "asked.json").write_text(before.replace('"count": 5', '"count": 6'))

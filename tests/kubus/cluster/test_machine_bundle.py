@@ -140,7 +140,10 @@ def test_bundle_for_another_machine_is_rejected_and_stores_nothing(founder, tmp_
 
 def test_introduce_requires_existing_keys(founder):
     done = CliRunner().invoke(main.kubus, ["bundle", "introduce", "w1", "m9", "--data-dir", str(founder)])
-    assert (done.exit_code, done.output) == (1, "kubus: there are no keys of m9; `kubus bundle create` makes them\n")
+    assert (done.exit_code, done.output) == (
+        1,
+        "kubus: no keys found for m9; run `kubus bundle create` to generate them\n",
+    )
     done = CliRunner().invoke(main.kubus, ["bundle", "introduce", "w1", "--data-dir", str(founder)])
     assert set(json.loads(done.output)["public"]) == {"kubelet@w1", "cli@w1"}
 

@@ -11,8 +11,8 @@ from typing import Any
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import sync_playwright
 
-from kubus.dashboard.board import Board
 from kubus.dashboard.server import DashboardServer
+from kubus.dashboard.state import DashboardState
 from tests.cluster import Cluster
 from tests.real_tier import need_program
 
@@ -35,7 +35,7 @@ def served(cluster: Cluster) -> "Iterator[tuple[str, subprocess.Popen[str]]]":
 
 
 @contextmanager
-def shown(board: Board) -> "Iterator[tuple[str, Callable[..., object]]]":
+def shown(board: DashboardState) -> "Iterator[tuple[str, Callable[..., object]]]":
     """Serve a board without a cluster, and yield the address and a thread-safe `board.put`."""
 
     async def act(asked: dict[str, Any]) -> dict[str, Any]:

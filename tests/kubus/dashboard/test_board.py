@@ -2,12 +2,12 @@
 
 import asyncio
 
-from kubus.dashboard import board as module
-from kubus.dashboard.board import Board
+from kubus.dashboard import state
+from kubus.dashboard.state import DashboardState
 
 
 def test_a_new_viewer_gets_all_rows():
-    board = Board()
+    board = DashboardState()
     board.put("pod", "a", {"node": "w1"})
     board.put("pod", "b", {"node": "w1"})
     board.put("pod", "b", None)
@@ -15,7 +15,7 @@ def test_a_new_viewer_gets_all_rows():
 
 
 def test_viewer_gets_changed_and_removed_rows():
-    board = Board()
+    board = DashboardState()
     board.put("pod", "a", {"node": "w1"})
     board.put("pod", "b", {"node": "w1"})
     seen = board.since(0)["number"]
@@ -31,8 +31,8 @@ def test_viewer_gets_changed_and_removed_rows():
 
 
 def test_viewer_that_missed_discarded_removals_gets_all_rows(monkeypatch):
-    monkeypatch.setattr(module, "REMOVED_ROWS", 1)
-    board = Board()
+    monkeypatch.setattr(state, "MAX_TOMBSTONES", 1)
+    board = DashboardState()
     for name in "abc":
         board.put("pod", name, {})
     seen = board.since(0)["number"]
@@ -45,7 +45,7 @@ def test_viewer_that_missed_discarded_removals_gets_all_rows(monkeypatch):
 
 def test_a_viewer_waits_for_the_next_change():
     async def scenario():
-        board = Board()
+        board = DashboardState()
         waiting = [asyncio.ensure_future(board.changed(0)) for _ in range(2)]
         await asyncio.sleep(0)
         assert not any(task.done() for task in waiting)

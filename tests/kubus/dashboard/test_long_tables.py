@@ -2,8 +2,8 @@
 
 import pytest
 
-from kubus.dashboard.board import Board
 from kubus.dashboard.rows import PodRow
+from kubus.dashboard.state import DashboardState
 from tests.kubus.dashboard.browser import check_with_axe, opened, shown
 
 PODS, NODES = 10_000, 100
@@ -19,7 +19,7 @@ def pod(number, status="Running"):
 
 @pytest.fixture(scope="module")
 def board():
-    board = Board()
+    board = DashboardState()
     board.put("actor", "scheduler@m1", {**ACTOR, "memory_mb": 30, "reason": ""})
     for number in range(NODES):
         board.put("node", f"w{number}", {"ready": True, "schedulable": True, "room": 110, "address": "10.0.0.1"})

@@ -8,7 +8,7 @@ from kubus.chaos.faults import Kill
 from kubus.chaos.observations import PROVED, Event
 from kubus.chaos.plan import Step
 from kubus.chaos.timeline import Timeline
-from kubus.chaos.verdict import judge
+from kubus.chaos.verdict import evaluate_timeline
 from tests.kubus.dashboard.browser import check_with_axe, opened, served
 
 ODD = "<img src=x onerror=alert(1)>"
@@ -35,9 +35,9 @@ def unscheduled(name):
 
 
 def test_the_actors_and_their_messages_are_shown(page):
-    page.get_by_text("all 5 actors serve, 3 nodes").wait_for()
+    page.get_by_text("all 5 actors serving, 3 nodes").wait_for()
     page.locator("#messages tr", has_text="scheduler@m1").first.wait_for()
-    assert page.get_by_role("button", name="Cut off").count() == 0, "simulated nodes have no cables"
+    assert page.get_by_role("button", name="Disconnect").count() == 0, "simulated nodes have no cables"
 
 
 def test_killed_actor_is_shown_restarting(page):
@@ -49,15 +49,15 @@ def test_killed_actor_is_shown_restarting(page):
 
 def test_pod_lifecycle_is_shown_with_source_locations(page, simulated_cluster):
     simulated_cluster.kubectl("apply", "-f", "-", stdin=json.dumps(POD))
-    page.get_by_label("Show those with").fill("seen")
+    page.get_by_label("Filter Pods").fill("seen")
     page.get_by_role("button", name="default/seen").click()
-    page.locator("#way tr", has_text="it is ready").wait_for()
+    page.locator("#way tr", has_text="Pod is ready").wait_for()
     assert page.locator("#way code").first.text_content().startswith("actors/apiserver/verbs/create.py:")
 
 
 def test_user_input_is_escaped(page, simulated_cluster):
     simulated_cluster.kubectl("apply", "-f", "-", stdin=json.dumps(unscheduled("odd")))
-    page.get_by_label("Show those with").fill("odd")
+    page.get_by_label("Filter Pods").fill("odd")
     page.get_by_role("button", name="default/odd").wait_for()
     patch = json.dumps({"status": {"reason": ODD}})
     simulated_cluster.kubectl("patch", "pod", "odd", "--subresource=status", "--type=merge", "-p", patch)
@@ -67,7 +67,7 @@ def test_user_input_is_escaped(page, simulated_cluster):
 def test_chaos_report_is_accessible(page, tmp_path):
     steps = [Step(1.0, Kill("state@m1"))]
     run = Timeline(7, 2.0, steps, ODD, 1.0, events=[Event(1.0, PROVED, ODD, 0)], answers=[0.5], watched_s=3.0)
-    run.verdict = judge(run)
+    run.verdict = evaluate_timeline(run)
     (tmp_path / "chaos.html").write_text(run.html())
     with page.context.browser.new_page() as shown:
         shown.on("console", lambda message: page.faults.append(message.text))

@@ -4,8 +4,7 @@ import copy
 
 import pytest
 
-from kubus.dashboard.pod_steps import FUNCTIONS, steps
-from kubus.dashboard.source import FunctionNotFoundError, place_of
+from kubus.dashboard.pod_steps import FUNCTIONS, FunctionNotFoundError, locate_function, steps
 
 ROOT = __file__.partition("/tests/")[0]
 OWNER = {"kind": "ReplicaSet", "name": "web", "uid": "1", "apiVersion": "apps/v1", "controller": True}
@@ -32,21 +31,24 @@ def holds(*conditions):
 
 
 def test_steps_cover_the_pod_lifecycle():
-    assert told(None, MADE) == [("controller-manager", "ReplicaSet web lacks a Pod"), ("apiserver", "it is stored")]
+    assert told(None, MADE) == [
+        ("controller-manager", "ReplicaSet web needs another Pod"),
+        ("apiserver", "Pod created"),
+    ]
     bound = changed(MADE)
-    assert told(MADE, bound) == [("scheduler", "it gets the node w1")]
+    assert told(MADE, bound) == [("scheduler", "Pod bound to node w1")]
     has_network = changed(bound, podIP="10.0.0.7", conditions=holds("PodReadyToStartContainers"))
-    assert told(bound, has_network) == [("kubelet", "its sandbox is there, with the address 10.0.0.7")]
+    assert told(bound, has_network) == [("kubelet", "sandbox created with IP 10.0.0.7")]
     runs = changed(has_network, containerStatuses=[container("running")])
     assert told(has_network, runs) == [("kubelet", "container c is running")]
     again = changed(runs, containerStatuses=[container("running", 1)])
-    assert told(runs, again) == [("kubelet", "container c is running, start 2")]
+    assert told(runs, again) == [("kubelet", "container c is running, attempt 2")]
     ready = changed(again, conditions=holds("PodReadyToStartContainers", "Ready"))
-    assert told(again, ready) == [("kubelet", "it is ready")]
+    assert told(again, ready) == [("kubelet", "Pod is ready")]
     leaves = copy.deepcopy(ready)
     leaves["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-    assert told(ready, leaves) == [("kubelet", "it is being deleted; its containers are stopping")]
-    assert told(leaves, None) == [("apiserver", "it is gone")]
+    assert told(ready, leaves) == [("kubelet", "Pod is terminating; its containers are stopping")]
+    assert told(leaves, None) == [("apiserver", "Pod deleted")]
 
 
 def test_all_steps_between_two_versions_are_reported():
@@ -62,13 +64,13 @@ def test_all_steps_between_two_versions_are_reported():
 
 @pytest.mark.parametrize("function", sorted(FUNCTIONS))
 def test_each_step_points_to_an_existing_function(function):
-    file, _, line = place_of(function).rpartition(":")
+    file, _, line = locate_function(function).rpartition(":")
     with open(f"{ROOT}/{file}") as source:
         found = source.read().splitlines()[int(line) - 1]
     assert f"def {function.rpartition(':')[2].rpartition('.')[2]}(" in found
 
 
-@pytest.mark.parametrize("function", ["kubus.actors.nobody:f", "kubus.dashboard.source:f", "kubus.nobody.here:f"])
+@pytest.mark.parametrize("function", ["kubus.actors.nobody:f", "kubus.dashboard.pod_steps:f", "kubus.nobody.here:f"])
 def test_missing_function_raises_an_error(function):
     with pytest.raises(FunctionNotFoundError):
-        place_of(function)
+        locate_function(function)

@@ -3,7 +3,7 @@
 import pytest
 
 from kubus.dashboard import rows
-from kubus.dashboard.events import Outages
+from kubus.dashboard.state import OutageTracker
 
 MADE = "2026-01-01T00:00:00Z"
 
@@ -30,29 +30,29 @@ def waiting(reason):
     ],
 )
 def test_pod_status_shows_the_most_relevant_reason(given, status):
-    assert rows.status_of(given) == status
+    assert rows.pod_display_status(given) == status
     given["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-    assert rows.status_of(given) == "Terminating"
+    assert rows.pod_display_status(given) == "Terminating"
 
 
 def test_pod_row_is_a_tuple_without_field_names():
     crashing = {**waiting("CrashLoopBackOff"), "ready": True}
-    assert rows.of_pod(pod(containerStatuses=[crashing]), 7.5) == ("", "CrashLoopBackOff", 1, 1, 3, 1767225600, 7.5)
+    assert rows.pod_row(pod(containerStatuses=[crashing]), 7.5) == ("", "CrashLoopBackOff", 1, 1, 3, 1767225600, 7.5)
 
 
 def test_traffic_is_the_increase_since_the_last_sample():
     before = {"scheduler@m1": {"api.request": 10, "api.stream": 5}, "kubelet@w1": {"api.request": 7}}
     now = {"scheduler@m1": {"api.request": 30, "api.stream": 5}, "kubelet@w1": {"api.request": 7}}
-    assert rows.of_traffic(before, now, 2.0) == {"scheduler@m1": {"rate": 10.0, "methods": ["api.request"]}}
+    assert rows.traffic_rows(before, now, 2.0) == {"scheduler@m1": {"rate": 10.0, "methods": ["api.request"]}}
 
 
 def test_restarted_actor_counts_from_zero():
     before = {"scheduler@m1": {"api.request": 100}}
-    assert rows.of_traffic(before, {"scheduler@m1": {"api.request": 4}}, 1.0)["scheduler@m1"]["rate"] == 4.0
+    assert rows.traffic_rows(before, {"scheduler@m1": {"api.request": 4}}, 1.0)["scheduler@m1"]["rate"] == 4.0
 
 
 def test_an_outage_lasts_from_the_first_sign_to_serving():
-    outages = Outages()
+    outages = OutageTracker()
     assert outages.hear("state@m1", "serving", 1.0) is None
     assert outages.hear("state@m1", "killed", 2.0) is None
     assert outages.hear("state@m1", "exited", 2.5) is None
@@ -62,8 +62,8 @@ def test_an_outage_lasts_from_the_first_sign_to_serving():
 
 
 def test_node_and_link_outages_are_tracked_separately():
-    outages = Outages()
-    assert outages.hear("cable of w1", "cut", 1.0) is None
+    outages = OutageTracker()
+    assert outages.hear("link of w1", "disconnected", 1.0) is None
     assert outages.hear("node w1", "not ready", 5.0) is None
-    assert outages.hear("cable of w1", "whole", 6.0) == 5.0
+    assert outages.hear("link of w1", "connected", 6.0) == 5.0
     assert outages.hear("node w1", "ready", 7.0) == 2.0

@@ -9,8 +9,8 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
-from kubus.dashboard.board import Board
 from kubus.dashboard.server import MAX_UNAUTHENTICATED, DashboardServer
+from kubus.dashboard.state import DashboardState
 from tests.idle_connections import idle_connections, until_open
 
 
@@ -19,7 +19,7 @@ async def served():
     async def act(asked):
         return {"said": asked.get("do")}
 
-    page = DashboardServer(Board(), act)
+    page = DashboardServer(DashboardState(), act)
     task = asyncio.ensure_future(page.run())
     try:
         yield page
@@ -76,9 +76,15 @@ def test_viewer_receives_updates_and_responses():
         async with served() as page, asyncio.timeout(10), live(page) as viewer:
             page._board.put("pod", "a", {"node": "w1"})
             assert json.loads(await viewer.recv())["rows"] == {"pod": {"a": {"node": "w1"}}}
-            for sent, told in [('{"do": "x"}', {"said": "x"}), ("[", {"fault": "that is not JSON"}), ("[]", None)]:
+            for sent, told in [
+                ('{"do": "x"}', {"said": "x"}),
+                ("[", {"fault": "the message is not valid JSON"}),
+                ("[]", None),
+            ]:
                 await viewer.send(sent)
-                assert json.loads(await viewer.recv())["answer"] == (told or {"fault": "that is not an object"})
+                assert json.loads(await viewer.recv())["answer"] == (
+                    told or {"fault": "the message is not a JSON object"}
+                )
             page._board.put("pod", "a", None)
             assert json.loads(await viewer.recv())["rows"] == {"pod": {"a": None}}
 

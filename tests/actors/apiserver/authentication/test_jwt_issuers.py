@@ -104,7 +104,7 @@ def changed(path: str, value: Any) -> dict[str, Any]:
         (changed("claimMappings.username", {"claim": "a", "expression": "b"}), "are mutually exclusive"),
         (changed("claimMappings.username.expression", "claims."), "compilation failed"),
         (changed("claimValidationRules.2", {"expression": "true"}), "claims.email_verified must be used"),
-        (changed("claimMappings.extra.0.key", "tenant"), "extra[0].key: expected a domain"),
+        (changed("claimMappings.extra.0.key", "tenant"), "extra[0].key: must be a unique, lowercase key"),
         (changed("claimMappings.extra.0.key", "x.k8s.io/a"), "are reserved"),
         (changed("userValidationRules.0.expression", "'a'"), "must evaluate to bool"),
         (configuration(anonymous={"enabled": False, "conditions": [{"path": "/a"}]}), "anonymous.conditions"),

@@ -23,14 +23,14 @@ from kubus.actors.kubelet.containerd.images.archive import (
     metadata_files,
 )
 from kubus.actors.kubelet.containerd.images.archive import build_image_archive as archive_of
-from kubus.images.building import build_image_archive, planned
+from kubus.images.build_secrets import provide_secrets
+from kubus.images.building import build, load_dockerfile
 from kubus.images.cache import Cache
 from kubus.images.container import Command
 from kubus.images.downloads import download
-from kubus.images.faults import BuildError
-from kubus.images.handed_secrets import hand
+from kubus.images.errors import BuildError
 from kubus.images.layers import Layer
-from kubus.images.mounted import mounted
+from kubus.images.runtime_mounts import prepare_mounts
 
 DEBIAN = ImageDescription(  # as distributions have it: /bin is a link
     "debian:1",
@@ -73,8 +73,8 @@ class Built:
         self._base, self._changes, self._secrets = base, changes, secrets or {}
         with tempfile.TemporaryDirectory(dir=folder.parent) as place:
             self._place = Path(place)
-            plan, kept = planned(folder, dockerfile, arguments, target), cache or Cache(self._place / "layers")
-            path, self.digest = build_image_archive(folder, "app:test", plan, self._place, self, kept)
+            plan, kept = load_dockerfile(folder, dockerfile, arguments, target), cache or Cache(self._place / "layers")
+            path, self.digest = build(folder, "app:test", plan, self._place, self, kept)
             self.archive = path.read_bytes()
             with tarfile.open(path) as tar:
                 self.blobs = {member.name: tar.extractfile(member).read() for member in tar if member.isfile()}
@@ -101,11 +101,11 @@ class Built:
 
     def run(self, command: Command, layers: Sequence[Layer]) -> tuple[Path, list[str]]:
         self.ran.append((len(layers), command))
-        files, variables = hand(command.mounts, self._secrets, Path(tempfile.mkdtemp(dir=self._place)))
+        files, variables = provide_secrets(command.mounts, self._secrets, Path(tempfile.mkdtemp(dir=self._place)))
         given = {each["destination"]: Path(each["source"]) for each in files}
         modes = {place: (path.read_bytes(), path.stat().st_mode & 0o777) for place, path in given.items()}
         self.handed.append((modes, variables))
-        with mounted(command.mounts, self._place / "caches", self._place) as found:
+        with prepare_mounts(command.mounts, self._place / "caches", self._place) as found:
             for each in found:
                 top = Path(each["source"])
                 if top.exists():

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from kubus.images.cache import Cache
-from kubus.images.modes import parse_mode
+from kubus.images.permissions import parse_mode
 from tests.actors.kubelet.containerd.built import DEBIAN, Built, changed, folder_of, image_with_layer, refused, tar_with
 
 COPY_ALL = "FROM scratch\nCOPY . /\n"

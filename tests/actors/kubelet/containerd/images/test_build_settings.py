@@ -9,9 +9,9 @@ from click.testing import CliRunner
 
 from kubus.actors.kubelet.containerd.images.archive import go_architecture
 from kubus.cli.nodes.image import command
-from kubus.images.dockerfile import planned
-from kubus.images.faults import BuildError
-from kubus.images.mounts import mount_of, size_bytes
+from kubus.images.dockerfile import load_dockerfile
+from kubus.images.errors import BuildError
+from kubus.images.mounts import parse_mount, size_bytes
 from tests.actors.kubelet.containerd.built import DEBIAN, Built, changed, folder_of, image_with_layer, refused, tar_with
 
 LABELED = "FROM scratch\nARG A=default\nLABEL a=$A\n"
@@ -95,10 +95,10 @@ def test_here_document_escapes_with_a_backslash_whatever_the_directive(tmp_path)
 
 
 def test_mount_options():
-    mount = mount_of('TYPE=Cache,"target=/a,b",ro=T,sharing=LOCKED')
+    mount = parse_mount('TYPE=Cache,"target=/a,b",ro=T,sharing=LOCKED')
     assert (mount.kind, mount.target, mount.is_readonly, mount.says["sharing"]) == ("cache", "/a,b", True, "locked")
-    assert mount_of("type=cache,target=/a,rw=false").is_readonly
-    assert size_bytes(mount_of("type=tmpfs,target=/a,size=1.5k")) == 1536
+    assert parse_mount("type=cache,target=/a,rw=false").is_readonly
+    assert size_bytes(parse_mount("type=tmpfs,target=/a,size=1.5k")) == 1536
 
 
 @pytest.mark.parametrize(
@@ -112,7 +112,7 @@ def test_mount_options():
     ],
 )
 def test_accepted(tmp_path, dockerfile):
-    assert planned(folder_of(tmp_path, dockerfile)).needed()
+    assert load_dockerfile(folder_of(tmp_path, dockerfile)).needed()
 
 
 @pytest.mark.parametrize(
@@ -130,7 +130,7 @@ def test_accepted(tmp_path, dockerfile):
 )
 def test_unsupported_setting_is_rejected(tmp_path, dockerfile, arguments, message):
     with pytest.raises(BuildError, match=message):
-        planned(folder_of(tmp_path, dockerfile), arguments=arguments)
+        load_dockerfile(folder_of(tmp_path, dockerfile), arguments=arguments)
 
 
 def test_check_directive_can_be_overridden_as_the_error_advises(tmp_path):

@@ -14,15 +14,15 @@ from typing import Any
 import pytest
 
 from kubus.actors.kubelet.containerd.images.archive import File, build_tar
-from kubus.images.accounts import User
-from kubus.images.building import planned
+from kubus.images.archive_writer import layer_from_tar
+from kubus.images.building import load_dockerfile
 from kubus.images.cache import Cache
-from kubus.images.container import Command, file_at, specification
-from kubus.images.faults import BuildError
-from kubus.images.files import Files
-from kubus.images.mounted import mounted
-from kubus.images.mounts import mount_of
-from kubus.images.saving import layer_of
+from kubus.images.container import Command, build_runtime_spec, read_only_file_mount
+from kubus.images.errors import BuildError
+from kubus.images.files import FileTree
+from kubus.images.mounts import parse_mount
+from kubus.images.permissions import User
+from kubus.images.runtime_mounts import prepare_mounts
 from tests.actors.kubelet.containerd.built import DEBIAN, Built, changed, folder_of, refused
 
 
@@ -185,13 +185,13 @@ def test_parents_are_like_those_of_the_folder(tmp_path):
 
 
 def test_what_a_layer_of_the_base_says_is_gone_is_not_there(tmp_path):
-    files = Files()
+    files = FileTree()
     for names in (
         ["a/old", "a/deep/old", "b/old", "bin"],
         ["a/new", "a/.wh..wh..opq", "b/.wh.old", "b/new", "bin/new"],
     ):
         (tmp_path / "layer").write_bytes(build_tar({name: File(b"") for name in names}))
-        files.read(layer_of(tmp_path / "layer"))
+        files.read(layer_from_tar(tmp_path / "layer"))
     there = ["a", "a/new", "b", "b/new", "bin", "bin/new"]
     assert [name for name in (*there, "a/old", "a/deep", "b/old") if files.has(name)] == there
 
@@ -221,7 +221,7 @@ def test_what_is_ignored_is_not_there(tmp_path):
 @pytest.mark.parametrize(
     ("dockerfile", "said"),
     [
-        ("FROM scratch\n\nRUN apt-get update && \\\n  true", "Dockerfile:3: there is no /bin/sh in an empty image"),
+        ("FROM scratch\n\nRUN apt-get update && \\\n  true", "Dockerfile:3: cannot run /bin/sh: the image is empty"),
         ("FROM scratch\nRUN --device=a true", "Dockerfile:2: RUN --device is not supported"),
         ("FROM scratch\nRUN --network=some true", "Dockerfile:2: invalid network mode 'some'"),
         (
@@ -249,11 +249,11 @@ def test_what_is_ignored_is_not_there(tmp_path):
         ("FROM scratch AS a\nCOPY --from=b a /\nFROM scratch AS b\nFROM a", 'Dockerfile:2: cannot copy from stage "b"'),
         ("FROM scratch AS a\nFROM scratch\nCOPY --from=a none /", 'Dockerfile:3: "/none": not found in a'),
         ("FROM scratch\nADD git@a:b.git /", "Dockerfile:2: ADD git@a:b.git: Git repositories are not supported"),
-        ("FROM scratch\nADD --checksum=md5:1 a /", "Dockerfile:2: --checksum=md5:1: only sha256: and 64 hexadecimal"),
-        (f"FROM scratch\nADD --checksum=sha256:{'0' * 64} a /", "Dockerfile:2: --checksum is for a single source with"),
+        ("FROM scratch\nADD --checksum=md5:1 a /", "Dockerfile:2: --checksum=md5:1: expected sha256: followed by 64"),
+        (f"FROM scratch\nADD --checksum=sha256:{'0' * 64} a /", "Dockerfile:2: --checksum requires a single source"),
         ("FROM scratch\nCOPIE a /", "Dockerfile:2: unknown instruction: COPIE"),
-        ("COPY a /", "Dockerfile: it has to begin with FROM"),
-        ("", "Dockerfile: it has to begin with FROM"),
+        ("COPY a /", "Dockerfile: the first instruction must be FROM"),
+        ("", "Dockerfile: the first instruction must be FROM"),
         ("FROM scratch\nCOPY a", "Dockerfile:2: COPY requires at least two arguments"),
         ("FROM scratch\nCOPY none /", 'Dockerfile:2: "/none": not found in '),
         ("FROM scratch\nCOPY out /x", 'Dockerfile:2: "/out" leads out of '),
@@ -286,7 +286,7 @@ def test_what_cannot_be_done_is_told_with_its_line(tmp_path, dockerfile, said):
 )
 def test_a_base_that_cannot_be(tmp_path, dockerfile, said):
     with pytest.raises(BuildError, match=rf"Dockerfile:1: FROM .*{said}"):
-        planned(folder_of(tmp_path, dockerfile))
+        load_dockerfile(folder_of(tmp_path, dockerfile))
 
 
 STAGES = """
@@ -325,7 +325,7 @@ def test_a_stage_goes_on_from_another_one(tmp_path):
     assert len(built.layers) == 3 and built.contents == {"out/b": b"2"}
     assert Built(folder, DEBIAN, target="1", WHO="Ada").digest == built.digest
     with pytest.raises(BuildError, match='Dockerfile: target stage "none" could not be found'):
-        planned(folder, target="none")
+        load_dockerfile(folder, target="none")
 
 
 RUNS = """
@@ -393,7 +393,7 @@ def test_a_container_of_a_run_is_one_of_the_node_s_with_its_network():
         "linux": {"namespaces": [{"type": "pid"}, {"type": "network"}], "maskedPaths": ["/proc/kcore"]},
     }
     command = Command("", ("a", "b"), {"A": "1"}, "/srv", User(1, 2, (3,)), proxies={"A": "0", "NO_PROXY": "b"})
-    made = specification(template, command, "/node/build", [file_at("/etc/hosts", "/tmp/hosts")])
+    made = build_runtime_spec(template, command, "/node/build", [read_only_file_mount("/etc/hosts", "/tmp/hosts")])
     assert made["process"] == {
         "noNewPrivileges": False,
         "capabilities": {"bounding": ["CAP_CHOWN"]},
@@ -418,7 +418,7 @@ def test_the_same_over_the_same_is_not_run_again(tmp_path):
         folder = folder_of(tmp_path / "folder", dockerfile, **files)  # every file gets a new modification time
         built = Built(folder, DEBIAN, "", changes, kept, SOURCE_DATE_EPOCH="0", **arguments)
         digests.append(built.digest)
-        assert built.said.count(b"\nnot run again: nothing has changed\n") == 2 - len(built.ran)
+        assert built.said.count(b"\nusing the cached layer\n") == 2 - len(built.ran)
         return [command.words[-1] for _, command in built.ran]
 
     files, digests = {"a": "1", "b": "1"}, list[str]()
@@ -445,7 +445,7 @@ def test_layers_that_were_not_used_for_longest_go(tmp_path, monkeypatch):
         os.utime(path, (second, second))
         if name == "c":
             assert cache.get("a", tmp_path) is not None
-        cache.put(name, layer_of(path))
+        cache.put(name, layer_from_tar(path))
     assert {path.name[0] for path in (tmp_path / "kept").iterdir()} == {"a", "c"}
 
 
@@ -465,8 +465,8 @@ def test_what_a_run_has_mounted(tmp_path):
 
 def test_a_mounted_cache_is_the_same_for_all_or_one_s_own(tmp_path):
     def given(how: str) -> AbstractContextManager[list[dict[str, Any]]]:
-        mount = mount_of(f"type=cache,target=/c,uid={os.getuid()},gid={os.getgid()},mode=700{how}")
-        return mounted([mount], tmp_path / "caches", tmp_path)
+        mount = parse_mount(f"type=cache,target=/c,uid={os.getuid()},gid={os.getgid()},mode=700{how}")
+        return prepare_mounts([mount], tmp_path / "caches", tmp_path)
 
     with given("") as (first,), given(",id=/c,sharing=locked,ro") as (second,), given(",sharing=private") as (own,):
         assert first["source"] == second["source"] != own["source"]
@@ -477,12 +477,12 @@ def test_a_mounted_cache_is_the_same_for_all_or_one_s_own(tmp_path):
     with given(",mode=755") as (other_mode,):
         assert Path(other_mode["source"]).stat().st_mode & 0o777 == 0o755
     owner = f"uid={os.getuid()},gid={os.getgid()},mode=700"
-    both = [mount_of(f"type=cache,target={path},id=/c,sharing=locked,{owner}") for path in ("/a", "/b")]
-    with mounted(both, tmp_path / "caches", tmp_path) as (one, other):
+    both = [parse_mount(f"type=cache,target={path},id=/c,sharing=locked,{owner}") for path in ("/a", "/b")]
+    with prepare_mounts(both, tmp_path / "caches", tmp_path) as (one, other):
         assert one["source"] == other["source"] == first["source"]
 
 
 def test_memory_is_mounted_as_large_as_it_shall_be(tmp_path):
-    with mounted([mount_of("type=tmpfs,dst=/t,size=2mb")], tmp_path, tmp_path) as (memory,):
+    with prepare_mounts([parse_mount("type=tmpfs,dst=/t,size=2mb")], tmp_path, tmp_path) as (memory,):
         assert (memory["destination"], memory["type"]) == ("/t", "tmpfs")
         assert memory["options"] == ["nosuid", "rw", "size=2097152"]

@@ -10,8 +10,8 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from kubus.actors.kubelet.containerd.images.archive import File, build_tar
-from kubus.images.downloads import is_address
-from kubus.images.faults import BuildError
+from kubus.images.downloads import is_url
+from kubus.images.errors import BuildError
 from tests.actors.kubelet.containerd.built import Built, folder_of
 
 CONTENT = "what is served"
@@ -78,7 +78,7 @@ def test_what_cannot_be_added(tmp_path, address, said, why):
 
 
 def test_a_repository_is_no_file():
-    assert [is_address(each) for each in ("a.git", "http://a/b", "https://a/b?c.git")] == [False, True, True]
+    assert [is_url(each) for each in ("a.git", "http://a/b", "https://a/b?c.git")] == [False, True, True]
     for each in (
         "https://a/b.git",
         "http://a/b.git#main",
@@ -88,4 +88,4 @@ def test_a_repository_is_no_file():
         "git://a/b",
     ):
         with pytest.raises(BuildError, match="Git repositories are not supported"):
-            is_address(each)
+            is_url(each)

@@ -4,9 +4,9 @@ import os
 
 import pytest
 
+from kubus.images.build_secrets import MAX_SECRET_BYTES, read_secrets
 from kubus.images.cache import Cache
-from kubus.images.faults import BuildError
-from kubus.images.handed_secrets import MOST_BYTES, secrets_of
+from kubus.images.errors import BuildError
 from tests.actors.kubelet.containerd.built import DEBIAN, Built, changed, folder_of
 
 SECRET = b"pass-the-word"
@@ -35,9 +35,9 @@ def test_a_run_has_its_secrets_and_nothing_that_stays_does(tmp_path):
 @pytest.mark.parametrize(
     ("how", "secret", "said"),
     [
-        ("id=b,required=true", SECRET, "Dockerfile:2: secret b: not found; --secret hands it to a build"),
-        ("id=a,env=A", b"\xff", "Dockerfile:2: secret a is no text, so it can't be a variable"),
-        ("id=a,env=A", b"a\0b", "Dockerfile:2: secret a is no text, so it can't be a variable"),
+        ("id=b,required=true", SECRET, "Dockerfile:2: secret b: not found; pass it with --secret"),
+        ("id=a,env=A", b"\xff", "Dockerfile:2: secret a is not text, so it cannot be an environment variable"),
+        ("id=a,env=A", b"a\0b", "Dockerfile:2: secret a is not text, so it cannot be an environment variable"),
         ("id=a,mode=rw", SECRET, "Dockerfile:2: --mount: invalid value for mode: rw"),
     ],
 )
@@ -52,22 +52,28 @@ def test_where_secrets_are_taken_from(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("WORD", "variable")
     words = ["id=a,env=WORD", 'id=b,"src=a,b"', "id=WORD", "type=env,id=d,source=WORD", '"id=a,b"']
-    assert secrets_of(words) == {"a": b"variable", "b": b"file", "WORD": b"variable", "d": b"variable", "a,b": b"file"}
+    assert read_secrets(words) == {
+        "a": b"variable",
+        "b": b"file",
+        "WORD": b"variable",
+        "d": b"variable",
+        "a,b": b"file",
+    }
 
 
 @pytest.mark.parametrize(
     ("word", "said"),
     [
-        ("src=a", "it has no id"),
+        ("src=a", "an id is required"),
         ("id=a,of=b", "unexpected key 'of'"),
         ("id=a,type=ssh", "the type must be file or env"),
         ("id=a", "No such file or directory"),
-        ("id=a,env=NONE", "there is no variable NONE"),
-        ("id=large", f"it has more than {MOST_BYTES} bytes"),
+        ("id=a,env=NONE", "environment variable NONE is not set"),
+        ("id=large", f"the secret is larger than {MAX_SECRET_BYTES} bytes"),
     ],
 )
 def test_a_secret_that_cannot_be_taken(tmp_path, monkeypatch, word, said):
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "large").write_bytes(bytes(MOST_BYTES + 1))
+    (tmp_path / "large").write_bytes(bytes(MAX_SECRET_BYTES + 1))
     with pytest.raises(BuildError, match=f"--secret {word}: {said}"):
-        secrets_of([word])
+        read_secrets([word])

@@ -2,8 +2,8 @@
 
 import pytest
 
-from kubus.images.faults import BuildError
-from kubus.images.triggers import trigger_of
+from kubus.images.errors import BuildError
+from kubus.images.triggers import parse_trigger
 from tests.actors.kubelet.containerd.built import DEBIAN, Built, changed, folder_of
 
 STAGES = """
@@ -43,7 +43,7 @@ def test_triggers_of_an_image_take_from_stages_of_the_build(tmp_path):
 
 
 def test_a_trigger_that_another_builder_has_kept():
-    step = trigger_of("RUN <<END\nmake\nEND", 5)
+    step = parse_trigger("RUN <<END\nmake\nEND", 5)
     assert (step.name, step.heredocs[0].content, step.start_line) == ("RUN", "make\n", 5)
-    with pytest.raises(BuildError, match="it has to be a single instruction"):
-        trigger_of("RUN a\nRUN b", 5)
+    with pytest.raises(BuildError, match="the trigger must be a single instruction"):
+        parse_trigger("RUN a\nRUN b", 5)

@@ -24,22 +24,24 @@ from kubus.images.mounts import (
     SHARED,
     TMPFS,
     Mount,
-    number,
+    int_option,
     size_bytes,
 )
 
-BOUND = "bound"  # name of the bind mount's source inside its temporary layer
+BIND_SOURCE_NAME = "bound"  # name of the bind mount's source inside its temporary layer
 CACHE_MODE = 0o755
-UNUSED_S = 30 * 24 * 3600.0  # cache mounts are deleted after this long without use
+CACHE_MOUNT_TTL_S = 30 * 24 * 3600.0  # cache mounts are deleted after this long without use
 
 
 @contextmanager
-def mounted(mounts: Sequence[Mount], caches: Path, place: Path) -> Iterator[list[dict[str, Any]]]:
+def prepare_mounts(mounts: Sequence[Mount], caches: Path, place: Path) -> Iterator[list[dict[str, Any]]]:
     """Yield the OCI mounts for a RUN. `place` is the build's scratch directory. Raises BuildError."""
     with ExitStack() as held:
         by_name = {_cache_name(mount): mount for mount in mounts if mount.kind == CACHE}
         # Lock the caches in sorted order, so that concurrent builds cannot deadlock.
-        folders = {name: _cache(mount, caches / name, place, held) for name, mount in sorted(by_name.items())}
+        folders = {
+            name: _acquire_cache_directory(mount, caches / name, place, held) for name, mount in sorted(by_name.items())
+        }
         found = []
         for mount in (mount for mount in mounts if mount.kind != SECRET):
             access = "ro" if mount.is_readonly else "rw"
@@ -56,15 +58,15 @@ def mounted(mounts: Sequence[Mount], caches: Path, place: Path) -> Iterator[list
 
 
 def _extract_bind_source(layer: Layer | None, place: Path) -> Path:
-    assert layer is not None, "what is bound was found"
+    assert layer is not None, "a bind mount must have a resolved source layer"
     folder = Path(tempfile.mkdtemp(dir=place))
     with tarfile.open(layer.path, encoding="utf-8") as files:
-        files.extraction_filter = _trust_member
+        files.extraction_filter = _accept_all_members
         files.extractall(folder, numeric_owner=True)
-    return folder / BOUND
+    return folder / BIND_SOURCE_NAME
 
 
-def _trust_member(member: tarfile.TarInfo, path: str) -> tarfile.TarInfo:
+def _accept_all_members(member: tarfile.TarInfo, path: str) -> tarfile.TarInfo:
     """Accept every tar member. The builder created this layer from a file tree, so no path can escape."""
     return member
 
@@ -74,18 +76,18 @@ def _cache_name(mount: Mount) -> str:
 
     As in BuildKit, it depends on the owner and mode, because those apply only when the directory is created.
     """
-    access = (number(mount, "uid", 0), number(mount, "gid", 0), number(mount, "mode", CACHE_MODE, 8))
+    access = (int_option(mount, "uid", 0), int_option(mount, "gid", 0), int_option(mount, "mode", CACHE_MODE, 8))
     name = (mount.says.get("id") or mount.target) + ("" if access == (0, 0, CACHE_MODE) else f"\0{access}")
     return hashlib.sha256(os.fsencode(name)).hexdigest()
 
 
-def _cache(mount: Mount, folder: Path, place: Path, held: ExitStack) -> Path:
+def _acquire_cache_directory(mount: Mount, folder: Path, place: Path, held: ExitStack) -> Path:
     """Return a cache mount's directory, locking it unless it is `shared`.
 
     If it is in use, `locked` waits for it and `private` gets a temporary directory instead.
     """
     folder.parent.mkdir(parents=True, exist_ok=True)
-    _delete_unused(folder.parent)
+    _delete_expired_caches(folder.parent)
     sharing = mount.says.get("sharing", SHARED)
     if sharing != SHARED:
         lock = held.enter_context(folder.with_suffix(".lock").open("w"))
@@ -98,13 +100,13 @@ def _cache(mount: Mount, folder: Path, place: Path, held: ExitStack) -> Path:
                 folder = Path(tempfile.mkdtemp(dir=place)) / folder.name
     if not folder.exists():
         folder.mkdir()
-        folder.chmod(number(mount, "mode", CACHE_MODE, 8))
-        os.chown(folder, number(mount, "uid", 0), number(mount, "gid", 0))
+        folder.chmod(int_option(mount, "mode", CACHE_MODE, 8))
+        os.chown(folder, int_option(mount, "uid", 0), int_option(mount, "gid", 0))
     os.utime(folder)
     return folder
 
 
-def _delete_unused(caches: Path) -> None:
+def _delete_expired_caches(caches: Path) -> None:
     for folder in caches.iterdir():
-        if folder.is_dir() and folder.stat().st_mtime < time.time() - UNUSED_S:
+        if folder.is_dir() and folder.stat().st_mtime < time.time() - CACHE_MOUNT_TTL_S:
             shutil.rmtree(folder, ignore_errors=True)

@@ -24,24 +24,27 @@ from kubus.actors.kubelet.containerd.paths import ContainerdPaths
 from kubus.actors.kubelet.containerd.recovery.crash_cleanup import listener_pid
 from kubus.actors.kubelet.volumes import mounting
 from kubus.images import container
+from kubus.images.build_secrets import provide_secrets
 from kubus.images.container import Command
-from kubus.images.faults import BuildError
-from kubus.images.handed_secrets import hand
+from kubus.images.errors import BuildError
 from kubus.images.layers import Layer
-from kubus.images.mounted import mounted
+from kubus.images.runtime_mounts import prepare_mounts
 from kubus.runtime.system import command, network_namespace
 from kubus.runtime.system.command import find_program
 
-LIFE = timedelta(days=1)  # lease lifetime, which bounds how long a killed build's resources remain
+LEASE_LIFETIME = timedelta(days=1)  # lease lifetime, which bounds how long a killed build's resources remain
 READ_BYTES = 64 * 1024
 QUOTED_LINES, QUOTED_BYTES = 10, 4000  # of a failed command's output, in the error
-RESOLVER = "/etc/resolv.conf"
-LAYERS = "lowerdir="  # the overlayfs option that lists the lower layers
+RESOLV_CONF_PATH = "/etc/resolv.conf"
+LOWERDIR_OPTION = "lowerdir="  # the overlayfs option that lists the lower layers
 # Command wrappers that kill the child and its whole PID namespace when the build dies.
-BOUND = (("setpriv", "--pdeathsig", "KILL"), ("unshare", "--pid", "--fork", "--kill-child", "--mount-proc"))
+PROCESS_WRAPPER_COMMANDS = (
+    ("setpriv", "--pdeathsig", "KILL"),
+    ("unshare", "--pid", "--fork", "--kill-child", "--mount-proc"),
+)
 
 
-class Running:
+class CommandRunner:
     """A runner for the RUN commands of one build. It creates nothing until first used. `say` receives the output."""
 
     def __init__(
@@ -58,7 +61,7 @@ class Running:
         self._snapshots: Any = None
         self._node: ContainerdPaths | None = None
 
-    def __enter__(self) -> "Running":
+    def __enter__(self) -> "CommandRunner":
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
@@ -78,10 +81,10 @@ class Running:
         node = self.enter()
         self._say(f"{wanted.line}\n".encode())
         with (
-            mounted(wanted.mounts, node.builds_dir / "mounts", self._place) as mounts,
+            prepare_mounts(wanted.mounts, node.builds_dir / "mounts", self._place) as mounts,
             _tmpfs_directory(self._place) as bundle,
         ):
-            files, variables = hand(wanted.mounts, self._secrets, bundle)
+            files, variables = provide_secrets(wanted.mounts, self._secrets, bundle)
             wanted = replace(wanted, environment=wanted.environment | variables)
             return self._runner.run(self._run(node, bundle, wanted, layers, [*files, *mounts]))
 
@@ -98,10 +101,10 @@ class Running:
         template = json.loads(await command.run("ctr", "oci", "spec"))
         # A mount on a directory would hide the earlier mounts below it.
         mounts = sorted([*_file_mounts(wanted, bundle), *mounts], key=lambda mount: mount["destination"].count("/"))
-        specification = container.specification(template, wanted, f"{node.cgroup}/{self._name}", mounts)
+        specification = container.build_runtime_spec(template, wanted, f"{node.cgroup}/{self._name}", mounts)
         (bundle / "config.json").write_text(json.dumps(specification, separators=(",", ":")))
         async with self._snapshots.over(layers) as snapshot:
-            _mount(snapshot.mounts, root)
+            _mount_snapshot(snapshot.mounts, root)
             try:
                 await self._run_process(self._command(node, bundle), wanted)
             finally:
@@ -111,20 +114,20 @@ class Running:
 
     async def _begin(self) -> ContainerdPaths:
         """Enter the first node's network namespace and a private mount namespace, and create a containerd lease."""
-        from kubus.images.snapshots import Snapshots  # gRPC is slow to import
+        from kubus.images.snapshots import SnapshotClient  # gRPC is slow to import
 
         node = find_containerd_nodes(self._data_dir)[0]
         mounting.enter_private_mount_namespace()
         network_namespace.enter(f"/proc/{listener_pid(node.socket)}/ns/net")
-        self._node, self._snapshots = node, Snapshots(node.socket, self._name)
-        await self._snapshots.open(datetime.now(UTC) + LIFE)
+        self._node, self._snapshots = node, SnapshotClient(node.socket, self._name)
+        await self._snapshots.open(datetime.now(UTC) + LEASE_LIFETIME)
         return node
 
     def _command(self, node: ContainerdPaths, bundle: Path) -> list[str]:
         runtime = handlers.load_handlers(node.handlers_file).all[0]
         words = ["--root", str(bundle / "records"), "run", "--bundle", str(bundle), self._name]
         found = list[str]()
-        for program, *rest in (*BOUND, (runtime.program or runtime.name, *words)):
+        for program, *rest in (*PROCESS_WRAPPER_COMMANDS, (runtime.program or runtime.name, *words)):
             path = find_program(program)
             if path is None:
                 raise BuildError(f"{program} is not installed")
@@ -166,23 +169,23 @@ def _tmpfs_directory(place: Path) -> Iterator[Path]:
         mounting.unmount(folder)
 
 
-def _mount(mounts: Sequence[Any], root: Path) -> None:
+def _mount_snapshot(mounts: Sequence[Any], root: Path) -> None:
     """Mount a snapshot at `root`. It is always an overlay, because RUN requires at least one layer."""
     options = list(mounts[0].options)
-    layers = next(option for option in options if option.startswith(LAYERS))
+    layers = next(option for option in options if option.startswith(LOWERDIR_OPTION))
     options.remove(layers)
-    mounting.mount_writable_overlay(layers.removeprefix(LAYERS).split(":"), options, root)
+    mounting.mount_writable_overlay(layers.removeprefix(LOWERDIR_OPTION).split(":"), options, root)
 
 
 def _file_mounts(wanted: Command, bundle: Path) -> list[dict[str, Any]]:
     """Return the mounts for /etc/hosts, /etc/resolv.conf and the script, writing the generated files into `bundle`."""
     hosts, script = bundle / "hosts", bundle / "script"
-    hosts.write_text(container.HOSTS)
-    found = [container.file_at(container.HOSTS_FILE, str(hosts))]
-    if Path(RESOLVER).exists():
-        found.append(container.file_at(RESOLVER, RESOLVER))
+    hosts.write_text(container.HOSTS_FILE_CONTENT)
+    found = [container.read_only_file_mount(container.HOSTS_FILE, str(hosts))]
+    if Path(RESOLV_CONF_PATH).exists():
+        found.append(container.read_only_file_mount(RESOLV_CONF_PATH, RESOLV_CONF_PATH))
     if wanted.script:
         script.write_text(wanted.script)
         script.chmod(0o755)
-        found.append(container.file_at(container.SCRIPT, str(script)))
+        found.append(container.read_only_file_mount(container.SCRIPT_PATH, str(script)))
     return found

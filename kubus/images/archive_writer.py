@@ -18,36 +18,36 @@ from kubus.actors.kubelet.containerd.images.archive import LAYER_MEDIA_TYPE, Arc
 from kubus.actors.kubelet.containerd.images.tar_reader import CHUNK_BYTES, TarReader, compression_of
 from kubus.images.files import Entry
 from kubus.images.image import Image
-from kubus.images.layers import Layer, Stored, attributes_of, unpack
+from kubus.images.layers import Layer, LayerFileRef, unpack, xattrs_of_member
 
 INDEX_FILES = {"index.json", "manifest.json", "oci-layout"}
 
 
-def settle(image: Image, place: Path) -> None:
+def commit_pending_layer(image: Image, place: Path) -> None:
     """Turn the files that were added since the last layer into a new layer, which is stored in `place`."""
     path = place / f"{secrets.token_hex(8)}.layer"
     added = list(image.files.added())
-    extracted = unpack((entry.content for _, entry in added if isinstance(entry.content, Stored)), place)
+    extracted = unpack((entry.content for _, entry in added if isinstance(entry.content, LayerFileRef)), place)
     first_names: dict[Entry, str] = {}
     indexes: dict[str, int] = {}
-    with tar(path) as archive:
+    with open_tar_for_writing(path) as archive:
         for index, (name, entry) in enumerate(added):
-            first = first_names.setdefault(entry, name) if isinstance(entry.content, Path | Stored) else name
+            first = first_names.setdefault(entry, name) if isinstance(entry.content, Path | LayerFileRef) else name
             indexes[name] = indexes.get(first, index)
             if first != name:
-                _add(archive, name, replace(entry, kind=tarfile.LNKTYPE, target=first))
-            elif isinstance(entry.content, Stored):
-                _add(archive, name, entry, extracted[entry.content])
+                _add_tar_entry(archive, name, replace(entry, kind=tarfile.LNKTYPE, target=first))
+            elif isinstance(entry.content, LayerFileRef):
+                _add_tar_entry(archive, name, entry, extracted[entry.content])
             else:
-                _add(archive, name, entry, entry.content)
+                _add_tar_entry(archive, name, entry, entry.content)
     for temporary in extracted.values():
         temporary.unlink()
-    layer = replace(layer_of(path), is_copied=True)
+    layer = replace(layer_from_tar(path), is_copied=True)
     image.add(layer)
     image.files.settle(layer, indexes)
 
 
-def layer_of(path: Path) -> Layer:
+def layer_from_tar(path: Path) -> Layer:
     """Return the layer for an uncompressed tar file."""
     with path.open("rb") as file:
         digest = f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"
@@ -59,19 +59,21 @@ def save(output: Path, name: str, image: Image, epoch: int | None = None) -> str
 
     `epoch` is SOURCE_DATE_EPOCH: in the layers that this build created, later modification times are set to it.
     """
-    layers = [layer if epoch is None or layer.name else _clamped(layer, epoch) for layer in image.layers]
+    layers = [layer if epoch is None or layer.name else _clamp_layer_mtimes(layer, epoch) for layer in image.layers]
     created = datetime.fromtimestamp(epoch or 0, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     rootfs = {"type": "layers", "diff_ids": [layer.diff_id for layer in layers]}
     config = as_json({**image.config, "created": created, "rootfs": rootfs})
     files = metadata_files(name, image.config["architecture"], config, [layer.blob for layer in layers])
-    with tar(output) as archive:
+    with open_tar_for_writing(output) as archive:
         for directory in ("blobs", "blobs/sha256"):
-            _add(archive, directory, Entry())
+            _add_tar_entry(archive, directory, Entry())
         for path, small in files.items():
-            _add(archive, path, Entry(tarfile.REGTYPE, small.mode), small.content)
+            _add_tar_entry(archive, path, Entry(tarfile.REGTYPE, small.mode), small.content)
         for layer in {layer.blob.path: layer for layer in layers}.values():
             with layer.opened() as content:
-                archive.addfile(_header(layer.blob.path, Entry(tarfile.REGTYPE, 0o644), layer.blob.size), content)
+                archive.addfile(
+                    _build_tar_header(layer.blob.path, Entry(tarfile.REGTYPE, 0o644), layer.blob.size), content
+                )
     digest: str = json.loads(files["index.json"].content or b"")["manifests"][0]["digest"]
     return digest
 
@@ -88,35 +90,35 @@ def is_saved_image(path: Path) -> bool:
     return is_ordered and len(names) > 7 and all(name.startswith("blobs/sha256/") for name in blobs)
 
 
-def tar(path: Path) -> tarfile.TarFile:
+def open_tar_for_writing(path: Path) -> tarfile.TarFile:
     return tarfile.TarFile(path, "w", format=tarfile.PAX_FORMAT, encoding="utf-8", copybufsize=CHUNK_BYTES)
 
 
 def copy_member(source: tarfile.TarFile, member: tarfile.TarInfo, output: tarfile.TarFile, mtime: float) -> None:
     """Copy an entry between layers. Its access and change times are dropped."""
-    member.pax_headers = dict(attributes_of(member))
+    member.pax_headers = dict(xattrs_of_member(member))
     _set_mtime(member, mtime)
     output.addfile(member, source.extractfile(member) if member.isreg() else None)
 
 
-def _clamped(layer: Layer, epoch: int) -> Layer:
+def _clamp_layer_mtimes(layer: Layer, epoch: int) -> Layer:
     path = layer.path.with_name(f"{secrets.token_hex(8)}.layer")
-    with tarfile.open(layer.path, encoding="utf-8") as source, tar(path) as output:
+    with tarfile.open(layer.path, encoding="utf-8") as source, open_tar_for_writing(path) as output:
         for member in source:
             copy_member(source, member, output, min(member.mtime, epoch))
-    return layer_of(path)
+    return layer_from_tar(path)
 
 
-def _add(archive: tarfile.TarFile, path: str, entry: Entry, content: Path | bytes | None = None) -> None:
+def _add_tar_entry(archive: tarfile.TarFile, path: str, entry: Entry, content: Path | bytes | None = None) -> None:
     """Add an entry. A file may grow while it is read; one that shrinks causes an OSError."""
     if isinstance(content, Path):
         with content.open("rb") as file:
-            archive.addfile(_header(path, entry, os.fstat(file.fileno()).st_size), file)
+            archive.addfile(_build_tar_header(path, entry, os.fstat(file.fileno()).st_size), file)
     else:
-        archive.addfile(_header(path, entry, len(content or b"")), io.BytesIO(content or b""))
+        archive.addfile(_build_tar_header(path, entry, len(content or b"")), io.BytesIO(content or b""))
 
 
-def _header(path: str, entry: Entry, size: int) -> tarfile.TarInfo:
+def _build_tar_header(path: str, entry: Entry, size: int) -> tarfile.TarInfo:
     header = tarfile.TarInfo(path)
     header.type, header.mode, header.uid, header.gid = entry.kind, entry.mode, entry.uid, entry.gid
     header.linkname = entry.target

@@ -6,17 +6,22 @@ from typing import Any
 
 from kubus.bus import BusError, Client, ipc_endpoint
 from kubus.dashboard.collect import Collector
-from kubus.dashboard.cuts import Cuts, NodeNotPartitionableError
+from kubus.dashboard.partitions import NetworkPartitions, NodeNotPartitionableError
 from kubus.runtime.supervisor import messages
 from kubus.runtime.system.command import CommandError
 
 SIGNALS = {"kill": signal.SIGKILL, "hang": signal.SIGSTOP, "continue": signal.SIGCONT}
-DONE = {"kill": "was killed", "hang": "hangs", "continue": "goes on", "restart": "is started anew"}
-PLUGGED = {"cut": "is cut off", "join": "is joined again"}
+ACTOR_ACTION_MESSAGES = {
+    "kill": "was killed",
+    "hang": "was paused",
+    "continue": "was resumed",
+    "restart": "is restarting",
+}
+PARTITION_ACTION_MESSAGES = {"cut": "is disconnected", "join": "is reconnected"}
 
 
-class Buttons:
-    def __init__(self, client: Client, run_dir: Path, collector: Collector, cuts: Cuts) -> None:
+class ActionHandler:
+    def __init__(self, client: Client, run_dir: Path, collector: Collector, cuts: NetworkPartitions) -> None:
         self._client = client
         self._supervisor = ipc_endpoint(run_dir, messages.SUPERVISOR_NAME, "control")
         self._collector = collector
@@ -26,22 +31,22 @@ class Buttons:
         """Perform the action `{"do": ACTION, "of": NAME}`, and return the response for the browser."""
         what, name = asked.get("do"), asked.get("of")
         if not isinstance(name, str):
-            return {"fault": "the request names no target"}
+            return {"fault": "the request does not specify an actor, node or Pod"}
         if what == "way":
             return {"way": self._collector.way_of(name), "of": name}
         try:
-            if what in PLUGGED:
+            if what in PARTITION_ACTION_MESSAGES:
                 await (self._cuts.cut(name) if what == "cut" else self._cuts.join(name))
-                return {"said": f"{name} {PLUGGED[what]}"}
-            if what not in DONE:
-                return {"fault": f"there is no {what!r}"}
-            await self._client.request(self._supervisor, _request(what, name))
+                return {"said": f"{name} {PARTITION_ACTION_MESSAGES[what]}"}
+            if what not in ACTOR_ACTION_MESSAGES:
+                return {"fault": f"unknown action {what!r}"}
+            await self._client.request(self._supervisor, _supervisor_request(what, name))
         except BusError as error:
             return {"fault": error.message}
         except (NodeNotPartitionableError, CommandError) as error:
             return {"fault": str(error)}
-        return {"said": f"{name} {DONE[what]}"}
+        return {"said": f"{name} {ACTOR_ACTION_MESSAGES[what]}"}
 
 
-def _request(what: str, name: str) -> messages.KillRequest | messages.RestartRequest:
+def _supervisor_request(what: str, name: str) -> messages.KillRequest | messages.RestartRequest:
     return messages.RestartRequest(name) if what == "restart" else messages.KillRequest(name, SIGNALS[what])

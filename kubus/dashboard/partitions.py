@@ -1,7 +1,4 @@
-"""The network partitions that dashboard users create, using `kubus.chaos.links`.
-
-A partition lasts until a user removes it or this process exits for any reason.
-"""
+"""The network partitions that dashboard users create, using `kubus.chaos.links`."""
 
 import asyncio
 import math
@@ -10,9 +7,8 @@ from contextlib import AsyncExitStack
 
 from kubus.chaos import links
 from kubus.chaos.faults import Cut
-from kubus.chaos.site import Site
-from kubus.dashboard.board import Board
-from kubus.dashboard.events import Events
+from kubus.chaos.site import LocalClusterLayout
+from kubus.dashboard.state import DashboardState, EventLog
 from kubus.runtime.system.command import CommandError
 
 
@@ -20,8 +16,10 @@ class NodeNotPartitionableError(Exception):
     """The node has no separate network namespace, so it cannot be partitioned. The message is for the user."""
 
 
-class Cuts:
-    def __init__(self, board: Board, events: Events, site: Callable[[], Site | None]) -> None:
+class NetworkPartitions:
+    """The network partitions that dashboard users create. Each lasts until a user removes it or this process exits."""
+
+    def __init__(self, board: DashboardState, events: EventLog, site: Callable[[], LocalClusterLayout | None]) -> None:
         """Start with no partitions. `site` returns the current cluster layout, or None if the cluster was purged."""
         self._board = board
         self._events = events
@@ -31,7 +29,7 @@ class Cuts:
 
     def show(self) -> None:
         """Update the board with the nodes that can be partitioned, and whether they are."""
-        nodes = names_in(self._site())
+        nodes = partitionable_node_names(self._site())
         for node in nodes:
             self._board.put("cable", node, {"cut": node in self._partitions})
         for gone in set(self._board.keys("cable")).difference(nodes):
@@ -43,13 +41,13 @@ class Cuts:
             if node in self._partitions:
                 return
             site = self._site()
-            if site is None or site.networks is None or node not in names_in(site):
-                raise NodeNotPartitionableError(f"{node} has no network of its own, and can't be cut off")
+            if site is None or site.networks is None or node not in partitionable_node_names(site):
+                raise NodeNotPartitionableError(f"cannot disconnect {node}: the node has no separate network namespace")
             held = AsyncExitStack()
-            changes = links.changes(Cut(node, "both", math.inf), site.networks, site.outside)
-            await held.enter_async_context(links.changed(changes))
+            changes = links.link_changes_for_fault(Cut(node, "both", math.inf), site.networks, site.outside)
+            await held.enter_async_context(links.apply_link_changes(changes))
             self._partitions[node] = held
-            self._events.tell(f"cable of {node}", "cut")
+            self._events.tell(f"link of {node}", "disconnected")
             self.show()
 
     async def join(self, node: str) -> None:
@@ -60,10 +58,10 @@ class Cuts:
             try:
                 await held.aclose()
             except CommandError:
-                if node in names_in(self._site()):  # otherwise the node and its link were deleted
+                if node in partitionable_node_names(self._site()):  # otherwise the node and its link were deleted
                     raise
             finally:
-                self._events.tell(f"cable of {node}", "whole")
+                self._events.tell(f"link of {node}", "connected")
                 self.show()
 
     async def close(self) -> None:
@@ -72,6 +70,6 @@ class Cuts:
             await self.join(node)
 
 
-def names_in(site: Site | None) -> list[str]:
+def partitionable_node_names(site: LocalClusterLayout | None) -> list[str]:
     """Return the names of the nodes with `own_network`."""
     return [node.node for node in site.networks.nodes] if site and site.networks else []

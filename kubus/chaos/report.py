@@ -10,13 +10,13 @@ from html import escape
 from importlib.resources import files
 
 from kubus.chaos.observations import PROVED, STRUCK, UNDONE, UNPROVED, Observations
-from kubus.chaos.verdict import gaps
+from kubus.chaos.verdict import probe_gaps
 
-WIDTH = 1000.0  # width of a timeline bar, in SVG units
-THINNEST = 3.0  # minimum width, so that instantaneous events are visible
+BAR_WIDTH = 1000.0  # width of a timeline bar, in SVG units
+MIN_SPAN_WIDTH = 3.0  # minimum width, so that instantaneous events are visible
 
 
-def page(timeline: Observations) -> str:
+def render_html_report(timeline: Observations) -> str:
     """Render a timeline as HTML."""
     style = files(__package__).joinpath("page.css").read_text()
     digest = base64.b64encode(hashlib.sha256(style.encode()).digest()).decode()
@@ -29,47 +29,54 @@ def page(timeline: Observations) -> str:
             '<meta name="viewport" content="width=device-width">',
             f"<title>{title}</title><style>{style}</style></head><body><main>",
             f"<h1>{title}</h1><p>{escape(timeline.began)}, {timeline.watched_s:.1f} s</p>",
-            *_verdict(timeline),
+            *_render_verdict(timeline),
             "<h2>Faults</h2>",
-            *_table(("at", "fault", "proof", "when"), _faults(timeline)),
-            *_probe(timeline),
-            "<h2>What happened</h2>",
-            *_table(("at", "what", "text"), _events(timeline)),
+            *_render_table(("at", "fault", "proof", "when"), _render_faults(timeline)),
+            *_render_probe(timeline),
+            "<h2>Events</h2>",
+            *_render_table(("at", "what", "text"), _event_rows(timeline)),
             "</main></body></html>\n",
         ]
     )
 
 
-def _verdict(timeline: Observations) -> Iterator[str]:
+def _render_verdict(timeline: Observations) -> Iterator[str]:
     if timeline.verdict is not None:
         yield f'<p class="{timeline.verdict.outcome}"><strong>{timeline.verdict.outcome}</strong></p><ul>'
         yield from (f"<li>{escape(reason)}</li>" for reason in timeline.verdict.reasons)
         yield "</ul>"
 
 
-def _faults(timeline: Observations) -> Iterator[tuple[str, ...]]:
+def _render_faults(timeline: Observations) -> Iterator[tuple[str, ...]]:
     for number, step in enumerate(timeline.steps):
         about = [event for event in timeline.events if event.step == number]
         proof = next((event.text for event in about if event.what in (PROVED, UNPROVED)), "")
         begun = next((event.at_s for event in about if event.what == STRUCK), step.at_s)
         ended = next((event.at_s for event in about if event.what == UNDONE), begun)
-        yield _seconds(begun), escape(str(step.fault)), escape(proof), _lane(timeline, [(begun, ended, "")])
+        yield (
+            _format_seconds(begun),
+            escape(str(step.fault)),
+            escape(proof),
+            _render_time_bar(timeline, [(begun, ended, "")]),
+        )
 
 
-def _probe(timeline: Observations) -> Iterator[str]:
+def _render_probe(timeline: Observations) -> Iterator[str]:
     if not timeline.probe:
         return
-    yield f"<h2>The probe</h2><p><code>{escape(timeline.probe)}</code>, every {timeline.gap_s:g} s at least</p>"
-    spans = [(start, end, "bad" if end - start > timeline.gap_s else "good") for start, end in gaps(timeline)]
-    silent = [f"no answer from {start:.1f} s to {end:.1f} s" for start, end, kind in spans if kind == "bad"]
-    yield from _table(("what", "when"), [("; ".join(silent) or "answered in time", _lane(timeline, spans))])
+    yield f"<h2>Probe</h2><p><code>{escape(timeline.probe)}</code>, allowed gap {timeline.gap_s:g} s</p>"
+    spans = [(start, end, "bad" if end - start > timeline.gap_s else "good") for start, end in probe_gaps(timeline)]
+    silent = [f"failed from {start:.1f} s to {end:.1f} s" for start, end, kind in spans if kind == "bad"]
+    yield from _render_table(
+        ("what", "when"), [("; ".join(silent) or "no gap exceeded the limit", _render_time_bar(timeline, spans))]
+    )
 
 
-def _events(timeline: Observations) -> Iterator[tuple[str, ...]]:
-    return ((_seconds(event.at_s), escape(event.what), escape(event.text)) for event in timeline.events)
+def _event_rows(timeline: Observations) -> Iterator[tuple[str, ...]]:
+    return ((_format_seconds(event.at_s), escape(event.what), escape(event.text)) for event in timeline.events)
 
 
-def _table(heads: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> Iterator[str]:
+def _render_table(heads: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> Iterator[str]:
     kinds = {"at": ' class="at"', "when": ' class="lane"'}
     yield "<table><thead><tr>"
     yield from (f'<th scope="col"{kinds.get(head, "")}>{head}</th>' for head in heads)
@@ -78,15 +85,15 @@ def _table(heads: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> Iterator[
     yield "</tbody></table>"
 
 
-def _lane(timeline: Observations, spans: Iterable[tuple[float, float, str]]) -> str:
+def _render_time_bar(timeline: Observations, spans: Iterable[tuple[float, float, str]]) -> str:
     """Return an SVG bar of time spans. Each span's CSS class sets its color."""
     whole_s = max(timeline.watched_s, timeline.duration_s, *(event.at_s for event in timeline.events), 0.1)
     bars = []
     for start, end, kind in spans:
-        left, width = WIDTH * start / whole_s, max(THINNEST, WIDTH * (end - start) / whole_s)
+        left, width = BAR_WIDTH * start / whole_s, max(MIN_SPAN_WIDTH, BAR_WIDTH * (end - start) / whole_s)
         bars.append(f'<rect class="{kind}" x="{left:.1f}" width="{width:.1f}" height="10"/>')
-    return f'<svg viewBox="0 0 {WIDTH:.0f} 10" preserveAspectRatio="none" aria-hidden="true">{"".join(bars)}</svg>'
+    return f'<svg viewBox="0 0 {BAR_WIDTH:.0f} 10" preserveAspectRatio="none" aria-hidden="true">{"".join(bars)}</svg>'
 
 
-def _seconds(at_s: float) -> str:
+def _format_seconds(at_s: float) -> str:
     return f"{at_s:.2f} s"

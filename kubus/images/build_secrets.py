@@ -9,28 +9,28 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from kubus.images.container import file_at
-from kubus.images.faults import BuildError
-from kubus.images.mounts import SECRET, Mount, is_true, number
+from kubus.images.container import read_only_file_mount
+from kubus.images.errors import BuildError
+from kubus.images.mounts import SECRET, Mount, int_option, is_true
 
-OTHER_NAMES = {"source": "src"}
-KNOWN = {"id", "src", "env", "type"}
-MOST_BYTES = 500 * 1024  # size limit per secret; a larger file is probably a mistake
+OPTION_ALIASES = {"source": "src"}
+KNOWN_OPTIONS = {"id", "src", "env", "type"}
+MAX_SECRET_BYTES = 500 * 1024  # size limit per secret; a larger file is probably a mistake
 
 
-def secrets_of(texts: Iterable[str]) -> dict[str, bytes]:
+def read_secrets(texts: Iterable[str]) -> dict[str, bytes]:
     """Return secret values by ID, from options such as `id=a,src=/file` or `id=a,env=NAME`. Raises BuildError."""
-    return dict(_secret_of(text) for text in texts)
+    return dict(_read_secret(text) for text in texts)
 
 
-def _secret_of(text: str) -> tuple[str, bytes]:
+def _read_secret(text: str) -> tuple[str, bytes]:
     """Read one secret. Without `src` or `env`, the ID names an environment variable or, failing that, a file."""
     pairs = (field.partition("=") for field in next(csv.reader([text]), []))
-    says = {OTHER_NAMES.get(name.lower(), name.lower()): value for name, _, value in pairs}
-    if unknown := says.keys() - KNOWN:
+    says = {OPTION_ALIASES.get(name.lower(), name.lower()): value for name, _, value in pairs}
+    if unknown := says.keys() - KNOWN_OPTIONS:
         raise BuildError(f"--secret {text}: unexpected key '{min(unknown)}'")
     if not (name := says.get("id", "")):
-        raise BuildError(f"--secret {text}: it has no id")
+        raise BuildError(f"--secret {text}: an id is required")
     if says.get("type", "file") not in ("file", "env"):
         raise BuildError(f"--secret {text}: the type must be file or env")
     file, variable = says.get("src", ""), says.get("env", "")
@@ -39,24 +39,24 @@ def _secret_of(text: str) -> tuple[str, bytes]:
     if not file and not variable and name in os.environ:
         variable = name
     if not variable:
-        return name, _read(Path(file or name), text)
+        return name, _read_secret_file(Path(file or name), text)
     if variable not in os.environ:
-        raise BuildError(f"--secret {text}: there is no variable {variable}")
+        raise BuildError(f"--secret {text}: environment variable {variable} is not set")
     return name, os.environb[os.fsencode(variable)]
 
 
-def _read(path: Path, text: str) -> bytes:
+def _read_secret_file(path: Path, text: str) -> bytes:
     try:
         with path.open("rb") as file:
-            found = file.read(MOST_BYTES + 1)
+            found = file.read(MAX_SECRET_BYTES + 1)
     except OSError as error:
         raise BuildError(f"--secret {text}: {error.strerror}") from error
-    if len(found) > MOST_BYTES:
-        raise BuildError(f"--secret {text}: it has more than {MOST_BYTES} bytes")
+    if len(found) > MAX_SECRET_BYTES:
+        raise BuildError(f"--secret {text}: the secret is larger than {MAX_SECRET_BYTES} bytes")
     return found
 
 
-def hand(
+def provide_secrets(
     mounts: Sequence[Mount], secrets: Mapping[str, bytes], memory: Path
 ) -> tuple[list[dict[str, Any]], dict[str, str]]:
     """Return the file mounts and environment variables for the secrets of a RUN. `memory` is a tmpfs directory.
@@ -68,28 +68,30 @@ def hand(
         secret = secrets.get(mount.says["id"])
         if secret is None:
             if is_true(mount.says, "required"):
-                raise BuildError(f"secret {mount.says['id']}: not found; --secret hands it to a build")
+                raise BuildError(f"secret {mount.says['id']}: not found; pass it with --secret")
             continue
         if mount.target:
-            files.append(file_at(mount.target, str(_write_secret(mount, secret, memory / f"secret{place}"))))
+            files.append(
+                read_only_file_mount(mount.target, str(_write_secret(mount, secret, memory / f"secret{place}")))
+            )
         if name := mount.says.get("env"):
-            variables[name] = _text(mount, secret)
+            variables[name] = _secret_as_env_value(mount, secret)
     return files, variables
 
 
 def _write_secret(mount: Mount, secret: bytes, path: Path) -> Path:
     path.touch(0o600)
     path.write_bytes(secret)
-    os.chown(path, number(mount, "uid", 0), number(mount, "gid", 0))
-    path.chmod(number(mount, "mode", 0o400, 8))
+    os.chown(path, int_option(mount, "uid", 0), int_option(mount, "gid", 0))
+    path.chmod(int_option(mount, "mode", 0o400, 8))
     return path
 
 
-def _text(mount: Mount, secret: bytes) -> str:
+def _secret_as_env_value(mount: Mount, secret: bytes) -> str:
     try:
         text = secret.decode()
     except UnicodeDecodeError:
         text = "\0"
     if "\0" in text:
-        raise BuildError(f"secret {mount.says['id']} is no text, so it can't be a variable")
+        raise BuildError(f"secret {mount.says['id']} is not text, so it cannot be an environment variable")
     return text
