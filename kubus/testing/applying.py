@@ -7,10 +7,9 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
+from kubus.api.manifest_yaml import load_documents
 
 DISCOVERY_TIMEOUT_S = 10.0  # time allowed for a newly defined kind to appear in discovery
 POLL_INTERVAL_S = 0.02
@@ -28,7 +27,7 @@ def parse_manifest(manifest: Manifest) -> list[Object]:
         given: Iterable[Any] = [manifest]
     elif isinstance(manifest, str | os.PathLike):
         is_text = isinstance(manifest, str) and "\n" in manifest
-        given = yaml.safe_load_all(str(manifest) if is_text else Path(manifest).read_text())
+        given = load_documents(str(manifest) if is_text else Path(manifest).read_text())
     else:
         given = manifest
     found: list[Object] = []

@@ -9,11 +9,12 @@ raise `MalformedBodyError` for invalid input.
 """
 
 import json
-import re
 from typing import Any
 
 import orjson
 import yaml
+
+from kubus.api.manifest_yaml import ManifestLoader
 
 MAX_DEPTH = 200  # orjson encodes at most 254 levels, and real objects are far shallower
 MAX_YAML_NODES = 200_000  # after alias expansion; stops alias bombs
@@ -100,55 +101,13 @@ def _join_path(path: str, name: str) -> str:
     return f"{path}.{name}" if path else name
 
 
-class _Loader(yaml.CSafeLoader):
-    """A YAML loader that records duplicate keys and does not resolve timestamps or sexagesimal integers."""
-
-    def __init__(self, stream: Any) -> None:
-        super().__init__(stream)
-        self.repeated: list[str] = []
-
-    def construct_mapping(self, node: Any, deep: bool = False) -> dict:
-        seen: set[str] = set()
-        for key_node, _ in node.value:
-            name = str(key_node.value)
-            if name in seen and name != "<<":
-                line = key_node.start_mark.line + 1
-                self.repeated.append(f'line {line}: key "{name}" already set in map')
-            seen.add(name)
-        return super().construct_mapping(node, deep=True)
-
-
-_Loader.yaml_implicit_resolvers = {
-    first: [(tag, pattern) for tag, pattern in resolvers if tag.rpartition(":")[2] not in ("timestamp", "int")]
-    for first, resolvers in yaml.CSafeLoader.yaml_implicit_resolvers.items()
-}
-_Loader.add_implicit_resolver(
-    "tag:yaml.org,2002:int",
-    re.compile(r"^(?:[-+]?0b[0-1_]+|[-+]?0o?[0-7_]+|[-+]?(?:0|[1-9][0-9_]*)|[-+]?0x[0-9a-fA-F_]+)$"),
-    list("-+0123456789"),
-)
-
-
-def _construct_int(loader: _Loader, node: Any) -> int:
-    text = loader.construct_scalar(node).replace("_", "").lower()
-    sign = -1 if text.startswith("-") else 1
-    digits = text.lstrip("+-")
-    for prefix, base in (("0b", 2), ("0x", 16), ("0o", 8)):
-        if digits.startswith(prefix):
-            return sign * int(digits[2:], base)
-    return sign * int(digits, 8 if len(digits) > 1 and digits.startswith("0") else 10)
-
-
-_Loader.add_constructor("tag:yaml.org,2002:int", _construct_int)
-
-
 def parse_yaml(body: bytes) -> tuple[Any, list[str]]:
     """Parse a single YAML document and return (data, messages about duplicate keys)."""
     if len(body) > MAX_YAML_BYTES:
         raise MalformedBodyError(f"yaml: the document is larger than {MAX_YAML_BYTES} bytes")
     try:
         _check_alias_expansion(body)
-        loader = _Loader(body)
+        loader = ManifestLoader(body)
         try:
             data = loader.get_single_data()
         finally:

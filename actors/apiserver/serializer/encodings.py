@@ -28,6 +28,7 @@ from kubus.actors.apiserver.serializer.negotiation import (
 from kubus.actors.apiserver.serializer.protobuf import encode as protobuf
 from kubus.actors.apiserver.serializer.protobuf.wire import MEDIA_TYPE as PROTOBUF
 from kubus.api import errors
+from kubus.api.manifest_yaml import needs_quotes
 
 YAML = "application/yaml"
 NOT_ACCEPTABLE = 406  # these errors are always sent as JSON
@@ -136,10 +137,16 @@ def _to_yaml(body: bytes) -> bytes:
 
 
 class _Dumper(yaml.CSafeDumper):
-    """A YAML dumper that never writes anchors or aliases."""
+    """A YAML dumper that never writes anchors or aliases, and quotes strings that Kubernetes reads as other types."""
 
     def ignore_aliases(self, data: Any) -> bool:
         return True
+
+    def represent_str(self, data: str) -> Any:
+        return self.represent_scalar("tag:yaml.org,2002:str", data, '"' if needs_quotes(data) else None)
+
+
+_Dumper.add_representer(str, _Dumper.represent_str)
 
 
 def _to_protobuf(body: bytes) -> bytes:

@@ -11,10 +11,12 @@ from itertools import chain
 from typing import Annotated, Any, Literal
 
 import msgspec
+import yaml
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.pod import CONFIG_HASH, CONFIG_SOURCE, FILE_CONFIG_SOURCE
 from kubus.api import names
+from kubus.api.manifest_yaml import load_document
 from kubus.api.quantity import parse_quantity
 
 MAX_MANIFEST_BYTES = 1024 * 1024  # the maximum manifest size
@@ -308,11 +310,11 @@ def read_manifest(data: bytes, path: str, node: str) -> pods.Pod:
     if len(data) > MAX_MANIFEST_BYTES:
         raise InvalidManifestError(f"{path} has more than {MAX_MANIFEST_BYTES} bytes")
     try:
-        pod = msgspec.yaml.decode(data)
+        pod = load_document(data)
         shape = msgspec.convert(pod, Manifest)
     except msgspec.ValidationError as error:
         raise InvalidManifestError(f"{path} is not a valid v1 Pod: {error}") from error
-    except (msgspec.DecodeError, RecursionError) as error:
+    except (yaml.YAMLError, RecursionError) as error:
         raise InvalidManifestError(f"{path} is neither YAML nor JSON: {error}") from error
     if (shape.api_version, shape.kind) != ("v1", "Pod"):
         raise InvalidManifestError(f"{path} must contain a v1 Pod, not {shape.api_version} {shape.kind}")

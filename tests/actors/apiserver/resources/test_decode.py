@@ -223,9 +223,9 @@ class TestYaml:
         assert "excessive aliasing" in refusal("ConfigMap", b"\n".join(lines), YAML).message
 
     def test_aliases_within_reason_are_expanded(self):
-        text = b"metadata: {name: a, labels: &l {x: y}, annotations: *l}\n"
+        text = b"metadata: {name: a, labels: &l {x: z}, annotations: *l}\n"
         obj, _ = decode(resource("ConfigMap"), text, YAML, "Strict")
-        assert obj["metadata"]["annotations"] == {"x": "y"}
+        assert obj["metadata"]["annotations"] == {"x": "z"}
 
 
 def test_depth_is_limited():
