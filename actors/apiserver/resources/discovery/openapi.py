@@ -51,7 +51,7 @@ from kubus.actors.apiserver.resources.resource import Registry, Resource
 from kubus.actors.apiserver.resources.schema.definitions import SCHEMA_VERSION, SOURCE_VERSION, write_atomically
 from kubus.actors.apiserver.serializer.protobuf import openapi_v2 as protobuf
 
-CACHE_FORMAT_VERSION = 10  # increment whenever the content of the documents changes, to invalidate caches
+CACHE_FORMAT_VERSION = 11  # increment whenever the content of the documents changes, to invalidate caches
 HASH_CHARS = 32
 
 _DOCUMENT_INFO = {"title": "Kubernetes", "version": SCHEMA_VERSION}

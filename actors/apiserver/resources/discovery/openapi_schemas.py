@@ -1,6 +1,7 @@
 """Collect the schema definitions of built-in resources, and all that they reference, for OpenAPI v2 and v3."""
 
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -11,8 +12,11 @@ from kubus.actors.apiserver.resources.discovery import openapi_custom
 from kubus.actors.apiserver.resources.discovery.openapi_rendering import V2_REF_PREFIX, V3_REF_PREFIX
 from kubus.actors.apiserver.resources.resource import Resource
 from kubus.actors.apiserver.resources.schema.definitions import non_null_type, read_full_definitions, ref_name
+from kubus.api.manifest_yaml import load_document
 
 _OMITTED_KEYWORDS = ("type", "enum", "properties", "items", "additionalProperties", "oneOf", "$ref")
+KEYWORDS_FILE = Path(__file__).with_name("openapi_keywords.yaml")
+INT_OR_STRING = "io.k8s.apimachinery.pkg.util.intstr.IntOrString"
 DEFINITIONS_PER_STEP = 20  # definitions processed before yielding to the event loop
 
 
@@ -33,15 +37,31 @@ def definition_names_by_kind(resources: Iterable[Resource]) -> dict[str, str]:
 def collect_definitions(names: Iterable[str], is_v2: bool) -> Steps[dict[str, Any]]:
     """Return the named upstream definitions and all that they reference, sorted by name."""
     full, found, waiting = read_full_definitions(), {}, list(names)
+    keywords = load_document(KEYWORDS_FILE.read_bytes())
+    enums = {field: enum["values"] for enum in keywords["enums"] for field in enum["fields"]}
     while waiting:
         name = waiting.pop()
         if name in found or name not in full:
             continue
         made = to_openapi_schema(msgspec.json.decode(full[name]), V2_REF_PREFIX if is_v2 else V3_REF_PREFIX, waiting)
+        _add_keywords(name, made, enums, {} if is_v2 else keywords["defaults"])
         found[name] = _to_v2_schema(made) if is_v2 else made
         if len(found) % DEFINITIONS_PER_STEP == 0:
             yield
     return dict(sorted(found.items()))
+
+
+def _add_keywords(name: str, definition: dict[str, Any], enums: dict[str, list[str]], defaults: dict[str, Any]) -> None:
+    """Add the formats, enums and defaults that the vendored schemas lack. Clients choose types by them."""
+    if name == INT_OR_STRING:
+        definition |= {"format": "int-or-string", "oneOf": [{"type": "integer"}, {"type": "string"}]}
+    group, _, type_name = name.split(".")[-3:]
+    for key, field in definition.get("properties", {}).items():
+        path = f"{group}.{type_name}.{key}"
+        if path in enums:
+            (field.get("items") or field.get("additionalProperties") or field)["enum"] = enums[path]
+        if path in defaults:
+            field["default"] = defaults[path]
 
 
 def to_openapi_schema(source: dict[str, Any], prefix: str, references: list[str]) -> dict[str, Any]:

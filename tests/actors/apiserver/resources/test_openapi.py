@@ -13,7 +13,9 @@ import pytest
 
 from kubus.actors.apiserver.request.offload import run_steps
 from kubus.actors.apiserver.resources.discovery.openapi import DocumentFormat, OpenApiDocuments
+from kubus.actors.apiserver.resources.discovery.openapi_schemas import INT_OR_STRING, KEYWORDS_FILE
 from kubus.actors.apiserver.resources.registry import REGISTRY
+from kubus.api.manifest_yaml import load_document
 
 Object = dict[str, Any]
 DOCUMENTS = OpenApiDocuments(REGISTRY)
@@ -164,3 +166,26 @@ def test_operations_are_those_of_the_published_client(old):
         assert {one["name"] for one in known if one["in"] == "query"} == query, (path, method)
         compared += 1
     assert compared > 500
+
+
+def test_formats_enums_and_defaults_are_published(documents: dict[str, Object], old: Object) -> None:
+    core, port = documents["api/v1"]["components"]["schemas"], "io.k8s.api.core.v1.ServicePort"
+    for definitions in (core, old["definitions"]):
+        assert definitions[INT_OR_STRING]["format"] == "int-or-string"
+        assert definitions[port]["properties"]["protocol"]["enum"] == ["SCTP", "TCP", "UDP"]
+        families = definitions["io.k8s.api.core.v1.ServiceSpec"]["properties"]["ipFamilies"]
+        assert families["items"]["enum"] == ["", "IPv4", "IPv6"]
+    assert core[port]["properties"]["protocol"]["default"] == "TCP"
+    assert "default" not in old["definitions"][port]["properties"]["protocol"]
+
+
+def test_every_field_with_added_keywords_exists(old: Object) -> None:
+    keywords = load_document(KEYWORDS_FILE.read_bytes())
+    fields = {field for enum in keywords["enums"] for field in enum["fields"]} | keywords["defaults"].keys()
+    published = {
+        ".".join([*name.split(".")[-3::2], key])
+        for name, definition in old["definitions"].items()
+        for key in definition.get("properties", ())
+    }
+    assert fields - published == set()
+    assert all(isinstance(value, str) for enum in keywords["enums"] for value in enum["values"])
