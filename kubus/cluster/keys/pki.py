@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from kubus.api.addresses import is_unspecified, kubelet_names
+from kubus.api.addresses import address_for_pods, is_unspecified, kubelet_names, nodes_gateway, nodes_of_role
 from kubus.api.config import ClusterConfig
 from kubus.api.machine.own_address import own_address
 from kubus.api.token_keys import public_key_pem, split_pem_blocks
@@ -117,6 +117,8 @@ def serving_names(config: ClusterConfig) -> list[str]:
     names += ["localhost", "127.0.0.1", "::1"]
     names.append(str(next(ipaddress.ip_network(config.network.service_cidrs[0]).hosts())))
     hosts = [config.apiserver.bind, config.balancer.bind, *(node.address for node in config.nodes.values())]
+    hosts += [found.host for node in nodes_of_role(config, "apiserver") if (found := address_for_pods(config, node))]
+    hosts.append(nodes_gateway(config))
     names += [host for host in hosts if host and not is_unspecified(host)]
     names += config.apiserver.extra_names
     return list(dict.fromkeys(names))

@@ -132,3 +132,9 @@ def test_kubeconfig_of_port_zero_needs_the_endpoint(tmp_path):
 )
 def test_server_url_is_one_a_client_can_use(tmp_path, bind, url):
     assert kubeconfig.server_url(tmp_path, config(bind=bind)) == url
+
+
+def test_existing_serving_certificate_gets_the_endpoint_address_of_the_kubernetes_service(tmp_path):
+    assert "10.244.255.254" not in names_of(pki.ensure_pki(tmp_path, config()).crt("apiserver"))
+    with_pods = ClusterConfig(nodes=config().nodes | {"w1": NodeConfig(roles=["kubelet", "proxy"])})
+    assert "10.244.255.254" in names_of(pki.ensure_pki(tmp_path, with_pods).crt("apiserver"))
