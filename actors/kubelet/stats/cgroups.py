@@ -1,12 +1,13 @@
 """A reader for the resource usage of a cgroup, for cgroup v1 and v2."""
 
-from collections import Counter
 from pathlib import Path
 
 from kubus.actors.kubelet.containerd.machine import CGROUP_ROOT
-from kubus.actors.kubelet.stats.usage import ThrottlingAndIo, Usage
+from kubus.actors.kubelet.stats.usage import BlockIo, CgroupDetails, Usage
 
 NS_PER_US = 1000
+UNLIMITED = 2**62  # cgroup v1 shows a missing memory limit as a number above this
+BLOCK_DEVICES = Path("/sys/dev/block")
 
 
 class CgroupReader:
@@ -31,20 +32,43 @@ class CgroupReader:
         except OSError:
             return 0
 
-    def throttling_and_io(self, cgroup: str) -> ThrottlingAndIo:
-        """Return a cgroup's CPU throttling and block I/O counters. Unavailable counters are 0."""
-        path = cgroup.lstrip("/")
-        cpu = _read_fields_or_empty((self._root if self.unified else self._root / "cpu") / path / "cpu.stat")
-        throttled_ns = cpu.get("throttled_time", 0) or cpu.get("throttled_usec", 0) * NS_PER_US
-        limits = (cpu.get("nr_periods", 0), cpu.get("nr_throttled", 0), throttled_ns)
-        if self.unified:
-            return ThrottlingAndIo(*limits, *_read_io_v2(self._root / path / "io.stat"))
-        folder = self._root / "blkio" / path
-        served, done = (
-            _read_io_v1(folder / "blkio.throttle.io_service_bytes"),
-            _read_io_v1(folder / "blkio.throttle.io_serviced"),
+    def details(self, cgroup: str) -> CgroupDetails:
+        """Return a cgroup's limits, throttling and block I/O. Unavailable values are 0."""
+        cpu, memory, pids, blkio = (
+            (self._root if self.unified else self._root / controller) / cgroup.lstrip("/")
+            for controller in ("cpu", "memory", "pids", "blkio")
         )
-        return ThrottlingAndIo(*limits, *done, *served)
+        if self.unified:
+            quota, _, period = _read_text_or_empty(cpu / "cpu.max").partition(" ")
+            weight = _read_limit(cpu / "cpu.weight")
+            shares = weight and 2 + (weight - 1) * 262_142 // 9999  # cAdvisor's conversion to the range of cgroup v1
+            limit_files = ("memory.max", "memory.min", "memory.swap.max")
+        else:
+            quota, period = (
+                _read_text_or_empty(cpu / "cpu.cfs_quota_us"),
+                _read_text_or_empty(cpu / "cpu.cfs_period_us"),
+            )
+            shares = _read_limit(cpu / "cpu.shares")
+            limit_files = ("memory.limit_in_bytes", "memory.soft_limit_in_bytes", "memory.memsw.limit_in_bytes")
+        limit, reservation, swap = (_read_limit(memory / name) for name in limit_files)
+        stat = _read_fields_or_empty(cpu / "cpu.stat")
+        events = _read_fields_or_empty(memory / ("memory.events" if self.unified else "memory.oom_control"))
+        io = _read_io_v2(blkio / "io.stat") if self.unified else _read_io_v1(blkio)
+        return CgroupDetails(
+            periods=stat.get("nr_periods", 0),
+            throttled_periods=stat.get("nr_throttled", 0),
+            throttled_ns=stat.get("throttled_time", 0) or stat.get("throttled_usec", 0) * NS_PER_US,
+            cpu_quota_us=_parse_limit(quota),
+            cpu_period_us=_parse_limit(period),
+            cpu_shares=shares,
+            memory_limit_bytes=limit,
+            memory_reservation_bytes=reservation,
+            swap_limit_bytes=swap,
+            oom_kills=events.get("oom_kill", 0),
+            processes=len(_read_text_or_empty(cpu / "cgroup.procs").split()),
+            max_threads=_read_limit(pids / "pids.max"),
+            io={_device_path(number): counters for number, counters in io.items()},
+        )
 
     def _read_v1(self, path: str) -> Usage:
         memory = self._root / "memory" / path
@@ -107,21 +131,41 @@ def _read_fields_or_empty(path: Path) -> dict[str, int]:
         return {}
 
 
-def _read_io_v1(path: Path) -> tuple[int, int]:
-    """Return (reads, writes) summed over all devices, from lines such as `8:0 Read 4096`."""
-    words = [line.split() for line in _read_text_or_empty(path).splitlines()]
-    found = [(fields[1], int(fields[2])) for fields in words if len(fields) == 3]
-    return sum(n for kind, n in found if kind == "Read"), sum(n for kind, n in found if kind == "Write")
+def _read_limit(path: Path) -> int:
+    return _parse_limit(_read_text_or_empty(path))
 
 
-def _read_io_v2(path: Path) -> tuple[int, int, int, int]:
-    """Return (reads, writes, bytes read, bytes written) from lines such as `8:0 rbytes=4096 rios=1`."""
-    pairs = [word.split("=") for line in _read_text_or_empty(path).splitlines() for word in line.split()[1:]]
-    total: Counter[str] = Counter()
-    for pair in pairs:
-        if len(pair) == 2:
-            total[pair[0]] += int(pair[1])
-    return total["rios"], total["wios"], total["rbytes"], total["wbytes"]
+def _parse_limit(text: str) -> int:
+    """Return the number in a limit file, or 0 for the ways in which the kernel writes "no limit"."""
+    return int(text) if text.strip().isdigit() and int(text) < UNLIMITED else 0
+
+
+def _read_io_v1(folder: Path) -> dict[str, BlockIo]:
+    """Return the counters by device number, from lines such as `8:0 Read 4096`."""
+    texts = (_read_text_or_empty(folder / f"blkio.throttle.{name}") for name in ("io_serviced", "io_service_bytes"))
+    operations, sizes = (
+        {(words[0], words[1]): int(words[2]) for words in map(str.split, text.splitlines()) if len(words) == 3}
+        for text in texts
+    )
+    return {
+        device: BlockIo(*(file.get((device, kind), 0) for file in (operations, sizes) for kind in ("Read", "Write")))
+        for device, _ in (*operations, *sizes)
+    }
+
+
+def _read_io_v2(path: Path) -> dict[str, BlockIo]:
+    """Return the counters by device number, from lines such as `8:0 rbytes=4096 rios=1`."""
+    found = {}
+    for device, *words in filter(None, map(str.split, _read_text_or_empty(path).splitlines())):
+        values = dict(word.split("=", 1) for word in words if "=" in word)
+        found[device] = BlockIo(*(int(values.get(name, 0)) for name in ("rios", "wios", "rbytes", "wbytes")))
+    return found
+
+
+def _device_path(number: str) -> str:
+    """Return the path of the block device with a number such as `8:0`."""
+    link = BLOCK_DEVICES / number
+    return f"/dev/{link.resolve().name}" if link.is_symlink() else f"/dev/block/{number}"
 
 
 def _read_text_or_empty(path: Path) -> str:

@@ -6,7 +6,7 @@ sample and contains no series of deleted Pods.
 
 from collections.abc import Iterable, Mapping
 
-from kubus.actors.kubelet.stats.usage import NS_PER_S, ContainerUsage, PodUsage, Sample, ThrottlingAndIo
+from kubus.actors.kubelet.stats.usage import NS_PER_S, CgroupDetails, ContainerUsage, PodUsage, Sample
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 _LABEL_VALUE_ESCAPES = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
@@ -42,8 +42,8 @@ def resource_metrics(sample: Sample) -> str:
     )
 
 
-def cadvisor_metrics(sample: Sample, work: Mapping[str, ThrottlingAndIo] | None = None) -> str:
-    """Format a sample as cAdvisor metrics. `work` holds the throttling and I/O counters by container ID."""
+def cadvisor_metrics(sample: Sample, details: Mapping[str, CgroupDetails] | None = None) -> str:
+    """Format a sample as cAdvisor metrics. `details` is keyed by container ID."""
     at_ms = int(sample.time_s * 1000)
     each = [(_cadvisor_labels(pod, None), pod.usage) for pod in sample.pods]
     each += [(_cadvisor_labels(pod, item), item.usage) for pod in sample.pods for item in pod.containers]
@@ -64,13 +64,13 @@ def cadvisor_metrics(sample: Sample, work: Mapping[str, ThrottlingAndIo] | None 
         ("container_memory_failures_total", "counter", "Cumulative count of memory allocation failures.",
          [(labels | {"failure_type": kind, "scope": "container"}, count) for labels, usage in each
           for kind, count in (("pgfault", usage.page_faults), ("pgmajfault", usage.major_page_faults))]),
-        ("container_processes", "gauge", "Number of processes running inside the container.",
+        ("container_threads", "gauge", "Number of threads running inside the container.",
          [(labels, usage.processes) for labels, usage in each]),
         ("container_last_seen", "gauge", "Last time a container was seen by the exporter",
          [(labels, int(sample.time_s)) for labels, _ in each]),
         ("container_start_time_seconds", "gauge", "Start time of the container since unix epoch in seconds.",
          [(_cadvisor_labels(pod, item), item.started_ns / NS_PER_S) for pod in sample.pods for item in pod.containers]),
-        *_throttling_and_io_families(sample, work or {}),
+        *_detail_families(sample, details or {}),
         *_network_families(sample),
         ("machine_cpu_cores", "gauge", "Number of logical CPU cores.", [({}, sample.node.cpus)]),
         ("machine_memory_bytes", "gauge", "Amount of memory installed on the machine.",
@@ -79,31 +79,40 @@ def cadvisor_metrics(sample: Sample, work: Mapping[str, ThrottlingAndIo] | None 
     return "".join(_format_metric_family(name, kind, text, lines, at_ms) for name, kind, text, lines in families)
 
 
-def _throttling_and_io_families(
-    sample: Sample, work: Mapping[str, ThrottlingAndIo]
+def _detail_families(
+    sample: Sample, details: Mapping[str, CgroupDetails]
 ) -> Iterable[tuple[str, str, str, list[MetricSample]]]:
-    """Yield the CPU throttling and block I/O metrics. Containers without a CPU limit have no throttling series."""
-    each = [(_cadvisor_labels(p, c), work[c.id]) for p in sample.pods for c in p.containers if c.id in work]
-    bound = [(labels, item) for labels, item in each if item.periods]
-    total = "Cumulative count of"
-    for name, text, field in (
-        ("periods", "Number of elapsed enforcement period intervals.", "periods"),
-        ("throttled_periods", "Number of throttled period intervals.", "throttled_periods"),
+    """Yield the metrics of limits, throttling and block I/O. Containers without a CPU limit have no quota series."""
+    each = [(_cadvisor_labels(p, c), details[c.id]) for p in sample.pods for c in p.containers if c.id in details]
+    limited = [(labels, item) for labels, item in each if item.periods or item.cpu_quota_us]
+    for name, text, field, containers in (
+        ("cpu_cfs_periods_total", "Number of elapsed enforcement period intervals.", "periods", limited),
+        ("cpu_cfs_throttled_periods_total", "Number of throttled period intervals.", "throttled_periods", limited),
+        ("spec_cpu_quota", "CPU quota in microseconds per period.", "cpu_quota_us", limited),
+        ("spec_cpu_period", "CPU period in microseconds.", "cpu_period_us", each),
+        ("spec_cpu_shares", "CPU shares.", "cpu_shares", each),
+        ("spec_memory_limit_bytes", "Memory limit; 0 if unlimited.", "memory_limit_bytes", each),
+        ("spec_memory_reservation_limit_bytes", "Memory reservation.", "memory_reservation_bytes", each),
+        ("spec_memory_swap_limit_bytes", "Swap limit; 0 if unlimited.", "swap_limit_bytes", each),
+        ("oom_events_total", "Processes killed for lack of memory.", "oom_kills", each),
+        ("processes", "Number of processes running inside the container.", "processes", each),
+        ("threads_max", "Maximum number of threads; 0 if unlimited.", "max_threads", each),
     ):
-        lines: list[MetricSample] = [(labels, getattr(item, field)) for labels, item in bound]
-        yield f"container_cpu_cfs_{name}_total", "counter", text, lines
+        lines: list[MetricSample] = [(labels, getattr(item, field)) for labels, item in containers]
+        yield f"container_{name}", "counter" if name.endswith("_total") else "gauge", text, lines
     yield (
         "container_cpu_cfs_throttled_seconds_total", "counter", "Total time duration the container has been throttled.",
-        [(labels, item.throttled_ns / NS_PER_S) for labels, item in bound],
+        [(labels, item.throttled_ns / NS_PER_S) for labels, item in limited],
     )  # fmt: skip
+    devices = [(labels | {"device": device}, io) for labels, item in each for device, io in item.io.items()]
     for name, text, field in (
         ("reads_total", "reads completed", "reads"),
         ("writes_total", "writes completed", "writes"),
         ("reads_bytes_total", "bytes read", "read_bytes"),
         ("writes_bytes_total", "bytes written", "written_bytes"),
     ):
-        lines = [(labels | {"device": ""}, getattr(item, field)) for labels, item in each]
-        yield f"container_fs_{name}", "counter", f"{total} {text}", lines
+        lines = [(labels, getattr(io, field)) for labels, io in devices]
+        yield f"container_fs_{name}", "counter", f"Cumulative count of {text}", lines
 
 
 def _network_families(sample: Sample) -> Iterable[tuple[str, str, str, list[MetricSample]]]:

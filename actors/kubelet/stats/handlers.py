@@ -53,7 +53,7 @@ class StatsHandlers:
     def _serve_cadvisor_metrics(self, node: str, query: str) -> NodeReply:
         sampler = self._samplers[node]
         sample = sampler.sample()
-        return NodeReply(200, CONTENT_TYPE, cadvisor_metrics(sample, sampler.throttling_and_io(sample)).encode())
+        return NodeReply(200, CONTENT_TYPE, cadvisor_metrics(sample, sampler.details(sample)).encode())
 
     def stats(self, request: StatsRequest, context: Context) -> StatsReply:
         wanted = [request.node] if request.node else list(self._samplers)

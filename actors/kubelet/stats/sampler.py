@@ -20,13 +20,13 @@ from kubus.actors.kubelet.stats.cgroups import CgroupReader
 from kubus.actors.kubelet.stats.machine import directory_bytes, node_usage, read_interface_stats
 from kubus.actors.kubelet.stats.usage import (
     NS_PER_S,
+    CgroupDetails,
     ClaimUsage,
     ContainerUsage,
     InterfaceStats,
     NodeUsage,
     PodUsage,
     Sample,
-    ThrottlingAndIo,
     Usage,
     cpu_counters,
     cpu_rates_between,
@@ -51,8 +51,8 @@ class UsageReader(Protocol):
     def cpu_rates(self, sample: Sample) -> dict[str, int] | None:
         """Return the CPU rates if the reader knows them directly, or None to compute them from two samples."""
 
-    def throttling_and_io(self, pod: PodUsage, container: ContainerUsage) -> ThrottlingAndIo:
-        """Return a container's CPU throttling and block I/O counters."""
+    def details(self, pod: PodUsage, container: ContainerUsage) -> CgroupDetails | None:
+        """Return a container's limits, throttling and block I/O, or None if it has no cgroup."""
 
 
 class KernelReader:
@@ -89,8 +89,8 @@ class KernelReader:
     def cpu_rates(self, sample: Sample) -> dict[str, int] | None:
         return None
 
-    def throttling_and_io(self, pod: PodUsage, container: ContainerUsage) -> ThrottlingAndIo:
-        return self._cgroups.throttling_and_io(self._cgroup_of(pod.uid, container.id))
+    def details(self, pod: PodUsage, container: ContainerUsage) -> CgroupDetails:
+        return self._cgroups.details(self._cgroup_of(pod.uid, container.id))
 
 
 class SimulatedReader:
@@ -130,8 +130,8 @@ class SimulatedReader:
         found, self._rates = self._rates, {"": 0}
         return found
 
-    def throttling_and_io(self, pod: PodUsage, container: ContainerUsage) -> ThrottlingAndIo:
-        return ThrottlingAndIo()
+    def details(self, pod: PodUsage, container: ContainerUsage) -> CgroupDetails | None:
+        return None
 
 
 def _simulated_cpu_and_memory(pod: pods.Pod, container: pods.ContainerDict) -> tuple[float, int]:
@@ -184,9 +184,10 @@ class Sampler:
         """Take a sample now, because resources have just been freed."""
         self._take_sample()
 
-    def throttling_and_io(self, sample: Sample) -> dict[str, ThrottlingAndIo]:
-        """Return the CPU throttling and block I/O counters by container ID."""
-        return {item.id: self._reader.throttling_and_io(pod, item) for pod in sample.pods for item in pod.containers}
+    def details(self, sample: Sample) -> dict[str, CgroupDetails]:
+        """Return the limits, throttling and block I/O by container ID."""
+        read = ((item.id, self._reader.details(pod, item)) for pod in sample.pods for item in pod.containers)
+        return {container: details for container, details in read if details is not None}
 
     async def sample_with_disk_usage(self) -> Sample:
         """Return a recent sample that includes each Pod's disk usage."""

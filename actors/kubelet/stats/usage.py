@@ -24,17 +24,32 @@ class Usage:
     swap_bytes: int = 0
 
 
+class BlockIo(NamedTuple):
+    """The cumulative I/O counters of one block device."""
+
+    reads: int = 0
+    writes: int = 0
+    read_bytes: int = 0
+    written_bytes: int = 0
+
+
 @dataclass(frozen=True, slots=True)
-class ThrottlingAndIo:
-    """A container's CPU throttling and block I/O counters, which are read only on demand."""
+class CgroupDetails:
+    """A container's limits, throttling and block I/O, which are read only on demand. A limit of 0 means none."""
 
     periods: int = 0  # CFS periods in which the container was runnable
     throttled_periods: int = 0
     throttled_ns: int = 0
-    reads: int = 0  # this and the following fields count block I/O
-    writes: int = 0
-    read_bytes: int = 0
-    written_bytes: int = 0
+    cpu_quota_us: int = 0
+    cpu_period_us: int = 0
+    cpu_shares: int = 0
+    memory_limit_bytes: int = 0
+    memory_reservation_bytes: int = 0
+    swap_limit_bytes: int = 0  # with cgroup v1, the limit of memory plus swap
+    oom_kills: int = 0
+    processes: int = 0
+    max_threads: int = 0
+    io: Mapping[str, BlockIo] = field(default_factory=dict)  # by device path
 
 
 @dataclass(frozen=True, slots=True)

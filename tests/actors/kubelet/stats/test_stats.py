@@ -12,12 +12,13 @@ from kubus.actors.kubelet.stats.handlers import node_stat
 from kubus.actors.kubelet.stats.machine import directory_bytes, node_usage, parse_net_dev, read_interface_stats
 from kubus.actors.kubelet.stats.summary import build_summary
 from kubus.actors.kubelet.stats.usage import (
+    BlockIo,
+    CgroupDetails,
     ContainerUsage,
     InterfaceStats,
     NodeUsage,
     PodUsage,
     Sample,
-    ThrottlingAndIo,
     Usage,
     cpu_counters,
     cpu_rates_between,
@@ -96,21 +97,42 @@ def test_resource_metrics_are_prometheus_text() -> None:
     assert f"container_network_transmit_bytes_total{{{eth0}}} 2000 1700000100000" in cadvisor.splitlines()
 
 
-def test_throttling_and_io_are_read_from_cgroup_v1_and_v2(tmp_path: Path) -> None:
-    one, two = tmp_path / "1", tmp_path / "2"
-    write(one / "cpu/k/c/cpu.stat", "nr_periods 9\nnr_throttled 4\nthrottled_time 7000\n")
-    write(one / "blkio/k/c/blkio.throttle.io_service_bytes", "8:0 Read 4096\n8:0 Write 8192\n9:0 Read 1\nTotal 12289\n")
-    write(one / "blkio/k/c/blkio.throttle.io_serviced", "8:0 Read 1\n8:0 Write 2\nTotal 3\n")
-    write(two / "cgroup.controllers", "cpu io")
-    write(two / "k/c/cpu.stat", "usage_usec 5\nnr_periods 9\nnr_throttled 4\nthrottled_usec 7\n")
-    write(two / "k/c/io.stat", "8:0 rbytes=4096 wbytes=8192 rios=1 wios=2 dbytes=0\n9:0 rbytes=1 wbytes=0\n")
-    found = ThrottlingAndIo(9, 4, 7000, 1, 2, 4097, 8192)
-    assert CgroupReader(one).throttling_and_io("/k/c") == CgroupReader(two).throttling_and_io("/k/c") == found
-    assert CgroupReader(one).throttling_and_io("/k/gone") == ThrottlingAndIo()
+def test_limits_throttling_and_io_are_read_from_cgroup_v1_and_v2(tmp_path: Path) -> None:
+    files = {
+        "1/cpu/k/c/cpu.stat": "nr_periods 9\nnr_throttled 4\nthrottled_time 7000\n",
+        "1/cpu/k/c/cpu.cfs_quota_us": "50000\n",
+        "1/cpu/k/c/cpu.cfs_period_us": "100000\n",
+        "1/cpu/k/c/cpu.shares": "2\n",
+        "1/cpu/k/c/cgroup.procs": "7\n8\n",
+        "1/memory/k/c/memory.limit_in_bytes": "67108864\n",
+        "1/memory/k/c/memory.soft_limit_in_bytes": "9223372036854771712\n",
+        "1/memory/k/c/memory.oom_control": "oom_kill_disable 0\nunder_oom 0\noom_kill 3\n",
+        "1/pids/k/c/pids.max": "max\n",
+        "1/blkio/k/c/blkio.throttle.io_service_bytes": "998:0 Read 4096\n998:0 Write 8192\n999:0 Read 1\nTotal 1\n",
+        "1/blkio/k/c/blkio.throttle.io_serviced": "998:0 Read 1\n998:0 Write 2\nTotal 3\n",
+        "2/cgroup.controllers": "cpu io",
+        "2/k/c/cpu.stat": "usage_usec 5\nnr_periods 9\nnr_throttled 4\nthrottled_usec 7\n",
+        "2/k/c/cpu.max": "50000 100000\n",
+        "2/k/c/cpu.weight": "1\n",
+        "2/k/c/cgroup.procs": "7\n8\n",
+        "2/k/c/memory.max": "67108864\n",
+        "2/k/c/memory.swap.max": "max\n",
+        "2/k/c/memory.events": "low 0\noom 5\noom_kill 3\n",
+        "2/k/c/io.stat": "998:0 rbytes=4096 wbytes=8192 rios=1 wios=2 dbytes=0\n999:0 rbytes=1 wbytes=0\n",
+    }
+    for name, text in files.items():
+        write(tmp_path / name, text)
+    one, two = CgroupReader(tmp_path / "1"), CgroupReader(tmp_path / "2")
+    io = {"/dev/block/998:0": BlockIo(1, 2, 4096, 8192), "/dev/block/999:0": BlockIo(0, 0, 1, 0)}
+    found = CgroupDetails(9, 4, 7000, 50_000, 100_000, 2, 64 << 20, oom_kills=3, processes=2, io=io)
+    assert one.details("/k/c") == two.details("/k/c") == found
+    assert one.details("/k/gone") == two.details("/k/gone") == CgroupDetails()
     lines = cadvisor_metrics(sample(), {"id1": found}).splitlines()
     labels = 'container="c",id="/podu1/id1",image="",name="id1",namespace="default",pod="p"'
     assert f"container_cpu_cfs_throttled_periods_total{{{labels}}} 4 1700000100000" in lines
-    assert f'container_fs_reads_bytes_total{{{labels},device=""}} 4097 1700000100000' in lines
+    assert f"container_spec_cpu_quota{{{labels}}} 50000 1700000100000" in lines
+    assert f"container_oom_events_total{{{labels}}} 3 1700000100000" in lines
+    assert f'container_fs_reads_bytes_total{{{labels},device="/dev/block/998:0"}} 4096 1700000100000' in lines
 
 
 def test_usage_of_this_machine_is_read(tmp_path: Path) -> None:

@@ -60,7 +60,8 @@ OF_DASHBOARDS = (
 )  # fmt: skip
 OF_CONTAINERS = (
     "container_cpu_cfs_throttled_periods_total", "container_memory_cache", "container_memory_swap",
-    "container_fs_writes_bytes_total", "container_network_receive_packets_dropped_total",
+    "container_spec_memory_limit_bytes", "container_spec_cpu_quota", "container_oom_events_total", "container_threads",
+    "container_network_receive_packets_dropped_total",
 )  # fmt: skip
 CLAIM = """
 apiVersion: v1
