@@ -10,6 +10,7 @@ from typing import Any, Protocol
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.actors.kubelet.pods.kuberuntime.compute import HealthByContainerId, restart_count_of
 from kubus.actors.kubelet.pods.kuberuntime.observed import PodRuntime, has_exited, has_succeeded, is_alive, is_running
+from kubus.actors.kubelet.pods.kuberuntime.restart_rules import has_restart_all_rule, should_restart_after_exit
 from kubus.actors.kubelet.runtime.runtime import ContainerState, ContainerStatus
 from kubus.api.meta import rfc3339
 
@@ -60,7 +61,27 @@ def container_statuses(
     before = {item["name"]: item for item in previous.get(list_name) or ()}
     missed_start = list_name == "containerStatuses" and facts.finished and _is_initialized(pod, runtime)
     of = _ListContext(is_init=list_name == "initContainerStatuses", missed_start=missed_start)
-    return [_build_container_status(pod, item, runtime, before.get(item["name"]), facts, of) for item in containers]
+    statuses = []
+    for container in containers:
+        earlier = before.get(container["name"])
+        status = _build_container_status(pod, container, runtime, earlier, facts, of)
+        if earlier and "terminated" not in status["state"] and _is_final(pod, container, earlier, list_name):
+            status = earlier
+        statuses.append(status)
+    return statuses
+
+
+def _is_final(pod: pods.Pod, container: pods.ContainerDict, status: dict[str, Any], list_name: str) -> bool:
+    """Return whether a container has terminated for good, so that the API server rejects any other state for it.
+
+    The runtime may lose such a container, and a new sandbox runs the init containers again.
+    """
+    terminated = (status.get("state") or {}).get("terminated")
+    if terminated is None:
+        return False
+    if list_name == "ephemeralContainerStatuses":
+        return True
+    return not should_restart_after_exit(pod, container, terminated["exitCode"]) and not has_restart_all_rule(pod)
 
 
 @dataclass(frozen=True, slots=True)

@@ -229,3 +229,25 @@ def test_status_time_is_linear_in_the_number_of_init_containers():
         status = generate_pod_status(many, runtime(), {}, StatusInputs(NOW_S))
     assert status["phase"] == "Pending" and len(status["initContainerStatuses"]) == 10_000
     assert work.cpu_s < 1  # a quadratic search takes three seconds
+
+
+def test_container_that_will_not_restart_stays_terminated_when_the_runtime_loses_it() -> None:
+    """The API server rejects a status in which such a container is waiting again."""
+    done = {
+        "name": "web",
+        "state": {"terminated": {"exitCode": 0}},
+        "lastState": {},
+        "ready": False,
+        "containerID": "a://x",
+    }
+    debugged = pod(WEB, restartPolicy="OnFailure", ephemeralContainers=[container("debug")])
+    previous = {
+        "phase": "Running",
+        "containerStatuses": [done],
+        "ephemeralContainerStatuses": [done | {"name": "debug"}],
+    }
+    for policy, state in (("OnFailure", "terminated"), ("Always", "waiting")):
+        debugged["spec"]["restartPolicy"] = policy
+        made = status(debugged, NONE, previous)
+        assert list(made["containerStatuses"][0]["state"]) == [state]
+        assert made["ephemeralContainerStatuses"] == previous["ephemeralContainerStatuses"]
