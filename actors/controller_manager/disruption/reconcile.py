@@ -25,7 +25,7 @@ SCALE_POLL_S = 60.0  # poll interval for replica counts that are not cached
 
 def needs_owner_scale(budget: Object) -> bool:
     """Return whether the expected Pod count depends on the replica counts of the Pods' owners."""
-    return not isinstance(budget["spec"].get("minAvailable"), int)
+    return budget["spec"].get("maxUnavailable") is not None or isinstance(budget["spec"].get("minAvailable"), str)
 
 
 def reconcile(budget: Object, pods: Sequence[Pod], scale: ExpectedScale, now: float) -> list[Action]:

@@ -12,6 +12,7 @@ from tests.differential.scenarios.steps import Step
 COMMAND = "python -m tests.differential.scenarios"
 CONCURRENCY = 64  # scenarios mostly wait; this many keep two cores busy
 SHRUNK = 3  # shrinking runs a scenario dozens of times
+PROGRESS_EVERY = 50
 SHOWN_DIFFERENCES = 8
 SHOWN_CHARS = 400
 
@@ -26,7 +27,8 @@ class Report:
         intended = Counter(name for outcome in outcomes for name in outcome.intended)
         return (
             f"{len(outcomes)} scenarios, {sum(outcome.steps for outcome in outcomes)} steps: "
-            f"{len(self.failures)} differ, {sum(bool(outcome.unrepeated) for outcome in outcomes)} agreed only in a "
+            f"{sum(bool(outcome.differences) for outcome in outcomes)} differ, "
+            f"{sum(bool(outcome.unrepeated) for outcome in outcomes)} agreed only in a "
             f"later attempt. Scenarios with intended differences: {dict(intended)}"
         )
 
@@ -44,6 +46,8 @@ async def compare(
             print(f"{name} differs after step {outcome.steps - 1}: {step}", _listed(outcome.differences), flush=True)
         elif outcome.unrepeated:
             print(f"{name} agreed in a later attempt:", _listed(outcome.unrepeated), flush=True)
+        if len(report.outcomes) % PROGRESS_EVERY == 0:
+            print(report.summary(), flush=True)
 
     await asyncio.gather(*map(judge, scenarios))
     differing = [(name, outcome) for name, outcome in report.outcomes.items() if outcome.differences]

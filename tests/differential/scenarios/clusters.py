@@ -203,7 +203,7 @@ class ControlPlane:
             changed = await self.require(
                 "PATCH", resource.path("default", PROBE), {"spec": {"minReadySeconds": number}}
             )
-            await asyncio.sleep(PROBE_PERIOD_S)
+            await asyncio.sleep(PROBE_PERIOD_S * (1 + len(self.views) / 50))  # other scenarios use the time
             await self.until(lambda changed=changed: self._probed >= changed["metadata"]["generation"])
             self.rounds += 1
 

@@ -40,6 +40,8 @@ RACE_EVENTS = {
     ("Pod", "FailedScheduling"),  # the PodScheduled condition is compared instead
     ("PersistentVolumeClaim", "WaitForPodScheduled"),  # only if the claim is synced before the Pod is scheduled
 }
+# Messages of Events that only report a write from a stale cache. Kubus retries such a write without an Event.
+STALE_CACHE = re.compile(r'pods "[^"]+" not found|already exists|the object has been modified|went missing')
 ABSENT = "<absent>"
 
 
@@ -108,14 +110,11 @@ def _interchangeable_nodes(view: View, aliases: dict[str, str]) -> dict[str, str
         return {}
     contents: dict[str, list[str]] = {name: [] for name in nodes}
     for entry in _entries(view, aliases | dict.fromkeys(nodes, "<node>")):
-        name = entry.original["metadata"]["name"] if entry.kind == "Node" else _node_of(entry.original)
-        if name in contents:
-            contents[name].append(_text(entry.content))
+        text = _text(entry.original)
+        for name in nodes:
+            if f'"{name}"' in text:
+                contents[name].append(_text(entry.content))
     return {name: f"<node{number}>" for number, name in enumerate(sorted(nodes, key=contents.__getitem__))}
-
-
-def _node_of(obj: Object) -> str:
-    return obj["spec"].get("nodeName", "") if obj["kind"] == "Pod" else ""
 
 
 def _labels(obj: Object) -> dict[str, str]:
@@ -188,7 +187,8 @@ def event_differences(kubus: View, reference: View) -> list[str]:
     found = []
     for side, view, other in (("kubus", kubus, reference), ("reference", reference, kubus)):
         for (kind, type_, reason), message in view.events.items():
-            if (kind, type_, reason) not in other.events and (kind, reason) not in RACE_EVENTS:
+            is_race = (kind, reason) in RACE_EVENTS or (view is reference and STALE_CACHE.search(message))
+            if (kind, type_, reason) not in other.events and not is_race:
                 found.append(f"Event/{kind} {type_} {reason}: only in {side}: {message}")
     return found
 

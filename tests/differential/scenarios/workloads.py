@@ -231,8 +231,21 @@ def daemon_sets(rng: Random) -> list[Step]:
         resync = edit("DaemonSet", revisionHistoryLimit=next(history_limits))
         return [uncompared(patch("Node", some_node(), {"spec": {"taints": taints}})), resync]
 
+    # Which old Pod goes first is a tie, so all available old Pods must be alike: a broken template fits on no Node.
+    too_large = {"requests": {"cpu": "100"}}
+    broken = [
+        {"name": "main", "image": f"broken{number}", "resources": too_large} for number in range(rng.randint(0, 2))
+    ]
+    rollouts = [edit("DaemonSet", template={"spec": {"containers": [container]}}) for container in broken]
+    rollouts += [set_image("DaemonSet", "v2"), set_image("DaemonSet", "v1")]
+
+    def roll_out() -> Step | list[Step]:
+        if is_limited:
+            return rollouts.pop(0) if rollouts else []
+        return set_image("DaemonSet", _image(rng))
+
     changes: list[tuple[float, Change]] = [
-        (6, lambda: set_image("DaemonSet", _image(rng))),
+        (6, roll_out),
         (1, lambda: node(next(names), labels)),
         (2, lambda: relabel("Node", some_node(), daemon=rng.choice(["yes", None]))),
         (0.5, lambda: relabel("Pod", _some_pod(rng), app="other") if not is_limited else []),
