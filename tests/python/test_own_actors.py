@@ -97,7 +97,7 @@ def test_methods_accept_and_return_plain_data(asking):
         ("greet", {}, "Object missing required field `guest`"),
         ("greet", {"guest": {"name": 1}}, r"Expected `str`, got `int` - at `\$.guest.name`"),
         ("greet", {"guest": {"name": ""}, "loud": True}, "unknown field `loud`"),
-        ("gret", {}, r"has no method gret; it has greeter.count\(to: int\), greeter.greet"),
+        ("gret", {}, r"has no method gret; available methods: greeter.count\(to: int\), greeter.greet"),
         ("refuse", {}, "not today"),
         ("count", {"to": 1}, "greeter.count is a stream"),
         ("secret", {}, "cli@test may not call greeter.secret"),

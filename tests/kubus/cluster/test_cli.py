@@ -146,9 +146,7 @@ def test_call_tap_logs_and_kubeconfig(kubus):
     reply = json.loads(kubus.run("call", "state@m1", "state.range", '{"range": {"key": "/registry/"}}').stdout)
     assert reply["revision"] == 7
     assert json.loads(kubus.run("call", "supervisor", "supervisor.status").stdout)["actors"]
-    assert (
-        "has no method state.rnage; it has control.health" in kubus.run("call", "state", "state.rnage", check=2).stderr
-    )
+    assert "has no method state.rnage; available methods" in kubus.run("call", "state", "state.rnage", check=2).stderr
     assert "range is missing" in kubus.run("call", "state", "state.range", "{}", check=2).stderr
     assert "argument is not JSON" in kubus.run("call", "state", "state.range", "range", check=2).stderr
     assert (
