@@ -27,7 +27,7 @@ PODS = [  # of the spec, beside a container; of the container; the warning
     ("volumes: [{name: v, projected: {sources: [{serviceAccountToken: {path: t}}]}}, "
      "{name: w, projected: {sources: [{configMap: {name: c, items: [{key: k, path: t}]}}]}}]", "",
      'spec.volumes[1].projected.sources.configMap[0]: has duplicated path with ServiceAccountToken "t"'),
-    ("", "env: [{name: A, value: x}, {name: A, value: y}]",
+    ("", "env: [{name: A, value: x}, {name: A, value: z}]",
      'spec.containers[0].env[1]: hides previous definition of "A", which may be dropped when using apply'),
     ("", "ports: [{containerPort: 80}, {containerPort: 80, hostPort: 80}]",
      "spec.containers[0].ports[1]: overlapping port definition with spec.containers[0].ports[0]"),

@@ -55,7 +55,7 @@ async def test_unknown_media_types_are_refused(api):
 
 @with_api()
 async def test_yaml_is_accepted(api):
-    body = b"kind: ConfigMap\napiVersion: v1\nmetadata:\n  name: y\n"
+    body = b"kind: ConfigMap\napiVersion: v1\nmetadata:\n  name: 'y'\n"
     assert (await api.post(CMS, body, content_type="application/yaml"))[0] == 201
 
 

@@ -61,10 +61,10 @@ def test_field_updated_by_another_manager_conflicts():
 
 def test_conflicts_name_all_other_managers():
     live = Applied()
-    live.apply("a", "{data: {x: '1', y: '1'}}")
+    live.apply("a", "{data: {x: '1', 'y': '1'}}")
     live.apply("b", "{data: {z: '1'}}")
     live.update("c", "status", metadata={"labels": {"l": "1"}})
-    error = refused(live.apply, "d", "{metadata: {labels: {l: '2'}}, data: {x: '2', y: '2', z: '2'}}")
+    error = refused(live.apply, "d", "{metadata: {labels: {l: '2'}}, data: {x: '2', 'y': '2', z: '2'}}")
     assert error.message.splitlines() == [
         'Apply failed with 4 conflicts: conflicts with "a":',
         "- .data.x",
@@ -114,7 +114,7 @@ def test_giving_up_a_field_leaves_it_to_its_other_owner():
 
 def test_dropped_field_without_another_owner_is_removed():
     live = Applied()
-    live.apply("a", "{metadata: {labels: {x: y}}, data: {k: v, l: w}}")
+    live.apply("a", "{metadata: {labels: {x: 'y'}}, data: {k: v, l: w}}")
     live.apply("a", "{data: {k: v}}")
     assert live.obj["data"] == {"k": "v"}
     assert "labels" not in live.obj["metadata"], "nor is what it leaves empty"
@@ -136,7 +136,7 @@ def test_a_removed_item_takes_its_defaults_along():
 
 def test_a_removed_item_stays_while_another_owns_something_in_it():
     live = Applied("Pod")
-    two = "{spec: {containers: [{name: a, image: x}, {name: b, image: y}]}}"
+    two = "{spec: {containers: [{name: a, image: x}, {name: b, image: 'y'}]}}"
     live.apply("one", two)
     live.apply("other", "{spec: {containers: [{name: b, imagePullPolicy: Always}]}}")
     live.apply("one", "{spec: {containers: [{name: a, image: x}]}}")
@@ -178,7 +178,7 @@ def test_main_resource_and_status_own_only_their_fields():
     live = Applied("Deployment")
     live.apply("a", DEPLOYMENT[:-1] + ", status: {replicas: 9}}")
     assert not any(path.startswith(".status") for path in live.owned("a"))
-    metadata = "{labels: {x: y}, annotations: {note: z}}"
+    metadata = "{labels: {x: 'y'}, annotations: {note: z}}"
     live.apply("b", f"{{metadata: {metadata}, spec: {{replicas: 8}}, status: {{replicas: 2}}}}", subresource="status")
     assert live.owned("b", subresource="status") == [".metadata.annotations.note", ".status.replicas"]
     assert ".spec.replicas" in live.owned("a")
@@ -220,7 +220,7 @@ def test_quantities_are_compared_by_value():
         (b"{apiVersion: v1, kind: Node}", "invalid object type: /v1, Kind=Node"),
         (b"{apiVersion: v1, kind: Pod, metadata: {managedFields: []}}", "metadata.managedFields must be nil"),
         (
-            b"{apiVersion: v1, kind: Pod, metadata: {name: x, namespace: n}, spec: {contaners: []}}",
+            b"{apiVersion: v1, kind: Pod, metadata: {name: x, namespace: 'n'}, spec: {contaners: []}}",
             "failed to create typed patch object (n/x; /v1, Kind=Pod): .spec.contaners: field not declared in schema",
         ),
         (
@@ -256,7 +256,7 @@ def test_invalid_configuration_is_rejected(body, message):
     ],
 )
 def test_values_of_wrong_type_are_rejected(spec, said):
-    body = f"{{apiVersion: v1, kind: Pod, metadata: {{name: x, namespace: n}}, spec: {{{spec}}}}}".encode()
+    body = f"{{apiVersion: v1, kind: Pod, metadata: {{name: x, namespace: 'n'}}, spec: {{{spec}}}}}".encode()
     message = refused(decode_configuration, "v1", "Pod", body).message
     assert message == f"failed to create typed patch object (n/x; /v1, Kind=Pod): .spec{said}"
 
