@@ -33,7 +33,7 @@ from kubus.actors.scheduler.decisions import (
 )
 from kubus.actors.scheduler.devices.requests import AllocationError
 from kubus.actors.scheduler.diagnosis import Diagnosis, diagnose
-from kubus.actors.scheduler.filters import ALL_FILTERS, claim_conflicts, node_resources_fit
+from kubus.actors.scheduler.filters import ALL_FILTERS, claim_conflicts, inter_pod_affinity, node_resources_fit
 from kubus.actors.scheduler.filters.node_matching import matching_nodes
 from kubus.actors.scheduler.plans import NO_FEASIBLE_NODE, NodeRankingCache
 from kubus.actors.scheduler.pod_info.node_selector import node_name_term
@@ -227,14 +227,15 @@ class SchedulerCore:
                 return self._mark_unschedulable(key, pod, device_claims.NAME, devices.why, now_s)
             for terms in devices.node_terms:
                 conflicts = self._with_devices_only_on(terms, conflicts)
-        requirements = self._requirements_of(
-            devices.pod if devices else pod, self.volume_limits.volume_request_for_pod(pod), conflicts
-        )
-        nominated_node = ""
+        nominated_node, blocked = "", None
         if len(self._nominations):
             with uninterrupted():
                 self._nominations.apply_reservations_for_pod(key, pod["spec"].get("priority") or 0)
             nominated_node = self._nominations.nominated_node(key)
+            if (blocked := self._nominations.blocked_nodes(pod, self._pending)) is not None:
+                conflicts = claim_conflicts.with_conflict(conflicts, blocked, claim_conflicts.NOMINATED)
+        volumes = self.volume_limits.volume_request_for_pod(pod)
+        requirements = self._requirements_of(devices.pod if devices else pod, volumes, conflicts)
         if claims and (holders := self._claim_users.pods_using_claims(self.volumes.read_write_once_pod_claims(claims))):
             count = len(self.arrays)
             why = f"0/{count} nodes are available: {count} {volume_restrictions.READ_WRITE_ONCE_POD_CONFLICT_MESSAGE}."
@@ -249,20 +250,14 @@ class SchedulerCore:
         if row == NO_FEASIBLE_NODE and devices is not None:
             return self._handle_insufficient_devices(key, pod, devices, requirements, now_s)
         if row == NO_FEASIBLE_NODE:
-            refused = self._plans.diagnose_failure(requirements)
-            if claims:
-                missing = self.volumes.missing_data_message(claims, self._any_node_has_label)
-                message = f"{refused.message} {missing}." if missing else refused.message
-                refused = Diagnosis(message, refused.plugins | {claim_conflicts.NAME})
+            refused = self._diagnose(requirements, claims, is_blocked=blocked is not None)
             return self._try_preemption(key, pod, requirements, refused, now_s)
         self._limit.disable()
         node = self.arrays.names[row]
         if nominated_node:
             self._nominations.remove(key)
-            if nominated_node != node:
-                self.queue.requeue_for_event(
-                    cluster_events.POD_DELETED, now_s
-                )  # frees the capacity reserved on the nominated node
+            if nominated_node != node:  # the capacity that was reserved there is free again
+                self.queue.requeue_for_event(cluster_events.POD_DELETED, now_s)
         if classes:
             requirements = self._requirements_of(pod, requirements.volumes)  # account for the extended resources too
         self.cache.assume(key, build_placed_pod(pod, node, requirements, self.volume_limits.volumes_of(pod)))
@@ -282,6 +277,14 @@ class SchedulerCore:
             devices.claim_to_create(),
             devices.extended_resource_claim_status(),
         )
+
+    def _diagnose(self, requirements: Requirements, claims: list[str], *, is_blocked: bool) -> Diagnosis:
+        """Explain why no node fits. `is_blocked` means that a nominated Pod keeps the Pod off some node."""
+        message, plugins = self._plans.diagnose_failure(requirements)
+        if claims:
+            missing = self.volumes.missing_data_message(claims, self._any_node_has_label)
+            message, plugins = f"{message} {missing}." if missing else message, plugins | {claim_conflicts.NAME}
+        return Diagnosis(message, plugins | {inter_pod_affinity.NAME} if is_blocked else plugins)
 
     def _with_devices_only_on(self, terms: list[Object], conflicts: bytes) -> bytes:
         elsewhere = matching_nodes(self.arrays, None) & ~matching_nodes(self.arrays, terms)

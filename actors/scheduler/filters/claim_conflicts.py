@@ -3,6 +3,7 @@
 It does the work of kube-scheduler's VolumeBinding and VolumeZone filters. The `claims` package evaluates a Pod's claims
 on all nodes. The result is part of the Pod's requirements, as one byte of conflict flags for each row, so Pods with the
 same result share a ranking. Unlike node affinity, it does not change which nodes count for topology spread.
+The flags also mark the nodes on which the Pod conflicts with a nominated Pod.
 """
 
 import numpy as np
@@ -14,13 +15,14 @@ from kubus.actors.scheduler.pod_info.requirements import Requirements
 NAME = "VolumeBinding"
 EVENTS = frozenset({NODE_ADDED, NODE_LABEL_CHANGED, VOLUMES_CHANGED})
 
-WRONG_NODE, NO_VOLUME, NO_CAPACITY, WRONG_ZONE, NO_DEVICES = 1, 2, 4, 8, 16
+WRONG_NODE, NO_VOLUME, NO_CAPACITY, WRONG_ZONE, NO_DEVICES, NOMINATED = 1, 2, 4, 8, 16, 32
 MESSAGES = {
     WRONG_NODE: "node(s) didn't match PersistentVolume's node affinity",
     NO_VOLUME: "node(s) didn't find available persistent volumes to bind",
     NO_CAPACITY: "node(s) did not have enough free storage",
     WRONG_ZONE: "node(s) had no available volume zone",
     NO_DEVICES: "resourceclaim not available on the node",
+    NOMINATED: "node(s) didn't match the anti-affinity or topology spread of nominated pods",
 }
 
 

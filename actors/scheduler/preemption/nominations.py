@@ -3,13 +3,21 @@
 A reservation applies to other Pods of the same or lower priority. Before each decision, exactly the reservations that
 apply are added to the arrays. This is cheap because Pods are scheduled in priority order.
 
-Resources, host ports and volumes are reserved. Affinity is not, because a nominated Pod may still go elsewhere.
+Resources, host ports and volumes are reserved. A nominated Pod may still go elsewhere, so it satisfies no Pod affinity.
+It counts for anti-affinity and topology spread only on its own node.
 """
 
-from typing import NamedTuple
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+import numpy as np
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays
-from kubus.actors.scheduler.pod_info.requirements import Requirements
+from kubus.actors.scheduler.filters import POD_FILTERS, node_resources_fit
+from kubus.actors.scheduler.pod_info.requirements import Requirements, compile_requirements
+from kubus.runtime.process.cpu_limit import uninterrupted
+
+Object = dict[str, Any]
 
 
 class Nomination(NamedTuple):
@@ -25,6 +33,7 @@ class Nominations:
         self._charged: dict[str, int] = {}  # Pod key -> row where its reservation is applied
         self._priority: int | None = None  # priority for which `_charged` is valid, apart from the current Pod
         self._current_pod = ""
+        self._anti_affine: set[str] = set()  # nominated Pods that have required anti-affinity
 
     def __len__(self) -> int:
         return len(self._pods)
@@ -42,11 +51,14 @@ class Nominations:
         if self._pods.get(key) != nomination:
             self.remove(key)
             self._pods[key] = nomination
+            if nomination.requirements.affinity.required_anti:
+                self._anti_affine.add(key)
             self._priority = None
 
     def remove(self, key: str) -> bool:
         """Remove the Pod's nomination and return whether it had one."""
         self._release_capacity(key)
+        self._anti_affine.discard(key)
         return self._pods.pop(key, None) is not None
 
     def forget_node(self, name: str) -> None:
@@ -74,6 +86,41 @@ class Nominations:
             self._reserve_capacity(self._current_pod, before)
         self._current_pod = key
         self._release_capacity(key)
+
+    def blocked_nodes(self, pod: Object, pending: Mapping[str, Object]) -> np.ndarray | None:
+        """Return the mask of the nodes that reject a Pod only because of the Pods nominated to them, or None.
+
+        Call this after `apply_reservations_for_pod`. `pending` has the nominated Pods by key.
+        """
+        spec, arrays = pod["spec"], self._arrays
+        is_constrained = "podAntiAffinity" in (spec.get("affinity") or {}) or spec.get("topologySpreadConstraints")
+        if not is_constrained and not self._anti_affine:
+            return None
+        requirements = compile_requirements(pod)  # shared requirements may have the labels of another Pod
+        nominated: dict[int, list[str]] = {}
+        for key, row in self._charged.items():
+            nominated.setdefault(row, []).append(key)
+        blocked = np.zeros(arrays.size, dtype=bool)
+        for row, keys in nominated.items():
+            if node_resources_fit.is_row_feasible(arrays, requirements, row) and self._passes(requirements, row):
+                blocked[row] = not self._passes_with(requirements, row, {key: pending[key] for key in keys})
+        return blocked if blocked.any() else None
+
+    def _passes(self, requirements: Requirements, row: int) -> bool:
+        return all(one.feasible_mask(self._arrays, requirements, np.array([row]))[0] for one in POD_FILTERS)
+
+    def _passes_with(self, requirements: Requirements, row: int, nominated: Mapping[str, Object]) -> bool:
+        entries = [
+            (pod["metadata"]["namespace"], pod["metadata"].get("labels") or {}, self._pods[key].requirements.affinity)
+            for key, pod in nominated.items()
+        ]
+        with uninterrupted():
+            for entry in entries:
+                self._arrays.pods.add(row, *entry, terminating=False)
+            passes = self._passes(requirements, row)
+            for entry in entries:
+                self._arrays.pods.remove(row, *entry, terminating=False)
+        return passes
 
     def _reserve_capacity(self, key: str, nomination: Nomination) -> None:
         row = self._arrays.rows.get(nomination.node)

@@ -81,6 +81,29 @@ def test_hard_spread_keeps_domains_within_max_skew():
     assert sorted((zones.count("a"), zones.count("b"))) == [3, 4]
 
 
+def test_hard_spread_is_checked_again_when_a_domain_loses_its_last_node():
+    cluster = Cluster(node("a0", labels={"zone": "a"}), node("b0", labels={"zone": "b"}, unschedulable=True))
+    cluster.pod(pod("placed", labels={"app": "x"}, on="a0"))
+    cluster.pod(pod("p", labels={"app": "x"}, topologySpreadConstraints=spread()))
+    assert "topology spread" in cluster.schedule()["p"]
+    cluster.delete_node("b0")
+    assert cluster.schedule() == {"p": "a0"}
+
+
+def test_spread_with_an_empty_selector_counts_no_pod():
+    cluster = Cluster(node("a0", labels={"zone": "a"}), node("b0", labels={"zone": "b"}, unschedulable=True))
+    cluster.pod(pod("placed", on="a0"))
+    cluster.pod(pod("p", topologySpreadConstraints=spread(labelSelector={})))
+    assert cluster.schedule() == {"p": "a0"}
+
+
+def test_a_pod_outside_all_domains_does_not_block_the_first_of_its_group():
+    cluster = Cluster(node("a0", labels={"zone": "a"}), node("nowhere"))
+    cluster.pod(pod("outside", labels={"app": "db"}, on="nowhere"))
+    cluster.pod(pod("p", labels={"app": "db"}, affinity=affinity("podAffinity", "db", "zone")))
+    assert cluster.schedule() == {"p": "a0"}
+
+
 def test_hard_spread_with_too_few_domains_counts_the_missing_as_empty():
     cluster = Cluster(*ZONES)
     for n in range(3):

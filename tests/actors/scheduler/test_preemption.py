@@ -15,7 +15,7 @@ from kubus.actors.scheduler.preemption.preemption import (
 )
 from tests.actors.scheduler import naive
 from tests.actors.scheduler.core_cluster import Cluster
-from tests.actors.scheduler.objects import Object, node, pod
+from tests.actors.scheduler.objects import Object, affinity, node, pod
 
 PREEMPTED = {"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler"}
 
@@ -188,6 +188,30 @@ def test_budget_protects_pods_if_other_victims_exist():
     cluster.core.budgets.on_budget_changed("default/b", budget(0, "g"))
     cluster.pod(pod("p", "1", priority=10))
     assert preempts(cluster) == ("n1", {"g0"})  # though g2 has a lower priority
+
+
+def test_a_budget_that_selects_all_pods_does_not_influence_the_victims():
+    cluster = Cluster(node("n1", cpu="2"))
+    cluster.pod(placed("low", "n1", 1, labels={"app": "a"}))
+    cluster.pod(placed("middle", "n1", 5, labels={"app": "b"}))
+    cluster.core.budgets.on_budget_changed("default/b", budget(1, "") | {"spec": {"selector": {}}})
+    cluster.pod(pod("p", "1", priority=10))
+    assert preempts(cluster) == ("n1", {"low"})
+
+
+def test_the_anti_affinity_of_a_nominated_pod_keeps_lower_pods_off_its_node():
+    cluster = Cluster(node("n1", cpu="1"))
+    cluster.pod(placed("low", "n1", 1))
+    apart = affinity("podAntiAffinity", "web", "kubernetes.io/hostname")
+    high = pod("high", "1", priority=5, affinity=apart)
+    cluster.pod(high)
+    assert preempts(cluster) == ("n1", {"low"})
+    for name in ("other", "web"):
+        cluster.pod(pod(name, labels={"app": name}))
+    decided = cluster.schedule()
+    assert decided["other"] == "n1" and "anti-affinity or topology spread of nominated pods" in decided["web"]
+    cluster.delete_pod("high")
+    assert cluster.schedule() == {"web": "n1"}
 
 
 def test_pods_with_conflicting_anti_affinity_are_preempted():

@@ -1,5 +1,6 @@
 """Tests for the score plugins, compared with the formulas of kube-scheduler."""
 
+import numpy as np
 import pytest
 
 from kubus.actors.scheduler.cache.arrays import NodeArrays
@@ -117,6 +118,9 @@ def test_soft_spread_prefers_the_emptier_domain_and_puts_nodes_without_the_key_l
     )
     assert a0 == a1 < b0 == b1 == 100
     assert nowhere == 0
+    requirements = compile_requirements(pod("new", topologySpreadConstraints=[constraint]))
+    only_zone_a = np.array([True, True, False, False, False])
+    assert pod_topology_spread.score(arrays, requirements, only_zone_a)[0] == 3  # 3 Pods * ln(1 domain + 2)
 
 
 @pytest.mark.parametrize(

@@ -170,3 +170,14 @@ async def test_a_later_limit_range_does_not_keep_a_deleted_claim(api):
     assert (await api.patch(f"{path}/data", release))[0] == 403
     await api.must("DELETE", f"{path}/data")
     assert (await api.patch(f"{path}/data", release))[0] == 200
+
+
+@with_api()
+async def test_a_resize_gets_the_defaults_for_what_it_omits(api):
+    await with_account(api)
+    await api.must("POST", f"{NAMESPACE}/limitranges", of_container(default={"cpu": "900m"}))
+    await api.server.barrier.fresh()
+    await api.must("POST", f"{NAMESPACE}/pods", with_resources({"cpu": "500m"}, {"cpu": "800m"}))
+    container = {"name": "main", "resources": {"requests": {"cpu": "600m"}}}
+    status, resized = await api.patch(f"{NAMESPACE}/pods/p/resize", {"spec": {"containers": [container]}})
+    assert (status, resized["spec"]["containers"][0]["resources"]["limits"]) == (200, {"cpu": "900m"})
