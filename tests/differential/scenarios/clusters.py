@@ -187,11 +187,13 @@ class ControlPlane:
             key = subject.get("kind", ""), obj.get("type", ""), obj.get("reason", "")
             view.events.setdefault(key, obj.get("message", ""))
             return
+        old = view.objects.get((kind, name))
         if is_deleted:
             view.objects.pop((kind, name), None)
         else:
             view.objects[kind, name] = view.seen[kind, name] = obj
-        self.touch(view)
+        if kind != "Pod" or is_deleted or old is None or _without_diagnosis(old) != _without_diagnosis(obj):
+            self.touch(view)
 
     async def probe(self) -> None:
         """Count rounds until cancelled."""
@@ -225,6 +227,16 @@ class ControlPlane:
     async def create_service_account(self, namespace: str) -> None:
         path = f"/api/v1/namespaces/{namespace}/serviceaccounts"
         await self.require("POST", path, {"metadata": {"name": "default"}}, (409,))
+
+
+def _without_diagnosis(pod: Object) -> Object:
+    """Remove the message about an unschedulable Pod, which changes with every Node of another scenario."""
+    status = pod.get("status") or {}
+    conditions = [
+        one | {"message": ""} if one["type"] == "PodScheduled" else one for one in status.get("conditions") or ()
+    ]
+    metadata = pod["metadata"] | {"resourceVersion": "", "managedFields": []}
+    return pod | {"metadata": metadata, "status": status | {"conditions": conditions}}
 
 
 @contextlib.asynccontextmanager

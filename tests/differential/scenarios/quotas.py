@@ -29,7 +29,7 @@ OF_CLAIMS = {
 OF_OTHERS = {
     **dict.fromkeys(("services", "services.nodeports", "services.loadbalancers", "count/services"), COUNTS),
     **dict.fromkeys(("resourcequotas", "count/resourceclaims.resource.k8s.io", "count/limitranges"), COUNTS),
-    **dict.fromkeys(("configmaps", "count/configmaps", "count/widgets.example.com"), ("2", "3")),
+    **dict.fromkeys(("secrets", "count/secrets", "count/widgets.example.com"), COUNTS),
     **dict.fromkeys((f"{name}.deviceclass.resource.k8s.io/devices" for name in ("gpu", "nic")), ("1", "4", "40")),
 }
 
@@ -149,8 +149,8 @@ def _resource_claim(rng: Random, name: str) -> Step:
     return create({"kind": "ResourceClaim", "metadata": {"name": name}, "spec": spec})
 
 
-def _config_map(rng: Random, name: str) -> Step:
-    return create({"kind": "ConfigMap", "metadata": {"name": name}})
+def _secret(rng: Random, name: str) -> Step:
+    return create({"kind": "Secret", "metadata": {"name": name}})
 
 
 def _limit_range(rng: Random) -> Step:
@@ -213,7 +213,7 @@ def object_quotas(rng: Random) -> list[Step]:
     quotas += some(rng, [_quota("scoped", hard=_hard(rng, of_claims, 2), scopeSelector=scope)], 1)
     steps, created = [], []
     for number in range(rng.randint(6, 10)):
-        created.append(rng.choice((_claim, _service, _service, _resource_claim, _config_map))(rng, f"o{number}"))
+        created.append(rng.choice((_claim, _service, _service, _resource_claim, _secret))(rng, f"o{number}"))
         steps.append(created[-1])
         earlier = rng.choice(created)
         kind, name = earlier["kind"], earlier["object"]["metadata"]["name"]
@@ -221,8 +221,8 @@ def object_quotas(rng: Random) -> list[Step]:
             steps.append(patch(kind, name, {"spec": _service_type(rng)}))
         elif rng.random() < 0.25:
             steps.append(delete(kind, name))
-    for quota in quotas:  # never first, because Kubernetes would miss the ConfigMap that it is just creating
-        steps.insert(rng.choice((1, 1, 3)), quota)
+    for quota in quotas:
+        steps.insert(rng.choice((0, 0, 3)), quota)
     return steps
 
 

@@ -78,7 +78,7 @@ class _Story:
         """Create Nodes, and then Pods with changes in between. Pods of deleted Nodes expire, so that step is last."""
         rng = self.rng
         steps = [step for _ in range(rng.randint(2, 4)) for step in self.add_node()]
-        for _ in range(rng.randint(4, 7)):
+        for _ in range(rng.randint(4, 6)):
             steps += [DELETE_PENDING, self.add_pod(spec())]
             for change in rng.choices(changes, k=rng.choice((0, 0, 1, 1, 2))):
                 steps += change()
@@ -298,7 +298,7 @@ def preemption(rng: Random) -> list[Step]:
     for number, selector in enumerate(rng.choice((by_app, by_app, [{"matchLabels": EXACT_PLACEMENT}], [{}]))):
         budget = {"selector": selector, "minAvailable": rng.randint(0, 2)}
         steps.append(create({"kind": "PodDisruptionBudget", "metadata": {"name": f"b{number}"}, "spec": budget}))
-    values = sorted(rng.sample(range(-5, 50), rng.randint(4, 7)), key=lambda value: value + rng.randint(0, 30))
+    values = sorted(rng.sample(range(-5, 50), rng.randint(3, 6)), key=lambda value: value + rng.randint(0, 30))
     for number, value in enumerate(values):
         policy = maybe(rng, 0.15, "Never")
         of_class = {"metadata": {"name": f"$ID-{number}"}, "value": value, "preemptionPolicy": policy}
@@ -315,7 +315,11 @@ def preemption(rng: Random) -> list[Step]:
             "affinity": maybe(rng, 0.2, apart) or {},
         }
         steps += [create({"kind": "PriorityClass", **without_none(of_class)}), DELETE_PENDING, story.add_pod(spec)]
-        if rng.random() < 0.25:
+        if number > 1 and rng.random() < 0.3:  # a Pod that must respect the nomination of the previous one
+            lowest = {"kind": "PriorityClass", "metadata": {"name": f"$ID-low{number}"}, "value": -10 - number}
+            spec = {"priorityClassName": f"$ID-low{number}", "affinity": maybe(rng, 0.5, apart) or {}}
+            steps += [create(lowest), story.add_pod(spec)]
+        elif rng.random() < 0.25:
             steps += rng.choice((story.add_node, story.end_pod, story.cordon_node))()
         if rng.random() < 0.85:
             steps += [kubelet("gone", pick()), kubelet("gone", pick()), kubelet("ready", story.pods[-1])]

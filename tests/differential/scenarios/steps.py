@@ -47,6 +47,7 @@ RESOURCES = {
     "ControllerRevision": Resource("apps/v1", "controllerrevisions"),
     "Pod": Resource("v1", "pods"),
     "ResourceClaim": Resource("resource.k8s.io/v1", "resourceclaims"),
+    "Secret": Resource("v1", "secrets"),
     "ConfigMap": Resource("v1", "configmaps"),
     "PersistentVolumeClaim": Resource("v1", "persistentvolumeclaims"),
     "PersistentVolume": Resource("v1", "persistentvolumes", False),

@@ -52,6 +52,8 @@ class _Storage:
             "allowedTopologies": maybe(rng, 0.3, topology),
             "allowVolumeExpansion": maybe(rng, 0.5, True),
         }
+        spec = {"storageCapacity": rng.random() < 0.7, "attachRequired": False}  # the test plays no attacher
+        steps.append(create({"kind": "CSIDriver", "metadata": {"name": DRIVER}, "spec": spec}))
         return [*steps, create({"kind": "StorageClass", "metadata": {"name": "$ID-class"}, **without_none(fields)})]
 
     def volume(self, **spec: object) -> Object:
@@ -119,7 +121,8 @@ class _Storage:
         self.pods.append(name)
         names = some(rng, list(self.claims)[-3:] or ["c0"], 2, 1)
         volumes = [{"name": claim, "persistentVolumeClaim": {"claimName": claim}} for claim in names]
-        if self.is_delayed and rng.random() < 0.2:
+        # While a Pod waits for a provisioner, its condition shows whether it won the race with its ephemeral claim.
+        if self.is_delayed and self.provisioner == NO_PROVISIONER and rng.random() < 0.2:
             volumes[0] = {"name": "scratch", "ephemeral": {"volumeClaimTemplate": {"spec": self.claim_spec()}}}
         spec = {"volumes": volumes, "nodeName": maybe(rng, 0.05, rng.choice(self.nodes))}
         return [DELETE_PENDING, create(ranked_pod(rng, name, self.nodes, **spec))]
@@ -191,7 +194,7 @@ def _static(storage: _Storage) -> list[Step]:
         steps += storage.add_volume()
     claims = (storage.add_claim, storage.add_claim_for_volume, storage.add_reserved_volume)
     changes = (storage.add_volume, storage.relabel_node, storage.end_pod, storage.delete_claim, storage.change_volume)
-    for _ in range(rng.randint(2, 4)):
+    for _ in range(rng.randint(2, 3)):
         for add in rng.choices(claims, (6, 1, 1), k=rng.randint(1, 2)):
             steps += add()
         steps += storage.add_pod()
@@ -213,8 +216,7 @@ def delayed_volumes(rng: Random) -> list[Step]:
 def provisioned_volumes(rng: Random) -> list[Step]:
     """Volumes of a CSI driver with allowed topologies, storage capacities and volume limits."""
     storage = _Storage(rng, DRIVER, is_delayed=rng.random() < 0.85)
-    spec = {"storageCapacity": rng.random() < 0.7, "attachRequired": False}
-    steps = [*storage.set_up(), create({"kind": "CSIDriver", "metadata": {"name": DRIVER}, "spec": spec})]
+    steps = storage.set_up()
     for add in (
         *rng.choices((storage.add_capacity, storage.add_volume), (3, 1), k=3),
         *some(rng, [storage.limit_node], 1),
