@@ -73,7 +73,7 @@ def build_image(
     secrets: Sequence[str] = (),
     say: OutputCallback = lambda said: None,
 ) -> str:
-    """Build an image and load it onto every node, or write it to `output`. Return its digest. Raises ImagesError.
+    """Build an image and load it onto every node, or write it to `output`. Return its digest. Raises ImageCommandError.
 
     `say` receives command output as it is produced. If `use_cache` is false, every RUN is executed. `secrets` uses the
     syntax of `--secret`. A RUN moves the whole process into a node's network namespace and a private mount namespace,
