@@ -152,7 +152,7 @@ NOT_FOLLOWED = [
     "cluster/nodes/running.py:remove",
     "cluster/up/bringup.py:_without_keyless_dns_roles",
     "controller_manager/volumes/persistent_volume/controller.py:_remove_host_path",
-    "kubelet/containerd/cri/errors.py:pull_fault_of",
+    "kubelet/containerd/cri/errors.py:classify_pull_error",
     "images/bases.py:_pull_image",
     "kubelet/containerd/images/image_commands.py:find_containerd_nodes",
     # Tests run the same command after a similar message.

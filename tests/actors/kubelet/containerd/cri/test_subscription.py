@@ -87,7 +87,7 @@ def test_a_containerd_that_sends_nothing_is_unreachable(monkeypatch):
 
     async def scenario():
         containerd = FakeContainerd(deaf_for=10**6)
-        with pytest.raises(RuntimeUnreachableError, match="no events"):
+        with pytest.raises(RuntimeUnreachableError, match="timed out subscribing"):
             await subscription.subscribe(containerd)
         assert containerd.closed
 

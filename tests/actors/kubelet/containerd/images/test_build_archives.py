@@ -90,7 +90,7 @@ DAMAGED = {
     "bad header": (ARCHIVE[:SECOND_HEADER] + b"?" + ARCHIVE[SECOND_HEADER + 1 :], "invalid tar header"),
     "zeroed header": (ARCHIVE[:SECOND_HEADER] + bytes(512) + ARCHIVE[SECOND_HEADER + 512 :], "invalid tar header"),
     "bad checksum": (gzip.compress(ARCHIVE)[:-8] + bytes(8), "CRC check failed"),
-    "huge header": (header(type=tarfile.XHDTYPE, size=2**40), "an extended header has"),
+    "huge header": (header(type=tarfile.XHDTYPE, size=2**40), "invalid extended header size"),
     "endless headers": (header(type=tarfile.GNUTYPE_LONGNAME) * 2000, "truncated or corrupt"),
     "negative size": (header(size=-512) + ARCHIVE, "truncated or corrupt"),
     "bad time": (tar_with({"name": "a", "pax_headers": {"mtime": "nan"}}), "invalid header"),
