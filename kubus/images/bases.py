@@ -24,7 +24,7 @@ DOCKER_CONFIG = "DOCKER_CONFIG"  # environment variable for Docker's config dire
 
 
 async def export_base_image(reference: str, data_dir: Path, place: Path, say: Callable[[bytes], None]) -> Path:
-    """Export an image into the directory `place` and return the archive's path. Raises BuildError or ImageCommandError."""
+    """Export an image into the directory `place` and return its path. Raises BuildError or ImageCommandError."""
     if full_name_of(reference) == TOOLBOX_IMAGE and (toolbox := importer.build_toolbox_archive(place)):
         return toolbox
     nodes = find_containerd_nodes(data_dir)

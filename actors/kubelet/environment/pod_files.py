@@ -27,7 +27,7 @@ from kubus.actors.kubelet.stats.histograms import DurationHistograms
 from kubus.actors.kubelet.volumes import content
 from kubus.actors.kubelet.volumes.claims import CLAIMS, PvcResolver, claim_volumes
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeys
-from kubus.actors.kubelet.volumes.csi.csi_volumes import is_resize_pending
+from kubus.actors.kubelet.volumes.csi.csi_volume import is_resize_pending
 from kubus.actors.kubelet.volumes.image_volumes import ImageVolumes
 from kubus.actors.kubelet.volumes.volumes import VolumeError, Volumes
 from kubus.api.cluster_dns import DNS_SERVICE_KEY as DNS_SERVICE

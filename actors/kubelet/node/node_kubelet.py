@@ -60,7 +60,6 @@ from kubus.actors.kubelet.volumes.claims import PvcResolver
 from kubus.actors.kubelet.volumes.cluster_keys import ClusterKeys, find_cluster_keys
 from kubus.actors.kubelet.volumes.csi.attachments import Attachments
 from kubus.actors.kubelet.volumes.csi.csi_node import CsiNode
-from kubus.actors.kubelet.volumes.csi.csi_volumes import DriverInputs
 from kubus.actors.kubelet.volumes.store import VolumeStore
 from kubus.actors.kubelet.volumes.volume_metrics import VolumeMetrics
 from kubus.api.client.events import EventRecorder
@@ -363,7 +362,7 @@ class NodeKubelet:
 
     def _create_csi_volumes(self, tokens: Tokens) -> "CsiVolumes":
         # Imported lazily because simulated nodes do not need the CSI protobuf messages.
-        from kubus.actors.kubelet.volumes.csi.csi_volumes import CsiVolumes
+        from kubus.actors.kubelet.volumes.csi.csi_volumes import CsiVolumes, DriverInputs
         from kubus.actors.kubelet.volumes.csi.drivers import CsiDrivers
 
         shared, report = self._shared, lambda: self.registration.schedule_status_update()

@@ -1,4 +1,4 @@
-"""The description of a CSI volume, and the rules that its CSIDriver object sets for mounting it.
+"""The description of a CSI volume, the mount rules from its CSIDriver object, and helpers for volume expansion.
 
 The rules follow the upstream CSI volume plugin and the CSIDriver API reference.
 """
@@ -10,6 +10,7 @@ from typing import Any
 
 from kubus.actors.kubelet.pods import pod as pods
 from kubus.api.objects import attachments
+from kubus.api.quantity import parse_quantity
 
 SINGLE_NODE_ACCESS_MODES = frozenset({"ReadWriteOnce", "ReadWriteOncePod"})
 
@@ -128,3 +129,39 @@ def pod_attributes(pod: pods.Pod, volume: CsiVolume, driver: Object | None) -> d
         "csi.storage.k8s.io/serviceAccount.name": pod["spec"].get("serviceAccountName") or "default",
         "csi.storage.k8s.io/ephemeral": str(volume.is_inline).lower(),
     }
+
+
+RESIZE_PENDING_CONDITION = "FileSystemResizePending"
+RESIZE_CONDITIONS = frozenset(
+    {RESIZE_PENDING_CONDITION, "Resizing", "ControllerResizeError", "NodeResizeError"}
+)  # PVC conditions
+
+
+def is_resize_pending(claim: Object | None) -> bool:
+    """Return whether a PVC has the FileSystemResizePending condition.
+
+    The external resizer sets it after growing the volume. The kubelet then has the driver expand the file system, and
+    updates the PVC's status.
+    """
+    status = (claim or {}).get("status") or {}
+    return any(
+        item["type"] == RESIZE_PENDING_CONDITION and item["status"] == "True" for item in status.get("conditions") or ()
+    )
+
+
+def pending_resize_capacity(claim: Object, volume: Object) -> str:
+    """Return the PersistentVolume's capacity if it exceeds the PVC's, or else an empty string."""
+    size = volume["spec"]["capacity"]["storage"]
+    had = ((claim.get("status") or {}).get("capacity") or {}).get("storage") or "0"
+    return str(size) if parse_quantity(had) < parse_quantity(size) else ""
+
+
+def expansion_done_patch(claim: Object, size: str) -> Object:
+    """Return the PVC status patch that marks the expansion as complete."""
+    kept = [item for item in claim["status"].get("conditions") or () if item["type"] not in RESIZE_CONDITIONS]
+    status = {
+        "capacity": {"storage": size},
+        "conditions": kept or None,
+        "allocatedResourceStatuses": {"storage": None},
+    }
+    return {"metadata": {"uid": claim["metadata"]["uid"]}, "status": status}

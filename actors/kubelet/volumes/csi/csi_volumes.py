@@ -30,7 +30,7 @@ from kubus.actors.kubelet.volumes.csi.requests import Capability
 from kubus.actors.kubelet.volumes.volumes import VolumeError
 from kubus.api.client import ApiClient
 from kubus.api.errors import ApiError
-from kubus.api.quantity import bytes_of, parse_quantity
+from kubus.api.quantity import bytes_of
 from kubus.bus import BusError
 from kubus.runtime.clock import Clock
 from kubus.runtime.failpoint import passing
@@ -85,42 +85,6 @@ class DriverInputs:
         await self._tokens.acquire(pod, sources)
         found = {source.get("audience") or "": self._tokens.status(pod, source) for source in sources}
         return {SERVICE_ACCOUNT_TOKENS_KEY: json.dumps(found)}
-
-
-RESIZE_PENDING_CONDITION = "FileSystemResizePending"
-RESIZE_CONDITIONS = frozenset(
-    {RESIZE_PENDING_CONDITION, "Resizing", "ControllerResizeError", "NodeResizeError"}
-)  # PVC conditions
-
-
-def is_resize_pending(claim: Object | None) -> bool:
-    """Return whether a PVC has the FileSystemResizePending condition.
-
-    The external resizer sets it after growing the volume. The kubelet then has the driver expand the file system, and
-    updates the PVC's status.
-    """
-    status = (claim or {}).get("status") or {}
-    return any(
-        item["type"] == RESIZE_PENDING_CONDITION and item["status"] == "True" for item in status.get("conditions") or ()
-    )
-
-
-def pending_resize_capacity(claim: Object, volume: Object) -> str:
-    """Return the PersistentVolume's capacity if it exceeds the PVC's, or else an empty string."""
-    size = volume["spec"]["capacity"]["storage"]
-    had = ((claim.get("status") or {}).get("capacity") or {}).get("storage") or "0"
-    return str(size) if parse_quantity(had) < parse_quantity(size) else ""
-
-
-def expansion_done_patch(claim: Object, size: str) -> Object:
-    """Return the PVC status patch that marks the expansion as complete."""
-    kept = [item for item in claim["status"].get("conditions") or () if item["type"] not in RESIZE_CONDITIONS]
-    status = {
-        "capacity": {"storage": size},
-        "conditions": kept or None,
-        "allocatedResourceStatuses": {"storage": None},
-    }
-    return {"metadata": {"uid": claim["metadata"]["uid"]}, "status": status}
 
 
 RETRY_DELAY_RANGE_S = (0.5, 122.0)  # initial and maximum retry delay, as in Kubernetes
@@ -235,7 +199,7 @@ class CsiVolumes:
         """Expand a resized volume's file system and update the PVC's status. Raises `VolumeError` on failure."""
         try:
             found = await self._api.get("persistentvolumes", volume.name)
-            size = pending_resize_capacity(claim, found)
+            size = csi_volume.pending_resize_capacity(claim, found)
             if size:
                 driver = self.drivers.find(volume.driver)
                 secrets = await self._inputs.secrets("NodeExpandSecretRef", volume.expand_secret)
@@ -246,7 +210,7 @@ class CsiVolumes:
                 await driver.call(
                     "NodeExpandVolume", requests.build_expand_request(volume, use, paths, bytes_of(size), secrets)
                 )
-            patch = expansion_done_patch(claim, found["spec"]["capacity"]["storage"])
+            patch = csi_volume.expansion_done_patch(claim, found["spec"]["capacity"]["storage"])
             namespace, name = claim["metadata"]["namespace"], claim["metadata"]["name"]
             await self._api.patch("persistentvolumeclaims", name, patch, namespace, subresource="status")
         except (PluginCallError, InvalidVolumeError, ApiError, BusError) as error:

@@ -239,9 +239,9 @@ def test_failed_sandbox_creation_leaves_no_cgroup(node):
             refused = sandbox(node, "unmade", runtime_handler="no-such-runtime")
             with pytest.raises(RuntimeRejectedError):
                 await driver.run_sandbox(refused)
-            assert refused.pod_uid not in driver.cgroups.pods()
+            assert refused.pod_uid not in driver.cgroups.pod_uids()
             await driver.resize_pod(refused.pod_uid, Resources(memory_limit_bytes=1 << 26))
-            assert refused.pod_uid not in driver.cgroups.pods(), "what is gone is not made again by a resize"
+            assert refused.pod_uid not in driver.cgroups.pod_uids(), "what is gone is not made again by a resize"
 
     asyncio.run(scenario())
 
@@ -529,7 +529,7 @@ def test_a_pause_container_may_do_nothing_that_the_default_profile_forbids(node)
         default = ContainerSecurity(seccomp=Seccomp("RuntimeDefault"))
         async with node.driver() as driver:
             sandbox_id = await driver.run_sandbox(sandbox(node, "default-profile", security=default))
-            bundle = driver.places.state / "io.containerd.runtime.v2.task/k8s.io" / sandbox_id
+            bundle = driver.places.state_dir / "io.containerd.runtime.v2.task/k8s.io" / sandbox_id
             rules = json.loads((bundle / "config.json").read_text())["linux"]["seccomp"]["syscalls"]
             await gone(driver, sandbox_id)
         allowed = [rule for rule in rules if rule["action"] == "SCMP_ACT_ALLOW"]

@@ -76,10 +76,10 @@ def test_cgroup_v1_gets_a_pods_limits(v1, tmp_path):
     v1.ensure_pod_cgroup("u1", Resources(memory_limit_bytes=4096))
     assert (pod / "memory.limit_in_bytes").read_text() == "4096"
     (pod / "memory.limit_in_bytes").unlink()  # in a real cgroup the files go with the folder
-    assert v1.pods() == {"u1"}
+    assert v1.pod_uids() == {"u1"}
     (pod / "c1").mkdir()
     assert v1.remove_pod("u1")
-    assert v1.pods() == set()
+    assert v1.pod_uids() == set()
     assert v1.remove_pod("u1")
 
 
@@ -111,7 +111,7 @@ def test_pod_cgroups_use_the_upstream_layout(v1, tmp_path):
 
     assert made("g", "Guaranteed", 1024) == "/kubus-x/m1/kubepods/podg"
     assert made("b1", "Burstable", 100) == "/kubus-x/m1/kubepods/burstable/podb1"
-    assert made("b2", "Burstable", 200) == v1.pod("b2") == "/kubus-x/m1/kubepods/burstable/podb2"
+    assert made("b2", "Burstable", 200) == v1.pod_cgroup_path("b2") == "/kubus-x/m1/kubepods/burstable/podb2"
     assert made("e", "BestEffort", 2) == "/kubus-x/m1/kubepods/besteffort/pode"
     assert [(weights / name / "cpu.shares").read_text() for name in ("burstable", "besteffort")] == ["300", "2"]
     (tmp_path / "memory/kubus-x/m1/podold").mkdir()
@@ -209,12 +209,12 @@ def test_leftover_processes_in_a_pod_cgroup_are_killed(v1, tmp_path):
         processes = tmp_path / "pids/kubus-x/m1/poda/c1/cgroup.procs"
         processes.parent.mkdir()
         processes.write_text(f"0\n{left.pid}\n")
-        assert not v1.end_pod("a")
+        assert not v1.remove_or_kill_pod_cgroup("a")
         assert left.wait(10) == -signal.SIGKILL
-    assert not v1.end_pod("a"), "who has just ended is still there"
+    assert not v1.remove_or_kill_pod_cgroup("a"), "who has just ended is still there"
     processes.unlink()  # in a real cgroup the files go with the folder
-    assert v1.end_pod("a")
-    assert v1.pods() == {"b"}
+    assert v1.remove_or_kill_pod_cgroup("a")
+    assert v1.pod_uids() == {"b"}
 
 
 def test_the_cni_configuration_has_bridge_and_ranges():

@@ -167,7 +167,7 @@ def test_sub_path_cannot_escape_the_volume(tmp_path: Path) -> None:
         os.close(mounting._open_path_in_volume(volume, good))
     assert (volume / "in/new/er").is_dir()
     for bad in ("out", "out/passwd", "..", "in/../../x"):
-        with pytest.raises(OSError, match="leads out|link"):
+        with pytest.raises(OSError, match="outside its volume|link"):
             mounting._open_path_in_volume(volume, bad)
 
 
@@ -185,7 +185,7 @@ def test_container_written_file_is_read_only_from_inside_the_volume(tmp_path: Pa
         mounting.read_file_in_volume(volume, "new/file", 5)
     assert not (volume / "new").exists()
     refused = {
-        "out": "leads out", "away": "leads out", "loop": "link", "pipe": "regular", "in": "regular", "a\0b": "NUL",
+        "out": "outside", "away": "outside", "loop": "link", "pipe": "regular", "in": "regular", "a\0b": "NUL",
     }  # fmt: skip
     for bad, why in refused.items():
         with pytest.raises(OSError, match=why):

@@ -114,7 +114,7 @@ def test_symlinked_passwd_is_not_followed(world, linked, tmp_path):
 
 
 def test_mount_flags_are_added_only_to_containerd_shm(world):
-    own = specification(0, "A=1", shm=f"{world.places.state}/sandboxes/s1/shm")
+    own = specification(0, "A=1", shm=f"{world.places.state_dir}/sandboxes/s1/shm")
     options = [mount["options"] for mount in world.create(own)["mounts"]]
     assert options == [["nosuid"], ["nosuid", "nodev", "noexec", "rbind", "rprivate", "rw"], ["rbind"]]
     foreign = specification(0, "A=1")
@@ -130,8 +130,8 @@ def test_only_requested_workarounds_are_applied(tmp_path):
 
 
 def test_nothing_is_edited_for_a_sandbox(world):
-    (world.places.sandboxes / "c1").mkdir(parents=True)
-    given = specification(1000, "A=1", shm=f"{world.places.state}/s")
+    (world.places.sandboxes_dir / "c1").mkdir(parents=True)
+    given = specification(1000, "A=1", shm=f"{world.places.state_dir}/s")
     assert world.create(given) == given
 
 
