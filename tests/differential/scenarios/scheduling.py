@@ -241,8 +241,12 @@ def resources(rng: Random) -> list[Step]:
         init = [without_none(one | {"restartPolicy": maybe(rng, 0.5, "Always")}) for one in init]
         if rng.random() < 0.3:
             rng.choice(containers + init)["ports"] = [story.host_port()]
-        pod_level = maybe(rng, 0.1, {"requests": _units(rng.choice((4, 5)))})
-        return {"containers": containers, "initContainers": init or None, "resources": pod_level}
+        # Kubernetes 1.34 filters by Pod-level requests but leaves them out of the scores, so such a Pod gets no choice.
+        pod_level = {
+            "resources": {"requests": _units(rng.choice((4, 5)))},
+            "nodeSelector": {HOSTNAME: rng.choice(story.nodes)},
+        }
+        return {"containers": containers, "initContainers": init or None, **(maybe(rng, 0.1, pod_level) or {})}
 
     story = _Story(rng)
     story.is_limited = True
