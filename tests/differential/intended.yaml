@@ -140,6 +140,18 @@
   summary: A StatefulSet in foreground deletion does not create a collected ControllerRevision again.
   evidence: "`performUpdate` in `pkg/controller/statefulset/stateful_set_control.go` checks for deletion too late"
 
+- id: stateful-set-after-stale-claim
+  suite: scenarios
+  reason: upstream-bug
+  summary: A StatefulSet creates a Pod as soon as the claim that was deleted with its predecessor is gone.
+  evidence: "`processReplica` in `pkg/controller/statefulset/stateful_set_control.go` stops without a retry"
+
+- id: endpoint-of-finished-pod
+  suite: scenarios
+  reason: upstream-bug
+  summary: A Pod that finishes while it is not ready is removed from its endpoints at once.
+  evidence: "`podEndpointsChanged` in `k8s.io/endpointslice/util/controller_utils.go` ignores the phase"
+
 - id: daemon-set-status-after-taint
   suite: scenarios
   reason: upstream-bug

@@ -78,12 +78,12 @@ def _image(rng: Random) -> str:
     return f"v{rng.randint(1, 4)}"
 
 
-def _pod_changes(rng: Random) -> list[tuple[float, Change]]:
+def _pod_changes(rng: Random, *, finishes: bool = True) -> list[tuple[float, Change]]:
     return [
         (5, lambda: kubelet("ready")),
         (2, lambda: kubelet("ready", _some_pod(rng), age_s=rng.choice([0, 2 * HOUR_S]))),
         (2, lambda: kubelet("unready", _some_pod(rng))),
-        (1, lambda: kubelet(rng.choice(["failed", "succeeded"]), _some_pod(rng))),
+        (finishes, lambda: kubelet(rng.choice(["failed", "succeeded"]), _some_pod(rng))),
         (2, lambda: kubelet("gone")),
         (1, lambda: delete("Pod", _some_pod(rng))),
     ]
@@ -174,12 +174,13 @@ def stateful_sets(rng: Random) -> list[Step]:
     def retention() -> Object:
         return {name: rng.choice(["Retain", "Delete"]) for name in ("whenDeleted", "whenScaled")}
 
-    # A Pod with a claim is bound by its template, because no volume would satisfy the scheduler.
+    # A Pod with a claim is bound by its template, because no volume would satisfy the scheduler. It has no grace
+    # period; see stateful-set-after-stale-claim in the list of intended differences.
     has_claims = rng.random() < 0.4
     claim = {"accessModes": ["ReadWriteOnce"], "storageClassName": "", "resources": {"requests": {"storage": "1Gi"}}}
     creation = workload(
         "StatefulSet",
-        template(grace_s=rng.choice([0, 0, 30]), nodeName="$ID-n" if has_claims else None),
+        template(nodeName="$ID-n") if has_claims else template(grace_s=rng.choice([0, 30])),
         replicas=rng.randint(1, 4),
         serviceName=rng.choice([None, "app"]),
         podManagementPolicy=rng.choice(["OrderedReady", "Parallel"]),
@@ -462,10 +463,12 @@ def endpoints(rng: Random) -> list[Step]:
         (0 if has_selector else 5, manual_endpoints),
         (0 if has_selector else 2, lambda: delete("Endpoints", "app")),
         (2, lambda: delete("Pod", _some_pod(rng))),
+        # See endpoint-of-finished-pod in the list of intended differences.
+        (1, lambda: [kubelet("ready", "app-0"), kubelet(rng.choice(["failed", "succeeded"]), "app-0")]),
     ]
     nodes = [node(f"n{number}", {"topology.kubernetes.io/zone": f"zone-{number}"}) for number in range(2)]
     start = [*nodes, *map(member, range(rng.randint(1, 3))), service, kubelet("ready")]
-    return [*start, *_changes(rng, changes + _pod_changes(rng), 8)]
+    return [*start, *_changes(rng, changes + _pod_changes(rng, finishes=False), 8)]
 
 
 GENERATORS = {
