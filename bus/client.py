@@ -233,9 +233,9 @@ class Duplex(Records):
         """Send a record, waiting for credit from the server. Raises the stream's error if the stream is closed."""
         await self._sender.send(record)
 
-    def stop_unattached(self) -> None:
+    def end(self) -> None:
         """Close the sending direction of the stream."""
-        self._sender.stop_unattached()
+        self._sender.end()
 
 
 def _deliver_reply(on_reply: OnReply, kind: type[Record], body: bytes | None, error: BusError | None) -> None:

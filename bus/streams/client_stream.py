@@ -35,7 +35,7 @@ class ClientOutStream:
         self._credit -= len(body) + ITEM_COST_BYTES
         self._send_frames(self._item_header, body)
 
-    def stop_unattached(self) -> None:
+    def end(self) -> None:
         """Close the sending direction. The server can continue to send. Idempotent."""
         if not self._ended and self._closed is None:
             self._ended = True

@@ -113,7 +113,7 @@ class PortChannels:
         with suppress(BusError):
             while data := await self._inputs[index].get():
                 await tunnel.send(TunnelData(data))
-            tunnel.stop_unattached()
+            tunnel.end()
 
     async def _send_error(self, index: int, message: str) -> None:
         try:

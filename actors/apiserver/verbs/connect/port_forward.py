@@ -28,7 +28,7 @@ class TunnelStream(Protocol):
 
     async def send(self, record: Any) -> None: ...
 
-    def stop_unattached(self) -> None: ...
+    def end(self) -> None: ...
 
 
 OpenTunnel = Callable[[int], AbstractAsyncContextManager[TunnelStream]]
@@ -130,7 +130,7 @@ async def _copy_to_pod(data: SpdyStream, tunnel: TunnelStream) -> None:
     try:
         while piece := await data.read():
             await tunnel.send(TunnelData(piece))
-        tunnel.stop_unattached()
+        tunnel.end()
     except BusError:
         return  # the other direction reports the tunnel's failure
 

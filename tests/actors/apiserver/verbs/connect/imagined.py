@@ -200,7 +200,7 @@ class KubeletStream:
         self.heard.append(record)
         self.hears.set()
 
-    def stop_unattached(self) -> None:
+    def end(self) -> None:
         self.ended = True
         self.hears.set()
 
