@@ -164,7 +164,7 @@ class StateWorld(World):
 
     def store(self, member, ready: Ready):
         if ready.snapshot is not None:
-            member.storage.adopt(ready.snapshot.index, member.incoming[1])
+            member.storage.install_received_snapshot(ready.snapshot.index, member.incoming[1])
         member.storage.append(ready.entries, ready.hard_state)
 
     def finish_write(self, member):
@@ -174,7 +174,7 @@ class StateWorld(World):
         if ready.snapshot is not None:
             restored, _ = member.incoming
             member.incoming = None
-            member.core.install(restored)
+            member.core.install_snapshot(restored)
             member.applied = [entry.data for entry in self.committed[: restored.machine.applied]]
             self.installs += 1
             self.check_machine(member)
@@ -217,8 +217,8 @@ class StateWorld(World):
 
     def compact(self, member):
         if member.writing is None and member.core.machine.applied > member.storage.snapshot_index:
-            taken = member.core.capture("cluster")
-            member.storage.remove(member.storage.release(taken, member.storage.save(taken)))
+            taken = member.core.capture_snapshot("cluster")
+            member.storage.remove(member.storage.activate_snapshot(taken, member.storage.save_snapshot(taken)))
             member.node.compact(member.core.machine.applied)
 
     def send(self, member, envelopes):
@@ -227,7 +227,7 @@ class StateWorld(World):
             if not isinstance(envelope.message, InstallSnapshot):
                 plain.append(envelope)
                 continue
-            taken = member.core.capture("cluster")
+            taken = member.core.capture_snapshot("cluster")
             head = taken.head
             message = InstallSnapshot(envelope.message.term, head.applied, head.term, dict(head.members))
             if not self.calm and self.random.random() < self.faults.loss:

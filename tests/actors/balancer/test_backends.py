@@ -21,31 +21,31 @@ def test_ready_backend_with_fewest_connections_is_preferred():
 
 def test_draining_backend_keeps_connections_but_gets_no_new_ones():
     backends = ready()
-    backends.answered("apiserver@m1", is_ready=False, now=1.0)
+    backends.record_probe_response("apiserver@m1", is_ready=False, now=1.0)
     assert backends.names_by_preference()[-1] == "apiserver@m1"
-    assert not backends.silent("apiserver@m1", 1.0 + SUSPECT_AFTER_S / 2)
+    assert not backends.mark_down_if_unresponsive("apiserver@m1", 1.0 + SUSPECT_AFTER_S / 2)
     assert backends["apiserver@m1"].health is Health.DRAINING
-    backends.answered("apiserver@m1", is_ready=True, now=2.0)
+    backends.record_probe_response("apiserver@m1", is_ready=True, now=2.0)
     assert backends["apiserver@m1"].health is Health.UP
 
 
 def test_unresponsive_backend_becomes_suspect_then_down_once():
     backends = ready()
-    assert not backends.silent("apiserver@m2", SUSPECT_AFTER_S)
+    assert not backends.mark_down_if_unresponsive("apiserver@m2", SUSPECT_AFTER_S)
     assert backends["apiserver@m2"].health is Health.SUSPECT
     assert backends.names_by_preference()[-1] == "apiserver@m2"
-    assert backends.silent("apiserver@m2", DOWN_AFTER_S)
-    assert not backends.silent("apiserver@m2", DOWN_AFTER_S + 1)
-    backends.answered("apiserver@m2", is_ready=True, now=9.0)
+    assert backends.mark_down_if_unresponsive("apiserver@m2", DOWN_AFTER_S)
+    assert not backends.mark_down_if_unresponsive("apiserver@m2", DOWN_AFTER_S + 1)
+    backends.record_probe_response("apiserver@m2", is_ready=True, now=9.0)
     assert backends["apiserver@m2"].health is Health.UP
 
 
 def test_backend_that_refuses_connections_is_down_and_tried_last():
     backends = ready()
-    backends.refused("apiserver@m1", 0.1)
+    backends.record_connection_failure("apiserver@m1", 0.1)
     assert backends["apiserver@m1"].since == 0.1
     assert backends.names_by_preference()[-1] == "apiserver@m1"
-    assert not backends.silent("apiserver@m1", DOWN_AFTER_S), "its connections are gone by themselves"
+    assert not backends.mark_down_if_unresponsive("apiserver@m1", DOWN_AFTER_S), "its connections are gone by themselves"
 
 
 def test_all_backends_are_tried_at_startup():
@@ -54,21 +54,21 @@ def test_all_backends_are_tried_at_startup():
 
 def test_backend_without_datastore_is_dropped_once_if_another_is_up():
     backends = ready()
-    backends.answered("apiserver@m1", is_ready=False, is_lost=True, now=1.0)
+    backends.record_probe_response("apiserver@m1", is_ready=False, is_lost=True, now=1.0)
     assert backends.names_by_preference()[-1] == "apiserver@m1"
     assert not backends.should_fail_over("apiserver@m1", 1.0), "it may hear of a new leader in a moment"
     assert backends.should_fail_over("apiserver@m1", 1.0 + FAILOVER_DELAY_S)
     assert not backends.should_fail_over("apiserver@m1", 2.0)
-    backends.answered("apiserver@m1", is_ready=True, now=3.0)
-    backends.answered("apiserver@m1", is_ready=False, is_lost=True, now=4.0)
+    backends.record_probe_response("apiserver@m1", is_ready=True, now=3.0)
+    backends.record_probe_response("apiserver@m1", is_ready=False, is_lost=True, now=4.0)
     assert backends.should_fail_over("apiserver@m1", 5.0)
 
 
 def test_no_backend_is_dropped_while_all_lack_the_datastore():
     backends = ready()
     for name in NAMES:
-        backends.answered(name, is_ready=False, is_lost=True, now=1.0)
+        backends.record_probe_response(name, is_ready=False, is_lost=True, now=1.0)
     assert not any(backends.should_fail_over(name, 2.0) for name in NAMES)
-    backends.answered("apiserver@m2", is_ready=True, now=2.0)
+    backends.record_probe_response("apiserver@m2", is_ready=True, now=2.0)
     assert not backends.should_fail_over("apiserver@m1", 2.1), "one has just got over it"
     assert backends.should_fail_over("apiserver@m1", 2.0 + FAILOVER_DELAY_S)

@@ -34,7 +34,7 @@ class Relayed:
         await asyncio.sleep(self.delay_s)
         address = self.server.sockets[0].getsockname()
         _, server = await asyncio.get_running_loop().create_connection(lambda: RelayConnection(lambda: None), *address)
-        client.join(server)
+        client.start_relaying_to(server)
 
 
 def test_early_data_and_eof_are_forwarded():

@@ -156,6 +156,6 @@ def test_deleted_udp_service_gets_one_more_flow_cleanup():
     assert services.changed and services.snapshot_and_reset() == dns("10.244.0.5")
     services.set_frontends("default/dns", dns("10.244.0.5"))
     assert not services.changed
-    services.put("default/dns", {})
-    assert services.changed and set(services.take().values()) == {frozenset()}
-    assert services.take() == {}
+    services.set_frontends("default/dns", {})
+    assert services.changed and set(services.snapshot_and_reset().values()) == {frozenset()}
+    assert services.snapshot_and_reset() == {}

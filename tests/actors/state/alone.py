@@ -49,5 +49,5 @@ def lead(storage):
 
 def save(core, storage):
     """Take a snapshot."""
-    taken = core.capture(storage.group.cluster_id)
-    storage.remove(storage.release(taken, storage.save(taken)))
+    taken = core.capture_snapshot(storage.group.cluster_id)
+    storage.remove(storage.activate_snapshot(taken, storage.save_snapshot(taken)))

@@ -31,12 +31,12 @@ def test_nothing_is_applied_before_it_is_persisted():
     index, term = core.propose(put(b"k"))
     ready = core.ready()
     assert [(entry.index, entry.term, decode(entry.data)) for entry in ready.entries] == [(2, 1, put(b"k"))]
-    assert (core.machine.applied, core.pending, core.ready()) == (1, 1, None)
+    assert (core.machine.applied, core.pending_command_count, core.ready()) == (1, 1, None)
     core.mark_persisted(ready)
     (applied,) = core.apply(core.ready().committed)
     assert (applied.index, applied.term) == (index, term) == (2, 1)
     assert (applied.outcome.revision, [kv.key for kv in applied.outcome.changes]) == (2, [b"k"])
-    assert (core.machine.applied, core.pending) == (2, 0)
+    assert (core.machine.applied, core.pending_command_count) == (2, 0)
 
 
 def test_what_is_proposed_while_a_batch_is_written_goes_into_the_next():
@@ -86,8 +86,8 @@ def test_what_the_disk_refused_has_not_happened():
     core.propose(put(b"a"))
     ready = core.ready()
     core.propose(put(b"b"))
-    core.abandon(ready)
-    assert (core.pending, core.ready()) == (0, None)
+    core.discard_unpersisted(ready)
+    assert (core.pending_command_count, core.ready()) == (0, None)
     assert core.propose(put(b"c")) == (2, 1)
     work(core)
     assert core.machine.store.keys_in(b"\0", b"\0") == [b"c"]
@@ -144,8 +144,8 @@ def test_a_repeat_too_old_to_tell_is_refused(monkeypatch):
     assert repeat(core, msgspec.structs.replace(commands[4], repeats_since=1)).revision == 6
     fresh = msgspec.structs.replace(commands[0], id="id-new", repeats_since=5)
     assert repeat(core, fresh).revision == 7
-    restored = image.restore(list(core.capture("").chunks())).machine
-    assert restored.answers.all_responses() == core.machine.answers.all()
+    restored = image.restore(list(core.capture_snapshot("").chunks())).machine
+    assert restored.answers.all_responses() == core.machine.answers.all_responses()
     assert restored.answers.forgotten_revision == core.machine.answers.forgotten_revision
 
 

@@ -87,7 +87,7 @@ def test_who_joins_while_nothing_is_to_be_said_speaks_as_a_member_then():
     peers = peers_with(None, cluster_id="")
 
     async def hear():
-        feed = peers.feed(RaftFeedRequest(OURS, ""), SimpleNamespace(sender="state@m2"))
+        feed = peers.stream_messages(RaftFeedRequest(OURS, ""), SimpleNamespace(sender="state@m2"))
         assert (await anext(feed)).cluster_id == ""
         batch = asyncio.ensure_future(anext(feed))
         await asyncio.sleep(0)  # it waits for something to say

@@ -85,7 +85,7 @@ class Reader:
         if self.is_over:
             return False
         try:
-            batch = self.watcher.take()
+            batch = self.watcher.next_batch()
         except RemoteError as refusal:
             assert refusal.kind == "compacted"
             assert self.seen_revision + 1 < self.world.store.compact_revision
@@ -93,7 +93,7 @@ class Reader:
             return False
         if batch is None:
             assert self.owed(self.world.store.revision) == [], "there was something to take"
-            assert self.watcher.progress().revision == self.world.store.revision
+            assert self.watcher.progress_batch().revision == self.world.store.revision
             return False
         assert batch.revision > self.seen_revision
         assert [event.kv for event in batch.events] == self.owed(batch.revision)

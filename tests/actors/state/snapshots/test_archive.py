@@ -35,14 +35,14 @@ def a_core():
 
 
 def save(path, core, files=()):
-    taken = core.capture("0123456789abcdef")
+    taken = core.capture_snapshot("0123456789abcdef")
     manifest = archive.manifest_from_header(taken.head, "c", "alone", "2026-01-01T00:00:00Z")
     path.write_bytes(b"".join(archive.encode_archive(manifest, files, taken.chunks())))
     return path
 
 
 def shown(store):
-    return store.revision, store.compact_revision, store.live(), sorted(store.leases.items())
+    return store.revision, store.compact_revision, store.current_key_values(), sorted(store.leases.items())
 
 
 def test_what_is_saved_is_read_back(tmp_path):

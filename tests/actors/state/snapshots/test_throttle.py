@@ -73,7 +73,7 @@ def test_work_on_an_image_rests_after_each_short_piece():
     assert len(rests) >= len(chunks) + 20_000 // image.VERSIONS_PER_FILTER_STEP
     assert max(map(len, chunks)) < 2 * image.CHUNK_BYTES, "remembered answers are cut into chunks, too"
     restored = image.restore(chunks).machine
-    assert (restored.answers.all_responses(), len(restored.store)) == (machine.answers.all(), 20_000)
+    assert (restored.answers.all_responses(), len(restored.store)) == (machine.answers.all_responses(), 20_000)
 
 
 def test_files_that_a_snapshot_covers_are_removed_beside_the_log_and_a_snapshot_from_the_leader():
@@ -82,15 +82,15 @@ def test_files_that_a_snapshot_covers_are_removed_beside_the_log_and_a_snapshot_
     for count in (1, 2):  # the first leaves a snapshot for the second to remove
         core.propose(TxnCommand(Txn([], [Put(b"more", bytes(SEGMENT_BYTES))])))
         work(core, storage)
-        taken = core.capture("cluster")
-        released = storage.release(taken, storage.save(taken))
+        taken = core.capture_snapshot("cluster")
+        released = storage.activate_snapshot(taken, storage.save_snapshot(taken))
         assert set(released) <= set(disk.names()), "release removes nothing itself"
         if count == 1:
             storage.remove(released)
     assert any(name.endswith(snapshot.SUFFIX) for name in released)
     index = taken.head.applied + 10
     disk.create(snapshot.INCOMING_FILE_NAME)
-    storage.adopt(index, 1)
+    storage.install_received_snapshot(index, 1)
     storage.remove(released)
     storage.append([Entry(index + 1, 9, b"")])
     assert not set(released) & set(disk.names())
@@ -100,8 +100,8 @@ def test_files_that_a_snapshot_covers_are_removed_beside_the_log_and_a_snapshot_
 def test_a_crash_while_released_files_are_removed_loses_nothing():
     for crash_at in range(12):
         core, storage = filled(60)
-        taken = core.capture("cluster")
-        released = storage.release(taken, storage.save(taken))
+        taken = core.capture_snapshot("cluster")
+        released = storage.activate_snapshot(taken, storage.save_snapshot(taken))
         assert len(released) > 2
         storage.disk.crash_after = crash_at
         with contextlib.suppress(SimulatedCrash):

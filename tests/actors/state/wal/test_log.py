@@ -295,7 +295,7 @@ def test_a_full_disk_refuses_writes_and_takes_them_again_when_there_is_room():
         try:
             storage.append(ready.entries, ready.hard_state)
         except NoSpaceError:
-            core.abandon(ready)
+            core.discard_unpersisted(ready)
             refusals += 1
         else:
             core.mark_persisted(ready)
@@ -339,7 +339,7 @@ def test_a_write_that_failed_half_way_cannot_come_back():
     storage.log._file.sync = failing_sync
     with pytest.raises(NoSpaceError):
         storage.append(ready.entries, ready.hard_state)
-    core.abandon(ready)
+    core.discard_unpersisted(ready)
     assert Storage(disk, SEGMENT_BYTES).recover().machine.store.get(b"lost") is None
 
 
