@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests import installed
-from tests.cluster import UP_LIMIT_S, Cluster, eventually
+from tests.cluster import STARTUP_TIMEOUT_S, Cluster, eventually
 from tests.real_tier import need_real
 
 ARCHIVE = Path(__file__).parent / "earlier" / "first.tar.xz"
@@ -111,7 +111,7 @@ def test_a_pod_finds_its_volume_and_its_secret(real: Cluster, tmp_path: Path, co
         assert "Not restored: the data of these volumes" in printed and "(claim default/data)" in printed
         unpacked(real.data_dir, "./volumes", archive=archive)  # as docs/guides/backup.md advises for such a snapshot
 
-    real.kubus("up", "--detach", limit_s=UP_LIMIT_S)
+    real.kubus("up", "--detach", limit_s=STARTUP_TIMEOUT_S)
 
     logs = ("logs", "deployment/db")
     eventually(lambda: real.kubectl(*logs) == "correct horse start start\n", "the Pod appends to its old data", 120)

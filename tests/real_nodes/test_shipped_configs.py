@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests import traces
-from tests.cluster import UP_LIMIT_S, Cluster, eventually
+from tests.cluster import STARTUP_TIMEOUT_S, Cluster, eventually
 from tests.e2e import node_pools
 from tests.e2e.node_pools import WAIT_S, fetch, members, ready_pods, until_settled
 from tests.pages import ROOT
@@ -35,11 +35,11 @@ def assert_web_runs_on_three_nodes(cluster: Cluster) -> None:
 
 
 def test_the_default_cluster_grows_to_three_nodes_that_have_its_images(cluster: Cluster, tmp_path):
-    cluster.kubus("up", "--detach", limit_s=UP_LIMIT_S)
+    cluster.kubus("up", "--detach", limit_s=STARTUP_TIMEOUT_S)
     node_pools.build_image(cluster, tmp_path)
     cluster.apply(node_pools.WEB)
     cluster.kubus("down")
-    assert "3 nodes" in cluster.kubus("up", "--nodes", "3", "--detach", limit_s=UP_LIMIT_S).stdout
+    assert "3 nodes" in cluster.kubus("up", "--nodes", "3", "--detach", limit_s=STARTUP_TIMEOUT_S).stdout
     assert_web_runs_on_three_nodes(cluster)
 
 

@@ -4,8 +4,8 @@ Each filter is a module that defines:
 
     NAME                     the plugin's name in Kubernetes
     EVENTS                   the cluster events that can make a rejected Pod schedulable
-    feasible_mask            returns a boolean for each of the given node rows
-    count_failure_reasons    returns the number of rejected nodes for each Kubernetes failure message
+    feasible_mask()          returns a boolean for each of the given node rows
+    count_failure_reasons()  returns the number of rejected nodes for each Kubernetes failure message
 
 `NODE_FILTERS` depend only on Node objects. `USAGE_FILTERS` depend on what a node's Pods use, and also define
 `is_row_feasible` for fast single-node updates. `POD_FILTERS` depend on where other Pods run, and also define

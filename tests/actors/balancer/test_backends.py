@@ -45,7 +45,9 @@ def test_backend_that_refuses_connections_is_down_and_tried_last():
     backends.record_connection_failure("apiserver@m1", 0.1)
     assert backends["apiserver@m1"].since == 0.1
     assert backends.names_by_preference()[-1] == "apiserver@m1"
-    assert not backends.mark_down_if_unresponsive("apiserver@m1", DOWN_AFTER_S), "its connections are gone by themselves"
+    assert not backends.mark_down_if_unresponsive("apiserver@m1", DOWN_AFTER_S), (
+        "its connections are gone by themselves"
+    )
 
 
 def test_all_backends_are_tried_at_startup():

@@ -251,5 +251,5 @@ def _service_usage(service: Object) -> Amounts:
 # Former names, kept for compatibility.
 DEMANDED = REQUIRED_CONTAINER_RESOURCES
 matching = matching_resource_names
-quota_applies = quota_applies
+speaks_of = quota_applies
 undeclared = describe_missing_resources
